@@ -122,13 +122,14 @@ type Log struct {
 
 // Retain sets the cluster's retention. Use the same values on all nodes. 0: no limit. A lower limit deletes records,
 // read or not, as soon as the leader and a majority of voters have one as low. Without a limit, the log grows until
-// low disk space stops produces. Topics with their own retention period are exempt.
+// low disk space stops produces. Topics with their own retain_age or retain_size are exempt.
 type Retain struct {
 	// The retention period, like "30d". It goes by append time on the leader's clock, not by the records' timestamps. It
 	// applies only while a majority's clocks are within a minute of the leader's.
 	Age time.Duration `hcl:"age,optional" reload:"yes"`
-	// The maximum size of the leader's segments. Allow extra disk space for up to three segments, a sixteenth of size
-	// (at least 4,096 entries or 64 MiB), and the records of the last few seconds.
+	// The stored size of all topics that are not exempt. The largest lose their oldest records first. Allow extra disk space
+	// for a quarter of size, a dozen segments, and the records of the last few seconds. Before format 3, it limits the
+	// leader's segments, and the oldest records of all topics go first.
 	Size Size `hcl:"size,optional" reload:"yes"`
 }
 

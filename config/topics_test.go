@@ -46,6 +46,8 @@ func TestMistakesInTopics(t *testing.T) {
 		`topic "orders " {}`:                   `"orders " contains ' '`,
 		`topic "" {}`:                          "the name is empty",
 		`topic "a" { retain_age = "7s" }`:      "topic.a.retain_age: 7s is out of range",
+		`topic "a" { retain_size = "50" }`:     "topic.a.retain_size: 50B is too little",
+		`topic "a" { keep_unfinished = true }`: "needs a retain_size",
 		`topic "a" { retain_age = 7 }`:         "7 is not a duration",
 		"topic \"a\" {}\ntopic \"a\" {}":       "There is a topic a block in this file already",
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
@@ -92,7 +93,7 @@ func topicSetCommand() cli.Command {
 		Args:     "<topic>",
 		Long: `Changes the settings that you name, and leaves the others. A shorter period or a smaller size
 deletes records permanently. On a terminal, the command asks before it sets a size that the
-topic exceeds.
+topic exceeds, or -keep-unfinished=false.
 
 A topic with its own period or size is exempt from the cluster's retention, so it can fill the
 disk. -retain-size switches an upgraded cluster to format 3, which older versions cannot read.` + manageHelp,
@@ -202,17 +203,28 @@ func (c topicCall) set(ctx context.Context, args []string, s client.TopicSetting
 	if s == (client.TopicSettings{}) {
 		return cli.Usagef("give the setting to change: -retain-age, -retain-size or -keep-unfinished")
 	}
-	if size := s.RetainSize; ask && size != nil && *size > 0 {
+	if ask && (s.RetainSize != nil || s.KeepUnfinished != nil) {
 		t, err := c.call(ctx, args, (*client.Topic).Describe)
-		if err == nil && t.GetBytes() > *size {
-			err = confirm(c.env, *c.format, fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes up to %s of them, oldest first.",
-				t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size)), t.GetName())
+		if warning := lossWarning(t, s); warning != "" {
+			err = confirm(c.env, *c.format, warning, t.GetName())
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return c.show("Changed topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) { return t.Set(ctx, s) })(ctx, args)
+}
+
+// lossWarning describes what the size and keep_unfinished in s delete at once. It is empty if they delete nothing.
+func lossWarning(t *logv1.Topic, s client.TopicSettings) (text string) {
+	if size := s.RetainSize; size != nil && *size > 0 && t.GetBytes() > *size {
+		text = fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first. ",
+			t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size))
+	}
+	if t.GetKeepUnfinished() && s.KeepUnfinished != nil && !*s.KeepUnfinished {
+		text += fmt.Sprintf("This permanently deletes the unfinished jobs of topic %s that are beyond its age or size.", t.GetName())
+	}
+	return strings.TrimSpace(text)
 }
 
 func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {

@@ -35,3 +35,16 @@ func TestTrimDeletesExactlyTheOldestRecords(t *testing.T) {
 	user.ok("produce -topic t f")
 	require.Equal(t, "f\nx\n", user.ok("consume -topic t")+user.ok("consume -topic other"))
 }
+
+func TestTopicSetChangesOnlyWhatItNamesAndAsksBeforeALoss(t *testing.T) {
+	_, user, admin := oneNode(t)
+	require.Contains(t, admin.ok("topic create -retain-size 1GiB -keep-unfinished t"), "1GiB, and all unfinished jobs")
+	admin.ok("topic set -retain-age 7d t")
+	user.ok("produce -topic t first second")
+	require.Contains(t, admin.exitsWith(2, "topic set -retain-size 1GB t").stderr, "GiB")
+	require.Contains(t, admin.exitsWith(1, "topic set -retain-size 0 t").stderr, "needs a retain_size")
+	require.Contains(t, admin.runOnTerminal(1, "topic set -retain-size 5 t", "no\n"), "A size of 5 B")
+	require.Contains(t, admin.runOnTerminal(1, "topic set -keep-unfinished=false t", "no\n"), "unfinished jobs")
+	require.Contains(t, admin.ok("topic list"), "7d,1GiB,unfinished")
+	require.Contains(t, admin.ok("topic set -retain-age 0 -retain-size 0 -keep-unfinished=false t"), "as the cluster does")
+}

@@ -85,3 +85,26 @@ func TestTheTopicBlocksOfAMajorityDecide(t *testing.T) {
 	leader.awaitPage("/api/status", `retention is paused for topic \S+audit`)
 	leader.awaitPage("/metrics", `logd_topics_blocks_failing 1`)
 }
+
+func TestADeclaredSizeDeletesOnlyWithAMajority(t *testing.T) {
+	t.Parallel()
+	all := newWorld(t).operateThree(config.Retain{}, config.Topic{Name: "a"})
+	leader := all[0]
+	declare := func(o *operatedNode, size config.Size, keep bool) []string {
+		o.cfg.Declared = []config.Topic{{Name: "a", RetainSize: size, KeepUnfinished: keep}}
+		return o.reload()
+	}
+	leader.awaitTopics("a 0-0 0h", "default 0-0 0h")
+	leader.write("a", 5, 500_000)
+	require.Equal(t, []string{`a change of retain_size deletes 3 records of topic "a": its lowest offset goes from 0 to 3, and 2 are left`},
+		declare(leader, config.MiB, false))
+	leader.awaitPage("/api/status", `no majority of voters has a retain_size`)
+	declare(all[1], 2*config.MiB, false)
+	leader.awaitTopics("a 1-5 0h", "default 0-0 0h")
+
+	declare(all[1], 2*config.MiB, true)
+	declare(all[2], 2*config.MiB, true)
+	leader.awaitPage("/api/status", `retention is paused for topic \S+a`)
+	declare(leader, 2*config.MiB, true)
+	leader.awaitPage("/metrics", `logd_topics_blocks_failing 0`)
+}

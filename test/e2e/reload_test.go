@@ -1,7 +1,7 @@
 package e2e_test
 
 import (
-	"bytes"
+	"crypto/rand"
 	"errors"
 	"os"
 	"strings"
@@ -24,8 +24,9 @@ func TestReload(t *testing.T) {
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig += "log { segment_size = \"1MiB\" }\n" })
 	w.up()
 	client := logv1.NewLogClient(w.naive())
-	value := bytes.Repeat([]byte("x"), 200<<10)
+	value := make([]byte, 200<<10)
 	for range 50 {
+		_, _ = rand.Read(value) // retain.size counts compressed bytes
 		_, err := client.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: value}})
 		require.NoError(t, err)
 	}

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -70,6 +71,7 @@ func TestRetentionBySize(t *testing.T) {
 	value := make([]byte, bytes)
 	for i := range uint64(count) {
 		<-tick.C
+		_, _ = rand.Read(value) // the size counts compressed bytes
 		// Make the consumer keep up, even on a busy machine. It is never behind by more than half of the
 		// retained size.
 		w.until("the consumer has kept up", func() error {

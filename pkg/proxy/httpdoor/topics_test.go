@@ -21,6 +21,11 @@ func TestTopicsAreManaged(t *testing.T) {
 	user.do("PATCH", topic+"?retain_age=1h", "").expect(403, "client lacks the permission manage")
 	manager.do("PATCH", topic, `{"retain_age":"1h"}`).expect(200, `"retain_seconds":3600`)
 	manager.do("PATCH", topic, `{"retain_age":0}`).expect(200, `"retain_seconds":0`)
+	user.do("PUT", topic+"2?retain_size=1MiB&keep_unfinished=true", "").expect(403, "manage")
+	manager.do("PATCH", topic+"?keep_unfinished=true", "").expect(400, "needs a retain_size")
+	manager.do("PATCH", topic+"?retain_size=1MB", "").expect(400, "512MiB")
+	manager.do("PATCH", topic, `{"retain_size":"1MiB","keep_unfinished":true}`).expect(200)
+	manager.do("PATCH", topic+"?retain_age=1h", "").expect(200, `"retain_bytes":1048576,"keep_unfinished":true`)
 	for _, query := range []string{"", "?retain_age=", "?retain_age=7", "?retain_age=-1h", "?retain_age=500ms", "?retain=1h"} {
 		manager.do("PATCH", topic+query, "").expect(400, "retain_age")
 	}

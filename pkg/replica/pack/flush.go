@@ -36,6 +36,7 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 	defer w.discard()
 	topics, retained := make(map[uint64]*pendingTopic), filter{rules: t.Rules}
 	var memory int64
+	var falls int
 	collect := func(b *Batch) {
 		p := topics[b.Topic]
 		if p == nil {
@@ -49,7 +50,7 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 			p.chunks, p.frames, p.stored = append(p.chunks, k), append(p.frames, bytes.Clone(frame)), p.stored+k.Stored
 		}
 		memory += p.memory()
-		w.footer.times.add(b)
+		w.footer.times.add(b, &falls)
 	}
 	var index uint64
 	for b, err := range batches {

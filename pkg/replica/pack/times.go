@@ -19,14 +19,22 @@ type timeStep struct {
 // times lets retention find the position of a time without reading chunks.
 type times []timeStep
 
-// add notes the next batch of a flush.
-func (t *times) add(b *Batch) {
+// maxFalls is how often the times of a flush may fall. Mirrored batches are old, and would otherwise get a step each.
+const maxFalls = 4
+
+// add notes the next batch of a flush, and counts the falls. A fall ends the step of a clock that was ahead: Expired ignores
+// that step, so it must not hide the records that follow.
+func (t *times) add(b *Batch, falls *int) {
 	const second = int64(time.Second)
-	if n := len(*t) - 1; n >= 0 && b.Timestamp/second <= (*t)[n].newest/second {
+	switch n := len(*t) - 1; {
+	case n < 0 || b.Timestamp/second > (*t)[n].newest/second:
+	case b.Timestamp < (*t)[n].newest-int64(time.Minute) && *falls < maxFalls:
+		*falls++
+	default:
 		(*t)[n] = timeStep{b.PositionAfter(), max((*t)[n].newest, b.Timestamp)}
-	} else {
-		*t = append(*t, timeStep{b.PositionAfter(), b.Timestamp})
+		return
 	}
+	*t = append(*t, timeStep{b.PositionAfter(), b.Timestamp})
 }
 
 // thinned joins steps. That delays a record's expiry by at most a 64th of its age, and by less than ten minutes. The
