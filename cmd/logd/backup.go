@@ -248,7 +248,7 @@ func verifyBackup(env cli.Env, file string, format cli.Format) error {
 	}
 	rows := cli.NewRows("TOPIC", "FIRST", "NEXT", "RETAIN")
 	for _, t := range out.Topics {
-		rows.Add(t.Name, uint64(t.First), uint64(t.Next), cli.AgeText(t.Retain))
+		rows.Add(t.Name, uint64(t.First), uint64(t.Next), t.RetainText())
 	}
 	if err := rows.Write(env.Stdout); err != nil || len(out.Consumers) == 0 {
 		return err

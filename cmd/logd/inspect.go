@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/pkg/record"
@@ -25,8 +26,8 @@ func inspectListCommand() cli.Command {
 		Synopsis: "Show the contents of a stopped node's directory",
 		Args:     "<data dir>",
 		Long: `Shows the node's id, its term and vote, where its log begins and ends, how far its own search
-for corruption (the scrub) got, and its segments, offset files, checkpoints, topics, cursors and
-queues. The node must be stopped. The command changes nothing.
+for corruption (the scrub) got, and its segments, offset files, checkpoints, packs, topics, cursors
+and queues. The node must be stopped. The command changes nothing.
 
 It reads only headers, checkpoints and the newest entries; 'logd inspect verify' reads every
 byte. If it finds corruption, it exits with 1.`,
@@ -81,6 +82,7 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 	end := "absent"
 	if e := d.DurableEnd; e != nil {
 		end = fmt.Sprintf("entry %d of term %d, segment %s up to %d", e.Index, e.Term, e.Segment, e.Place)
+}
 	}
 	word := positionWord(d.Topics != nil)
 	facts := []cli.Fact{
@@ -102,7 +104,10 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 	if d.Format > 0 {
 		facts = append(facts, cli.Fact{Name: "Format", Value: fmt.Sprint(d.Format)})
 	}
-	facts = append(facts, scrubFacts(d.Scrub)...)
+if p := d.Packs; p != nil {
+facts = append(facts, cli.Fact{Name: "Packed", Value: fmt.Sprintf("below position %d, in %d runs", p.Position, len(p.Runs))})
+}
+facts = append(facts, scrubFacts(d.Scrub)...)
 	if d.TopicsError != "" {
 		facts = append(facts, cli.Fact{Name: "Topics", Value: "unknown: " + d.TopicsError})
 	}
@@ -132,6 +137,9 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 		checkpoints.Add(c.File, c.Index, c.Term, c.Next, c.Bytes, c.Verified, strings.Join(c.Servers, ", "))
 	}
 	tables := []*cli.Rows{segments, offsets, checkpoints}
+if d.Packs != nil {
+tables = append(tables, packRows(d.Packs))
+}
 	if d.Tables != nil {
 		rows := cli.NewRows("TABLE", "ROWS")
 		for _, t := range d.Tables {
@@ -142,7 +150,7 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 	if d.Topics != nil {
 		topics := cli.NewRows("TOPIC", "ID", "LOWEST", "NEXT", "RETAIN")
 		for _, t := range d.Topics {
-			topics.Add(t.Name, t.ID, t.Lowest, t.Next, cli.AgeText(t.Retain))
+			topics.Add(t.Name, t.ID, t.Lowest, t.Next, t.RetainText())
 		}
 		tables = append(tables, topics)
 	}
@@ -162,6 +170,19 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 	return nil
 }
 
+func packRows(p *inspect.Packs) *cli.Rows {
+rows := cli.NewRows("RUN", "BYTES", "STATE", "PACK OR INDEX")
+for _, run := range p.Runs {
+for _, f := range run.Files {
+rows.Add(fmt.Sprintf("[%d, %d)", run.First, run.Next), f.Bytes, f.State, f.File)
+}
+}
+for _, f := range p.Unused {
+rows.Add(nil, f.Bytes, f.State, f.File)
+}
+return rows
+}
+
 func inspectVerifyCommand() cli.Command {
 	return cli.Command{
 		Name:     "inspect verify",
@@ -171,6 +192,9 @@ func inspectVerifyCommand() cli.Command {
 check the offset index and the checkpoints. It also checks the small files, such as the ids.
 It shows each corruption with its file, byte offset and entry, and what the next start will do
 about it. The node must be stopped. The command changes nothing.
+
+It checks the hash of each pack, decodes its records, and lists the retained records that no
+file of this node has. A pack that the node has yet to fetch is no fault if none is lacking.
 
 If there is corruption, it exits with 1. It also shows an unfinished write at the end of the log,
 which a power loss leaves and which is harmless.
@@ -201,7 +225,11 @@ func inspectVerify(ctx context.Context, env cli.Env, o *inspect.Node, format cli
 		err = cli.WriteJSON(env.Stdout, out)
 	} else {
 		writeFindings(env, out.Damage)
-		if out.Warning != "" {
+writeLosses(env.Stdout, out.Lost)
+if out.Packs > 0 {
+fmt.Fprintf(env.Stdout, "Packs: %d files, %d bytes\n", out.Packs, out.PackBytes)
+}
+if out.Warning != "" {
 			fmt.Fprintf(env.Stdout, "Warning: %s\n", out.Warning)
 		}
 		if out.Refused != "" {
@@ -209,10 +237,16 @@ func inspectVerify(ctx context.Context, env cli.Env, o *inspect.Node, format cli
 		}
 		_, err = fmt.Fprintf(env.Stdout, "==> %d entries, %d records, %d bytes; %d corrupt ranges\n", out.Entries, out.Records, out.Bytes, len(out.Damage))
 	}
-	if err == nil && (len(out.Damage) > 0 || out.Refused != "") {
+	if err == nil && (len(out.Damage)+len(out.Lost) > 0 || out.Refused != "") {
 		err = cli.ErrReported
 	}
 	return err
+}
+
+func writeLosses(w io.Writer, lost []offline.Loss) {
+for _, l := range lost {
+fmt.Fprintf(w, "This node lacks %s.\n", l)
+}
 }
 
 // writeFindings prints the corruption for people.
@@ -237,6 +271,9 @@ it was accepted, as the node did. Entries above the known commit index may never
 part of the log. A batch for topics has a line for each part; a joined part was accepted or
 refused together with the one before it. Each progress update (a cursor's commit or a queue's
 ack) has a line too, labelled "mark".
+
+Retained batches whose entries have left the log come first, with the type "packed". Erased
+records are shown as placeholders.
 
 With -format json, each entry is an object on its own line. The node must be stopped. The
 command changes nothing.`,
@@ -305,7 +342,10 @@ func writeEntry(w io.Writer, format cli.Format, e *inspect.Entry) error {
 		return json.NewEncoder(w).Encode(e)
 	}
 	detail := strings.TrimSpace(strings.Join([]string{e.Says, strings.Join(e.Servers, ", "), e.Error}, " "))
-	fmt.Fprintf(w, "%-10d %-6d %-14s %-30s %-10d %-9d %-8s %s@%d\n", e.Index, e.Term, e.Type, e.Time, e.Commit, e.Bytes, e.CRC, e.Segment, e.Place)
+if e.Type == inspect.TypePacked {
+fmt.Fprintf(w, "%-10d %-6s %-14s %-30s %-10s %-9d %-8s %s\n", e.Index, "-", e.Type, e.Time, "-", e.Bytes, "-", e.Segment)
+} else {
+fmt.Fprintf(w, "%-10d %-6d %-14s %-30s %-10d %-9d %-8s %s@%d\n", e.Index, e.Term, e.Type, e.Time, e.Commit, e.Bytes, e.CRC, e.Segment, e.Place)
 	if detail != "" {
 		fmt.Fprintf(w, "    %s\n", detail)
 	}

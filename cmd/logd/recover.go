@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/internal/cli/recovery"
 	"github.com/logd-io/logd/pkg/bootstrap"
+	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -29,9 +30,12 @@ Records are lost if they were acknowledged by a majority without this node. If t
 several survivors, choose the one with the most data: the highest term of the last entry and,
 if that is equal, the highest index. -compare shows that.
 
-The command reads the whole log of this node and of each directory in -compare, and refuses
-a node with corrupt entries. For a survivor that you compare by its listing, run 'logd inspect
-verify' yourself.
+The command reads the log and the packs of this node and of each directory in -compare. It
+refuses a node with corrupt entries, or one that lacks packed records, which -dry-run lists.
+For a survivor that you compare by its listing, run 'logd inspect verify' yourself.
+
+It replaces missing and corrupt packs with what the node's other files have of their records.
+With -accept-damage, readers get placeholders for the rest, or begin after them.
 
 The new cluster has a new uuid. So nodes of the old cluster cannot connect to it if they come
 back, and you have to restart the proxies. But the old nodes could then continue as the old
@@ -49,7 +53,7 @@ recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := yesFlag(fs)
 			dryRun := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
-			corrupt := fs.Bool("accept-damage", false, "continue although data is corrupt or missing: its records are lost, and new nodes cannot catch up past it")
+			corrupt := fs.Bool("accept-damage", false, "continue although data is corrupt or missing: its records are lost, and new nodes cannot catch up past a corrupt entry")
 			format := cli.FormatFlag(fs)
 			var others listFlag
 			fs.Var(&others, "compare", "`file|dir`: another survivor, as its data directory or what 'logd inspect list -format json' wrote\n(up to 256 MiB). May be repeated")
@@ -81,6 +85,7 @@ type rebuildResult struct {
 	ClusterID string              `json:"cluster_id"` // new
 	FormerID  string              `json:"former_cluster_id"`
 	Rebuilt   bool                `json:"recovered"` // false: with -dry-run
+	Lost      []offline.Loss      `json:"lost,omitempty"`
 }
 
 func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool, format cli.Format) error {
@@ -89,7 +94,7 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 			return err
 		}
 	}
-	result := rebuildResult{plan.Survivors, plan.NodeID, plan.Cluster, plan.Former, !dryRun}
+	result := rebuildResult{plan.Survivors, plan.NodeID, plan.Cluster, plan.Former, !dryRun, plan.Lost}
 	if dryRun {
 		return format.Answer(env.Stdout, result, "")
 	}
@@ -127,6 +132,7 @@ func writeRebuildPlan(w io.Writer, plan *recovery.Plan) error {
 	if err := rows.Write(w); err != nil {
 		return err
 	}
+	writeLosses(w, plan.Lost)
 	_, err := fmt.Fprintf(w, `
 %s becomes the only voter of cluster %s,
 by appending entries %d and %d of term %d to its log. All of its entries count as

@@ -15,6 +15,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 // DumpOptions selects entries and their contents.
@@ -23,6 +24,8 @@ type DumpOptions struct {
 	ByOffset bool   // From and To are offsets of Topic, not indexes of entries
 	From, To uint64 // both inclusive
 	Records  bool   // include the records of each batch
+
+	stored offline.Records
 }
 
 // An Entry describes an entry of the log, and a Batch one of its batches or parts.
@@ -64,8 +67,12 @@ type (
 
 var errRangeEnd = errors.New("enough")
 
-// Dump calls show for each selected entry. If it has met corruption, it fails after the last one.
-func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error) error {
+// Dump calls show for each selected entry. A retained batch whose entry has left the log comes as an entry of type
+// TypePacked. If Dump has met corruption, it fails after the last entry.
+func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error) (err error) {
+	if d.stored, err = o.Records(); err != nil {
+		return err
+	}
 	before := len(o.Findings())
 	from := d.From
 	if d.ByOffset {
@@ -75,7 +82,12 @@ func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error)
 		}
 		from = uint64(position)
 	}
-	err := o.Entries(from, d.ByOffset, func(e *offline.Entry) error {
+	if d.ByOffset || d.From <= o.Store.Log.Start.Index {
+		if err := d.dumpPacked(ctx, show); err != nil && !errors.Is(err, errRangeEnd) {
+			return err
+		}
+	}
+	err = o.Entries(from, d.ByOffset, func(e *offline.Entry) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -101,6 +113,31 @@ func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error)
 		return fmt.Errorf("found corruption in %d places; logd inspect verify shows it", len(damage))
 	}
 	return nil
+}
+
+// TypePacked is the Type of an Entry that stands for one batch in a pack. Its Segment is the index file of the run.
+const TypePacked = "packed"
+
+func (d *DumpOptions) dumpPacked(ctx context.Context, show func(*Entry) error) error {
+	var from record.Offset
+	if d.ByOffset {
+		from = record.Offset(d.From)
+	}
+	return d.stored.Packed(d.Topic, from, func(topic, file string, b *pack.Batch) error {
+		first, last := b.Index, b.Index
+		if d.ByOffset {
+			first, last = uint64(b.First), uint64(b.Next()-1)
+		}
+		switch {
+		case ctx.Err() != nil, last < d.From:
+			return context.Cause(ctx)
+		case first > d.To:
+			return errRangeEnd
+		}
+		batch := offline.Batch{Records: b.Records, Verdict: offline.VerdictAccepted, FirstOffset: b.First, Topic: topic, Part: new(record.Part), Position: b.Position}
+		batch.Count, batch.Timestamp = b.Count, b.Timestamp
+		return show(&Entry{Index: b.Index, Type: TypePacked, Time: cli.Timestamp(b.Timestamp), Segment: file, Bytes: len(b.Records), Batches: []Batch{d.convertBatch(&batch)}})
+	})
 }
 
 // convertEntry converts an entry for the output. past is true if the entry is beyond the requested
@@ -160,7 +197,7 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	if !d.Records {
 		return s
 	}
-	rest := b.Records
+	rest := d.stored.Visible(b)
 	for i := range uint64(b.Count) {
 		rec, after, err := record.Cut(rest)
 		if err != nil {

@@ -72,6 +72,10 @@ type Verification struct {
 	Refused string    `json:"refused,omitempty"`
 	Warning string    `json:"warning,omitempty"`
 	Damage  []Finding `json:"damage"`
+
+	Packs     int            `json:"pack_files,omitempty"` // with the indexes of their runs
+	PackBytes int64          `json:"pack_bytes,omitempty"`
+	Lost      []offline.Loss `json:"lost,omitempty"`
 }
 
 // Check reads every byte of the data directory. Corruption is a finding, not an error.
@@ -82,6 +86,7 @@ func (o *Node) Check(meter Meter) (Verification, error) {
 	}
 	v.Findings = append(v.Findings, verifyAgentFiles(o.Dir)...)
 	out := Verification{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.RebuildRisk, Damage: findings(v)}
+	out.Packs, out.PackBytes, out.Lost = v.Packs, v.PackBytes, v.Lost
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
 	}
@@ -120,6 +125,7 @@ func (o *Node) Examine(meter Meter) (Listing, error) {
 		return Listing{}, err
 	}
 	d := o.listing(v.Next)
+	d.Lost = v.Lost
 	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
 		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
 	}
@@ -153,6 +159,8 @@ type (
 		Topics      []Topic           `json:"topics,omitempty"`
 		Consumers   []backup.Consumer `json:"consumers,omitempty"`
 		TopicsError string            `json:"topics_error,omitempty"`
+		Packs       *Packs            `json:"packs,omitempty"` // absent: nothing was ever packed
+		Lost        []offline.Loss    `json:"-"`               // only Examine sets it
 	}
 	Topic struct {
 		Name   string `json:"name"`
@@ -267,6 +275,10 @@ func (o *Node) listing(next offline.NextStart) Listing {
 	}
 	state, err := o.State(next.Commit)
 	d.Format, d.Tables = state.Format, state.Tables
+	if d.Packs = o.packs(&state.Manifest); state.Manifest.Packed > 0 {
+		d.NextStart.LowestPosition = state.Lowest
+	}
+	o.CheckSizes(state.Manifest.Runs)
 	for _, t := range state.Topics {
 		d.Topics = append(d.Topics, Topic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), cli.NewTopicConfig(t.Config)})
 		d.Consumers = append(d.Consumers, backup.NewConsumers(t.Consumers)...)

@@ -28,8 +28,9 @@ type Options struct {
 // Plan is a rebuild that has changed nothing yet. The node's Rebuild method carries out its Task.
 type Plan struct {
 	*datadir.Task
-	Survivors []Survivor // this node first
-	IsBehind  bool       // another survivor may be the better choice
+	Survivors []Survivor     // this node first
+	IsBehind  bool           // another survivor may be the better choice
+	Lost      []offline.Loss // the packed records that this node lacks
 }
 
 // Survivor says how much data a stopped node has.
@@ -68,6 +69,7 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 	if why := self.NextStart.Refused; why != "" && !opt.AcceptCorruption {
 		return nil, fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so compare the other survivors with -dry-run -compare, or see -accept-damage", why)
 	}
+	p.Lost = self.Lost
 	p.Survivors, p.IsBehind = compareSurvivors(p.Task, self, others)
 	return p, nil
 }
@@ -89,6 +91,11 @@ func readSurvivor(path string, isDir bool, meter inspect.Meter) (d inspect.Listi
 	}
 	if err == nil && d.DataDir == "" {
 		err = errors.New("it is not the output of 'logd inspect list -format json'")
+	}
+	for _, f := range d.Damage {
+		if f.Kind == string(offline.FindPack) && d.NextStart.Refused == "" {
+			d.NextStart.Refused = f.File + ": " + f.What
+		}
 	}
 	return d, err
 }

@@ -25,6 +25,10 @@ type Entry struct {
 	Batches []Batch          // the batches of a data entry, except batches of marks
 	Marks   []Mark           // the marks of a data entry, both from batches of marks and from parts
 	Err     error            // why it could not be decoded or decided; nil on success
+
+	control   entry.Control
+	isRefused bool // the state machine has refused the control entry
+	accepted  []commitlog.Applied
 }
 
 // Mark is a mark in an entry. A mark that belongs to a part has the part's verdict.
@@ -139,7 +143,7 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 		e.What = "control"
 		var c entry.Control
 		if c, e.Err = entry.DecodeControl(f.Data); e.Err == nil {
-			e.Control = c.String()
+			e.Control, e.control = c.String(), c
 		}
 	default:
 		e.What = "data"
@@ -179,6 +183,7 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	if r.failed = e.Err != nil; r.failed {
 		return
 	}
+	e.accepted, e.isRefused = result.Accepted, result.Change != machine.Accepted
 	batches, marks, accepted := e.Batches, e.Marks, result.Accepted
 	for _, outcome := range result.Outcomes {
 		for _, v := range outcome.Marks {

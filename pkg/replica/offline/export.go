@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 // ExportResult says what an export holds.
@@ -53,6 +55,7 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 type exporter struct {
 	ExportResult
 	node             *Node
+	records          *records
 	progress         func(index, last uint64) error // may be nil
 	topics           []Topic                        // in the order of ExportResult.Topics
 	deadLetterTopics []export.Topic                 // set if the one selected topic has a queue; exported without records
@@ -62,15 +65,22 @@ type exporter struct {
 // plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
 // needs, so that an operator can save the records on both sides of damage.
 func (x *exporter) plan(name string, from, to record.Offset) error {
-	m, damage := x.node.stateAt(x.Through)
+	m, through, damage := x.node.committedState(x.Through)
 	if m == nil || damage != nil && to == math.MaxUint64 {
 		return damage
 	}
+	if through > x.Through {
+		x.Commit, x.Through = through, through
+	}
+	x.records = x.node.recordsOf(m, through, x.progress)
 	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return name != "" && t.Name != name })
 	if len(x.topics) == 0 {
 		return errors.Join(fmt.Errorf("this node knows no topic %q", name), damage)
 	}
 	x.begin = floorOf(x.topics)
+	if err := x.refuseLosses(name, from, to); err != nil {
+		return err
+	}
 	if err := x.findFirst(from); err != nil {
 		return err
 	}
@@ -87,6 +97,19 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	return nil
 }
 
+// refuseLosses returns an error if the packs lack a selected record. A topic would otherwise seem to begin after it.
+func (x *exporter) refuseLosses(name string, from, to record.Offset) error {
+	if isDamaged, err := x.records.hasDamagedRun(x.begin); !isDamaged {
+		return err
+	}
+	lost, err := x.records.losses()
+	lost = slices.DeleteFunc(lost, func(l Loss) bool { return name != "" && l.Topic != name || l.Next <= from || l.First >= to })
+	if len(lost) > 0 {
+		return fmt.Errorf("%s: export another node, or the other records with -topic, -from and -to; logd inspect verify shows the details", describeLosses(lost))
+	}
+	return err
+}
+
 // findFirst sets the Lowest of each topic from the entries, since the offset index may be damaged. If the given offset
 // is not 0, the search begins near it, and Lowest is exact only if it lies above that offset.
 func (x *exporter) findFirst(from record.Offset) error {
@@ -95,70 +118,70 @@ func (x *exporter) findFirst(from record.Offset) error {
 		if err != nil {
 			return err
 		}
-		x.begin = max(x.begin, near)
+		x.begin = max(x.begin, near, x.records.packedPosition(t.ID, min(from, t.Next-1)))
 	}
 	search := newLowestSearch(x.topics)
-	return x.walk(func() bool { return len(search) == 0 }, func(b *Batch) error {
-		search.observe(b.TopicID, b.Position, b.FirstOffset, b.Count)
+	x.node.searchPacks(x.records.m, search)
+	if len(search) == 0 {
+		return nil
+	}
+	err := x.records.walk(x.begin, func(id uint64) bool { return search[id] != nil }, func(b *pack.Batch) error {
+		if search.observe(b.Topic, b.Position, b.First, b.Count); len(search) == 0 {
+			return errStopWalk
+		}
 		return nil
 	})
+	if errors.Is(err, errStopWalk) {
+		return nil
+	}
+	for _, t := range search {
+		if err == nil && t.PositionAfter > x.records.logFrom { // otherwise a rebuild may have lost them all
+			return errLacksRecords
+		}
+	}
+	return err
 }
+
+var errLacksRecords = errors.New("the entries lack records that a checkpoint counts; logd inspect verify says more")
 
 func (x *exporter) write(w io.Writer) error {
 	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, slices.Concat(x.Topics, x.deadLetterTopics), x.Consumers...))
 	if err != nil {
 		return err
 	}
-	byID := make(map[uint64]export.Topic, len(x.topics))
-	for i, t := range x.topics {
-		byID[t.ID] = x.Topics[i]
+	erased, err := x.node.erasures(x.records.m)
+	if err != nil {
+		return err
 	}
-	left := export.Records(x.Topics)
-	err = x.walk(func() bool { return left == 0 }, func(b *Batch) error {
-		t := byID[b.TopicID] // without offsets if the topic is deleted or not asked for
-		first, next := max(t.First, b.FirstOffset), min(t.Next, b.FirstOffset+record.Offset(b.Count))
+	missing := make(map[uint64]export.Topic, len(x.Topics))
+	for _, t := range x.Topics {
+		if t.First < t.Next {
+			missing[t.ID] = t
+		}
+	}
+	visit := retainedOnly(x.records.rules(erased), func(b *pack.Batch) error {
+		t := missing[b.Topic] // without offsets if the topic is complete or not asked for
+		first, next := max(t.First, b.First), min(t.Next, b.Next())
 		if first >= next {
 			return nil
 		}
-		left -= uint64(next - first)
-		records := record.Slice(b.Records, uint64(first-b.FirstOffset), uint64(next-b.FirstOffset))
-		return out.Batch(&export.Batch{Topic: t.Name, FirstOffset: first, Count: uint32(next - first), Timestamp: b.Timestamp, Records: records})
-	})
-	if err != nil {
-		return err
-	}
-	x.Batches = out.Batches()
-	return out.End()
-}
-
-// walk passes the accepted batches to the callback until isDone returns true. It starts at the checkpoint before
-// x.begin.
-func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
-	if isDone() {
-		return nil
-	}
-	r, err := x.node.replayerBefore(uint64(x.begin), true)
-	if err != nil {
-		return err
-	}
-	err = x.node.replayCommitted(r, x.Through, func(e *Entry) (err error) {
-		if x.progress != nil {
-			err = x.progress(e.Index, x.Through)
+		if next == t.Next {
+			delete(missing, t.ID)
 		}
-		for i := range e.Batches {
-			if b := &e.Batches[i]; err == nil && b.Verdict == VerdictAccepted {
-				err = each(b)
-			}
-		}
-		if err == nil && isDone() {
+		records := record.Slice(b.Records, uint64(first-b.First), uint64(next-b.First))
+		err := out.Batch(&export.Batch{Topic: t.Name, FirstOffset: first, Count: uint32(next - first), Timestamp: b.Timestamp, Records: records})
+		if err == nil && len(missing) == 0 {
 			return errStopWalk
 		}
 		return err
 	})
-	if err == nil && !isDone() {
-		return errors.New("the entries lack records that a checkpoint counts; logd inspect verify says more")
+	if len(missing) > 0 {
+		if err := x.records.walk(x.begin, func(id uint64) bool { return missing[id].ID != 0 }, visit); !errors.Is(err, errStopWalk) {
+			return cmp.Or(err, errLacksRecords)
+		}
 	}
-	return err
+	x.Batches = out.Batches()
+	return out.End()
 }
 
 // findEnd sets Commit, Through and Last.

@@ -21,6 +21,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
@@ -37,6 +39,7 @@ const (
 	FindDiverged  commitlog.FindingKind = "diverged"
 	FindPromise   commitlog.FindingKind = "promise"
 	FindKeyring   commitlog.FindingKind = "gossip keys"
+	FindPack      commitlog.FindingKind = "pack"
 )
 
 // errStopWalk ends a walk over entries.
@@ -58,15 +61,17 @@ type Node struct {
 	Task    *datadir.Task      // an unfinished rebuild or import; nil: none
 	Scrub   *datadir.ScrubNote // progress of the search for damage; nil if unknown
 	Store   *raftstore.Inspection
+	Packs   *pack.Store
 	// Diverged is the reason why the node may not start on this data again; nil: there is none.
 	Diverged error
 
-	fs       vfs.FS
-	home     string // the node's data directory
-	dir      string // the replica's, within it
-	suffix   string // the suffix of the node id
-	locks    []io.Closer
-	findings []commitlog.Finding
+	fs        vfs.FS
+	home      string // the node's data directory
+	dir       string // the replica's, within it
+	suffix    string // the suffix of the node id
+	locks     []io.Closer
+	findings  []commitlog.Finding
+	packFiles []manifest.File // those on the disk
 }
 
 // Open opens the node in the data directory home for inspection. dir is the replica's directory within home.
@@ -103,6 +108,10 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	if o.Store, err = raftstore.Inspect(view, o.dir, o.addFinding); err != nil {
 		return nil, err
 	}
+	if o.Packs, err = pack.Open(view, o.dir); err != nil {
+		return nil, err
+	}
+	o.packFiles = o.Packs.Files()
 	for i := range o.Store.Checkpoints {
 		o.learnNodeID(o.Store.Checkpoints[i].Config)
 	}
@@ -149,6 +158,9 @@ func (o *Node) addFinding(f commitlog.Finding) {
 		o.findings = append(o.findings, f)
 	}
 }
+
+// restoreFindings drops the findings of a pass over entries that the caller has not asked for.
+func (o *Node) restoreFindings(before []commitlog.Finding) { o.findings = before }
 
 func (o *Node) report(kind commitlog.FindingKind, path string, index uint64, what string) {
 	o.addFinding(commitlog.Finding{Kind: kind, Path: path, Index: index, What: what})

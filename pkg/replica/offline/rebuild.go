@@ -57,10 +57,14 @@ func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 //
 // raft.RecoverCluster is not used: it takes a snapshot and deletes the log.
 func (o *Node) Rebuild(t *datadir.Task) error {
+	repairs, err := o.repack(t.Term) // first, so that a full disk leaves only unused files
+	if err != nil {
+		return err
+	}
 	if err := t.Begin(o.fs, o.dir); err != nil {
 		return err
 	}
-	if err := o.open(o.fs, func(s *raftstore.Store) error { return extendLog(s, t) }); err != nil {
+	if err := o.open(o.fs, func(s *raftstore.Store) error { return extendLog(s, t, repairs) }); err != nil {
 		return err
 	}
 	if err := datadir.WriteClusterID(o.fs, o.dir, t.Cluster); err != nil {
@@ -87,10 +91,10 @@ func rebuildEntries(t *datadir.Task) []*raft.Log {
 	}
 }
 
-// extendLog appends the entries of a rebuild that are not in the log yet.
-func extendLog(s *raftstore.Store, t *datadir.Task) error {
+// extendLog appends the entries of a rebuild that are not in the log yet, and then the repairs.
+func extendLog(s *raftstore.Store, t *datadir.Task, repairs [][]byte) error {
 	last := s.Log().Last()
-	if last+1 < t.Index || last > t.Index+1 {
+	if last+1 < t.Index {
 		return fmt.Errorf("the log ends at entry %d, but the rebuild was to continue from %d: the log has changed since the rebuild began", last, t.Index)
 	}
 	for i := t.Index; i <= last; i++ {
@@ -106,7 +110,11 @@ func extendLog(s *raftstore.Store, t *datadir.Task) error {
 	if err := s.SetTerm(t.Term); err != nil {
 		return err
 	}
-	missing := rebuildEntries(t)[last+1-t.Index:]
+	missing := rebuildEntries(t)
+	missing = missing[min(last+1-t.Index, uint64(len(missing))):]
+	for _, data := range repairs {
+		missing = append(missing, &raft.Log{Index: last + 1 + uint64(len(missing)), Term: t.Term, Type: raft.LogCommand, Data: data, AppendedAt: time.Now()})
+	}
 	if len(missing) == 0 {
 		return nil
 	}

@@ -9,8 +9,10 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // Topic is a topic of a stopped node. It has the records [Lowest, Next).
@@ -22,9 +24,11 @@ type Topic struct {
 
 // State describes the replicated state of a stopped node.
 type State struct {
-	Format int // 0: unknown
-	Tables []Table
-	Topics []Topic // sorted by name; none if the cluster has not enabled topics
+	Format   int // 0: unknown
+	Tables   []Table
+	Topics   []Topic // sorted by name; none if the cluster has not enabled topics
+	Lowest   record.Position
+	Manifest manifest.Manifest
 }
 
 // Table is a table of the replicated state.
@@ -35,14 +39,14 @@ type Table struct {
 
 // State returns the state as of the given commit index, or of the last entry before corruption.
 func (o *Node) State(commit uint64) (s State, _ error) {
-	m, err := o.stateAt(commit)
+	m, commit, err := o.committedState(commit)
 	if errors.As(err, new(damageError)) {
 		err = nil
 	}
 	if err != nil || m == nil {
 		return s, err
 	}
-	s.Format = m.Format()
+	s.Format, s.Lowest, s.Manifest = m.Format(), m.Lowest, m.Manifest()
 	for name, rows := range m.Tables {
 		s.Tables = append(s.Tables, Table{name, rows})
 	}
@@ -52,21 +56,35 @@ func (o *Node) State(commit uint64) (s State, _ error) {
 	return s, err
 }
 
-// topicsWithLowest takes the lowest offsets from the offset index, or from the entries where the index lacks a topic.
+// topicsWithLowest takes the lowest offsets from the indexes of the packs and the log, or from the records where those lack a topic.
 func (o *Node) topicsWithLowest(m *machine.Machine, commit uint64) (_ []Topic, err error) {
 	topics := o.topicsOf(m)
 	search := newLowestSearch(topics)
-	err = o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
-		search.observe(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
-		return nil
-	})
+	if o.searchPacks(m, search) {
+		err = o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
+			search.observe(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
+			return nil
+		})
+	}
 	if err == nil && len(search) > 0 {
-		x := exporter{ExportResult: ExportResult{Through: commit}, node: o, topics: topics, begin: floorOf(topics)}
+		x := exporter{records: o.recordsOf(m, commit, nil), node: o, topics: topics, begin: floorOf(topics)}
 		if err = x.findFirst(0); errors.As(err, new(damageError)) {
 			err = nil // list the topics even if the log is damaged
 		}
 	}
 	return topics, err
+}
+
+// searchPacks finds the lowest offsets that lie in packs. It reports whether the others must lie in the log.
+func (o *Node) searchPacks(m *machine.Machine, search lowestSearch) (isComplete bool) {
+	isComplete = !o.startsLate(m)
+	for id, t := range search {
+		b, err := o.Packs.Find(m.Manifest().Runs.Between(t.Floor, t.PositionAfter), id, t.Floor, math.MinInt64)
+		if isComplete = isComplete && err == nil; b != nil {
+			search.observe(id, b.Position, b.First, b.Count)
+		}
+	}
+	return isComplete
 }
 
 // damageError reports that the state machine cannot get past an entry.
@@ -122,7 +140,9 @@ func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
 		consumers[c.Topic] = append(consumers[c.Topic], export.NewConsumer(c.Progress, c.Jobs))
 	}
 	for t := range m.Topics() {
-		t.Floor = max(t.Floor, m.Lowest, record.Position(o.Store.Log.Start.Offset))
+		if t.Floor = max(t.Floor, m.Lowest); m.Format() < entry.FormatTables {
+			t.Floor = max(t.Floor, o.logStart())
+		}
 		lowest := t.Next
 		if t.ID == record.DefaultTopicID && (!m.HasTopics() || t.Floor < m.Summary().Split) {
 			lowest = record.Offset(t.Floor)

@@ -2,6 +2,7 @@ package offline
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -22,13 +23,16 @@ import (
 type Verdict struct {
 	Entries, Records uint64
 	Bytes            int64 // the total size of the payloads
+	Packs            int   // how many packs and indexes the manifest names
+	PackBytes        int64
+	Lost             []Loss
 	Findings         []commitlog.Finding
 	Next             NextStart
 	// RebuildRisk says why a cluster that is rebuilt from this node would lack records, or could not grow. Empty: no reason.
 	RebuildRisk string
 }
 
-// Verify reads and checks every byte of the replicated data: each frame, the chain of segments, Raft's state, and
+// Verify reads and checks every byte of the replicated data: each frame, the chain of segments, Raft's state, each pack, and
 // each checkpoint and its copy. It replays the entries to check that the offset index and the checkpoints
 // agree with them. progress, if not nil, receives the index of each entry and the last index. An error from
 // progress ends Verify.
@@ -53,9 +57,15 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 	if a.indexErr != nil {
 		return nil, a.indexErr
 	}
+	if err := a.checkPacks(); err != nil {
+		return nil, err
+	}
 	o.checkIdentity(a)
 	o.checkSmallFiles()
-	a.v.Findings, a.v.Next, a.v.RebuildRisk = o.findings, next, a.rebuildRisk()
+	a.v.Findings, a.v.Next, a.v.RebuildRisk = o.findings, next, cmp.Or(a.v.RebuildRisk, a.rebuildRisk())
+	if a.v.RebuildRisk == "" && a.v.Lost != nil {
+		a.v.RebuildRisk = describeLosses(a.v.Lost)
+	}
 	return &a.v, nil
 }
 
@@ -239,6 +249,27 @@ func (a *audit) checkBeyondEnd() {
 	}
 }
 
+// checkPacks checks the runs of the newest state. A swap need not be committed: its files are verified before it is proposed (S2).
+func (a *audit) checkPacks() (err error) {
+	m := a.m
+	if m == nil {
+		if m, _ = a.o.stateAt(a.replayed); m == nil { // the findings say why
+			return nil
+		}
+	}
+	for f := range m.Manifest().Runs.Files {
+		a.v.Packs, a.v.PackBytes = a.v.Packs+1, a.v.PackBytes+f.Size
+	}
+	r := a.o.recordsOf(m, m.Applied, a.progress)
+	a.v.Lost, err = r.losses()
+	a.v.Records += r.packedOnly
+	if corrupt, ok := errors.AsType[*commitlog.CorruptError](err); ok { // despite the right hash
+		a.o.addFinding(commitlog.Finding{Kind: FindPack, Path: corrupt.Path, Place: corrupt.Place, What: corrupt.Reason})
+		a.v.RebuildRisk, err = err.Error(), nil
+	}
+	return err
+}
+
 // rebuildRisk returns Verdict.RebuildRisk, once all entries are replayed.
 func (a *audit) rebuildRisk() string {
 	start := a.o.Store.Log.Start
@@ -246,11 +277,11 @@ func (a *audit) rebuildRisk() string {
 		return ""
 	}
 	isBase := func(c raftstore.CheckpointInfo) bool {
-		return c.Damage == "" && c.Index >= start.Index && uint64(c.Next) <= uint64(a.m.Lowest)
+		return c.Damage == "" && c.Index >= start.Index && uint64(c.Next) <= uint64(a.m.LogFloor())
 	}
 	switch {
-	case start.Offset > uint64(a.m.Lowest):
-		return fmt.Sprintf("the log lacks the positions %d to %d, which its entries do not show as deleted (or the node was still catching up)", a.m.Lowest, start.Offset-1)
+	case start.Offset > uint64(a.m.LogFloor()):
+		return fmt.Sprintf("the log lacks the positions %d to %d, which its entries do not show as deleted (or the node was still catching up)", a.m.LogFloor(), start.Offset-1)
 	case !slices.ContainsFunc(a.o.Store.Checkpoints, isBase):
 		return "the checkpoint at the start of the log is lost, so no node could join (logd backup and inspect import still work)"
 	}
@@ -302,6 +333,8 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 		return "the node uses the gossip keys of its configuration"
 	case FindTask, FindDiverged:
 		return "the node refuses to start"
+	case FindPack:
+		return "the node starts, and fetches the file from a peer"
 	case FindScrub:
 		return "the scrub starts again from the beginning"
 	case commitlog.FindFile:

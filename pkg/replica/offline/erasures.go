@@ -1,0 +1,73 @@
+package offline
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// erasures returns all erasures of which the node has a trace. Those of a state are too few: it drops them once the packs are
+// rewritten, while segments still have the records. And an acknowledged erasure may not be known as committed. m may be nil.
+func (o *Node) erasures(m *machine.Machine) (all manifest.Erasures, _ error) {
+	defer o.restoreFindings(o.findings)
+	collect := func(e *Entry) error {
+		if x := e.control.Erase; x != nil && !e.isRefused {
+			for _, offsets := range x.Ranges {
+				all = append(all, manifest.Erasure{Range: offsets, Topic: x.Topic})
+			}
+		}
+		return nil
+	}
+	if m != nil {
+		if m.Format() < entry.FormatTables {
+			return nil, nil
+		}
+		if err := o.replay(&replayer{lastIndex: m.Applied}, collect); err != nil || all == nil && m.Manifest().Urgent == 0 {
+			return nil, err
+		}
+		all = slices.Clone(m.Manifest().Erasures)
+	}
+	r, err := o.replayerBefore(0, false)
+	if err != nil {
+		return nil, err
+	}
+	if r.m != nil {
+		all = append(all, r.m.Manifest().Erasures...)
+	}
+	err = o.replay(r, collect)
+	slices.SortFunc(all, func(a, b manifest.Erasure) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.From, b.From))
+	})
+	joined := all[:0]
+	for _, x := range all {
+		if n := len(joined) - 1; n >= 0 && joined[n].Topic == x.Topic && joined[n].To >= x.From {
+			joined[n].To = max(joined[n].To, x.To)
+		} else {
+			joined = append(joined, x)
+		}
+	}
+	return joined, err
+}
+
+// Visible returns the records of an entry's batch, with placeholders for erased ones. A batch that was not accepted may be a
+// retry of any other, so it has no visible records if its topic has an erasure.
+func (s Records) Visible(b *Batch) []byte {
+	switch {
+	case len(s.erased) == 0:
+		return b.Records
+	case b.Verdict == VerdictAccepted:
+		hidden := record.Batch{First: b.FirstOffset, Count: b.Count, Records: b.Records}
+		s.erased.Hide(b.TopicID, &hidden)
+		return hidden.Records
+	case s.records != nil:
+		if t, ok := s.records.m.Topic(b.Topic); ok && len(s.erased.In(t.ID, 0, math.MaxUint64)) == 0 {
+			return b.Records
+		}
+	}
+	return nil
+}

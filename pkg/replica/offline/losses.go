@@ -1,0 +1,151 @@
+package offline
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// Loss is a range of packed records that no file of the node has.
+type Loss struct {
+	Topic string        `json:"topic"`
+	First record.Offset `json:"first_offset"`
+	Next  record.Offset `json:"next_offset"`
+	// IsOldest is set if the range precedes the topic's readable records. Retention may have deleted some or all of it.
+	IsOldest bool `json:"oldest"`
+
+	after  pack.Batch      // the topic's batch before the range, without its records
+	before record.Position // the range lies below it
+}
+
+func (l Loss) String() string {
+	text := fmt.Sprintf("the records [%d, %d) of topic %q", l.First, l.Next, l.Topic)
+	if l.IsOldest {
+		text += ", as far as they were retained"
+	}
+	return text
+}
+
+// lossSearch finds the gaps in the offsets of each topic.
+type lossSearch struct {
+	*records
+	rules manifest.Rules
+	last  map[uint64]pack.Batch // by topic
+	gaps  []Loss
+}
+
+// losses decodes all runs, and returns the retained records that they lack, by topic and offset. It adds the files that are to
+// blame to the findings.
+func (r *records) losses() ([]Loss, error) {
+	if r.logFrom == 0 {
+		return nil, nil
+	}
+	s := lossSearch{records: r, rules: r.rules(nil), last: map[uint64]pack.Batch{}}
+	if t, _ := r.m.Topic(record.DefaultTopic); t.Floor < r.m.Summary().Split { // its offsets are positions there
+		s.last[t.ID] = pack.Batch{Batch: record.Batch{First: record.Offset(t.Floor), Position: t.Floor}}
+	}
+	if err := r.walkRuns(0, allTopics, s.observe); err != nil {
+		return nil, err
+	}
+	switch end, err := r.stateAtLog(); {
+	case err == nil:
+		for t := range end.Topics() {
+			_ = s.observe(&pack.Batch{Topic: t.ID, Batch: record.Batch{First: t.Next, Position: t.PositionAfter}})
+		}
+	case !errors.As(err, new(damageError)): // the findings have that
+		return nil, err
+	}
+	lost := s.retainedGaps()
+	slices.SortStableFunc(lost, func(a, b Loss) int { return cmp.Compare(a.Topic, b.Topic) })
+	for _, run := range r.runs {
+		r.reportFaults(run, slices.ContainsFunc(lost, func(l Loss) bool { return l.after.PositionAfter() < run.To && l.before > run.From }))
+	}
+	return lost, nil
+}
+
+// stateAtLog returns the state at the position where the runs end.
+func (r *records) stateAtLog() (*machine.Machine, error) {
+	replayer, err := r.o.replayerBefore(uint64(r.logFrom), true)
+	if err == nil && (replayer.m == nil || replayer.m.Next < r.logFrom) {
+		err = r.o.replayCommitted(replayer, r.through, func(*Entry) error {
+			if replayer.m.Next >= r.logFrom {
+				return errStopWalk
+			}
+			return nil
+		})
+	}
+	return replayer.m, err
+}
+
+func (s *lossSearch) observe(b *pack.Batch) error {
+	if b.Position < s.o.logStart() && len(b.Records) > 0 {
+		s.packedOnly += uint64(b.Count)
+	}
+	last, isKnown := s.last[b.Topic]
+	if b.PositionAfter() <= last.PositionAfter() {
+		return nil
+	}
+	if last.Topic = b.Topic; last.Next() < b.First {
+		if t, ok := s.m.TopicByID(b.Topic); ok {
+			isOldest := !isKnown || last.Position < t.Floor && last.PositionAfter() <= t.Floor
+			s.gaps = append(s.gaps, Loss{t.Name, last.Next(), b.First, isOldest, last, b.Position})
+		}
+	}
+	last = *b
+	last.Records, last.BytesBefore = nil, b.BytesBefore+uint64(len(b.Records))
+	s.last[b.Topic] = last
+	return nil
+}
+
+// retainedGaps drops the gaps that retention explains.
+func (s *lossSearch) retainedGaps() (lost []Loss) {
+	unreadable := map[uint64][]pack.Span{}
+	for _, run := range s.runs {
+		for _, k := range run.unreadable {
+			if !run.isLogDamaged {
+				k.End = min(k.End, s.o.logStart())
+			}
+			unreadable[k.Topic] = append(unreadable[k.Topic], k)
+		}
+	}
+	for _, l := range s.gaps {
+		if rule := s.rules(l.after.Topic); l.IsOldest {
+			first := l.Next
+			for _, k := range slices.Concat(unreadable[l.after.Topic], unreadable[0]) {
+				if max(k.Position, rule.Floor) < min(k.End, l.before) {
+					first = min(first, k.First)
+				}
+			}
+			l.First = firstPinned(&rule, manifest.Range{From: l.First, To: max(l.First, first)})
+		}
+		if l.First < l.Next {
+			lost = append(lost, l)
+		}
+	}
+	return lost
+}
+
+// firstPinned returns the first pinned offset of a range, or its end.
+func firstPinned(rule *manifest.Rule, within manifest.Range) record.Offset {
+	if rule.Pinned != nil && within.From < within.To {
+		for pinned := range rule.Pinned(within) {
+			return pinned.From
+		}
+	}
+	return within.To
+}
+
+// describeLosses names the first loss, and counts the others.
+func describeLosses(lost []Loss) string {
+	text := "missing or corrupt packs had " + lost[0].String()
+	if len(lost) > 1 {
+		text += fmt.Sprintf(", and %d more ranges", len(lost)-1)
+	}
+	return text
+}

@@ -1,0 +1,121 @@
+package offline
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"sync"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// storedRun is what a node has of a run.
+type storedRun struct {
+	manifest.Run
+	isUnnamed    bool // the node stopped between installing a checkpoint and receiving the swaps for these positions
+	isLogDamaged bool // the log should have some of its records, but cannot be read
+
+	isExamined bool // the fields below are set
+	faults     []fault
+	readable   manifest.Runs // the run itself or, if it is damaged, what is left of it
+	unreadable []pack.Span   // the topic 0 stands for any
+}
+
+// fault is a missing or corrupt file.
+type fault struct {
+	file manifest.File
+	err  error
+}
+
+func (s *storedRun) isDamaged() bool { return s.isUnnamed || s.faults != nil }
+
+// examine checks the hashes of a run. If it is damaged, examine gathers the intact chunks of its positions from all packs.
+// Those include the inputs of a merge whose output the node has yet to fetch (S1).
+func (r *records) examine(run *storedRun) (err error) {
+	if run.isExamined {
+		return nil
+	}
+	packs := r.o.Packs
+	if run.isExamined = true; !run.isUnnamed {
+		run.readable = manifest.Runs{run.Run}
+	}
+	for f := range run.readable.Files {
+		switch err := packs.Check(f); {
+		case errors.Is(err, pack.ErrMissing), errors.As(err, new(*commitlog.CorruptError)):
+			run.faults = append(run.faults, fault{f, err})
+		case err != nil: // such as a missing permission, which must not count as a loss
+			return err
+		}
+	}
+	if !run.isDamaged() {
+		return nil
+	}
+	var found []pack.Found
+	if found, run.unreadable, err = packs.Survey(&run.Run); err != nil {
+		for _, f := range run.Packs {
+			found = append(found, packs.Carve(f)...)
+		}
+		if run.isUnnamed || slices.ContainsFunc(run.faults, func(f fault) bool { return !f.file.IsIndex }) {
+			run.unreadable = []pack.Span{{Position: run.From, End: run.To}}
+		}
+	}
+	for _, k := range r.spares() {
+		if run.unreadable != nil && k.Position < run.To && k.End > run.From {
+			found = append(found, k)
+		}
+	}
+	run.readable, err = packs.Assemble(found) // the overlay keeps that index in memory
+	return err
+}
+
+func (o *Node) spareChunks(runs manifest.Runs) func() []pack.Found {
+	return sync.OnceValue(func() (found []pack.Found) {
+		for _, f := range o.UnusedFiles(runs) {
+			if !f.IsIndex {
+				found = append(found, o.Packs.Carve(f)...)
+			}
+		}
+		return found
+	})
+}
+
+// UnusedFiles returns the packs and indexes that none of the runs names.
+func (o *Node) UnusedFiles(runs manifest.Runs) []manifest.File {
+	named := map[string]bool{}
+	for f := range runs.Files {
+		named[pack.Name(f)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(o.packFiles), func(f manifest.File) bool { return named[pack.Name(f)] })
+}
+
+// reportFaults adds findings for the corrupt files of a run. Missing ones count only if they are needed, since a node
+// often stops before it has fetched a file.
+func (r *records) reportFaults(run *storedRun, isNeeded bool) {
+	for _, f := range run.faults {
+		if corrupt, ok := errors.AsType[*commitlog.CorruptError](f.err); ok {
+			r.o.reportPack(&run.Run, f.file, corrupt.Reason)
+		} else if isNeeded {
+			r.o.reportPack(&run.Run, f.file, "the file is missing")
+		}
+	}
+}
+
+func (o *Node) reportPack(run *manifest.Run, f manifest.File, what string) {
+	o.report(FindPack, path.Join(o.dir, pack.Dir, pack.Name(f)), 0, fmt.Sprintf("%s; its run has the positions [%d, %d)", what, run.From, run.To))
+}
+
+// CheckSizes adds findings for the files that have a wrong size, and for missing ones whose records have left the log.
+func (o *Node) CheckSizes(runs manifest.Runs) {
+	for i := range runs {
+		for _, f := range o.Packs.Missing(runs[i : i+1]) {
+			if o.Packs.IsCorrupt(f) {
+				o.reportPack(&runs[i], f, "the file is corrupt")
+			} else if runs[i].From < o.logStart() {
+				o.reportPack(&runs[i], f, "the file is missing")
+			}
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package pack
+
+import (
+	"cmp"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// Files returns all files of this node with their actual sizes, in the order of their numbers.
+func (s *Store) Files() (all []manifest.File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.files {
+		f, _ := parseName(l.name)
+		f.Size = l.size
+		all = append(all, f)
+	}
+	slices.SortFunc(all, func(a, b manifest.File) int { return cmp.Or(a.Compare(b.Number), cmp.Compare(a.Hash, b.Hash)) })
+	return all
+}
+
+// Check reads a whole file. It returns ErrMissing or a *commitlog.CorruptError unless the file is intact.
+func (s *Store) Check(f manifest.File) error {
+	err := s.CopyTo(io.Discard, f)
+	if err == nil && !s.Has(f) {
+		return s.reportCorrupt(f, f.Size, errWrongHash)
+	}
+	return err
+}
+
+// Found is an intact chunk in a pack.
+type Found struct {
+	Chunk
+	File manifest.File
+}
+
+// Carve finds the intact chunks of a pack without an index. It stops where a frame's size is unknown: a search for the
+// next frame could mistake the value of a record for one.
+func (s *Store) Carve(f manifest.File) (found []Found) {
+	var buf buffers
+	for at, ok := s.frameAt(f, 0); ok; at, ok = s.frameAt(f, at.At+at.Stored) {
+		k := Chunk{Frame: at}
+		decoder, err := s.decoder()
+		if err == nil {
+			buf.stored, err = s.readStored(buf.stored, f, at)
+		}
+		if err == nil {
+			buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+chunkBytes)) // a small frame omits its size
+		}
+		if err == nil {
+			buf.batches, k.Span, err = decodeChunk(buf.batches[:0], buf.raw)
+		}
+		if k.Raw = int64(len(buf.raw)); err == nil {
+			found = append(found, Found{k, f})
+		}
+	}
+	return found
+}
+
+// frameAt measures a zstd frame by the headers of its blocks (RFC 8878, section 3.1.1).
+func (s *Store) frameAt(f manifest.File, at int64) (_ Frame, ok bool) {
+	const blockHeaderBytes, checksumBytes, runLengthBlock = 3, 4, 1
+	var h zstd.Header
+	b, err := s.readStored(nil, f, Frame{At: at, Stored: min(f.Size-at, zstd.HeaderMaxSize)})
+	if err != nil || h.Decode(b) != nil || !h.HasCheckSum {
+		return Frame{}, false
+	}
+	end := at + int64(h.HeaderSize)
+	for isLast := false; !isLast; {
+		b, err = s.readStored(b, f, Frame{At: end, Stored: blockHeaderBytes})
+		if err != nil {
+			return Frame{}, false
+		}
+		header := int64(b[0]) | int64(b[1])<<8 | int64(b[2])<<16
+		size := header >> 3
+		if header>>1&3 == runLengthBlock {
+			size = 1
+		}
+		end, isLast = end+blockHeaderBytes+size, header&1 == 1
+	}
+	return Frame{at, end + checksumBytes - at, int64(h.FrameContentSize)}, true
+}
+
+// Survey reads every chunk that the index of a run lists. The error is that of the index.
+func (s *Store) Survey(run *manifest.Run) (found []Found, unreadable []Span, _ error) {
+	var buf buffers
+	for k, err := range s.walk(run, key{}, nil) {
+		if err != nil {
+			return found, unreadable, err
+		}
+		if _, err := s.readChunk(&buf, run, k); err != nil {
+			unreadable = append(unreadable, k.Span)
+		} else {
+			found = append(found, Found{*k, run.Packs[k.Pack]})
+		}
+	}
+	return found, unreadable, nil
+}
+
+// Assemble writes an index for chunks from any packs. They may overlap, so the result is only for Scan.
+func (s *Store) Assemble(found []Found) (manifest.Runs, error) {
+	w, err := s.newWriter(&Task{Pace: func() error { return nil }, NextNumber: func() manifest.Number { return manifest.Number{} }})
+	if err != nil {
+		return nil, err
+	}
+	defer w.discard()
+	slices.SortFunc(found, func(a, b Found) int { // newer packs go first, since older ones may have erased records
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Position, b.Position), b.File.Compare(a.File.Number))
+	})
+	var last Span
+	for i := range found {
+		if k := &found[i]; k.Topic != last.Topic || k.End > last.End {
+			w.refer(k.Chunk, k.File)
+			last = k.Span
+		}
+	}
+	return w.finish(0, math.MaxUint64)
+}
+
+// Retained returns a function that passes on what the rules retain of a batch, with placeholders for erased records.
+func Retained(rules manifest.Rules) func(b *Batch, take func(*Batch)) {
+	return (&filter{rules: rules}).each
+}
