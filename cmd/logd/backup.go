@@ -26,12 +26,15 @@ func backupCommand() cli.Command {
 		Long: `Writes all records that were acknowledged before the backup began, with their offsets, keys,
 headers and times, to a file. 'logd inspect import' makes a new cluster from it, and 'logd
 inspect verify' checks that it is complete. The file has all topics as of one moment, with
-their retention periods, cursors, queues and jobs, or only the one in -topic.
+their retention settings, cursors, queues and jobs, or only the one in -topic.
 
 The cluster keeps working meanwhile. A proxy reads from the leader; to spare it, give the
 -address of a follower. If the server restarts or is behind, the command waits up to -timeout
 for the next record. It needs the permission consume on each topic. If a topic or a record
-cannot be read, it exits with 1 and writes no file.` + manageHelp,
+cannot be read, it exits with 1 and writes no file.
+
+The node keeps the backup's records until it has sent them, even if they are deleted meanwhile.
+That ends if it restarts, its disk is low, records are erased, or the output stalls for ten minutes.` + manageHelp,
 		Examples: `backup -o records.logd
 backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -109,7 +112,7 @@ func inspectExport(ctx context.Context, env cli.Env, o *inspect.Node, file strin
 	}
 	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n%s"+
 		"    This node knows the log to be committed up to entry %d; others may have more.\n",
-		contentsText(backup.NewContents(x.Topics, nil)), o.Cluster, x.Batches, savedConsumersLine(len(x.Consumers)), x.Commit)
+		contentsText(backup.NewContents(x.Topics, x.Consumers)), o.Cluster, x.Batches, savedConsumersLine(len(x.Consumers)), x.Commit)
 	if err == nil && x.Last > x.Through {
 		advice := "If the cluster is lost, export its last leader with -uncommitted."
 		if s.Uncommitted || x.Damaged {
@@ -144,7 +147,7 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			file := fs.String("i", "-", "`file` to read; - is stdin. Default: -")
 			name := fs.String("name", "", "`name` in the node's certificate")
-			withoutAges := fs.Bool("without-ages", false, "do not restore the retention periods of the topics, so that all follow the setting retain")
+			withoutAges := fs.Bool("without-ages", false, "do not restore the retention periods of the topics, so that those without a size limit follow the setting retain")
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, args []string) error {
 				switch {
@@ -221,6 +224,9 @@ func contentsText(c backup.Contents) string {
 		return fmt.Sprintf("%d records in %d topics", c.Records, len(topics))
 	}
 	text := fmt.Sprintf("the records [%d, %d)", topics[0].First, topics[0].Next)
+	if t := topics[0]; t.First < t.Floor {
+		text = fmt.Sprintf("%d of %s", c.Records, text)
+	}
 	if topics[0].Name != record.DefaultTopic {
 		text += " in topic " + topics[0].Name
 	}

@@ -16,6 +16,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
@@ -118,5 +119,70 @@ func TestABackupKeepsJobsInEveryState(t *testing.T) {
 		_, offsets = receive("new")
 		require.Equal(t, []uint64{0, 1, 2, 3, 4, 5}, offsets, "the last record has kept its due time")
 		node.Stop()
+	}
+}
+
+func TestABackupKeepsPinnedRecords(t *testing.T) {
+	t.Parallel()
+	c := clustertest.Start(t, func(o *devcluster.Options) {
+		o.Nodes, o.Heartbeat = 1, 100*time.Millisecond
+		o.Configure = func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+	})
+	node, ctx, files := c.Nodes()[0], t.Context(), t.TempDir()
+	sh, dir, topics := adminShell(t, c, node), node.Config().DataDir, logv1.NewTopicsClient(dialAdmin(t, c, node))
+	receive := func() (receipts []string, values string) {
+		resp, err := topics.Receive(ctx, &logv1.ReceiveRequest{Topic: "t", Queue: "q", MaxRecords: 9})
+		require.NoError(t, err)
+		for _, d := range resp.GetDeliveries() {
+			receipts, values = append(receipts, d.GetReceipt()), values+fmt.Sprintf("%d%s ", d.GetRecord().GetOffset(), d.GetRecord().GetValue())
+		}
+		return receipts, values
+	}
+	backUp := func(command string, args ...string) (file string, _ export.Topic, _ []export.Batch) {
+		file = filepath.Join(files, command)
+		require.NoError(t, os.RemoveAll(file))
+		sh.ok(command+" -o", append([]string{file}, args...)...)
+		h, batches := exporttest.ReadFile(t, file)
+		return file, h.Topics[len(h.Topics)-2], batches
+	}
+	sh.ok("topic create -retain 1s -retain-size 1GiB -keep-unfinished t")
+	sh.ok("produce -topic t a b c d e f")
+	r, _ := receive()
+	_, err := topics.Ack(ctx, &logv1.AckRequest{Topic: "t", Queue: "q", Receipts: []string{r[0], r[3], r[5]}, Action: logv1.AckAction_ACK_ACTION_DONE})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { _, saved, _ := backUp("backup"); return saved.Floor == 6 }, testTimeout, 200*time.Millisecond)
+	onlyPins, _, _ := backUp("backup -topic t")
+	sh.ok("erase -wait")
+	sh.ok("produce -topic t g")
+	all, saved, batches := backUp("backup")
+	require.Equal(t, record.TopicConfig{RetainAge: time.Second, RetainSize: 1 << 30, KeepUnfinished: true}, saved.Config)
+	require.Contains(t, sh.ok("inspect verify", all), "4 records")
+	node.Stop()
+	require.Regexp(t, `present .*\.pack`, sh.ok("inspect list", dir))
+	require.Regexp(t, `packed .*\n +accepted offset 4 of topic t.*\n.*"e"`, sh.ok("inspect dump -records -topic t -offsets 4", dir))
+	_, exported, got := backUp("inspect export -uncommitted", dir)
+	require.Equal(t, saved, exported)
+	require.Equal(t, batches, got)
+
+	requireJobs := func(want string) {
+		sh.ok("inspect verify", dir)
+		require.NoError(t, node.Revive())
+		_, err := c.WaitLeader(ctx)
+		require.NoError(t, err)
+		topics = logv1.NewTopicsClient(dialAdmin(t, c, node))
+		_, again, _ := backUp("backup")
+		require.Equal(t, saved.Config, again.Config)
+		_, values := receive()
+		require.Equal(t, want, values)
+		node.Stop()
+	}
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "raft", "packs")))
+	require.Contains(t, sh.ok("recover -dry-run", dir), `This node lacks the records [1, 6) of topic "t"`)
+	sh.ok("recover -yes -accept-damage", dir)
+	requireJobs("6g ")
+	for file, want := range map[string]string{onlyPins: "1b 2c 4e ", filepath.Join(files, "inspect export -uncommitted"): "1b 2c 4e 6g "} {
+		require.NoError(t, os.RemoveAll(dir))
+		sh.ok("inspect import -name node1 -i", file, dir)
+		requireJobs(want)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
 func inspectListCommand() cli.Command {
@@ -82,7 +82,6 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 	end := "absent"
 	if e := d.DurableEnd; e != nil {
 		end = fmt.Sprintf("entry %d of term %d, segment %s up to %d", e.Index, e.Term, e.Segment, e.Place)
-}
 	}
 	word := positionWord(d.Topics != nil)
 	facts := []cli.Fact{
@@ -104,10 +103,10 @@ func writeListing(env cli.Env, d *inspect.Listing) error {
 	if d.Format > 0 {
 		facts = append(facts, cli.Fact{Name: "Format", Value: fmt.Sprint(d.Format)})
 	}
-if p := d.Packs; p != nil {
-facts = append(facts, cli.Fact{Name: "Packed", Value: fmt.Sprintf("below position %d, in %d runs", p.Position, len(p.Runs))})
-}
-facts = append(facts, scrubFacts(d.Scrub)...)
+	if p := d.Packs; p != nil {
+		facts = append(facts, cli.Fact{Name: "Packed", Value: fmt.Sprintf("below position %d, in %d runs", p.Position, len(p.Runs))})
+	}
+	facts = append(facts, scrubFacts(d.Scrub)...)
 	if d.TopicsError != "" {
 		facts = append(facts, cli.Fact{Name: "Topics", Value: "unknown: " + d.TopicsError})
 	}
@@ -137,9 +136,9 @@ facts = append(facts, scrubFacts(d.Scrub)...)
 		checkpoints.Add(c.File, c.Index, c.Term, c.Next, c.Bytes, c.Verified, strings.Join(c.Servers, ", "))
 	}
 	tables := []*cli.Rows{segments, offsets, checkpoints}
-if d.Packs != nil {
-tables = append(tables, packRows(d.Packs))
-}
+	if d.Packs != nil {
+		tables = append(tables, packRows(d.Packs))
+	}
 	if d.Tables != nil {
 		rows := cli.NewRows("TABLE", "ROWS")
 		for _, t := range d.Tables {
@@ -171,16 +170,16 @@ tables = append(tables, packRows(d.Packs))
 }
 
 func packRows(p *inspect.Packs) *cli.Rows {
-rows := cli.NewRows("RUN", "BYTES", "STATE", "PACK OR INDEX")
-for _, run := range p.Runs {
-for _, f := range run.Files {
-rows.Add(fmt.Sprintf("[%d, %d)", run.First, run.Next), f.Bytes, f.State, f.File)
-}
-}
-for _, f := range p.Unused {
-rows.Add(nil, f.Bytes, f.State, f.File)
-}
-return rows
+	rows := cli.NewRows("RUN", "BYTES", "STATE", "PACK OR INDEX")
+	for _, run := range p.Runs {
+		for _, f := range run.Files {
+			rows.Add(fmt.Sprintf("[%d, %d)", run.First, run.Next), f.Bytes, f.State, f.File)
+		}
+	}
+	for _, f := range p.Unused {
+		rows.Add(nil, f.Bytes, f.State, f.File)
+	}
+	return rows
 }
 
 func inspectVerifyCommand() cli.Command {
@@ -225,11 +224,11 @@ func inspectVerify(ctx context.Context, env cli.Env, o *inspect.Node, format cli
 		err = cli.WriteJSON(env.Stdout, out)
 	} else {
 		writeFindings(env, out.Damage)
-writeLosses(env.Stdout, out.Lost)
-if out.Packs > 0 {
-fmt.Fprintf(env.Stdout, "Packs: %d files, %d bytes\n", out.Packs, out.PackBytes)
-}
-if out.Warning != "" {
+		writeLosses(env.Stdout, out.Lost)
+		if out.Packs > 0 {
+			fmt.Fprintf(env.Stdout, "Packs: %d files, %d bytes\n", out.Packs, out.PackBytes)
+		}
+		if out.Warning != "" {
 			fmt.Fprintf(env.Stdout, "Warning: %s\n", out.Warning)
 		}
 		if out.Refused != "" {
@@ -244,9 +243,9 @@ if out.Warning != "" {
 }
 
 func writeLosses(w io.Writer, lost []offline.Loss) {
-for _, l := range lost {
-fmt.Fprintf(w, "This node lacks %s.\n", l)
-}
+	for _, l := range lost {
+		fmt.Fprintf(w, "This node lacks %s.\n", l)
+	}
 }
 
 // writeFindings prints the corruption for people.
@@ -342,10 +341,11 @@ func writeEntry(w io.Writer, format cli.Format, e *inspect.Entry) error {
 		return json.NewEncoder(w).Encode(e)
 	}
 	detail := strings.TrimSpace(strings.Join([]string{e.Says, strings.Join(e.Servers, ", "), e.Error}, " "))
-if e.Type == inspect.TypePacked {
-fmt.Fprintf(w, "%-10d %-6s %-14s %-30s %-10s %-9d %-8s %s\n", e.Index, "-", e.Type, e.Time, "-", e.Bytes, "-", e.Segment)
-} else {
-fmt.Fprintf(w, "%-10d %-6d %-14s %-30s %-10d %-9d %-8s %s@%d\n", e.Index, e.Term, e.Type, e.Time, e.Commit, e.Bytes, e.CRC, e.Segment, e.Place)
+	if e.Type == inspect.TypePacked {
+		fmt.Fprintf(w, "%-10d %-6s %-14s %-30s %-10s %-9d %-8s %s\n", e.Index, "-", e.Type, e.Time, "-", e.Bytes, "-", e.Segment)
+	} else {
+		fmt.Fprintf(w, "%-10d %-6d %-14s %-30s %-10d %-9d %-8s %s@%d\n", e.Index, e.Term, e.Type, e.Time, e.Commit, e.Bytes, e.CRC, e.Segment, e.Place)
+	}
 	if detail != "" {
 		fmt.Fprintf(w, "    %s\n", detail)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -161,4 +162,56 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 		}
 		require.EqualValues(t, outputs, call(export.AddItem(nil, plan.Consumers[0])).ok(t)[0].Next)
 	}
+}
+
+func TestABackupOutlastsDeletions(t *testing.T) {
+	for format := 1; format <= 3; format++ {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
+			r, topics := startTopics(t, backupPolicy), []string{"default", "gone"}[:min(format, 2)]
+			var want []string
+			for i := range 4 {
+				for _, topic := range topics {
+					r.fill(topic, "x")
+					want = append(want, fmt.Sprintf("%s %d+1", topic, i))
+				}
+				if format == 3 && i == 1 {
+					require.NoError(t, r.real.Upgrade(r.ctx))
+					r.real.Packer().FlushSoon()
+					require.Eventually(t, func() bool { return r.real.Topics().View().Packed > 0 }, testTimeout, time.Millisecond)
+				}
+			}
+			require.Equal(t, format, r.real.Topics().Format())
+			all, one, last := r.planBackup("").ok(t), r.planBackup("default").ok(t), r.planBackup(topics[len(topics)-1]).ok(t)
+			require.NoError(t, r.real.Checkpoint())
+			require.NoError(t, r.real.SetLowest(r.ctx, 8))
+			if format > 1 {
+				require.NoError(t, r.real.DeleteTopic(r.ctx, "gone", 0))
+			}
+			require.Eventually(t, func() bool { return len(r.real.Topics().View().Runs) == 0 }, testTimeout, time.Millisecond)
+			require.Equal(t, want, r.fetchBackup(all).ok(t))
+			require.Len(t, r.fetchBackup(last).ok(t), 4)
+			one.Topics[0].First = 3
+			require.Equal(t, []string{"default 3+1"}, r.fetchBackup(one).ok(t), "it resumes")
+			require.ErrorAs(t, r.fetchBackup(one).refusal(t), new(apierr.OutOfRange), "a finished backup holds nothing")
+		})
+	}
+}
+
+func TestAnErasureEndsOnlyTheBackupsThatLackRecords(t *testing.T) {
+	r := startTopics(t, backupPolicy)
+	require.NoError(t, r.real.Upgrade(r.ctx))
+	r.fill("a", "x")
+	r.fill("b", "x")
+	unchanged := r.planBackup("").ok(t)
+	r.fill("trimmed", "x")
+	changed := r.planBackup("").ok(t)
+	require.NoError(t, r.real.TrimTopic(r.ctx, "trimmed", 0, 1))
+	purge := call(r.real.Erase(r.ctx, "", manifest.Erase{})).ok(t)
+	require.Eventually(t, func() bool { return r.real.Packer().Status().Purged >= purge }, testTimeout, time.Millisecond)
+	require.Equal(t, []string{"a 0+1", "b 0+1"}, r.fetchBackup(unchanged).ok(t))
+	require.ErrorAs(t, r.fetchBackup(changed).refusal(t), new(apierr.OutOfRange))
+
+	require.NoError(t, r.real.CreateTopic(r.ctx, "sized", record.TopicConfig{RetainSize: 1 << 30}, 0))
+	require.ErrorContains(t, r.planBackup("").err, `cannot save topic "sized"`, "a released program would drop the setting")
+	r.planBackup("a").ok(t)
 }

@@ -143,8 +143,8 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	if err := export.Narrow(b.topics, b.From, b.To); err != nil {
 		return false, err
 	}
-	b.records = export.Records(b.topics)
 	b.header, err = newHeader(b.plan, b.topics)
+	b.records = export.Records(b.topics, b.header.Consumers...)
 	b.plan.Consumers = nil // the node does not need them back
 	return false, err
 }
@@ -152,7 +152,7 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 func exportTopic(t *nodev1.BackupTopic) export.Topic {
 	return export.Topic{
 		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
-		Config: apiconf.FromNode(t), ID: t.GetId(),
+		Config: apiconf.FromNode(t), ID: t.GetId(), Floor: record.Offset(t.GetFloor()),
 	}
 }
 
@@ -174,7 +174,8 @@ func newHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header,
 func (b *job) remaining() *nodev1.BackupPlan {
 	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.sentPosition))
 	for i, t := range b.plan.GetTopics() {
-		t.First, t.Next = uint64(b.topics[i].First), uint64(b.topics[i].Next)
+		first, next := b.topics[i].Span(b.header.Consumers)
+		t.First, t.Next = uint64(first), uint64(next)
 		if b.out != nil {
 			t.First = uint64(b.out.Next(t.GetName()))
 		}
@@ -203,7 +204,7 @@ func (b *job) stream(ctx context.Context, w io.Writer) (transient bool, err erro
 			return false, io.ErrUnexpectedEOF // records of the plan are missing
 		case isDeleted(err):
 			// If nothing is written yet, the backup can start again with a new plan, unless From is set.
-			return b.out == nil && b.From == 0, fmt.Errorf("records were deleted before the backup read them; run it again: %w", err)
+			return b.out == nil && b.From == 0, deletedError(err)
 		case err != nil:
 			return b.isTransient(err), err
 		}
@@ -227,6 +228,11 @@ func isDeleted(err error) bool {
 	return reason == apierr.ReasonOutOfRange || reason == apierr.ReasonTopicNotFound
 }
 
+func deletedError(cause error) error {
+	return fmt.Errorf("records were deleted before the backup read them; run it again: %w. A node stops keeping them for a backup "+
+		"after a restart or a failover, on a low disk, for an erasure, or if the output stalls for ten minutes", cause)
+}
+
 func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
 	if b.out == nil {
 		b.header.Cluster = b.plan.GetClusterId() // a legacySource learns it only from its stream
@@ -238,10 +244,13 @@ func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err 
 		e := export.Batch{
 			Topic: r.GetTopic(), FirstOffset: record.Offset(r.GetFirstOffset()), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords(),
 		}
-		if err := b.out.Batch(&e); err != nil {
+		written, err := b.out.Select(e) // below a floor, the node also sends finished jobs that its files still have
+		if errors.Is(err, export.ErrGap) {
+			return deletedError(err)
+		} else if err != nil {
 			return err
 		}
-		b.written += uint64(e.Count)
+		b.written += written
 		b.Progress(b.written)
 	}
 	b.sentPosition = max(b.sentPosition, record.Position(resp.GetPosition()))

@@ -32,6 +32,7 @@ type Topic struct {
 	First record.Offset `json:"first_offset"`
 	Next  record.Offset `json:"next_offset"`
 	cli.TopicConfig
+	Floor record.Offset `json:"floor_offset,omitempty"` // below it, the backup has only the records of jobs
 }
 
 // Consumer describes a cursor or a queue of a backup or a stopped node.
@@ -51,9 +52,9 @@ type Consumer struct {
 
 // NewContents converts the topics, cursors and queues of a backup.
 func NewContents(topics []export.Topic, consumers []export.Consumer) Contents {
-	c := Contents{Consumers: NewConsumers(consumers), Records: export.Records(topics)}
+	c := Contents{Consumers: NewConsumers(consumers), Records: export.Records(topics, consumers...)}
 	for _, t := range topics {
-		c.Topics = append(c.Topics, Topic{t.Name, t.First, t.Next, cli.NewTopicConfig(t.Config)})
+		c.Topics = append(c.Topics, Topic{t.Name, t.First, t.Next, cli.NewTopicConfig(t.Config), t.Floor})
 	}
 	return c
 }
@@ -126,7 +127,7 @@ func Precheck(r io.Reader) error {
 type RestoreOptions struct {
 	DataDir     string               // absent or empty
 	Name        string               // in the node's certificate
-	WithoutAges bool                 // all topics follow the cluster's retention
+	WithoutAges bool                 // drop the topics' retention periods
 	Progress    func(records uint64) // receives the number restored so far
 }
 

@@ -61,7 +61,7 @@ func (s pagedSource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream
 	if err != nil {
 		return nil, err
 	}
-	head := &nodev1.BackupPlan{ClusterId: plan.GetClusterId(), Begin: plan.GetBegin(), End: plan.GetEnd()}
+	head := &nodev1.BackupPlan{ClusterId: plan.GetClusterId(), Begin: plan.GetBegin(), End: plan.GetEnd(), Hold: plan.GetHold()}
 	w := pages.NewWriter(head, int(s.pageBytes), func(page *nodev1.BackupPlan) error {
 		return stream.Send(&nodev1.FetchBackupRequest{Plan: page, WaitMs: s.waitMs})
 	})

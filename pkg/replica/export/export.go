@@ -51,6 +51,8 @@ import (
 //
 //	queue  2 | the message of entry.Progress.RowFields
 //	page   3 | the message of jobs.Page.Fields; one or more cover the queue's offsets from 0 to Next
+//
+// Below the Floor of a topic, the batches cover exactly the offsets of its queues' jobs.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
@@ -213,7 +215,7 @@ func (x *Writer) Batch(e *Batch) error {
 	return x.write(b)
 }
 
-// Next returns the offset after the last batch of a topic of the header.
+// Next returns the next offset that a topic of the header needs, or its end.
 func (x *Writer) Next(topic string) record.Offset { return x.remaining[x.topicNumbers[topic]].First }
 
 // Batches returns how many batches were written.

@@ -8,7 +8,7 @@ import (
 // needsRow reports whether version 2 would lose a property of t.
 func needsRow(t Topic) bool {
 	f := entry.Fields{Rest: entry.AppendTopicConfig(nil, t.Config)}
-	return f.TopicConfig() != t.Config
+	return f.TopicConfig() != t.Config || t.Floor != 0
 }
 
 func appendLegacyTopic(b []byte, t Topic) []byte {

@@ -16,6 +16,8 @@ type Topic struct {
 	First, Next record.Offset // the export has the records [First, Next)
 	Config      record.TopicConfig
 	ID          uint64 // an import keeps it, since consumers store it beside their offsets
+	// Below Floor, the export has only the records for which one of its queues has a job. 0: the topic pins no records.
+	Floor record.Offset
 }
 
 // Narrow limits a single topic to the offsets [from, to), or returns an error if the topic lacks some of them. A lower
@@ -39,7 +41,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 	if first < t.First || first > next || next > t.Next {
 		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", requested, t.First, t.Next)
 	}
-	t.First, t.Next = first, next
+	t.First, t.Next, t.Floor = first, next, min(t.Floor, next)
 	return nil
 }
 
@@ -47,7 +49,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 // every logd reads, if that loses nothing.
 func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics, Consumers: fitConsumers(topics, consumers)}
-	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Config.NonZero() == 0 && h.Consumers == nil {
+	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Config.NonZero() == 0 && topics[0].Floor == 0 && h.Consumers == nil {
 		h.First, h.Topics = topics[0].First, nil
 	}
 	return h
@@ -62,10 +64,13 @@ func (h Header) Contents(next uint64) []Topic {
 	return []Topic{{Name: record.DefaultTopic, First: h.First, Next: record.Offset(next), ID: record.DefaultTopicID}}
 }
 
-// Records returns how many records the topics have together.
-func Records(topics []Topic) (n uint64) {
+// Records returns how many records the topics have together, with those that the consumers pin.
+func Records(topics []Topic, consumers ...Consumer) (n uint64) {
 	for _, t := range topics {
-		n += uint64(t.Next - t.First)
+		n += uint64(t.Next - max(t.First, t.Floor))
+		for _, r := range t.pinned(consumers) {
+			n += uint64(r.to - r.from)
+		}
 	}
 	return n
 }
@@ -86,6 +91,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 3, &t.First)
 	row.Int(c, 4, &t.Next)
 	row.Message(c, 5, &t.Config, entry.TopicConfigFields)
+	row.Int(c, 6, &t.Floor)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {
@@ -124,9 +130,9 @@ func (x *Reader) readTopic() (t Topic, _ error) {
 
 // tally checks the batches of an export against its header, for both the writer and the reader.
 type tally struct {
-	hasTopics bool    // from version 2 on
-	remaining []Topic // the offsets that are still to come in each topic
-	next      uint64  // the value that the export's end holds: an offset or, with topics, the number of records
+	hasTopics bool // from version 2 on
+	remaining []pendingTopic
+	next      uint64 // the value that the export's end holds: an offset or, with topics, the number of records
 	batches   uint64
 }
 
@@ -139,10 +145,10 @@ func newTally(h Header) (tally, error) {
 			return c, err
 		case t.Name <= prevName:
 			return c, fmt.Errorf("topic %q follows %q", t.Name, prevName)
-		case t.First > t.Next || t.Config.Check() != nil || c.hasTopics && t.Next > math.MaxInt64:
+		case max(t.First, t.Floor) > t.Next || t.Config.Check() != nil || c.hasTopics && t.Next > math.MaxInt64:
 			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the %v", t.Name, t.First, t.Next, t.Config)
 		}
-		c.remaining, prevName = append(c.remaining, t), t.Name
+		c.remaining, prevName = append(c.remaining, newPendingTopic(t, h.Consumers)), t.Name
 	}
 	return c, h.checkConsumers()
 }
@@ -158,8 +164,11 @@ func (c *tally) add(number uint32, e *Batch) error {
 		return fmt.Errorf("offset %d where %d must come next in topic %q", e.FirstOffset, t.First, t.Name)
 	case count > t.Next-t.First:
 		return fmt.Errorf("%d records at offset %d, but topic %q ends at %d", count, t.First, t.Name, t.Next)
+	case count > t.consecutive(count):
+		return fmt.Errorf("%d records at offset %d, but the jobs of topic %q pin fewer", count, t.First, t.Name)
 	}
-	t.First, c.next, c.batches = t.First+count, c.next+uint64(count), c.batches+1
+	t.advance(count)
+	c.next, c.batches = c.next+uint64(count), c.batches+1
 	return nil
 }
 

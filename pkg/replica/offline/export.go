@@ -85,7 +85,11 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 		return err
 	}
 	for _, t := range x.topics {
-		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID})
+		saved := export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID}
+		if t.HasPins() {
+			saved.First, saved.Floor = min(t.Pins.From, t.Next), min(t.Pins.To, t.Next)
+		}
+		x.Topics = append(x.Topics, saved)
 		x.Consumers = append(x.Consumers, t.Consumers...)
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
@@ -155,21 +159,19 @@ func (x *exporter) write(w io.Writer) error {
 	}
 	missing := make(map[uint64]export.Topic, len(x.Topics))
 	for _, t := range x.Topics {
-		if t.First < t.Next {
+		if out.Next(t.Name) < t.Next {
 			missing[t.ID] = t
 		}
 	}
 	visit := retainedOnly(x.records.rules(erased), func(b *pack.Batch) error {
-		t := missing[b.Topic] // without offsets if the topic is complete or not asked for
-		first, next := max(t.First, b.First), min(t.Next, b.Next())
-		if first >= next {
+		t, ok := missing[b.Topic]
+		if !ok {
 			return nil
 		}
-		if next == t.Next {
+		_, err := out.Select(export.Batch{Topic: t.Name, FirstOffset: b.First, Count: b.Count, Timestamp: b.Timestamp, Records: b.Records})
+		if out.Next(t.Name) == t.Next {
 			delete(missing, t.ID)
 		}
-		records := record.Slice(b.Records, uint64(first-b.First), uint64(next-b.First))
-		err := out.Batch(&export.Batch{Topic: t.Name, FirstOffset: first, Count: uint32(next - first), Timestamp: b.Timestamp, Records: records})
 		if err == nil && len(missing) == 0 {
 			return errStopWalk
 		}

@@ -37,7 +37,7 @@ type Import struct {
 	Dir     string // the replica's, within it
 	Name    string // the certificate name of the node
 	Cluster string // uuid of the new cluster
-	// WithoutAges makes all topics follow the cluster's retention.
+	// WithoutAges drops the topics' retention periods.
 	WithoutAges  bool
 	Now          time.Time                  // for ImportResult.Expired
 	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
@@ -77,7 +77,9 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 		if im.WithoutAges {
 			t.Config.RetainAge = 0
 		}
-		ages[t.Name] = t.Config.RetainAge
+		if !t.Config.KeepUnfinished { // otherwise only finished jobs expire
+			ages[t.Name] = t.Config.RetainAge
+		}
 	}
 	out.Expired = map[string]uint64{}
 	dir := path.Join(im.Home, im.Dir)
@@ -98,7 +100,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	}
 	err = runGuarded(func(fail func(error)) error {
 		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
-			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired}
+			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}}
 			return i.run(out.NodeID)
 		})
 	})
@@ -123,6 +125,8 @@ type importer struct {
 
 	ages    map[string]time.Duration // by topic
 	expired map[string]uint64        // ImportResult.Expired
+	filled  map[string]record.Offset // the next offset of each topic with pinned records
+	newest  int64                    // the time of the last batch
 
 	data    []byte // batches of the entry being gathered
 	batches int
@@ -162,7 +166,7 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.finishEntry, i.createConsumers, i.flush, i.checkpoint} {
+	for _, step := range []func() error{i.skipToFloors, i.finishEntry, i.createConsumers, i.endFills, i.flush, i.checkpoint} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -243,6 +247,12 @@ func (i *importer) createTopics() error {
 		if err := i.append(entry.ChangeTopic(c)); err != nil {
 			return err
 		}
+		if t.First < t.Floor {
+			i.filled[t.Name] = t.First
+			if err := i.append(entry.ChangeKeep(entry.Keep{Op: entry.BeginFill, Topic: t.Name, To: entry.Boundary{Offset: t.Floor}})); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -252,7 +262,21 @@ func (i *importer) add(b *export.Batch) error {
 	if age := i.ages[b.Topic]; age > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > age {
 		i.expired[b.Topic] += uint64(b.Count)
 	}
-	h := entry.Batch{Count: b.Count, Timestamp: b.Timestamp, Parts: []record.Part{{Topic: b.Topic, Count: b.Count, Records: b.Records}}}
+	i.newest = b.Timestamp
+	if _, hasPins := i.filled[b.Topic]; hasPins {
+		if err := i.skipTo(b.Topic, b.FirstOffset); err != nil {
+			return err
+		}
+		i.filled[b.Topic] = b.FirstOffset + record.Offset(b.Count)
+	}
+	if err := i.addPart(record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records}); err != nil || i.im.Progress == nil {
+		return err
+	}
+	return i.im.Progress(i.x.Reached() - uint64(i.x.Header.First))
+}
+
+func (i *importer) addPart(p record.Part) error {
+	h := entry.Batch{Count: p.Count, Timestamp: i.newest, Parts: []record.Part{p}}
 	if i.batches > 0 && len(i.data)+h.Size() > entry.FullBytes {
 		if err := i.finishEntry(); err != nil {
 			return err
@@ -260,10 +284,37 @@ func (i *importer) add(b *export.Batch) error {
 	}
 	i.data = entry.AppendParts(i.data, &h)
 	i.batches++
-	if i.im.Progress != nil {
-		return i.im.Progress(i.x.Reached() - uint64(i.x.Header.First))
+	return nil
+}
+
+// skipTo adds holes for the finished jobs between pinned records.
+func (i *importer) skipTo(topic string, offset record.Offset) error {
+	for hole := range entry.Holes(topic, i.filled[topic], offset) {
+		if err := i.addPart(hole); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// skipToFloors completes the topics that have only pinned records.
+func (i *importer) skipToFloors() (err error) {
+	for _, t := range i.x.Header.Topics {
+		if t.First < t.Floor && err == nil {
+			err = i.skipTo(t.Name, t.Floor)
+		}
+	}
+	return err
+}
+
+// endFills leaves the pinned records to the restored queues.
+func (i *importer) endFills() (err error) {
+	for _, t := range i.x.Header.Topics {
+		if t.First < t.Floor && err == nil {
+			err = i.append(entry.ChangeKeep(entry.Keep{Op: entry.EndFill, Topic: t.Name}))
+		}
+	}
+	return err
 }
 
 // finishEntry turns the gathered batches into an entry.

@@ -94,6 +94,10 @@ func (s *lossSearch) observe(b *pack.Batch) error {
 	if last.Topic = b.Topic; last.Next() < b.First {
 		if t, ok := s.m.TopicByID(b.Topic); ok {
 			isOldest := !isKnown || last.Position < t.Floor && last.PositionAfter() <= t.Floor
+			if isOldest && t.HasPins() && t.Pins.To < b.First { // the state has the offset at the floor, which must stay readable
+				s.gaps = append(s.gaps, Loss{t.Name, last.Next(), t.Pins.To, true, last, t.Floor})
+				last.First, last.Position, last.Count, isOldest = t.Pins.To, t.Floor, 0, false
+			}
 			s.gaps = append(s.gaps, Loss{t.Name, last.Next(), b.First, isOldest, last, b.Position})
 		}
 	}

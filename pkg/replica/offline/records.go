@@ -114,7 +114,9 @@ func (r *records) walkChunks(runs manifest.Runs, from, to record.Position, wants
 		if b.Position < end { // salvaged chunks overlap
 			b = new(*b)
 			n := uint32(end - b.Position)
-			b.Records = record.Slice(b.Records, uint64(n), uint64(b.Count))
+			if len(b.Records) > 0 {
+				b.Records = record.Slice(b.Records, uint64(n), uint64(b.Count))
+			}
 			b.First, b.Position, b.Count = b.First+record.Offset(n), end, b.Count-n
 		}
 		end, err = b.PositionAfter(), cmp.Or(r.progress(b.Index, r.through), visit(b))
@@ -243,7 +245,7 @@ func retainedOnly(rules manifest.Rules, visit visitor) visitor {
 	retained := pack.Retained(rules)
 	return func(b *pack.Batch) (err error) {
 		retained(b, func(piece *pack.Batch) {
-			if err == nil && len(piece.Records) > 0 {
+			if err == nil {
 				err = visit(piece)
 			}
 		})

@@ -89,7 +89,7 @@ func (p *repacker) prepare() (entries [][]byte, _ error) {
 			entries = append(entries, entry.Erase(&manifest.Erase{Topic: l.after.Topic, Ranges: []manifest.Range{offsets}}))
 		}
 	}
-	slices.SortFunc(p.filler.waiting, func(a, b Loss) int { return cmp.Compare(a.after.Position, b.after.Position) })
+	slices.SortFunc(p.filler.waiting, func(a, b Loss) int { return cmp.Compare(a.after.PositionAfter(), b.after.PositionAfter()) })
 	for _, f := range append(p.o.Packs.Files(), manifest.File{Number: p.m.Manifest().Last}) {
 		if f.Term == p.last.Term { // of an interrupted rebuild (S4)
 			p.last.Counter = max(p.last.Counter, f.Counter)
@@ -161,14 +161,21 @@ const placeholdersPerBatch = 1000
 
 // fill uses the positions [from, to). It returns false once yield has, or after it has yielded an error.
 func (f *filler) fill(from, to record.Position, yield func(*pack.Batch, error) bool) bool {
-	for ; len(f.waiting) > 0 && f.waiting[0].after.PositionAfter() < to; f.waiting = f.waiting[1:] {
-		i, _ := slices.BinarySearchFunc(f.open, f.waiting[0], func(a, b Loss) int { return cmp.Compare(a.before, b.before) })
-		f.open = slices.Insert(f.open, i, f.waiting[0])
-	}
-	for from < to && len(f.open) > 0 {
+	for from < to {
+		for ; len(f.waiting) > 0 && f.waiting[0].after.PositionAfter() <= from; f.waiting = f.waiting[1:] {
+			i, _ := slices.BinarySearchFunc(f.open, f.waiting[0], func(a, b Loss) int { return cmp.Compare(a.before, b.before) })
+			f.open = slices.Insert(f.open, i, f.waiting[0])
+		}
+		until := to
+		if len(f.waiting) > 0 {
+			until = min(to, f.waiting[0].after.PositionAfter())
+		}
+		if len(f.open) == 0 {
+			from = until
+			continue
+		}
 		l := &f.open[0]
-		from = max(from, l.after.PositionAfter())
-		count := min(uint64(l.Next-l.First), uint64(to-from), placeholdersPerBatch)
+		count := min(uint64(l.Next-l.First), uint64(until-from), placeholdersPerBatch)
 		l.after.Timestamp++ // equal times would make the batches one atomic batch
 		b := pack.Batch{Topic: l.after.Topic, BytesBefore: l.after.BytesBefore, Batch: record.Batch{
 			First: l.First, Position: from, Count: uint32(count), Timestamp: l.after.Timestamp,

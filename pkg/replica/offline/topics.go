@@ -179,7 +179,9 @@ func (s lowestSearch) observe(id uint64, at record.Position, first record.Offset
 func floorOf(topics []Topic) record.Position {
 	floor := record.Position(math.MaxUint64)
 	for i := range topics {
-		if topics[i].HasRecords() {
+		if topics[i].HasPins() {
+			floor = min(floor, topics[i].Pins.Floor)
+		} else if topics[i].HasRecords() {
 			floor = min(floor, topics[i].Floor)
 		}
 	}

@@ -1,0 +1,270 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/pages"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+	"github.com/logd-io/logd/pkg/server/internal/read"
+)
+
+const (
+	// backupReadBytes is how much a backup reads for one message.
+	backupReadBytes = 256 << 10
+	// backupBatches limits the batches in one message, because their topic names may be larger than their records.
+	backupBatches = 8192
+	// messageMemory covers the records of a message and their encoded copy. Its last batch can have 1 MiB.
+	messageMemory = 2 * (backupReadBytes + 1<<20)
+	// In packs, a scanner keeps up to a chunk of each topic.
+	chunkMemory, maxScanMemory = 1 << 20, 32 << 20
+	// A stream that skips other records looks at the clock every skipPositions, and reports its position after skipTime.
+	skipPositions = 1 << 16
+	skipTime      = 100 * time.Millisecond
+	// memoryTurn is how long a stream keeps its scanner while other streams wait for memory.
+	memoryTurn = time.Second
+)
+
+// permit refuses a caller that may not consume each of the topics.
+func (b *backupStream) permit(topics iter.Seq[*nodev1.BackupTopic]) error {
+	for t := range topics {
+		granted, err := b.by.PermitSelected(t.GetName(), "backup")
+		if err != nil {
+			return err
+		}
+		if b.rulesChanged == nil { // the first check used the oldest rules
+			b.rulesChanged = granted.Grant.Changed()
+		}
+	}
+	return nil
+}
+
+// FetchBackup sends the records of a plan, in at least one message.
+func (s *Service) FetchBackup(req *nodev1.FetchBackupRequest, rest pages.Source[nodev1.FetchBackupRequest], stream grpc.ServerStream) error {
+	plan := req.GetPlan()
+	b := &backupStream{
+		s: s, by: call.CallerOf(stream.Context()), missing: map[uint64]*nodev1.BackupTopic{},
+		position: record.Position(plan.GetBegin()), stopPosition: record.Position(plan.GetEnd()),
+	}
+	err := b.permit(slices.Values(plan.GetTopics())) // before any wait
+	switch cluster := s.Progress.ClusterID(); {
+	case err != nil:
+		return err
+	case cluster == "":
+		return apierr.Draining{} // the node may be about to join a cluster
+	case cluster != plan.GetClusterId():
+		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %s, but the backup belongs to %.40q", cluster, plan.GetClusterId())}
+	}
+	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
+		if _, err := s.Progress.AwaitPosition(ctx, record.Position(plan.GetEnd()), progress.WaitOf(req.GetWaitMs())); err != nil {
+			return err
+		}
+		b.hold, b.memory = s.holds.join(plan.GetHold()), membudget.From(ctx).Reserve(membudget.Streams)
+		defer b.memory.Release()
+		err := pages.Each(req, rest, b.add)
+		defer func() { s.holds.leave(b.hold, err == nil) }()
+		for err == nil {
+			select {
+			case <-ctx.Done():
+				err = context.Cause(ctx)
+			case <-b.rulesChanged:
+				b.rulesChanged = nil
+				err = b.permit(maps.Values(b.missing))
+			default:
+				if err = b.send(ctx, snd); len(b.missing) == 0 {
+					return err
+				}
+			}
+		}
+		return err
+	})
+}
+
+// backupStream is the state of one FetchBackup.
+type backupStream struct {
+	s                      *Service
+	by                     call.Caller
+	rulesChanged           <-chan struct{} // closed when the access rules change after a check
+	position, stopPosition record.Position
+	hold                   *hold                 // nil: this node has none for the plan
+	scanner                *catalog.Scanner      // nil: it has no memory
+	memory                 membudget.Reservation // of the scanner and its messages
+	reservedAt             time.Time
+	missing                map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
+	only                   catalog.Topic                  // the plan's only topic, for as long as it can be read by offset; otherwise zero
+}
+
+// add adds a page of the plan. It checks that each topic id matches its name, since permissions are checked by name but
+// records are read by id. The catalog and the hold thus bound what the stream holds, however many pages come.
+func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
+	topics := page.GetPlan().GetTopics()
+	if err := b.permit(slices.Values(topics)); err != nil {
+		return err
+	}
+	for _, want := range topics {
+		if want.GetFirst() >= want.GetNext() {
+			continue
+		}
+		t, err := b.s.Catalog.Find(want.GetName())
+		if err != nil && !errors.Is(err, catalog.ErrNotFound) {
+			return err
+		}
+		if err != nil || t.ID != want.GetId() { // this node has reached the topic's records, so it is not merely behind
+			if t = (catalog.Topic{}); b.hold == nil || b.hold.names[want.GetId()] != want.GetName() || want.GetName() == "" {
+				return deletedTopicError(want)
+			}
+		}
+		b.missing[want.GetId()] = &nodev1.BackupTopic{Name: want.GetName(), First: want.GetFirst(), Next: want.GetNext(), Floor: want.GetFloor()}
+		if b.only = t; len(b.missing) > 1 || want.GetFirst() < want.GetFloor() {
+			b.only = catalog.Topic{}
+		}
+	}
+	return nil
+}
+
+func deletedTopicError(t *nodev1.BackupTopic) error {
+	return apierr.TopicNotFound{Topic: t.GetName(), Why: "it was deleted during the backup"}
+}
+
+// send sends the next message.
+func (b *backupStream) send(ctx context.Context, snd *call.Sender) (err error) {
+	var r read.Buffer
+	defer r.Free() // sending encodes a copy
+	resp := new(nodev1.FetchBackupResponse)
+	switch {
+	case len(b.missing) == 0:
+	case b.only.ID != 0:
+		err = b.readTopic(ctx, resp, &r)
+	case b.position >= b.stopPosition:
+		err = b.explainGap(slices.Min(slices.Collect(maps.Keys(b.missing))))
+	default:
+		err = b.readAll(ctx, resp)
+	}
+	if err != nil || len(resp.Batches) == 0 && len(b.missing) > 0 && b.scanner == nil {
+		return err
+	}
+	resp.Position = uint64(b.position)
+	return snd.Send(resp)
+}
+
+// readTopic reads a single topic without the log's other records. Only a scanner finds those below the topic's floor.
+func (b *backupStream) readTopic(ctx context.Context, resp *nodev1.FetchBackupResponse, r *read.Buffer) error {
+	if err := r.Reserve(ctx, backupReadBytes); err != nil {
+		return err
+	}
+	t := b.only
+	batches, err := r.Read(b.s.Catalog, t, record.Offset(b.missing[t.ID].GetFirst()), backupReadBytes)
+	if _, findErr := b.s.Catalog.FindID(t.ID); errors.As(err, new(*commitlog.OutOfRangeError)) || errors.Is(findErr, catalog.ErrNotFound) {
+		b.only = catalog.Topic{}
+		return nil
+	}
+	for _, batch := range batches[:min(len(batches), backupBatches)] {
+		b.addBatch(resp, t.ID, batch)
+	}
+	return err
+}
+
+func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResponse) error {
+	var files *catalog.Hold
+	if b.hold != nil {
+		files = b.hold.Hold
+	}
+	wants := func(id uint64) bool { return b.missing[id] != nil }
+	if b.scanner == nil || time.Since(b.reservedAt) >= memoryTurn && membudget.From(ctx).IsShort(membudget.Streams) {
+		b.scanner = nil
+		b.memory.Release()
+		cost := messageMemory
+		if b.s.Catalog.Format() >= entry.FormatTables {
+			cost += chunkMemory * min(1+len(b.missing), maxScanMemory/chunkMemory)
+		}
+		if err := b.memory.Wait(ctx, cost); err != nil {
+			return err
+		}
+		b.scanner, b.reservedAt = b.s.Catalog.Scan(files, b.position, wants), time.Now()
+	}
+	err := b.scan(resp)
+	if files != nil && (errors.Is(err, catalog.ErrRestoring) || errors.As(err, new(*commitlog.CorruptError))) {
+		// No node fetches or repairs a held file once it is replaced, but its replacement may do.
+		if err = nil; len(resp.Batches) == 0 {
+			b.scanner = b.s.Catalog.Scan(nil, b.position, wants)
+			err = b.scan(resp)
+		}
+		b.scanner = b.s.Catalog.Scan(files, b.position, wants)
+	}
+	return err
+}
+
+// scan fills a message. It may leave it empty, so that the receiver sees progress while other records are skipped.
+func (b *backupStream) scan(resp *nodev1.FetchBackupResponse) error {
+	began := time.Now()
+	for size := 0; size < backupReadBytes && len(resp.Batches) < backupBatches && len(b.missing) > 0 && b.position < b.stopPosition; {
+		batch, err := b.scanner.Peek(min(b.position+skipPositions, b.stopPosition))
+		if batch == nil {
+			if b.position = min(b.scanner.Position(), b.stopPosition); err != nil || time.Since(began) >= skipTime {
+				return err
+			}
+			continue
+		}
+		if t, first := b.missing[batch.Topic], uint64(batch.First); t != nil && t.GetFirst() < first {
+			if first > t.GetFloor() || first >= t.GetNext() {
+				return b.explainGap(batch.Topic)
+			}
+			t.First = first // the receiver checks that no job needs the records between
+		}
+		b.addBatch(resp, batch.Topic, batch.Batch)
+		size += len(batch.Records)
+		b.scanner.Advance()
+	}
+	return nil
+}
+
+// explainGap returns why the stream has not found the next record of a topic.
+func (b *backupStream) explainGap(id uint64) error {
+	want := b.missing[id]
+	t, err := b.s.Catalog.FindID(id)
+	if errors.Is(err, catalog.ErrNotFound) {
+		return deletedTopicError(want)
+	} else if err != nil {
+		return err
+	}
+	if lowest, err := b.s.Catalog.Lowest(t); err != nil || want.GetFirst() < uint64(lowest) {
+		return b.s.Catalog.OutOfRange(t, record.Offset(want.GetFirst()))
+	}
+	return apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}
+}
+
+// addBatch advances the stream past a batch of the topic with that id. It adds to resp the batch's records that the
+// plan needs next.
+func (b *backupStream) addBatch(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
+	b.position = batch.PositionAfter()
+	t, first := b.missing[id], uint64(batch.First)
+	if t == nil || t.GetFirst() < first || t.GetFirst() >= uint64(batch.Next()) {
+		return
+	}
+	next := min(t.GetNext(), uint64(batch.Next()))
+	if len(batch.Records) > 0 { // otherwise it is a hole
+		batch.Records = record.Slice(batch.Records, t.GetFirst()-first, next-first)
+	}
+	resp.Batches = append(resp.Batches, &nodev1.BackupBatch{
+		Topic: t.GetName(), FirstOffset: t.GetFirst(), Count: uint32(next - t.GetFirst()), Timestamp: batch.Timestamp,
+		Records: batch.Records,
+	})
+	if t.First = next; next == t.GetNext() {
+		delete(b.missing, id)
+	}
+}
