@@ -145,7 +145,7 @@ func TestABackupKeepsPinnedRecords(t *testing.T) {
 		h, batches := exporttest.ReadFile(t, file)
 		return file, h.Topics[len(h.Topics)-2], batches
 	}
-	sh.ok("topic create -retain 1s -retain-size 1GiB -keep-unfinished t")
+	sh.ok("topic create -retain-age 1s -retain-size 1GiB -keep-unfinished t")
 	sh.ok("produce -topic t a b c d e f")
 	r, _ := receive()
 	_, err := topics.Ack(ctx, &logv1.AckRequest{Topic: "t", Queue: "q", Receipts: []string{r[0], r[3], r[5]}, Action: logv1.AckAction_ACK_ACTION_DONE})
