@@ -35,7 +35,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		Clock: cfg.Clock, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
 	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic}
-	backups := &backup.Service{Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams}
+	backups := &backup.Service{Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: cfg.Clock, Logger: cfg.Logger,
 	}

@@ -168,7 +168,11 @@ func (x *exporter) write(w io.Writer) error {
 		if !ok {
 			return nil
 		}
-		_, err := out.Select(export.Batch{Topic: t.Name, FirstOffset: b.First, Count: b.Count, Timestamp: b.Timestamp, Records: b.Records})
+		batch := export.Batch{Topic: t.Name, FirstOffset: b.First, Count: b.Count, Timestamp: b.Timestamp, Records: b.Records}
+		if b.Has(t.Next-1) && len(b.Records) > 0 { // a header of version 1 has no end
+			batch.Cut(t.Next)
+		}
+		_, err := out.Select(batch)
 		if out.Next(t.Name) == t.Next {
 			delete(missing, t.ID)
 		}

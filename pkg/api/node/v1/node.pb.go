@@ -1159,7 +1159,9 @@ type BackupPlan struct {
 	// They are no newer than end. FetchBackup ignores this field and the next.
 	Consumers [][]byte `protobuf:"bytes,5,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// In the plan for one topic with a queue: the topic for its dead letters, without records.
-	DeadLetters   *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	DeadLetters *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// Names the files that the planning node keeps until it has sent the records. 0: it keeps none.
+	Hold          uint64 `protobuf:"fixed64,7,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1236,6 +1238,13 @@ func (x *BackupPlan) GetDeadLetters() *BackupTopic {
 	return nil
 }
 
+func (x *BackupPlan) GetHold() uint64 {
+	if x != nil {
+		return x.Hold
+	}
+	return 0
+}
+
 type BackupTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1247,8 +1256,11 @@ type BackupTopic struct {
 	RetainNanos    int64 `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
 	RetainBytes    int64 `protobuf:"varint,6,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
 	KeepUnfinished bool  `protobuf:"varint,7,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Below this offset the backup needs only the records of jobs. The node sends what it still has of that
+	// range, with gaps and with batches that have no records. 0: the topic pins no records.
+	Floor         uint64 `protobuf:"varint,8,opt,name=floor,proto3" json:"floor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1328,6 +1340,13 @@ func (x *BackupTopic) GetKeepUnfinished() bool {
 		return x.KeepUnfinished
 	}
 	return false
+}
+
+func (x *BackupTopic) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
 }
 
 type FetchBackupRequest struct {
@@ -4175,7 +4194,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\x12\x1d\n" +
 	"\n" +
 	"page_bytes\x18\x03 \x01(\rR\tpageBytes\x12%\n" +
-	"\x0eexport_version\x18\x04 \x01(\rR\rexportVersion\"\xd8\x01\n" +
+	"\x0eexport_version\x18\x04 \x01(\rR\rexportVersion\"\xec\x01\n" +
 	"\n" +
 	"BackupPlan\x12\x1d\n" +
 	"\n" +
@@ -4184,7 +4203,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12,\n" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
-	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\"\xca\x01\n" +
+	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xe0\x01\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -4192,7 +4212,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\x06 \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\a \x01(\bR\x0ekeepUnfinished\"V\n" +
+	"\x0fkeep_unfinished\x18\a \x01(\bR\x0ekeepUnfinished\x12\x14\n" +
+	"\x05floor\x18\b \x01(\x04R\x05floor\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"a\n" +
