@@ -89,3 +89,12 @@ func TestOpenOnAFullDiskKeepsIntactCheckpoints(t *testing.T) {
 	require.Equal(t, names, checkpointFiles(t, mem))
 	require.NoError(t, s.Close())
 }
+
+// A copy-on-write filesystem may lack the space to remove a segment. The log then already starts at the checkpoint.
+func TestAnInstallThatCannotRemoveSegmentsKeepsItsCheckpoint(t *testing.T) {
+	mem := memfs.New()
+	s := open(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.seg")), faultfs.Fail(syscall.ENOSPC))), func(error) {})
+	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
+	require.False(t, hasReturned(func() { _ = s.Install(staged(s, installed())) }))
+	require.Equal(t, installed().Index, open(t, mem.Kill(), nil).Log().Start().Index)
+}

@@ -205,7 +205,7 @@ func (s *Store) Install(in *Sink) error {
 	if err := s.withSpare(func() error { return in.publish(h) }); err != nil {
 		return err
 	}
-	err := s.log.Reset(*h.start())
+	err := s.failIfFatal(s.log.Reset(*h.start())) // after a fatal ENOSPC the log may already need the checkpoint
 	if vfs.IsFull(err) {
 		if err := in.withdraw(h, err); err != nil {
 			s.Fail(fmt.Errorf("install checkpoint %d: %w", in.Index, err))
