@@ -163,7 +163,7 @@ old:
 
 upgrade: old ## upgrade a cluster under load from OLD (a tag or commit, by default the last release), and roll it back
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
-	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics $(TEST) -v -run '^TestUpgrade' $(TEST_FLAGS) ./test/e2e
+	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics $(SYSTEM_TEST) -run '^TestUpgrade' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50, SIM_FOR=seconds, SIM_FROM=, SIM_SEED=)
 	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica

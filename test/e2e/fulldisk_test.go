@@ -5,6 +5,7 @@ package e2e_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -66,13 +67,20 @@ func (d *smallDiskWorld) awaitDiskLow(n *harness.Node, want bool) {
 	})
 }
 
+// noise returns bytes that packs cannot compress.
+func noise(size int) []byte {
+	b := make([]byte, size)
+	_, _ = rand.Read(b)
+	return b
+}
+
 // produce sends one record, and notes what was acknowledged.
 func (d *smallDiskWorld) produce(conn grpc.ClientConnInterface, size int, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(d.ctx, 20*time.Second)
 	defer cancel()
 	value := fmt.Appendf(nil, "record %d ", d.sent)
 	d.sent++
-	value = append(value, bytes.Repeat([]byte{'x'}, size)...)
+	value = append(value, noise(size)...)
 	resp, err := logv1.NewLogClient(conn).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: value}}, opts...)
 	if err == nil {
 		d.acked[resp.GetOffset()] = value
@@ -119,20 +127,14 @@ func (d *smallDiskWorld) check() {
 	d.t.Logf("%d records, %d acknowledged, on every node", next, len(d.acked))
 }
 
-// Real processes run on real, small disks. Other files and produces fill the disks of one node, two and all,
-// the leader's and a follower's. Nodes are killed and restarted on a completely full disk. Produces are refused
-// in time, reads and Raft continue, and everything resumes by itself once there is room.
-func TestSystemFullDisk(t *testing.T) {
-	t.Parallel()
-	if !inOwnNetwork(t) {
-		return
-	}
+// startSmallDisks starts the programs in that folder. The test must be in its own network.
+func startSmallDisks(t *testing.T, programs string) *smallDiskWorld {
 	require.NoError(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 	require.NoError(t, harness.IP("link set lo up"))
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 6*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	c, err := harness.New(harness.Options{
-		Bin: bin, Dir: t.TempDir(), Heartbeat: longHeartbeat,
+		Bin: programs, Dir: t.TempDir(), Heartbeat: longHeartbeat,
 		NodeConfig:  fmt.Sprintf("log {\n  segment_size = \"4MiB\"\n  reserve = \"%dMiB\"\n}\n", diskMiB/4),
 		ProxyConfig: "produce {\n  hold_timeout = \"2s\"\n}\n",
 	})
@@ -156,6 +158,19 @@ func TestSystemFullDisk(t *testing.T) {
 	})
 	require.NoError(t, c.Start())
 	require.NoError(t, c.Ready(ctx))
+	return d
+}
+
+// Real processes run on real, small disks. Other files and produces fill the disks of one node, two and all,
+// the leader's and a follower's. Nodes are killed and restarted on a completely full disk. Produces are refused
+// in time, reads and Raft continue, and everything resumes by itself once there is room.
+func TestSystemFullDisk(t *testing.T) {
+	t.Parallel()
+	if !inOwnNetwork(t) {
+		return
+	}
+	d := startSmallDisks(t, bin)
+	c, ctx := d.Cluster, d.ctx
 	naive := d.naive()
 	d.awaitProduces(naive)
 	term := d.stats(d.leader()).GetTerm()
@@ -180,7 +195,7 @@ func TestSystemFullDisk(t *testing.T) {
 	d.requireRefused(d.produce(direct, 100), followers...)
 	var trailer metadata.MD
 	begin := time.Now()
-	err = d.produce(naive, 100, grpc.Trailer(&trailer))
+	err := d.produce(naive, 100, grpc.Trailer(&trailer))
 	d.requireRefused(err, followers...)
 	require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 	t.Logf("the proxy gave up after %v", time.Since(begin))
@@ -249,5 +264,56 @@ func TestSystemFullDisk(t *testing.T) {
 		d.awaitDiskLow(n, false)
 		require.True(t, n.IsRunning())
 	}
+	d.check()
+}
+
+// The released programs fill the disks. Migration then has far less free space than its packs take, and survives a kill.
+func TestUpgradeOfFullDisks(t *testing.T) {
+	t.Parallel()
+	old := oldPrograms(t)
+	if !inOwnNetwork(t) {
+		return
+	}
+	d := startSmallDisks(t, old)
+	naive, c := d.naive(), d.clientOf(d.proxy)
+	d.awaitProduces(naive)
+	var err error
+	for err == nil {
+		if _, err = c.Topic("big").Produce(d.ctx, &logv1.Record{Value: noise(200_000)}); err == nil {
+			err = d.produce(naive, 100_000)
+		}
+	}
+	d.requireRefused(err)
+	for _, n := range d.Nodes {
+		d.restart(n, bin)
+		d.fill(n, 6<<20)
+		d.awaitDiskLow(n, true)
+	}
+	require.ErrorContains(t, d.produce(d.dial("client", d.leader()), 1), "run logd operator upgrade")
+	before := d.timeSearches("default", "big")
+	d.awaitAdminOutput(`"format": 3`, "operator", "upgrade", "-yes", "-format", "json")
+	awaitPacks := func(n *harness.Node, bytes float64) {
+		d.until("packs grow", func() error {
+			if got := d.metric(n, "logd_packs_bytes"); got < bytes {
+				return fmt.Errorf("%s has %.0f bytes", n.Name, got)
+			}
+			return nil
+		})
+	}
+	leader := d.leader()
+	awaitPacks(leader, 8<<20)
+	require.NoError(t, leader.Kill())
+	d.startWith(leader, bin)
+	for _, n := range d.Nodes {
+		awaitPacks(n, 52<<20)
+	}
+	d.check()
+	d.requireTimeSearches(before)
+
+	for _, n := range d.Nodes {
+		d.fill(n, 0)
+	}
+	d.awaitAdminOutput("big", "topic", "delete", "-yes", "big")
+	d.awaitProduces(naive)
 	d.check()
 }

@@ -5,8 +5,10 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,7 +48,8 @@ type (
 // A released cluster with topics, cursors and queues opens with all of its state, and so does its backup.
 func TestReleasedFormat2(t *testing.T) {
 	t.Parallel()
-	dir := extract(t, filepath.Join(releasedData, "cluster", "format-2.tar.gz"))
+	archive := filepath.Join(releasedData, "cluster", "format-2.tar.gz")
+	dir := extract(t, archive)
 	text, err := os.ReadFile(filepath.Join(dir, "contents.json"))
 	require.NoError(t, err)
 	var want storedContents
@@ -54,14 +57,16 @@ func TestReleasedFormat2(t *testing.T) {
 	d.DisallowUnknownFields()
 	require.NoError(t, d.Decode(&want))
 
-	t.Run("data directories", func(t *testing.T) {
+	fromDataDirs := func(t *testing.T, before func(*world)) {
 		t.Parallel()
+		dir := extract(t, archive)
 		w := prepare(t, nil, withLongHeartbeat) // a failover would end the leases
 		w.installDataDirs(filepath.Join(dir, "d"))
 		for _, n := range w.Nodes {
 			w.logd("inspect", "verify", n.DataDir)
 		}
 		c := w.startWithClient()
+		before(w)
 		want.requireRetriesRecognized(w, c)
 		joiner, err := w.AddNode(0)
 		require.NoError(t, err)
@@ -82,6 +87,10 @@ func TestReleasedFormat2(t *testing.T) {
 			require.Equal(t, []logv1.AckResult{logv1.AckResult_ACK_RESULT_OK, logv1.AckResult_ACK_RESULT_ALREADY_DONE}, results)
 		}
 		want.requireAppends(w, c)
+	}
+	t.Run("data directories", func(t *testing.T) { fromDataDirs(t, func(*world) {}) })
+	t.Run("packed", func(t *testing.T) {
+		fromDataDirs(t, func(w *world) { w.migrate(slices.Collect(maps.Keys(want.Topics))...) })
 	})
 	t.Run("backup", func(t *testing.T) {
 		t.Parallel()

@@ -97,7 +97,7 @@ func TestReleasedCluster(t *testing.T) {
 	next := want[len(want)-1].GetOffset() + 1
 	require.Equal(t, next, produceWithRequestID(t, w, "after the upgrade"))
 	want = append(want, &logv1.Record{Offset: next, Value: []byte("after the upgrade")})
-	w.awaitAdminOutput(`"format": 3`, "operator", "upgrade", "-yes", "-format", "json")
+	w.migrate("default")
 	require.Equal(t, next, produceWithRequestID(t, w, "after the upgrade"), "request ids outlast the switch")
 
 	joiner, err := w.AddNode(0)
