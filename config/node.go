@@ -111,8 +111,9 @@ type Log struct {
 	MaxInFlight Size `hcl:"max_in_flight,optional"`
 
 	// Free disk space to keep. Produces get OVERLOADED while the leader or a majority has less. A node with less than
-	// half accepts only 8 MiB more. 0: four segments or 256 MiB, whichever is more, but at most a quarter of the log's
-	// size plus free space. It is at least one segment and four checkpoints; give a fixed value that much too.
+	// half accepts only 8 MiB more. 0: four segments or 256 MiB, whichever is more, but at most a quarter of the used
+	// and free space. It is at least one segment and four checkpoints. Format 3 adds one pack, of up to 64 MiB. Give a
+	// fixed value two segments and four checkpoints.
 	// With too low a value, a burst can fill the disk. A high one leaves capacity unused.
 	Reserve Size `hcl:"reserve,optional"`
 	// Bytes per second to read in the background to find corruption. A higher rate finds it sooner, but competes with
