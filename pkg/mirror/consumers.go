@@ -74,7 +74,7 @@ func (c *comparison) inexpressibleQueue() string {
 		for _, q := range t.GetQueues() {
 			if len(q.GetProgress()) == 0 {
 				k, _ := entry.DecodeCopiedConsumer(q.GetHead()) // changesOf reports the error
-				return fmt.Sprintf("%s has settings or waiting jobs that need format 3: upgrade the target, and run logd operator upgrade there", k.Consumer)
+				return fmt.Sprintf("%s has settings or waiting jobs that need format 3: %s", k.Consumer, upgradeAdvice)
 			}
 		}
 	}
@@ -158,12 +158,14 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.Copied
 // consumer that retention has already overtaken in the source is reported only if the copy lacks more than a tenth of
 // the records.
 func (p *pair) skippingConsumer() string {
-	if p.dropped() == 0 || p.state != Copying {
+	if !p.isFlowing() || p.dropped() == 0 && oldestOf(p.target) <= oldestOf(p.source) {
 		return ""
 	}
 	lowest := record.Offset(p.source.GetLowest())
 	begin, lacksMuch := lowest+record.Offset(p.dropped()), p.dropped() > (p.source.GetNext()-p.source.GetLowest())/10
-	isDropped := func(o entry.Open) bool { return o.Offset >= lowest && o.Offset < begin }
+	isDropped := func(o entry.Open) bool {
+		return uint64(o.Offset) >= oldestOf(p.source) && uint64(o.Offset) < oldestOf(p.target)
+	}
 	consumers, _ := decodeConsumers(p.source) // copyConsumers reports the error
 	delete(consumers, stopOf(p.source))
 	for _, name := range slices.SortedFunc(maps.Keys(consumers), record.Consumer.Compare) {

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -48,6 +49,7 @@ type session struct {
 	read        *nodev1.ReadRequest // Offsets has all topics of the stream
 	isSettled   bool                // the last survey found nothing to do
 	hasCaughtUp bool                // the target has all that the source had at some moment of the run
+	warned      map[string]bool     // the topics for which warnOfSkip has logged
 }
 
 // Follow copies until ctx ends, and then returns nil. It retries after every error except a *RefusedError.
@@ -128,12 +130,20 @@ func (s *session) follow(ctx context.Context) error {
 			due.Reset(s.pause())
 		case first, ok := <-next:
 			if !ok {
-				return fmt.Errorf("read the source: %w", readErr)
+				return streamError(readErr)
 			}
 			err = s.write(ctx, first, messages)
 		}
 	}
 	return err
+}
+
+// streamError returns errReplan for a gap, which the next survey skips or reports.
+func streamError(err error) error {
+	if info, _ := apierr.From(err); info.Reason == apierr.ReasonOutOfRange {
+		return errReplan
+	}
+	return fmt.Errorf("read the source: %w", err)
 }
 
 // pause returns the time until the next survey.
@@ -154,6 +164,9 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, err
 	for _, p := range s.current.pairs {
 		if p.isFlowing() {
 			s.read.Offsets[p.source.GetId()] = p.next
+			if rule := p.gapRule(); rule != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
+				put(&s.read.Gaps, p.source.GetId(), rule)
+			}
 		}
 	}
 	return s.source.read(ctx, s.read)
@@ -165,7 +178,8 @@ func (s *session) isStreamCurrent() bool {
 	for _, p := range s.current.pairs {
 		id := p.source.GetId()
 		next, has := s.read.GetOffsets()[id]
-		if (has || id >= s.read.GetNextTopicId()) != p.isFlowing() || p.isFlowing() && p.next < next {
+		hasHoles := s.read.GetGaps()[id] == nodev1.GapRule_GAP_RULE_HOLES
+		if (has || id >= s.read.GetNextTopicId()) != p.isFlowing() || p.isFlowing() && (p.next < next || hasHoles != p.target.GetFilling()) {
 			return false
 		}
 	}
@@ -190,6 +204,7 @@ func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan
 func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-chan *nodev1.ReadResponse) error {
 	bind := entry.MirrorChange{Op: entry.Bind, Peer: s.source.id}
 	var batches []*nodev1.MirrorBatch
+	var late []entry.Binding
 	var size, bytes int
 	for {
 		for _, t := range resp.GetTopics() {
@@ -198,10 +213,11 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
 				return errReplan
 			default:
-				bind.Bindings = append(bind.Bindings, (&pair{name: t.GetName(), source: t}).binding())
+				bind.Bindings = append(bind.Bindings, s.current.binding(&pair{name: t.GetName(), source: t}))
 			}
 		}
 		for _, b := range resp.GetBatches() {
+			late = s.appendLateStart(late, b)
 			bytes += len(b.GetRecords())
 			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetRecords()) + len(b.GetDone()) + len(b.GetRun())
 			s.read.Offsets[b.GetTopicId()] = b.GetFirstOffset() + uint64(b.GetCount())
@@ -222,6 +238,9 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 			return errReplan // the next survey reports the reason
 		}
 	}
+	if err := s.skip(ctx, late); err != nil {
+		return err
+	}
 	return s.copyInOrder(ctx, batches)
 }
 
@@ -238,8 +257,10 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 		return err
 	}
 	for _, b := range batches {
-		s.records.Add(uint64(b.GetCount()))
-		s.bytes.Add(uint64(len(b.GetRecords())))
+		if n := len(b.GetRecords()); n > 0 { // not a hole
+			s.records.Add(uint64(b.GetCount()))
+			s.bytes.Add(uint64(n))
+		}
 	}
 	return nil
 }

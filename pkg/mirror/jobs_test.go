@@ -174,8 +174,8 @@ func lowerFormat(m any) {
 	}
 }
 
-func TestFormat2GetsWhatItCanExpress(t *testing.T) {
-	ctx, a, b := twoSites(t)
+// newFormat2Mirror returns a mirror that sees its target in format 2.
+func newFormat2Mirror(a, b *site) *Mirror {
 	m := newMirror(a, b)
 	redial(&m.target,
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, resp any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -186,6 +186,12 @@ func TestFormat2GetsWhatItCanExpress(t *testing.T) {
 			s, err := open(ctx, d, c, method, opts...)
 			return inFormat2{s}, err
 		}))
+	return m
+}
+
+func TestFormat2GetsWhatItCanExpress(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	m := newFormat2Mirror(a, b)
 	a.produce("in", 3)
 	got := a.receive(3)
 	must(a.queue().Retry(ctx, time.Hour, "", got[1].GetReceipt()))

@@ -258,8 +258,7 @@ func TestAGapStopsATopicUntilItIsSkipped(t *testing.T) {
 		a.produce(name, 1)
 	}
 	require.Contains(t, awaitState(t, m, "orders", Gap).Problem, "offsets 2 to 4")
-	require.Contains(t, awaitState(t, m, "young", Gap).Problem, "offsets 0 to 2")
-	awaitEqual(a, b, "old")
+	awaitEqual(a, b, "old", "young") // an empty copy follows the floor
 	_, err = newMirror(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
 	a.produce("old", 1) // the source is not sealed
@@ -269,7 +268,7 @@ func TestAGapStopsATopicUntilItIsSkipped(t *testing.T) {
 	require.ErrorIs(t, err, no)
 	gaps, err := newMirror(a, b).Skip(ctx, []string{"*"}, func([]SkipResult) error { return nil })
 	require.NoError(t, err)
-	require.Equal(t, []SkipResult{{"default", 0, 2, 5}, {"orders", 0, 2, 5}, {"young", 0, 0, 3}}, gaps)
+	require.Equal(t, []SkipResult{{"default", 0, 2, 5}, {"orders", 0, 2, 5}}, gaps)
 	a.produce("orders", 1)
 	awaitEqual(a, b, lossy...)
 	b.restart()

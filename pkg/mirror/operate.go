@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -203,7 +202,7 @@ type SkipResult struct {
 }
 
 // Skip moves each matching copy that has a gap forward to the source's lowest offset, if the confirm callback returns
-// nil. A topic's offsets must be consecutive, so these copies drop the records that they have. If a copy fails to catch
+// nil. A topic's offsets must be consecutive, so these copies drop their records, except pinned ones. If a copy fails to catch
 // up afterwards, Skip returns the gaps with an error.
 func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]SkipResult) error) (gaps []SkipResult, _ error) {
 	if err := patterns.Check(); err != nil {
@@ -217,9 +216,7 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 	for _, p := range c.pairs {
 		if p.state == Gap && patterns.Match(p.name) {
 			gaps = append(gaps, SkipResult{p.name, p.target.GetLowest(), p.next, p.source.GetLowest()})
-			b := p.binding()
-			b.First = record.Offset(p.source.GetLowest())
-			bindings = append(bindings, b)
+			bindings = append(bindings, c.skipping(p))
 		}
 	}
 	if gaps == nil {
@@ -228,10 +225,8 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 	if err := confirm(gaps); err != nil {
 		return nil, err
 	}
-	for chunk := range slices.Chunk(bindings, maxChangeItems) {
-		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.SkipGap, Peer: m.source.id, Bindings: chunk}); err != nil {
-			return nil, err
-		}
+	if err := m.skip(ctx, bindings); err != nil {
+		return nil, err
 	}
 	// The source's lowest offset keeps rising, so copy at once rather than wait for a running mirror to notice.
 	if err := m.run(ctx, &task{isCatchUp: true, hasLink: true, rate: m.cfg.Rate}); err != nil {

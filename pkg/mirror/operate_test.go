@@ -56,7 +56,7 @@ func TestASkipTouchesOnlyItsTopicsAndKeepsTheirConsumers(t *testing.T) {
 	require.ErrorContains(t, err, "has a gap", "Skip drops no records of a promoted target")
 }
 
-func TestASkipFailsIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
+func TestASkipGoesFurtherIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
 	mirrorOnce(a, b)
@@ -65,11 +65,10 @@ func TestASkipFailsIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
 		a.produceAndExpire("orders")
 		return nil
 	})
-	require.ErrorContains(t, err, "offsets 5 to 7")
+	require.NoError(t, err)
 	require.Equal(t, []SkipResult{{"orders", 0, 2, 5}}, gaps)
 	a.produce("orders", 1)
-	_, err = newMirror(a, b).Skip(ctx, []string{"orders"}, confirmSkip)
-	require.NoError(t, err)
+	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.NoError(t, checkEqual(a, b, "orders"))
 }
 

@@ -80,14 +80,18 @@ func (c *cluster) read(ctx context.Context, req *nodev1.ReadRequest) (nodev1.Mir
 	}
 	w := pages.NewWriter(head, c.pageBytes, stream.Send)
 	for id, offset := range req.GetOffsets() {
-		put(&w.Page(2*numberBytes).Offsets, id, offset)
+		page := w.Page(4 * numberBytes)
+		put(&page.Offsets, id, offset)
+		if rule, ok := req.GetGaps()[id]; ok {
+			put(&page.Gaps, id, rule)
+		}
 	}
 	return stream, w.CloseRequest(stream)
 }
 
-func put[K comparable](m *map[K]uint64, key K, offset uint64) {
+func put[K, V comparable](m *map[K]V, key K, value V) {
 	if *m == nil {
-		*m = map[K]uint64{}
+		*m = map[K]V{}
 	}
-	(*m)[key] = offset
+	(*m)[key] = value
 }

@@ -27,8 +27,10 @@ const (
 	Gap       State = "gap"
 	Recreated State = "recreated"
 	Foreign   State = "foreign"
-	Refused   State = "refused" // by a limit or a seal of the target
+	Refused   State = "refused" // by a limit, a seal or the format of the target
 )
+
+const upgradeAdvice = "upgrade the target, and run logd operator upgrade there"
 
 // pair holds the source's and the target's topic of one name. Either may be nil.
 type pair struct {
@@ -37,6 +39,7 @@ type pair struct {
 	state          State
 	problem        string // why the topic is stopped
 	next           uint64 // the first offset of the source that the target lacks
+	mustSkip       bool   // a first copy has yet to follow the source's floor
 	isLost         bool   // the source has lost the topic, or records that the copy got from it
 	matchedStop    uint64 // offset of an overtaken stopCursor if both clusters have the same record before it; else 0
 }
@@ -93,6 +96,9 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		}
 		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && (p.state == New || p.isFlowing()) && stateOf(link) != entry.Promote {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
+		}
+		if p.source.GetKeepUnfinished() && !c.hasJobs() && (p.state == New || p.state == Gap || p.isFlowing()) && stateOf(link) != entry.Promote {
+			p.stop(Refused, "keep_unfinished needs format 3: %s", upgradeAdvice)
 		}
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -192,10 +198,10 @@ func (c *comparison) classifyNew(p *pair) {
 	case src == nil:
 	case dst.GetNext() > src.GetNext():
 		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
-	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0: // created after the link, or started at an offset in the target, so missing first records are a gap
+	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0: // created after the link, or started at an offset in the target, so the mirror warns of missing first records
 		p.state, p.next = New, dst.GetNext()
 	default:
-		p.state, p.next = New, max(src.GetLowest(), dst.GetNext())
+		p.state, p.next = New, oldestOf(src)
 	}
 }
 
@@ -279,7 +285,11 @@ func (p *pair) stopLost(offset uint64) {
 }
 
 func (p *pair) checkGap() {
-	if lowest := p.source.GetLowest(); p.next < lowest {
+	switch lowest := p.source.GetLowest(); {
+	case p.next >= lowest, p.target.GetFilling():
+	case p.isFirstCopy():
+		p.mustSkip = true
+	default:
 		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied, or never had them: logd mirror skip resumes without them", p.next, lowest-1)
 	}
 }
@@ -297,14 +307,22 @@ func (p *pair) dropped() uint64 {
 }
 
 // isBindingNeeded reports whether the target lacks the copy, or has outdated facts about its origin.
-func (p *pair) isBindingNeeded() bool {
+func (c *comparison) isBindingNeeded(p *pair) bool {
 	o := p.target.GetOrigin()
-	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || apiconf.FromNode(p.source) != apiconf.FromNode(o))
+	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || c.configOf(p.source) != apiconf.FromNode(o))
 }
 
-func (p *pair) binding() entry.Binding {
+// configOf returns those settings of a topic in the source that the target can store.
+func (c *comparison) configOf(t *nodev1.MirrorTopic) record.TopicConfig {
+	if c.target.GetFormat() < entry.FormatTables {
+		return entry.LegacyTopicConfig(apiconf.FromNode(t))
+	}
+	return apiconf.FromNode(t)
+}
+
+func (c *comparison) binding(p *pair) entry.Binding {
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
-		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: apiconf.FromNode(p.source),
+		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: c.configOf(p.source),
 	}
 }

@@ -16,6 +16,9 @@ const (
 	refusedForSnapshot = "stale"  // it has copied a newer snapshot
 )
 
+// refusedForOffset refuses a consumer that is beyond the end of its copy.
+const refusedForOffset = "never delivered"
+
 // standbySurveys is for how many surveys a mirror copies no records after another one has overtaken its snapshot. If both
 // kept copying, each could void every snapshot of the other.
 const standbySurveys = 3
@@ -52,6 +55,13 @@ func (s *session) copySnapshot(ctx context.Context) error {
 		return err
 	}
 	isWhole := w.refusal == "" && !due.source.GetPartial()
+	if isWhole {
+		if err := w.settle(ctx, s.current.floorsOf(due)); err != nil {
+			return err
+		}
+	} else if w.refusal == refusedForOffset { // a first copy has yet to pass deleted records, so the next snapshot fits
+		w.refusal = ""
+	}
 	switch isCovered := due.isCovered() && s.current.isCovered(); {
 	case isCovered && isWhole && !link.GetExact() && s.current.hasCopiesOf(due):
 		w.change.Op = entry.Vouch
@@ -141,9 +151,23 @@ func (w *snapshotWriter) add(ctx context.Context, k entry.CopiedConsumer, size i
 	return w.flush(ctx)
 }
 
+// settle sends the source's floors, after all consumers.
+func (w *snapshotWriter) settle(ctx context.Context, floors []entry.Binding) error {
+	for chunk := range slices.Chunk(floors, maxChangeItems) {
+		if err := w.send(ctx, entry.MirrorChange{Op: entry.Settle, Peer: w.change.Peer, Version: w.change.Version, Bindings: chunk}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (w *snapshotWriter) flush(ctx context.Context) error {
 	change := w.change
 	w.change.Consumers, w.size, w.pages = nil, 0, 0
+	return w.send(ctx, change)
+}
+
+func (w *snapshotWriter) send(ctx context.Context, change entry.MirrorChange) error {
 	if w.overtaken != "" || change.Op == entry.Sync && change.Consumers == nil {
 		return nil
 	}

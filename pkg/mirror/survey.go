@@ -72,6 +72,9 @@ func (s *session) survey(ctx context.Context) error {
 		return err
 	}
 	s.current = c
+	if err := s.followFloors(ctx); err != nil {
+		return err
+	}
 	if err := s.copyConsumers(ctx); err != nil {
 		return err
 	}
@@ -148,7 +151,7 @@ func (s *session) attach(ctx context.Context, source, target *nodev1.Description
 func (c *comparison) bindings() (changes []entry.MirrorChange) {
 	var last *entry.MirrorChange
 	for _, p := range c.pairs {
-		if !p.isBindingNeeded() {
+		if !c.isBindingNeeded(p) {
 			continue
 		}
 		if last == nil || len(last.Bindings)+len(last.Consumers) >= maxChangeItems {
@@ -156,7 +159,7 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 			changes = append(changes, entry.MirrorChange{Op: entry.Bind, Peer: peer, Version: linkTo(c.target, peer).GetVersion()})
 			last = &changes[len(changes)-1]
 		}
-		last.Bindings = append(last.Bindings, p.binding())
+		last.Bindings = append(last.Bindings, c.binding(p))
 		if p.state == New && storedStop(p.target) > 0 {
 			last.Consumers = append(last.Consumers, entry.CopiedConsumer{
 				SourceID: p.source.GetId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(p.target)},

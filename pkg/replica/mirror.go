@@ -12,7 +12,7 @@ import (
 )
 
 // errNoJobs refuses what a mirror sends only to format 3. A mirror never ends the target's chance of a rollback.
-var errNoJobs = &record.InvalidError{Field: "format", Why: "copying jobs needs format 3: run logd operator upgrade in the target"}
+var errNoJobs = &record.InvalidError{Field: "format", Why: "copying jobs, retain_size or keep_unfinished needs format 3: run logd operator upgrade in the target"}
 
 // StartTopic sets the offset that the next record of an empty or missing topic gets. It returns the same errors as
 // CreateTopic.
@@ -41,12 +41,28 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 			return 0, err
 		}
 	}
+	for i := range c.Bindings {
+		if b := &c.Bindings[i]; c.Op == entry.SkipGap && b.Lowest != 0 {
+			if b.Floor, err = r.floorOfCopy(b.Name); err != nil {
+				return 0, err
+			}
+		}
+	}
 	if len(c.Bindings) > 0 { // bindings carry the retention ages of the source's topics
 		return e.controlAges(ctx, entry.ChangeMirror(c), c.String())
 	}
 	data := entry.ChangeMirror(c)
 	r.reserve.Note(int64(len(data)))
 	return e.control(ctx, data, c.String())
+}
+
+func (r *Replica) floorOfCopy(name string) (entry.Boundary, error) {
+	t, err := r.topics.Find(name)
+	if err != nil {
+		return entry.Boundary{}, err
+	}
+	lowest, err := r.topics.Lowest(t)
+	return entry.Boundary{Position: t.Floor, Offset: lowest}, err
 }
 
 // Copy appends batches from the source cluster to the local copies of their topics, and returns nil once the copies
@@ -63,7 +79,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if !r.topics.IsEnabled() {
 		return ErrTopicsDisabled
 	}
-	if r.topics.Format() < entry.FormatTables && slices.ContainsFunc(batches, func(b entry.CopiedBatch) bool { return b.SourceIndex != 0 || b.Done != nil }) {
+	if r.topics.Format() < entry.FormatTables && slices.ContainsFunc(batches, func(b entry.CopiedBatch) bool { return b.SourceIndex != 0 || b.Done != nil || b.IsHole() }) {
 		return errNoJobs
 	}
 	if err := e.checkSpace(); err != nil {

@@ -49,6 +49,10 @@ func FuzzDecodeData(f *testing.F) {
 	f.Add(ChangeTopic(TopicChange{Op: Create, Name: "t"}))
 	f.Add(ChangeConsumer(ConsumerChange{Op: Ensure, Progress: queue}))
 	f.Add(ChangeMirror(MirrorChange{
+		Op: SkipGap, Peer: "3f2a1b4c-5d6e-4f70-8a9b-0c1d2e3f4a5b",
+		Bindings: []Binding{{Name: "t", SourceID: 2, Config: record.TopicConfig{RetainSize: 1 << 30}, Lowest: 9, Floor: Boundary{4, 3}}},
+	}))
+	f.Add(ChangeMirror(MirrorChange{
 		Op: Bind, Peer: "00000000-0000-4000-8000-000000000000", Patterns: Patterns{"*"},
 		Bindings: []Binding{{Name: "t", SourceID: 1}}, Consumers: []CopiedConsumer{{SourceID: 1, Progress: queue}},
 	}))

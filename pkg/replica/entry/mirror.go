@@ -97,13 +97,15 @@ const (
 	Vouch    // the consumers have missed no done up to Version
 	Doubt    // they may have
 	Reset    // forgets the link's versions, of which Version is the highest, since the source has gone back
+	Settle   // the copies have all jobs as of Version, when the source's floors were at Binding.Lowest
 
-	LastMirrorOp = Reset
+	LastMirrorOp = Settle
 )
 
 var mirrorOps = [...]string{
 	Follow: "follow", Promote: "take over from", Seal: "seal for", Unseal: "unseal for", Bind: "update copies of", SkipGap: "skip records of",
 	Sync: "update consumers of", BeginRun: "begin queues of", Vouch: "vouch for consumers of", Doubt: "doubt consumers of", Reset: "reset versions of",
+	Settle: "settle floors of",
 }
 
 // Binding makes a topic the copy of a topic in the peer, or updates what a copy knows of its origin.
@@ -114,6 +116,10 @@ type Binding struct {
 	First    record.Offset      // the offset at which a new copy begins
 	Seen     record.Offset      // the next offset in the source
 	Config   record.TopicConfig // in the source
+
+	// Format 3 adds the following.
+	Lowest record.Offset // in the source. SkipGap: if it is not 0, a fill brings the pinned records below it
+	Floor  Boundary      // for that fill, as Keep.From; the target's leader sets it
 }
 
 // CopiedConsumer sets or removes a cursor or a queue of a copy.
@@ -146,7 +152,7 @@ func (c *MirrorChange) String() string {
 func (c *MirrorChange) Check() error {
 	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check()}
 	for _, b := range c.Bindings {
-		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, First: b.First}).Check())
+		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, First: max(b.First, b.Lowest)}).Check())
 		if b.SourceID == 0 {
 			return ErrMalformed
 		}
@@ -154,7 +160,7 @@ func (c *MirrorChange) Check() error {
 	for i := range c.Consumers {
 		errs = append(errs, c.Consumers[i].check())
 	}
-	if c.Op < Follow || c.Op > LastMirrorOp || c.NeedsTables() && len(c.Consumers) > MaxCopiedConsumers {
+	if c.Op < Follow || c.Op > LastMirrorOp || c.NeedsTables() && max(len(c.Bindings), len(c.Consumers)) > MaxCopiedConsumers {
 		return ErrMalformed
 	}
 	return errors.Join(errs...)
@@ -163,7 +169,7 @@ func (c *MirrorChange) Check() error {
 // ChangeMirror returns the control entry of a change that Check accepts.
 func ChangeMirror(c MirrorChange) []byte {
 	if c.NeedsTables() {
-		return row.Append([]byte{kindControl, controlMirror, byte(c.Op)}, &c, (*MirrorChange).fields)
+		return row.Append([]byte{kindControl, controlMirror, byte(c.Op) | flagIf(c.Op < Sync, opAsRow)}, &c, (*MirrorChange).fields)
 	}
 	le := binary.LittleEndian
 	b := c.Patterns.Append(AppendU64(AppendName([]byte{kindControl, controlMirror, byte(c.Op)}, c.Peer), c.Version, c.NextID))
@@ -183,11 +189,13 @@ func ChangeMirror(c MirrorChange) []byte {
 func decodeMirror(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := &MirrorChange{Op: MirrorOp(f.U8()), Peer: f.Name(), Version: f.U64(), NextID: f.U64(), Patterns: f.Patterns()}
-	if c.NeedsTables() {
+	if c.Op >= Sync {
 		return decodeMirrorRow(c.Op, body[1:])
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
-		c.Bindings = append(c.Bindings, Binding{f.Name(), f.U64(), f.U64(), record.Offset(f.U64()), record.Offset(f.U64()), f.TopicConfig()})
+		c.Bindings = append(c.Bindings, Binding{
+			Name: f.Name(), SourceID: f.U64(), TargetID: f.U64(), First: record.Offset(f.U64()), Seen: record.Offset(f.U64()), Config: f.TopicConfig(),
+		})
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
 		c.Consumers = append(c.Consumers, CopiedConsumer{SourceID: f.U64(), Remove: f.U8() != 0, Progress: f.Progress()})
@@ -216,6 +224,9 @@ type CopiedBatch struct {
 	Done                 *record.Mark // from DecodeDone
 }
 
+// IsHole reports whether the batch only takes up offsets.
+func (b *CopiedBatch) IsHole() bool { return len(b.Records) == 0 && b.Count > 0 && b.Done == nil }
+
 // Copy returns the data entry that appends batches from another cluster to the copies of their topics, or a
 // *record.InvalidError. source is that cluster's uuid.
 func Copy(source string, batches []CopiedBatch) ([]byte, error) {
@@ -225,10 +236,10 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	size := 1 + binary.MaxVarintLen32
 	for i := range batches {
 		b := &batches[i]
-		if err := errors.Join(record.CheckTopic(b.Topic), record.CheckBatch(b.Records, b.Count)); err != nil {
+		if err := errors.Join(record.CheckTopic(b.Topic), CheckBatchBytes(len(b.Records))); err != nil {
 			return nil, err
 		}
-		if err := CheckBatchBytes(len(b.Records)); err != nil {
+		if err := record.CheckBatch(b.Records, b.Count); err != nil && !b.IsHole() {
 			return nil, err
 		}
 		size += CopyOverhead + len(b.Topic) + len(b.Records)

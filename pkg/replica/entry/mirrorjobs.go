@@ -3,13 +3,14 @@ package entry
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/row"
 )
 
-// Format 3 adds a layout for the ops from Sync on:
+// Format 3 adds a layout for the ops from Sync on, and for bindings that format 2 cannot store:
 //
 //	mirror  type 9 | op u8 | the message of MirrorChange.fields
 //
@@ -20,6 +21,9 @@ const (
 	// MaxCopiedConsumers and MaxCopiedPages bound a Sync. The latter keeps it within M1, since a page replaces one block.
 	MaxCopiedConsumers = 2000
 	MaxCopiedPages     = 64
+
+	// opAsRow is added to an op of format 2 in this layout.
+	opAsRow = 0x80
 )
 
 // Run is the life of a queue since it was created or rewound. Unlike its epoch, it is the same in the queue's copies. It is
@@ -78,20 +82,40 @@ func (k *CopiedConsumer) check() error {
 }
 
 // NeedsTables reports whether only format 3 has such a change.
-func (c *MirrorChange) NeedsTables() bool { return c.Op >= Sync }
+func (c *MirrorChange) NeedsTables() bool {
+	return c.Op >= Sync || slices.ContainsFunc(c.Bindings, func(b Binding) bool { return b.Lowest != 0 || b.Config != LegacyTopicConfig(b.Config) })
+}
+
+// LegacyTopicConfig returns the part of c that format 2 can store.
+func LegacyTopicConfig(c record.TopicConfig) record.TopicConfig {
+	return record.TopicConfig{}.With(c, storedTopicFields)
+}
+
+func (b *Binding) fields(c *row.Codec) {
+	c.String(1, &b.Name)
+	row.Int(c, 2, &b.SourceID)
+	row.Int(c, 3, &b.TargetID)
+	row.Int(c, 4, &b.First)
+	row.Int(c, 5, &b.Seen)
+	row.Message(c, 6, &b.Config, TopicConfigFields)
+	row.Int(c, 7, &b.Lowest)
+	row.Int(c, 8, &b.Floor.Position)
+	row.Int(c, 9, &b.Floor.Offset)
+}
 
 func (c *MirrorChange) fields(codec *row.Codec) {
 	codec.String(1, &c.Peer)
 	row.Int(codec, 2, &c.Version)
 	row.List(codec, 3, &c.Consumers, MaxCopiedConsumers, (*CopiedConsumer).fields)
+	row.List(codec, 4, &c.Bindings, MaxCopiedConsumers, (*Binding).fields)
 }
 
 func decodeMirrorRow(op MirrorOp, body []byte) (Control, error) {
-	c := &MirrorChange{Op: op}
-	if op > LastMirrorOp {
+	c := &MirrorChange{Op: op &^ opAsRow}
+	if op > LastMirrorOp && op != Bind|opAsRow && op != SkipGap|opAsRow {
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a mirror", op)}
 	}
-	if row.Read(body, c, (*MirrorChange).fields) != nil || c.Check() != nil {
+	if row.Read(body, c, (*MirrorChange).fields) != nil || !c.NeedsTables() || c.Check() != nil {
 		return Control{}, fmt.Errorf("%w: change of a mirror", ErrMalformed)
 	}
 	return Control{Mirror: c}, nil

@@ -32,6 +32,10 @@ type Origin struct {
 	Config   record.TopicConfig // the source topic's last known configuration
 	Link     uint32             // index in Links
 	Promoted bool
+
+	// Format 2 lacks these two.
+	FirstEnd record.Offset // the value of Seen when the copy was last empty or filling
+	Lowest   record.Offset // see entry.Settle
 }
 
 // IsCopy reports whether a mirror owns the topic with its cursors and queues.
@@ -92,11 +96,14 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		o.Verdict = NotFound
 	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
 		o.Verdict = Duplicate
-	case p.Expected != t.Next, b.IsHole() && !t.canSkip(p.Count):
+	case p.Expected != t.Next, b.IsHole() && !t.Pins.IsFilling:
 		o.Verdict, o.Offset = Conflict, t.Next
 	case s.checkWritable(t.Name) == Sealed:
 		o.Verdict = Sealed
 	default:
+		if b.IsHole() && !t.canSkip(p.Count) { // the source's floor has risen during the fill
+			m.beginFill(s.byID.Edit(t.ID), entry.Boundary{}, t.Next+record.Offset(p.Count))
+		}
 		m.accept(t, b, 0, index, result)
 		m.copyDone(link, b, result)
 	}
@@ -115,7 +122,7 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 		return m.changeLink(l, link, c)
 	case l.State != entry.Follow:
 		return NotFollowing
-	case c.NeedsTables():
+	case c.Op >= entry.Sync:
 		return m.syncConsumers(l, link, c, result)
 	}
 	for i := range c.Bindings {
@@ -197,7 +204,15 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 		t.Origin = Origin{Link: uint32(link), ID: b.SourceID, Config: t.Config} // so a new copy gets the source's configuration
 		m.startAt(t, b.First)
 	}
+	if skip && b.Lowest != 0 {
+		if v := m.beginFill(t, b.Floor, b.Lowest); v != Accepted {
+			return v
+		}
+	}
 	t.Origin.Seen = max(t.Origin.Seen, b.Seen)
+	if s.Format >= entry.FormatTables && (t.PositionAfter == 0 || t.Pins.IsFilling) {
+		t.Origin.FirstEnd = t.Origin.Seen
+	}
 	if changed := t.Origin.Config.Diff(b.Config); changed != 0 { // a property that was set here stays until the source changes its own
 		t.Origin.Config = b.Config
 		s.setConfig(t, t.Config.With(b.Config, changed))

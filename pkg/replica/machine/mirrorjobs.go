@@ -33,12 +33,29 @@ func (m *Machine) syncConsumers(l Link, link int, c *entry.MirrorChange, result 
 		for i := range c.Consumers {
 			v = cmp.Or(v, m.syncConsumer(link, &c.Consumers[i], result))
 		}
+	case c.Op == entry.Settle:
+		l.Version = c.Version
+		for i := range c.Bindings {
+			m.settle(link, &c.Bindings[i])
+		}
 	default:
 		l.Version, l.IsExact = c.Version, c.Op == entry.Vouch
 	}
 	m.topics.setLink(link, l)
 	m.topics.Changes++
 	return v
+}
+
+// settle lets the retention of a copy go as far as the source's. It ignores a snapshot from before the copy's last hole,
+// since the source may have reopened jobs below that hole afterwards.
+func (m *Machine) settle(link int, b *entry.Binding) {
+	t := m.topics.byName(b.Name)
+	if !t.isCopyOf(link, b.SourceID) || t.ID != b.TargetID || b.Lowest > t.Next || t.Pins.IsFilling && b.Lowest < t.Pins.To {
+		return
+	}
+	t = m.topics.byID.Edit(t.ID)
+	t.Origin.Lowest = b.Lowest
+	m.endFill(t)
 }
 
 // isLate reports whether the consumers may be newer than the source's entry at index.

@@ -132,3 +132,23 @@ func FuzzMirrorJobs(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyASnapshotFromAfterItsHolesEndsAFill(t *testing.T) {
+	m := newJobTarget(t)
+	topic := func() machine.Topic { found, _ := m.Topic("t"); return found }
+	change := func(op entry.MirrorOp, version uint64, lowest record.Offset) []byte {
+		b := entry.Binding{Name: "t", SourceID: 7, TargetID: topic().ID, Lowest: lowest, Config: record.TopicConfig{RetainSize: 1 << 30, KeepUnfinished: true}}
+		return entry.ChangeMirror(entry.MirrorChange{Op: op, Peer: sourceUUID, Version: version, Bindings: []entry.Binding{b}})
+	}
+	hole, err := entry.Copy(sourceUUID, []entry.CopiedBatch{{Topic: "t", SourceID: 7, Batch: record.Batch{First: 20, Count: 10}}})
+	require.NoError(t, err)
+	m.requireVerdict(machine.Conflict, hole)
+	m.requireVerdict(machine.Accepted, change(entry.SkipGap, 0, 25))
+	m.requireVerdict(machine.Accepted, hole)
+	m.requireVerdict(machine.Stale, change(entry.Settle, 9, 30))
+	m.requireVerdict(machine.Accepted, change(entry.Settle, 11, 25))
+	m.requireVerdict(machine.Accepted, change(entry.Settle, 11, 31))
+	require.Equal(t, machine.Pins{To: 30, IsFilling: true}, topic().Pins)
+	m.requireVerdict(machine.Accepted, change(entry.Settle, 12, 30))
+	require.Equal(t, machine.Pins{Filled: 30, To: 30}, topic().Pins)
+}

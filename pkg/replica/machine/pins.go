@@ -79,6 +79,9 @@ func (t *Topic) FloorLimit(queues jobs.Tables, lowest record.Offset) record.Offs
 		return lowest
 	}
 	limit := t.Next
+	if t.IsCopy() && t.Origin.Config.KeepUnfinished { // above its floor, the source may still create or rewind a queue
+		limit = max(lowest, t.Origin.Lowest)
+	}
 	for _, q := range queues {
 		j, _ := q.First(jobs.Fresh, lowest)
 		limit = min(limit, j.Offset)

@@ -87,6 +87,8 @@ func (o *Origin) fields(c *row.Codec) {
 	row.Message(c, 4, &o.Config, entry.TopicConfigFields)
 	row.Int(c, 5, &o.Link)
 	c.Bool(6, &o.Promoted)
+	row.Int(c, 7, &o.FirstEnd)
+	row.Int(c, 8, &o.Lowest)
 }
 
 // restoreTopic checks and indexes a topic from a checkpoint of a log that ends at next.

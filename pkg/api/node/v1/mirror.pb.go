@@ -85,6 +85,59 @@ func (QueueDetail) EnumDescriptor() ([]byte, []int) {
 	return file_node_v1_mirror_proto_rawDescGZIP(), []int{0}
 }
 
+// GapRule says what a stream does if it lacks the next record of a topic.
+type GapRule int32
+
+const (
+	// It fails with OUT_OF_RANGE.
+	GapRule_GAP_RULE_UNSPECIFIED GapRule = 0
+	// The topic's first batch may begin later than requested, unless that skips pinned records.
+	GapRule_GAP_RULE_START_LATER GapRule = 1
+	// It sends the pinned records, and holes for the others. A hole is a batch without records.
+	GapRule_GAP_RULE_HOLES GapRule = 2
+)
+
+// Enum value maps for GapRule.
+var (
+	GapRule_name = map[int32]string{
+		0: "GAP_RULE_UNSPECIFIED",
+		1: "GAP_RULE_START_LATER",
+		2: "GAP_RULE_HOLES",
+	}
+	GapRule_value = map[string]int32{
+		"GAP_RULE_UNSPECIFIED": 0,
+		"GAP_RULE_START_LATER": 1,
+		"GAP_RULE_HOLES":       2,
+	}
+)
+
+func (x GapRule) Enum() *GapRule {
+	p := new(GapRule)
+	*p = x
+	return p
+}
+
+func (x GapRule) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (GapRule) Descriptor() protoreflect.EnumDescriptor {
+	return file_node_v1_mirror_proto_enumTypes[1].Descriptor()
+}
+
+func (GapRule) Type() protoreflect.EnumType {
+	return &file_node_v1_mirror_proto_enumTypes[1]
+}
+
+func (x GapRule) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use GapRule.Descriptor instead.
+func (GapRule) EnumDescriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{1}
+}
+
 type DescribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topics to describe; * stands for any text. Empty: none.
@@ -478,8 +531,12 @@ type MirrorTopic struct {
 	Changes        [][]byte `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
 	RetainBytes    int64    `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
 	KeepUnfinished bool     `protobuf:"varint,14,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if jobs pin records below lowest. They lie at this offset or above.
+	FirstPin *uint64 `protobuf:"varint,15,opt,name=first_pin,json=firstPin,proto3,oneof" json:"first_pin,omitempty"`
+	// The copy accepts holes, and awaits the jobs that pin its records.
+	Filling       bool `protobuf:"varint,16,opt,name=filling,proto3" json:"filling,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -610,6 +667,20 @@ func (x *MirrorTopic) GetKeepUnfinished() bool {
 	return false
 }
 
+func (x *MirrorTopic) GetFirstPin() uint64 {
+	if x != nil && x.FirstPin != nil {
+		return *x.FirstPin
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetFilling() bool {
+	if x != nil {
+		return x.Filling
+	}
+	return false
+}
+
 // MirrorOrigin is the topic in the source, as the target knows it.
 type MirrorOrigin struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -622,8 +693,12 @@ type MirrorOrigin struct {
 	Promoted       bool   `protobuf:"varint,6,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	RetainBytes    int64  `protobuf:"varint,7,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
 	KeepUnfinished bool   `protobuf:"varint,8,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The first copy lasts at least until it reaches this offset.
+	FirstEnd uint64 `protobuf:"varint,9,opt,name=first_end,json=firstEnd,proto3" json:"first_end,omitempty"`
+	// With keep_unfinished: the source's lowest offset when its queues were last copied.
+	Lowest        uint64 `protobuf:"varint,10,opt,name=lowest,proto3" json:"lowest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorOrigin) Reset() {
@@ -712,6 +787,20 @@ func (x *MirrorOrigin) GetKeepUnfinished() bool {
 	return false
 }
 
+func (x *MirrorOrigin) GetFirstEnd() uint64 {
+	if x != nil {
+		return x.FirstEnd
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetLowest() uint64 {
+	if x != nil {
+		return x.Lowest
+	}
+	return 0
+}
+
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// These three come from a Description.
@@ -724,7 +813,9 @@ type ReadRequest struct {
 	Patterns []string `protobuf:"bytes,5,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	// The target is in format 3, and takes dones and due times. Otherwise the stream fails at a
 	// record that is not due yet.
-	WithJobs      bool `protobuf:"varint,6,opt,name=with_jobs,json=withJobs,proto3" json:"with_jobs,omitempty"`
+	WithJobs bool `protobuf:"varint,6,opt,name=with_jobs,json=withJobs,proto3" json:"with_jobs,omitempty"`
+	// Maps an id in this message's offsets to what the stream does about deleted records.
+	Gaps          map[uint64]GapRule `protobuf:"bytes,7,rep,name=gaps,proto3" json:"gaps,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value,enum=node.v1.GapRule"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -799,6 +890,13 @@ func (x *ReadRequest) GetWithJobs() bool {
 		return x.WithJobs
 	}
 	return false
+}
+
+func (x *ReadRequest) GetGaps() map[uint64]GapRule {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
 }
 
 type ReadResponse struct {
@@ -1300,7 +1398,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xc6\x03\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\x90\x04\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1316,7 +1414,11 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x06queues\x18\v \x03(\v2\x14.node.v1.MirrorQueueR\x06queues\x12\x18\n" +
 	"\achanges\x18\f \x03(\fR\achanges\x12!\n" +
 	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\"\xff\x01\n" +
+	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\x12 \n" +
+	"\tfirst_pin\x18\x0f \x01(\x04H\x00R\bfirstPin\x88\x01\x01\x12\x18\n" +
+	"\afilling\x18\x10 \x01(\bR\afillingB\f\n" +
+	"\n" +
+	"_first_pin\"\xb4\x02\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1326,7 +1428,10 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12\x1a\n" +
 	"\bpromoted\x18\x06 \x01(\bR\bpromoted\x12!\n" +
 	"\fretain_bytes\x18\a \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\"\x9e\x02\n" +
+	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\x12\x1b\n" +
+	"\tfirst_end\x18\t \x01(\x04R\bfirstEnd\x12\x16\n" +
+	"\x06lowest\x18\n" +
+	" \x01(\x04R\x06lowest\"\x9d\x03\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
@@ -1334,10 +1439,14 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x03 \x01(\x04R\vnextTopicId\x12;\n" +
 	"\aoffsets\x18\x04 \x03(\v2!.node.v1.ReadRequest.OffsetsEntryR\aoffsets\x12\x1a\n" +
 	"\bpatterns\x18\x05 \x03(\tR\bpatterns\x12\x1b\n" +
-	"\twith_jobs\x18\x06 \x01(\bR\bwithJobs\x1a:\n" +
+	"\twith_jobs\x18\x06 \x01(\bR\bwithJobs\x122\n" +
+	"\x04gaps\x18\a \x03(\v2\x1e.node.v1.ReadRequest.GapsEntryR\x04gaps\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"l\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aI\n" +
+	"\tGapsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12&\n" +
+	"\x05value\x18\x02 \x01(\x0e2\x10.node.v1.GapRuleR\x05value:\x028\x01\"l\n" +
 	"\fReadResponse\x12,\n" +
 	"\x06topics\x18\x01 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12.\n" +
 	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\x91\x02\n" +
@@ -1372,7 +1481,11 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x12QUEUE_DETAIL_HEADS\x10\x01\x12\x19\n" +
 	"\x15QUEUE_DETAIL_PROGRESS\x10\x02\x12\x15\n" +
 	"\x11QUEUE_DETAIL_SUMS\x10\x03\x12\x16\n" +
-	"\x12QUEUE_DETAIL_PAGES\x10\x042\xa2\x04\n" +
+	"\x12QUEUE_DETAIL_PAGES\x10\x04*Q\n" +
+	"\aGapRule\x12\x18\n" +
+	"\x14GAP_RULE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14GAP_RULE_START_LATER\x10\x01\x12\x12\n" +
+	"\x0eGAP_RULE_HOLES\x10\x022\xa2\x04\n" +
 	"\x06Mirror\x12<\n" +
 	"\bDescribe\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00\x127\n" +
 	"\x04Read\x12\x14.node.v1.ReadRequest\x1a\x15.node.v1.ReadResponse\"\x000\x01\x12E\n" +
@@ -1397,65 +1510,69 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_node_v1_mirror_proto_rawDescData
 }
 
-var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(QueueDetail)(0),             // 0: node.v1.QueueDetail
-	(*DescribeRequest)(nil),      // 1: node.v1.DescribeRequest
-	(*MirrorQueue)(nil),          // 2: node.v1.MirrorQueue
-	(*Description)(nil),          // 3: node.v1.Description
-	(*MirrorLink)(nil),           // 4: node.v1.MirrorLink
-	(*MirrorTopic)(nil),          // 5: node.v1.MirrorTopic
-	(*MirrorOrigin)(nil),         // 6: node.v1.MirrorOrigin
-	(*ReadRequest)(nil),          // 7: node.v1.ReadRequest
-	(*ReadResponse)(nil),         // 8: node.v1.ReadResponse
-	(*MirrorBatch)(nil),          // 9: node.v1.MirrorBatch
-	(*CopyRequest)(nil),          // 10: node.v1.CopyRequest
-	(*CopyResponse)(nil),         // 11: node.v1.CopyResponse
-	(*MirrorChangeRequest)(nil),  // 12: node.v1.MirrorChangeRequest
-	(*MirrorChangeResponse)(nil), // 13: node.v1.MirrorChangeResponse
-	(*StartTopicRequest)(nil),    // 14: node.v1.StartTopicRequest
-	(*StartTopicResponse)(nil),   // 15: node.v1.StartTopicResponse
-	nil,                          // 16: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 17: node.v1.DescribeRequest.DatedEntry
-	nil,                          // 18: node.v1.MirrorQueue.SumsEntry
-	nil,                          // 19: node.v1.ReadRequest.OffsetsEntry
+	(GapRule)(0),                 // 1: node.v1.GapRule
+	(*DescribeRequest)(nil),      // 2: node.v1.DescribeRequest
+	(*MirrorQueue)(nil),          // 3: node.v1.MirrorQueue
+	(*Description)(nil),          // 4: node.v1.Description
+	(*MirrorLink)(nil),           // 5: node.v1.MirrorLink
+	(*MirrorTopic)(nil),          // 6: node.v1.MirrorTopic
+	(*MirrorOrigin)(nil),         // 7: node.v1.MirrorOrigin
+	(*ReadRequest)(nil),          // 8: node.v1.ReadRequest
+	(*ReadResponse)(nil),         // 9: node.v1.ReadResponse
+	(*MirrorBatch)(nil),          // 10: node.v1.MirrorBatch
+	(*CopyRequest)(nil),          // 11: node.v1.CopyRequest
+	(*CopyResponse)(nil),         // 12: node.v1.CopyResponse
+	(*MirrorChangeRequest)(nil),  // 13: node.v1.MirrorChangeRequest
+	(*MirrorChangeResponse)(nil), // 14: node.v1.MirrorChangeResponse
+	(*StartTopicRequest)(nil),    // 15: node.v1.StartTopicRequest
+	(*StartTopicResponse)(nil),   // 16: node.v1.StartTopicResponse
+	nil,                          // 17: node.v1.DescribeRequest.CopiedEntry
+	nil,                          // 18: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 19: node.v1.MirrorQueue.SumsEntry
+	nil,                          // 20: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 21: node.v1.ReadRequest.GapsEntry
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
-	16, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	17, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	17, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
+	18, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
 	0,  // 2: node.v1.DescribeRequest.queue_detail:type_name -> node.v1.QueueDetail
-	2,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
-	18, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
-	4,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
-	5,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
-	6,  // 7: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
-	2,  // 8: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
-	19, // 9: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	5,  // 10: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	9,  // 11: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	9,  // 12: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	1,  // 13: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	7,  // 14: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
-	1,  // 15: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	7,  // 16: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	10, // 17: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	12, // 18: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	12, // 19: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	14, // 20: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	3,  // 21: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	8,  // 22: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	3,  // 23: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	8,  // 24: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	11, // 25: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	13, // 26: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	13, // 27: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	15, // 28: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	3,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
+	19, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
+	5,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
+	6,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
+	7,  // 7: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
+	3,  // 8: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
+	20, // 9: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	21, // 10: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	6,  // 11: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	10, // 12: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	10, // 13: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	1,  // 14: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
+	2,  // 15: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	8,  // 16: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	2,  // 17: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	8,  // 18: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	11, // 19: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	13, // 20: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	13, // 21: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	15, // 22: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	4,  // 23: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	9,  // 24: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
+	4,  // 25: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	9,  // 26: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	12, // 27: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	14, // 28: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	14, // 29: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	16, // 30: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	23, // [23:31] is the sub-list for method output_type
+	15, // [15:23] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -1463,13 +1580,14 @@ func file_node_v1_mirror_proto_init() {
 	if File_node_v1_mirror_proto != nil {
 		return
 	}
+	file_node_v1_mirror_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   19,
+			NumEnums:      2,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

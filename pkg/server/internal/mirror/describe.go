@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sort"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/pages"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -72,6 +74,10 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
 			return err
 		}
+		if consumers.detail == nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED && !t.IsCopy() && t.Config != entry.LegacyTopicConfig(t.Config) {
+			return apierr.Failed{Why: fmt.Sprintf("topic %q has retain_size or keep_unfinished, which this version of logd mirror cannot copy: "+
+				"use a logd of the nodes' version", t.Name)}
+		}
 		described, err := s.describeTopic(t, req, state.Links)
 		if err != nil {
 			return err
@@ -130,6 +136,9 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		return nil, err
 	}
 	d := apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), Written: t.PositionAfter > 0})
+	if t.HasPins() {
+		d.FirstPin, d.Filling = new(uint64(t.Pins.From)), t.Pins.IsFilling
+	}
 	if appended := s.appendedAt(t, lowest, max(record.Offset(req.GetCopied()[t.ID]), lowest)); appended != 0 {
 		d.LagNanos = max(s.Clock().UnixNano()-appended, 0)
 	}
@@ -143,6 +152,7 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		}
 		d.Origin = apiconf.MirrorOrigin(o.Config, &nodev1.MirrorOrigin{
 			ClusterId: links[o.Link].Peer, TopicId: o.ID, Seen: uint64(max(o.Seen, o.Until)), Copied: uint64(o.Until), Promoted: o.Promoted,
+			FirstEnd: uint64(o.FirstEnd), Lowest: uint64(o.Lowest),
 		})
 	}
 	return d, nil

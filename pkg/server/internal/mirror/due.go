@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -30,10 +31,13 @@ func latestDue(records []byte) (latest record.Millis) {
 	return latest
 }
 
-// storeCopy is record.StoreBatch for a copied batch. In format 3 its records keep their due times.
+// storeCopy is record.StoreBatch for a copied batch. In format 3 its records keep their due times, and placeholders get no timestamp.
 func storeCopy(b *nodev1.MirrorBatch) ([]byte, error) {
+	if len(b.GetRecords()) == 0 { // a hole
+		return nil, nil
+	}
 	stored, err := record.StoreBatch(b.GetRecords(), b.GetCount(), entry.MaxBatchBytes, b.GetTimestamp())
-	if err != nil || b.GetIndex() == 0 || latestDue(b.GetRecords()) == 0 {
+	if err != nil || b.GetIndex() == 0 || bytes.Equal(stored, b.GetRecords()) {
 		return stored, err
 	}
 	out := make([]byte, 0, len(b.GetRecords()))
@@ -42,6 +46,9 @@ func storeCopy(b *nodev1.MirrorBatch) ([]byte, error) {
 		original, originals, _ = record.Cut(originals) // StoreBatch has checked both
 		rec, stored, _ = record.Cut(stored)
 		_, rest := record.CutDue(original)
+		if bytes.Equal(rest, record.Placeholder) {
+			rec = rest
+		}
 		due := original[:len(original)-len(rest)]
 		out = append(append(binary.AppendUvarint(out, uint64(len(due)+len(rec))), due...), rec...)
 	}

@@ -103,7 +103,7 @@ func (s *Service) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequ
 		return nil, err
 	}
 	by := call.CallerOf(ctx)
-	if (len(c.Consumers) > 0 || c.NeedsTables()) && !by.CanAdminister("*") {
+	if (len(c.Consumers) > 0 || c.Op >= entry.Sync) && !by.CanAdminister("*") {
 		return nil, errNotAdministrator
 	}
 	for i := range c.Consumers {

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 
@@ -111,7 +112,7 @@ func (w *consumerWriter) add(q *nodev1.MirrorQueue) {
 func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) {
 	sums := c.Jobs.Sums()
 	head := entry.CopiedConsumer{Progress: c.Progress, CopiedJobs: entry.CopiedJobs{Run: c.Run, Sum: sums.Total(), MayRepeat: c.MayRepeat}}
-	first, _ := c.Unfinished(record.Offset(t.GetLowest()), record.Offset(t.GetNext()))
+	first, _ := c.Unfinished(record.Offset(*cmp.Or(t.FirstPin, &t.Lowest)), record.Offset(t.GetNext()))
 	encoded := head.Encode()
 	q := &nodev1.MirrorQueue{Head: encoded, FirstUnfinished: uint64(first)}
 	switch w.detail {

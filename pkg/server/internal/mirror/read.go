@@ -1,9 +1,11 @@
 package mirror
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 
 	"google.golang.org/grpc"
@@ -11,17 +13,25 @@ import (
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/pages"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
-	"github.com/logd-io/logd/pkg/server/internal/read"
 )
 
-// mirrorReadBytes is how much of the log a message of Read covers, plus the rest of an atomic batch.
-const mirrorReadBytes = 256 << 10
+const (
+	// mirrorReadBytes is how much of the log a message of Read covers, plus the rest of an atomic batch.
+	mirrorReadBytes = 256 << 10
+	// scanPositions is how many positions a stream skips before it looks whether its caller has gone.
+	scanPositions = 1 << 16
+	// maxErasedBytes is the size at which a batch with placeholders is split. They can be larger than the erased records,
+	// and an older target adds timestamps to them.
+	maxErasedBytes = entry.MaxBatchBytes / 2
+)
 
 // mirrorStream is the state of one Read.
 type mirrorStream struct {
@@ -30,10 +40,12 @@ type mirrorStream struct {
 	patterns entry.Patterns
 	position record.Position // where the scanner begins
 	scanner  *catalog.Scanner
-	wanted   map[uint64]*wantedTopic // by id; nil: a new topic that matches no pattern
-	nextID   uint64                  // the request has selected or skipped every topic with a lower id
-	sweepAt  int                     // the size of wanted at which it forgets deleted topics
-	dones    *doneReader             // nil: the target takes neither dones nor due times
+	wanted   map[uint64]*wantedTopic   // by id; nil: a new topic that matches no pattern
+	nextID   uint64                    // the request has selected or skipped every topic with a lower id
+	sweepAt  int                       // the size of wanted at which it forgets deleted topics
+	dones    *doneReader               // nil: the target takes neither dones nor due times
+	checked  *catalog.View             // the last one in which checkGaps has found none
+	fills    map[uint64]*manifest.Rule // what the topics that take holes retained when the stream began
 }
 
 // wantedTopic is a topic that a stream sends.
@@ -41,6 +53,7 @@ type wantedTopic struct {
 	name     string
 	next     record.Offset       // the first offset to send
 	announce *nodev1.MirrorTopic // set while the caller does not know the topic
+	gaps     nodev1.GapRule
 }
 
 // Read sends the records of many topics in the order of the log, with one reader for all of them.
@@ -48,6 +61,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 	r := &mirrorStream{
 		s: s, by: call.CallerOf(stream.Context()), patterns: req.GetPatterns(),
 		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
+		fills: map[uint64]*manifest.Rule{},
 	}
 	if req.GetWithJobs() {
 		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, runs: map[record.Consumer]uint64{}}
@@ -59,15 +73,23 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		if err := s.Progress.ConfirmLeader(ctx); err != nil {
 			return err
 		}
-		err := pages.Each(req, rest, r.open)
-		r.scanner = s.Catalog.Scan(nil, r.position, func(id uint64) bool { return id >= r.nextID || r.wanted[id] != nil })
+		if err := pages.Each(req, rest, r.open); err != nil {
+			return err
+		}
+		err := r.openFills(ctx)
+		r.scanner = s.Catalog.Scan(nil, r.position, r.wants)
 		for err == nil {
-			if err = cmp.Or(ctx.Err(), s.Log.Wait(ctx, uint64(r.scanner.Position()))); err == nil {
-				err = r.send(ctx, snd)
+			if err = r.send(ctx, snd); err == nil {
+				err = cmp.Or(ctx.Err(), s.Log.Wait(ctx, uint64(r.scanner.Position())))
 			}
 		}
 		return err
 	})
+}
+
+func (r *mirrorStream) wants(id uint64) bool {
+	t, isKnown := r.wanted[id]
+	return t != nil || !isKnown && id >= r.nextID
 }
 
 // open moves the stream back to the oldest record that the caller lacks.
@@ -79,19 +101,39 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 		} else if err != nil {
 			return err
 		}
-		next := record.Offset(asked)
-		if err := permitMatch(r.by, t.Name); err != nil {
+		if err := cmp.Or(permitMatch(r.by, t.Name), r.refuseKept(&t)); err != nil {
 			return err
 		}
-		if r.wanted[t.ID] = (&wantedTopic{name: t.Name, next: next}); next < t.Next {
-			position, _, err := r.s.Catalog.Locate(t, next)
-			if err != nil {
-				return err
-			}
-			r.position = min(r.position, position)
+		w := &wantedTopic{name: t.Name, next: record.Offset(asked), gaps: page.GetGaps()[id]}
+		if r.wanted[id] = w; w.gaps == nodev1.GapRule_GAP_RULE_HOLES {
+			r.fills[id] = new(manifest.Rule)
+		} else if err := r.rewind(t, w.next); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// rewind moves the start of the stream back to a record. If that is deleted and t may have a gap, it moves it to t's floor.
+func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
+	if offset >= t.Next {
+		return nil
+	}
+	position, _, err := r.s.Catalog.Locate(t, offset)
+	if errors.As(err, new(*commitlog.OutOfRangeError)) && r.wanted[t.ID].gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
+		position, err = t.Floor, nil
+	}
+	r.position = min(r.position, position)
+	return err
+}
+
+// refuseKept returns an error if the target's retention would delete jobs that t keeps.
+func (r *mirrorStream) refuseKept(t *catalog.Topic) error {
+	if r.dones != nil || !t.Config.KeepUnfinished {
+		return nil
+	}
+	return apierr.Failed{Why: fmt.Sprintf("topic %q has keep_unfinished, and the target would delete its unfinished jobs: "+
+		"upgrade the mirror and the target, and run logd operator upgrade in the target", t.Name)}
 }
 
 // discover adds a new topic, whose first record the stream has reached, unless it was deleted since.
@@ -109,6 +151,7 @@ func (r *mirrorStream) discover(id uint64) error {
 		return err
 	case r.patterns.Match(t.Name):
 		r.wanted[id] = &wantedTopic{name: t.Name, announce: apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: id})}
+		return r.refuseKept(&t)
 	default:
 		r.wanted[id] = nil
 	}
@@ -117,24 +160,34 @@ func (r *mirrorStream) discover(id uint64) error {
 
 // send reads the next part of the log, and sends a message if that part has records of the selected topics.
 func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
-	var buf read.Buffer
-	defer buf.Free() // sending encodes a copy
-	if err := buf.Reserve(ctx, mirrorReadBytes); err != nil {
+	resp, from := new(nodev1.ReadResponse), r.scanner.Position()
+	if err := r.collect(ctx, resp); err != nil {
 		return err
 	}
-	resp := new(nodev1.ReadResponse)
-	if err := r.fill(ctx, resp); err != nil || len(resp.Batches) == 0 {
+	if err := cmp.Or(r.checkGaps(from), r.addLastHoles(resp)); err != nil || len(resp.Batches) == 0 {
 		return err
 	}
 	return snd.Send(resp)
 }
 
-// fill adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
+// peek is Scanner.Peek in steps, since the next wanted batch may be gigabytes away.
+func (r *mirrorStream) peek(ctx context.Context, end record.Position) (*pack.Batch, error) {
+	for {
+		to := min(end, r.scanner.Position()+scanPositions)
+		if b, err := r.scanner.Peek(to); b != nil || err != nil || to == end {
+			return b, err
+		} else if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// collect adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
 // log.
-func (r *mirrorStream) fill(ctx context.Context, resp *nodev1.ReadResponse) error {
+func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) error {
 	var last pack.Batch
 	for size, end := 0, r.s.Progress.NextPosition(); ; r.scanner.Advance() {
-		next, err := r.scanner.Peek(end)
+		next, err := r.peek(ctx, end)
 		if next == nil || size >= mirrorReadBytes && (next.Index != last.Index || next.Timestamp != last.Timestamp) {
 			return err
 		}
@@ -151,35 +204,53 @@ func (r *mirrorStream) fill(ctx context.Context, resp *nodev1.ReadResponse) erro
 
 // addBatch adds the wanted records of a batch to resp.
 func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, b *pack.Batch) error {
-	id, first, next, count := b.Topic, b.First, b.Next(), uint64(b.Count)
-	if _, isKnown := r.wanted[id]; !isKnown && id >= r.nextID {
-		if err := r.discover(id); err != nil {
+	if _, isKnown := r.wanted[b.Topic]; !isKnown && b.Topic >= r.nextID {
+		if err := r.discover(b.Topic); err != nil {
 			return err
 		}
 	}
-	t := r.wanted[id]
-	if t == nil || t.next >= next {
+	t := r.wanted[b.Topic]
+	if t == nil || t.next >= b.Next() {
 		return nil
 	}
-	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != id {
+	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != b.Topic {
 		if err := permitMatch(r.by, t.name); err != nil {
 			return err
 		}
 	}
-	records := b.Records
-	switch {
-	case t.next < first:
-		return &commitlog.OutOfRangeError{Offset: uint64(t.next), Lowest: uint64(first), Next: uint64(next)}
-	case t.next > first:
-		records = record.Slice(records, uint64(t.next-first), count)
+	switch t.gaps {
+	case nodev1.GapRule_GAP_RULE_HOLES:
+		return r.addRetained(ctx, resp, t, b)
+	case nodev1.GapRule_GAP_RULE_START_LATER:
+		if err := r.followFloor(b.Topic, t); err != nil || t.next >= b.Next() {
+			return err
+		}
+		t.gaps = nodev1.GapRule_GAP_RULE_UNSPECIFIED
+	default:
+	}
+	if t.next < b.First || len(b.Records) == 0 {
+		return &commitlog.OutOfRangeError{Offset: uint64(t.next), Lowest: uint64(b.First), Next: uint64(b.Next())}
 	}
 	if t.announce != nil {
 		resp.Topics, t.announce = append(resp.Topics, t.announce), nil
 	}
-	sent := &nodev1.MirrorBatch{
-		Topic: t.name, TopicId: id, FirstOffset: uint64(t.next), Count: uint32(next - t.next), Records: records, Timestamp: b.Timestamp,
+	return r.addRecords(ctx, resp, t, b, b.Next())
+}
+
+// addRecords adds the records [t.next, to) of b to resp.
+func (r *mirrorStream) addRecords(ctx context.Context, resp *nodev1.ReadResponse, t *wantedTopic, b *pack.Batch, to record.Offset) error {
+	records, count := b.Records, to-t.next
+	if count < record.Offset(b.Count) {
+		records = record.Slice(records, uint64(t.next-b.First), uint64(to-b.First))
 	}
-	if resp.Batches, t.next = append(resp.Batches, sent), next; r.dones == nil {
+	if len(records) > maxErasedBytes && count > 1 && bytes.Contains(records, record.Placeholder) {
+		if err := r.addRecords(ctx, resp, t, b, t.next+count/2); err != nil {
+			return err
+		}
+		return r.addRecords(ctx, resp, t, b, to)
+	}
+	sent := &nodev1.MirrorBatch{Topic: t.name, TopicId: b.Topic, FirstOffset: uint64(t.next), Count: uint32(count), Records: records, Timestamp: b.Timestamp}
+	if resp.Batches, t.next = append(resp.Batches, sent), to; r.dones == nil {
 		return refuseScheduled(sent, r.s.Clock())
 	}
 	return r.dones.describe(ctx, sent, b)

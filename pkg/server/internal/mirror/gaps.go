@@ -1,0 +1,148 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// This file has what a stream does about deleted records.
+
+// minHoleBytes is about what a hole and the batch after it cost. If the holes in a batch would outweigh it, the stream sends
+// the finished jobs in their place, so that no message gets too large.
+const minHoleBytes = 2 * (entry.CopyOverhead + record.MaxTopicName)
+
+// current returns a topic as it is now. It is zero if the topic was deleted.
+func (r *mirrorStream) current(id uint64) (catalog.Topic, error) {
+	t, err := r.s.Catalog.FindID(id)
+	if errors.Is(err, catalog.ErrNotFound) {
+		return catalog.Topic{}, nil
+	}
+	return t, err
+}
+
+// checkGaps fails if the scanner may have skipped wanted records since a position. A topic's next batch would show that
+// too, but only after the target has later records of other topics. Records leave the files only with a new view.
+func (r *mirrorStream) checkGaps(since record.Position) error {
+	v := r.s.Catalog.View()
+	if v == r.checked || since >= v.LogFloor() {
+		return nil
+	}
+	for id, w := range r.wanted {
+		if w == nil || w.gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
+			continue
+		}
+		t, err := r.current(id)
+		if err != nil {
+			return err
+		} else if w.next >= t.Next || max(t.Floor, v.Lowest) <= since {
+			continue
+		}
+		if lowest, err := r.s.Catalog.Lowest(t); err != nil || w.next < lowest {
+			return r.s.Catalog.OutOfRange(t, w.next)
+		}
+	}
+	r.checked = v
+	return nil
+}
+
+// followFloor moves w to its topic's lowest offset, unless that would skip pinned records.
+func (r *mirrorStream) followFloor(id uint64, w *wantedTopic) error {
+	t, err := r.current(id)
+	if err != nil || t.ID == 0 {
+		return err
+	}
+	lowest, err := r.s.Catalog.Lowest(t.WithPins())
+	w.next = max(w.next, lowest)
+	return err
+}
+
+// openFills moves the stream back to the oldest retained record that a fill lacks.
+func (r *mirrorStream) openFills(ctx context.Context) error {
+	if len(r.fills) == 0 {
+		return nil
+	}
+	m, err := r.s.Catalog.Moment(ctx)
+	for _, t := range m.Topics {
+		if rule := r.fills[t.ID]; rule != nil && err == nil {
+			*rule = t.Rule(machine.QueuesOf(t.Name, m.Consumers))
+			err = r.rewindToPin(t, rule)
+		}
+	}
+	return err
+}
+
+func (r *mirrorStream) rewindToPin(t catalog.Topic, rule *manifest.Rule) error {
+	next := r.wanted[t.ID].next
+	if t.HasPins() {
+		for pinned := range rule.Pinned(manifest.Range{From: next, To: t.Next}) {
+			return r.rewind(t.WithPins(), pinned.From)
+		}
+	}
+	return r.rewind(t, next)
+}
+
+// addRetained adds the retained records of b to resp, with holes before them.
+func (r *mirrorStream) addRetained(ctx context.Context, resp *nodev1.ReadResponse, w *wantedTopic, b *pack.Batch) error {
+	if len(b.Records) == 0 { // this cluster's own hole
+		return nil
+	}
+	ranges := r.fills[b.Topic].Retained(nil, &b.Batch)
+	if n := len(ranges); n > 1 && n*minHoleBytes > len(b.Records) {
+		ranges = []manifest.Range{{From: ranges[0].From, To: ranges[n-1].To}}
+	}
+	for _, kept := range ranges {
+		if kept.To <= w.next {
+			continue
+		}
+		if err := r.addHole(resp, b.Topic, kept.From, b.Timestamp); err != nil {
+			return err
+		}
+		if err := r.addRecords(ctx, resp, w, b, kept.To); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addLastHoles adds the holes that no record follows. They carry the time of the topic's last record, which the mirror compares.
+func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse) error {
+	for id := range r.fills {
+		t, err := r.current(id)
+		if err == nil && t.PositionAfter <= r.scanner.Position() {
+			err = r.addHole(resp, id, t.Next, t.LastWrite)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addHole moves a topic forward to an offset, which must not lie above its floor.
+func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, id uint64, to record.Offset, timestamp int64) error {
+	w := r.wanted[id]
+	if to <= w.next {
+		return nil
+	}
+	t, err := r.s.Catalog.FindID(id)
+	if err != nil {
+		return err
+	}
+	if lowest, err := r.s.Catalog.Lowest(t); err != nil || to > lowest {
+		return cmp.Or(err, catalog.ErrRestoring)
+	}
+	for p := range entry.Holes(w.name, w.next, to) {
+		resp.Batches = append(resp.Batches, &nodev1.MirrorBatch{Topic: w.name, TopicId: id, FirstOffset: uint64(p.Expected), Count: p.Count, Timestamp: timestamp})
+	}
+	w.next = to
+	return nil
+}
