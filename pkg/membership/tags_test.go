@@ -61,7 +61,7 @@ func TestTagsRefused(t *testing.T) {
 // memberlist must accept all tags that pass our check, since it panics above its limit. A DNS name of
 // the greatest length passes.
 func TestTagsAtTheLimitAreAccepted(t *testing.T) {
-	tags := Tags{RPCAddr: strings.Repeat("x", 253) + ":65535", HasState: true, Expect: 100, Draining: true,
+	tags := Tags{RPCAddr: strings.Repeat("x", 253) + ":65535", HasState: true, Expect: 100, Draining: true, DiskLow: true,
 		Cluster: "9b2d6c1e-52a4-4d6e-9a68-2f0f5f2f8d01"}
 	for {
 		longer := tags

@@ -194,14 +194,19 @@ func TestAReadEndsWhenEveryNodeStaysCorrupt(t *testing.T) {
 		c.Lead("a")
 		c.Fill(1)
 		for _, n := range c.Nodes {
-			n.OnFetch = func(*nodev1.FetchRequest) error { return apierr.Corrupt{} }
+			n.OnFetch = func(req *nodev1.FetchRequest) error {
+				if req.GetOffset() == 0 {
+					return apierr.Corrupt{}
+				}
+				return nil
+			}
 		}
 		p := forwardtest.NewProxy(t, c, nil)
 		_, err := p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{})
-		require.Equal(t, codes.DataLoss, status.Code(err))
+		require.Equal(t, codes.DataLoss, status.Code(err), "%v", err)
 		s, err := p.ConsumeStream(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{})
 		require.NoError(t, err)
 		_, err = s.Recv()
-		require.Equal(t, codes.DataLoss, status.Code(err))
+		require.Equal(t, codes.DataLoss, status.Code(err), "%v", err)
 	})
 }

@@ -88,10 +88,30 @@ func (n *node) checkFloors() {
 		}
 	}
 	require.Equal(n.t, floors, n.Floors())
+	if n.Format() >= entry.FormatTables {
+		n.checkLargest()
+		return
+	}
 	got, _ := n.Holder()
 	require.Equal(n.t, holder, got.Topic)
 	got, _ = n.AgedHolder()
 	require.Equal(n.t, aged, got.Topic)
+}
+
+func (n *node) checkLargest() {
+	require.True(n.t, n.MeasureSpace(n.View(), nil))
+	holder, _ := n.Holder()
+	var most, held, total uint64
+	for t := range n.TopicsAfter("", "", 0) {
+		e, err := n.Extent(t)
+		require.NoError(n.t, err)
+		require.Equal(n.t, e.Bytes, e.Stored, "nothing is packed")
+		if most, total = max(most, e.Stored), total+e.Stored; t.ID == holder.ID {
+			held = e.Held
+		}
+	}
+	backlog, _ := n.Backlog()
+	require.Equal(n.t, [2]uint64{most, total}, [2]uint64{held, backlog})
 }
 
 // BenchmarkManyTopics shows how the cost of frequent operations depends on the number of topics. Each topic has a record
@@ -114,6 +134,11 @@ func BenchmarkManyTopics(b *testing.B) {
 		for range size {
 			add()
 		}
+		b.Run(fmt.Sprint("space/", size), func(b *testing.B) {
+			for b.Loop() {
+				n.MeasureSpace(n.View(), nil)
+			}
+		})
 		b.Run(fmt.Sprint("page/", size), func(b *testing.B) {
 			for b.Loop() {
 				for _, err := range n.TopicsAfter("topic-5", "", 100) {
