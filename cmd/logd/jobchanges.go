@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/consume"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -217,13 +215,10 @@ queue rewind -topic orders -to earliest -yes mail`,
 					return err
 				}
 				return c.showQueue(ctx, "Rewound queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-					q, err := t.Queue(c.Name).Rewind(ctx, offset)
-					if info, isAPIError := apierr.From(err); isAPIError && isEarliest {
-						if gone, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok {
-							return t.Queue(c.Name).Rewind(ctx, gone.Lowest)
-						}
+					if isEarliest {
+						return consume.RewindRetained(ctx, t.Queue(c.Name), offset)
 					}
-					return q, err
+					return t.Queue(c.Name).Rewind(ctx, offset)
 				})
 			})
 		},
