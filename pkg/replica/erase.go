@@ -23,6 +23,8 @@ var ErrTooManyErasures = fmt.Errorf("this would exceed the limit of %d erased ra
 func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, err error) {
 	if topic != "" || len(erase.Ranges) > 0 {
 		err = r.resolveErase(ctx, topic, &erase)
+	} else {
+		err = r.consumers.DropDeleted(ctx)
 	}
 	if err == nil {
 		err = r.Upgrade(ctx)

@@ -39,6 +39,8 @@ type storedGroup struct {
 	Group
 	at   uint32 // where in its entry the group begins
 	done string
+	// A worker's reason may quote its record. So only the dead letter stores it, where an erasure reaches it (S10).
+	reasonBytes uint32
 }
 
 func (g *storedGroup) fields(c *row.Codec) {
@@ -46,6 +48,7 @@ func (g *storedGroup) fields(c *row.Codec) {
 	row.Int(c, 2, &g.at)
 	c.Bool(3, &g.IsCopied)
 	row.Int(c, 4, &g.InputID)
+	row.Int(c, 5, &g.reasonBytes)
 }
 
 // GroupOf returns the group of a batch whose Done is not empty.
@@ -54,6 +57,11 @@ func GroupOf(b *pack.Batch) (Group, error) {
 	err := row.Read([]byte(b.Done), &g, (*storedGroup).fields)
 	if err == nil {
 		g.Done, err = entry.DecodeDone([]byte(g.done))
+	}
+	if err == nil && g.reasonBytes > 0 {
+		letter, _, _ := record.Cut(b.Records)
+		reason := record.Header(letter, record.HeaderDeadReason)
+		g.Done.Reason = string(reason[:min(uint32(len(reason)), g.reasonBytes)])
 	}
 	return g.Group, err
 }
@@ -117,7 +125,11 @@ func (r *logReader) noteDones(b *entry.Batch) {
 		if parts[0].Done == nil || !entry.IsOutcome(parts[0].Done) {
 			continue
 		}
-		g := storedGroup{at: b.PartPos[from], done: string(entry.EncodeDone(parts[0].Done))}
+		g, done := storedGroup{at: b.PartPos[from]}, *parts[0].Done
+		if !done.Expired {
+			g.reasonBytes, done.Reason = uint32(len(done.Reason)), ""
+		}
+		g.done = string(entry.EncodeDone(&done))
 		if b.Copied {
 			g.IsCopied, g.InputID = true, b.InputID()
 		}

@@ -6,6 +6,7 @@ package export
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -192,6 +193,12 @@ func (x *Writer) Batch(e *Batch) error {
 	switch {
 	case !known:
 		return fmt.Errorf("write export: topic %q is not in the header", e.Topic)
+	case len(e.Records) > entry.MaxBatchBytes && e.Count > 1 && bytes.Contains(e.Records, record.Placeholder): // it may be larger than its record
+		head, rest := *e, *e
+		rest.FirstOffset += record.Offset(e.Count / 2)
+		head.Cut(rest.FirstOffset)
+		rest.Count, rest.Records = e.Count-head.Count, e.Records[len(head.Records):]
+		return cmp.Or(x.Batch(&head), x.Batch(&rest))
 	case len(e.Records) > entry.MaxBatchBytes:
 		return fmt.Errorf("write export: a batch of %d bytes exceeds the limit of %d", len(e.Records), entry.MaxBatchBytes)
 	}
