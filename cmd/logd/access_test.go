@@ -56,7 +56,7 @@ func TestCommandsManageTopicsThroughAProxy(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "backup")
 		manager.ok("backup -o", file)
 		require.Regexp(t, `(?s)orders +100 +103 .*billing +cursor +101`, manager.ok("inspect verify", file))
-		for _, line := range []string{"topic create -retain-age 1h a", "topic set -retain-age 1h orders", "topic start -offset 1 a", "topic trim -before 0 orders", "topic delete orders", "backup"} {
+		for _, line := range []string{"topic create -retain-age 1h a", "topic set -retain-age 1h orders", "topic start -offset 1 a", "topic trim -before 0 orders", "erase -topic orders -offset 100", "erase -wait", "topic delete orders", "backup"} {
 			require.Contains(t, user.exitsWith(1, line).stderr, "permission manage")
 		}
 		manager.ok("topic delete orders")

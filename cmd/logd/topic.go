@@ -145,8 +145,9 @@ func topicDeleteCommand() cli.Command {
 		Long: `Deletes a topic permanently, with its cursors and queues. On a terminal, the command asks first.
 For an hour, only 'logd topic create' brings the name back.
 
-Topics share files, so the space is free only when the other topics have deleted their
-older records. The command names the topic that holds the most.` + manageHelp,
+The nodes then free its space; 'logd erase -wait' waits for that. Dead letters and mirrors keep
+their copies. Before format 3, the space is free only when the other topics have deleted their
+older records. The command names the remaining topic that holds the most.` + manageHelp,
 		Examples: `topic delete orders
 topic delete -yes -format json orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

@@ -19,6 +19,9 @@ func topicTrimCommand() cli.Command {
 		Long: `Permanently deletes the records before a point, as retention would: also those that cursors and
 queues have not finished. The others keep their offsets. On a terminal, the command asks first.
 
+The nodes free the space when at least half of a file is deleted. 'logd erase -wait' frees all
+of it, and leaves none of the records on any member's disk.
+
 The first trim switches an upgraded cluster to format 3, which older versions cannot read.` + manageHelp,
 		Examples: `topic trim -before 1000 orders
 topic trim -before 30d -yes orders`,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 )
 
 // Style says how a record is printed. By default, that is its value.
@@ -33,12 +34,14 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 	text, harmless := r.GetValue(), "\t"
 	if s.Template != nil {
 		var b bytes.Buffer
-		if err := s.Template.Execute(&b, newFields(r)); err != nil {
+		if err := s.Template.Execute(&b, newFields(r)); err != nil && !client.IsErased(r) { // a placeholder must not stop a cursor
 			return nil, fmt.Errorf("offset %d: %w; 'logd consume -h' lists the fields", r.GetOffset(), err)
 		}
 		if text, harmless = b.Bytes(), "\t\n"; endsWith(s.Template, s.Delimiter) {
 			text = bytes.TrimSuffix(text, []byte(s.Delimiter))
 		}
+	} else if s.Terminal && client.IsErased(r) {
+		text = []byte("(erased)")
 	}
 	if s.Offsets {
 		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')

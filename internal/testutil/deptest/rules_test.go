@@ -17,7 +17,7 @@ var importTable = deptest.May{
 	// The rule "the proxy links no storage" limits the packages of the command line that logproxy imports.
 	{Package: "cmd/logd", Imports: []string{
 		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
-		"pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/bootstrap", "pkg/record", "pkg/mirror",
+		"pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/bootstrap", "pkg/record", "pkg/mirror", "internal/erase",
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/cli", Imports: []string{"pkg/client", "pkg/api/...", "pkg/apierr", "pkg/record"}},
@@ -31,7 +31,7 @@ var importTable = deptest.May{
 
 	{Package: "pkg/api/..."},
 	{Package: "pkg/apierr", Imports: []string{"pkg/api/...", "pkg/record"}},
-	{Package: "pkg/client/...", Imports: []string{"pkg/client/...", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record", "internal/scan"}},
+	{Package: "pkg/client/...", Imports: []string{"pkg/client/...", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record", "internal/scan", "internal/erase"}},
 
 	{Package: "pkg/record"},
 	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/..."}},
@@ -85,7 +85,7 @@ var importTable = deptest.May{
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
 	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},
-	{Package: "pkg/server/...", Imports: []string{"pkg/replica/packer", "pkg/replica/pack", "pkg/replica/jobs", "pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
+	{Package: "pkg/server/...", Imports: []string{"pkg/replica/manifest", "pkg/replica/packer", "pkg/replica/pack", "pkg/replica/jobs", "pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
 	{Package: "pkg/agent/...", Imports: []string{
 		"pkg/agent/...", "config", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/autopilot", "pkg/bootstrap", "pkg/certwatch", "pkg/commitlog",
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",
@@ -111,7 +111,7 @@ var importTable = deptest.May{
 	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 	{Package: "pkg/proxy/inproc"},
 	{Package: "pkg/proxy/tokens", Imports: []string{"pkg/apierr"}},
-	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record", "internal/recordjson", "internal/scan"}},
+	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record", "internal/recordjson", "internal/scan", "internal/erase"}},
 	{Package: "pkg/proxy", Imports: []string{
 		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record", "pkg/registrar",
 	}},
@@ -127,6 +127,7 @@ var importTable = deptest.May{
 	{Package: "internal/settings/reload", Imports: []string{"config"}},
 	{Package: "internal/rpc/topiclist", Imports: []string{"pkg/api/..."}},
 	{Package: "internal/recordjson", Imports: []string{"pkg/api/...", "pkg/record"}},
+	{Package: "internal/erase", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "internal/scan", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/..."},
 

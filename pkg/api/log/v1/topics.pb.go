@@ -1198,7 +1198,9 @@ func (x *OffsetRange) GetNext() uint64 {
 type EraseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For GetErasure. An erasure includes all earlier ones, which have lower ids.
-	ErasureId     uint64 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	ErasureId uint64 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	// The uuid of the cluster in which that id is valid.
+	ClusterId     string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1238,6 +1240,13 @@ func (x *EraseResponse) GetErasureId() uint64 {
 		return x.ErasureId
 	}
 	return 0
+}
+
+func (x *EraseResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
 }
 
 type GetErasureRequest struct {
@@ -1486,10 +1495,12 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"7\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\".\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"M\n" +
 	"\rEraseResponse\x12\x1d\n" +
 	"\n" +
-	"erasure_id\x18\x01 \x01(\x04R\terasureId\"2\n" +
+	"erasure_id\x18\x01 \x01(\x04R\terasureId\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\"2\n" +
 	"\x11GetErasureRequest\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\x04R\terasureId\"Y\n" +

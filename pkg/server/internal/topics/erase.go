@@ -49,7 +49,7 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 	} else if err != nil {
 		return nil, err
 	}
-	return &logv1.EraseResponse{ErasureId: purge}, nil
+	return &logv1.EraseResponse{ErasureId: purge, ClusterId: s.Progress.ClusterID()}, nil
 }
 
 // GetErasure asks every member whether it has finished a purge.

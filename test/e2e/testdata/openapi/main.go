@@ -81,6 +81,8 @@ func call(c *ClientWithResponses) {
 	equal(*must(c.AppendRecordsWithBodyWithResponse(ctx, topic, split, raw, strings.NewReader(`[{"id":1},{"id":2}]`))).JSON200.Count, 2)
 	equal(must(c.SetTopicWithResponse(ctx, topic, &SetTopicParams{RetainAge: new("1d")})).JSON200.RetainSeconds, 86_400)
 	equal(must(c.TrimTopicWithResponse(ctx, topic, &TrimTopicParams{Before: 2})).JSON200.LowestOffset, 2)
+	must(c.EraseRecordsWithResponse(ctx, topic, &EraseRecordsParams{Offsets: "2-3"}))
+	must(c.GetErasureWithResponse(ctx, must(c.EraseDeletedWithResponse(ctx)).JSON200.ErasureId))
 	must(c.DeleteTopicWithResponse(ctx, topic, &DeleteTopicParams{TopicId: &id}))
 
 	must(c.BookProduceWithResponse(ctx, nil, BookEnvelope{Record: BookRecord{Value: []byte("hi")}}))

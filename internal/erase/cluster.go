@@ -1,0 +1,197 @@
+package erase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/rpc/topiclist"
+	"github.com/logd-io/logd/internal/wait"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+const (
+	pollInterval = 200 * time.Millisecond
+	// shareTime is how long a proxy gives new streams the records that it has fetched for others.
+	shareTime = time.Second
+)
+
+// Cluster makes the calls of an erasure, and retries them across failovers. One goroutine uses it.
+type Cluster struct {
+	// Conn leads to a proxy, or follows the leader.
+	Conn grpc.ClientConnInterface
+	// Timeout limits one attempt, and how long a call is retried.
+	Timeout time.Duration
+	// OnRecord is called for each record that a search reads. OnDelay gets the current reasons for a wait. Both may be nil.
+	OnRecord func()
+	OnDelay  func(reasons []string)
+
+	hasResponded bool // until then, a failed connection probably means a wrong address
+}
+
+func (c *Cluster) topics() logv1.TopicsClient { return logv1.NewTopicsClient(c.Conn) }
+
+func (c *Cluster) delay(reasons ...string) {
+	if c.OnDelay != nil {
+		c.OnDelay(reasons)
+	}
+}
+
+func isTransient(err error) bool {
+	switch apierr.ReasonOf(err) {
+	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonBehind, apierr.ReasonNotRead, apierr.ReasonNotSent,
+		apierr.ReasonOutcomeUnknown, apierr.ReasonOverloaded, apierr.ReasonResumeFailed:
+		return true
+	}
+	return !apierr.Answered(err)
+}
+
+// retry runs an idempotent attempt until it succeeds. An attempt that makes progress calls extend, which restarts the timeouts.
+func (c *Cluster) retry(ctx context.Context, attempt func(ctx context.Context, extend func()) error) error {
+	backoff := wait.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
+	for failingSince := (time.Time{}); ; {
+		bounded, cancel := context.WithCancel(ctx)
+		timer := time.AfterFunc(c.Timeout, cancel)
+		err := attempt(bounded, func() {
+			failingSince = time.Time{}
+			timer.Reset(c.Timeout)
+		})
+		if !timer.Stop() && err != nil {
+			err = fmt.Errorf("no response within %v: %w", c.Timeout, context.DeadlineExceeded)
+		}
+		cancel()
+		if c.hasResponded = c.hasResponded || err == nil || apierr.Answered(err); err == nil || !c.hasResponded || !isTransient(err) {
+			return err
+		}
+		info, _ := apierr.From(err)
+		if info.Metadata[apierr.KeyLimit] != "" { // a rate limit or a full table of erasures passes by itself
+			c.delay(info.Err().Error())
+		} else if failingSince.IsZero() {
+			failingSince = time.Now()
+		} else if time.Since(failingSince) > c.Timeout {
+			return err
+		}
+		if wait.Sleep(ctx, max(backoff.Next(), info.RetryAfter())) != nil {
+			return err
+		}
+	}
+}
+
+func call[Req, Resp any](ctx context.Context, c *Cluster, method func(context.Context, *Req, ...grpc.CallOption) (*Resp, error), req *Req) (resp *Resp, err error) {
+	err = c.retry(ctx, func(ctx context.Context, _ func()) (err error) {
+		resp, err = method(ctx, req)
+		return err
+	})
+	return resp, err
+}
+
+// describe returns a topic as the leader has it, or nil.
+func (c *Cluster) describe(ctx context.Context, name string) (t *logv1.Topic, err error) {
+	err = c.retry(ctx, func(ctx context.Context, _ func()) (err error) {
+		t, err = topiclist.Find(ctx, c.topics(), name)
+		return err
+	})
+	return t, err
+}
+
+func (c *Cluster) queues(ctx context.Context, topic string) (names []string, _ error) {
+	for req := (&logv1.ListConsumersRequest{Topic: topic}); ; {
+		page, err := call(ctx, c, c.topics().ListQueues, req)
+		for _, q := range page.GetQueues() {
+			names, req.AfterTopic, req.AfterName = append(names, q.GetName()), topic, q.GetName()
+		}
+		if !page.GetMore() {
+			return names, err
+		}
+	}
+}
+
+// read passes on the records of a range that exist, in any order, and some twice.
+func (c *Cluster) read(ctx context.Context, t *logv1.Topic, r Range, each func(*logv1.Record)) error {
+	lowest := t.GetLowest()
+	for at := max(r.First, lowest); at < r.Next; {
+		err := c.retry(ctx, func(ctx context.Context, extend func()) error {
+			stream, err := c.topics().ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.GetName(), TopicId: t.GetId(), Offset: at})
+			for err == nil && at < r.Next {
+				var resp *logv1.ConsumeResponse
+				if resp, err = stream.Recv(); err == nil {
+					extend()
+					each(resp.GetRecord())
+					if at++; c.OnRecord != nil {
+						c.OnRecord()
+					}
+				}
+			}
+			if errors.Is(err, io.EOF) {
+				return io.ErrUnexpectedEOF
+			}
+			return err
+		})
+		info, _ := apierr.From(err)
+		if gone, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok && gone.Lowest > at {
+			at, lowest = gone.Lowest, gone.Lowest
+		} else if err != nil {
+			return fmt.Errorf("search topic %s: %w", t.GetName(), err)
+		}
+	}
+	if r.Next = min(r.Next, lowest); r.First >= r.Next || !t.GetKeepUnfinished() {
+		return nil
+	}
+	return c.readJobs(ctx, t.GetName(), r, each)
+}
+
+// readJobs is read for the records that only queues keep.
+func (c *Cluster) readJobs(ctx context.Context, topic string, r Range, each func(*logv1.Record)) error {
+	queues, err := c.queues(ctx, topic)
+	for _, queue := range queues {
+		for at, hasMore := r.First, true; hasMore && at < r.Next; {
+			page, err := call(ctx, c, logv1.NewJobsClient(c.Conn).List, &logv1.ListJobsRequest{Topic: topic, Queue: queue, Offset: at})
+			if err != nil {
+				return fmt.Errorf("search queue %s of topic %s: %w", queue, topic, err)
+			}
+			for _, j := range page.GetJobs() {
+				if at = j.GetOffset() + 1; at <= r.Next && j.GetRecord() != nil {
+					j.Record.Offset = j.GetOffset()
+					each(j.GetRecord())
+				}
+			}
+			hasMore = page.GetMore()
+		}
+	}
+	return err
+}
+
+// Purge makes the members remove from their files all that is deleted so far.
+func (c *Cluster) Purge(ctx context.Context) (*logv1.EraseResponse, error) {
+	return call(ctx, c, c.topics().Erase, &logv1.EraseRequest{})
+}
+
+// Wait returns nil once every member has confirmed an erasure. It outlasts any outage. If ctx ends first, the error and
+// the result name the members that had not confirmed.
+func (c *Cluster) Wait(ctx context.Context, id uint64) (pending []*logv1.PendingMember, _ error) {
+	var reasons []string
+	for began := time.Now(); ; {
+		switch state, err := call(ctx, c, c.topics().GetErasure, &logv1.GetErasureRequest{ErasureId: id}); {
+		case state.GetDone():
+			return nil, wait.Sleep(ctx, shareTime-time.Since(began))
+		case err == nil:
+			pending, reasons = state.GetPending(), nil
+			for _, m := range pending {
+				reasons = append(reasons, "node "+m.GetNodeId()+" "+m.GetReason())
+			}
+		case !isTransient(err):
+			return pending, err
+		case ctx.Err() == nil || reasons == nil:
+			reasons = []string{"no leader responds: " + err.Error()}
+		}
+		if c.delay(reasons...); wait.Sleep(ctx, min(pollInterval+time.Since(began)/20, 2*time.Second)) != nil {
+			return pending, fmt.Errorf("files may still hold the records: %w\n  %s", context.Cause(ctx), strings.Join(reasons, "\n  "))
+		}
+	}
+}

@@ -1,0 +1,196 @@
+// Package erase finds records and their copies, erases them, and waits until they have left the members' files. logd erase and
+// the Go client share it. The search runs in the client, since it may take longer than any call or leader lasts.
+//
+// A copy is a dead letter or a redriven record. A letter names its original's offset, but a redriven record names nothing. So
+// the search compares contents, which also finds a copy whose original retention has deleted.
+package erase
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// maxRanges is the most ranges that a node accepts in one call.
+const maxRanges = 10_000
+
+// Selection names records by exactly one of Offsets, Key and All.
+type Selection struct {
+	Topic   string
+	TopicID uint64 // 0: whichever topic has the name
+	Offsets Offsets
+	Key     []byte
+	All     bool
+	// Ends has, by topic, the offset from which records stay. A mirror's target gets those of its source's Plan.
+	Ends map[string]uint64
+}
+
+// Plan is an erasure in progress.
+type Plan struct {
+	cluster   *Cluster
+	selection Selection
+	topics    []*topic // the selected topic, its dead letters, their dead letters, and so on
+	originals originals
+}
+
+// topic is what a plan knows of one topic.
+type topic struct {
+	name     string
+	info     *logv1.Topic // nil: it does not exist
+	searched uint64       // the records below this offset
+	found    Offsets
+	pending  Offsets // found by a search, and not erased yet
+}
+
+// Find searches for the records, and changes nothing.
+func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
+	p := &Plan{cluster: c, selection: s}
+	if err := p.refresh(ctx); err != nil {
+		return nil, err
+	}
+	first := p.topics[0]
+	hasOnlyLetters := len(p.topics) > 1 && s.Offsets == nil // they outlive their topic
+	if first.info == nil && !hasOnlyLetters || s.TopicID != 0 && s.TopicID != first.info.GetId() {
+		return nil, apierr.TopicNotFound{Topic: s.Topic, Why: "it does not exist, or you have no permission on it"}
+	}
+	if n, next := len(s.Offsets), first.info.GetNext(); n > 0 && s.Offsets[n-1].Next > next && s.Ends == nil {
+		return nil, apierr.OutOfRange{Offset: s.Offsets[n-1].Next - 1, Lowest: first.info.GetLowest(), Next: next}
+	}
+	p.selection.Offsets = s.Offsets.below(first.info.GetNext())
+	if err := p.readOriginals(ctx); err != nil {
+		return nil, err
+	}
+	return p, p.search(ctx, false)
+}
+
+// refresh learns where the topics end. It asks for a topic before its dead letters, so the letter of a redriven record is in
+// the same search or an earlier one.
+func (p *Plan) refresh(ctx context.Context) error {
+	for i, name := 0, p.selection.Topic; len(name) <= record.MaxTopicName; i, name = i+1, name+record.DeadSuffix {
+		info, err := p.cluster.describe(ctx, name)
+		switch {
+		case err != nil:
+			return err
+		case info == nil && i > 0:
+			return p.checkNoQueues(ctx, p.topics[i-1])
+		case i == len(p.topics):
+			p.topics = append(p.topics, &topic{name: name})
+		case info.GetId() != p.topics[i].info.GetId():
+			return fmt.Errorf("topic %s was deleted or created during the erasure; retry", name)
+		}
+		if end, ok := p.selection.Ends[name]; ok && info != nil {
+			info.Next = min(info.GetNext(), end)
+		}
+		p.topics[i].info = info
+	}
+	return nil
+}
+
+// checkNoQueues fails if t must have dead letters that the caller cannot see. A mirror's target may lack them.
+func (p *Plan) checkNoQueues(ctx context.Context, t *topic) error {
+	if t.info == nil || p.selection.Ends != nil {
+		return nil
+	}
+	queues, err := p.cluster.queues(ctx, t.name)
+	if len(queues) > 0 {
+		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, t.name+record.DeadSuffix)}
+	}
+	return err
+}
+
+// Run erases the records, and the copies that have appeared since Find. The response covers all of them. After an error, a
+// new plan finds what is left.
+func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
+	if p.selection.All {
+		if err := p.trimAll(ctx); err != nil {
+			return nil, err
+		}
+	}
+	for named := p.selection.Offsets; len(named) > 0 || slices.ContainsFunc(p.topics, func(t *topic) bool { return len(t.pending) > 0 }); named = nil {
+		// A record goes only after those that it identifies: redriven records first, then letters, then the named ones.
+		order := slices.Clone(p.topics)
+		slices.Reverse(order[1:])
+		for _, t := range order {
+			if err := p.erase(ctx, t, t.pending); err != nil {
+				return nil, err
+			}
+			t.pending = nil
+		}
+		err := p.erase(ctx, p.topics[0], named)
+		if err == nil {
+			err = p.refresh(ctx)
+		}
+		if err == nil {
+			err = p.search(ctx, true)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return p.cluster.Purge(ctx) // the log also holds the copies that it has refused meanwhile
+}
+
+func (p *Plan) erase(ctx context.Context, t *topic, offsets Offsets) error {
+	for _, some := range slices.Backward(slices.Collect(slices.Chunk(offsets, maxRanges))) {
+		req := &logv1.EraseRequest{Topic: t.name, TopicId: t.info.GetId(), Ranges: some.ToAPI()}
+		if _, err := call(ctx, p.cluster, p.cluster.topics().Erase, req); err != nil {
+			return fmt.Errorf("erase in topic %s: %w", t.name, err)
+		}
+	}
+	return nil
+}
+
+// trimAll empties each topic before it looks where the dead letters end. Then it searches for letters that were sent back meanwhile.
+func (p *Plan) trimAll(ctx context.Context) error {
+	for i := 0; i < len(p.topics); i++ {
+		t := p.topics[i]
+		if t.selectAll(); t.searched == 0 {
+			continue
+		}
+		_, err := call(ctx, p.cluster, p.cluster.topics().TrimTopic, &logv1.TrimTopicRequest{Topic: t.name, TopicId: t.info.GetId(), Before: t.searched})
+		if err == nil { // a trim leaves running jobs alone
+			err = cmp.Or(p.erase(ctx, t, Offsets{{0, t.searched}}), p.refresh(ctx))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return p.search(ctx, true)
+}
+
+func (t *topic) selectAll() {
+	t.found, t.searched = Join([]Range{{t.info.GetLowest(), t.info.GetNext()}}), t.info.GetNext()
+}
+
+// Found is the records of one topic that a plan erases.
+type Found struct {
+	Topic   string
+	Offsets Offsets
+}
+
+// Found lists the selected topic, and the others with any copies.
+func (p *Plan) Found() (list []Found) {
+	for i, t := range p.topics {
+		if i == 0 || len(t.found) > 0 {
+			list = append(list, Found{t.name, t.found})
+		}
+	}
+	return list
+}
+
+// ForMirror returns the selection that erases the same records in a mirror's target.
+func (p *Plan) ForMirror() Selection {
+	s := p.selection
+	s.TopicID, s.Ends = 0, make(map[string]uint64)
+	for _, t := range p.topics {
+		if t.info != nil {
+			s.Ends[t.name] = t.searched
+		}
+	}
+	return s
+}

@@ -1,0 +1,123 @@
+package erase
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// IsPlaceholder reports whether r stands for an erased record.
+func IsPlaceholder(r *logv1.Record) bool {
+	return len(r.GetValue())+len(r.GetKey()) == 0 && len(r.GetHeaders()) == 1 && header(r, record.HeaderErased) != ""
+}
+
+func header(r *logv1.Record, key string) (value string) {
+	for _, h := range r.GetHeaders() {
+		if h.GetKey() == key {
+			value = string(h.GetValue())
+		}
+	}
+	return value
+}
+
+func isRedriven(r *logv1.Record) bool { return header(r, record.HeaderOnlyQueue) != "" }
+
+// isLetterOf reports whether r is the dead letter of one of the offsets.
+func isLetterOf(r *logv1.Record, offsets Offsets) bool {
+	offset, err := strconv.ParseUint(header(r, record.HeaderDeadOffset), 10, 64)
+	return err == nil && offsets.has(offset)
+}
+
+// digest is equal for a record and its copies.
+type digest [16]byte
+
+func digestOf(r *logv1.Record) digest {
+	sum := sha256.New()
+	fmt.Fprintf(sum, "%d %q", r.GetTimestamp(), r.GetKey())
+	for _, h := range r.GetHeaders() {
+		if h.GetKey() != record.HeaderOnlyQueue && !strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix) {
+			fmt.Fprintf(sum, " %q %q", h.GetKey(), h.GetValue())
+		}
+	}
+	sum.Write([]byte{'\n'})
+	sum.Write(r.GetValue())
+	return digest(sum.Sum(nil))
+}
+
+// originals describes the records that a selection names by offset.
+type originals struct {
+	digests map[digest]bool // true: the named record is itself redriven, so its original goes too
+	read    Offsets         // the digests of the others come from their letters
+}
+
+// hasLetters reports whether any copy can exist.
+func (p *Plan) hasLetters() bool { return len(p.topics) > 1 && p.topics[1].info.GetNext() > 0 }
+
+func (p *Plan) readOriginals(ctx context.Context) error {
+	t, named, o := p.topics[0], p.selection.Offsets, &p.originals
+	if t.found, o.digests = named, make(map[digest]bool); len(named) == 0 || !p.hasLetters() {
+		return nil
+	}
+	t.searched = named[0].First
+	err := p.cluster.read(ctx, t.info, Range{named[0].First, named[len(named)-1].Next}, func(r *logv1.Record) {
+		if !named.has(r.GetOffset()) || IsPlaceholder(r) {
+			return
+		}
+		d := digestOf(r)
+		if o.digests[d], o.read = o.digests[d] || isRedriven(r), extend(o.read, r.GetOffset()); isRedriven(r) {
+			t.searched = 0
+		}
+	})
+	o.read = Join(o.read)
+	return err
+}
+
+// search reads what it has not read yet. A repeated search takes only copies, so that a producer cannot keep it going.
+func (p *Plan) search(ctx context.Context, isRepeat bool) error {
+	for n := range p.topics {
+		level := n
+		if len(p.selection.Offsets) > 0 { // the letters come first, since they identify redriven records
+			level = (n + 1) % len(p.topics)
+		}
+		t := p.topics[level]
+		if p.selection.All && !isRepeat {
+			t.selectAll()
+			continue
+		}
+		if p.hasLetters() || len(p.selection.Key) > 0 && !isRepeat {
+			err := p.cluster.read(ctx, t.info, Range{t.searched, t.info.GetNext()}, func(r *logv1.Record) {
+				if !t.found.has(r.GetOffset()) && p.matches(level, r, isRepeat) {
+					t.pending = extend(t.pending, r.GetOffset())
+				}
+			})
+			if err != nil {
+				return err
+			}
+		}
+		t.pending, t.searched = Join(t.pending), t.info.GetNext()
+		t.found = Join(slices.Concat(t.found, t.pending))
+	}
+	return nil
+}
+
+// matches reports whether a record of p.topics[level] is to be erased.
+func (p *Plan) matches(level int, r *logv1.Record, isRepeat bool) bool {
+	if key := p.selection.Key; len(key) > 0 || p.selection.All {
+		return (p.selection.All || bytes.Equal(r.GetKey(), key)) && (!isRepeat || isRedriven(r) || level > 0 && isLetterOf(r, p.topics[level-1].found))
+	}
+	o, d := &p.originals, digestOf(r)
+	takesOriginal, isEqual := o.digests[d]
+	// An offset alone counts only if its record is gone: the letter may be from an earlier topic of the same name.
+	if !isEqual && level == 1 && isLetterOf(r, p.selection.Offsets) && !isLetterOf(r, o.read) {
+		o.digests[d], isEqual = false, true
+	}
+	isJob := r.GetOffset() < p.topics[level].info.GetLowest() // a queue hides the header of a redriven record
+	return isEqual && (level > 0 || takesOriginal || isJob || isRedriven(r))
+}

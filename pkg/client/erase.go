@@ -1,0 +1,79 @@
+package client
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/logd-io/logd/internal/erase"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// IsErased reports whether r is the placeholder of an erased record. It has an offset, but no key, value or time.
+// Readers and cursors get placeholders, and queues skip them.
+func IsErased(r *logv1.Record) bool { return erase.IsPlaceholder(r) }
+
+// Erasure is the result of erasing records.
+type Erasure struct {
+	ID      uint64 // for [Client.WaitErased]
+	Records uint64 // how many were erased, including copies
+}
+
+// Erase permanently replaces records by placeholders, and also their dead letters and redriven copies. It retries across a
+// failover, and is idempotent. It needs the same permission as SetRetention. If the topic has dead letters, Erase reads
+// both topics, and needs its permissions on both. The first erasure switches an upgraded cluster to format 3.
+func (t *Topic) Erase(ctx context.Context, offsets ...uint64) (Erasure, error) {
+	if len(offsets) == 0 || slices.Contains(offsets, math.MaxUint64) {
+		return Erasure{}, apierr.Invalid{Field: "offsets", Why: "give the offsets of one or more records"}
+	}
+	var ranges []erase.Range
+	for _, offset := range offsets {
+		ranges = append(ranges, erase.Range{First: offset, Next: offset + 1})
+	}
+	return t.erase(ctx, erase.Selection{Offsets: erase.Join(ranges)})
+}
+
+// EraseKey is like [Topic.Erase], for all records that have the key when the call begins. It reads the whole topic.
+func (t *Topic) EraseKey(ctx context.Context, key []byte) (Erasure, error) {
+	if len(key) == 0 {
+		return Erasure{}, apierr.Invalid{Field: "key", Why: "is empty"}
+	}
+	return t.erase(ctx, erase.Selection{Key: key})
+}
+
+// EraseAll is like [Topic.Erase], for all records and dead letters. It trims both topics, so it leaves no placeholders.
+func (t *Topic) EraseAll(ctx context.Context) (Erasure, error) {
+	return t.erase(ctx, erase.Selection{All: true})
+}
+
+func (t *Topic) erase(ctx context.Context, s erase.Selection) (e Erasure, _ error) {
+	if s.Topic, s.TopicID = t.name, t.id; !t.named {
+		s.Topic = record.DefaultTopic
+	}
+	plan, err := t.client.eraser().Find(ctx, s)
+	if err != nil {
+		return e, err
+	}
+	resp, err := plan.Run(ctx)
+	if err != nil {
+		return e, err
+	}
+	for _, f := range plan.Found() {
+		e.Records += f.Offsets.Count()
+	}
+	e.ID = resp.GetErasureId()
+	return e, nil
+}
+
+// WaitErased returns nil once no member has the records of an erasure in its files, nor any that were deleted before it.
+// It waits for members that are down. If ctx ends first, the error names them. Backups and mirrors keep their copies.
+func (c *Client) WaitErased(ctx context.Context, id uint64) error {
+	_, err := c.eraser().Wait(ctx, id)
+	return err
+}
+
+func (c *Client) eraser() *erase.Cluster {
+	return &erase.Cluster{Conn: c.Conn(), Timeout: attemptTimeout}
+}
