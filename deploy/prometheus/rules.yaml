@@ -86,7 +86,7 @@ groups:
           severity: warning
         annotations:
           summary: Node {{ $labels.peer }} is not healthy.
-          description: For five minutes it has been silent or too far behind the leader. Clients keep working, but the cluster tolerates one failure fewer.
+          description: For five minutes it has been silent, too far behind the leader, or low on disk space. Clients keep working, but the cluster tolerates one failure fewer.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpeerunhealthy
       - alert: LogdLeaderUnreached
         expr: logd_replica_leader_unreached == 1
@@ -178,7 +178,7 @@ groups:
           description: Entries or files have been unreadable for 15 minutes. A repair needs a majority of nodes up. Proxies read the affected records from other nodes, and direct reads of them can fail. They have one intact copy fewer.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamageremains
       - alert: LogdDamageRecurs
-        expr: increase(logd_replica_damages_total[1d]) >= 2
+        expr: increase(logd_replica_damages_total[1d]) >= 2 or increase(logd_packs_corruptions_total[1d]) >= 2
         labels:
           severity: warning
         annotations:
@@ -211,6 +211,69 @@ groups:
           summary: 'Retention by age is paused: the nodes'' clocks disagree.'
           description: The leader at {{ $labels.instance }} deletes nothing by age until a majority's clocks are within a minute of its own. Expired records stay readable, and the disks keep filling.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionpaused
+      - alert: LogdPacksLost
+        expr: logd_packs_lost_files > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: No node has an intact copy of {{ $value }} packs of {{ $labels.instance }}.
+          description: logd status names the files and the remedies. Reads of their records fail, and cursors and queues stop there.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackslost
+      - alert: LogdPacksMissing
+        expr: logd_packs_missing_bytes > 0 and logd_packs_missing_bytes >= max_over_time(logd_packs_missing_bytes[5m])
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot fetch {{ $value | humanize1024 }}B of packs.'
+          description: They are missing or corrupt on this node. Proxies read their records from other nodes. These records have one intact copy fewer.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpacksmissing
+      - alert: LogdPackingFails
+        expr: logd_packs_failing == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Packing fails at {{ $labels.instance }}.
+          description: logd status gives the cause. Clients notice nothing yet. Deleted records may stay on disk, and new ones may stay uncompressed.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackingfails
+      - alert: LogdPackingLags
+        expr: logd_packs_unpacked_age_seconds > 3 * 3600 and deriv(logd_packs_unpacked_bytes[30m]) >= 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Packing is {{ $value | humanizeDuration }} behind at {{ $labels.instance }}.
+          description: The backlog does not shrink. Clients notice nothing yet. Unpacked records take their full size on disk.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackinglags
+      - alert: LogdPacksHoldDeleted
+        expr: logd_packs_reclaimable_bytes > 2^30 and logd_packs_reclaimable_bytes > 0.6 * logd_packs_bytes
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The packs of {{ $labels.instance }} hold {{ $value | humanize1024 }}B of deleted records.
+          description: Rewrites fail or cannot keep up. Clients notice nothing yet, but the disk fills sooner.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpacksholddeleted
+      - alert: LogdPurgePending
+        expr: logd_packs_purge_pending == 1
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has not finished a purge.'
+          description: An erasure or the deletion of a topic has asked for it. Clients cannot read the deleted records, but they are still on this disk.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpurgepending
+      - alert: LogdUnfinishedNearLimit
+        expr: logd_topic_unfinished_ratio > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size of topic {{ $labels.topic }}.
+          description: The topic has keep_unfinished. At 100 %, writes to the topic fail. No job is lost.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdunfinishednearlimit
       - alert: LogdTopicPinsDisk
         expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
         for: 10m

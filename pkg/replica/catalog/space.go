@@ -9,14 +9,13 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// candidates is how many measured topics, and how many newer ones, Holder compares. Refused produces call it.
+// candidates is how many of the largest topics, and of the newest, Holder compares. Refused produces call it.
 const candidates = 16
 
 // space is a measurement of the topics' stored bytes, in format 3. It is immutable.
 type space struct {
 	topics  map[uint64]topicSpace
 	largest []uint64
-	lastID  uint64
 
 	unpacked      uint64
 	unpackedSince time.Time
@@ -49,7 +48,7 @@ func (c *Catalog) MeasureSpace(v *View, packed map[uint64]int64) bool {
 			unpacked = t.Bytes - p.bytes
 		}
 		stored := uint64(packed[t.ID]) + unpacked
-		s.topics[t.ID], s.unpacked, s.lastID = topicSpace{stored, t.Bytes, t.Floor}, s.unpacked+unpacked, max(s.lastID, t.ID)
+		s.topics[t.ID], s.unpacked = topicSpace{stored, t.Bytes, t.Floor}, s.unpacked+unpacked
 		i, _ := slices.BinarySearchFunc(s.largest, stored, func(id, stored uint64) int { return cmp.Compare(stored, s.topics[id].stored) })
 		s.largest = slices.Insert(s.largest, i, t.ID)[:min(len(s.largest)+1, candidates)]
 	}
@@ -90,7 +89,8 @@ func (c *Catalog) largest() (largest Topic, ok bool) {
 		compare(id)
 	}
 	for i := range uint64(candidates) {
-		compare(s.lastID + 1 + i)
+		compare(c.summary.NextID - 1 - i)
 	}
+	compare(record.DefaultTopicID)
 	return largest, most > 0
 }
