@@ -169,7 +169,7 @@ func TestABackupKeepsPinnedRecords(t *testing.T) {
 		require.NoError(t, node.Revive())
 		_, err := c.WaitLeader(ctx)
 		require.NoError(t, err)
-		topics = logv1.NewTopicsClient(dialAdmin(t, c, node))
+		sh, topics = adminShell(t, c, node), logv1.NewTopicsClient(dialAdmin(t, c, node))
 		_, again, _ := backUp("backup")
 		require.Equal(t, saved.Config, again.Config)
 		_, values := receive()

@@ -101,6 +101,36 @@ func TestOfflineToolsFindEveryRecordWhileItMoves(t *testing.T) {
 	})
 }
 
+// A node that joins has a checkpoint first, then the swaps, and then their packs. It never passes for complete before.
+func TestOfflineToolsNoticeWhatAJoiningNodeLacks(t *testing.T) {
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		p := startPackedNode(t)
+		n := p.c.startBound(nodeID(9), testCluster)
+		n.fs.Record()
+		require.NoError(t, p.r.AddNonvoter(t.Context(), n.id))
+		time.Sleep(10 * time.Second)
+		require.NoError(t, n.stop())
+		refused, complete := 0, 0
+		for op := range n.fs.Ops() + 1 {
+			fs := n.fs.CrashAt(op, uint64(op))
+			o := inspect(t, fs)
+			if require.NoError(t, o.Close()); o.Store.Base() == nil {
+				continue
+			}
+			if v, got := verifyAndExport(t, fs); got == nil {
+				require.NotEmpty(t, v.RebuildRisk, op)
+				refused++
+			} else {
+				require.Equal(t, p.w, got, op)
+				complete++
+			}
+		}
+		require.NotZero(t, refused)
+		require.NotZero(t, complete)
+	})
+}
+
 func TestRebuildReplacesDamagedRuns(t *testing.T) {
 	t.Parallel()
 	remove := func(t *testing.T, fs *memfs.FS, files ...manifest.File) {

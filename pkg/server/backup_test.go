@@ -182,7 +182,6 @@ func TestABackupOutlastsDeletions(t *testing.T) {
 			}
 			require.Equal(t, format, r.real.Topics().Format())
 			all, one, last := r.planBackup("").ok(t), r.planBackup("default").ok(t), r.planBackup(topics[len(topics)-1]).ok(t)
-			require.NoError(t, r.real.Checkpoint())
 			require.NoError(t, r.real.SetLowest(r.ctx, 8))
 			if format > 1 {
 				require.NoError(t, r.real.DeleteTopic(r.ctx, "gone", 0))

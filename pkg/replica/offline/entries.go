@@ -27,7 +27,7 @@ type Entry struct {
 	Err     error            // why it could not be decoded or decided; nil on success
 
 	control   entry.Control
-	isRefused bool // the state machine has refused the control entry
+	isRefused bool // the state machine has refused the whole control entry
 	accepted  []commitlog.Applied
 }
 
@@ -183,7 +183,7 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	if r.failed = e.Err != nil; r.failed {
 		return
 	}
-	e.accepted, e.isRefused = result.Accepted, result.Change != machine.Accepted
+	e.accepted, e.isRefused = result.Accepted, result.Change != machine.Accepted && result.Change != machine.TooManyJobs
 	batches, marks, accepted := e.Batches, e.Marks, result.Accepted
 	for _, outcome := range result.Outcomes {
 		for _, v := range outcome.Marks {

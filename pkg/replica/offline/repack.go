@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
@@ -86,7 +87,14 @@ func (p *repacker) prepare() (entries [][]byte, _ error) {
 		if rule, offsets := p.task.Rules(l.after.Topic), (manifest.Range{From: l.First, To: l.Next}); !l.IsOldest {
 			p.filler.waiting = append(p.filler.waiting, l)
 		} else if rule.CountPinned(offsets) > 0 {
-			entries = append(entries, entry.Erase(&manifest.Erase{Topic: l.after.Topic, Ranges: []manifest.Range{offsets}}))
+			data := entry.Erase(&manifest.Erase{Topic: l.after.Topic, Ranges: []manifest.Range{offsets}})
+			for hasJobs := true; hasJobs; { // an entry ends a limited number
+				var result machine.Result
+				if _, err := p.m.Apply(p.m.Applied+1, p.last.Term, false, data, &result); err != nil {
+					return nil, err
+				}
+				entries, hasJobs = append(entries, data), result.Change == machine.TooManyJobs
+			}
 		}
 	}
 	slices.SortFunc(p.filler.waiting, func(a, b Loss) int { return cmp.Compare(a.after.PositionAfter(), b.after.PositionAfter()) })

@@ -1,0 +1,57 @@
+package pack
+
+import (
+	"math"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+func TestOverlappingPacksGiveEachRecordOnceWithoutAnIndex(t *testing.T) {
+	for seed := range uint64(4) {
+		r := newRig(t, seed)
+		for range 4 {
+			for range 60 {
+				r.write(1+r.random.Uint64N(4), 1+r.random.IntN(3), 1<<r.random.IntN(17))
+			}
+			r.commit(r.flush(FlushBytes))
+		}
+		_, err := r.Merge(r.task(), r.m.Runs[1:], never)
+		require.NoError(t, err)
+		var found []Found
+		for _, f := range r.Files() {
+			if !f.IsIndex && f.Number != r.m.Runs[2].Packs[0].Number {
+				found = append(found, r.Carve(f)...)
+			}
+		}
+		r.m.Runs, err = r.Assemble(found)
+		require.NoError(t, err)
+		all, err := r.scan()
+		require.NoError(t, err)
+		require.Equal(t, r.log, all)
+	}
+}
+
+func FuzzCarve(f *testing.F) {
+	r := newRig(f, 1)
+	r.write(1, 2, 5)
+	r.write(2, 1, 300)
+	r.commit(r.flush(FlushBytes))
+	name := r.path(Name(r.m.Runs[0].Packs[0]))
+	good, err := vfs.ReadFile(r.disk, name)
+	require.NoError(f, err)
+	f.Add(good)
+	f.Add(good[:len(good)-1])
+	f.Fuzz(func(t *testing.T, data []byte) {
+		require.NoError(t, vfs.WriteFileAtomic(r.disk, name, data))
+		file := r.m.Runs[0].Packs[0]
+		file.Size = int64(len(data))
+		for _, k := range r.Carve(file) {
+			_, err := r.readChunk(new(buffers), &manifest.Run{To: math.MaxUint64, Packs: []manifest.File{file}}, &k.Chunk)
+			require.NoError(t, err)
+		}
+	})
+}
