@@ -126,6 +126,7 @@ func (c *eraseCall) run(ctx context.Context) error {
 		return err
 	}
 	defer leader.Close()
+	leader.LearnServers(ctx)
 	source := c.newErasure(leader)
 	if err := c.find(ctx, source, c.selection); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -179,7 +180,17 @@ func TestEraseWaitsForEveryMember(t *testing.T) {
 	away, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)
 	admin := adminShell(t, c, otherNode(c, away))
+	f := c.Files(tlsconf.RoleAdmin)
+	direct, err := (&cli.Connect{Certs: cli.Certs{CACert: f.CA, Cert: f.Cert, Key: f.Key}, Address: away.Addr(), Timeout: time.Minute}).DialLeader()
+	require.NoError(t, err)
+	defer direct.Close()
+	direct.LearnServers(t.Context())
+	eraser := &erase.Cluster{Conn: direct.Conn(), Timeout: time.Minute}
+	_, err = eraser.Purge(t.Context())
+	require.NoError(t, err)
 	require.NoError(t, away.Kill())
+	_, err = eraser.Purge(t.Context())
+	require.NoError(t, err, "an erasure outlasts the node at -address")
 	withGrowingTimeout(t, func(timeout time.Duration) bool {
 		got := admin.exitsWith(1, "erase -topic t -offset 0 -wait -format json -wait-timeout", timeout.String())
 		require.Contains(t, got.stdout, `"done": false`)

@@ -61,6 +61,7 @@ func (c *eraseCall) eraseInTarget(ctx context.Context, m namedMirror, source *er
 		return nil, err
 	}
 	defer leader.Close()
+	leader.LearnServers(ctx)
 	target := c.newErasure(leader)
 	if err = c.find(ctx, target, selection); err == nil {
 		err = target.run(ctx)

@@ -29,6 +29,8 @@ func Explain(err error) error {
 	switch {
 	case len(st.Details()) > 0 || code == "Unknown":
 		text = message // the server has explained it
+	case code == "Unimplemented" && strings.Contains(message, "unknown method") && strings.Contains(message, "log.v1.Topics"):
+		text = "the server's version is too old for this command: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "Unimplemented" && strings.Contains(message, "log.v1.Topics"):
 		text = "the server's version has no topics: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "Unimplemented" && strings.Contains(message, "; upgrade "):

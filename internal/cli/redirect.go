@@ -21,6 +21,7 @@ type LeaderClient struct {
 	mu      sync.Mutex
 	leader  *client.Client            // nil: none is known; guarded by mu
 	leaders map[string]*client.Client // all leaders so far, by address; nil after Close; guarded by mu
+	others  []string                  // what to try in turn while no server responds; "" is the original one. Guarded by mu
 }
 
 // DialLeader is Dial for a LeaderClient.
@@ -30,6 +31,19 @@ func (c *Connect) DialLeader() (_ *LeaderClient, err error) {
 		return nil, err
 	}
 	return l, nil
+}
+
+// LearnServers lets later calls outlast the original server, if that names others.
+func (l *LeaderClient) LearnServers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, l.connect.Timeout)
+	defer cancel()
+	servers, _ := l.Servers(ctx) // the next call reports a failure
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.others = []string{""}
+	for _, s := range servers {
+		l.others = append(l.others, s.GetRpcAddr())
+	}
 }
 
 // Close ends all connections.
@@ -64,6 +78,9 @@ func (l *LeaderClient) updateTarget(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	notLeader, _ := errors.AsType[apierr.NotLeader](info.Err())
+	if len(l.others) > 0 && !apierr.Answered(err) {
+		notLeader.Address, l.others = l.others[0], append(l.others[1:], l.others[0])
+	}
 	if l.leader = l.leaders[notLeader.Address]; l.leader == nil && notLeader.Address != "" && l.leaders != nil {
 		if c, err := l.connect.DialTo(notLeader.Address); err == nil { // otherwise the caller keeps getting NOT_LEADER
 			l.leader, l.leaders[notLeader.Address] = c, c

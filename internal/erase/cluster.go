@@ -85,6 +85,8 @@ func (c *Cluster) retry(ctx context.Context, attempt func(ctx context.Context, e
 
 func call[Req, Resp any](ctx context.Context, c *Cluster, method func(context.Context, *Req, ...grpc.CallOption) (*Resp, error), req *Req) (resp *Resp, err error) {
 	err = c.retry(ctx, func(ctx context.Context, _ func()) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout*9/10) // unlike a cancellation, a deadline makes Conn leave a hung leader
+		defer cancel()
 		resp, err = method(ctx, req)
 		return err
 	})
