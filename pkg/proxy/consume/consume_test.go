@@ -195,7 +195,7 @@ func TestAReadEndsWhenEveryNodeStaysCorrupt(t *testing.T) {
 		c.Fill(1)
 		for _, n := range c.Nodes {
 			n.OnFetch = func(req *nodev1.FetchRequest) error {
-				if req.GetOffset() == 0 {
+				if req.GetMinPosition() <= 1 { // not the request for the leader's position
 					return apierr.Corrupt{}
 				}
 				return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// candidates is how many of the largest topics, and of the newest, Holder compares. Refused produces call it.
+// candidates is how many of the largest topics Holder compares. Refused produces call it.
 const candidates = 16
 
 // space is a measurement of the topics' stored bytes, in format 3. It is immutable.
@@ -88,9 +88,10 @@ func (c *Catalog) largest() (largest Topic, ok bool) {
 	for _, id := range s.largest {
 		compare(id)
 	}
-	for i := range uint64(candidates) {
-		compare(c.summary.NextID - 1 - i)
+	if len(c.byID) <= candidates { // these include topics that are newer than the measurement
+		for id := range c.byID {
+			compare(id)
+		}
 	}
-	compare(record.DefaultTopicID)
 	return largest, most > 0
 }
