@@ -150,7 +150,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		c, _ := entry.DecodeControl(l.Data) // the machine has applied it
 		o.checkControl(n, c, m)
 	}
-	o.packs.Manifest, o.packs.lowest = m.Manifest(), m.Lowest
+	o.packs.Manifest, o.packs.lowest, o.model.erasures = m.Manifest(), m.Lowest, m.Manifest().Erasures
 	if rule, err := o.model.compareConsumers(m); err != nil {
 		o.violateLocked(rule, "%s after entry %d: %v", id, l.Index, err)
 	}

@@ -45,11 +45,11 @@ func (o *oracle) inputOf(token record.Mark) simInput {
 	return simInput{o.model.epochs[token.Epoch], token.Offset}
 }
 
-// isGone reports whether some node has dropped the record from its log; mu is held. After a crafted checkpoint, a
+// isGone reports whether the consumer can no longer get the record; mu is held. After a crafted checkpoint, a
 // node's log may start later than retention requires.
 func (o *oracle) isGone(in simInput) bool {
 	r := in.topic.records[in.offset]
-	return r.deletedBy != 0 || r.hiddenBy != 0 && !in.name.Queue || r.position < o.consumed.start
+	return r.deletedBy != 0 || r.erasedBy != 0 && in.name.Queue || r.hiddenBy != 0 && !in.name.Queue || r.position < o.consumed.start
 }
 
 // checkFinish checks that an entry has a reason to finish a record; mu is held.
@@ -121,7 +121,7 @@ func (o *oracle) checkDelivery(n *simNode, client string, token record.Mark, rec
 	in := o.inputOf(token)
 	switch at, confirmed := o.consumed.confirmed[in]; {
 	case in.simConsumer == nil || int(in.offset) >= len(in.topic.records) ||
-		in.text() != string(rec) && (in.topic.records[in.offset].erasedBy == 0 || string(rec) != string(record.Placeholder)):
+		in.text() != string(rec) && (token.Queue || in.topic.records[in.offset].erasedBy == 0 || string(rec) != string(record.Placeholder)):
 		o.violateLocked("committed only", "%s delivers %q with %s", n.id, rec, token.Token())
 	case confirmed && at < since:
 		o.violateLocked(ruleStaysDone, "%s delivers %s to a call that began after its confirmation", n.id, in)

@@ -78,10 +78,47 @@ func (m *simModel) retain(index uint64, c entry.Control) {
 
 func (m *simModel) erase(index uint64, e *manifest.Erase) {
 	for _, r := range e.Ranges {
-		for t, offset := m.topics[e.Topic-1], r.From; offset < r.To && t.deleted == nil; offset++ {
+		t := m.topics[e.Topic-1]
+		if t.deleted != nil {
+			return
+		}
+		for offset := r.From; offset < r.To; offset++ {
 			t.records[offset].erasedBy = cmp.Or(t.records[offset].erasedBy, simEntry(index))
 		}
+		for _, q := range m.queuesOf(t.name) {
+			for _, offset := range q.rowsWithin(r) {
+				m.changeJob(simInput{q, offset}, &record.Mark{Action: record.Skip}, nil)
+			}
+		}
 	}
+}
+
+// rowsWithin returns the jobs whose rows lie wholly within a range, blocked ones first.
+func (c *simConsumer) rowsWithin(r manifest.Range) (offsets []record.Offset) {
+	for offset := r.From; offset < r.To; offset++ {
+		first, last := offset, offset
+		for c.isPassed(offset) && c.isPassed(first-1) {
+			first--
+		}
+		for c.isPassed(offset) && c.isPassed(last+1) {
+			last++
+		}
+		if j := c.job(offset); j.is(jobs.Blocked) {
+			offsets = slices.Insert(offsets, 0, offset)
+		} else if offset < c.top && !j.is(jobs.Finished) && r.From <= first && last < r.To {
+			offsets = append(offsets, offset)
+		}
+	}
+	return offsets
+}
+
+// usesErased reports whether a mark would deliver or copy a record that awaits its purge.
+func (m *simModel) usesErased(mark *record.Mark) bool {
+	c := m.consumers[mark.Consumer]
+	return c != nil && c.epoch == mark.Epoch && isAction(mark, record.Lease, record.Adopt, record.Retry, record.GiveUp) &&
+		slices.ContainsFunc(m.erasures, func(e manifest.Erasure) bool {
+			return e.Topic == c.topic.id && e.From <= mark.Offset && mark.Offset < e.To
+		})
 }
 
 // confine keeps a new or rewound queue from gaining jobs among the pins (Q3). before is nil for a new one.

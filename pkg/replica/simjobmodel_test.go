@@ -103,7 +103,7 @@ func (m *simModel) scheduledIn(p *record.Part) (queues []*simConsumer) {
 func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 	j, end, isOperator := c.job(mark.Offset), record.Offset(len(c.topic.records)), isAction(mark, record.Cancel, record.Redrive)
 	switch {
-	case mark.Epoch != c.epoch:
+	case mark.Epoch != c.epoch, m.usesErased(mark):
 		return machine.Stale
 	case mark.Action == record.Forget, isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
 		return machine.Accepted
@@ -172,6 +172,9 @@ func (c *simConsumer) affected(mark *record.Mark) []record.Offset {
 func (m *simModel) changeJob(in simInput, mark *record.Mark, output *record.Part) {
 	if m.onJobChange != nil {
 		m.onJobChange(in, mark)
+	}
+	if mark.Action == record.Cancel && mark.Expired {
+		in.skipped++
 	}
 	old := in.job(in.offset)
 	j := old.after(mark, in.isKeyTaken(mark))

@@ -37,6 +37,7 @@ func (w *world) playFailovers() {
 	if w.opt.formats() == switchesToFormat3 {
 		w.spawn(w.upgrade)
 	}
+	w.spawn(w.erase)
 	if w.rng.IntN(3) == 0 {
 		w.spawn(w.advanceRetention)
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // simModel predicts the state machine's decisions. It is a second implementation, as simple as possible, with
@@ -15,7 +16,8 @@ type simModel struct {
 	log              []simPlace  // by position
 	tagged           map[string][]simPlace
 	format           int
-	switchedAt       record.Position // where the log ended at the switch to format 3
+	switchedAt       record.Position   // where the log ended at the switch to format 3
+	erasures         manifest.Erasures // that await their purge, as the state machine has them
 	limits           entry.Limits
 	producers        []*simProducer // least recently appended first
 	keys             []simKey       // the newest request ids, oldest first

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -312,14 +313,14 @@ func (p *simPipe) arrived(b []byte) (n int, next time.Time, err error) {
 
 // simConn is one end of a connection.
 type simConn struct {
-	net         *simNet
-	node        *simNode // the owner of this end, or nil
-	from, to    string
-	client      bool
-	in, out     *simPipe
-	peer        *simConn
-	sentPreface bool   // the preface is written
-	snapshot    []byte // an InstallSnapshot whose body comes next
+	net       *simNet
+	node      *simNode // the owner of this end, or nil
+	from, to  string
+	client    bool
+	in, out   *simPipe
+	peer      *simConn
+	sendsRPCs bool   // Raft's preface is written; connections for packs have another
+	snapshot  []byte // an InstallSnapshot whose body comes next
 }
 
 var _ net.Conn = (*simConn)(nil)
@@ -350,10 +351,10 @@ func (c *simConn) Write(b []byte) (int, error) {
 		at = time.Time{}
 	}
 	broken := n.breaks > 0 && n.rng.IntN(10000) < n.breaks
-	if c.client && c.sentPreface {
+	if c.sendsRPCs {
 		c.note(data)
 	}
-	c.sentPreface = true
+	c.sendsRPCs = c.sendsRPCs || c.client && bytes.HasPrefix(data, []byte("logdrft1"))
 	if broken {
 		n.counts.broken++
 	}

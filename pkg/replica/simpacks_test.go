@@ -79,7 +79,7 @@ func (w *world) erase(rng *rand.Rand) {
 		if n == nil || n.r.Topics().Format() != Format { // an erasure would switch the format
 			continue
 		}
-		t, _ := n.r.Topics().Find(simName(rng))
+		t, _ := n.r.Topics().Find([]string{simName(rng), simJobs}[rng.IntN(2)])
 		e := manifest.Erase{Topic: t.ID}
 		for range min(int(t.Next), rng.IntN(6)) {
 			from := t.Next - 1 - record.Offset(rng.IntN(min(int(t.Next), 4<<rng.IntN(8))))

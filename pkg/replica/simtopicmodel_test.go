@@ -156,7 +156,7 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		return out
 	}
 	if group[0].Done != nil {
-		if v, _ := m.judgeMark(group[0].Done); v == machine.Stale && group[0].Done.Action == record.Done {
+		if v, _ := m.judgeMark(group[0].Done); v == machine.Stale && group[0].Done.Action == record.Done || m.usesErased(group[0].Done) {
 			return refusal(machine.AlreadyDone, 0, 0)
 		} else if v != machine.Accepted {
 			return refusal(v, 0, 0)
