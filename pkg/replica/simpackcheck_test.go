@@ -243,10 +243,15 @@ func (n *simNode) scrub() {
 func (w *world) storageProblem(n *simNode) string {
 	w.o.mu.Lock()
 	m, floor, next := w.o.packs.Manifest, w.o.packs.logFloor(), w.o.model.next
+	hasSizes := slices.ContainsFunc(w.o.model.topics, func(t *simTopic) bool { return t.deleted == nil && t.config.RetainSize > 0 && !t.config.KeepUnfinished })
 	w.o.mu.Unlock()
 	want := namesOf(m.Runs)
 	switch p, start := n.r.Packer(), n.r.Log().Start(); {
 	case floor < next:
+		// A leader waits for up to two hours if it expects a limit on size to delete the records.
+		if limits, _ := n.r.retention.get(); (hasSizes || limits.Bytes > 0) && w.leader() != nil {
+			w.leader().r.Packer().FlushSoon()
+		}
 		return fmt.Sprintf("positions %d to %d are not packed", floor, next)
 	case p == nil || p.Status().Purged < m.Requested:
 		return fmt.Sprintf("%s has not finished the purge of %+v", n.id, m.Head)

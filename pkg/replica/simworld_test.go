@@ -15,6 +15,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
@@ -197,6 +198,7 @@ func (h *simHost) start() {
 		r.Retain(Retain{Bytes: 48 << 10})
 	}
 	n.r, r.probe = r, h.probe(n)
+	r.repair.BeforeReplay = func(m *machine.Machine) { m.LimitTables(w.o.model.maxProducers, w.o.model.maxKeys) }
 	n.committedAtStart = w.o.committed()
 	n.alive.Store(true)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -175,6 +175,9 @@ func (r *Repairer) ComputeCheckpoint(ctx context.Context, index uint64) error {
 		if err != nil || c.Index == index {
 			return err
 		}
+		if r.BeforeReplay != nil {
+			r.BeforeReplay(m)
+		}
 		for result := new(machine.Result); c.Index < index; {
 			e, err := r.Store.Log().Entry(c.Index + 1)
 			if err = cmp.Or(err, ctx.Err()); err == nil {

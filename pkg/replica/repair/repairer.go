@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 const (
@@ -67,6 +68,8 @@ type Config struct {
 	HasLostEntries func(id string, firstAnswers uint64, newest raftstore.EntryID) bool
 	// WithSpace is the argument of Store.NewSink for received checkpoints. It may be nil.
 	WithSpace func(write func() error) error
+	// BeforeReplay lets a simulation limit the tables of the machine in ComputeCheckpoint. It may be nil.
+	BeforeReplay func(*machine.Machine)
 	// Installs counts checkpoints that replaced all of this node's data.
 	Installs   prometheus.Counter
 	Registerer prometheus.Registerer // may be nil
