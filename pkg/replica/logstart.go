@@ -162,18 +162,19 @@ func (e *engine) advancePurge() (needsCheckpoint bool) {
 		}
 	}
 	starts, needsFlush := log.SegmentStarts(), false
+	later := log.Start().Index + 1 // only a move of the start removes a segment, even if the start is already at its end
 	switch n, _ := slices.BinarySearch(starts, s.goal+1); {
 	case n == 0:
 		if log.Stats().GoingBytes == 0 {
 			s.purged.Store(s.goal)
 			e.packer.Wake()
 		}
-	case n == len(starts) || e.fsm.applied.Load() < starts[n]-1:
+	case n == len(starts) || e.fsm.applied.Load() < max(starts[n]-1, later):
 		log.EndSegment(s.goal)
 		room, _, _ := e.r.reserve.State() // without space for a new segment, further entries would not help
 		needsFlush = n < len(starts) || !e.r.reserve.IsLow() || room >= uint64(e.r.cfg.SegmentBytes)
 	default:
-		next, ok := e.r.store.CheckpointFrom(starts[n] - 1)
+		next, ok := e.r.store.CheckpointFrom(max(starts[n]-1, later))
 		needsCheckpoint, needsFlush = !ok, next > v.LogFloor()
 	}
 	if s.needsFlush.Swap(needsFlush) != needsFlush {

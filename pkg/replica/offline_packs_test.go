@@ -42,7 +42,8 @@ func startPackedNode(t *testing.T) packedNode {
 func (n *node) packAll() {
 	purge, err := n.r.Erase(n.c.t.Context(), "", manifest.Erase{})
 	require.NoError(n.c.t, err)
-	n.c.eventually(func() bool { return n.r.Packer().Status().Purged >= purge }, "purged")
+	p := n.r.Packer()
+	n.c.eventually(func() bool { return p.Status().Purged >= purge }, "purged")
 }
 
 func stoppedPackPath(f manifest.File) string { return "/data/packs/" + pack.Name(f) }
