@@ -231,3 +231,16 @@ func TestALargeCheckpointIsNeverInMemory(t *testing.T) {
 	})
 	require.Less(t, used, uint64(pieces*len(piece)/2))
 }
+
+func TestDroppingSpareCheckpointsKeepsTheOldestAndTheNewest(t *testing.T) {
+	mem := memfs.New()
+	s := largeStore(t, mem)
+	for _, index := range []uint64{30, 60, 90} {
+		require.NoError(t, takeLarge(s, index))
+	}
+	s.DropSpareCheckpoints()
+	s = openInPieces(t, mem.Kill())
+	older, _, err := s.Checkpoint(89)
+	require.NoError(t, err)
+	require.Equal(t, []uint64{5, 90}, []uint64{older.Index, newestLarge(t, s)})
+}

@@ -129,17 +129,17 @@ func (s *Store) CheckpointFrom(index uint64) (next record.Position, ok bool) {
 	return 0, false
 }
 
-// DropLargeCheckpoints removes the large checkpoints between the oldest and the newest. It is for a caller that is short of
+// DropSpareCheckpoints removes the checkpoints between the oldest and the newest. It is for a caller that is short of
 // space, and can compute them again. After a failure it does not return.
-func (s *Store) DropLargeCheckpoints() {
+func (s *Store) DropSpareCheckpoints() {
 	s.enter()
 	defer s.leave()
 	c := s.checkpoints
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	if list, base := c.current(); len(list) > 2 && slices.ContainsFunc(list, c.isLarge) {
+	if list, base := c.current(); len(list) > 2 {
 		_ = s.failUnlessFull(c.keep(base, func(list []*checkpoint) []*checkpoint {
-			return slices.DeleteFunc(slices.Clone(list), func(h *checkpoint) bool { return c.isLarge(h) && h != list[0] && h != list[len(list)-1] })
+			return slices.DeleteFunc(slices.Clone(list), func(h *checkpoint) bool { return h != list[0] && h != list[len(list)-1] })
 		}))
 	}
 }

@@ -147,6 +147,7 @@ func TestTrimmingSmallTopicsFreesAFullDisk(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 1, replica.Format)
 		require.ErrorContains(t, f.fill(manyTopics()...), "the leader lacks ")
+		f.setFree(f.leader(), fullReserve-f.leader().r.Log().Stats().Unused)
 		for _, topic := range manyTopics()[:4] {
 			require.NoError(t, f.leader().r.TrimTopic(t.Context(), topic, 0, record.Offset(len(f.written[topic]))))
 		}
@@ -154,13 +155,20 @@ func TestTrimmingSmallTopicsFreesAFullDisk(t *testing.T) {
 	})
 }
 
-// The log is five times as large as the free space, and has no checkpoint.
+// The log is ten times as large as the free space, and has no checkpoint. A follower misses the first flushes.
 func TestAFullDiskMigratesSegmentBySegment(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 3, entry.FormatTopics)
 		_ = f.fill("big")
+		for _, n := range f.up() {
+			f.setFree(n, 3*diskSegment/2)
+		}
+		f.partition(f.followers()[0])
 		require.NoError(t, f.leader().r.Upgrade(t.Context()))
+		time.Sleep(5 * time.Second)
+		f.heal()
 		time.Sleep(time.Minute)
+		f.written.requireOn(f.cluster, "big", 0)
 		for _, n := range f.up() {
 			require.LessOrEqual(t, n.r.Stats().Segments, 2, n.id)
 			n.losePower(1)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -76,8 +77,10 @@ func (e *engine) moveStart() error {
 	if _, err := r.store.RetainAfter(packed, last); err != nil {
 		return err
 	}
-	if isLow {
-		r.store.DropLargeCheckpoints()
+	if isLow { // spare checkpoints save replays, so small ones stay for as long as tasks have their space
+		if free, _ := r.reserve.ForPacks(); free < r.cfg.SegmentBytes || r.store.StateBytes() > raftstore.SmallBytes {
+			r.store.DropSpareCheckpoints()
+		}
 	}
 	// The checkpoints of a long log lie far apart. Until the start reaches the next, packed records would take their space twice.
 	starts := e.startsUpTo(last)

@@ -69,7 +69,7 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	t := &task{kind: kindFlush, to: to, isUrgent: true}
 	if from < f.urgentTo || disk.IsShort && len(starts) > 0 {
 		return t, false
-	} else if disk.IsShort { // packing the active segment frees nothing
+	} else if len(starts) == 0 && (disk.IsShort || disk.Surplus < l.SegmentBytes) { // packing the active segment frees nothing
 		return nil, false
 	}
 	if from >= f.dueTo && (len(starts) >= flushSegments || time.Since(f.waitingSince) >= l.FlushAge) {

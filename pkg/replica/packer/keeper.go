@@ -25,6 +25,7 @@ type keeper struct {
 	asks     wait.Backoff
 	failedAt time.Time // since when no fetch has succeeded, or the last warning of that
 	ahead    laterManifest
+	shortAt  time.Time // when the leader last said that disks are short
 }
 
 // laterManifest is a committed manifest that this node has yet to reach. A full follower accepts no records, so it would never
@@ -51,10 +52,13 @@ func (k *keeper) lookAhead(ctx context.Context, c Cluster) {
 	if c.Leader == "" || c.Leader == k.ID || time.Since(m.askedAt) < lookAheadPause || !k.Node.Disk().IsLow {
 		return
 	}
-	if s, err := k.call(ctx, c.Leader, &request{op: opFiles, file: manifest.File{Number: known}}); err == nil && s.Last.Compare(known) > 0 {
+	s, err := k.call(ctx, c.Leader, &request{op: opFiles, file: manifest.File{Number: known}})
+	if err == nil && s.Last.Compare(known) > 0 {
 		m.last, m.files = s.Last, slices.SortedFunc(slices.Values(s.files), manifest.Number.Compare)
 	}
-	m.askedAt = time.Now()
+	if m.askedAt = time.Now(); s.isShort {
+		k.shortAt = m.askedAt
+	}
 }
 
 func newKeeper(p *Packer) *keeper {
@@ -136,6 +140,9 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 	if !k.failedAt.IsZero() { // lost files must not hide the others
 		rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	}
+	// While the cluster takes no records anyway, a voter that has missed a task restores its copy, if all of that fits.
+	mustRestore := len(missing) > 0 && slices.Contains(c.Voters, k.ID) && k.checkSpace(missing, false) == nil &&
+		(c.IsLeader && k.Node.Disk().IsShort || time.Since(k.shortAt) < 2*lookAheadPause)
 	wanted := k.wanted.Swap(nil)
 	if wanted != nil && slices.Contains(missing, *wanted) {
 		missing = slices.Insert(missing, 0, *wanted)
@@ -152,7 +159,7 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 		}
 		// Below half of its reserve, a follower would refuse records. Only files that may be needed to free space go that far.
 		limit := min(disk.Free, disk.Surplus+disk.Reserve/4)
-		if f.IsIndex || k.packs.IsCorrupt(f) || wanted != nil && f == *wanted && c.IsLeader {
+		if mustRestore || f.IsIndex || k.packs.IsCorrupt(f) || wanted != nil && f == *wanted && c.IsLeader {
 			limit = disk.Free
 		}
 		if f.Size > limit {

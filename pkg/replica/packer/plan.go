@@ -67,7 +67,7 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 				return
 			}
 		}
-		if disk.IsShort && u.Reclaimable() >= disk.Reserve/8 { // a trimmed topic may be a small part of many shared packs
+		if disk.IsShort { // a trimmed topic may be a small part of many shared packs
 			rewrites(l.packBytes(), budget)
 		}
 	}

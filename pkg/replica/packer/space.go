@@ -112,7 +112,8 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	if space.Surplus > (flushSegments+1)*l.SegmentBytes {
 		return
 	}
-	if starts := l.unpackedStarts(v); len(starts) > 0 {
+	starts := l.unpackedStarts(v)
+	if len(starts) > 0 {
 		t.to = min(t.to, record.Position(l.Log.OffsetOfEntry(starts[0])))
 	}
 	if space.Free > 2*l.SegmentBytes {
@@ -130,6 +131,9 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	t.cost, t.topic = last.bytes, last.topic
 	for i := 0; i < len(v.Runs) && last.bytes > 0; i++ { // dropping a deleted pack needs a new index
 		t.cost = max(t.cost, last.bytes+v.Runs[i].Index.Size)
+	}
+	if len(starts) == 0 && last.bytes > 0 { // the active segment can go only once there is another
+		t.cost += l.SegmentBytes
 	}
 }
 

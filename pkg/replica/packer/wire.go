@@ -58,7 +58,8 @@ type Status struct {
 	Space
 	Failure string // why its last task failed, if it leads
 
-	files []manifest.Number // opFiles: all that the manifest names
+	files   []manifest.Number // opFiles: all that the manifest names
+	isShort bool              // opFiles: see Disk
 }
 
 type response struct {
@@ -77,6 +78,7 @@ func (r *response) fields(c *row.Codec) {
 	c.String(7, &r.Failure)
 	row.Int(c, 8, &r.Surplus)
 	row.List(c, 9, &r.files, maxFiles, (*manifest.Number).Fields)
+	c.Bool(10, &r.isShort)
 }
 
 // refusedError is the error of a peer that has responded.
@@ -187,6 +189,7 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 	case opStatus:
 		s = p.Status()
 	case opFiles:
+		s.isShort = p.Node.Disk().IsShort
 		if v := p.Catalog.View(); v.Last.Compare(req.file.Number) > 0 {
 			s.Last = v.Last
 			for f := range v.Runs.Files {

@@ -20,7 +20,7 @@ const (
 	// ballastSteps is the number of steps in which the file shrinks. Another program may take the space that one step
 	// frees and retention does not use. The remaining steps are then still available for later deletions.
 	ballastSteps = 8
-	// ballastPause is how long the file stays small, so that the caller of shrink gets the space.
+	// ballastPause is how long the file stays small, so that the caller of WithBallast gets the space.
 	ballastPause = time.Minute
 )
 
@@ -34,7 +34,7 @@ type ballast struct {
 	mu         sync.Mutex
 	size       int64     // the full size; guarded by mu
 	isFullSize bool      // this process has allocated the file at its full size; guarded by mu
-	shrunkAt   time.Time // when it last shrank; guarded by mu
+	growAt     time.Time // when it may grow again; guarded by mu
 }
 
 func (b *ballast) path() string { return path.Join(b.dir, ballastFile) }
@@ -54,12 +54,12 @@ func (b *ballast) resize(size int64) {
 	b.size, b.isFullSize = size, b.isFullSize && size == b.size
 }
 
-// grow gives the file its full size. It does nothing if the file has shrunk within ballastPause, if the file would
+// grow gives the file its full size. It does nothing during the pause of a shrink, if the file would
 // take more than half of the free space, or if a new segment fits on the disk only without the file.
 func (b *ballast) grow() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.isFullSize || time.Since(b.shrunkAt) < ballastPause {
+	if b.isFullSize || time.Now().Before(b.growAt) {
 		return nil
 	}
 	free, err := b.fs.Free(b.dir)
@@ -93,8 +93,8 @@ func (b *ballast) beyond(kept, fullSize int64) int64 {
 	return rest - max(rest, 0)%max(fullSize/ballastSteps, 1)
 }
 
-// shrink frees one part of the file, and reports whether there was one.
-func (b *ballast) shrink() bool {
+// shrink frees one part of the file for at least that long, and reports whether there was one.
+func (b *ballast) shrink(pause time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.isFullSize = false
@@ -107,7 +107,9 @@ func (b *ballast) shrink() bool {
 	if err != nil || size == 0 || f.Truncate(max(size-max(b.size/ballastSteps, 1), 0)) != nil {
 		return false
 	}
-	b.shrunkAt = time.Now()
+	if at := time.Now().Add(pause); at.After(b.growAt) {
+		b.growAt = at
+	}
 	_ = f.Sync() // some filesystems free the blocks only at a sync
 	return true
 }
@@ -124,7 +126,7 @@ func (d *Disk) growBallast() {
 // on a full disk, WithBallast shrinks the ballast file and calls it again. It returns the last error.
 func (d *Disk) WithBallast(write func() error) error {
 	err, parts := write(), 0
-	for ; parts < ballastSteps && files.MentionsDiskFull(err) && d.ballast.shrink(); parts++ {
+	for ; parts < ballastSteps && files.MentionsDiskFull(err) && d.ballast.shrink(ballastPause); parts++ {
 		err = write()
 	}
 	if parts > 0 {

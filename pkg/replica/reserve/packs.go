@@ -57,7 +57,7 @@ func (d *Disk) claim(bytes int64) error {
 		if s.free >= bytes || s.total() < bytes {
 			break
 		}
-		if s.ballast == 0 || !d.ballast.shrink() {
+		if s.ballast == 0 || !d.ballast.shrink(checkInterval) { // it must soon be back for the next emergency
 			if err := d.cfg.Log.DropSpare(); err != nil {
 				return err
 			}

@@ -53,9 +53,9 @@ func TestTheBallastLeavesRoomForTheLastSegment(t *testing.T) {
 		require.NoError(t, b.grow())
 		require.Equal(t, want, disk.Used(), "%d bytes are free", free)
 		for range want {
-			require.True(t, b.shrink())
+			require.True(t, b.shrink(0))
 		}
-		require.False(t, b.shrink())
+		require.False(t, b.shrink(0))
 		require.Zero(t, disk.Used())
 	}
 }
