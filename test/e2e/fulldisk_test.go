@@ -112,7 +112,7 @@ func (d *smallDiskWorld) requireRefused(err error, low ...*harness.Node) {
 // check reads every node's log. It requires each acknowledged record at its offset, and all logs equal.
 func (d *smallDiskWorld) check() {
 	d.t.Helper()
-	next := d.stats(d.leader()).GetVisible()
+	next := d.nextOffset("client")
 	require.NoError(d.t, d.CompareNodes(d.ctx, d.Nodes, "", next, func(recs []*logv1.Record) error {
 		if uint64(len(recs)) != next {
 			return fmt.Errorf("the log has %d of %d records", len(recs), next)
