@@ -90,6 +90,9 @@ func (f *fullCluster) requireResumed() {
 
 func (f *fullCluster) takeLastBytes() {
 	for _, n := range f.up() {
+		ballast, err := n.fs.Stat("data/ballast")
+		require.NoError(f.t, err)
+		require.EqualValues(f.t, diskSegment, ballast.Size, "ordinary packing leaves the ballast whole")
 		f.setFree(n, 0)
 	}
 }

@@ -26,6 +26,7 @@ type task struct {
 	runs     manifest.Runs   // of a merge or rewrite
 	reuse    func(manifest.File) bool
 	isUrgent bool
+	isScarce bool   // the next flush must wait for the removal of this one's segment, or it would take the ballast
 	cost     int64  // the space that it needs; 0 if that is certain to be there
 	topic    uint64 // see Shortage
 }
@@ -52,6 +53,7 @@ type leader struct {
 	flushes flushPolicy
 	purge   purgeRound
 	trial   trial
+	flushAt time.Time // see task.isScarce
 	fitAt   time.Time // when there was last no shortage
 	// needsSwap is set if a failed task may have left files, or a member needs an entry.
 	needsSwap bool
@@ -83,6 +85,9 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	defer func() { l.noteShortage(least) }()
 	for t, lacking := range l.tasks(ctx, hold.View, disk, c.Voters) {
 		switch isIdle = false; {
+		case t.kind == kindFlush && time.Now().Before(l.flushAt):
+			least = Shortage{}
+			return false
 		case lacking == 0 && !time.Now().Before(l.retries[t.key()].at):
 			least = Shortage{}
 			l.note(ctx, t, l.run(ctx, hold.View, t))
@@ -137,6 +142,9 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 		}
 	}
 	l.Logger.Debug("packs changed", "task", &s)
+	if t.isScarce && s.Output.Size() > l.SegmentBytes/8 {
+		l.flushAt = time.Now().Add(tickInterval / 2)
+	}
 	return nil
 }
 

@@ -116,7 +116,7 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	if len(starts) > 0 {
 		t.to = min(t.to, record.Position(l.Log.OffsetOfEntry(starts[0])))
 	}
-	if space.Free > 2*l.SegmentBytes {
+	if t.isScarce = space.Free <= flushSegments*l.SegmentBytes; space.Free > 2*l.SegmentBytes {
 		return
 	}
 	last, applied := &l.trial, l.Node.Applied()
