@@ -55,7 +55,7 @@ BEFORE_TOPICS := 6b97757
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help build images deb dev demo soak check test test-race test-e2e test-e2e-race test-long test-system test-packages \
+.PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-browser test-deploy old upgrade sim crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-mirror \
 	bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean
@@ -98,6 +98,9 @@ demo: build ## run real processes, kill the leader twice and count every record 
 
 soak: build ## run real processes under load, with hostile clients, kills and drains, for SOAK=10m (SOAK_FLAGS)
 	$(GO) run -buildvcs=false ./test/soak -bin $(BIN) -for $(SOAK) $(SOAK_FLAGS)
+
+soak-storage: build ## compare every retained record after deletions, kills, corrupt packs and full disks, for SOAK=10m (SOAK_FLAGS)
+	$(GO) run -buildvcs=false ./test/soak/storage -bin $(BIN) -for $(SOAK) $(SOAK_FLAGS)
 
 ## --- tests ---
 
