@@ -34,7 +34,7 @@ func (s *soak) check(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
 	}
-	if err := s.retry(ctx, "list the scheduled jobs", s.checkJobs); err != nil {
+	if err := s.retry(ctx, "list the unfinished jobs", s.checkJobs); err != nil {
 		return err
 	}
 	for _, name := range s.packNames("") { // one by one, since some file is nearly always on its way
@@ -109,18 +109,18 @@ func (s *soak) checkTopic(ctx context.Context, remote *client.Topic, t *topic) e
 // checkJobs reads the pinned records through their queue, since plain reads do not reach them.
 func (s *soak) checkJobs(ctx context.Context) error {
 	t := s.topics["jobs"]
-	want, got := t.scheduled(), map[uint64]*logv1.Record{}
-	for job, err := range s.proxy.Topic(t.name).Queue(queueName).Jobs(ctx, client.JobFilter{State: logv1.JobState_JOB_STATE_SCHEDULED}) {
+	acked, _ := t.progress()
+	got := map[uint64]*logv1.Record{}
+	for job, err := range s.proxy.Topic(t.name).Queue(queueName).Jobs(ctx, client.JobFilter{}) {
 		if err != nil {
 			return err
 		}
 		got[job.GetOffset()] = job.GetRecord()
 	}
-	for _, offset := range want {
-		if err := t.checkRecord(offset, got[offset]); err != nil {
-			return harness.Permanent(fmt.Errorf("scheduled job: %w", err))
-		}
+	scheduled, err := t.checkJobs(got, acked)
+	if err != nil {
+		return harness.Permanent(err)
 	}
-	s.counts["scheduled jobs kept"] = len(want)
+	s.counts["scheduled jobs kept"] = scheduled
 	return nil
 }

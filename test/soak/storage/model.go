@@ -105,11 +105,6 @@ func (t *topic) checkRange(o client.Offsets, acked uint64) error {
 	case o.Lowest == t.trimmed:
 		return nil
 	}
-	for offset, f := range t.records[:o.Lowest] {
-		if t.hasJobs && !f.isDelivered && !f.isScheduled {
-			return fmt.Errorf("job %d of %s is lost: no worker got it", offset, t.name)
-		}
-	}
 	age, size := time.Since(t.records[o.Lowest-1].sentAt), (sent-o.Lowest+batchSize)*recordSize
 	if t.age > 0 && age >= t.age || t.size > 0 && size > t.size || t.age == 0 && t.size == 0 && size > clusterShare {
 		return nil
@@ -124,14 +119,20 @@ func (t *topic) isRemoved(offset uint64) bool {
 	return t.isDeleted || offset < t.trimmed || offset < t.acked && t.records[offset].isErased
 }
 
-// scheduled returns the acknowledged jobs that are due long after the soak.
-func (t *topic) scheduled() (offsets []uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for offset := range t.acked {
-		if t.records[offset].isScheduled {
-			offsets = append(offsets, offset)
+// checkJobs compares a queue's unfinished jobs with those that were acknowledged before it was asked. The lowest offset
+// proves nothing here: it may pass a job whose lease never reached a worker.
+func (t *topic) checkJobs(listed map[uint64]*logv1.Record, acked uint64) (scheduled int, _ error) {
+	for offset := range acked {
+		var f fate
+		t.locked(func() { f = t.records[offset] })
+		if f.isScheduled {
+			scheduled++
+		} else if f.isDelivered {
+			continue
+		}
+		if err := t.checkRecord(offset, listed[offset]); err != nil {
+			return 0, fmt.Errorf("unfinished job: %w", err)
 		}
 	}
-	return offsets
+	return scheduled, nil
 }

@@ -26,16 +26,25 @@ func TestCheckCatchesALostAndAChangedRecord(t *testing.T) {
 	require.ErrorContains(t, m.checkRecord(3, read(3)), "never sent")
 }
 
+func TestCheckCatchesALostJob(t *testing.T) {
+	for _, unfinished := range []fate{{}, {isScheduled: true}} {
+		m := &topic{name: "a", records: []fate{unfinished, {isDelivered: true}}}
+		_, err := m.checkJobs(map[uint64]*logv1.Record{0: {Value: m.value(0)}}, 2)
+		require.NoError(t, err)
+		_, err = m.checkJobs(nil, 2)
+		require.ErrorContains(t, err, "is lost")
+	}
+}
+
 func TestCheckCatchesLossAtEitherEnd(t *testing.T) {
 	const mayGo, sent = 100, 5000
 	for _, m := range []*topic{
 		{name: "trimmed", age: forever, trimmed: mayGo},
 		{name: "age", age: 2 * time.Hour},
 		{name: "size", size: (sent-mayGo+batchSize)*recordSize - 1},
-		{name: "jobs", age: time.Second, hasJobs: true},
 	} {
 		m.records = append(
-			slices.Repeat([]fate{{sentAt: time.Now().Add(-3 * time.Hour), isDelivered: true}}, mayGo),
+			slices.Repeat([]fate{{sentAt: time.Now().Add(-3 * time.Hour)}}, mayGo),
 			slices.Repeat([]fate{{sentAt: time.Now().Add(-time.Minute)}}, sent-mayGo)...)
 		require.NoError(t, m.checkRange(client.Offsets{Lowest: mayGo, Next: sent}, sent))
 		require.ErrorContains(t, m.checkRange(client.Offsets{Lowest: mayGo + 1, Next: sent}, sent), "lost", m.name)
