@@ -49,7 +49,23 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 		if limit := l.Node.Retention().Bytes; disk.IsShort || limit > 0 && u.Reclaimable() > max(limit/10, l.packBytes()) {
 			divisor = 10
 		}
-		if !rewrites(divisor, func() int64 { return 0 }) || !rewrites(divisor, budget) {
+		offerFlush := func(t *task) bool {
+			l.sizeFlush(ctx, v, t, space())
+			return offer(t)
+		}
+		if !rewrites(divisor, func() int64 { return 0 }) {
+			return
+		}
+		// Steady retention can make rewrites due as fast as they end, so an erasure must not wait for them.
+		if min(l.purge.index, v.Urgent) > v.Purged && !disk.IsShort {
+			if !rewrites(0, budget) {
+				return
+			}
+			if flush, _ := l.planFlush(v, disk); flush != nil && v.LogFloor() < l.purge.end && !offerFlush(flush) {
+				return
+			}
+		}
+		if !rewrites(divisor, budget) {
 			return
 		}
 		flush, isBurst := l.planFlush(v, disk)
@@ -62,10 +78,8 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 				}
 			}
 		}
-		if flush != nil {
-			if l.sizeFlush(ctx, v, flush, space()); !offer(flush) {
-				return
-			}
+		if flush != nil && !offerFlush(flush) {
+			return
 		}
 		if disk.IsShort { // a trimmed topic may be a small part of many shared packs
 			rewrites(l.packBytes(), budget)
@@ -74,7 +88,7 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 }
 
 // rewrite returns the task that replaces the packs of a run which are deleted enough, or await a purge. It copies at most
-// budget bytes, but at least the cheapest pack unless that is 0.
+// budget bytes, but at least the cheapest pack unless that is 0. A divisor of 0 selects only the packs of the purge.
 func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget func() int64) *task {
 	var replaced []manifest.Number
 	t := &task{kind: kindRewrite, runs: v.Runs[i : i+1], reuse: func(f manifest.File) bool { return !slices.Contains(replaced, f.Number) }}
