@@ -126,8 +126,9 @@ groups:
       severity: warning
   - alert: LogdPeerUnhealthy
     annotations:
-      description: For five minutes it has been silent or too far behind the leader.
-        Clients keep working, but the cluster tolerates one failure fewer.
+      description: For five minutes it has been silent, too far behind the leader,
+        or low on disk space. Clients keep working, but the cluster tolerates one
+        failure fewer.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpeerunhealthy
       summary: Node {{ $labels.peer }} is not healthy.
     expr: logd_peer_healthy == 0
@@ -250,7 +251,8 @@ groups:
         failing.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamagerecurs
       summary: The disk of {{ $labels.instance }} keeps corrupting data.
-    expr: increase(logd_replica_damages_total[1d]) >= 2
+    expr: increase(logd_replica_damages_total[1d]) >= 2 or increase(logd_packs_corruptions_total[1d])
+      >= 2
     labels:
       severity: warning
   - alert: LogdStateDoubted
@@ -283,6 +285,83 @@ groups:
       summary: 'Retention by age is paused: the nodes'' clocks disagree.'
     expr: logd_replica_retention_paused == 1
     for: 10m
+    labels:
+      severity: warning
+  - alert: LogdPacksLost
+    annotations:
+      description: logd status names the files and the remedies. Reads of their records
+        fail, and cursors and queues stop there.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackslost
+      summary: No node has an intact copy of {{ $value }} packs of {{ $labels.instance
+        }}.
+    expr: logd_packs_lost_files > 0
+    for: 1m
+    labels:
+      severity: critical
+  - alert: LogdPacksMissing
+    annotations:
+      description: They are missing or corrupt on this node. Proxies read their records
+        from other nodes. These records have one intact copy fewer.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpacksmissing
+      summary: '{{ $labels.instance }} cannot fetch {{ $value | humanize1024 }}B of
+        packs.'
+    expr: logd_packs_missing_bytes > 0 and logd_packs_missing_bytes >= max_over_time(logd_packs_missing_bytes[5m])
+    for: 15m
+    labels:
+      severity: warning
+  - alert: LogdPackingFails
+    annotations:
+      description: logd status gives the cause. Clients notice nothing yet. Deleted
+        records may stay on disk, and new ones may stay uncompressed.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackingfails
+      summary: Packing fails at {{ $labels.instance }}.
+    expr: logd_packs_failing == 1
+    for: 15m
+    labels:
+      severity: warning
+  - alert: LogdPackingLags
+    annotations:
+      description: The backlog does not shrink. Clients notice nothing yet. Unpacked
+        records take their full size on disk.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackinglags
+      summary: Packing is {{ $value | humanizeDuration }} behind at {{ $labels.instance
+        }}.
+    expr: logd_packs_unpacked_age_seconds > 3 * 3600 and deriv(logd_packs_unpacked_bytes[30m])
+      >= 0
+    for: 30m
+    labels:
+      severity: warning
+  - alert: LogdPacksHoldDeleted
+    annotations:
+      description: Rewrites fail or cannot keep up. Clients notice nothing yet, but
+        the disk fills sooner.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpacksholddeleted
+      summary: The packs of {{ $labels.instance }} hold {{ $value | humanize1024 }}B
+        of deleted records.
+    expr: logd_packs_reclaimable_bytes > 2^30 and logd_packs_reclaimable_bytes > 0.6
+      * logd_packs_bytes
+    for: 1h
+    labels:
+      severity: warning
+  - alert: LogdPurgePending
+    annotations:
+      description: An erasure or the deletion of a topic has asked for it. Clients
+        cannot read the deleted records, but they are still on this disk.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpurgepending
+      summary: '{{ $labels.instance }} has not finished a purge.'
+    expr: logd_packs_purge_pending == 1
+    for: 6h
+    labels:
+      severity: warning
+  - alert: LogdUnfinishedNearLimit
+    annotations:
+      description: The topic has keep_unfinished. At 100 %, writes to the topic fail.
+        No job is lost.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdunfinishednearlimit
+      summary: Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size
+        of topic {{ $labels.topic }}.
+    expr: logd_topic_unfinished_ratio > 0.8
+    for: 5m
     labels:
       severity: warning
   - alert: LogdTopicPinsDisk
