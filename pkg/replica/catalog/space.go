@@ -28,7 +28,10 @@ type topicSpace struct {
 
 // storedOf returns the stored bytes of t. What it has gained since the measurement is in the log.
 func (s *space) storedOf(t *Topic) uint64 {
-	then := s.topics[t.ID]
+	then, isMeasured := s.topics[t.ID]
+	if !isMeasured && t.Floor >= t.split {
+		then.written = t.splitBytes // the default topic's count begins there
+	}
 	return then.stored + t.Bytes - min(then.written, t.Bytes)
 }
 
