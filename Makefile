@@ -174,6 +174,7 @@ sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50,
 
 crash: ## check every state that a crash can leave (two million) against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)
+	LOGD_FULL=1 $(TEST) -run '^TestPacks|^TestAPurge' ./test/crash
 
 chaos: ## inject random faults under full load, and check the clients' histories (CHAOS=1m for each test)
 	LOGD_CHAOS=$(CHAOS) $(TEST) -run '^TestChaos' -parallel 1 $(TEST_FLAGS) ./test/e2e

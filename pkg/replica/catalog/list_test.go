@@ -102,7 +102,8 @@ func (n *node) checkLargest() {
 	require.True(n.t, n.MeasureSpace(n.View(), nil))
 	holder, _ := n.Holder()
 	var most, held, total uint64
-	for t := range n.TopicsAfter("", "", 0) {
+	for t, err := range n.TopicsAfter("", "", 0) {
+		require.NoError(n.t, err)
 		e, err := n.Extent(t)
 		require.NoError(n.t, err)
 		require.Equal(n.t, e.Bytes, e.Stored, "nothing is packed")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log"
 	"os"
 	"path/filepath"
 	"slices"
@@ -57,7 +56,7 @@ func (s *soak) someNodes(n int) (nodes []*harness.Node) {
 
 func (s *soak) restart(ctx context.Context, nodes []*harness.Node, longest time.Duration) error {
 	for _, n := range nodes {
-		log.Print("  kill -9 ", n.Name)
+		say("  kill -9 %s", n.Name)
 		if err := n.Close(); err != nil {
 			return err
 		}
@@ -141,7 +140,7 @@ func (s *soak) withTopic(ctx context.Context, write func(*topic) error) error {
 	if err := write(t); err != nil {
 		return err
 	}
-	log.Print("  delete ", t.name)
+	say("  delete %s", t.name)
 	t.isDeleted = true
 	return s.manage(ctx, "delete "+t.name, func(ctx context.Context, c *client.Client) error {
 		if _, err := c.Topic(t.name).Delete(ctx); !hasReason(err, apierr.ReasonTopicNotFound) {
@@ -181,7 +180,7 @@ func (s *soak) corrupt(ext string, harm func(path string, at int64) error) func(
 				if err != nil {
 					return err
 				}
-				log.Printf("  %s on %s", name, n.Name)
+				say("  %s on %s", name, n.Name)
 				if err := harm(path, s.rand.Int64N(info.Size())); err != nil {
 					return err
 				}
@@ -257,7 +256,7 @@ func (s *soak) fillWithFile(ctx context.Context, nodes []*harness.Node) error {
 		return nil
 	})
 	for _, n := range nodes {
-		log.Print("  free ", n.Name)
+		say("  free %s", n.Name)
 		err = errors.Join(err, os.Remove(foreignFile(n)))
 	}
 	return err

@@ -7,7 +7,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"log"
 	"os"
 	"os/signal"
 	"syscall"
@@ -32,7 +31,6 @@ func main() {
 	flag.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "seed for the values and the faults")
 	flag.BoolVar(&o.fullDisks, "full-disks", true, "give each node a small filesystem, and fill it; needs unshare -rm")
 	flag.Parse()
-	log.SetFlags(log.Ltime | log.Lmicroseconds)
 	if err := run(o); err != nil {
 		fmt.Fprintf(os.Stderr, "the soak with -seed %d failed: %v\n", o.seed, err)
 		os.Exit(1)
@@ -47,9 +45,14 @@ func run(o options) error {
 			return fmt.Errorf("this machine offers no private filesystems; pass -full-disks=false to run the rest: %w", err)
 		}
 	}
-	return harness.InDir(o.dir, "logd-soak-", log.Printf, func(dir string) error {
-		log.Printf("seed %d, logs in %s", o.seed, dir)
+	return harness.InDir(o.dir, "logd-soak-", say, func(dir string) error {
+		say("seed %d, logs in %s", o.seed, dir)
 		o.dir = dir
 		return (&soak{options: o}).run(ctx)
 	})
+}
+
+// say prints a line with the time, by which it can be matched with the nodes' logs.
+func say(format string, args ...any) {
+	fmt.Println(time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }

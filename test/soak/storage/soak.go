@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -135,7 +134,7 @@ func (s *soak) injectFaults(ctx context.Context) error {
 		}
 		f := faults[i%len(faults)]
 		s.pause(ctx, 2*time.Second)
-		log.Print(f.name)
+		say("%s", f.name)
 		if err := steps(ctx, f.inject, s.awaitProduces, s.check); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
@@ -149,7 +148,7 @@ func (s *soak) report() (err error) {
 		s.counts["records acknowledged"] += int(t.acked)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.counts)) {
-		log.Printf("%9d  %s", s.counts[name], name)
+		say("%9d  %s", s.counts[name], name)
 		if s.counts[name] == 0 && s.duration >= fullLength && s.only == "" {
 			err = errors.Join(err, fmt.Errorf("never happened: %s", name))
 		}
