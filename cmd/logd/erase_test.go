@@ -218,6 +218,13 @@ func TestEraseReachesAMirror(t *testing.T) {
 	user.ok("produce -topic t secret-value kept")
 	giveUpJobs(t, clustertest.Dial(t, source).Topic("t").Queue("q"), 1)
 	user.ok("produce -topic u secret-value")
+	admin.ok("topic create -retain-age 1s -retain-size 1GiB -keep-unfinished j")
+	user.ok("queue create -topic j q")
+	user.ok("produce -topic j -delay 24h -record-key k secret-value")
+	isPinned := func(s shell) func() bool {
+		return func() bool { return strings.Contains(s.ok("topic list"), "1 pinned") }
+	}
+	require.Eventually(t, isPinned(admin), time.Minute, 100*time.Millisecond)
 	ctx, stop := context.WithCancel(t.Context())
 	var following sync.WaitGroup
 	defer following.Wait()
@@ -226,6 +233,8 @@ func TestEraseReachesAMirror(t *testing.T) {
 	copies := adminShell(t, target, target.Nodes()[0])
 	require.Eventually(t, func() bool { return len(filesWith(t, target, "cannot handle secret-")) > 0 }, time.Minute, 200*time.Millisecond)
 
+	require.Eventually(t, isPinned(copies), time.Minute, 100*time.Millisecond)
+	require.Regexp(t, `Mirror target \S+ Erased 1 record of topic j`, admin.exitsWith(0, "erase -topic j -record-key k -mirror", file).stdout)
 	admin.exitsWith(0, "erase -topic u -all -mirror", file)
 	require.Regexp(t, `Mirror target \S+ Erased 1 record of topic t.dead`, admin.exitsWith(0, "erase -topic t -offset 0 -wait -mirror", file).stdout)
 	require.Empty(t, filesWith(t, target, "secret-"))
@@ -237,7 +246,7 @@ func TestEraseReachesAMirror(t *testing.T) {
 	require.Contains(t, admin.exitsWith(1, "erase -topic t -offset 1 -mirror", file).stderr, "is promoted")
 }
 
-func TestEraseFindsJobsThatOnlyAQueueKeeps(t *testing.T) {
+func TestEraseAndTrimKnowOfPinnedJobs(t *testing.T) {
 	c, user, admin := oneNode(t)
 	topic := clustertest.Dial(t, c).Topic("t")
 	admin.ok("topic create -retain-age 1s -retain-size 1GiB -keep-unfinished t")
@@ -251,7 +260,12 @@ func TestEraseFindsJobsThatOnlyAQueueKeeps(t *testing.T) {
 	require.Eventually(t, func() bool { o, _ := topic.Offsets(t.Context()); return o.Lowest == 2 }, time.Minute, 100*time.Millisecond)
 	require.Contains(t, admin.exitsWith(0, "erase -topic t -key k -wait").stdout, "1 record of topic t: offset 0")
 	require.Empty(t, filesWith(t, c, "secret-"))
+	for _, point := range []string{"30d", "earliest", "-5"} {
+		require.Contains(t, admin.ok("topic trim -before "+point+" t"), "0B + 1 pinned", "the job does not lie before %s", point)
+	}
 	require.Len(t, user.jobs("-topic t q"), 1)
+	require.Contains(t, admin.exitsWith(0, "erase -topic t -all").stdout, "1 record of topic t: offset 1")
+	require.Empty(t, user.jobs("-topic t q"))
 }
 
 func TestWaitAloneCoversTheErrorsOfTrimmedJobs(t *testing.T) {

@@ -339,6 +339,6 @@ func warnOfLoss(env cli.Env, queues ...*logv1.Queue) {
 	if len(losers) > 1 {
 		others = fmt.Sprintf(" (%d queues have lost jobs)", len(losers))
 	}
-	warnf(env)("retention has deleted %d of the jobs of queue %s of topic %s before they were finished%s. "+
-		"Add workers, or keep records longer: see 'logd topic set -retain-age' and the nodes' setting retain", q.GetSkipped(), q.GetName(), q.GetTopic(), others)
+	warnf(env)("retention, a trim or an erasure has deleted %d of the jobs of queue %s of topic %s before they were finished%s. "+
+		"If that was not intended, add workers or keep records longer: see 'logd topic set -retain-age' and the nodes' setting retain", q.GetSkipped(), q.GetName(), q.GetTopic(), others)
 }

@@ -268,6 +268,7 @@ type (
 		Bytes     uint64    `json:"bytes"`
 		Stored    uint64    `json:"stored_bytes"`
 		Held      uint64    `json:"held_bytes"`
+		Pinned    uint64    `json:"pinned_jobs,omitempty"`
 		LastWrite time.Time `json:"last_write,omitzero"`
 		cli.TopicConfig
 	}
@@ -281,13 +282,20 @@ type (
 
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
-		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(),
+		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(),
 		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), TopicConfig: cli.NewTopicConfig(apiconf.FromTopic(t)),
 	}
 	if t.GetLastWrite() != 0 {
 		s.LastWrite = time.Unix(0, t.GetLastWrite()).UTC()
 	}
 	return s
+}
+
+func (s *topicJSON) size() string {
+	if s.Pinned == 0 {
+		return syntax.CompactSize(s.Bytes)
+	}
+	return fmt.Sprintf("%s + %d pinned", syntax.CompactSize(s.Bytes), s.Pinned)
 }
 
 func (s *topicJSON) lastWrite() string {
@@ -300,7 +308,7 @@ func (s *topicJSON) lastWrite() string {
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
 	return cli.WriteList(w, format, topics, newTopicJSON, header, func(s *topicJSON) []any {
-		return []any{s.Name, s.Lowest, s.Next, syntax.CompactSize(s.Bytes), syntax.CompactSize(s.Held), s.RetainText(), s.lastWrite()}
+		return []any{s.Name, s.Lowest, s.Next, s.size(), syntax.CompactSize(s.Held), s.RetainText(), s.lastWrite()}
 	})
 }
 
@@ -312,7 +320,7 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) er
 	return cli.WriteFacts(w, title+" "+s.Name, slices.Concat([]cli.Fact{
 		{Name: "ID", Value: fmt.Sprint(s.ID)},
 		{Name: "Offsets", Value: fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)},
-		{Name: "Size", Value: syntax.CompactSize(s.Bytes)},
+		{Name: "Size", Value: s.size()},
 		{Name: "Holds", Value: syntax.CompactSize(s.Held) + " of each node's disk"},
 	}, s.Facts(), []cli.Fact{{Name: "Last Write", Value: cmp.Or(s.lastWrite(), "-")}}))
 }

@@ -44,18 +44,30 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 		return err
 	}
 	var offset uint64
-	t, err := c.call(ctx, args, func(named *client.Topic, ctx context.Context) (t *logv1.Topic, err error) {
-		if t, err = named.Describe(ctx); err == nil {
-			offset, err = consume.ResolveAtLeader(ctx, named, at)
+	t, err := c.call(ctx, args, func(named *client.Topic, ctx context.Context) (*logv1.Topic, error) {
+		first, err := named.Describe(ctx)
+		if err != nil {
+			return nil, err
 		}
-		return t, err
+		if offset, err = consume.ResolveAtLeader(ctx, named, at); err != nil {
+			return nil, err
+		}
+		now, err := named.Describe(ctx) // the lowest offset may have risen
+		first.Lowest = now.GetLowest()
+		return first, err
 	})
 	if err != nil {
 		return err
 	}
-	if ask && offset > t.GetLowest() {
+	if isLatest := at.FromEnd && at.Last == 0; !at.Exact && !isLatest && offset <= t.GetLowest() {
+		offset = 0 // the search stops at the lowest offset, so the pinned jobs below it may be newer than the point
+	}
+	if ask && (offset > t.GetLowest() || offset > 0 && t.GetKeepUnfinished()) {
 		warning := fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes its records below %d, also unfinished jobs.",
 			t.GetName(), t.GetLowest(), t.GetNext(), offset)
+		if n := t.GetPinnedJobs(); n > 0 {
+			warning += fmt.Sprintf(" Its queues have %d of those below offset %d.", n, t.GetLowest())
+		}
 		if err := confirm(c.env, *c.format, warning, t.GetName()); err != nil {
 			return err
 		}

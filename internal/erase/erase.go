@@ -164,7 +164,7 @@ func (p *Plan) trimAll(ctx context.Context) error {
 }
 
 func (t *topic) selectAll() {
-	t.found, t.searched = Join([]Range{{t.info.GetLowest(), t.info.GetNext()}}), t.info.GetNext()
+	t.found, t.searched = Join(append(t.found, Range{t.info.GetLowest(), t.info.GetNext()})), t.info.GetNext()
 }
 
 // Found is the records of one topic that a plan erases.

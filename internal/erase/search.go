@@ -88,6 +88,10 @@ func (p *Plan) search(ctx context.Context, isRepeat bool) error {
 		}
 		t := p.topics[level]
 		if p.selection.All && !isRepeat {
+			pinned := func(r *logv1.Record) { t.found = append(t.found, Range{r.GetOffset(), r.GetOffset() + 1}) }
+			if err := p.cluster.read(ctx, t.info, Range{0, min(t.info.GetLowest(), t.info.GetNext())}, pinned); err != nil {
+				return err
+			}
 			t.selectAll()
 			continue
 		}

@@ -29,11 +29,15 @@ type topicJSON struct {
 	Retain         uint64    `json:"retain_seconds"`
 	RetainSize     uint64    `json:"retain_bytes"`
 	KeepUnfinished bool      `json:"keep_unfinished"`
+	PinnedJobs     uint64    `json:"pinned_jobs,omitempty"`
 }
 
 func topicToJSON(t *logv1.Topic) topicJSON {
 	offsets := offsetsJSON{t.GetName(), t.GetId(), record.Offset(t.GetLowest()), record.Offset(t.GetNext())}
-	return topicJSON{offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()), t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished()}
+	return topicJSON{
+		offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()),
+		t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished(), t.GetPinnedJobs(),
+	}
 }
 
 func (x *exchange) listTopics(ctx context.Context) error {

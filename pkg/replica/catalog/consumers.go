@@ -171,3 +171,18 @@ func oldestJobs(c *machine.Consumer, first record.Offset) (oldest []jobs.Job) {
 	}
 	return oldest
 }
+
+// PinnedJobs returns how many unfinished jobs the queues of t have below its floor.
+func (c *Catalog) PinnedJobs(t Topic) (total uint64) {
+	if !t.HasPins() {
+		return 0
+	}
+	for q := range c.ConsumersFrom(record.Consumer{Topic: t.Name, Queue: true}) {
+		if q.Topic != t.Name {
+			break
+		}
+		_, n := q.Unfinished(t.Pins.From, min(t.Pins.To, t.Next))
+		total += n
+	}
+	return total
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -83,12 +84,26 @@ type inspection struct {
 	records reader
 }
 
+// inspect is inspectAny for a caller that changes jobs.
 func (d *Dispatcher) inspect(ctx context.Context, name record.Consumer) (*inspection, error) {
+	in, err := d.inspectAny(ctx, name)
+	if err == nil && in.Topic.IsCopy() {
+		_, err = in.t.lookup(name) // refuses it
+	}
+	return in, err
+}
+
+// inspectAny also serves a mirror's copy in format 3, whose pinned records no other call reads.
+func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*inspection, error) {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	view, err := t.lookup(name)
+	if view.Topic.IsCopy() && d.topics.Format() >= entry.FormatTables {
+		view.Topic, view.Consumer, err = d.topics.Input(ctx, name, 0)
+		view.Topic = view.Topic.WithPins()
+	}
 	if err != nil || view.Consumer == nil {
 		return nil, cmp.Or(err, refusal(name, machine.NoConsumer))
 	}
@@ -144,7 +159,7 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 
 // Job returns one job. An offset beyond the topic gives a *commitlog.OutOfRangeError.
 func (d *Dispatcher) Job(ctx context.Context, name record.Consumer, offset record.Offset) (Job, error) {
-	in, err := d.inspect(ctx, name)
+	in, err := d.inspectAny(ctx, name)
 	if err != nil {
 		return Job{}, err
 	}
@@ -159,7 +174,7 @@ func (d *Dispatcher) Job(ctx context.Context, name record.Consumer, offset recor
 // Jobs returns up to limit unfinished or dead jobs from an offset on, and whether more follow. If states are given, it returns
 // only such jobs.
 func (d *Dispatcher) Jobs(ctx context.Context, name record.Consumer, from record.Offset, limit int, states ...jobs.State) (list []Job, more bool, _ error) {
-	in, err := d.inspect(ctx, name)
+	in, err := d.inspectAny(ctx, name)
 	if err != nil {
 		return nil, false, err
 	}

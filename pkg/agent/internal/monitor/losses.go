@@ -57,7 +57,7 @@ func (w *LossWatch) check() {
 		q := w.stateOf(c)
 		q.checked = began
 		if w.count(c, q); q.unreported > 0 && warnings < maxLossWarnings && began.Sub(q.warned) >= lossWarningInterval {
-			text := fmt.Sprintf("%s has lost %d unfinished jobs to retention: keep the topic's records longer, add workers, or delete the queue if it is unused",
+			text := fmt.Sprintf("%s has lost %d unfinished jobs to retention, a trim or an erasure. If that was not intended, keep the topic's records longer, add workers, or delete the queue if it is unused",
 				c.Consumer, q.unreported)
 			w.Logger.Warn(text, "node", w.ID, "lost_total", q.lost[0])
 			w.Events.Addf("jobs_lost", events.Warning, w.ID, "%s", text)

@@ -548,7 +548,9 @@ type Topic struct {
 	// Retention deletes no job that a queue has yet to finish. It needs retain_bytes.
 	KeepUnfinished bool `protobuf:"varint,10,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
 	// About what the topic's records take on each node's disk, after compression. Older nodes omit it.
-	StoredBytes   uint64 `protobuf:"varint,11,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	StoredBytes uint64 `protobuf:"varint,11,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	// With keep_unfinished: the unfinished jobs below lowest, in all queues. Only those queues read them.
+	PinnedJobs    uint64 `protobuf:"varint,12,opt,name=pinned_jobs,json=pinnedJobs,proto3" json:"pinned_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -656,6 +658,13 @@ func (x *Topic) GetKeepUnfinished() bool {
 func (x *Topic) GetStoredBytes() uint64 {
 	if x != nil {
 		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *Topic) GetPinnedJobs() uint64 {
+	if x != nil {
+		return x.PinnedJobs
 	}
 	return 0
 }
@@ -921,6 +930,7 @@ type TrimTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The offset of the first record to keep. Beyond the topic's next offset it gets OUT_OF_RANGE.
+	// Pinned jobs below it are deleted too, even if it is the topic's lowest offset.
 	Before uint64 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
 	// If not 0, the topic must have this id. That makes the call idempotent.
 	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
@@ -1443,7 +1453,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicIdB\n" +
 	"\n" +
-	"\b_at_time\"\xc1\x02\n" +
+	"\b_at_time\"\xe2\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1458,7 +1468,9 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\fretain_bytes\x18\t \x01(\x04R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\n" +
 	" \x01(\bR\x0ekeepUnfinished\x12!\n" +
-	"\fstored_bytes\x18\v \x01(\x04R\vstoredBytes\"W\n" +
+	"\fstored_bytes\x18\v \x01(\x04R\vstoredBytes\x12\x1f\n" +
+	"\vpinned_jobs\x18\f \x01(\x04R\n" +
+	"pinnedJobs\"W\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
