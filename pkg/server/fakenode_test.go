@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/server"
 )
@@ -398,3 +399,6 @@ func (n *node) FindTime(ns int64) (uint64, error) {
 	}
 	return n.next, nil
 }
+
+func (*node) Erase(context.Context, string, manifest.Erase) (uint64, error) { return 1, nil }
+func (*node) Unpurged(context.Context, uint64) (map[string]string, error)   { return nil, nil }

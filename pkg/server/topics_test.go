@@ -38,7 +38,7 @@ func (r *topicRig) listed(c logv1.TopicsClient, req *logv1.ListTopicsRequest) (n
 func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	create := &logv1.CreateTopicRequest{Topic: "orders", RetainSeconds: 3600}
-	requireDenied(t, call(r.alice.CreateTopic(r.ctx, create)).err, "retain_seconds")
+	requireDenied(t, call(r.alice.CreateTopic(r.ctx, create)).err, "setting retain_age")
 	made := call(r.root.CreateTopic(r.ctx, create)).ok(t)
 	require.Equal(t, apierr.TopicExists{Topic: "orders"}, call(r.root.CreateTopic(r.ctx, create)).refusal(t))
 	call(r.alice.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders.eu"})).ok(t)
