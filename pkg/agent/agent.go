@@ -476,15 +476,14 @@ func (a *Agent) openAdmin() (err error) {
 		reload = func() (telemetry.ReloadResult, error) { return a.reload(load) }
 	}
 	a.admin, err = a.deps.OpenAdmin(telemetry.AdminOptions{
-		Program:   "logd",
-		Address:   addr,
-		Gatherer:  a.deps.Registry,
-		Ready:     a.readiness.NotReady,
-		Voter:     a.readiness.NotVoter,
-		IsDiskLow: a.replica.IsDiskLow,
-		Status:    status,
-		Page:      a.page,
-		Reload:    reload,
+		Program:  "logd",
+		Address:  addr,
+		Gatherer: a.deps.Registry,
+		Ready:    a.readiness.NotReady,
+		Voter:    a.readiness.NotVoter,
+		Status:   status,
+		Page:     a.page,
+		Reload:   reload,
 
 		Profiling: a.cfg.Admin.PProf,
 		TLS:       adminTLS,

@@ -129,6 +129,15 @@ func (c *packedCluster) awaitPage(addr, path, want string) {
 	}, timeout, 50*time.Millisecond)
 }
 
+func TestADirectReadWaitsForItsPack(t *testing.T) {
+	t.Parallel()
+	c := startPacked(t, 3)
+	n := c.followers()[0]
+	c.harm(n, os.Remove)
+	c.disks[n.Name].refusesPacks.Store(false)
+	require.NoError(t, c.readAt(n))
+}
+
 func TestReadersCrossPacksWhileNodesLackThem(t *testing.T) {
 	t.Parallel()
 	c, ctx := startPacked(t, 3), t.Context()
@@ -233,7 +242,7 @@ func TestALowDiskIsUnhealthyButReady(t *testing.T) {
 	nodes := c.followers()
 	low := nodes[0].Agent()
 	c.disks[nodes[0].Name].isLow.Store(true)
-	c.awaitPage(low.AdminAddr(), "/readyz", "ready\nwarning: the disk")
+	c.awaitPage(low.AdminAddr(), "/readyz", "ready")
 	c.awaitPage(low.AdminAddr(), "/api/status", `"holds_most": "orders"`)
 	c.awaitPage(low.AdminAddr(), "/", "the disk is low")
 	c.awaitPage(nodes[1].Agent().AdminAddr(), "/", "disk low")

@@ -35,8 +35,6 @@ type AdminOptions struct {
 	// Voter returns the reasons why a ready node does not count for the majority, if any. /readyz?voter
 	// adds them. It must not block. Nil: there are none.
 	Voter func() []string
-	// IsDiskLow adds a warning to /readyz. Its status stays 200, since reads work and a restart would not help. It may be nil.
-	IsDiskLow func() bool
 	// Status returns the answer of /api/status, which is sent as JSON. It must not block. Nil:
 	// 404.
 	Status func() any
@@ -179,11 +177,7 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 			writeText(w, http.StatusServiceUnavailable, strings.Join(reasons, "\n"))
 			return
 		}
-		text := "ready"
-		if o.IsDiskLow != nil && o.IsDiskLow() {
-			text += "\nwarning: the disk is below its reserve, so writes may be refused"
-		}
-		writeText(w, http.StatusOK, text)
+		writeText(w, http.StatusOK, "ready")
 	})
 	if o.Status != nil {
 		mux.HandleFunc("GET /api/status", func(w http.ResponseWriter, _ *http.Request) {

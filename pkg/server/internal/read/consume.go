@@ -77,7 +77,7 @@ func (s *Service) consumeOne(ctx context.Context, q *readCall) (*call.Frame, err
 	if err := by.Recheck(); err != nil {
 		return nil, err
 	}
-	batches, err := r.Read(s.Catalog, q.topic, q.offset, 1)
+	batches, err := awaitPack(ctx, q, func() ([]record.Batch, error) { return r.Read(s.Catalog, q.topic, q.offset, 1) })
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (s *Service) sendNextRecords(ctx context.Context, snd *call.Sender, q *read
 	if err := r.Reserve(ctx, consumeBytes); err != nil {
 		return err
 	}
-	batches, err := r.Read(s.Catalog, q.topic, q.offset, consumeBytes)
+	batches, err := awaitPack(ctx, q, func() ([]record.Batch, error) { return r.Read(s.Catalog, q.topic, q.offset, consumeBytes) })
 	if err != nil {
 		return err
 	}

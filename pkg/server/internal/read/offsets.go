@@ -7,6 +7,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
@@ -68,13 +69,13 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*l
 	if _, err := q.open(ctx, 0, progress.DefaultWait); err != nil {
 		return nil, q.translateError(err)
 	}
-	lowest, err := s.Catalog.Lowest(q.topic)
+	lowest, err := awaitPack(ctx, q, func() (record.Offset, error) { return s.Catalog.Lowest(q.topic) })
 	if err != nil {
 		return nil, err
 	}
 	resp := &logv1.TopicOffsetsResponse{Lowest: uint64(lowest), Next: uint64(q.topic.Next), TopicId: q.topic.ID}
 	if unixNano != nil {
-		at, err := s.Catalog.OffsetAt(q.topic, *unixNano)
+		at, err := awaitPack(ctx, q, func() (record.Offset, error) { return s.Catalog.OffsetAt(q.topic, *unixNano) })
 		if err != nil {
 			return nil, err
 		}

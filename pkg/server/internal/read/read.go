@@ -11,11 +11,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
@@ -274,6 +276,21 @@ func (q *readCall) awaitStart(ctx context.Context, off record.Offset, timeout ti
 		}
 	}
 	return q.checkPastEnd(ctx, off)
+}
+
+// packWait is how long a read waits for this node to fetch a pack.
+const packWait = 5 * time.Second
+
+// awaitPack retries a read that lacks a pack, unless the caller tries another node. Even a ready follower may get a pack a moment
+// after its swap, and a plain client would fail on BEHIND.
+func awaitPack[T record.Offset | []record.Batch](ctx context.Context, q *readCall, read func() (T, error)) (T, error) {
+	const pause = 50 * time.Millisecond
+	for waited := time.Duration(0); ; waited += pause {
+		got, err := read()
+		if q.failsOver || !errors.Is(err, pack.ErrMissing) || waited >= packWait || wait.Sleep(ctx, pause) != nil {
+			return got, err
+		}
+	}
 }
 
 // translateError converts err to the numbers that the caller understands. The error includes the position if the caller
