@@ -54,7 +54,7 @@ func TestFloodLeavesFileDescriptorsForTheLog(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
-		appendConfig(t, n, "log { segment_size = \"64KiB\" }\n")
+		appendConfig(t, n, "log { segment_size = \"64KiB\" }\n"+keepInLog)
 	}
 	const limit = 200
 	for _, n := range w.Nodes {

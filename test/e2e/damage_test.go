@@ -18,11 +18,14 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
+// keepInLog keeps records in their segments: the leader packs nothing that retention deletes within an hour.
+const keepInLog = "retain { age = \"50m\" }\n"
+
 // startWithSmallSegments starts a cluster whose nodes have small segments and a small cache.
 func startWithSmallSegments(t *testing.T) *world {
 	t.Helper()
 	w := prepare(t, nil, func(o *harness.Options) {
-		o.NodeConfig = "log {\n  segment_size = \"64KiB\"\n  cache_size = \"1MiB\"\n}\n"
+		o.NodeConfig = "log {\n  segment_size = \"64KiB\"\n  cache_size = \"1MiB\"\n}\n" + keepInLog
 	})
 	w.up()
 	return w
