@@ -94,7 +94,8 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	policy := filepath.Join(t.TempDir(), "policy.csv")
 	require.NoError(t, os.WriteFile(policy, []byte(rules), 0o600))
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{
-		Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, NodeConfig: fmt.Sprintf("acl {\n  policy = %q\n}\ntopics { metrics = [\"default\"] }\ntopic \"orders\" {}\n", policy),
+		Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, NodeConfig: fmt.Sprintf("acl {\n  policy = %q\n}\ntopics { metrics = [\"default\"] }\ntopic \"orders\" {}\n", policy) +
+			"topic \"jobs\" {\n  retain_size = \"1GiB\"\n  keep_unfinished = true\n}\n",
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
