@@ -28,6 +28,9 @@ type Selection struct {
 	All     bool
 	// Ends has, by topic, the offset from which records stay. A mirror's target gets those of its source's Plan.
 	Ends map[string]uint64
+
+	// known is what the source has found by Key. The target's search misses a pinned record whose job it lacks.
+	known Offsets
 }
 
 // Plan is an erasure in progress.
@@ -65,6 +68,7 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 	if err := p.readOriginals(ctx); err != nil {
 		return nil, err
 	}
+	first.pending = s.known.below(first.info.GetNext())
 	return p, p.search(ctx, false)
 }
 
@@ -187,6 +191,9 @@ func (p *Plan) Found() (list []Found) {
 func (p *Plan) ForMirror() Selection {
 	s := p.selection
 	s.TopicID, s.Ends = 0, make(map[string]uint64)
+	if len(s.Key) > 0 {
+		s.known = p.topics[0].found
+	}
 	for _, t := range p.topics {
 		if t.info != nil {
 			s.Ends[t.name] = t.searched
