@@ -430,7 +430,7 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 func TestLossCountsFromTheClustersRetention(t *testing.T) {
 	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
-		time.Sleep(time.Hour)
+		time.Sleep(2 * time.Minute)
 		up := s.up()
 		follower := up[(slices.Index(up, s.leader())+1)%len(up)].r
 		follower.Retain(replica.Retain{Age: time.Second})
