@@ -156,7 +156,10 @@ func (r *round) adopt(m record.Mark) *lease {
 	if m.Action = record.Adopt; m.Term == 0 || r.table.Judge(&m, r.rules()) != jobs.Accepted {
 		return nil
 	}
-	rec, _ := r.q.read(r.t.topics, r.Topic, m.Offset) // a deleted record holds no key
+	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
+	if _, gone := lostToRetention(err); err != nil && !gone { // only a deleted record holds no key
+		return nil
+	}
 	m.Key, m.Time = keyOf(rec.data), r.millis()
 	l := &lease{number: m.Term}
 	r.setLease(m.Offset, l)

@@ -203,3 +203,20 @@ func TestOnlyOperatorsSwitchTheFormat(t *testing.T) {
 		l.list("1:leased")
 	})
 }
+
+func TestInFormat2AnUnreadableJobKeepsItsPlaceInItsKey(t *testing.T) {
+	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
+		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
+		l.write(keyed("a"))
+		l.write(keyed("a"))
+		receipts := l.receive(all, "0/1")
+		l.elect()
+		advance(lease + time.Second)
+		l.log.SetLowest(1) // the first record is unreadable, but not deleted
+		verdicts, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Extend, Receipts: receipts})
+		require.NoError(t, err)
+		delivered, _, _ := l.d.Receive(l.ctx, alice, mail, all)
+		require.Empty(t, delivered)
+		require.Equal(t, []machine.Verdict{machine.Stale}, verdicts)
+	})
+}
