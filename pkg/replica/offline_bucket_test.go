@@ -174,6 +174,38 @@ func TestRestoreSurvivesAnOutageAnywhere(t *testing.T) {
 	}
 }
 
+// A store copies an object before the command can verify it.
+func TestResumedRestoreVerifiesEarlierCopies(t *testing.T) {
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		p, source := evictedNode(t)
+		target, name := buckettest.New("s3://b/new"), pack.ObjectOf(p.runs[1].Packs[0]).Name
+		intact := source.Objects()[name]
+		corrupt := slices.Clone(intact)
+		corrupt[200] ^= 1
+		target.SetFault(func(_ context.Context, _, object string, effect func() error) error {
+			if object == name {
+				return errBucketAway
+			}
+			return effect()
+		})
+		r, fs := restoreOf(source, target)
+		_, err := r.Run(t.Context())
+		require.ErrorIs(t, err, errBucketAway)
+		target.SetFault(nil)
+
+		source.Set(name, corrupt)
+		target.Set(name, corrupt)
+		_, err = r.Run(t.Context())
+		require.ErrorIs(t, err, offline.ErrLostRecords)
+
+		source.Set(name, intact)
+		_, err = r.Run(t.Context())
+		require.NoError(t, err)
+		p.w.requireExported(t, fs, target)
+	})
+}
+
 func TestRestoreFollowsARunningSource(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {

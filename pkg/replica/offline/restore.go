@@ -72,6 +72,7 @@ type restorer struct {
 
 	source, target         *listedBucket // target is nil without To
 	sourceHead, targetHead bucket.Head
+	transferred            map[manifest.File]bool // a newer restore point does not verify these again
 }
 
 func (r *restorer) run(ctx context.Context) (err error) {
@@ -166,6 +167,7 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 			return fmt.Errorf("%s is not empty. Give the new cluster an empty prefix or, to continue in that of -from, give -take-over", r.To.URL())
 		}
 		r.term = max(r.term, r.target.lastTerm+1)
+		r.target.verifies = true // an earlier run may have ended between copying an object and verifying it
 	}
 	return bucket.Check(ctx, r.To, func(string) {})
 }

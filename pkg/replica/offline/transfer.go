@@ -105,12 +105,16 @@ func (r *restorer) transferFiles(ctx context.Context) (bad []manifest.File, _ er
 	r.out.BadObjects = nil
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(transfers)
+	earlier := r.transferred
+	r.transferred = make(map[manifest.File]bool)
 	for f := range r.m.Manifest().Runs.Files {
-		g.Go(func() error {
-			err := r.transferFile(ctx, f)
+		g.Go(func() (err error) {
+			if !earlier[f] {
+				err = r.transferFile(ctx, f)
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			if bucket.IsBad(err) {
+			if r.transferred[f] = err == nil; bucket.IsBad(err) {
 				bad, r.out.BadObjects, err = append(bad, f), append(r.out.BadObjects, err.Error()), nil
 			}
 			if done += cost(f); r.Progress != nil {
@@ -136,7 +140,10 @@ func (r *restorer) transferFile(ctx context.Context, f manifest.File) error {
 			err = r.disk.Download(ctx, f)
 		}
 	}
-	if err != nil || r.To == nil || r.target.has(f) {
+	if err != nil || r.To == nil {
+		return err
+	}
+	if err := r.target.check(f); !bucket.IsBad(err) {
 		return err
 	}
 	if c, ok := r.To.(copier); ok && !r.disk.Has(f) && c.Copy(ctx, r.From, pack.ObjectOf(f)) == nil {
