@@ -48,6 +48,9 @@ func (w *world) startConsumers() {
 		w.startClient(simOwned, 2*time.Second, (*simClient).stream)
 	}
 	w.startQueueClients(2, 400*time.Millisecond)
+	if w.opt.keys {
+		w.startClient(record.Consumer{Topic: "naps", Name: "sleeper"}, 400*time.Millisecond, (*simClient).oversleep)
+	}
 }
 
 // startClient starts a client that repeats one step.

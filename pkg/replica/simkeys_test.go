@@ -24,7 +24,11 @@ func (p *simProxy) recordOf(text string) string {
 	if !p.w.opt.keys || p.rng.IntN(10) == 0 {
 		return text
 	}
-	return string(protowire.AppendString(append(protowire.AppendString([]byte{0x0a}, text), 0x2a), randomKey(p.rng)))
+	return keyedRecord(randomKey(p.rng), text)
+}
+
+func keyedRecord(key, value string) string {
+	return string(protowire.AppendString(append(protowire.AppendString([]byte{0x0a}, value), 0x2a), key))
 }
 
 // useKey may turn a part's first record into a tombstone, and may add a condition that is likely to hold. seq is unique to the part.
@@ -84,6 +88,23 @@ func (c *simClient) deleteJobKey(ctx context.Context, n *simNode) {
 		_, _ = n.r.Submit(Batch{Count: 1, Parts: []record.Part{{Topic: simJobs, Count: 1, Records: Framed(string(tombstone))}}, Timestamp: time.Now().UnixNano()})
 	} else if n.r.Topics().Format() == Format {
 		_ = n.r.UpdateTopic(ctx, simJobs, record.TopicConfig{Keys: record.KeysHistory, TombstoneAge: simTombstoneAge}, record.SetsKeys|record.SetsTombstoneAge)
+	}
+}
+
+// oversleep handles a key's value, and then rests until the next tombstone has expired. The other cursors rarely lag that far.
+// Its topic has tombstones at even offsets, and values at odd ones.
+func (c *simClient) oversleep(ctx context.Context, n *simNode) {
+	t, err := n.r.Topics().Find(c.consumer.Topic)
+	view, _ := n.r.Topics().Consumer(c.consumer)
+	switch cursor := view.Consumer; {
+	case n.r.Topics().Format() != Format:
+	case err != nil:
+		_ = n.r.CreateTopic(ctx, c.consumer.Topic, record.TopicConfig{Keys: record.KeysHistory, TombstoneAge: simTombstoneAge}, 0)
+	case cursor != nil && cursor.Next == t.Next:
+		records := Framed(string(record.Tombstone([]byte("k"), c.rng.Int64())), keyedRecord("k", tag("nap %d", c.rng.Uint64())))
+		_, _ = n.r.Submit(Batch{Count: 2, Parts: []record.Part{{Topic: t.Name, Count: 2, Records: records}}, Timestamp: time.Now().UnixNano()})
+	case cursor == nil, cursor.Next == 0, cursor.Next%2 == 1, cursor.Next < t.Keys.Horizon:
+		c.next(ctx, n)
 	}
 }
 
