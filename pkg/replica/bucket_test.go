@@ -230,6 +230,22 @@ func TestBucketErasureTakesTheDelayWhateverTheClockDoes(t *testing.T) {
 	}
 }
 
+func TestBucketOutageDoesNotProlongThePauseBetweenPurges(t *testing.T) {
+	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
+		l := b.leader().r
+		b.setFault(func(context.Context, string, string, func() error) error { return errBucketAway })
+		purge := b.erase(0)
+		time.Sleep(2 * time.Minute)
+		require.Less(t, l.Topics().View().Purged, purge)
+		b.setFault(nil)
+		b.awaitPurged(purge)
+
+		require.Nil(t, b.put(100, "b"))
+		require.NoError(t, l.DeleteTopic(t.Context(), "b", 0))
+		b.until("purged again", func() bool { return l.Topics().View().Purged > purge })
+	})
+}
+
 func TestBucketPacksAreIndexedCompactedAndExpire(t *testing.T) {
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		l, oldest := b.leader().r, b.oldestPack()

@@ -112,7 +112,10 @@ func (l *leader) step(ctx context.Context) (again bool) {
 		case lacking == 0 && !time.Now().Before(l.retries[t.key()].at):
 			least = Shortage{}
 			began, readsBucket := time.Now(), l.readsBucket(t)
-			l.note(ctx, t, l.run(ctx, hold.View, t))
+			err := l.run(ctx, hold.View, t)
+			if l.note(ctx, t, err); err == nil {
+				l.purge.worked += time.Since(began)
+			}
 			if l.turns[t.kind] = time.Now().Add(2 * time.Since(began)); readsBucket {
 				l.turns[BucketMember] = l.turns[t.kind]
 			}

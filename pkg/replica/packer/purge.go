@@ -14,7 +14,7 @@ import (
 )
 
 // A small topic lies in one pack of every run, so a purge can be costly. After each, the leader gathers further deletions
-// of topics for purgeSpacing times as long as it took, and at least for minPurgePause. Erasures wait only as long as it took,
+// of topics for purgeSpacing times as long as its tasks ran, and at least for minPurgePause. Erasures wait only as long as it took,
 // within bounds. Without that pause, continuous erasures would leave no time for merges.
 const (
 	minErasePause = tickInterval / 2
@@ -27,6 +27,7 @@ type purgeRound struct {
 	index  uint64 // of the request
 	end    record.Position
 	began  time.Time
+	worked time.Duration             // in successful tasks, so that an outage does not count as its cost
 	dirty  map[manifest.Number]int64 // the packs to rewrite; nil: not known yet
 	passes map[uint64]record.Offset  // the compactions that it awaits
 
@@ -72,7 +73,7 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	if !isDone {
 		return 0
 	}
-	r.nextAt = time.Now().Add(max(minPurgePause, purgeSpacing*time.Since(r.began)))
+	r.nextAt = time.Now().Add(max(minPurgePause, purgeSpacing*r.worked))
 	r.nextUrgentAt = time.Now().Add(min(max(time.Since(r.began), minErasePause), minPurgePause))
 	return r.index
 }
