@@ -217,7 +217,10 @@ func recordStages(t *testing.T, disks [2]*memfs.FS) (stages []stage) {
 	values["keyed"] = slices.DeleteFunc(values["keyed"], func(rec string) bool { return keyOf(rec) == 1 })
 	add("delete a key", submit(record.Part{Topic: "keyed", Count: 1, Records: record.AppendToBatch(nil, record.Tombstone([]byte{1}, 1))}))
 	lost := l.Topics().Packs.Path(l.Topics().View().Runs[0].Keys)
-	add("lose a key file", errors.Join(disks[leader].Remove(lost), disks[follower].Remove(lost)))
+	for _, disk := range disks { // if a power loss brought the file back, no swap would clean up after the interrupted task
+		require.NoError(t, errors.Join(disk.Remove(lost), disk.SyncDir(path.Dir(lost))))
+	}
+	add("lose a key file", nil)
 	values["keyed"] = values["keyed"][len(values["keyed"])-(pairKeys-1):]
 	add("compact", setKeys(record.KeysNewest))
 	delete(values, "deleted")
