@@ -211,6 +211,14 @@ groups:
           summary: 'Retention by age is paused: the nodes'' clocks disagree.'
           description: The leader at {{ $labels.instance }} deletes nothing by age until a majority's clocks are within a minute of its own. Expired records stay readable, and the disks keep filling.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionpaused
+      - alert: LogdRetentionRefused
+        expr: increase(logd_replica_retention_refused_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has planned to delete records before their age.'
+          description: Its second check stopped the deletion. No record is lost. While the counter rises, expired records of that age may stay, and the disks keep filling.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionrefused
       - alert: LogdPacksLost
         expr: logd_packs_lost_files > 0
         for: 1m

@@ -144,7 +144,7 @@ func TestCompactionWaitsWhileABlockDeclaresHistory(t *testing.T) {
 			if isSettled.Load() {
 				return nil
 			}
-			return map[string]record.TopicConfig{"k": keepsHistory}
+			return map[string]record.TopicConfig{"k": keepsNewest} // its current settings
 		}
 	}, func(t *testing.T, c sizedCluster) {
 		c.create("k", keepsNewest)

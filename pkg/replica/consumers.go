@@ -55,7 +55,18 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 		return 0, err
 	}
 	c.Time = r.cfg.Clock().UnixNano()
+	if c.Queue { // a new queue has a dead_age too
+		return e.controlAges(ctx, entry.ChangeConsumer(c), c.String())
+	}
 	return e.control(ctx, entry.ChangeConsumer(c), c.String())
+}
+
+func (r dispatchRaft) WithSettledAges(ctx context.Context, f func() error) error {
+	e := r.engine.Load()
+	if e == nil {
+		return r.Refusal()
+	}
+	return e.withSettledAges(ctx, f)
 }
 
 func (r dispatchRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {

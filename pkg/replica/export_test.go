@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -198,4 +199,11 @@ func (r *Replica) TakeOver(leader *Replica) bool {
 	}
 	_ = leader.engine.Load().raft.LeadershipTransferToServer(raft.ServerID(r.cfg.ID), e.trans.LocalAddr()).Error()
 	return false
+}
+
+// RefusedPlans returns how many deletions by age the second check has stopped.
+func (r *Replica) RefusedPlans() int {
+	var m dto.Metric
+	_ = r.retentionMetrics.refused.Write(&m) // a counter cannot fail
+	return int(m.GetCounter().GetValue())
 }

@@ -210,6 +210,7 @@ func (n *node) stop() error {
 	n.cancel()
 	err := <-n.ended
 	require.NoError(n.c.t, r.Close())
+	require.Zero(n.c.t, r.RefusedPlans(), "only the second check has kept retention from deleting young records")
 	return err
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
 const (
@@ -227,12 +228,10 @@ func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 
 // raiseFloor deletes the finished jobs beyond the limits. It also ends a range of pins whose last job is gone.
 func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Retain, now time.Time) error {
-	c, t := k.e.r.topics, k.topic
+	t := k.topic
 	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
 	if err == nil && limits.Age > 0 {
-		var young record.Offset
-		young, err = c.OffsetAt(t, now.Add(-limits.Age).UnixNano())
-		offset = max(offset, young)
+		offset, err = k.offsetByAge(s, offset, limits.Age, now)
 	}
 	offset = min(offset, s.limit.Offset)
 	if err != nil || offset == s.floor.Offset && (!t.HasPins() || s.queues.Has(t.Pins.From, t.Pins.To)) {
@@ -243,6 +242,20 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Retain, n
 		return err
 	}
 	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to})
+}
+
+// offsetByAge returns the next floor for a limit on age, but at least from.
+func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duration, now time.Time) (record.Offset, error) {
+	r := k.e.r
+	young, err := r.topics.OffsetAt(k.topic, now.Add(-age).UnixNano())
+	to := min(young, s.limit.Offset)
+	if err != nil || to <= from {
+		return from, err
+	}
+	if err := retention.CheckRecord(r.topics, k.topic, to-1, age, now); err != nil {
+		return from, r.reportTooYoung(err)
+	}
+	return to, nil
 }
 
 // offsetWithin returns the next floor for a limit on size. The jobs that it passes free nothing, so later checks go further.
@@ -274,7 +287,7 @@ func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, que
 				dead++
 			}
 		}
-		if n, err := r.consumers.ForgetDead(ctx, q, int(math.Ceil(dead*share))); err != nil {
+		if n, err := k.forgetOldest(ctx, q, int(math.Ceil(dead*share))); err != nil {
 			return err
 		} else if n > 0 {
 			r.logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise the topic's retain_size",
@@ -282,6 +295,25 @@ func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, que
 		}
 	}
 	return nil
+}
+
+// forgetOldest drops a queue's n oldest dead jobs, unless the topic's settings have changed. A mark does not carry them.
+func (k *keeper) forgetOldest(ctx context.Context, q *machine.Consumer, n int) (count int, _ error) {
+	r := k.e.r
+	err := k.e.withSettledAges(ctx, func() error {
+		t, err := r.topics.FindID(k.topic.ID)
+		if err != nil {
+			return err
+		}
+		_, isOutdated := r.outdatedTopics()[t.Name]
+		if isOutdated || t.Config != k.topic.Config {
+			return errOutdatedPlan
+		}
+		// A mark that nobody awaits could still be queued when a change begins.
+		count, err = r.consumers.ForgetDead(context.WithoutCancel(ctx), q, n)
+		return err
+	})
+	return count, err
 }
 
 func (k *keeper) commit(ctx context.Context, change entry.Keep) error {

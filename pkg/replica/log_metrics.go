@@ -8,19 +8,22 @@ import (
 
 // retentionMetrics are the metrics that retention updates. The other gauges are computed at each scrape.
 type retentionMetrics struct {
-	paused prometheus.Gauge
-	moves  prometheus.Counter
+	paused  prometheus.Gauge
+	moves   prometheus.Counter
+	refused prometheus.Counter
 }
 
 func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetrics {
 	m := &retentionMetrics{
 		paused: prometheus.NewGauge(prometheus.GaugeOpts(metricOpts("retention_paused", "1 while this leader pauses retention by age because clocks disagree."))),
 		moves:  prometheus.NewCounter(prometheus.CounterOpts(metricOpts("retentions_total", "Times this node, as leader, moved the lowest offset."))),
+		refused: prometheus.NewCounter(prometheus.CounterOpts(metricOpts("retention_refused_total",
+			"Deletions by age that this leader planned and then refused, because a second check found a record too young."))),
 	}
 	if reg == nil {
 		return m
 	}
-	reg.MustRegister(m.paused, m.moves)
+	reg.MustRegister(m.paused, m.moves, m.refused)
 	gauge := func(name, help string, f func() float64) {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts(metricOpts(name, help)), f))
 	}

@@ -56,6 +56,9 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	}
 	data := entry.ChangeMirror(c)
 	r.reserve.Note(int64(len(data)))
+	if len(c.Consumers) > 0 { // queues carry their dead_age
+		return e.controlAges(ctx, data, c.String())
+	}
 	return e.control(ctx, data, c.String())
 }
 

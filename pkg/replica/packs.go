@@ -134,6 +134,18 @@ func (n packerNode) Propose(ctx context.Context, s *manifest.Swap, confirmed []s
 	if !packer.IsMajority(confirmed, votersOf(n.peers())) {
 		return ErrPeersChanged
 	}
+	if len(s.Compacted) == 0 {
+		return n.commitSwap(ctx, s)
+	}
+	return n.withSettledAges(ctx, func() error {
+		if n.packer.RemovesYoungTombstones(s) { // the state machine compares only the mode of keys
+			return errOutdatedPlan
+		}
+		return n.commitSwap(ctx, s)
+	})
+}
+
+func (n packerNode) commitSwap(ctx context.Context, s *manifest.Swap) error {
 	v, err := n.control(ctx, entry.Swap(s), "swap packs")
 	if err == nil && v != machine.Accepted {
 		return fmt.Errorf("swap packs: %s", v)

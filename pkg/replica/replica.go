@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
 
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
@@ -66,6 +67,7 @@ type Replica struct {
 	retention        retainSetting // the current retention limits
 	limits           atomic.Pointer[TopicLimits]
 	retentionMetrics *retentionMetrics
+	tooYoungLog      rate.Sometimes
 	keyBrake         keyBrake
 	keepMetrics      keepMetrics
 	packMetrics      *packer.Metrics
@@ -164,6 +166,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	r.repair.WithSpace = r.reserve.WithBallast
 	r.retention.set(cfg.Retain)
+	r.tooYoungLog.Interval = time.Minute
 	r.keepMetrics = newKeepMetrics(cfg.Registerer)
 	r.retentionMetrics = newRetentionMetrics(cfg.Registerer, r)
 	r.registerVoteMetric()

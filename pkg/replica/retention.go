@@ -6,14 +6,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -28,14 +23,7 @@ const (
 	retainTimeout = 10 * time.Second
 	// clockGrace is how long a leader may lack a majority of agreeing clocks before it reports the pause.
 	clockGrace = 10 * time.Second
-	// maxAgeChanges bounds how many changes of topics' retention ages are in flight. Concurrent changes share commits,
-	// so retention has to wait for only a few commits.
-	maxAgeChanges = 128
 )
-
-// Retain replaces Config.Retain, which applies while this node leads. Give every node the same limits. It does not
-// block, and does not bring deleted records back.
-func (r *Replica) Retain(limits Retain) { r.retention.set(limits) }
 
 // NoteClock takes a reading of another node's clock, as retention.Clocks.Note does.
 func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
@@ -114,74 +102,6 @@ func (r *Replica) changedLimits(to Retain) Retain {
 	return to
 }
 
-// retainSetting holds a Retain and signals its changes.
-type retainSetting struct {
-	mu      sync.Mutex
-	current Retain        // guarded by mu
-	changed chan struct{} // closed and replaced, under mu, whenever the limits change
-
-	// ageChanges is a FIFO semaphore with maxAgeChanges tokens. A change of a retention age takes one token, and
-	// withSettledAges takes all. The first call of retainSetting.set creates it.
-	ageChanges *semaphore.Weighted
-	// isUnsettled is true if a change that has returned its token may still be in flight. Only a holder of tokens
-	// writes it.
-	isUnsettled atomic.Bool
-}
-
-func (k *retainSetting) set(to Retain) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.current = to
-	if k.changed != nil {
-		close(k.changed)
-	} else {
-		k.ageChanges = semaphore.NewWeighted(maxAgeChanges)
-	}
-	k.changed = make(chan struct{})
-}
-
-func (k *retainSetting) get() (Retain, <-chan struct{}) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.current, k.changed
-}
-
-// flooredLog is the log as seen by the topics that share one retention age. Their floor is the position below which
-// their records are deleted.
-type flooredLog struct {
-	*commitlog.Log
-	topics *catalog.Catalog
-	floor  record.Position
-}
-
-func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
-
-// OffsetWithin deletes nothing in format 3, where cutTopics enforces the size.
-func (f flooredLog) OffsetWithin(bytes int64) uint64 {
-	if position := f.Log.OffsetWithin(bytes); f.topics.Format() < entry.FormatTables {
-		return position
-	}
-	return 0
-}
-
-// Expired searches the packs, and then the log.
-func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error) {
-	v := f.topics.View()
-	below, isFinal, err := f.topics.Packs.Expired(v.Runs, record.Position(f.Lowest()), cutoff, future)
-	if !isFinal {
-		prev, err = f.Log.Expired(cutoff, future, prev)
-		// The log counts all that is below its lowest position as expired.
-		switch {
-		case f.topics.View().Packed != v.Packed:
-		case prev.Below > uint64(v.Packed), v.Packed == 0:
-			return prev, err
-		default:
-			return commitlog.Expiry{Below: uint64(below), Scanned: prev.Scanned}, err
-		}
-	}
-	return commitlog.Expiry{Below: uint64(below)}, err
-}
-
 // retain is the leader's part of retention: it replicates the floors of the topics and this leader's topic limits. The
 // maintenance goroutine of each node then removes the data.
 func (e *engine) retain() {
@@ -224,9 +144,8 @@ func (e *engine) retain() {
 			r.retentionMetrics.paused.Set(0)
 			continue
 		}
-		if limits != (Retain{}) && r.cfg.AgreedRetain != nil {
-			limits = r.cfg.AgreedRetain()
-		}
+		limits = r.agreedLimits()
+		basis := planBasis{term: v.Term, limits: limits}
 		if p == nil || term != v.Term || p.Limits != limits {
 			p, term, since, paused = &retention.Policy{Limits: limits}, v.Term, time.Now(), false
 			clear(byAge)
@@ -254,18 +173,18 @@ func (e *engine) retain() {
 				last, lastChanges = 0, changes
 			}
 			was := max(floors[0], last)
-			if lowest, ok := r.nextFloor(p, was, now, clocksAgree); ok && e.raiseFloors(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", was) {
+			if lowest, ok := r.nextFloor(p, was, now, clocksAgree); ok && e.raiseFloors(bounded, basis, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", was) {
 				last = lowest
 			}
 		}
 		if raised := r.agedFloors(byAge, floors, now, clocksAgree); raised != nil {
-			e.raiseFloors(bounded, term, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
+			e.raiseFloors(bounded, basis, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
 		}
 		cancel()
 		if !clocksAgree {
 			limits.Age = 0
 		}
-		e.cutTopics(&cuts, term, limits, now)
+		e.cutTopics(&cuts, basis, limits, now)
 	}
 }
 
@@ -285,16 +204,6 @@ func (r *Replica) outdatedAges() (ages []time.Duration) {
 		}
 	}
 	return ages
-}
-
-// nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
-func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, bool) {
-	log := flooredLog{r.store.Log(), r.topics, floor}
-	lowest, err := p.Decide(log, now, clocksAgree)
-	if err != nil {
-		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
-	}
-	return lowest, lowest > record.Position(log.Lowest())
 }
 
 // agedFloors returns the floors that must rise for topics with a retention age of their own. It keeps a policy for each
@@ -318,9 +227,9 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 
 // raiseFloors commits an entry that raises floors, and logs it with those fields. After a failure the next round,
 // or the next leader, decides anew.
-func (e *engine) raiseFloors(ctx context.Context, term uint64, floors []entry.Floor, fields ...any) (ok bool) {
+func (e *engine) raiseFloors(ctx context.Context, basis planBasis, floors []entry.Floor, fields ...any) (ok bool) {
 	logger := e.r.logger.With("node", e.r.cfg.ID)
-	if err := e.commitFloors(ctx, term, floors); err != nil {
+	if err := e.commitFloors(ctx, basis, floors); err != nil {
 		logger.Debug("the leader could not move the lowest position", "err", err)
 		return false
 	}
@@ -329,16 +238,14 @@ func (e *engine) raiseFloors(ctx context.Context, term uint64, floors []entry.Fl
 	return true
 }
 
-var errOutdatedFloors = errors.New("the term or the retention period of a topic has changed")
-
-// commitFloors commits floors that were decided in the given term. They are either the single floor for age 0 (the
+// commitFloors commits floors, unless their basis has changed. They are either the single floor for age 0 (the
 // cluster's retention), or floors for other ages. A floor affects every topic that has the floor's age when the entry
 // is applied. So the last check for outdated ages runs while no change of an age is in flight.
-func (e *engine) commitFloors(ctx context.Context, term uint64, floors []entry.Floor) error {
+func (e *engine) commitFloors(ctx context.Context, basis planBasis, floors []entry.Floor) error {
 	return e.withSettledAges(ctx, func() error {
 		outdated := e.r.outdatedAges()
-		if !e.isLeaderIn(term) || slices.ContainsFunc(floors, func(f entry.Floor) bool { return slices.Contains(outdated, f.Age) }) {
-			return errOutdatedFloors
+		if !e.isCurrent(basis) || slices.ContainsFunc(floors, func(f entry.Floor) bool { return slices.Contains(outdated, f.Age) }) {
+			return errOutdatedPlan
 		}
 		data := entry.SetFloors(floors)
 		if floors[0].Age == 0 {
@@ -375,40 +282,4 @@ func (r *Replica) RaiseTopic(ctx context.Context, name string, wanted record.Top
 		return err
 	})
 	return isRaised, err
-}
-
-// withSettledAges waits until this node's pending changes of retention ages have finished, and then calls f.
-// New changes wait until f returns.
-func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
-	k := &e.r.retention
-	if k.ageChanges.Acquire(ctx, maxAgeChanges) != nil {
-		return context.Cause(ctx)
-	}
-	defer k.ageChanges.Release(maxAgeChanges)
-	if k.isUnsettled.Load() { // commit a barrier: this entry raises no floor, and is applied after the pending change
-		if _, err := e.control(ctx, entry.SetLowest(0), "await changes of retention periods"); err != nil {
-			return err
-		}
-		k.isUnsettled.Store(false)
-	}
-	return f()
-}
-
-// controlAges is like e.control, for an entry that may change the retention age of a topic. It never runs at the same
-// time as withSettledAges.
-func (e *engine) controlAges(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	if e.r.retention.ageChanges.Acquire(ctx, 1) != nil {
-		return 0, context.Cause(ctx)
-	}
-	defer e.r.retention.ageChanges.Release(1)
-	return e.controlAgesWithToken(ctx, data, op)
-}
-
-// controlAgesWithToken is controlAges for a caller that holds a token.
-func (e *engine) controlAgesWithToken(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	v, err := e.control(ctx, data, op)
-	if err != nil {
-		e.r.retention.isUnsettled.Store(true)
-	}
-	return v, err
 }

@@ -33,7 +33,7 @@ func (r *Replica) planner(limits Retain, now time.Time, isExempt func(name strin
 	return &retention.Planner{
 		Catalog: r.topics, Limits: limits, IsExempt: isExempt, LogBytes: r.logBytesFrom,
 		Expired: func(age time.Duration) (record.Position, error) {
-			return (&retention.Policy{Limits: Retain{Age: age}}).Decide(flooredLog{r.store.Log(), r.topics, 0}, now, true)
+			return r.checkedFloor(&retention.Policy{Limits: Retain{Age: age}}, 0, now, true)
 		},
 	}
 }
@@ -45,7 +45,7 @@ func (r *Replica) logBytesFrom(position record.Position) int64 {
 
 // cutTopics enforces the sizes of the topics and of the cluster, and the age of dead letters. After a failure the next round,
 // or the next leader, decides anew.
-func (e *engine) cutTopics(c *cutter, term uint64, limits Retain, now time.Time) {
+func (e *engine) cutTopics(c *cutter, basis planBasis, limits Retain, now time.Time) {
 	r, began, changes := e.r, time.Now(), e.r.topics.Changes()
 	if r.topics.Format() < entry.FormatTables || began.Before(c.nextAt) || limits == (Retain{}) && changes < c.idleUntil {
 		return
@@ -62,7 +62,7 @@ func (e *engine) cutTopics(c *cutter, term uint64, limits Retain, now time.Time)
 		r.logger.Warn("retention cannot measure some records, and does not count them", "node", r.cfg.ID, "err", plan.Err)
 	}
 	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
-		if err := e.commitCuts(term, cuts, outdated); err != nil {
+		if err := e.commitCuts(basis, &plan, cuts, outdated); err != nil {
 			r.logger.Debug("the leader could not raise the floors of topics", "node", r.cfg.ID, "err", err)
 			return
 		}
@@ -78,18 +78,21 @@ func (e *engine) cutTopics(c *cutter, term uint64, limits Retain, now time.Time)
 	}
 }
 
-// commitCuts commits cuts that were planned in that term, without those topics.
-func (e *engine) commitCuts(term uint64, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
-	for name := range e.r.outdatedTopics() {
-		if _, wasKnown := outdated[name]; !wasKnown {
-			return errOutdatedFloors
-		}
-	}
-	if !e.isLeaderIn(term) {
-		return errOutdatedFloors
-	}
+// commitCuts commits some cuts of a plan that has left out the outdated topics. The state machine compares each topic's own
+// settings. It cannot compare the cluster's limits, topic blocks or dead_age, which the entry does not carry.
+func (e *engine) commitCuts(basis planBasis, plan *retention.Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
 	ctx, cancel := context.WithTimeout(e.trans.Context(), retainTimeout)
 	defer cancel()
-	_, err := e.control(ctx, entry.CutTopics(cuts), "raise the floors of topics")
-	return err
+	return e.withSettledAges(ctx, func() error {
+		for name := range e.r.outdatedTopics() {
+			if _, wasKnown := outdated[name]; !wasKnown {
+				return errOutdatedPlan
+			}
+		}
+		if !e.isCurrent(basis) || plan.HasRaisedDeadAge(e.r.topics, cuts) {
+			return errOutdatedPlan
+		}
+		_, err := e.control(ctx, entry.CutTopics(cuts), "raise the floors of topics")
+		return err
+	})
 }

@@ -1,10 +1,8 @@
 package replica_test
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -26,8 +24,10 @@ type sizedCluster struct {
 	noise *rand.ChaCha8
 }
 
+func sized(c *cluster) sizedCluster { return sizedCluster{c, rand.NewChaCha8([32]byte{})} }
+
 func withSizes(t *testing.T, nodes int, conf func(*replica.Config), f func(*testing.T, sizedCluster)) {
-	testutil.Bubble(t, func(t *testing.T) { f(t, sizedCluster{bootPacked(t, nodes, conf), rand.NewChaCha8([32]byte{})}) })
+	testutil.Bubble(t, func(t *testing.T) { f(t, sized(bootPacked(t, nodes, conf))) })
 }
 
 // fill appends batches of 10 records.
@@ -270,24 +270,15 @@ func TestOnlyAnEffectiveSettingSwitchesTheFormat(t *testing.T) {
 
 // A change of the settings may be applied between the leader's decision and its entry.
 func TestACutYieldsToAChangeOfTheSettings(t *testing.T) {
-	testutil.Bubble(t, func(t *testing.T) {
-		var meanwhile atomic.Pointer[func()]
-		c := sizedCluster{bootPacked(t, 1, func(c *replica.Config) {
-			c.OutdatedTopics = func() map[string]record.TopicConfig {
-				if f := meanwhile.Load(); f != nil && bytes.Contains(debug.Stack(), []byte("commitCuts")) {
-					(*f)()
-				}
-				return nil
-			}
-		}), rand.NewChaCha8([32]byte{})}
-		r := c.leader().r
-		meanwhile.Store(new(func() {
-			_ = r.UpdateTopic(t.Context(), "raised", record.TopicConfig{RetainSize: 1 << 30}, record.SetsRetainSize)
-		}))
+	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		for _, topic := range []string{"raised", "same"} {
 			c.create(topic, record.TopicConfig{RetainSize: 1})
-			c.fill(topic, 30)
 		}
+		time.Sleep(oldAge) // the new leader's own entries must not take the delay
+		c.fill("raised", 30)
+		c.fill("same", 30)
+		c.delayNextEntry()
+		require.NoError(t, c.leader().r.UpdateTopic(t.Context(), "raised", record.TopicConfig{RetainSize: 1 << 30}, record.SetsRetainSize))
 		require.Equal(t, 30, c.kept("raised"))
 		require.Equal(t, 10, c.kept("same"))
 	})

@@ -161,6 +161,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		o.violateLocked("offsets", "%s ends at position %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
 	}
 	o.checkFloors(m)
+	o.checkNoPlanRefused(n)
 }
 
 // checkControl gives the model the control entry that m has just applied; mu is held.

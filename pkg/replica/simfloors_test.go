@@ -197,3 +197,10 @@ func (o *oracle) checkLimits() {
 		}
 	}
 }
+
+// checkNoPlanRefused reports the bugs of a planner that the leader's second check would hide; mu is held.
+func (o *oracle) checkNoPlanRefused(n *simNode) {
+	if n.r.RefusedPlans() > 0 {
+		o.violateLocked(ruleRetained, "%s has planned to delete a record before its age, at or before entry %d", n.id, o.applied)
+	}
+}

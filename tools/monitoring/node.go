@@ -239,7 +239,8 @@ func Node() Dashboard {
 			graph("Checkpoints and retention", "none", "Checkpoints taken, ones installed from a leader, and times the leader moved the lowest offset, per interval.",
 				query{`sum(increase(logd_replica_checkpoints_total{@}[$__rate_interval]))`, "taken"},
 				query{`sum(increase(logd_replica_installs_total{@}[$__rate_interval]))`, "installed"},
-				query{`sum(increase(logd_replica_retentions_total{@}[$__rate_interval]))`, "lowest offset moved"}),
+				query{`sum(increase(logd_replica_retentions_total{@}[$__rate_interval]))`, "lowest offset moved"},
+				query{`sum(increase(logd_replica_retention_refused_total{@}[$__rate_interval]))`, "deletions refused"}),
 		}},
 		{"Replication", []Panel{
 			graph("Behind the newest node", "none", "Records by which each node trails the most advanced one.",

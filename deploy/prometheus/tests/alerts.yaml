@@ -427,6 +427,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdRetentionPaused"}', value: 1}
 
+  - name: LogdRetentionRefused
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x70'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x70'}
+      - {series: 'logd_replica_retention_refused_total{cluster="c",job="logd",instance="n1"}', values: '0x5 1x70'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="LogdRetentionRefused"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 70m, exp_samples: []}
+
   - name: LogdPacksLost
     interval: 1m
     input_series:

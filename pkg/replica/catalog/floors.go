@@ -87,3 +87,17 @@ func (c *Catalog) Floors() map[time.Duration]record.Position {
 	}
 	return floors
 }
+
+// AppendedBefore returns when the last record below a position was appended, in any topic, in unix ns. For a packed record
+// the time is rounded up. exists is false if all records below the position are deleted. It never reads the bucket.
+func (c *Catalog) AppendedBefore(position record.Position) (unixNano int64, exists bool, _ error) {
+	v := c.View()
+	if position <= v.Lowest {
+		return 0, false, nil
+	}
+	if position <= v.Packed {
+		return c.Packs.LastTime(v.Runs, v.Lowest, position)
+	}
+	b, err := c.log.BatchAt(uint64(position - 1))
+	return b.Timestamp, err == nil, err
+}

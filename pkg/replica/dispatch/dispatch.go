@@ -34,6 +34,8 @@ type Raft interface {
 	ReadIndex(ctx context.Context) (record.Position, error)
 	// Change commits a change of a consumer.
 	Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error)
+	// WithSettledAges calls f while no change of a queue is in flight. f must not call Change.
+	WithSettledAges(ctx context.Context, f func() error) error
 	// Mark queues marks for the next entry. It never waits.
 	Mark(marks ...record.Mark) (Proposal, error)
 	// Append queues a part and its Done mark for the next entry. It never waits.

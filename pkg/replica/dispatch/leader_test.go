@@ -125,6 +125,8 @@ func (l *leader) Upgrade(context.Context) error {
 	return nil
 }
 
+func (*leader) WithSettledAges(_ context.Context, f func() error) error { return f() }
+
 func (*leader) Refusal() error { return errDeposed }
 
 func (l *leader) Change(_ context.Context, c entry.ConsumerChange) (machine.Verdict, error) {

@@ -30,6 +30,7 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 		return from, 0
 	}
 	var rounds []*round
+	var expiring []*machine.Consumer
 	var largest *machine.Consumer
 	var allDead, mostDead int
 	searches, holeSearches := maxSearches, maxSearches
@@ -41,7 +42,9 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 		}
 		r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
 			r.skipDeleted()
-			r.forgetDead(0)
+			if r.expiredBelow() > 0 {
+				expiring = append(expiring, c)
+			}
 		})
 		if err != nil {
 			continue
@@ -57,6 +60,7 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 	for _, r := range rounds {
 		_ = r.await(ctx)
 	}
+	t.forgetExpired(ctx, expiring)
 	if largest == nil {
 		return from, 0
 	}
@@ -69,6 +73,31 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 		return from, 0
 	}
 	return largest.Consumer, evicted
+}
+
+// forgetExpired drops the dead jobs that are older than the dead_age of their queues. A mark does not carry that setting, so
+// a longer one must not overtake it. After a failure, the next sweep tries again.
+func (t *term) forgetExpired(ctx context.Context, queues []*machine.Consumer) {
+	if len(queues) == 0 {
+		return
+	}
+	_ = t.raft.WithSettledAges(ctx, func() error {
+		var rounds []*round
+		for _, c := range queues {
+			r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
+				if letter := r.expiredBelow(); letter > 0 {
+					r.add(r.mark(record.Forget, letter))
+				}
+			})
+			if err == nil {
+				rounds = append(rounds, r)
+			}
+		}
+		for _, r := range rounds {
+			_ = r.await(context.WithoutCancel(ctx)) // a mark that nobody awaits could still be queued when a change begins
+		}
+		return nil
+	})
 }
 
 // ForgetDead drops about the n oldest dead jobs of a queue, so that they no longer pin their records. It returns their number.
@@ -143,15 +172,32 @@ func (r *round) skipDeleted() {
 	}
 }
 
-// forgetDead drops the dead jobs that are older than dead_age, and at least the n oldest. It returns their number.
-func (r *round) forgetDead(n int) (count int) {
-	const most = 65536 // about as many as an entry drops
-	m, oldest := r.mark(record.Forget, 0), record.DueAt(r.now.Add(-r.Consumer.Effective().DeadAge))
+// maxForgotten is about as many dead jobs as an entry drops.
+const maxForgotten = 65536
+
+// expiredBelow returns the offset of a letter below which the dead jobs are older than dead_age, or 0 if none is.
+func (r *round) expiredBelow() (letter record.Offset) {
+	cutoff := record.DueAt(r.now.Add(-r.Consumer.Effective().DeadAge))
+	count := 0
 	for j := range r.table.Oldest(jobs.Dead) {
-		if count == most || count >= n && j.Time >= oldest {
+		if count == maxForgotten || j.Time >= cutoff {
 			break
 		}
-		m.Offset, count = j.Link+1, count+1
+		letter = j.Link + 1
+		count++
+	}
+	return letter
+}
+
+// forgetDead drops the n oldest dead jobs, up to maxForgotten. It returns their number.
+func (r *round) forgetDead(n int) (count int) {
+	m := r.mark(record.Forget, 0)
+	for j := range r.table.Oldest(jobs.Dead) {
+		if count >= min(n, maxForgotten) {
+			break
+		}
+		m.Offset = j.Link + 1
+		count++
 	}
 	if count > 0 {
 		r.add(m)

@@ -3,6 +3,7 @@ package pack
 import (
 	"math"
 	"math/bits"
+	"slices"
 	"sort"
 	"time"
 
@@ -93,4 +94,24 @@ func (s *Store) TimeAt(runs manifest.Runs, position record.Position) (unixNano i
 		}
 	}
 	return 0, false
+}
+
+// LastTime returns a time no earlier than the append of the last record at the positions [from, to). exists is false if
+// the runs have no such record.
+func (s *Store) LastTime(runs manifest.Runs, from, to record.Position) (unixNano int64, exists bool, _ error) {
+	runs = runs.Between(from, to)
+	for i := range slices.Backward(runs) {
+		f, err := s.footer(&runs[i])
+		if err != nil {
+			return 0, false, err
+		}
+		steps := f.times.after(from)
+		if covering := steps.after(to - 1); len(covering) > 0 {
+			return covering[0].newest, true, nil
+		}
+		if len(steps) > 0 { // the later records were deleted before their flush
+			return steps[len(steps)-1].newest, true, nil
+		}
+	}
+	return 0, false, nil
 }

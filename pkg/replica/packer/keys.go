@@ -79,7 +79,7 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 		if !canJoin || began.Before(w.stuck[id]) {
 			continue
 		}
-		if due, ok := l.planPass(v, &t, outdated()[t.Name], disk); ok {
+		if due, ok := l.planPass(v, &t, outdated(), disk); ok {
 			next.topics, next.from, next.lastID = append(next.topics, due), min(next.from, t.Floor), id
 		} else {
 			delete(w.stuck, id)
@@ -96,11 +96,11 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 }
 
 // planPass returns how far to compact t, if that is due.
-func (l *leader) planPass(v *catalog.View, t *catalog.Topic, declared record.TopicConfig, disk Disk) (p passTopic, isDue bool) {
-	k, age := &t.Keys, max(t.Config.EffectiveTombstoneAge(), declared.TombstoneAge)
+func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string]record.TopicConfig, disk Disk) (p passTopic, isDue bool) {
+	k, age := &t.Keys, t.Config.EffectiveTombstoneAge()
 	since := func(unixNano int64) time.Duration { return l.Clock().Sub(time.Unix(0, unixNano)) }
 	p = passTopic{id: t.ID, mode: t.Config.Keys, horizon: k.Horizon}
-	isAged := k.Aging > 0 && since(k.AgingSince) >= age
+	isAged := l.hasAgedTombstones(t, outdated)
 	if isAged {
 		p.horizon = k.Aging
 	}
@@ -114,7 +114,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, declared record.Top
 		isWorthIt = extent.Bytes > size+size/4
 	}
 	isTimed := isAged || since(k.PassedAt) < -maxClockLead
-	isDisputed := p.mode == record.KeysNewest && declared.Keys == record.KeysHistory
+	_, isOutdated := outdated[t.Name]
+	isDisputed := p.mode == record.KeysNewest && isOutdated // a topic block may keep the history
 	if !isForced && (isDisputed || !isTimed && (!isDirty || !isWorthIt)) {
 		return p, false
 	}
@@ -164,9 +165,13 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 // passTopics yields the topics of the pass that no new mode or mirror has overtaken, with their current progress.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass
+	outdated := l.Outdated()
 	for i := range p.topics {
 		t, _ := l.Catalog.FindID(p.topics[i].id)
-		if t.Keys = l.Catalog.KeysOf(t.ID); t.Config.Keys != p.topics[i].mode || t.Keys.Clean > p.topics[i].through {
+		t.Keys = l.Catalog.KeysOf(t.ID)
+		// tombstone_age may have been raised. The horizon then stays low, or endPass would take the remaining tombstones for removed.
+		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
+		if t.Config.Keys != p.topics[i].mode || t.Keys.Clean > p.topics[i].through {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
 		} else if !yield(p.topics[i], &t) {
 			return

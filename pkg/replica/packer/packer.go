@@ -41,6 +41,7 @@ type Node interface {
 	// Dial opens a connection that the peer passes to Serve.
 	Dial(ctx context.Context, id string) (net.Conn, error)
 	// Propose commits a swap. It fails unless the nodes that have confirmed it are a majority of the voters (S1).
+	// It also fails if Packer.RemovesYoungTombstones.
 	Propose(ctx context.Context, s *manifest.Swap, confirmed []string) error
 	// ShortenLog asks the node to remove the segments that it no longer needs, and does not wait. It returns the newest purge
 	// that the log satisfies, and whether the next one needs a flush by the leader.
@@ -80,7 +81,7 @@ type Config struct {
 	SegmentBytes int64
 	FlushAge     time.Duration // how long records may stay unpacked while there are few
 	Clock        func() time.Time
-	// Outdated returns the topics for which declared settings would keep more, with those settings (I18).
+	// Outdated returns the topics for which declared settings would keep more, with their current settings (I18).
 	Outdated func() map[string]record.TopicConfig
 	Logger   hclog.Logger
 	Metrics  *Metrics

@@ -3,6 +3,7 @@ package retention
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,6 +37,19 @@ type Plan struct {
 	Excess      int64
 	HasOwnSizes bool  // some topic has a retain_size
 	Err         error // the first thing that was unreadable; the cuts are still safe
+
+	deadAges map[uint64]time.Duration // what DeadAge was for the topics that share the cluster's limits, by id
+}
+
+// HasRaisedDeadAge reports whether some of the plan's cuts take dead letters that a queue now keeps for longer.
+func (p *Plan) HasRaisedDeadAge(c *catalog.Catalog, cuts []entry.Cut) bool {
+	return slices.ContainsFunc(cuts, func(cut entry.Cut) bool {
+		if cut.Config.HasOwnRetention() {
+			return false
+		}
+		t, err := c.FindID(cut.Topic)
+		return err == nil && DeadAge(c, t.Name) > p.deadAges[t.ID]
+	})
 }
 
 // planning is one run of a Planner.
@@ -49,6 +63,7 @@ type planning struct {
 // Decide looks at every topic.
 func (p *Planner) Decide(ctx context.Context) Plan {
 	x := planning{Planner: p, view: p.Catalog.View(), expired: make(map[time.Duration]record.Position)}
+	x.deadAges = make(map[uint64]time.Duration)
 	shared := pool{planning: &x, logBytes: p.LogBytes(x.view.LogFloor()), byID: make(map[uint64]*member)}
 	canExceed := p.Bytes > 0 && x.view.Runs.Size()+shared.logBytes > p.Bytes
 	for t, err := range p.Catalog.All() {
@@ -65,7 +80,10 @@ func (p *Planner) Decide(ctx context.Context) Plan {
 		case t.Config.RetainSize > 0:
 			x.cut(&t, x.floorForSize(&t))
 		case !t.Config.HasOwnRetention():
-			x.expireLetters(&t)
+			if age := DeadAge(p.Catalog, t.Name); age > 0 {
+				x.deadAges[t.ID] = age
+				x.expireLetters(&t, age)
+			}
 			isShared = true
 		}
 		if canExceed {
@@ -149,16 +167,14 @@ func DeadAge(c *catalog.Catalog, name string) (age time.Duration) {
 	return age
 }
 
-// expireLetters applies the cluster's age to t if it holds dead letters, since the floor of the age 0 passes those by.
-func (x *planning) expireLetters(t *catalog.Topic) {
+// expireLetters applies the cluster's age to a topic of dead letters, since the floor of the age 0 passes those by.
+func (x *planning) expireLetters(t *catalog.Topic, deadAge time.Duration) {
 	if x.Age <= 0 || x.expiredAt(x.Age) <= t.Floor {
 		return
 	}
-	if age := DeadAge(x.Catalog, t.Name); age > 0 {
-		floor := min(x.expiredAt(x.Age), max(x.expiredAt(age), x.floorWithin(t, maxLateLetters)))
-		if floor >= t.PositionAfter || floor > t.Floor && x.bytesFrom(t, floor) < x.bytesFrom(t, t.Floor) {
-			x.cut(t, floor)
-		}
+	floor := min(x.expiredAt(x.Age), max(x.expiredAt(deadAge), x.floorWithin(t, maxLateLetters)))
+	if floor >= t.PositionAfter || floor > t.Floor && x.bytesFrom(t, floor) < x.bytesFrom(t, t.Floor) {
+		x.cut(t, floor)
 	}
 }
 

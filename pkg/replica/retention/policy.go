@@ -36,6 +36,7 @@ type Limits struct {
 type Log interface {
 	Lowest() uint64
 	OffsetWithin(bytes int64) uint64
+	// Expired must hold for the records of all topics, also below Lowest.
 	Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error)
 }
 
@@ -44,6 +45,7 @@ type Log interface {
 type Policy struct {
 	Limits
 	expiry      commitlog.Expiry
+	cutoff      int64     // of the search that found expiry
 	lastAgeStep time.Time // when age last moved the lowest position
 }
 
@@ -61,7 +63,12 @@ func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.
 		p.expiry = commitlog.Expiry{} // the expiry was computed with a clock that is now in doubt
 		return lowest, nil
 	}
-	p.expiry, err = log.Expired(now.Add(-p.Age).UnixNano(), now.Add(clockTolerance).UnixNano(), p.expiry)
+	cutoff := now.Add(-p.Age).UnixNano()
+	if cutoff < p.cutoff {
+		p.expiry = commitlog.Expiry{} // the clock was set back, so the records that seemed old may be young
+	}
+	p.cutoff = cutoff
+	p.expiry, err = log.Expired(cutoff, now.Add(clockTolerance).UnixNano(), p.expiry)
 	step := min(max(p.Age/ageSteps, minAgeStep), maxAgeStep)
 	since := now.Sub(p.lastAgeStep)
 	if below := record.Position(p.expiry.Below); below > lowest && (since >= step || since < 0) {
@@ -69,3 +76,11 @@ func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.
 	}
 	return lowest, err
 }
+
+// IsByAge reports whether the last result of Decide rests on the age.
+func (p *Policy) IsByAge(lowest record.Position) bool {
+	return lowest <= record.Position(p.expiry.Below)
+}
+
+// Reset forgets all earlier decisions, so that the next one searches from the start, and does not pause.
+func (p *Policy) Reset() { *p = Policy{Limits: p.Limits} }

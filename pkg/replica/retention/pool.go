@@ -58,7 +58,7 @@ func (p *pool) shrink(ctx context.Context) {
 	if total <= p.Bytes {
 		return
 	}
-	letters := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return DeadAge(p.Catalog, m.Name) == 0 })
+	letters := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return p.deadAges[m.ID] == 0 })
 	level := levelOf(letters, p.Bytes/4)
 	for _, m := range letters {
 		m.spared = m.keeps(level)

@@ -294,6 +294,17 @@ spec:
       for: 10m
       labels:
         severity: warning
+    - alert: LogdRetentionRefused
+      annotations:
+        description: Its second check stopped the deletion. No record is lost. While
+          the counter rises, expired records of that age may stay, and the disks keep
+          filling.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionrefused
+        summary: '{{ $labels.instance }} has planned to delete records before their
+          age.'
+      expr: increase(logd_replica_retention_refused_total[1h]) > 0
+      labels:
+        severity: warning
     - alert: LogdPacksLost
       annotations:
         description: logd status names the files and the remedies. Reads of their records

@@ -1,0 +1,40 @@
+package packer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// hasAgedTombstones reports whether the tombstones below t.Keys.Aging may go now. outdated is the result of Config.Outdated.
+func (p *Packer) hasAgedTombstones(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
+	if _, isOutdated := outdated[t.Name]; isOutdated {
+		return false // a topic block may have a longer tombstone_age
+	}
+	return t.Keys.Aging > 0 && p.Clock().Sub(time.Unix(0, t.Keys.AgingSince)) >= t.Config.EffectiveTombstoneAge()
+}
+
+// maxHorizon returns the offset below which the current settings of t let its tombstones go.
+func (p *Packer) maxHorizon(t *catalog.Topic, outdated map[string]record.TopicConfig) record.Offset {
+	if p.hasAgedTombstones(t, outdated) {
+		return max(t.Keys.Aging, t.Keys.Horizon)
+	}
+	return t.Keys.Horizon
+}
+
+// RemovesYoungTombstones reports whether a swap removes a tombstone that the current settings keep. A task may take long,
+// so Node.Propose asks while no change of a topic is in flight.
+func (p *Packer) RemovesYoungTombstones(s *manifest.Swap) bool {
+	outdated := p.Outdated()
+	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {
+		t, err := p.Catalog.FindID(c.Topic)
+		if err != nil {
+			return false // it is deleted, or this node restores its state and cannot propose
+		}
+		t.Keys = p.Catalog.KeysOf(t.ID)
+		return c.Horizon > p.maxHorizon(&t, outdated)
+	})
+}

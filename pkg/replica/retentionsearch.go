@@ -1,0 +1,106 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+// flooredLog is the log as seen by the topics that share one retention age. Their floor is the position below which
+// their records are deleted.
+type flooredLog struct {
+	*commitlog.Log
+	topics *catalog.Catalog
+	floor  record.Position
+}
+
+func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
+
+// OffsetWithin deletes nothing in format 3, where cutTopics enforces the size.
+func (f flooredLog) OffsetWithin(bytes int64) uint64 {
+	if position := f.Log.OffsetWithin(bytes); f.topics.Format() < entry.FormatTables {
+		return position
+	}
+	return 0
+}
+
+// Expired searches the packs, and then the log. It must not begin at f.floor (I35): the caller keeps the result, and a
+// topic with young records below that floor may get this age later.
+func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error) {
+	v := f.topics.View()
+	from := resumeAt(v, record.Position(prev.Below))
+	below, isFinal, err := f.topics.Packs.Expired(v.Runs, from, cutoff, future)
+	inPacks := commitlog.Expiry{Below: uint64(below)}
+	if isFinal {
+		return inPacks, err
+	}
+	inLog, err := f.Log.Expired(cutoff, future, prev)
+	// The log counts all that is below its lowest position as expired, also the records that are only packed.
+	switch {
+	case f.topics.View().Packed != v.Packed:
+		return inPacks, err // neither search has seen the records of the new run
+	case inLog.Below > uint64(v.Packed), v.Packed == 0:
+		return inLog, err
+	}
+	inPacks.Scanned = inLog.Scanned
+	return inPacks, err
+}
+
+// resumeAt returns where a search continues after an earlier result. It repeats the run of that result: flushes and merges
+// round times up, so retention.CheckFloor might refuse a result from before them.
+func resumeAt(v *catalog.View, earlier record.Position) record.Position {
+	if earlier <= v.Lowest {
+		return v.Lowest
+	}
+	if runs := v.Runs.Between(earlier-1, earlier); len(runs) > 0 {
+		return max(runs[0].From, v.Lowest)
+	}
+	return earlier
+}
+
+// nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
+func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, bool) {
+	next, err := r.checkedFloor(p, floor, now, clocksAgree)
+	if err != nil {
+		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
+	}
+	return next, next > max(floor, r.topics.View().Lowest)
+}
+
+// checkedFloor is p.Decide with a second check of what the age would delete. The result is safe also with an error.
+func (r *Replica) checkedFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, error) {
+	log := flooredLog{r.store.Log(), r.topics, floor}
+	searched := r.topics.View()
+	next, searchErr := p.Decide(log, now, clocksAgree)
+	if next <= floor || !p.IsByAge(next) {
+		return next, searchErr
+	}
+	err := retention.CheckFloor(r.topics, entry.Floor{Age: p.Age, Position: next}, now)
+	if err == nil {
+		return next, searchErr
+	}
+	p.Reset()
+	bySize, _ := p.Decide(log, now, false) // only the age can fail
+	if r.topics.View() != searched {
+		return bySize, nil // the records have moved meanwhile, so the next round searches again
+	}
+	return bySize, r.reportTooYoung(err)
+}
+
+// reportTooYoung tells the operator if err is a *retention.TooYoungError. It returns any other error.
+func (r *Replica) reportTooYoung(err error) error {
+	if !errors.As(err, new(*retention.TooYoungError)) {
+		return err
+	}
+	r.retentionMetrics.refused.Inc()
+	r.tooYoungLog.Do(func() {
+		r.logger.Error("retention has refused its own plan, and keeps the records; check time synchronisation, and report a bug if the clocks were right",
+			"node", r.cfg.ID, "err", err)
+	})
+	return nil
+}
