@@ -24,7 +24,11 @@ import (
 
 // Any number of tails at the same offset cost the cluster one fetch. The fetch ends when the last tail has left.
 // (../DESIGN.md X30)
-func TestTailsShareOneFetch(t *testing.T) {
+//
+// It needs virtual time: the ring serves a new tail only for a second, and the first tails may take longer on a busy machine.
+func TestTailsShareOneFetch(t *testing.T) { testutil.Bubble(t, testTailsShareOneFetch) }
+
+func testTailsShareOneFetch(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
 	c.Fill(20)
