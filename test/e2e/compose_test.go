@@ -344,9 +344,7 @@ type compose struct {
 
 func newCompose(t *testing.T) *compose {
 	t.Helper()
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("docker is not installed")
-	}
+	testutil.NeedDocker(t)
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 8*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	command := []string{"docker-compose"}

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -38,9 +39,7 @@ const (
 // succeeds or gets OVERLOADED, and all memory is released afterwards.
 func TestSystemBurstsStayWithinAContainersMemory(t *testing.T) {
 	// Not parallel: it saturates the disk and the CPU.
-	if exec.Command("docker", "info").Run() != nil {
-		t.Skip("needs docker")
-	}
+	testutil.NeedDocker(t)
 	w := prepareFor(t, nil, 10*time.Minute, func(o *harness.Options) { o.Nodes = 1 })
 	node := w.Nodes[0]
 	proxyPeak, nodePeak := w.confine(w.proxy.Process, "256m"), w.confine(node.Process, "512m")

@@ -21,9 +21,7 @@ import (
 //docs:run README.md docker
 //docs:run docs/ops/serve.md docker
 func TestSystemPackagedServe(t *testing.T) {
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("docker is not installed")
-	}
+	testutil.NeedDocker(t)
 	name := "logd-test-" + strings.ToLower(rand.Text())
 	own := strings.NewReplacer("--name logd ", "--name "+name+" ", "exec logd ", "exec "+name+" ", "-v logd:", "-v "+name+":",
 		"logd:dev", name+":dev", "127.0.0.1:8410", testutil.UnusedAddr(t))

@@ -33,9 +33,7 @@ const burstCalls = 450
 // The example's sidecar runs at its memory limit, beside production's three nodes. Java, Python and Node clients send it
 // bursts of produces and reads, and the leader is killed among them.
 func TestSystemTheSidecarHoldsThroughBurstsAndAFailover(t *testing.T) {
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("SKIPPED: docker is not installed")
-	}
+	testutil.NeedDocker(t)
 	const topic = "burst"
 	k, nodes := startNodesWithRules(t, "p, tail, burst, produce\np, tail, burst, consume")
 	app := k.assignAddresses(rendered(t, "sidecar"))[0]
