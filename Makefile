@@ -11,8 +11,8 @@ PKG     ?= ./...
 
 # Programs, tests, the programs that tests build, and the linter compile with the same flags, so they share the build
 # cache. grpcnotrace removes grpc's use of golang.org/x/net/trace, whose pages the programs never serve.
-# Only the race detector needs cgo.
-BUILD_FLAGS := -trimpath -tags=grpcnotrace
+# Only the race detector needs cgo. Programs and tests are linked without debug information, so none is compiled.
+BUILD_FLAGS := -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false
 export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell $(GO) env GOFLAGS)) $(BUILD_FLAGS)
 export CGO_ENABLED = 0
 export GOWORK = off
@@ -44,6 +44,7 @@ SOAK         ?= 10m
 SOAK_FLAGS   ?=
 CRASH_FLAGS  ?=
 CHAOS        ?= 1m
+STAGES       ?=
 PLANTED      ?=
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
@@ -58,7 +59,7 @@ BEFORE_TOPICS := 6b97757
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-browser test-deploy old upgrade sim crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
-	reproducible supply-check ci release-check clean
+	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
 help: ## list the targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -127,11 +128,21 @@ check: ## build, vet and test the quick packages, in under two minutes
 test: ## run the tests that need only Go, with a few end-to-end tests, in a few minutes (PKG, TEST_FLAGS)
 	$(TEST) -short -p $(or $(TEST_P),4) -parallel 8 $(TEST_FLAGS) $(if $(LONGEST),./test/e2e) $(LONGEST) $(PKG)
 
+test-race: TEST_TIMEOUT = 120m
 test-race: ## run all but the end-to-end tests with the race detector, which needs gcc (PKG, TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
-test-e2e: ## run the end-to-end and crash tests that make test leaves out (TEST_FLAGS)
+# The product's packages that import sync. Those of WHOLE_CLUSTERS repeat the others' code, at many times the cost.
+WHOLE_CLUSTERS = /pkg/devcluster|/pkg/mirror$$|/internal/cli/standalone$$
+CONCURRENT = $$($(GO) list -f '{{.ImportPath}} {{.Imports}}' ./pkg/... ./internal/... | awk '/[[ \/]sync[] \/]/ { print $$1 }' | grep -Ev '/pkg/api/|test$$|$(WHOLE_CLUSTERS)')
+test-race-short: ## run the short tests of concurrent packages with the race detector (TEST_FLAGS)
+	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) ./pkg/replica $(CONCURRENT)
+
+# The tests of other packages that -short skips or shrinks.
+SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed)$$' ./pkg/membership ./pkg/agent ./pkg/proxy
+test-e2e: ## run the end-to-end, crash and other tests that make test leaves out (TEST_FLAGS)
 	$(TEST) -p 1 -skip '^Test(Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
+	$(TEST) $(SHORTENED) $(TEST_FLAGS)
 
 test-e2e-race: ## run the end-to-end tests with the race detector in the programs (TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -p 1 -timeout 60m $(TEST_FLAGS) ./test/e2e ./test/soak
@@ -263,9 +274,22 @@ fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 	$(LINT) fmt
 	$(BUF) format -w
 
-gen: $(TOOLS)/gen.stamp ## generate pkg/api from its .proto files
+# Building buf takes minutes. So make gen records a checksum of the inputs that have passed buf's checks.
+PROTO_CHECKED := tools/gen/checked.sum
+PROTO_SUM      = find buf.yaml buf.gen.yaml tools/gen/go.* pkg/api $(BASELINE)/proto -type f ! -name '*_test.go' | LC_ALL=C sort | xargs cksum | cksum
+
+gen: $(TOOLS)/gen.stamp ## generate pkg/api from its .proto files, and check it
 	$(BUF) lint
 	$(BUF) generate
+	@$(MAKE) --no-print-directory gen-check promises-proto
+	@$(PROTO_SUM) >$(PROTO_CHECKED)
+
+proto-check: ## run gen-check and promises-proto, unless make gen has checked the same inputs
+	@if $(PROTO_SUM) | cmp -s - $(PROTO_CHECKED); then \
+		echo "make gen has checked these .proto files and their code"; \
+	else \
+		$(MAKE) --no-print-directory gen-check promises-proto; \
+	fi
 
 gen-check: $(TOOLS)/gen.stamp ## fail if the generated code differs from the output of make gen
 	$(BUF) lint
@@ -277,11 +301,10 @@ gen-check: $(TOOLS)/gen.stamp ## fail if the generated code differs from the out
 	fi
 
 # Other modules require the root module, so a change to its go.mod can make theirs stale.
-# tools/s3 does not, and is left out so that only the checks of a release download it.
-modules: ## check that go.mod and go.sum of the modules are tidy, and test the benchmark driver
-	@set -eu; for module in $(filter-out tools/s3,$(MODULES)); do \
-		(cd "$$module" && $(GO) mod tidy -diff) || { echo "$$module: run go mod tidy there" >&2; exit 1; }; \
-	done
+# Those that only pin tools do not, and are left to supply-check, since the check downloads all their dependencies.
+CHECK_TIDY = for module in $(1); do (cd "$$module" && $(GO) mod tidy -diff) || { echo "$$module: run go mod tidy there" >&2; exit 1; }; done
+modules: ## check that go.mod and go.sum of our modules are tidy, and test the benchmark driver
+	@$(call CHECK_TIDY,$(OURS))
 	cd test/bench && $(GO) test -vet off ./...
 
 ## --- compatibility promises (docs/promises.md) ---
@@ -292,11 +315,15 @@ PROMISED := ./pkg/api/... ./pkg/apierr/... ./pkg/client/... ./pkg/commitlog/... 
 PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(patsubst %,./pkg/discovery/%/...,discoverytest dns static zk)
 BASELINE := test/promises/released
 
-promises: $(TOOLS)/promises.stamp $(TOOLS)/gen.stamp ## check that the Go and gRPC APIs are compatible with the last release
-	cd tools/promises && $(GO) test ./...
+promises: promises-go promises-proto ## check that the Go and gRPC APIs are compatible with the last release
+
+promises-go: $(TOOLS)/promises.stamp
+	cd tools/promises && $(GO) test -vet off ./...
 	@$(TOOLS)/goapi check $(BASELINE)/go.txtar || { echo "$(BROKEN)" >&2; exit 1; }
+	@GOOS=windows $(TOOLS)/goapi typecheck $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
+
+promises-proto: $(TOOLS)/gen.stamp
 	@$(BUF) breaking --against $(BASELINE)/proto || { echo "$(BROKEN)" >&2; exit 1; }
-	@GOOS=windows $(GO) build $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
 
 BROKEN := This was released and has to stay: docs/promises.md says what to do.
 
@@ -333,6 +360,7 @@ reproducible: ## build HEAD in two different folders and check that the programs
 	done
 
 supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, and their licences against docs/dependencies.md
+	@$(call CHECK_TIDY,$(filter-out $(OURS) tools/s3,$(MODULES)))
 	@set -eu; for module in $(MODULES); do \
 		printf '%s: ' "$$module"; (cd "$$module" && $(GO) mod verify); \
 	done
@@ -341,11 +369,20 @@ supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, an
 		echo "docs/dependencies.md does not match the modules: run make licenses" >&2; exit 1; \
 	fi
 
+# go list -export compiles, and links nothing. The order is that in which .ci/run needs the results.
+precompile: ## fill the build cache for test-system, test-deploy, lint and test-race-short
+	@$(GO) list -C tools/test -export tool >/dev/null
+	@set -eu; for module in test/e2e/browser test/deploy test/bench; do \
+		$(GO) list -C "$$module" -export -test ./... >/dev/null; \
+	done
+	@$(MAKE) -s $(LINT)
+	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
+
 ci: ## run .ci/run without installing anything
 	.ci/run --no-install
 
-release-check: ## run the slow checks that a release must pass besides .ci/run: packages, builds, planted bugs, races
-	.ci/run --release
+release-check: ## run the slow checks that a release must pass besides .ci/run: packages, builds, planted bugs, races (STAGES)
+	.ci/run --release $(STAGES)
 
 clean: ## remove bin
 	rm -rf $(BIN)

@@ -49,6 +49,7 @@ func TestNeverTwoClusters(t *testing.T) {
 // With one node too many, nodes that see different peers propose different lists. They may all stop, but must
 // not bootstrap two clusters.
 func TestNeverTwoClustersWithOneTooMany(t *testing.T) {
+	testutil.Heavy(t)
 	seeds := seedCount()
 	var one, none int
 	for _, n := range []int{4, 5} {
@@ -71,6 +72,7 @@ func withLosses(w *world) { w.losses = true }
 // Nodes lose all their data, and operators make nodes forget promises at the worst times, without checking. A
 // cluster may be lost on all its nodes and another may begin, but two clusters never share a server.
 func TestNoServerIsInTwoClusters(t *testing.T) {
+	testutil.Heavy(t)
 	var clusters [3]int
 	for _, n := range []int{3, 4, 5} {
 		for seed := range seedCount() {

@@ -99,6 +99,7 @@ func (l *topicLog) repairAll() {
 // I9, I12, I15: a flipped bit never causes a wrong answer. A read that is refused reports the damage, and the repair
 // restores exactly the original bytes.
 func TestFlippedBitsAmongTopics(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	mem := memfs.New()
 	intact := newMixedLog(t, smallOptions(mem), 8)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -194,6 +195,7 @@ func (l *topicLog) requireIntact() {
 }
 
 func TestTopicsAgreeWithTheirModel(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

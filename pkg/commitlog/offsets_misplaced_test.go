@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -12,6 +13,7 @@ import (
 // A misdirected write puts index records with valid checksums into the wrong place. A read then returns the right
 // batches or reports the damage, whether the write happens before or after Open.
 func TestMisplacedIndexRecordsNeverCauseAWrongRead(t *testing.T) {
+	testutil.Heavy(t)
 	const recordBytes = 104
 	mem := memfs.New()
 	intact := newMixedLog(t, smallOptions(mem), 40)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -55,6 +56,7 @@ func (m *model) checkRecords(l *commitlog.Log) (bad int, err error) {
 // I12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore
 // by itself, and reports all other damage. After the repair, neither a second pass nor Open finds damage.
 func TestScrubFindsEveryFlippedBit(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	mem := memfs.New()
 	l, m := newTrimmedLog(t, mem, 30)

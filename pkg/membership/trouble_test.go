@@ -52,7 +52,7 @@ func TestEventsOverflow(t *testing.T) {
 // blocked and when it works again.
 func TestUDPBlocked(t *testing.T) {
 	if testing.Short() {
-		t.Skip("make test-race runs it")
+		t.Skip("make test-e2e runs it")
 	}
 	var out logBuffer
 	reg := prometheus.NewPedanticRegistry()

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica"
@@ -97,6 +98,7 @@ func (b *bootstrapNode) requireBootstrapped(p bootstrap.Promise) {
 // loss. The node then restarts with other peers. If it had made a promise, it begins the promised cluster.
 // Otherwise it begins one with the new peers, once and completely.
 func TestBootstrapSurvivesEveryDiskFault(t *testing.T) {
+	testutil.Heavy(t)
 	first, later := []string{nodeID(2), nodeID(3)}, []string{nodeID(4), nodeID(5)}
 	changes := []faultfs.Kind{faultfs.Create, faultfs.Write, faultfs.Truncate, faultfs.Allocate, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove}
 	kept, interrupted := 0, 0

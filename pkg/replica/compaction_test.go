@@ -193,6 +193,7 @@ func TestCompactionPassesALostPack(t *testing.T) {
 }
 
 func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for _, remedy := range []string{"compact", "trim", "delete"} {
 		for _, size := range []int{1, 200} { // with 1, key files take most of the disk

@@ -64,6 +64,7 @@ func TestErasingRecordsOfOlderFormats(t *testing.T) {
 }
 
 func TestPurgesFinishWhileErasuresAndFailoversContinue(t *testing.T) {
+	testutil.Heavy(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, nil), written{}
 		var purges []uint64

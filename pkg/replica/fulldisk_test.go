@@ -105,6 +105,7 @@ func manyTopics() (topics []string) {
 }
 
 func TestDeletingFreesAFullDisk(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for name, data := range map[string]struct {
 		format int

@@ -81,6 +81,7 @@ func (c *tamperedConn) Write(b []byte) (int, error) {
 }
 
 func TestAFollowerInstallsAndRepairsALargeState(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -151,6 +152,7 @@ func TestACorruptTransferDropsNoData(t *testing.T) {
 }
 
 func TestALargeCheckpointWaitsForTheLogToGrow(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries = 2 })

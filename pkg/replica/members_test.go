@@ -128,6 +128,7 @@ func TestBind(t *testing.T) {
 
 // After a crash at any operation inside Bootstrap, the node can run Bootstrap again.
 func TestBootstrapCrashesAnywhere(t *testing.T) {
+	testutil.Heavy(t)
 	c := newCluster(t, nil)
 	n := c.add(nodeID(1))
 	r := n.open()

@@ -121,6 +121,7 @@ func failFrom(store *buckettest.Memory, n int64) {
 }
 
 func TestRestoreSurvivesACrashAnywhere(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		p, source := evictedNode(t)
@@ -142,6 +143,7 @@ func TestRestoreSurvivesACrashAnywhere(t *testing.T) {
 }
 
 func TestRestoreSurvivesAnOutageAnywhere(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for _, takesOver := range []bool{false, true} {
 		testutil.Bubble(t, func(t *testing.T) {

@@ -133,6 +133,7 @@ func TestOfflineToolsNoticeWhatAJoiningNodeLacks(t *testing.T) {
 }
 
 func TestRebuildReplacesDamagedRuns(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	remove := func(t *testing.T, fs *memfs.FS, files ...manifest.File) {
 		for _, f := range files {

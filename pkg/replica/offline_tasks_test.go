@@ -272,6 +272,7 @@ func TestExportRefusesOffsetsOutsideTheLog(t *testing.T) {
 
 // An export that is truncated or has a flipped bit is always refused.
 func TestImportRefusesADamagedExport(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, id, _ := survivor(t)

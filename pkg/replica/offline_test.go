@@ -119,6 +119,7 @@ func TestEditedIDFilesServeNodesAndOfflineCommands(t *testing.T) {
 
 // Verify finds any flipped bit in a data directory.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, _ := stoppedNode(t)

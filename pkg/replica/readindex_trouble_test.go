@@ -182,6 +182,7 @@ func countStaleReads(t *testing.T, seed uint64, rounds int) (reads, stale int) {
 
 // Whatever happens to leaders, no linearizable read misses a record that was acknowledged before it began.
 func TestNoStaleReadsDuringPartitions(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	seed := uint64(simSeed(t))
 	reads, stale := countStaleReads(t, seed, 20)

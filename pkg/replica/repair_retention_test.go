@@ -78,6 +78,7 @@ func (s *retentionSim) requireRecordsFrom(n *node, lowest uint64) {
 // distance and then stops, and those nodes take more checkpoints. The node must get all retained records back, and pass
 // them on to a new node.
 func TestARepairDropsNoRetainedRecord(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	first := simSeed(t)
 	for kind, applyDamage := range baseDamage {

@@ -250,6 +250,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 }
 
 func TestRepairSimulation(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for i := range uint64(3) {
 		seed := uint64(simSeed(t)) + i

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -90,6 +91,7 @@ func TestACorrectedClockDiscardsTheSearchesOfRetention(t *testing.T) {
 
 // Flushes and merges round times up, while the leader keeps a result that it has yet to propose.
 func TestRetentionKeepsItsAgeWhileRunsMerge(t *testing.T) {
+	testutil.Heavy(t)
 	const age = 10 * time.Minute
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.fill("forever", 10)

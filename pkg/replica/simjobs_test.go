@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -18,6 +19,7 @@ const simBackoff = 200 * time.Millisecond
 
 // Busy queues keep their promises while leaders come and go.
 func TestQueuesThroughFailovers(t *testing.T) {
+	testutil.Heavy(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -19,6 +20,7 @@ import (
 
 // Records stay readable while they move between files, in clusters that begin in each format.
 func TestPacksThroughFaults(t *testing.T) {
+	testutil.Heavy(t)
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

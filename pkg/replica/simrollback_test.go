@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -288,6 +289,7 @@ func (w *world) awaitCaughtUp() bool {
 
 // No committed entry is lost when nodes come back on older disks.
 func TestRollbacks(t *testing.T) {
+	testutil.Heavy(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -301,6 +303,7 @@ func TestRollbacks(t *testing.T) {
 
 // No committed entry is lost while the most complete node is away, and a forced vote elects a leader.
 func TestRestoresWhileAVoterIsAway(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	res := simulate(t, simOptions{seed: 2, length: 4 * time.Minute, rollbacks: true, restores: true})
 	t.Log(res.counts)

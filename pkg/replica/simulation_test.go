@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // simLength is how long the faults of one seed last, in virtual time.
@@ -24,6 +26,7 @@ const simLength = 10 * time.Minute
 // TestSimulation runs the simulator for some virtual minutes, and checks Raft's safety properties and logd's
 // promises at every step. "make sim" runs many more, and "make sim SIM_SEED=n" repeats one seed.
 func TestSimulation(t *testing.T) {
+	testutil.Heavy(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

@@ -18,7 +18,7 @@ import (
 // TestSoakSample is a short version of the soak that `make soak` runs for ten minutes.
 func TestSoakSample(t *testing.T) {
 	if testing.Short() {
-		t.Skip("make test-race runs it")
+		t.Skip("make test-e2e runs it")
 	}
 	bin := t.TempDir()
 	require.NoError(t, gobuild.Programs(bin))

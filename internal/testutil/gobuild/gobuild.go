@@ -12,9 +12,9 @@ import (
 )
 
 // Command returns a go build command that runs in dir. The output path out is a file or an existing directory. args
-// are further flags and the packages.
+// are further flags and the packages. It leaves out debug information, which is slow to link.
 func Command(dir, out string, args ...string) *exec.Cmd {
-	cmd := exec.Command("go", append([]string{"build", "-o", out}, args...)...)
+	cmd := exec.Command("go", append([]string{"build", "-ldflags=-w", "-o", out}, args...)...)
 	cmd.Dir = dir
 	return cmd
 }

@@ -26,6 +26,7 @@ func principalFromMetadata(cfg *forward.Config) {
 // there is. There is no gap, no duplicate and no error, and no move takes longer than the stall
 // timeout and a retry. (../DESIGN.md X27; P8) In virtual time.
 func TestThousandMoves(t *testing.T) {
+	testutil.Heavy(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	testutil.Bubble(t, func(t *testing.T) {

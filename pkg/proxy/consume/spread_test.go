@@ -146,6 +146,7 @@ func requireEven(t *testing.T, got map[string]int, nodes ...string) {
 }
 
 func TestRoundRobinIsEvenWithinOnePercent(t *testing.T) {
+	testutil.Heavy(t)
 	for _, followers := range [][]string{{"b", "c"}, {"b", "c", "d"}} {
 		t.Run(fmt.Sprint(len(followers)), func(t *testing.T) {
 			t.Run("unary", func(t *testing.T) {

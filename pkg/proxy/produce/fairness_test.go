@@ -29,6 +29,7 @@ func useSyncingLeader(t testing.TB, c *forwardtest.Cluster) {
 // The p99 is roughly the time of two syncs, the one in flight and the one with the client's record. Each of them
 // includes 64 KiB of the flood. (../DESIGN.md X17)
 func TestAFloodDoesNotStarveALightClient(t *testing.T) {
+	testutil.Heavy(t)
 	for name, flood := range map[string]floodFunc{
 		"calls":                    floodCalls(32, 8000),
 		"calls with request ids":   floodCalls(64, 1000, "logd-request-id"),

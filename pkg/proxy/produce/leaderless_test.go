@@ -42,6 +42,7 @@ func requireOrder(t *testing.T, c *forwardtest.Cluster) int {
 // within the bounds, and each client's records are in the log once and in its order. (../DESIGN.md
 // X10, X13, X18; P3, P7)
 func TestLeaderlessUnderAThousandClients(t *testing.T) {
+	testutil.Heavy(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		const (
 			clients, each = 1000, 24

@@ -101,6 +101,7 @@ func TestHoldTimes(t *testing.T) {
 // waits a second. So a leader that refuses a thousand principals is not asked a thousand times as often. No principal
 // is starved. (../DESIGN.md X22)
 func TestAppendStreamsAreBudgeted(t *testing.T) {
+	testutil.Heavy(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		const principals = 200
 		c := forwardtest.NewCluster(t, "a")

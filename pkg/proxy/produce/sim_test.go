@@ -30,6 +30,7 @@ import (
 // and a client's records are in its order. PRODUCE_SEED repeats one seed. (../DESIGN.md X10–X14,
 // X21)
 func TestProduceSim(t *testing.T) {
+	testutil.Heavy(t)
 	runSeeds(t, simulate, "acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates")
 }
 

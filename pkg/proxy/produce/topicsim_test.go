@@ -25,6 +25,7 @@ import (
 // TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids and a permission
 // that is repeatedly granted and revoked. (../DESIGN.md X10–X14, X21, X23–X25)
 func TestTopicsSim(t *testing.T) {
+	testutil.Heavy(t)
 	runSeeds(t, func(t *testing.T, seed uint64, counts map[string]int) {
 		if err := simulateTopics(t, seed, counts, false); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
@@ -33,6 +34,7 @@ func TestTopicsSim(t *testing.T) {
 }
 
 func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {
+	testutil.Heavy(t)
 	var err error
 	for seed := uint64(0); seed < 10 && err == nil; seed++ {
 		testutil.Bubble(t, func(t *testing.T) { err = simulateTopics(t, seed, map[string]int{}, true) })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/row"
@@ -58,6 +59,7 @@ func requireSound(t *testing.T, table *jobs.Table, from, to record.Offset) {
 }
 
 func TestRandomMarksLeaveASoundTable(t *testing.T) {
+	testutil.Heavy(t)
 	for seed := range uint64(30) {
 		rng, table, copied := rand.New(rand.NewPCG(seed, 0)), jobs.New(0), jobs.New(0)
 		rules := jobs.Rules{QueueConfig: record.QueueConfig{ByKey: true, MaxOpen: 5}, Quota: jobs.Quota{Limit: 25}, End: end, Budget: 2}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -18,6 +19,7 @@ import (
 )
 
 func TestRandomTasksKeepExactlyTheRetainedRecords(t *testing.T) {
+	testutil.Heavy(t)
 	for seed := range uint64(6) {
 		r := newRig(t, seed)
 		r.pins[1], r.pins[2] = 7, 2
@@ -161,6 +163,7 @@ func TestAMissingRunHidesNoOther(t *testing.T) {
 }
 
 func TestScanSortsFiftyThousandTopics(t *testing.T) {
+	testutil.Heavy(t)
 	r := newRig(t, 1)
 	for i := range 100_000 {
 		r.write(uint64(1+i%50_000), 1, 400) // two exceed a topic's share of the memory

@@ -135,3 +135,15 @@ func (b *baseline) Import(path string) (*types.Package, error) {
 	b.checked[path] = p
 	return p, err
 }
+
+// typeCheckSource returns the errors that compiling the packages and their imports for GOOS would report. It takes seconds,
+// while a build for another system compiles every dependency again.
+func typeCheckSource(patterns []string) error {
+	loaded, err := packages.Load(&packages.Config{Mode: packages.LoadAllSyntax}, patterns...)
+	packages.Visit(loaded, nil, func(p *packages.Package) {
+		for _, e := range p.Errors {
+			err = errors.Join(err, e)
+		}
+	})
+	return err
+}

@@ -2,6 +2,7 @@
 //
 //	goapi check <baseline>
 //	goapi write <baseline> <package>...
+//	goapi typecheck <package>...
 //
 // The packages are those of the module in the working directory. Declarations in other packages of that
 // module count too, if a promised package exposes them.
@@ -26,8 +27,10 @@ func main() {
 		if err == nil {
 			err = check(os.Stdout, args[1]) // a baseline is useless unless it matches its own source
 		}
+	case len(args) > 1 && args[0] == "typecheck":
+		err = typeCheckSource(args[1:])
 	default:
-		fmt.Fprintln(os.Stderr, "usage: goapi check <baseline>\n       goapi write <baseline> <package>...")
+		fmt.Fprintln(os.Stderr, "usage: goapi check <baseline>\n       goapi write <baseline> <package>...\n       goapi typecheck <package>...")
 		os.Exit(2)
 	}
 	if err != nil {
