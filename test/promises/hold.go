@@ -24,18 +24,19 @@ func listFile(t *testing.T, list string) string {
 }
 
 // RequireKept compares the current lines with the named list of the last release. It fails t for
-// each released line that is missing. If LOGD_TEST_RELEASE is set, RequireKept saves the current lines as the new list.
+// each released line that is missing. If LOGD_TEST_RELEASE is set, RequireKept saves the current lines as the new list,
+// provided that none is missing.
 func RequireKept(t *testing.T, list string, current []string) {
 	t.Helper()
 	require.NotEmpty(t, current, "%s: found nothing", list)
 	file := listFile(t, list)
 	current = slices.Compact(slices.Sorted(slices.Values(current)))
-	if os.Getenv("LOGD_TEST_RELEASE") != "" {
-		require.NoError(t, os.WriteFile(file, []byte(strings.Join(current, "\n")+"\n"), 0o644))
-		return
+	gone := missing(Released(t, list), current)
+	for _, line := range gone {
+		t.Errorf("%s: the last release has %q, which is missing or has changed: docs/promises.md says what to do", list, line)
 	}
-	for _, gone := range missing(Released(t, list), current) {
-		t.Errorf("%s: the last release has %q, which is missing or has changed: docs/promises.md says what to do", list, gone)
+	if os.Getenv("LOGD_TEST_RELEASE") != "" && len(gone) == 0 {
+		require.NoError(t, os.WriteFile(file, []byte(strings.Join(current, "\n")+"\n"), 0o644))
 	}
 }
 
