@@ -232,6 +232,15 @@ func pack(t *testing.T, archive, dir string, records []*logv1.Record) {
 		_, err := protodelim.MarshalTo(&list, r)
 		require.NoError(t, err)
 	}
+	files := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(files, recordsFile), list.Bytes(), 0o600))
+	require.NoError(t, os.CopyFS(filepath.Join(files, "data"), os.DirFS(dir)))
+	writeArchive(t, archive, files)
+}
+
+// writeArchive stores the files below dir, without their owners and times.
+func writeArchive(t *testing.T, archive, dir string) {
+	t.Helper()
 	var out bytes.Buffer
 	z, err := gzip.NewWriterLevel(&out, gzip.BestCompression)
 	require.NoError(t, err)
@@ -241,14 +250,13 @@ func pack(t *testing.T, archive, dir string, records []*logv1.Record) {
 		_, err := w.Write(body)
 		require.NoError(t, err)
 	}
-	add(recordsFile, list.Bytes())
 	require.NoError(t, filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
 		body, err := os.ReadFile(path)
 		name, _ := filepath.Rel(dir, path)
-		add("data/"+filepath.ToSlash(name), body)
+		add(filepath.ToSlash(name), body)
 		return err
 	}))
 	require.NoError(t, w.Close())
