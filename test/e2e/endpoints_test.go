@@ -184,6 +184,8 @@ func (w *world) collectJSONKeys(leader *harness.Node) (lines []string, failed er
 		}
 		lines = append(lines, jsonKeys(w.t, program+" GET /api/status", []byte(status))...)
 	}
+	// Only a program that was built with version control information has a revision.
+	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasSuffix(line, " version: .revision string") })
 	return lines, failed
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,11 +16,18 @@ import (
 	"github.com/logd-io/logd/test/promises"
 )
 
+// Headers of requests.
+const (
+	asBytes = "Accept: application/octet-stream"
+	asJSON  = "Content-Type: application/json"
+	asLines = "Content-Type: application/x-ndjson"
+)
+
 // The proxy's HTTP API still describes what the last release described. It also responds to the same requests with the
 // same statuses, headers, JSON keys and reasons.
 func TestReleasedHTTP(t *testing.T) {
 	t.Parallel()
-	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
+	w := prepareManaged(t)
 	w.up()
 	document, err := harness.Get(w.ctx, "http://"+w.proxy.Addr+"/openapi.json")
 	require.NoError(t, err)
@@ -30,8 +38,6 @@ func TestReleasedHTTP(t *testing.T) {
 	const (
 		topic, records = "/v1/topics/t", "/v1/topics/t/records"
 		cursor, queue  = topic + "/cursors/c", topic + "/queues/q"
-		raw, asJSON    = "Accept: application/octet-stream", "Content-Type: application/json"
-		asLines        = "Content-Type: application/x-ndjson"
 	)
 	h := &httpTranscript{w: w}
 	h.call("PUT "+topic, "")
@@ -55,18 +61,18 @@ func TestReleasedHTTP(t *testing.T) {
 	h.call("GET /v1/topics/unknown", "")
 	h.call("GET /unknown", "")
 
-	h.call("POST "+cursor+"/next", "", raw)
+	h.call("POST "+cursor+"/next", "", asBytes)
 	h.call("POST "+cursor+"/next?done={token}&wait=1s", "")
 	h.call("PUT "+cursor+"?done={token}", "")
 	h.call("POST "+records+"?done={token}", "v")
 	h.call("POST "+cursor+"/rewind", `{"to":"latest"}`, asJSON)
 	h.call("PUT "+cursor+"?done={token}", "")
-	h.call("POST "+cursor+"/next", "", raw)
+	h.call("POST "+cursor+"/next", "", asBytes)
 
 	h.call("PUT "+queue+"?lease=1h&max_attempts=9&max_in_flight=9&by_key=false&paused=false&offset=0", "")
 	h.call("POST "+queue+"/receive?wait=1m&n=1&worker=w", "")
 	for _, action := range []string{"extend", "retry&delay=1h", "give_up&reason=r", "done&n=1"} {
-		h.call("POST "+queue+"/receive?wait=1m", "", raw)
+		h.call("POST "+queue+"/receive?wait=1m", "", asBytes)
 		h.call("POST "+queue+"/ack?receipts={token}&action="+action, "")
 	}
 	h.call("GET "+topic+"/cursors?after=a&n=1", "")
@@ -81,13 +87,93 @@ func TestReleasedHTTP(t *testing.T) {
 	h.call("GET /", `{"offset":9}`)
 	h.call("POST /log.v1.Topics/GetOffsets", `{"topic":"t"}`, asJSON)
 	h.call("POST /log.v1.Log/GetOffsets", "\x00\x00\x00\x00\x00", "Content-Type: application/grpc-web+proto")
+	h.callImportsAndSearches()
+	h.callKeys()
+	h.callJobs()
+	h.callDeletions()
 	promises.RequireKept(t, "http", h.lines)
+}
+
+func (h *httpTranscript) callImportsAndSearches() {
+	const records = "/v1/topics/orders/records"
+	h.call("POST "+records+"?split=lines&key_field=by&time_field=at", `{"by":"ann","at":"2024-01-15"}`)
+	h.call("POST "+records+"?split=array", `[1,2]`)
+	h.call("POST "+records, "{}", asJSON, "ce-specversion: 1.0", "ce-id: 42", "Logd-Time: 2024-03-01", "Logd-Unknown: 1")
+	h.call("GET "+records+"/3", "")
+	h.call("GET "+records+"?order=newest&until=3&n=1&values=json", "")
+	h.call("GET "+records+"?key=ann&text=by&time_from=2024-01-01&time_until=2024-02-01&preview=4", "")
+	h.call("POST /v1/topics/orders/cursors/c/next?n=2&wait=1m", "")
+	h.call("GET /v1/cursors?contains=orders", "")
+	h.call("GET /v1/health", "")
+}
+
+func (h *httpTranscript) callKeys() {
+	const (
+		topic = "/v1/topics/accounts"
+		ann   = topic + "/keys/ann"
+		batch = `{"parts":[{"topic":"accounts","key":"bob","if_none_match":"*","records":[{"json":80}]}]}`
+	)
+	h.call("PUT "+topic+"?keys=history&tombstone_age=7d", "")
+	h.call("PUT "+ann, "100", "If-None-Match: *")
+	h.call("PUT "+ann, "100", "If-None-Match: *")
+	h.call("PUT "+ann, "80", "If-Match: *")
+	h.call("GET "+ann+"?linearizable=true", "")
+	h.call("GET "+ann, "", "If-None-Match: *")
+	h.call("HEAD "+topic+"/keys?key=ann", "")
+	h.call("GET "+topic+"/history/ann?n=1", "")
+	h.call("POST /v1/batches", batch, asJSON)
+	h.call("POST /v1/batches", batch, asJSON)
+	h.call("DELETE "+ann, "")
+	h.call("GET "+ann, "")
+	h.call("GET "+topic+"/history?with_deleted=true", "", "Logd-Key: ann")
+	h.call("GET "+topic+"/records/3", "")
+	h.call("DELETE /v1/topics/orders/keys/ann", "")
+}
+
+func (h *httpTranscript) callJobs() {
+	const (
+		topic = "/v1/topics/mail"
+		queue = topic + "/queues/send"
+	)
+	h.call("PUT "+topic+"?retain_size=1GiB&keep_unfinished=true", "")
+	h.call("PUT "+queue+"?lease=1h&backoff=10s&max_backoff=1h&max_blocked=9&dead_age=7d", "")
+	h.call("PATCH "+queue+"?max_attempts=9", "")
+	h.call("POST "+topic+"/records", "later", "Logd-Delay: 1h")
+	h.call("POST "+topic+"/records", "now")
+	for _, action := range []string{"release", "give_up&reason=r"} {
+		h.call("POST "+queue+"/receive?wait=1m&process=p", "", asBytes)
+		h.call("POST "+queue+"/ack?receipts={token}&action="+action, "")
+	}
+	h.call("GET "+queue+"/jobs?state=dead", "")
+	h.call("GET "+queue+"/jobs/0", "")
+	h.call("GET /v1/queues?contains=mail", "")
+	h.call("POST "+queue+"/redrive?all_dead=true", "")
+	h.call("POST "+queue+"/cancel?offsets=0", "")
+	h.call("POST "+queue+"/purge?before=2", "")
+	h.call("POST "+queue+"/rewind?to=earliest", "")
+}
+
+// callDeletions removes what callImportsAndSearches and callKeys have written.
+func (h *httpTranscript) callDeletions() {
+	const orders, accounts = "/v1/topics/orders", "/v1/topics/accounts"
+	h.call("PATCH "+orders+"?retain_age=30d", "")
+	h.call("POST "+orders+"/trim?before=1", "")
+	h.call("POST "+orders+"/erase?offsets=1-2", "")
+	h.call("POST "+accounts+"/erase", `{"key":"bob"}`, asJSON)
+	h.call("POST "+accounts+"/compact", "")
+	h.call("POST /v1/erasures", "")
+	h.token = fmt.Sprint(h.w.compact("accounts"))
+	h.call("GET /v1/erasures/{token}", "")
+	h.call("GET "+orders+"/records/1", "")
+	h.call("GET "+accounts+"/records/0", "")
+	h.call("GET "+accounts+"/records", "")
+	h.call("DELETE "+orders, "")
 }
 
 // httpTranscript collects the parts of a proxy's responses that are the same in every run.
 type httpTranscript struct {
 	w     *world
-	token string // the last Logd-Done or Logd-Receipt, which replaces {token} in a request
+	token string // the last Logd-Done, Logd-Receipt or erasure id, which replaces {token} in a request
 	lines []string
 }
 
@@ -118,7 +204,7 @@ func (h *httpTranscript) call(request, body string, headers ...string) {
 	}
 	facts := append(problemReason.FindAllString(string(text), -1), media)
 	for name := range resp.Header {
-		if strings.HasPrefix(name, "Logd-") || name == "Allow" {
+		if strings.HasPrefix(name, "Logd-") || strings.HasPrefix(name, "Ce-") || slices.Contains([]string{"Allow", "Etag", "Link"}, name) {
 			facts = append(facts, "header "+name)
 		}
 	}

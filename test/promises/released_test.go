@@ -77,9 +77,10 @@ func TestReleasedNames(t *testing.T) {
 		}
 	}
 	add("metadata", record.MetadataRequestID, record.MetadataSession, record.MetadataRoutingKey, record.MetadataPosition,
-		record.MetadataPrincipal, record.MetadataCluster, record.MetadataMaxRecordSize, record.MetadataSentAt, record.MetadataPushback)
+		record.MetadataPrincipal, record.MetadataCluster, record.MetadataMaxRecordSize, record.MetadataSentAt, record.MetadataPushback,
+		record.MetadataSizeLimit)
 	add("record header", record.HeaderDeadQueue, record.HeaderDeadOffset, record.HeaderDeadAttempts, record.HeaderDeadCause,
-		record.HeaderDeadReason, record.HeaderOnlyQueue)
+		record.HeaderDeadReason, record.HeaderOnlyQueue, record.HeaderErased)
 	add("topic suffix", record.DeadSuffix)
 	add("health service", record.HealthLeader)
 	for a := authz.Action(0); !strings.HasPrefix(a.String(), "action "); a++ {
