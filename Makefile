@@ -48,16 +48,17 @@ STAGES       ?=
 PLANTED      ?=
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
-RELEASED := 32e62148
+RELEASED := 60640dff
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
-# The last release without topics. The tests of their introduction always start from it.
+# The last releases of format 1 and of format 2. make upgrade-older starts from them.
 BEFORE_TOPICS := 6b97757
+BEFORE_PACKS  := 32e62148
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
-	test-bucket test-browser test-deploy old upgrade sim crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
+	test-bucket test-browser test-deploy old upgrade upgrade-older sim crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
@@ -173,15 +174,21 @@ test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafan
 test-browser: ## test the console and the admin pages in Debian's chromium (TEST_FLAGS=-update writes the pictures in docs/images)
 	cd test/e2e/browser && $(TEST) -v -run '^TestSystem' . $(TEST_FLAGS)
 
-# Builds the programs of OLD into OLD_BIN.
+# Builds the programs of OLD into OLD_BIN. They share the build cache with the current programs, unless they need another tag.
 old:
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
-	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"; \
-	cd "$$tmp" && $(GO) build -tags grpcnotrace,hashicorpmetrics -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
+	tag=$$(GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"); \
+	cd "$$tmp" && $(GO) build $${tag:+-tags grpcnotrace,$$tag} -buildvcs=false -ldflags '-s -w -X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
 upgrade: old ## upgrade a cluster under load from OLD (a tag or commit, by default the last release), and roll it back
+	LOGD_OLD_BIN=$(OLD_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
+
+# The tests that suit any release run here too, from BEFORE_PACKS.
+upgrade-older: ## upgrade from the releases of formats 1 and 2, and switch the format; one test needs root
+	@$(MAKE) --no-print-directory old OLD=$(BEFORE_PACKS) OLD_BIN=$(BIN)/before-packs
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
-	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics $(SYSTEM_TEST) -run '^TestUpgrade' $(TEST_FLAGS) ./test/e2e
+	LOGD_OLD_BIN=$(BIN)/before-packs LOGD_BEFORE_PACKS_BIN=$(BIN)/before-packs LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics \
+		$(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeLatest' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50, SIM_FOR=seconds, SIM_FROM=, SIM_SEED=)
 	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica
@@ -230,7 +237,7 @@ bench-cluster: build bench-driver ## measure logd beside NATS JetStream and etcd
 
 bench-commit: bench-driver ## measure durable commits beside those of OLD, on disks of different speed (BENCH_FLAGS)
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
-	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"; \
+	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp" >/dev/null; \
 	test/bench/slowdisk.sh "$$tmp" $(BIN)/slow-old
 	test/bench/slowdisk.sh . $(BIN)/slow
 	$(TOOLS)/bench commit -bin $(BIN)/slow -old $(BIN)/slow-old $(BENCH_FLAGS)
@@ -238,9 +245,10 @@ bench-commit: bench-driver ## measure durable commits beside those of OLD, on di
 bench-topics: build old bench-driver ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
 	$(TOOLS)/bench topics -bin $(BIN) -old $(OLD_BIN) $(BENCH_FLAGS)
 
-bench-packs: build old bench-driver ## measure what packing saves and costs, beside OLD and JetStream (BENCH_FLAGS)
+bench-packs: build bench-driver ## measure what packing saves and costs, beside the last release without packs and JetStream (BENCH_FLAGS)
+	@$(MAKE) --no-print-directory old OLD=$(BEFORE_PACKS) OLD_BIN=$(BIN)/before-packs
 	$(BENCH_BUILD) -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
-	$(TOOLS)/bench packs -bin $(BIN) -old $(OLD_BIN) -peers $(BIN)/peers $(BENCH_FLAGS)
+	$(TOOLS)/bench packs -bin $(BIN) -old $(BIN)/before-packs -peers $(BIN)/peers $(BENCH_FLAGS)
 
 bench-bucket: build bench-driver ## measure produces, reads and a new node with a bucket, beside local disks alone (BENCH_FLAGS)
 	$(TOOLS)/bench bucket -bin $(BIN) $(BENCH_FLAGS)
@@ -327,10 +335,10 @@ promises-proto: $(TOOLS)/gen.stamp
 
 BROKEN := This was released and has to stay: docs/promises.md says what to do.
 
-release-baseline: $(TOOLS)/promises.stamp ## record the current interfaces as promised, for a release
+release-baseline: $(TOOLS)/promises.stamp ## record the current interfaces and samples of stored data as promised, for a release
 	$(TOOLS)/goapi write $(BASELINE)/go.txtar $(PROMISED)
 	rm -rf $(BASELINE)/proto && cp -r pkg/api $(BASELINE)/proto && find $(BASELINE)/proto -name '*.go' -delete
-	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -count 1 -run '^TestReleased' ./cmd/... ./test/promises/... ./test/e2e
+	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -vet off -count 1 -run '^TestReleased' ./cmd/... ./test/promises/... ./test/e2e
 
 ## --- supply chain ---
 

@@ -266,10 +266,10 @@ func TestSystemFullDisk(t *testing.T) {
 	d.check()
 }
 
-// The released programs fill the disks. Migration then has far less free space than its packs take, and survives a kill.
-func TestUpgradeOfFullDisks(t *testing.T) {
+// The programs of format 2 fill the disks. Migration then has far less free space than its packs take, and survives a kill.
+func TestUpgradeOlderWithFullDisks(t *testing.T) {
 	t.Parallel()
-	old := oldPrograms(t)
+	old := programsBeforePacks(t)
 	if !inOwnNetwork(t) {
 		return
 	}

@@ -154,7 +154,7 @@ func (w *world) requirePageTail(before string, write func(), after string) {
 	}
 }
 
-func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
+func TestUpgradeOlderNodesServeACurrentProxy(t *testing.T) {
 	t.Parallel()
 	old := programsBeforeTopics(t)
 	w := prepare(t, nil)

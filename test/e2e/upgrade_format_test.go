@@ -33,23 +33,21 @@ func (w *world) awaitAdminOutput(want string, args ...string) {
 	})
 }
 
-// startFormat2 starts the nodes and w.proxy from the released programs in the folder old, and a current proxy.
+// startFormat2 starts the nodes and w.proxy from the programs of format 2 in the folder old, and a current proxy.
 func startFormat2(t *testing.T, tweak func(*harness.Options)) (w *world, old string, current *harness.Proxy) {
-	old = oldPrograms(t)
+	old = programsBeforePacks(t)
 	w = prepare(t, nil, tweak, func(o *harness.Options) { o.Bin = old })
 	current, err := w.AddProxy("")
 	require.NoError(t, err)
 	current.Path = filepath.Join(bin, "logproxy")
 	w.up()
-	if w.stats(w.Nodes[0]).GetFormat() != 2 {
-		t.Skip("the programs in LOGD_OLD_BIN do not have format 2")
-	}
+	require.EqualValues(t, 2, w.stats(w.Nodes[0]).GetFormat())
 	return w, old, current
 }
 
 // Under load through an old and a current proxy, the nodes are upgraded, one is rolled back, and the cluster then
 // switches to format 3. The history has no violation, and old nodes are refused without harm to their data.
-func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
+func TestUpgradeOlderSwitchesTheFormatUnderLoad(t *testing.T) {
 	t.Parallel()
 	w, old, current := startFormat2(t, withAppPrincipal)
 	upgrade := func(want string, flags ...string) {
@@ -110,31 +108,36 @@ func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
 	w.restart(late, bin)
 }
 
-// The proxies, commands and backups of both older formats work against a cluster that began in format 3.
+// The proxies, commands and backups of a release work against a cluster that began in format 3.
 func TestUpgradeOldProgramsUseANewCluster(t *testing.T) {
 	t.Parallel()
-	for name, old := range map[string]string{"the last release": oldPrograms(t), "before topics": programsBeforeTopics(t)} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			w := prepare(t, nil)
-			w.proxy.Path = filepath.Join(old, "logproxy")
-			w.up()
-			w.awaitAdminOutput("already has format 3", "operator", "upgrade")
-			tr := w.load()
-			tr.more(500)
-			tr.finish()
-			run := func(args ...string) string {
-				cmd := exec.CommandContext(w.ctx, filepath.Join(old, "logd"), args...)
-				if args[0] == "backup" { // older versions back up only from a node
-					cmd.Env = w.adminEnv()
-				}
-				cmd.Stdin = strings.NewReader("from an old client\n")
-				return testutil.CombinedOutput(t, cmd)
-			}
-			require.Contains(t, run("produce", "-address", w.proxy.Addr), "acked 1")
-			next := w.nextOffset("client")
-			require.Contains(t, run("consume", "-address", w.proxy.Addr, "-linearizable", "-from", fmt.Sprint(next-1)), "from an old client")
-			require.Contains(t, run("backup", "-o", filepath.Join(t.TempDir(), "backup")), fmt.Sprintf("the records [0, %d)", next))
-		})
+	useNewCluster(t, oldPrograms(t))
+}
+
+func TestUpgradeOlderProgramsWithoutTopicsUseANewCluster(t *testing.T) {
+	t.Parallel()
+	useNewCluster(t, programsBeforeTopics(t))
+}
+
+// useNewCluster runs the proxy and the commands in the folder old against current nodes.
+func useNewCluster(t *testing.T, old string) {
+	w := prepare(t, nil)
+	w.proxy.Path = filepath.Join(old, "logproxy")
+	w.up()
+	w.awaitAdminOutput("already has format 3", "operator", "upgrade")
+	tr := w.load()
+	tr.more(500)
+	tr.finish()
+	run := func(args ...string) string {
+		cmd := exec.CommandContext(w.ctx, filepath.Join(old, "logd"), args...)
+		if args[0] == "backup" { // older versions back up only from a node
+			cmd.Env = w.adminEnv()
+		}
+		cmd.Stdin = strings.NewReader("from an old client\n")
+		return testutil.CombinedOutput(t, cmd)
 	}
+	require.Contains(t, run("produce", "-address", w.proxy.Addr), "acked 1")
+	next := w.nextOffset("client")
+	require.Contains(t, run("consume", "-address", w.proxy.Addr, "-linearizable", "-from", fmt.Sprint(next-1)), "from an old client")
+	require.Contains(t, run("backup", "-o", filepath.Join(t.TempDir(), "backup")), fmt.Sprintf("the records [0, %d)", next))
 }

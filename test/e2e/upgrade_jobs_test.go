@@ -20,7 +20,7 @@ import (
 
 // Running jobs and retries of a queue with by_key survive leaders of both versions, a rollback and the switch to format 3.
 // A released proxy, worker, redrive and reader keep working.
-func TestUpgradeKeepsJobs(t *testing.T) {
+func TestUpgradeOlderKeepsJobs(t *testing.T) {
 	t.Parallel()
 	for name, switchFormat := range map[string]func(*jobsUpgrade){
 		"an operator switches": func(u *jobsUpgrade) {

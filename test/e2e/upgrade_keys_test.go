@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// No released program ignores a condition, a deletion or a topic's keys in silence. After the upgrade, older records count.
-func TestUpgradeToKeys(t *testing.T) {
+// No program of format 2 ignores a condition, a deletion or a topic's keys in silence. After the upgrade, older records count.
+func TestUpgradeOlderToKeys(t *testing.T) {
 	t.Parallel()
 	w, _, current := startFormat2(t, withLongHeartbeat)
 	keys := logv1.NewKeysClient(testutil.Dial(t, current.Addr, nil))

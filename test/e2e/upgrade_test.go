@@ -100,12 +100,17 @@ func oldPrograms(t *testing.T) string { return programsIn(t, "LOGD_OLD_BIN") }
 // programsBeforeTopics returns the folder with the programs of the last release without topics.
 func programsBeforeTopics(t *testing.T) string { return programsIn(t, "LOGD_BEFORE_TOPICS_BIN") }
 
+// programsBeforePacks returns the folder with the programs of the last release of format 2.
+func programsBeforePacks(t *testing.T) string { return programsIn(t, "LOGD_BEFORE_PACKS_BIN") }
+
+// programsIn skips the test only outside the two upgrade targets. Inside them, a skip would hide a misnamed test.
 func programsIn(t *testing.T, variable string) string {
 	t.Helper()
 	dir := os.Getenv(variable)
-	if dir == "" {
-		t.Skip(variable + " is not set; make upgrade sets it")
+	if dir == "" && os.Getenv("LOGD_OLD_BIN") == "" {
+		t.Skip(variable + " is not set; run make upgrade or make upgrade-older")
 	}
+	require.NotEmpty(t, dir, "%s is not set; make upgrade-older sets it for the tests named TestUpgradeOlder…", variable)
 	return dir
 }
 

@@ -22,9 +22,9 @@ import (
 // Topics, cursors and queues are in use while the nodes are upgraded and rolled back. Each version leads the other, and
 // starts from a checkpoint of the other. Some clients move between an old and a current proxy. No client sees an error,
 // and their history has no violation.
-func TestUpgradeWithTopicsInUse(t *testing.T) {
+func TestUpgradeOlderWithTopicsInUse(t *testing.T) {
 	t.Parallel()
-	old := oldPrograms(t)
+	old := programsBeforePacks(t)
 	for name, current := range map[string]int{"consumers use a current proxy": 0, "consumers use an old proxy": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -33,9 +33,7 @@ func TestUpgradeWithTopicsInUse(t *testing.T) {
 			require.NoError(t, err)
 			w.Proxy[current].Path = filepath.Join(bin, "logproxy")
 			w.up()
-			if w.stats(w.Nodes[0]).GetFormat() < 2 {
-				t.Skip("the programs in LOGD_OLD_BIN have no topics")
-			}
+			require.EqualValues(t, 2, w.stats(w.Nodes[0]).GetFormat())
 			c := newWorkload(w, "orders", "audit")
 			c.start()
 			drain, tasks := c.startConsumers(), c.startTasks(w.Proxy[current], 2)
@@ -86,7 +84,7 @@ func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 
 // While any node is old, the cluster refuses every call that needs topics, whether it comes directly or through an
 // old or a new proxy. None of these calls reaches the unnamed log, and a downgrade stays possible.
-func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
+func TestUpgradeOlderRefusesTopicsWhileANodeIsOld(t *testing.T) {
 	t.Parallel()
 	w, current, bound := startBeforeTopics(t)
 	tr := w.loadOf(current, "")
@@ -172,7 +170,7 @@ func (w *world) elect(n *harness.Node) {
 // An old proxy keeps every guarantee for the unnamed log while the cluster begins to use topics, positions run ahead
 // of offsets, and the leader dies. An old node cannot start on data with topics, and does not damage that data. An
 // added node joins only once it is upgraded.
-func TestUpgradeOldProxyWorksAfterTopicsAreEnabled(t *testing.T) {
+func TestUpgradeOlderProxyWorksAfterTopicsAreEnabled(t *testing.T) {
 	t.Parallel()
 	w, current, bound := startBeforeTopics(t)
 	c := newWorkload(w)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Copies the source of a release into an empty folder, ready to build with the tag hashicorpmetrics:
+# Copies the source of a release into an empty folder, ready to build. Prints the further build tag that it needs, if any:
 #
 #   source.sh <tag or commit> <folder>
 set -euo pipefail
@@ -20,4 +20,5 @@ if grep -q 'github.com/hashicorp/raft v1\.8\.0' go.mod; then
 	"$go" mod edit -require=github.com/hashicorp/{raft@v1.7.3,serf@v0.10.4,memberlist@v0.6.0,go-metrics@v0.6.0}
 	sed -i.orig '/c\.RestoreCommittedLogs = false/d' pkg/replica/settings.go
 	"$go" list -mod=mod -buildvcs=false -tags hashicorpmetrics -deps ./cmd/... >/dev/null # completes go.sum
+	echo hashicorpmetrics
 fi
