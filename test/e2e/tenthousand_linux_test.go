@@ -83,7 +83,7 @@ func ackFrame(c net.Conn) error {
 // wants ten thousand streams on one connection. Working clients notice nothing, even if the leader is killed. When
 // the extra clients have left, the proxy holds no resources for them.
 func TestSystemTenThousand(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it saturates the CPU.
 	if !inOwnNetwork(t) { // the test needs most of a process's file descriptors, and most local ports
 		return
 	}
@@ -233,7 +233,8 @@ func TestSystemTenThousand(t *testing.T) {
 // that never finish their handshake. It keeps as many as it has room for, other callers still get in, and the
 // cluster is not affected.
 func TestSystemTenThousandAtANode(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the handshakes saturate the CPU. With only a share of it, the leader accepts its followers' probes
+	// too late, and transfers leadership (I26 of replica).
 	if !inOwnNetwork(t) { // the test needs most of a process's file descriptors, and most local ports
 		return
 	}
