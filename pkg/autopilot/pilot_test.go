@@ -295,6 +295,7 @@ func TestAServerThatAnswersIsNotDead(t *testing.T) {
 // been silent for the whole grace period, without a break and while this node leads. As long as it answers,
 // gossip is merely late, and it stays however long that takes.
 func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
+	testutil.Heavy(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		all := []string{idA, idB, idC, idD}
 		g := newGroup(t, all, all...)

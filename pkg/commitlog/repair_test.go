@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -136,6 +137,7 @@ func buildLog(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 // I12: Open finds every flipped bit in every segment. The log does not serve the damaged
 // entry until it is repaired from a peer, and serves the others all the time.
 func TestFlippedBitIsRepaired(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)

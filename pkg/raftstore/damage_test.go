@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -166,6 +167,7 @@ func countFailedReads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 // P6: any damage to one file of a store is harmless or is found. It is never served, and a repair from the
 // peers restores the store as it was.
 func TestEveryKindOfDamage(t *testing.T) {
+	testutil.Heavy(t)
 	mem := intactStore(t)
 	var files []string
 	for _, dir := range []string{"data", "data/log", "data/checkpoints"} {

@@ -239,6 +239,7 @@ func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
 }
 
 func TestCompactionReachesMoreTopicsThanOnePassTakes(t *testing.T) {
+	testutil.Heavy(t)
 	const topics = manifest.MaxCompacted + 16
 	withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes = 4 << 20 }, func(t *testing.T, c sizedCluster) {
 		var parts []record.Part

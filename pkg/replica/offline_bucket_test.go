@@ -261,6 +261,7 @@ func (w written) lose(lost []offline.Loss) map[string]record.Offset {
 }
 
 func TestRestoreSavesWhatADamagedBucketHas(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for _, tc := range []struct {
 		object    string

@@ -70,6 +70,7 @@ func verifyAndExport(t *testing.T, fs *memfs.FS) (*offline.Verdict, written) {
 
 // The node stops at each moment of a flush, a rewrite and a purge.
 func TestOfflineToolsFindEveryRecordWhileItMoves(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		p := startPackedNode(t)

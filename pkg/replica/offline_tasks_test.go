@@ -126,6 +126,7 @@ func TestRebuildMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 // I20: if a crash interrupts a rebuild at any point, the node refuses to start. Repeating the rebuild gives the
 // same result as an uninterrupted one.
 func TestRebuildSurvivesACrashAnywhere(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, id, want := survivor(t)

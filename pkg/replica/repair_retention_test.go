@@ -200,6 +200,7 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 }
 
 func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
+	testutil.Heavy(t)
 	var log testutil.Log
 	logged := func(cfg *replica.Config) { cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log}) }
 	withRetention(t, 1, replica.Retain{}, logged, func(s *retentionSim) {

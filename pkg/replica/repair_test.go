@@ -58,6 +58,7 @@ func (n *node) awaitRepair() {
 // I23: a stopped node gets every kind of damage in every kind of file. It starts, stays out of Raft until it is
 // repaired, and ends with the same entries as the others.
 func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	seed := uint64(simSeed(t))
 	for _, kind := range []string{"sealed", "tail", "offsets", "checkpoint", "all checkpoints", "stable", "durable", "start"} {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -49,6 +50,7 @@ func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
 
 // I18: the stamps of a leader whose clock is behind would look old once the clock is right.
 func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
+	testutil.Heavy(t)
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
@@ -64,6 +66,7 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 }
 
 func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T) {
+	testutil.Heavy(t)
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
@@ -79,6 +82,7 @@ func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T)
 }
 
 func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
+	testutil.Heavy(t)
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		l := s.leader()
 		up := s.up()

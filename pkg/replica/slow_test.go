@@ -56,6 +56,7 @@ func produceWithSlowSyncs(t *testing.T, heartbeat, sync time.Duration, leader bo
 // three disks are slower than the lease, the others cannot distinguish that from a lost leader, and the
 // heartbeat has to be longer.
 func TestSlowSyncs(t *testing.T) {
+	testutil.Heavy(t)
 	for name, tc := range map[string]struct {
 		heartbeat, sync time.Duration
 		leader          bool

@@ -154,6 +154,7 @@ func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 
 // Retention pauses for a hundredth of its period after each step. A step that it may not take does not count.
 func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
+	testutil.Heavy(t)
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {
 		cfg.OutdatedTopics = func() map[string]record.TopicConfig {

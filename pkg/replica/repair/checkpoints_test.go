@@ -44,6 +44,7 @@ func (p trimmedPeer) Checkpoint(_ context.Context, _ string, max uint64, take fu
 
 // I34: the log has ten entries of term 1. The third is damaged, and the peer no longer has it.
 func TestALogStartsAtThePeersBase(t *testing.T) {
+	testutil.Heavy(t)
 	for name, c := range map[string]struct {
 		peer        trimmedPeer
 		start, last uint64
