@@ -126,13 +126,16 @@ type Log struct {
 // read or not, as soon as the leader and a majority of voters have one as low. Without a limit, the log grows until
 // low disk space stops produces. Topics with their own retain_age or retain_size are exempt.
 type Retain struct {
-	// The retention period, like "30d". It goes by append time on the leader's clock, not by the records' timestamps. It
-	// applies only while a majority's clocks are within a minute of the leader's.
+	// The retention period, like "30d". It goes by append time, not by the records' timestamps. It
+	// applies only while the clocks of a majority of voters agree within a minute.
 	Age time.Duration `hcl:"age,optional" reload:"yes"`
 	// The stored size of all topics that are not exempt. The largest lose their oldest records first. Allow extra disk space
 	// for a quarter of size, a dozen segments, and the records of the last few seconds. Before format 3, it limits the
 	// leader's segments, and the oldest records of all topics go first.
 	Size Size `hcl:"size,optional" reload:"yes"`
+	// Whether a single server believes its clock. By default it cannot tell a stop from a clock that has jumped ahead, so
+	// both delay all deletions by age. With true, one start with a wrong date can delete every record that has an age.
+	TrustClock bool `hcl:"trust_clock,optional" reload:"yes"`
 }
 
 // Autopilot is how the leader handles dead nodes.

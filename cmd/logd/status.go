@@ -65,6 +65,9 @@ func writeStatus(env cli.Env, st agent.Status) error {
 	for _, warning := range st.Topics.Warnings {
 		facts.Add("Warning", warning)
 	}
+	if st.Clock != "" {
+		facts.Add("Clock", st.Clock)
+	}
 	if st.Repairs != "" {
 		facts.Add("Repairs", "waits for "+st.Repairs)
 	}

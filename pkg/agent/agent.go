@@ -258,7 +258,7 @@ func (a *Agent) openReplica() (err error) {
 	}
 	a.peers.Book = a.book
 	// These three and the replica need each other. The replica calls them only once it runs.
-	a.policy = declared.New(a.id, new(a.cfg), a.deps.Clock, a.events, a.logger)
+	a.policy = declared.New(a.id, new(a.cfg), a.now, a.events, a.logger)
 	a.roster = &cluster.Roster{ID: a.id, Book: a.book, Logger: a.logger}
 	source := &peer.RepairSource{Client: a.peers}
 	a.replica, err = replica.Open(replica.Config{
@@ -281,6 +281,8 @@ func (a *Agent) openReplica() (err error) {
 		Witnesses:        a.roster.Witnesses,
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,
+		ClockOf:          a.peers.ClockOf,
+		TrustClock:       a.cfg.Retain.TrustClock,
 		Dial:             a.peers.DialRaft,
 		Source:           source,
 		Bucket:           a.bucket,
@@ -296,6 +298,9 @@ func (a *Agent) openReplica() (err error) {
 	a.promises, err = a.dir.OpenPromises(a.replica)
 	return err
 }
+
+// now returns the guarded time, once the replica is open.
+func (a *Agent) now() time.Time { return a.replica.Clock().Now() }
 
 func (a *Agent) openMembership() error {
 	a.duplicates = duplicate.New(duplicate.Config{
@@ -385,10 +390,10 @@ func (a *Agent) openCluster() error {
 
 func (a *Agent) openMonitor() error {
 	a.topics = &monitor.TopicMeter{ID: a.id, Replica: a.replica, Policy: a.policy, Events: a.events, Logger: a.logger}
-	losses := &monitor.LossWatch{ID: a.id, Catalog: a.replica.Topics(), Clock: a.deps.Clock, Events: a.events, Logger: a.logger}
+	losses := &monitor.LossWatch{ID: a.id, Catalog: a.replica.Topics(), Clock: a.now, Events: a.events, Logger: a.logger}
 	a.observer = &monitor.Observer{ID: a.id, Replica: a.replica, Gossip: a.gossip, Topics: a.topics, Losses: losses, Events: a.events}
 	consumers := &monitor.Surveyor{
-		View: a.replica.View, Catalog: a.replica.Topics(), Clock: a.deps.Clock,
+		View: a.replica.View, Catalog: a.replica.Topics(), Clock: a.now,
 		Activity: a.replica.Consumers().Activity, Counts: a.replica.Consumers().Counts, LastLoss: losses.LastLoss,
 	}
 	a.table = a.topics.NewTable()
@@ -433,6 +438,7 @@ func (a *Agent) openServer() (err error) {
 		SendTimeout:          a.cfg.Limits.SendTimeout,
 		Rates:                rates(a.cfg.Limits),
 		Clock:                a.deps.Clock,
+		Guarded:              a.replica.Clock(),
 		Tracing:              a.deps.Tracing,
 		Logger:               a.logger.Named("server"),
 		Registerer:           a.deps.Registry,

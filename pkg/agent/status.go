@@ -30,6 +30,7 @@ type Status struct {
 	Warnings  []string `json:"warnings"`          // faults of the storage that leave the node ready
 	Damaged   uint64   `json:"damaged_entries"`   // unreadable entries, to be repaired from peers
 	Repairs   string   `json:"repairs,omitempty"` // what the current repair waits for
+	Clock     string   `json:"clock,omitempty"`   // how the clock affects retention, if it does
 	Scrubbed  uint64   `json:"scrubbed_bytes"`    // since the node started
 	Scrubs    uint64   `json:"scrub_passes"`
 	DiskFree  uint64   `json:"disk_free_bytes"` // that the node may still write
@@ -123,6 +124,7 @@ func (a *Agent) status() Status {
 		URL: b.URL, Stored: uint64(b.Stored), Pending: uint64(b.Pending), Evicted: uint64(b.Evicted), BadObjects: b.BadObjects,
 		Conflict: b.IsConflict, Failure: b.Failure, RestorePoint: b.PointAt.UTC(), RestorePointAge: b.PointAge.Seconds(),
 	}
+	s.Clock = a.replica.ClockStatus()
 	s.Warnings = monitor.StorageWarnings(&st)
 	s.Lowest, s.Next = a.topics.DefaultOffsets()
 	s.Visible = s.Next

@@ -35,6 +35,7 @@ type operatedNode struct {
 func (w *world) operate(c config.Node) *operatedNode { return w.operateWith(agent.Open, c) }
 
 func (w *world) operateWith(open func(config.Node, agent.Deps) (*agent.Agent, error), c config.Node) *operatedNode {
+	c.Retain.TrustClock = true // clockSkew stands for time that has passed
 	o := &operatedNode{cfg: c, ctx: testutil.Context(w.t, timeout)}
 	a, err := open(c, agent.Deps{
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &o.log}),

@@ -49,8 +49,8 @@ func makeLeader(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 	})
 }
 
-// One node's clock is an hour behind while it follows and while it leads, and is then corrected. Clocks
-// only stamp records. Every record is acknowledged at the next offset, all nodes have the same records,
+// One node's clock is an hour behind while it follows and while it leads, and is then corrected. Records
+// get the majority's time. Every record is acknowledged at the next offset, all nodes have the same records,
 // and offsets by time stay in order.
 func TestClockAnHourBack(t *testing.T) {
 	t.Parallel()
@@ -116,8 +116,7 @@ func TestClockAnHourBack(t *testing.T) {
 				require.Equal(t, off, rec.GetOffset())
 				phase := []string{"before ", "follower ", "leader ", "again ", "after "}[off/perPhase]
 				require.Equal(t, fmt.Sprint(phase, off), string(rec.GetValue()), n.Name)
-				late := first.Sub(time.Unix(0, rec.GetTimestamp()))
-				require.Equal(t, phase == "leader ", late > 30*time.Minute, "%s: offset %d is stamped %s before the start", n.Name, off, late)
+				require.WithinDuration(t, first, time.Unix(0, rec.GetTimestamp()), 30*time.Minute, "%s: offset %d", n.Name, off)
 			}
 		}
 	}

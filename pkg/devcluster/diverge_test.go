@@ -116,7 +116,6 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 	put()
 }
 
-// Records expire by the timestamps from their leader's clock, as long as the other clocks agree.
 func TestRetentionByAgeNeedsClocksThatAgree(t *testing.T) {
 	t.Parallel()
 	clocks := map[string]func() time.Time{}
@@ -126,7 +125,7 @@ func TestRetentionByAgeNeedsClocksThatAgree(t *testing.T) {
 		skew[name] = new(skewedClock)
 		clocks[name] = skew[name].now
 	}
-	// The long heartbeat keeps a busy machine from electing a node whose clock is right.
+	// The long heartbeat keeps a busy machine from electing another leader.
 	c := start(t, devcluster.Options{Heartbeat: 3 * time.Second, Clocks: clocks, Configure: func(c *config.Node) { c.Retain.Age = time.Hour }})
 	log := proxyClient(t, c)
 	for range 10 {
@@ -138,10 +137,12 @@ func TestRetentionByAgeNeedsClocksThatAgree(t *testing.T) {
 		require.NoError(t, err)
 		return resp
 	}
-	// Only the leader's clock is two hours ahead. After several checks, the leader reports that
+	// No two clocks agree. After several checks, the leader reports that
 	// retention by age is paused.
 	l := leader(t, c)
-	skew[l.Name].Store(int64(2 * time.Hour))
+	for i, n := range c.Nodes() {
+		skew[n.Name].Store(int64(time.Duration(3+i) * time.Hour))
+	}
 	testutil.Eventually(t, timeout, func() error {
 		if testutil.Scrape(t.Context(), t, l.Agent().AdminAddr())["logd_replica_retention_paused"] != 1 {
 			return errors.New("retention is not paused")

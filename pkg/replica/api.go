@@ -91,8 +91,12 @@ type Config struct {
 	// HasReaders reports whether clients read from this node. A follower without readers learns of a commit 10 to
 	// 16 ms later. Nil: the node always has readers.
 	HasReaders func() bool
-	// Clock returns the time by which records age. Nil: the system's clock. It may jump.
+	// Clock is the wall clock that Replica.Clock guards. Nil: the system's. It may jump.
 	Clock func() time.Time
+	// ClockOf asks the node with that id for its Clock. Nil: all nodes share one.
+	ClockOf func(ctx context.Context, id string) (time.Time, error)
+	// TrustClock lets a single voter delete by age right after a stop, or a jump of its clock.
+	TrustClock bool
 
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer

@@ -54,7 +54,7 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 	if err := e.checkSpaceForConsumers(); err != nil {
 		return 0, err
 	}
-	c.Time = r.cfg.Clock().UnixNano()
+	c.Time = r.stamp()
 	if c.Queue { // a new queue has a dead_age too
 		return e.controlAges(ctx, entry.ChangeConsumer(c), c.String())
 	}
@@ -81,7 +81,7 @@ func (r dispatchRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
 }
 
 func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
-	p, err := r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: r.cfg.Clock().UnixNano()})
+	p, err := r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: r.clock.Read().Stamp.UnixNano()})
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, 
 	if err := r.resolveErase(ctx, topic, &manifest.Erase{Topic: id}); err != nil {
 		return nil, err
 	}
-	now := r.cfg.Clock().UnixNano()
+	now := r.stamp()
 	part := record.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now))}
 	return r.Submit(Batch{Parts: []record.Part{part}, Count: 1, Timestamp: now})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -70,13 +71,12 @@ func (e *engine) keepUnfinished() {
 		}
 		var g errgroup.Group
 		g.SetLimit(keepParallel)
-		now, outdated := e.r.cfg.Clock(), e.r.outdatedTopics()
-		clocksAgree := e.r.clocks.IsInAgreement(e.r.cfg.ID, votersOf(v.Peers), now)
+		now, outdated := e.r.clock.Read(), e.r.outdatedTopics()
 		for _, k := range keepers {
 			limits := Retain{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
 			if _, isOutdated := outdated[k.topic.Name]; isOutdated {
 				limits = Retain{}
-			} else if !clocksAgree {
+			} else if now.IsInDoubt {
 				limits.Age = 0
 			}
 			g.Go(func() error { return k.check(limits, now) })
@@ -118,6 +118,7 @@ type keeper struct {
 	term                         uint64
 	topic                        catalog.Topic
 	unfinished, withDead, pinned catalog.JobSizer
+	byAge                        retention.Policy // for offsetPastFuture, whose search may take several checks
 
 	checked                      keepInputs
 	agedAt, restUntil, fullSince time.Time
@@ -139,7 +140,7 @@ type keepSurvey struct {
 }
 
 // check applies the limits in force, unless nothing can have changed.
-func (k *keeper) check(limits Retain, now time.Time) error {
+func (k *keeper) check(limits Retain, now clock.Time) error {
 	t, queues := &k.topic, k.e.r.topics.QueuesOf(k.topic.Name)
 	in := keepInputs{topic: t.Topic, limits: limits}
 	for _, q := range queues {
@@ -227,7 +228,7 @@ func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 }
 
 // raiseFloor deletes the finished jobs beyond the limits. It also ends a range of pins whose last job is gone.
-func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Retain, now time.Time) error {
+func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Retain, now clock.Time) error {
 	t := k.topic
 	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
 	if err == nil && limits.Age > 0 {
@@ -245,17 +246,41 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Retain, n
 }
 
 // offsetByAge returns the next floor for a limit on age, but at least from.
-func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duration, now time.Time) (record.Offset, error) {
+func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
 	r := k.e.r
-	young, err := r.topics.OffsetAt(k.topic, now.Add(-age).UnixNano())
+	young, err := r.topics.OffsetAt(k.topic, now.Cutoff(age).UnixNano())
 	to := min(young, s.limit.Offset)
+	if err == nil && to <= from && young < s.limit.Offset && k.isFromFuture(young, now) {
+		return k.offsetPastFuture(from, age, now)
+	}
 	if err != nil || to <= from {
 		return from, err
 	}
-	if err := retention.CheckRecord(r.topics, k.topic, to-1, age, now); err != nil {
+	if err := retention.CheckRecord(r.topics, k.topic, to-1, age, now.WithoutGap(age)); err != nil {
 		return from, r.reportTooYoung(err)
 	}
 	return to, nil
+}
+
+func (k *keeper) isFromFuture(offset record.Offset, now clock.Time) bool {
+	if newest := k.e.r.topics.TimeIfEvicted(k.topic, offset); newest != 0 {
+		return newest > now.Future().UnixNano()
+	}
+	appended, _, err := k.e.r.topics.Probe(k.topic, offset)
+	return err == nil && appended > now.Future().UnixNano()
+}
+
+// offsetPastFuture lets records with stamps from a wrong clock expire with the next record of any topic. It returns at least from.
+func (k *keeper) offsetPastFuture(from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
+	if k.byAge.Age != age {
+		k.byAge = retention.Policy{Limits: Retain{Age: age}}
+	}
+	floor, isRaised := k.e.r.nextFloor(&k.byAge, k.topic.Floor, now)
+	if !isRaised {
+		return from, nil
+	}
+	to, err := k.e.r.topics.OffsetFrom(k.topic, floor)
+	return max(from, to), err
 }
 
 // offsetWithin returns the next floor for a limit on size. The jobs that it passes free nothing, so later checks go further.

@@ -31,15 +31,7 @@ func bootKeeping(t *testing.T, nodes int, age time.Duration, size int64) keepClu
 	return c
 }
 
-// pass lets time pass, with agreeing clocks.
-func (c keepCluster) pass(seconds int) {
-	for range seconds {
-		for _, n := range c.followers() {
-			c.leader().r.NoteClock(n.id, time.Now(), time.Now(), time.Now())
-		}
-		time.Sleep(time.Second)
-	}
-}
+func (keepCluster) pass(seconds int) { time.Sleep(time.Duration(seconds) * time.Second) }
 
 func (c keepCluster) topic() catalog.Topic {
 	t, err := c.leader().r.Topics().Find("mail")
@@ -56,7 +48,7 @@ func (c keepCluster) tryAdd(size int, delay time.Duration) error {
 	if delay > 0 {
 		p.Schedule(record.DueAt(time.Now().Add(delay)))
 	}
-	pending, err := c.leader().r.Submit(replica.Batch{Count: 1, Parts: []record.Part{p}, Timestamp: time.Now().UnixNano()})
+	pending, err := c.leader().r.Submit(replica.Batch{Count: 1, Parts: []record.Part{p}, Timestamp: c.leader().r.Clock().Await().Stamp.UnixNano()})
 	require.NoError(c.t, err)
 	res, err := pending.Wait(c.t.Context())
 	require.NoError(c.t, err)

@@ -43,6 +43,7 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })
 	gauge("retained_bytes", "Size of the log's segments and packs on disk.", func() float64 { return float64(log.Stats().Bytes + r.topics.Packs.Size()) })
 	gauge("removing_bytes", "Size of the segments that await deletion.", func() float64 { return float64(log.Stats().GoingBytes) })
+	gauge("clock_skew_seconds", "How far this node's clock is ahead of the majority's; 0 within a minute.", func() float64 { return r.clock.Skew().Seconds() })
 	gauge("oldest_record_age_seconds", "Time since the leader appended the oldest readable record, by this node's clock.", r.oldestRecordAge)
 	return m
 }
@@ -58,5 +59,5 @@ func (r *Replica) oldestRecordAge() float64 {
 	if !ok {
 		return 0
 	}
-	return max(r.cfg.Clock().Sub(time.Unix(0, stamp)), 0).Seconds()
+	return max(r.clock.Now().Sub(time.Unix(0, stamp)), 0).Seconds()
 }

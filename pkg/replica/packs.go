@@ -64,7 +64,7 @@ func (e *engine) newPacker() *packer.Packer {
 	r := e.r
 	return packer.New(packer.Config{
 		ID: r.cfg.ID, Node: packerNode{e}, Catalog: r.topics, Log: r.store.Log(), SegmentBytes: r.cfg.SegmentBytes, FlushAge: r.cfg.FlushAge,
-		Clock: r.cfg.Clock, Outdated: r.outdatedTopics, Logger: r.logger.With("node", r.cfg.ID), Metrics: r.packMetrics,
+		Clock: r.clock.Now, Guarded: r.clock, Outdated: r.outdatedTopics, Logger: r.logger.With("node", r.cfg.ID), Metrics: r.packMetrics,
 		ClusterID: r.cluster, Bucket: r.cfg.Bucket,
 	})
 }

@@ -65,7 +65,6 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 			}
 		}
 	}
-	b.Timestamp = r.stamps.Correct(b.Timestamp)
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/time/rate"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -28,7 +29,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/reserve"
-	"github.com/logd-io/logd/pkg/replica/retention"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -61,9 +61,7 @@ type Replica struct {
 	draining        atomic.Bool  // Drain was called
 	transfers       atomic.Int32 // Transfers under way
 
-	clocks           retention.Clocks // the clocks of the other nodes
-	stamps           retention.Stamper
-	correctsStamps   atomic.Bool   // at the last reading, the other clocks were ahead
+	clock            *clock.Guard
 	retention        retainSetting // the current retention limits
 	limits           atomic.Pointer[TopicLimits]
 	retentionMetrics *retentionMetrics
@@ -158,7 +156,9 @@ func Open(cfg Config) (_ *Replica, err error) {
 	if err := r.openPacks(); err != nil {
 		return nil, errors.Join(err, r.store.Close())
 	}
+	r.openClock()
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
+	r.consumers.Clock = r.clock
 	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newestEntry, r.logger)
 	if r.store.HasState() { // a node without state has nothing to forget
@@ -280,6 +280,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	var watches sync.WaitGroup
 	watches.Go(func() { r.reserve.Run(stop) })
 	watches.Go(func() { r.watchDisk(stop) })
+	watches.Go(func() { r.clock.Run(stop) })
 	watches.Go(func() { r.votes.Frontiers.Persist(stop) })
 	var err error
 	if r.cluster != "" {

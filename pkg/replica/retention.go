@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -21,22 +22,9 @@ const (
 	retainPeriod = time.Second
 	// retainTimeout bounds the commits of one round of retention.
 	retainTimeout = 10 * time.Second
-	// clockGrace is how long a leader may lack a majority of agreeing clocks before it reports the pause.
+	// clockGrace is how long the time may be in doubt before a leader reports the pause.
 	clockGrace = 10 * time.Second
 )
-
-// NoteClock takes a reading of another node's clock, as retention.Clocks.Note does.
-func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
-	r.clocks.Note(id, clock, sent, received)
-	if now, ok := r.clocks.MajorityTime(r.cfg.ID, votersOf(r.View().Peers)); ok {
-		r.stamps.Set(now)
-		own := r.cfg.Clock().UnixNano()
-		if ahead := time.Duration(r.stamps.Correct(own) - own); r.correctsStamps.Swap(ahead > 0) != (ahead > 0) && ahead > 0 {
-			r.logger.Warn("the other clocks are ahead of this leader's, so it stamps batches with their time; check time synchronisation",
-				"node", r.cfg.ID, "ahead", ahead.Round(time.Second))
-		}
-	}
-}
 
 // Loss describes the records that a change of Retain deletes at once.
 type Loss struct {
@@ -53,7 +41,7 @@ func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 // low. The figures are those of the whole log: they include deleted topics, and topics with an age of their own.
 // In format 3 they lack the effect of the size; see TopicFloors.
 func (r *Replica) Loss(to Retain) (Loss, error) {
-	log, now := flooredLog{r.store.Log(), r.topics, r.topics.Floors()[0]}, r.cfg.Clock()
+	log, now := flooredLog{r.store.Log(), r.topics, r.topics.Floors()[0]}, r.clock.Now()
 	to = r.changedLimits(to)
 	from := record.Position(log.Lowest()) // a follower's current limits may never have been in force
 	below, err := (&retention.Policy{Limits: to}).Decide(log, now, true)
@@ -73,7 +61,7 @@ func (r *Replica) TopicFloors(ctx context.Context, to Retain, isExempt func(name
 	whole, err := r.Loss(to)
 	cuts, hasCuts := make(map[uint64]record.Position), r.topics.Format() >= entry.FormatTables
 	if hasCuts {
-		plan := r.planner(r.changedLimits(to), r.cfg.Clock(), isExempt).Decide(ctx)
+		plan := r.planner(r.changedLimits(to), clock.Time{Now: r.clock.Now()}, isExempt).Decide(ctx)
 		for _, c := range plan.Cuts {
 			cuts[c.Topic] = c.Floor
 		}
@@ -114,7 +102,7 @@ func (e *engine) retain() {
 		p      *retention.Policy                           // nil while this node does not lead
 		byAge  = make(map[time.Duration]*retention.Policy) // the policies of topics with an age of their own
 		term   uint64
-		since  time.Time // when this node began to lead, or when the clocks last agreed
+		since  time.Time // when this node began to lead, or when the time was last certain
 		paused bool
 		cuts   cutter
 		// The last floor of the age 0, and Catalog.Changes before it. Dead letters stay below it, and must not make it repeat.
@@ -150,21 +138,20 @@ func (e *engine) retain() {
 			p, term, since, paused = &retention.Policy{Limits: limits}, v.Term, time.Now(), false
 			clear(byAge)
 		}
-		now := r.cfg.Clock()
+		now := r.clock.Read()
 		floors := r.topics.Floors()
-		clocksAgree := p.Age <= 0 && len(floors) == 1 || r.clocks.IsInAgreement(r.cfg.ID, votersOf(v.Peers), now)
+		hasAges := p.Age > 0 || len(floors) > 1
 		switch {
-		case clocksAgree:
+		case !hasAges || !now.IsInDoubt:
 			if paused {
-				r.logger.Info("retention by age resumes: the clocks agree again", "node", r.cfg.ID)
+				r.logger.Info("retention by age resumes", "node", r.cfg.ID)
 			}
 			since, paused = time.Now(), false
 			r.retentionMetrics.paused.Set(0)
 		case !paused && time.Since(since) >= clockGrace:
 			paused = true
 			r.retentionMetrics.paused.Set(1)
-			r.logger.Warn("retention by age is paused: no majority of voters has a clock within a minute of this leader's; check time synchronisation",
-				"node", r.cfg.ID, "clock", now.UTC(), "differences", r.clocks.Differences(r.cfg.ID, votersOf(v.Peers), now))
+			r.logger.Warn("retention by age is paused; check time synchronisation", "node", r.cfg.ID, "clock", now.Now.UTC(), "why", r.clock.Status(0))
 		}
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
@@ -173,15 +160,15 @@ func (e *engine) retain() {
 				last, lastChanges = 0, changes
 			}
 			was := max(floors[0], last)
-			if lowest, ok := r.nextFloor(p, was, now, clocksAgree); ok && e.raiseFloors(bounded, basis, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", was) {
+			if lowest, ok := r.nextFloor(p, was, now); ok && e.raiseFloors(bounded, basis, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", was) {
 				last = lowest
 			}
 		}
-		if raised := r.agedFloors(byAge, floors, now, clocksAgree); raised != nil {
+		if raised := r.agedFloors(byAge, floors, now); raised != nil {
 			e.raiseFloors(bounded, basis, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
 		}
 		cancel()
-		if !clocksAgree {
+		if now.IsInDoubt {
 			limits.Age = 0
 		}
 		e.cutTopics(&cuts, basis, limits, now)
@@ -208,7 +195,7 @@ func (r *Replica) outdatedAges() (ages []time.Duration) {
 
 // agedFloors returns the floors that must rise for topics with a retention age of their own. It keeps a policy for each
 // such age in byAge.
-func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors map[time.Duration]record.Position, now time.Time, clocksAgree bool) (raised []entry.Floor) {
+func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors map[time.Duration]record.Position, now clock.Time) (raised []entry.Floor) {
 	maps.DeleteFunc(byAge, func(age time.Duration, _ *retention.Policy) bool { _, used := floors[age]; return !used })
 	outdated := r.outdatedAges()
 	for age, floor := range floors {
@@ -218,7 +205,7 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 		if byAge[age] == nil {
 			byAge[age] = &retention.Policy{Limits: Retain{Age: age}}
 		}
-		if to, ok := r.nextFloor(byAge[age], floor, now, clocksAgree); ok {
+		if to, ok := r.nextFloor(byAge[age], floor, now); ok {
 			raised = append(raised, entry.Floor{Age: age, Position: to})
 		}
 	}
@@ -263,7 +250,7 @@ func (r *Replica) RaiseTopic(ctx context.Context, name string, wanted record.Top
 	if e == nil {
 		return false, &NotLeaderError{}
 	}
-	c := entry.TopicChange{Op: entry.Update, Name: name, Time: r.stamps.Correct(r.cfg.Clock().UnixNano())}
+	c := entry.TopicChange{Op: entry.Update, Name: name, Time: r.stamp()}
 	err := e.withSettledAges(ctx, func() error {
 		if _, err := r.ReadIndex(ctx); err != nil { // a new leader may not have applied its predecessor's changes yet
 			return err

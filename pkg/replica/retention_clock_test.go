@@ -12,8 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// A leader whose clock is wrong expires no records.
-func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
+func TestALeaderWithAWrongClockExpiresNothingEarly(t *testing.T) {
 	retain := replica.Retain{Age: 90 * time.Second}
 	withRetention(t, 1, retain, nil, func(s *retentionSim) {
 		for range 100 {
@@ -24,7 +23,6 @@ func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
 		time.Sleep(40 * time.Second)
 		require.Equal(s.t, l, s.leader())
 		require.Zero(s.t, l.r.Log().Lowest())
-		// A record stamped by the wrong clock is kept as long as its neighbours, and then expires.
 		s.putAs(l, [16]byte{2})
 		s.setSkew(l.id, 0)
 		for range 10 {
@@ -34,7 +32,7 @@ func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
 		require.Zero(s.t, s.leader().r.Log().Lowest())
 		time.Sleep(65 * time.Second)
 		s.awaitEqual()
-		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest(), "the wrong timestamp does not block retention")
+		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest())
 		// A follower whose clock is wrong changes nothing.
 		for _, n := range s.ordered() {
 			if n != s.leader() {
@@ -102,7 +100,7 @@ func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.NoError(s.t, l.r.DeleteTopic(s.t.Context(), "a", 0))
 		b := forTopic("a", "x")
-		b.Timestamp = s.clock(l.id).UnixNano()
+		b.Timestamp = l.r.Clock().Await().Stamp.UnixNano()
 		require.ErrorContains(s.t, s.submitPart(b).Err, "deleted")
 	})
 }

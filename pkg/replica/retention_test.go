@@ -49,6 +49,7 @@ func withRetention(t *testing.T, seed int64, retain replica.Retain, conf func(*r
 			cfg.Retain = retain
 			id := cfg.ID
 			cfg.Clock = func() time.Time { return s.clock(id) }
+			cfg.ClockOf = func(context.Context, string) (time.Time, error) { return time.Time{}, errors.ErrUnsupported } // watchClocks has the readings
 			if conf != nil {
 				conf(cfg)
 			}
@@ -393,7 +394,7 @@ func (s *retentionSim) crashAndRestart(n *node) {
 
 // putAs is like put, but takes the timestamp from n's clock.
 func (s *retentionSim) putAs(n *node, p [16]byte) {
-	pending, err := n.r.Submit(replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Timestamp: s.clock(n.id).UnixNano()}, replica.Framed("stamped")))
+	pending, err := n.r.Submit(replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Timestamp: n.r.Clock().Await().Stamp.UnixNano()}, replica.Framed("stamped")))
 	require.NoError(s.t, err)
 	res, err := pending.Result()
 	require.NoError(s.t, err)

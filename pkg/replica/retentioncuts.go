@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -29,11 +30,11 @@ type cutter struct {
 	idleUntil        uint64 // no topic has a size until Catalog.Changes reaches this
 }
 
-func (r *Replica) planner(limits Retain, now time.Time, isExempt func(name string) bool) *retention.Planner {
+func (r *Replica) planner(limits Retain, now clock.Time, isExempt func(name string) bool) *retention.Planner {
 	return &retention.Planner{
 		Catalog: r.topics, Limits: limits, IsExempt: isExempt, LogBytes: r.logBytesFrom,
 		Expired: func(age time.Duration) (record.Position, error) {
-			return r.checkedFloor(&retention.Policy{Limits: Retain{Age: age}}, 0, now, true)
+			return r.checkedFloor(&retention.Policy{Limits: Retain{Age: age}}, 0, now)
 		},
 	}
 }
@@ -45,7 +46,7 @@ func (r *Replica) logBytesFrom(position record.Position) int64 {
 
 // cutTopics enforces the sizes of the topics and of the cluster, and the age of dead letters. After a failure the next round,
 // or the next leader, decides anew.
-func (e *engine) cutTopics(c *cutter, basis planBasis, limits Retain, now time.Time) {
+func (e *engine) cutTopics(c *cutter, basis planBasis, limits Retain, now clock.Time) {
 	r, began, changes := e.r, time.Now(), e.r.topics.Changes()
 	if r.topics.Format() < entry.FormatTables || began.Before(c.nextAt) || limits == (Retain{}) && changes < c.idleUntil {
 		return

@@ -2,8 +2,8 @@ package replica
 
 import (
 	"errors"
-	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -64,28 +64,28 @@ func resumeAt(v *catalog.View, earlier record.Position) record.Position {
 }
 
 // nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
-func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, bool) {
-	next, err := r.checkedFloor(p, floor, now, clocksAgree)
+func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now clock.Time) (record.Position, bool) {
+	next, err := r.checkedFloor(p, floor, now)
 	if err != nil {
 		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
 	}
 	return next, next > max(floor, r.topics.View().Lowest)
 }
 
-// checkedFloor is p.Decide with a second check of what the age would delete. The result is safe also with an error.
-func (r *Replica) checkedFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, error) {
+// checkedFloor is p.DecideAt with a second check of what the age would delete. The result is safe also with an error.
+func (r *Replica) checkedFloor(p *retention.Policy, floor record.Position, now clock.Time) (record.Position, error) {
 	log := flooredLog{r.store.Log(), r.topics, floor}
 	searched := r.topics.View()
-	next, searchErr := p.Decide(log, now, clocksAgree)
+	next, searchErr := p.DecideAt(log, now)
 	if next <= floor || !p.IsByAge(next) {
 		return next, searchErr
 	}
-	err := retention.CheckFloor(r.topics, entry.Floor{Age: p.Age, Position: next}, now)
+	err := retention.CheckFloor(r.topics, entry.Floor{Age: p.Age, Position: next}, now.WithoutGap(p.Age))
 	if err == nil {
 		return next, searchErr
 	}
 	p.Reset()
-	bySize, _ := p.Decide(log, now, false) // only the age can fail
+	bySize, _ := p.Decide(log, now.Now, false) // only the age can fail
 	if r.topics.View() != searched {
 		return bySize, nil // the records have moved meanwhile, so the next round searches again
 	}

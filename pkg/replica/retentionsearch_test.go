@@ -74,6 +74,7 @@ func TestACorrectedClockDiscardsTheSearchesOfRetention(t *testing.T) {
 	var skew atomic.Int64
 	withSizes(t, 1, func(c *replica.Config) {
 		packsOnRequest(c)
+		c.TrustClock = true
 		c.Clock = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }
 	}, func(t *testing.T, c sizedCluster) {
 		aged := record.TopicConfig{RetainAge: time.Hour}

@@ -177,7 +177,7 @@ func (o *oracle) checkFloors(m *machine.Machine) {
 }
 
 // checkLimits checks that the leader's retention has just deleted only records beyond a topic's own limits; mu is held. It
-// needs clocks without skew.
+// goes by the true time, whatever the nodes' clocks do, so it needs timestamps without skew.
 func (o *oracle) checkLimits() {
 	for _, t := range o.model.topics {
 		if !t.config.HasOwnRetention() || t.config.KeepUnfinished || t.lowest == 0 || t.records[t.lowest-1].hiddenBy != simEntry(o.applied) {

@@ -97,7 +97,7 @@ func (p *simProxy) resetProducer() {
 func (p *simProxy) addBatch(n *simNode) {
 	count := uint64(1 + p.rng.IntN(3))
 	b := openBatch{since: p.w.o.nextAcked()}
-	b.batch = Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: time.Now().Add(n.host.skew).UnixNano()}
+	b.batch = Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: n.stamp()}
 	b.batch.Principal = []string{"busy", "busy", "busy", "busy", "steady", "steady", "quiet"}[p.rng.IntN(7)]
 	again, known := p.keyed.pick(p.rng)
 	switch k := p.rng.IntN(12); {

@@ -38,6 +38,7 @@ func (w *world) playPacks() {
 	w.startClients(1)
 	w.spawn(w.injectNetworkFaults)
 	w.spawn(w.injectPackFaults)
+	w.spawn(w.injectClockFaults)
 	w.spawn(w.changeMembers)
 	if w.opt.formats() == switchesToFormat3 {
 		if w.opt.seed%3 == 2 {

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/bucket/buckettest"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -70,7 +69,8 @@ type simHost struct {
 	id      string
 	created time.Time
 	rng     *rand.Rand
-	skew    time.Duration // the skew of its clock
+	skew    time.Duration // of its batches' timestamps, as under a leader without the guarded time
+	wrongBy atomic.Int64  // how far its clock is ahead
 
 	segment, cache     int64
 	checkpoint         uint64
@@ -194,6 +194,7 @@ func (h *simHost) start() {
 		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache, ZeroAheadBytes: h.segment / 2,
 		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, AnnounceInterval: 3 * time.Second,
 		TopicLimits: h.limits, FirstFormat: w.opt.firstFormat(), FlushAge: h.flushAge, Reserve: simReserve, Bucket: w.bucketOf(n),
+		Clock: h.wall, ClockOf: w.clockOf,
 		Dial:      func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
 		ReadIndex: func(ctx context.Context, id string) (record.Position, error) { return w.net.readIndex(ctx, n, id) },
 	})
@@ -216,7 +217,6 @@ func (h *simHost) start() {
 	w.net.mu.Lock()
 	w.net.accept[h.id] = n
 	w.net.mu.Unlock()
-	w.reaped.Go(n.readClocks)
 	if w.opt.reachesFormat3() {
 		w.reaped.Go(n.watchStorage)
 	}
@@ -229,17 +229,6 @@ func (h *simHost) start() {
 		h.die(n, n.disk.mem.Kill) // unless it was killed, the process has exited
 		_ = r.Close()             // on a disk that is gone
 	}()
-}
-
-// readClocks tells the node that all clocks agree, until it ends. Retention by age would pause otherwise.
-func (n *simNode) readClocks() {
-	for !wait.IsClosed(n.ended) {
-		now := time.Now()
-		for _, h := range n.host.w.all() {
-			n.r.clocks.Note(h.id, now, now, now)
-		}
-		wait.SleepUnless(2*time.Second, n.ended)
-	}
 }
 
 // die ends an incarnation of a node, unless it has already ended. The callback returns the disk contents that survive.

@@ -124,7 +124,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 			return err
 		}
 	}
-	c.Time = r.stamps.Correct(r.cfg.Clock().UnixNano()) // the machine compares it with the stamps of batches
+	c.Time = r.stamp() // the machine compares it with the stamps of batches
 	commit := e.control
 	if c.Op == entry.Update {
 		commit = e.controlAges

@@ -29,6 +29,7 @@ func (r *Replica) publish(v View) {
 	if old != nil && old.equal(&v) {
 		return
 	}
+	r.clock.SetCluster(votersOf(v.Peers), v.IsLeader) // first, so that a new leader's calls wait for readings
 	if v.IsLeader && !v.Draining {
 		r.consumers.Lead(v.Term)
 	} else {

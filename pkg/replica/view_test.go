@@ -2,11 +2,13 @@ package replica
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
@@ -16,6 +18,7 @@ import (
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewChanged: make(chan struct{}), consumers: dispatch.New(nil, nil)}
+	r.clock = clock.New(clock.Config{Wall: time.Now})
 	for i, step := range []struct {
 		leader string
 		want   float64

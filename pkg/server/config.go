@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/limits/throttle"
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/settings/defaults"
@@ -127,9 +128,10 @@ type Config struct {
 	// Zero: derived from the process's limit on file descriptors.
 	Connections netlimit.Budget
 
-	// Clock stamps records. Lags are measured against it, and Stats reports it. It may jump, and it may
-	// differ between nodes. Nil: the system's clock.
+	// Clock is the node's wall clock, which Stats reports. It may jump. Nil: the system's.
 	Clock func() time.Time
+	// Guarded stamps records and schedules jobs, and lags are measured against it. Nil: Clock is believed.
+	Guarded clock.Source
 
 	// Tracing traces calls and batches. Nil: nothing is traced.
 	Tracing    *telemetry.Tracing
@@ -152,6 +154,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now
+	}
+	if c.Guarded == nil {
+		c.Guarded = clock.Unguarded(c.Clock)
 	}
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -25,19 +26,20 @@ import (
 // routes creates the services, and returns the handler of each RPC.
 func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, errs call.Errors, draining <-chan struct{}) handlers {
 	rep, catalog := cfg.Replica, cfg.Replica.Topics()
+	now := func() time.Time { return cfg.Guarded.Read().Now }
 	writes := &produce.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		MaxRecordBytes: cfg.MaxRecordBytes, Retention: cfg.Retention, Clock: cfg.Clock, Tracer: cfg.Tracing.Tracer(),
+		MaxRecordBytes: cfg.MaxRecordBytes, Retention: cfg.Retention, Clock: cfg.Guarded, Tracer: cfg.Tracing.Tracer(),
 	}
 	reads := &read.Service{NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams}
 	consuming := &consumers.Service{
 		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		Clock: cfg.Clock, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
+		Clock: now, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
 	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic}
 	backups := &backup.Service{Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
-		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: cfg.Clock, Logger: cfg.Logger,
+		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
 	}
 	state := &cluster.Status{
 		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,

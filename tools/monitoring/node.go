@@ -33,6 +33,8 @@ func Node() Dashboard {
 				`sum(logd_replica_disk_low{@})`, "green", 1, "orange"),
 			stat("Retention paused", "none", "1 while retention by age is paused because clocks disagree.",
 				`max(logd_replica_retention_paused{@})`, "green", 1, "orange"),
+			stat("Largest clock error", "s", "How far a node's clock is from the majority's; 0 within a minute.",
+				`max(abs(logd_replica_clock_skew_seconds{@}))`, "green", 1, "orange"),
 			stat("Reloads that failed", "none", "Nodes that could not reload their configuration or acl.",
 				`count(logd_config_last_reload_successful{@}) - sum(logd_config_last_reload_successful{@}) + sum(logd_acl_reload_failing{@})`, "green", 1, "orange"),
 		}},

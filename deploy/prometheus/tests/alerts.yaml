@@ -427,6 +427,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdRetentionPaused"}', value: 1}
 
+  - name: LogdClockWrong
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_clock_skew_seconds{cluster="c",job="logd",instance="n1"}', values: '0x5 -3600x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdClockWrong"}', value: 1}
+
   - name: LogdRetentionRefused
     interval: 1m
     input_series:

@@ -9,6 +9,7 @@
 //	raft/unfinished  a rebuild, an import or a restore that has not finished
 //	raft/diverged    the node's state was wrong, or its cluster lost records: it must not start
 //	raft/scrubbed    progress of the search for damage (the scrub)
+//	raft/clock       the last time of the node's clock, and its gaps
 //
 // Every change is atomic and durable when the call returns. Not promised to importers outside this
 // repository.

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -58,6 +59,9 @@ type Caller struct {
 // Dispatcher serves the consumers of one node. All methods may be called concurrently. They refuse a call with a
 // *record.InvalidError, a *RefusedError or a *LimitError, or return an error of Raft or of the catalog.
 type Dispatcher struct {
+	// Clock is the time of jobs, by default the system's. Set it before the first call.
+	Clock clock.Source
+
 	raft    Raft
 	topics  *catalog.Catalog
 	current atomic.Pointer[term] // nil while the node does not lead
@@ -67,7 +71,7 @@ type Dispatcher struct {
 
 // New returns a Dispatcher that does not lead.
 func New(raft Raft, topics *catalog.Catalog) *Dispatcher {
-	return &Dispatcher{raft: raft, topics: topics}
+	return &Dispatcher{Clock: clock.Unguarded(time.Now), raft: raft, topics: topics}
 }
 
 // term is a leader's in-memory state for one Raft term.

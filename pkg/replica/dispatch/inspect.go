@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/record"
@@ -60,7 +59,7 @@ func (d *Dispatcher) tableOf(c *machine.Consumer) *jobs.Table {
 
 // Counts returns a queue's jobs by the states that users see: every fresh or due job is Ready. lag is catalog.Lag.Records.
 func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
-	table, now := d.tableOf(c), record.Millis(time.Now().UnixMilli())
+	table, now := d.tableOf(c), d.millis()
 	n := table.Summary().Counts
 	n[jobs.Fresh], n[jobs.Scheduled], n[jobs.Delayed] = 0, table.Waiting(jobs.Scheduled, now), table.Waiting(jobs.Delayed, now)
 	if !c.ByKey {
@@ -108,7 +107,7 @@ func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*ins
 	if err != nil || view.Consumer == nil {
 		return nil, cmp.Or(err, refusal(name, machine.NoConsumer))
 	}
-	return &inspection{t: t, ConsumerView: view, table: d.tableOf(view.Consumer).Clone(), now: record.Millis(time.Now().UnixMilli())}, nil
+	return &inspection{t: t, ConsumerView: view, table: d.tableOf(view.Consumer).Clone(), now: record.Millis(d.Clock.Await().Now.UnixMilli())}, nil
 }
 
 // stateOf returns the state that users see, as far as the row tells it.
@@ -145,7 +144,7 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 	case j.State == jobs.Leased:
 		in.t.peek(in.Consumer, func(r *round) {
 			if current := r.table.Get(offset); current.State == jobs.Leased && r.pending[offset] == 0 {
-				j.Time = record.DueAt(r.leaseOf(&current).until)
+				j.Time = r.dueAt(r.leaseOf(&current).until)
 			}
 		})
 	case gone || rec.isNoJob():

@@ -116,7 +116,7 @@ func (r *round) dueIn(d time.Duration) record.Millis {
 	if d == 0 {
 		return 0
 	}
-	return record.DueAt(r.now.Add(d))
+	return record.DueAt(r.guarded.Now.Add(d))
 }
 
 // needsIsolation reports whether a job may be crashing its workers, so that no process should have two such jobs. Then a good

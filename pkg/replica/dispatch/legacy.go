@@ -111,7 +111,7 @@ func (r *round) followLegacy() {
 					m = record.Mark{Offset: offset, Attempt: j.Attempt(), Due: o.Due}
 				}
 				m.Action = record.Retry
-			case endsWait && j.State == jobs.Delayed && j.Lease == 0 && int64(o.Due) <= r.now.Unix():
+			case endsWait && j.State == jobs.Delayed && j.Lease == 0 && int64(o.Due) <= r.guarded.Now.Unix():
 				m = r.mark(record.Redrive, offset)
 			default:
 				continue
@@ -172,7 +172,7 @@ func (r *round) formerLeasesEnd() record.Millis {
 	if r.Consumer.Term >= r.t.number {
 		return 0
 	}
-	return max(record.DueAt(r.t.began.Add(r.Consumer.Lease)), record.DueAt(time.Unix(0, r.Consumer.LeasedUntil)))
+	return max(r.dueAt(r.t.began.Add(r.Consumer.Lease)), record.DueAt(time.Unix(0, r.Consumer.LeasedUntil)))
 }
 
 // dropDefaults removes the settings of format 3 from a change if they have their defaults. So a program that sends a queue's

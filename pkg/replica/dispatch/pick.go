@@ -159,7 +159,7 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 		case len(due) == limit || suspects == maxSuspects:
 			return due
 		case j.State != jobs.Ready && j.Time > p.millis():
-			if p.scheduleRescan(j.Time.Time()); j.State != jobs.Blocked { // those come by offset
+			if p.scheduleRescan(p.monotonic(j.Time)); j.State != jobs.Blocked { // those come by offset
 				return due
 			}
 		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog

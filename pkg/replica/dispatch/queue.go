@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -82,7 +83,8 @@ type round struct {
 	q *queue
 	*epochState
 	catalog.ConsumerView
-	now time.Time
+	guarded clock.Time
+	now     time.Time // monotonic
 
 	marks       []record.Mark
 	applied     Proposal
@@ -93,6 +95,7 @@ type round struct {
 // propose runs a function with the queue locked and up to date, and proposes the marks that it adds. Unless it returns an
 // error, the caller must await a round that has marks. The epoch may have a record check, or precede a rewind.
 func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*round, error) {
+	t.Clock.Await() // a new leader's own clock may be wrong
 	q := t.queue(name)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -107,7 +110,7 @@ func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*
 	if q.state == nil || q.state.epoch != view.Consumer.Epoch {
 		q.state = t.newEpochState(&view)
 	}
-	r := &round{t: t, q: q, epochState: q.state, ConsumerView: view, now: time.Now()}
+	r := &round{t: t, q: q, epochState: q.state, ConsumerView: view, guarded: t.Clock.Read(), now: time.Now()}
 	if r.legacy != nil {
 		r.followLegacy()
 	}
@@ -128,8 +131,6 @@ func (t *term) commit(ctx context.Context, name record.Consumer, epoch uint64, f
 func (r *round) mark(a record.Action, offset record.Offset) record.Mark {
 	return record.Mark{Consumer: r.Consumer.Consumer, Epoch: r.epoch, Offset: offset, Action: a}
 }
-
-func (r *round) millis() record.Millis { return record.Millis(r.now.UnixMilli()) }
 
 func (r *round) rules() *jobs.Rules {
 	if r.legacy != nil {

@@ -119,7 +119,7 @@ func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds in
 	if c.Jobs == nil || c.BacklogEnd == 0 {
 		return rounds
 	}
-	if topic, _ := t.topics.Find(c.Topic); topic.LastDue.Time().Before(time.Now()) {
+	if topic, _ := t.topics.Find(c.Topic); topic.LastDue < t.millis() {
 		return rounds
 	}
 	for ; rounds > 0; rounds-- {
@@ -177,9 +177,13 @@ const maxForgotten = 65536
 
 // expiredBelow returns the offset of a letter below which the dead jobs are older than dead_age, or 0 if none is.
 func (r *round) expiredBelow() (letter record.Offset) {
-	cutoff := record.DueAt(r.now.Add(-r.Consumer.Effective().DeadAge))
+	cutoff := record.DueAt(r.guarded.Cutoff(r.Consumer.Effective().DeadAge))
+	future := record.DueAt(r.guarded.Future())
 	count := 0
 	for j := range r.table.Oldest(jobs.Dead) {
+		if j.Time > future && !r.guarded.IsInDoubt {
+			continue // its time is from a wrong clock, so it expires with the next dead job
+		}
 		if count == maxForgotten || j.Time >= cutoff {
 			break
 		}

@@ -2,7 +2,6 @@ package packer
 
 import (
 	"slices"
-	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -14,7 +13,7 @@ func (p *Packer) hasAgedTombstones(t *catalog.Topic, outdated map[string]record.
 	if _, isOutdated := outdated[t.Name]; isOutdated {
 		return false // a topic block may have a longer tombstone_age
 	}
-	return t.Keys.Aging > 0 && p.Clock().Sub(time.Unix(0, t.Keys.AgingSince)) >= t.Config.EffectiveTombstoneAge()
+	return t.Keys.Aging > 0 && t.Keys.AgingSince <= p.Guarded.Read().Cutoff(t.Config.EffectiveTombstoneAge()).UnixNano()
 }
 
 // maxHorizon returns the offset below which the current settings of t let its tombstones go.

@@ -98,7 +98,8 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 // planPass returns how far to compact t, if that is due.
 func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string]record.TopicConfig, disk Disk) (p passTopic, isDue bool) {
 	k, age := &t.Keys, t.Config.EffectiveTombstoneAge()
-	since := func(unixNano int64) time.Duration { return l.Clock().Sub(time.Unix(0, unixNano)) }
+	now := l.Guarded.Read().Stamp // as in endPass, or a pass could find its own time in the future
+	since := func(unixNano int64) time.Duration { return now.Sub(time.Unix(0, unixNano)) }
 	p = passTopic{id: t.ID, mode: t.Config.Keys, horizon: k.Horizon}
 	isAged := l.hasAgedTombstones(t, outdated)
 	if isAged {
@@ -276,7 +277,7 @@ func (w *keyWork) forgetPass() {
 // endPass returns the swap that raises the clean offsets. The sizes leave out what was packed during the pass, or each pass would
 // wait longer than the last.
 func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
-	sizes, now := l.packs.Measure(v.Runs.Between(0, l.keys.pass.to), l.rules()).Topics, l.Clock().UnixNano()
+	sizes, now := l.packs.Measure(v.Runs.Between(0, l.keys.pass.to), l.rules()).Topics, l.Guarded.Await().Stamp.UnixNano()
 	for due, t := range l.passTopics {
 		if due.skipsTo > 0 {
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -79,8 +80,9 @@ type Config struct {
 	Catalog      *catalog.Catalog
 	Log          *commitlog.Log
 	SegmentBytes int64
-	FlushAge     time.Duration // how long records may stay unpacked while there are few
-	Clock        func() time.Time
+	FlushAge     time.Duration    // how long records may stay unpacked while there are few
+	Clock        func() time.Time // for reports and estimates
+	Guarded      clock.Source     // for the age of tombstones
 	// Outdated returns the topics for which declared settings would keep more, with their current settings (I18).
 	Outdated func() map[string]record.TopicConfig
 	Logger   hclog.Logger

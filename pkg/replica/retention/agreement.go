@@ -12,6 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
+// maxReadingAge is how old a report of another node's settings may be.
+const maxReadingAge = 10 * time.Second
+
 // Settings are the parts of one node's configuration that delete records. They are immutable.
 type Settings struct {
 	Limits

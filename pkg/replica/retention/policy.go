@@ -5,14 +5,12 @@ package retention
 import (
 	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
-	// clockTolerance is how far the clocks of voters may differ from the leader's, and how far in the future
-	// a valid timestamp may lie.
-	clockTolerance = time.Minute
 	// The age limit advances the lowest position at most once per Age/ageSteps, because each advance costs an entry in
 	// the log. That interval is clamped to [minAgeStep, maxAgeStep].
 	ageSteps   = 100
@@ -49,9 +47,13 @@ type Policy struct {
 	lastAgeStep time.Time // when age last moved the lowest position
 }
 
-// Decide returns the lowest position to keep, which is log.Lowest() if no record may be deleted. trustClock says
-// whether the given time can be trusted. If it cannot, no record expires by age. An error affects only the age limit.
+// Decide is DecideAt for a clock without gaps. Unless trustClock is set, no record expires by age.
 func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.Position, err error) {
+	return p.DecideAt(log, clock.Time{Now: now, IsInDoubt: !trustClock})
+}
+
+// DecideAt returns the lowest position to keep, which is log.Lowest() if no record may be deleted. An error affects only the age limit.
+func (p *Policy) DecideAt(log Log, now clock.Time) (lowest record.Position, err error) {
 	lowest = record.Position(log.Lowest())
 	if p.Bytes > 0 {
 		lowest = max(lowest, record.Position(log.OffsetWithin(p.Bytes)))
@@ -59,20 +61,20 @@ func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.
 	if p.Age <= 0 {
 		return lowest, nil
 	}
-	if !trustClock {
+	if now.IsInDoubt {
 		p.expiry = commitlog.Expiry{} // the expiry was computed with a clock that is now in doubt
 		return lowest, nil
 	}
-	cutoff := now.Add(-p.Age).UnixNano()
+	cutoff := now.Cutoff(p.Age).UnixNano()
 	if cutoff < p.cutoff {
 		p.expiry = commitlog.Expiry{} // the clock was set back, so the records that seemed old may be young
 	}
 	p.cutoff = cutoff
-	p.expiry, err = log.Expired(cutoff, now.Add(clockTolerance).UnixNano(), p.expiry)
+	p.expiry, err = log.Expired(cutoff, now.Future().UnixNano(), p.expiry)
 	step := min(max(p.Age/ageSteps, minAgeStep), maxAgeStep)
-	since := now.Sub(p.lastAgeStep)
+	since := now.Now.Sub(p.lastAgeStep)
 	if below := record.Position(p.expiry.Below); below > lowest && (since >= step || since < 0) {
-		lowest, p.lastAgeStep = below, now
+		lowest, p.lastAgeStep = below, now.Now
 	}
 	return lowest, err
 }

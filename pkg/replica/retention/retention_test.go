@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -137,59 +136,6 @@ func TestPolicyWhenTheClockJumps(t *testing.T) {
 	require.Equal(t, uint64(40), decide(80*time.Second, true), "records with future timestamps stay while the next records do")
 	require.Equal(t, uint64(70), decide(100*time.Second, true), "records with future timestamps expire with the next records")
 	require.Zero(t, decide(365*24*time.Hour, false), "no record expires when the clock is ahead again")
-}
-
-func TestClocksAgree(t *testing.T) {
-	const self, b, c, d = "a.00000001", "b.00000002", "c.00000003", "d.00000004"
-	three := []string{self, b, c}
-	type answer struct {
-		ahead, took, ago time.Duration
-	}
-	for name, tc := range map[string]struct {
-		peers   []string
-		answers map[string]answer
-		want    bool
-	}{
-		"alone":                            {[]string{self}, nil, true},
-		"not a voter, and no voters":       {nil, nil, false},
-		"no peer has reported":             {three, nil, false},
-		"one of two agrees":                {three, map[string]answer{b: {ahead: 2 * time.Second}}, true},
-		"a second behind":                  {three, map[string]answer{b: {ahead: -time.Second}}, true},
-		"both are off":                     {three, map[string]answer{b: {ahead: 2 * time.Minute}, c: {ahead: -2 * time.Minute}}, false},
-		"one is off":                       {three, map[string]answer{b: {ahead: 24 * time.Hour}, c: {}}, true},
-		"a non-voter does not count":       {three, map[string]answer{d: {}}, false},
-		"within a minute":                  {three, map[string]answer{b: {ahead: 59 * time.Second}}, true},
-		"perhaps not within a minute":      {three, map[string]answer{b: {ahead: 61 * time.Second, took: 3 * time.Second}}, false},
-		"an answer took long":              {three, map[string]answer{b: {took: 30 * time.Second}}, true},
-		"an answer took over a minute":     {three, map[string]answer{b: {took: 61 * time.Second}}, false},
-		"a stale reading":                  {three, map[string]answer{b: {ago: 11 * time.Second}}, false},
-		"a reading that is almost stale":   {three, map[string]answer{b: {ago: 9 * time.Second}}, true},
-		"one of four voters is not enough": {append([]string{d}, three...), map[string]answer{b: {}}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			testutil.Bubble(t, func(t *testing.T) {
-				r := new(Clocks)
-				for id, s := range tc.answers {
-					sent := time.Now()
-					clock := sent.Add(s.ahead) // the peer reads its clock when the request arrives
-					time.Sleep(s.took)
-					r.Note(id, clock, sent, time.Now())
-					time.Sleep(s.ago)
-				}
-				require.Equal(t, tc.want, r.IsInAgreement(self, tc.peers, time.Now()))
-			})
-		})
-	}
-	// Our own clock jumps after the others were asked.
-	testutil.Bubble(t, func(t *testing.T) {
-		r := new(Clocks)
-		r.Note(b, time.Now(), time.Now(), time.Now())
-		time.Sleep(5 * time.Second)
-		require.True(t, r.IsInAgreement(self, three, time.Now()))
-		require.False(t, r.IsInAgreement(self, three, time.Now().Add(time.Hour)))
-		require.False(t, r.IsInAgreement(self, three, time.Now().Add(-time.Hour)))
-		require.Equal(t, []string{b + ": -1h0m0s", c + ": unknown"}, r.Differences(self, three, time.Now().Add(time.Hour)))
-	})
 }
 
 func TestPaceOfSweeping(t *testing.T) {

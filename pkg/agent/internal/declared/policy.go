@@ -31,6 +31,7 @@ type Replica interface {
 	Loss(to replica.Retain) (replica.Loss, error)
 	TopicFloors(ctx context.Context, to replica.Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error)
 	Retain(limits replica.Retain)
+	TrustClock(isTrusted bool)
 	SetTopicLimits(l replica.TopicLimits)
 	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
 	RaiseTopic(ctx context.Context, name string, wanted record.TopicConfig) (isRaised bool, _ error)
@@ -72,6 +73,7 @@ func (p *Policy) Settings() *config.Node { return p.current.Load().node }
 func (p *Policy) Reload(next *config.Node) {
 	p.current.Store(&settings{next, retentionOf(next)}) // first, so that new topic blocks protect their topics from a new retain
 	p.Replica.Retain(Retain(next.Retain))
+	p.Replica.TrustClock(next.Retain.TrustClock) // after Retain, so that an age that this reload raises deletes no more
 	p.Replica.SetTopicLimits(TopicLimits(next))
 	wait.Wake(p.changed)
 }

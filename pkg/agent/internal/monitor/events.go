@@ -24,6 +24,7 @@ type Replica interface {
 	Changes() <-chan struct{}
 	Stats() replica.Stats
 	WaitsFor() string
+	ClockStatus() string
 	Log() *commitlog.Log
 	Topics() *catalog.Catalog
 	TopicLimits() replica.TopicLimits

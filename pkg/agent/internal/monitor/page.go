@@ -74,6 +74,9 @@ func (p *Page) View() *adminpage.View {
 	if repair := p.Replica.WaitsFor(); repair != "" {
 		page.Facts = append(page.Facts, adminpage.Fact{Name: "Repair", Value: repair})
 	}
+	if clock := p.Replica.ClockStatus(); clock != "" {
+		page.Facts = append(page.Facts, adminpage.Fact{Name: "Clock", Value: clock})
+	}
 	leaf, _ := p.TLS.Certificates()
 	page.Facts = append(page.Facts, adminpage.Fact{Name: "Certificate", Value: tlsconf.TimeLeft(leaf.NotAfter, now)})
 	if len(notReady) > 0 {

@@ -38,3 +38,15 @@ func (h *HealthCheck) Fetch(ctx context.Context, id string) (autopilot.Stats, er
 	contact := time.Duration(st.GetLastContactMs()) * time.Millisecond
 	return autopilot.Stats{LastContact: contact, LastIndex: st.GetLastIndex(), LastTerm: st.GetLastTerm(), IsDiskLow: st.GetDiskLow()}, nil
 }
+
+// ClockOf asks a node for the time of its own clock.
+func (c *Client) ClockOf(ctx context.Context, id string) (time.Time, error) {
+	st, err := c.Stats(ctx, id)
+	if err != nil {
+		return time.Time{}, err
+	}
+	if st.GetNodeId() != id || st.GetClockUnixNano() == 0 {
+		return time.Time{}, fmt.Errorf("the response of node %s lacks the clock of %s", st.GetNodeId(), id)
+	}
+	return time.Unix(0, st.GetClockUnixNano()), nil
+}

@@ -29,7 +29,7 @@ func (s *Service) ParseLogRecord(_ call.Caller, in []byte) (write, error) {
 
 // legacyRecord returns the write of a single record.
 func (s *Service) legacyRecord(rec []byte) (write, error) {
-	now := s.Clock().UnixNano()
+	now := s.Clock.Await().Stamp.UnixNano()
 	stored, err := record.Store(rec, s.MaxRecordBytes, now)
 	if err != nil {
 		return write{}, recorderr.Refusal("record", err)
@@ -43,7 +43,7 @@ func (s *Service) legacyAppend(by call.Caller, r *record.AppendRequest) (write, 
 	if _, err := by.Permit(record.DefaultTopic); err != nil {
 		return write{}, err
 	}
-	now := s.Clock().UnixNano()
+	now := s.Clock.Await().Stamp.UnixNano()
 	records, err := record.StoreBatch(r.Records, r.Count, s.MaxRecordBytes, now)
 	if err != nil {
 		return write{}, recorderr.Refusal("", err)

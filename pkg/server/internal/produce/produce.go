@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -42,14 +42,14 @@ type Service struct {
 	Errors         call.Errors
 	MaxRecordBytes int
 	Retention      func() *nodev1.Retention // the cluster's; it may return nil
-	Clock          func() time.Time
+	Clock          clock.Source
 	Tracer         trace.Tracer // nil: nothing is traced
 }
 
 // prepareParts checks each group of parts, and returns them as one write. It modifies the parts in place: it converts
 // their records to the stored form, or marks them as refused.
 func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
-	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.Clock().UnixNano()}}
+	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.Clock.Await().Stamp.UnixNano()}}
 	bytesLeft := entry.MaxBatchBytes
 	for at, group := range record.Groups(parts) {
 		if err := s.storeGroup(by, group, w.batch.Timestamp, bytesLeft); err != nil {

@@ -29,7 +29,7 @@ func (s *Service) Schedule(ctx context.Context, req *call.Frame) (*call.Frame, e
 
 // parseSchedule parses a ScheduleRequest. Records that are due already become ordinary jobs, which need no rows.
 func (s *Service) parseSchedule(ctx context.Context, by call.Caller, in []byte) (write, error) {
-	now := time.Now() // the dispatcher's clock
+	now := s.Clock.Await().Now
 	delay, delayErr := record.ParseDelay(in, now)
 	parts, err := record.ParseSchedule(in, s.MaxRecordBytes)
 	if err = cmp.Or(err, delayErr); err != nil {
