@@ -242,6 +242,9 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Retain, n
 	if err != nil {
 		return err
 	}
+	if _, isOutdated := k.e.r.outdatedTopics()[t.Name]; isOutdated && offset > s.floor.Offset {
+		return errOutdatedPlan // a topic block was reloaded during the survey
+	}
 	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to})
 }
 

@@ -138,7 +138,7 @@ func (n packerNode) Propose(ctx context.Context, s *manifest.Swap, confirmed []s
 		return n.commitSwap(ctx, s)
 	}
 	return n.withSettledAges(ctx, func() error {
-		if n.packer.RemovesYoungTombstones(s) { // the state machine compares only the mode of keys
+		if n.packer.RemovesYoungTombstones(s) || n.packer.CompactsDisputed(s) { // the state machine compares only the mode of keys
 			return errOutdatedPlan
 		}
 		return n.commitSwap(ctx, s)

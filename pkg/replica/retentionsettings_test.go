@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"math"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // The tests of I36 raise a setting just before it would delete something. That entry is slow, so the leader plans the
@@ -156,4 +158,45 @@ func TestAReloadWaitsForADeletionInFlight(t *testing.T) {
 		time.Sleep(oldAge)
 		require.Equal(t, floor, c.topic("orders").Floor)
 	})
+}
+
+func TestCompactionWaitsForTheVotersAgreement(t *testing.T) {
+	// The dispute begins at the nth question, so it meets each step of the pass.
+	for n, hasWaited := int64(0), true; hasWaited; n++ {
+		var agreeing atomic.Int64
+		agreeing.Store(math.MaxInt64)
+		newest := record.TopicConfig{Keys: record.KeysNewest}
+		withSizes(t, 1, func(cfg *replica.Config) {
+			packsOnRequest(cfg)
+			cfg.OutdatedTopics = func() map[string]record.TopicConfig {
+				if agreeing.Add(-1) >= 0 {
+					return nil
+				}
+				return map[string]record.TopicConfig{"users": newest}
+			}
+		}, func(t *testing.T, c sizedCluster) {
+			c.create("users", newest)
+			_, err := c.appendGroup(keyedPart("users", "ann", "1", nil), keyedPart("users", "ann", "2", nil))
+			require.NoError(t, err)
+			r := c.leader().r
+			agreeing.Store(n)
+			purge, err := r.Erase(t.Context(), "users", manifest.Erase{})
+			require.NoError(t, err)
+			time.Sleep(oldAge)
+			hasWaited = len(c.leader().storedOffsets("users")) == 2
+			if !hasWaited {
+				require.GreaterOrEqual(t, n, int64(3), "the plan, the task and the proposal each ask")
+				return
+			}
+			reasons, err := r.Unpurged(t.Context(), purge)
+			require.NoError(t, err)
+			require.Contains(t, reasons[nodeID(1)], "give all nodes the same topic blocks")
+
+			agreeing.Store(math.MaxInt64)
+			time.Sleep(oldAge)
+			require.Equal(t, []record.Offset{1}, c.leader().storedOffsets("users"))
+			require.GreaterOrEqual(t, r.Topics().View().Purged, purge)
+		})
+		require.False(t, t.Failed())
+	}
 }

@@ -115,9 +115,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		isWorthIt = extent.Bytes > size+size/4
 	}
 	isTimed := isAged || since(k.PassedAt) < -maxClockLead
-	_, isOutdated := outdated[t.Name]
-	isDisputed := p.mode == record.KeysNewest && isOutdated // a topic block may keep the history
-	if !isForced && (isDisputed || !isTimed && (!isDirty || !isWorthIt)) {
+	isWanted := isForced || isTimed || isDirty && isWorthIt
+	if !isWanted || isDisputed(t, outdated) {
 		return p, false
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
@@ -163,7 +162,7 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 	return t
 }
 
-// passTopics yields the topics of the pass that no new mode or mirror has overtaken, with their current progress.
+// passTopics yields the topics of the pass that no new mode, topic block or mirror has overtaken, with their current progress.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass
 	outdated := l.Outdated()
@@ -172,7 +171,7 @@ func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 		t.Keys = l.Catalog.KeysOf(t.ID)
 		// tombstone_age may have been raised. The horizon then stays low, or endPass would take the remaining tombstones for removed.
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
-		if t.Config.Keys != p.topics[i].mode || t.Keys.Clean > p.topics[i].through {
+		if t.Config.Keys != p.topics[i].mode || t.Keys.Clean > p.topics[i].through || isDisputed(&t, outdated) {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
 		} else if !yield(p.topics[i], &t) {
 			return

@@ -107,7 +107,7 @@ func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
 		case s.Failure != "":
 			reasons[id] = "leads, and cannot write packs: " + s.Failure
 		case v.Purged < purge:
-			reasons[id] = "waits for the rewritten packs"
+			reasons[id] = p.whyPacksAreUnpurged()
 		case s.Last.Compare(v.Last) < 0:
 			reasons[id] = "is catching up with the leader"
 		case len(s.Missing) > 0:

@@ -131,6 +131,9 @@ func (p *Policy) Unapplied() string {
 	if why := p.failure.Load(); why != nil {
 		return *why
 	}
+	if len(p.agreement().Differing) == 0 {
+		return "" // the reports that a new leader awaits are no fault
+	}
 	if kept := p.keptByOthers(); len(kept) > 0 {
 		return fmt.Sprintf("retention is paused for topic %q and all others with the same retention period: other voters have a topic block that keeps more", kept[0].Name)
 	}

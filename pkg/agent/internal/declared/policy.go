@@ -190,10 +190,10 @@ func (p *Policy) OutdatedTopics() map[string]record.TopicConfig {
 }
 
 // keptByOthers returns the non-empty topics whose records this leader must not expire, because the topic blocks of
-// other voters keep more.
+// other voters keep more. A voter that has not reported may have such a block, as in a leader's first second.
 func (p *Policy) keptByOthers() []catalog.Topic {
 	agreement := p.agreement()
-	if len(agreement.Differing) == 0 || agreement.SharesTopics() || !p.Replica.View().IsLeader {
+	if agreement.SharesTopics() || !p.Replica.View().IsLeader {
 		return nil
 	}
 	topics, _ := p.Replica.Topics().List() // a node that restores its state does not lead

@@ -1,0 +1,40 @@
+package packer
+
+import (
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// isDisputed reports whether a topic block may keep the records that a pass over t would remove as replaced. Even a forced
+// pass then waits. outdated is the result of Config.Outdated.
+func isDisputed(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
+	_, isOutdated := outdated[t.Name]
+	return isOutdated && t.Config.Keys == record.KeysNewest
+}
+
+// CompactsDisputed reports whether a swap compacts a topic whose history a topic block may keep. Node.Propose asks while no
+// reload is in flight.
+func (p *Packer) CompactsDisputed(s *manifest.Swap) bool {
+	outdated := p.Outdated()
+	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {
+		t, err := p.Catalog.FindID(c.Topic)
+		return err == nil && isDisputed(&t, outdated)
+	})
+}
+
+// whyPacksAreUnpurged tells the caller of an erasure what the leader's tasks wait for.
+func (p *Packer) whyPacksAreUnpurged() string {
+	outdated := p.Outdated()
+	for name := range outdated {
+		t, err := p.Catalog.Find(name)
+		keys := p.Catalog.KeysOf(t.ID)
+		if err == nil && isDisputed(&t, outdated) && !keys.IsCleanTo(keys.Due) {
+			// The caller may lack the permission to learn the topic's name.
+			return "waits until the voters agree on a topic's compaction; give all nodes the same topic blocks"
+		}
+	}
+	return "waits for the rewritten packs"
+}
