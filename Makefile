@@ -28,11 +28,13 @@ BUF   := PATH="$(TOOLS):$$PATH" buf
 TEST_TIMEOUT ?= 30m
 TEST_FLAGS   ?=
 FUZZTIME     ?= 30s
-# make sim runs for SIM_HOURS virtual hours, for SIM_FOR real seconds, or for the one seed SIM_SEED.
+# make sim runs for SIM_SEEDS seeds, for SIM_HOURS virtual hours, for SIM_FOR real seconds, or for the one seed SIM_SEED.
 SIM_SEED     ?=
+SIM_SEEDS    ?=
 SIM_FROM     ?=
+SIM_TRACES   ?= $(BIN)/sim-traces
 SIM_FOR      ?=
-SIM_HOURS    ?= $(if $(SIM_SEED)$(SIM_FOR),,5)
+SIM_HOURS    ?= $(if $(SIM_SEED)$(SIM_SEEDS)$(SIM_FOR),,5)
 BENCH        ?= .
 BENCH_FLAGS  ?=
 DEV_FLAGS    ?=
@@ -190,9 +192,10 @@ upgrade-older: ## upgrade from the releases of formats 1 and 2, and switch the f
 	LOGD_OLD_BIN=$(BIN)/before-packs LOGD_BEFORE_PACKS_BIN=$(BIN)/before-packs LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics \
 		$(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeLatest' $(TEST_FLAGS) ./test/e2e
 
-sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50, SIM_FOR=seconds, SIM_FROM=, SIM_SEED=)
+sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 SIM_SEEDS=300, SIM_HOURS=50, SIM_FOR=seconds, SIM_SEED=)
 	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica
-	@cd pkg/replica && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
+	@cd pkg/replica && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) SIM_SEEDS=$(SIM_SEEDS) \
+		SIM_TRACES=$(abspath $(SIM_TRACES)) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
 
 crash: ## check every state that a crash can leave (two million) against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)

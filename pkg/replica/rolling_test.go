@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 )
 
@@ -27,7 +26,7 @@ const (
 // slow disk, and so takes seconds to catch up.
 func rollingRestart(t *testing.T) (written, unknown int64) {
 	inBubble(t, func() {
-		w := newWorld(simOptions{seed: 1, log: hclog.NewNullLogger(), configureHost: func(h *simHost) {
+		w := newWorld(simOptions{seed: 1, configureHost: func(h *simHost) {
 			h.segment, h.cache, h.checkpoint, h.syncTime = 1<<20, 1<<20, 4096, 50*time.Microsecond
 			if h.id == simID(2, 1) {
 				h.syncTime = 100 * time.Millisecond

@@ -25,6 +25,7 @@ type oracle struct {
 	begin      time.Time
 	trace      [400]event // a ring buffer of the latest events
 	eventCount int        // events so far
+	file       *traceFile // all events; may be nil
 	found      *violation // the first one
 	stop       chan struct{}
 
@@ -67,7 +68,11 @@ func newOracle(model *simModel) *oracle {
 }
 
 // digest returns a checksum of a state machine's whole state. It is no CRC-32C, which the state's own checksums could cancel.
-func digest(m *machine.Machine) uint32 { return crc32.ChecksumIEEE(m.Encode()) }
+func digest(m *machine.Machine) uint32 {
+	sum := crc32.NewIEEE()
+	_ = m.Snapshot().Write(sum) // a corrupt state ends early, so its checksum differs
+	return sum.Sum32()
+}
 
 // checkRestored checks the state machine that a node starts with.
 func (o *oracle) checkRestored(n *simNode, m *machine.Machine, next uint64) {
@@ -143,7 +148,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 	case l.Type == raft.LogConfiguration:
 		o.checkVoters(n.host.w, raft.DecodeConfiguration(l.Data))
 		o.config = raft.DecodeConfiguration(l.Data)
-		o.logEventLocked(id, "applies a configuration of .. servers at ..", uint64(len(o.config.Servers)), l.Index)
+		o.logEventLocked(id, fmt.Sprintf("applies entry %d: members %v", l.Index, o.config.Servers))
 	case !entry.IsControl(l.Data):
 		o.checkOutcomes(id, l, outcomes, pub)
 	default:
@@ -161,16 +166,20 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		o.violateLocked("offsets", "%s ends at position %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
 	}
 	o.checkFloors(m)
+	o.traceDeletions()
 	o.checkNoPlanRefused(n)
 }
 
 // checkControl gives the model the control entry that m has just applied; mu is held.
 func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
-	switch o.model.control(o.applied, c); {
+	o.traceControl(n, c)
+	o.model.control(o.applied, c)
+	o.traceDeletions()
+	switch {
 	case c.Swap != nil:
 		o.checkSwap(n, c.Swap, m)
 	case c.Consumer != nil, c.Topic != nil, c.Keep != nil, c.Erase != nil:
-		if o.logEventLocked(n.id, "applies: "+c.String(), o.applied); c.Keep != nil && c.Keep.Op == entry.SetFull {
+		if c.Keep != nil && c.Keep.Op == entry.SetFull {
 			o.counts.FullTopics++
 		}
 	case n.host.w.opt.packs:
@@ -183,7 +192,9 @@ func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
 func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcome, pub []commitlog.Applied) {
 	i := 0
 	err := entry.Batches(l.Data, func(h *entry.Batch) {
+		position := o.model.next
 		want := o.model.decide(l.Index, h)
+		o.traceBatch(id, h, position, want)
 		if i < len(outcomes) {
 			o.checkConditions(h.Parts, outcomes[i].Parts, want.Parts)
 		}

@@ -20,10 +20,11 @@ const simBackoff = 200 * time.Millisecond
 // Busy queues keep their promises while leaders come and go.
 func TestQueuesThroughFailovers(t *testing.T) {
 	testutil.Heavy(t)
-	for seed := range uint64(4) {
+	// Queues have other rules in format 2, and the switch converts them.
+	for seed, formats := range map[uint64]simFormats{0: beginsInNewest, 1: beginsInNewest, 2: switchesToNewest, 3: staysInFormat2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: 30 * time.Second, consumers: true, failovers: true})
+			res := simulate(t, simOptions{seed: seed, formats: formats, length: 30 * time.Second, consumers: true, failovers: true})
 			if t.Log(res.counts); res.found != nil {
 				t.Fatal(res.report(seed))
 			}
@@ -36,7 +37,7 @@ func (w *world) playFailovers() {
 	w.startClient(record.Consumer{}, 300*time.Millisecond, (*simClient).feed)
 	w.startClient(record.Consumer{}, 6*time.Second, (*simClient).operate)
 	w.startQueueClients(5, 100*time.Millisecond)
-	if w.opt.formats() == switchesToFormat3 {
+	if w.opt.formats == switchesToNewest {
 		w.spawn(w.upgrade)
 	}
 	w.spawn(w.erase)
@@ -45,14 +46,13 @@ func (w *world) playFailovers() {
 	}
 	w.spawn(func(rng *rand.Rand) {
 		for w.pause(time.Duration(rng.IntN(6000)) * time.Millisecond) {
-			w.net.mu.Lock()
-			w.net.delay = time.Millisecond << rng.IntN(6) // slow commits let rounds overlap
-			w.net.mu.Unlock()
+			w.degradeLinks(time.Millisecond<<rng.IntN(6), 0) // slow commits let rounds overlap
 			if n := w.leader(); n != nil && rng.IntN(3) == 0 {
 				n.host.losePower(rng.Uint64())
 				n.host.start()
 			} else if n != nil {
 				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+				w.o.logEvent(n.id, "hands leadership over")
 				_ = n.r.Transfer(ctx, "")
 				cancel()
 			}
@@ -91,7 +91,7 @@ func (c *simClient) retainJobs(ctx context.Context, n *simNode) {
 // operateJobs makes a random call that needs format 3. At times that call is what switches the cluster.
 func (c *simClient) operateJobs(ctx context.Context, n *simNode) {
 	view, _ := n.r.Topics().Consumer(c.consumer)
-	if view.Consumer == nil || view.Consumer.Jobs == nil && (c.opt.formats() != switchesToFormat3 || !c.oneIn(8)) {
+	if view.Consumer == nil || view.Consumer.Jobs == nil && (c.opt.formats != switchesToNewest || !c.oneIn(8)) {
 		return
 	}
 	d, offset := n.r.Consumers(), max(view.Consumer.FirstOpen()+record.Offset(c.rng.IntN(8)), 3)-3

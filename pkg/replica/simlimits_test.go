@@ -15,34 +15,36 @@ import (
 type simFormats uint64
 
 const (
-	staysInFormat1 simFormats = iota
-	beginsInFormat3
-	switchesToFormat3 // from format 1 or 2
+	beginsInNewest   simFormats = iota
+	switchesToNewest            // from format 1 or 2
+	staysInFormat1
 	staysInFormat2
 )
 
-func (o simOptions) formats() simFormats {
-	if o.packs {
-		return []simFormats{beginsInFormat3, switchesToFormat3, switchesToFormat3}[o.seed%3]
+func (f simFormats) String() string {
+	return [...]string{"begins in the newest format", "switches to the newest format", "stays in format 1", "stays in format 2"}[f]
+}
+
+// formatsOf lets two seeds in seventeen begin in an older format. No other choice by seed shares that modulus.
+func formatsOf(seed uint64) simFormats {
+	if seed%17 == 2 || seed%17 == 10 {
+		return switchesToNewest
 	}
-	if f := simFormats(o.seed % 4); f != staysInFormat1 || !o.failovers {
-		return f
-	}
-	return switchesToFormat3 // format 1 has no queues
+	return beginsInNewest
 }
 
 func (o simOptions) reachesFormat3() bool {
-	return o.formats() == beginsInFormat3 || o.formats() == switchesToFormat3
+	return o.formats == beginsInNewest || o.formats == switchesToNewest
 }
 
 func (o simOptions) firstFormat() int {
-	if o.formats() == beginsInFormat3 {
-		return entry.FormatTables
+	if o.formats == beginsInNewest {
+		return Format
 	}
 	return entry.FormatLog
 }
 
-// upgrade switches to format 3 in mid-run.
+// upgrade switches to the newest format in mid-run.
 func (w *world) upgrade(rng *rand.Rand) {
 	for pause := w.opt.length / 2; w.pause(time.Duration(rng.Int64N(int64(pause)))); pause = 4 * time.Second {
 		if n := w.leader(); n != nil {

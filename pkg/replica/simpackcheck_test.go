@@ -142,7 +142,7 @@ func (o *oracle) checkSwap(n *simNode, s *manifest.Swap, m *machine.Machine) {
 	if m.Manifest().Last == o.packs.Last {
 		return
 	}
-	o.logEventLocked(n.id, "applies: "+s.String(), o.applied, s.Last.Term, s.Last.Counter)
+	o.logEventLocked(n.id, "accepts the swap, with the files up to ..-..", s.Last.Term, s.Last.Counter)
 	for i := range s.Compacted {
 		o.followCompaction(&s.Compacted[i])
 	}

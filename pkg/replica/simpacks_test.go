@@ -21,10 +21,10 @@ import (
 // Records stay readable while they move between files, in clusters that begin in each format.
 func TestPacksThroughFaults(t *testing.T) {
 	testutil.Heavy(t)
-	for seed := range uint64(3) {
+	for seed, formats := range map[uint64]simFormats{0: beginsInNewest, 1: switchesToNewest, 2: switchesToNewest} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2})
+			res := simulate(t, simOptions{seed: seed, formats: formats, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2})
 			if t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts); res.found != nil {
 				t.Fatal(res.report(seed))
 			}
@@ -40,7 +40,7 @@ func (w *world) playPacks() {
 	w.spawn(w.injectPackFaults)
 	w.spawn(w.injectClockFaults)
 	w.spawn(w.changeMembers)
-	if w.opt.formats() == switchesToFormat3 {
+	if w.opt.formats == switchesToNewest {
 		if w.opt.seed%3 == 2 {
 			w.insist(func(r *Replica, ctx context.Context) error { return r.CreateTopic(ctx, "a", record.TopicConfig{}, 0) })
 		}
@@ -157,10 +157,12 @@ func (w *world) fillDisk(rng *rand.Rand, n *simNode) {
 	if n.disk.low.Store(true); rng.IntN(2) == 0 {
 		n.faulty.Store(true)
 		n.disk.full.Store(true)
+		w.o.logEvent(n.id, "has a full disk")
 	}
 	w.pause(time.Duration(rng.IntN(4000)) * time.Millisecond)
 	n.disk.low.Store(false)
 	n.disk.full.Store(false)
+	w.o.logEvent(n.id, "has free space again")
 }
 
 // interruptTask fails one of the next changes to the packs of n. At that moment, the victims may lose power or be killed.
@@ -168,6 +170,7 @@ func (w *world) interruptTask(rng *rand.Rand, n *simNode, victims []*simNode) {
 	seed, hasHit := rng.Uint64(), make(chan struct{})
 	n.disk.arm(simPackDir, 1+rng.IntN(20), func() {
 		defer close(hasHit)
+		w.o.logEvent(n.id, "fails a change to its packs")
 		w.o.count(func(c *counts) { c.Interrupted++ })
 		for i, v := range victims {
 			if seed%4 == 1 {

@@ -59,6 +59,7 @@ func (w *world) injectRollbacks(rng *rand.Rand) {
 			for _, h := range hosts {
 				links = append(links, [2]string{lagging, h.id}, [2]string{h.id, lagging})
 			}
+			w.o.logEvent(lagging, "is cut off")
 			w.net.hold(links...)
 			if !w.pause(ms(100, 3000)) {
 				return
@@ -66,7 +67,7 @@ func (w *world) injectRollbacks(rng *rand.Rand) {
 		}
 		intact := w.mostCompleteHost()
 		if intact == nil {
-			w.net.release()
+			w.restoreLinks()
 			continue
 		}
 		stopsAll := rng.IntN(2) == 0  // every process ends, even on nodes without a rollback
@@ -96,7 +97,7 @@ func (w *world) injectRollbacks(rng *rand.Rand) {
 				restored = append(restored, h)
 			}
 		}
-		w.net.release()
+		w.restoreLinks()
 		if stopsAll && len(restored) == 1 && part == "data/" {
 			ended = slices.DeleteFunc(ended, func(h *simHost) bool { return h == intact })
 			if !w.startWithoutIntact(rng, ended, restored[0]) {
@@ -154,6 +155,7 @@ func (w *world) startWithoutIntact(rng *rand.Rand, hosts []*simHost, restored *s
 	if _, err := n.r.ForceVote(context.Background()); err != nil {
 		return true // the other nodes have elected a leader
 	}
+	w.o.logEvent(n.id, "is forced to vote")
 	w.o.count(func(c *counts) { c.Forced++ })
 	// Replayed heartbeats make the dead leader look alive, and so can delay an election for any time.
 	w.holdsReplays.Store(true)
@@ -293,10 +295,10 @@ func TestRollbacks(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute, rollbacks: true, consumers: seed < 3})
+			res := simulate(t, simOptions{seed: seed, formats: formatsOf(seed), length: time.Minute, rollbacks: true, consumers: seed < 3})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
-			require.Positive(t, res.counts.Rollbacks)
 			res.require(t, seed)
+			require.Positive(t, res.counts.Rollbacks)
 		})
 	}
 }

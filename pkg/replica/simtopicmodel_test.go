@@ -20,6 +20,7 @@ type simTopic struct {
 	config  record.TopicConfig
 	records []simRecord // by offset
 	lowest  int         // retention has dropped the records below this offset
+	traced  int         // the value of lowest that the trace has
 	deleted *int64      // the time of deletion; nil while the topic exists
 
 	pinned []record.Offset // the records below lowest that stay for queues

@@ -26,10 +26,10 @@ func (w *world) startTopicClients() {
 		w.spawn(w.administerKeys)
 		w.spawn(w.damageKeyFiles)
 	}
-	if w.opt.formats() == switchesToFormat3 {
+	if w.opt.formats == switchesToNewest {
 		w.spawn(w.upgrade)
 	}
-	if w.opt.formats() != staysInFormat1 {
+	if w.opt.formats != staysInFormat1 {
 		w.spawn(w.administer)
 		if w.opt.consumers {
 			w.startConsumers()

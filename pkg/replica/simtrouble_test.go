@@ -72,10 +72,7 @@ func (w *world) injectNetworkFaults(rng *rand.Rand) {
 		kind := rng.IntN(7)
 		switch kind {
 		case 0, 1: // slow, or lossy
-			w.net.mu.Lock()
-			w.net.delay = time.Duration(100+rng.IntN(20000)) * time.Microsecond
-			w.net.breaks = rng.IntN(40) * rng.IntN(4)
-			w.net.mu.Unlock()
+			w.degradeLinks(time.Duration(100+rng.IntN(20000))*time.Microsecond, rng.IntN(40)*rng.IntN(4))
 		case 2: // a node cannot send
 			for _, x := range ids {
 				links = append(links, [2]string{n, x})
@@ -106,7 +103,7 @@ func (w *world) injectNetworkFaults(rng *rand.Rand) {
 			w.o.logEvent(n, "cannot be connected to")
 			w.net.blockDials(links...)
 		case len(links) > 0:
-			w.o.logEvent(n, fmt.Sprintf("loses %d links", len(links)))
+			w.o.logEvent(n, fmt.Sprintf("loses the links %v", links))
 			w.net.hold(links...)
 		}
 		length := time.Duration(100+rng.IntN(2500)) * time.Millisecond
@@ -116,9 +113,22 @@ func (w *world) injectNetworkFaults(rng *rand.Rand) {
 		if !w.pause(length) {
 			return
 		}
-		w.net.release()
-		w.o.logEvent("", "links are restored")
+		w.restoreLinks()
 	}
+}
+
+// degradeLinks sets the delay of all links, and the rate at which they break.
+func (w *world) degradeLinks(delay time.Duration, breaks int) {
+	w.o.logEvent("", fmt.Sprintf("links have a delay of %v, and break at the rate %d", delay, breaks))
+	w.net.mu.Lock()
+	defer w.net.mu.Unlock()
+	w.net.delay = delay
+	w.net.breaks = breaks
+}
+
+func (w *world) restoreLinks() {
+	w.o.logEvent("", "links are restored")
+	w.net.release()
 }
 
 func (w *world) listeners() (ids []string) {
@@ -219,6 +229,7 @@ func (w *world) injectDiskFaults(rng *rand.Rand) {
 				return
 			}
 			n.disk.full.Store(false)
+			w.o.logEvent(n.id, "has free space again")
 		case 1:
 			n.disk.broken.Store(true)
 		case 2:
@@ -227,6 +238,7 @@ func (w *world) injectDiskFaults(rng *rand.Rand) {
 				return
 			}
 			n.disk.thaw()
+			w.o.logEvent(n.id, "has a working disk again")
 		case 3:
 			w.isolate(n)
 			n.disk.freeze()
@@ -234,7 +246,7 @@ func (w *world) injectDiskFaults(rng *rand.Rand) {
 				return
 			}
 			n.disk.thaw()
-			w.net.release()
+			w.restoreLinks()
 		case 4:
 			n.disk.mu.Lock()
 			n.disk.syncTime *= 20
@@ -272,7 +284,7 @@ func (w *world) playStalls() {
 			w.isolate(n)
 			w.pause(6 * time.Second)
 			n.disk.thaw()
-			w.net.release()
+			w.restoreLinks()
 		}
 	}
 }
@@ -324,6 +336,7 @@ func (w *world) advanceRetention(rng *rand.Rand) {
 			keep = 2000 + 16*keep
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		w.o.logEvent(l.id, "is told to delete below position", max(next, keep)-keep)
 		if l.r.SetLowest(ctx, record.Position(max(next, keep)-keep)) == nil {
 			w.o.count(func(c *counts) { c.Retained++ })
 		}

@@ -27,10 +27,15 @@ const simLength = 10 * time.Minute
 // promises at every step. "make sim" runs many more, and "make sim SIM_SEED=n" repeats one seed.
 func TestSimulation(t *testing.T) {
 	testutil.Heavy(t)
-	for seed := range uint64(4) {
+	// Nodes still serve the older formats, so each has a seed.
+	for seed, formats := range map[uint64]simFormats{0: staysInFormat1, 1: beginsInNewest, 2: switchesToNewest, 3: staysInFormat2, 4: beginsInNewest} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute, consumers: true, keys: seed == 1, maxAppendBytes: appendBytesOf(seed)})
+			opt := simOptions{seed: seed, formats: formats, length: time.Minute, consumers: true, keys: seed == 1, maxAppendBytes: appendBytesOf(seed)}
+			if !opt.reachesFormat3() {
+				opt.length /= 2
+			}
+			res := simulate(t, opt)
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
 		})
@@ -42,13 +47,13 @@ func appendBytesOf(seed uint64) int { return int(seed%5%2) * 2048 }
 
 func (r simResult) require(t *testing.T, seed uint64) {
 	if r.found != nil {
-		t.Fatalf("%s\nagain: make sim SIM_SEED=%d", r.report(seed), seed)
+		t.Fatal(r.report(seed))
 	}
 }
 
-// report describes a violation, with the end of the trace.
+// report describes a violation, with the events before it and the path of the whole trace.
 func (r simResult) report(seed uint64) string {
-	return fmt.Sprintf("%s\nseed %d, %v into it: violated %q: %s", r.tail, seed, r.found.at, r.found.check, r.found.text)
+	return fmt.Sprintf("%s\nseed %d, %v\ntrace: %s", r.tail, seed, r.found, r.trace)
 }
 
 func (c counts) String() string {
@@ -72,6 +77,7 @@ func (c *counts) add(d counts) {
 // simLine is a child process's report that it has begun or finished a seed.
 type simLine struct {
 	Seed      uint64
+	Trace     string // the path of the trace of an unfinished seed
 	Done      bool
 	Virtual   time.Duration
 	Counts    counts
@@ -90,15 +96,17 @@ func env(t *testing.T, name string, fallback float64) float64 {
 	return v
 }
 
-// TestSim implements "make sim". It runs seeds from SIM_FROM on, in one process for each core, until SIM_HOURS
-// virtual hours are done or SIM_FOR seconds have passed. With SIM_SEED it runs that seed SIM_TRIES times,
+// TestSim implements "make sim". It runs seeds from SIM_FROM on, in one process for each core, until SIM_SEEDS seeds
+// or SIM_HOURS virtual hours are done, or SIM_FOR seconds have passed. With SIM_SEED it runs that seed SIM_TRIES times,
 // because a seed repeats the faults but not the scheduling of goroutines.
 func TestSim(t *testing.T) {
 	hours, seconds := env(t, "SIM_HOURS", 0), env(t, "SIM_FOR", 0)
+	seeds := int(env(t, "SIM_SEEDS", 0))
 	seedText := os.Getenv("SIM_SEED")
 	isSingleSeed := seedText != ""
-	if hours == 0 && seconds == 0 && !isSingleSeed {
-		t.Skip("set SIM_HOURS, SIM_FOR or SIM_SEED; see make sim")
+	hasEnd := hours > 0 || seconds > 0 || seeds > 0
+	if !hasEnd && !isSingleSeed {
+		t.Skip("set SIM_SEEDS, SIM_HOURS, SIM_FOR or SIM_SEED; see make sim")
 	}
 	from, step, tries := uint64(env(t, "SIM_FROM", 1)), uint64(1), -1
 	if isSingleSeed {
@@ -109,7 +117,11 @@ func TestSim(t *testing.T) {
 	if child := os.Getenv("SIM_CHILD"); child != "" {
 		n, err := strconv.ParseUint(child, 10, 64)
 		require.NoError(t, err)
-		step *= uint64(env(t, "SIM_PROCS", 1))
+		procs := int(env(t, "SIM_PROCS", 1))
+		if seeds > 0 && !isSingleSeed {
+			tries = shareOfSeeds(seeds, procs, int(n))
+		}
+		step *= uint64(procs)
 		simulateMany(t, from+n*min(step, 1), step, tries)
 		return
 	}
@@ -117,19 +129,35 @@ func TestSim(t *testing.T) {
 	s.run(int(env(t, "SIM_PROCS", float64(runtime.NumCPU()))))
 }
 
-// simulateMany runs seed after seed in a child process of "make sim", until its parent ends it.
+// shareOfSeeds returns how many seeds a child process runs. The processes take them in turns.
+func shareOfSeeds(seeds, procs, child int) int { return (seeds - child + procs - 1) / procs }
+
+func TestProcessesShareTheSeeds(t *testing.T) {
+	for seeds := 1; seeds < 10; seeds++ {
+		var want [4]int
+		for seed := range seeds {
+			want[seed%len(want)]++
+		}
+		for child, share := range want {
+			require.Equal(t, share, shareOfSeeds(seeds, len(want), child))
+		}
+	}
+}
+
+// simulateMany runs that many seeds in a child process of "make sim". With -1, it runs until its parent ends it.
 func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	out := json.NewEncoder(prefixWriter{os.Stdout})
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
-		require.NoError(t, out.Encode(simLine{Seed: seed}))
+		trace := newTraceFile(t, seed)
+		require.NoError(t, out.Encode(simLine{Seed: seed, Trace: trace.Name()}))
 		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, and
 		// some of the others about busy queues. Two in eleven are about packs instead, one of them with a bucket.
-		// In format 3, about half have keys.
-		opt := simOptions{seed: seed, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
+		// About half have keys.
+		opt := simOptions{seed: seed, formats: formatsOf(seed), trace: trace, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
 		if !opt.packs {
 			opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
 		}
-		opt.keys = opt.reachesFormat3() && seed%13%2 == 1
+		opt.keys = seed%13%2 == 1
 		opt.bucket = seed%11 == 10
 		res := simulate(t, opt)
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
@@ -137,6 +165,9 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 			line.Violation = res.report(seed)
 		}
 		require.NoError(t, out.Encode(line))
+		if res.found != nil {
+			return
+		}
 	}
 }
 
@@ -180,8 +211,13 @@ func (s *simRun) run(procs int) {
 		s.mu.Unlock()
 		wg.Go(func() {
 			last, rest := s.follow(bufio.NewReaderSize(stdout, 1<<20))
-			if err := cmd.Wait(); err != nil {
-				s.end(fmt.Sprintf("%s\n%s\nseed %d: the process that ran it: %v", rest, stderr.String(), last, err))
+			err := cmd.Wait()
+			if err == nil {
+				return
+			}
+			isCause := s.end(fmt.Sprintf("%s\n%s\nseed %d: the process that ran it: %v\ntrace: %s", rest, stderr.String(), last.Seed, err, last.Trace))
+			if !isCause && last.Trace != "" {
+				_ = os.Remove(last.Trace) // the end of the run has interrupted the seed; a leftover does no harm
 			}
 		})
 	}
@@ -219,13 +255,13 @@ func (s *simRun) run(procs int) {
 }
 
 // follow reads a child process's output to its end.
-func (s *simRun) follow(r *bufio.Reader) (last uint64, rest string) {
+func (s *simRun) follow(r *bufio.Reader) (last simLine, rest string) {
 	var other tailBuffer
 	for {
 		text, err := r.ReadString('\n')
 		var line simLine
 		if js, ok := strings.CutPrefix(text, simPrefix); ok && json.Unmarshal([]byte(js), &line) == nil {
-			last = line.Seed
+			last = line
 			s.mu.Lock()
 			if line.Done {
 				s.seeds++
@@ -246,16 +282,18 @@ func (s *simRun) follow(r *bufio.Reader) (last uint64, rest string) {
 }
 
 // end stops every process. It takes a description of the failure, or "" if the run is complete.
-func (s *simRun) end(failure string) {
+// Only the first call counts.
+func (s *simRun) end(failure string) (isFirst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopped {
-		return
+		return false
 	}
 	s.stopped, s.failure = true, failure
 	for _, k := range s.children {
 		_ = k.Process.Kill()
 	}
+	return true
 }
 
 func (s *simRun) progress() string {

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -26,7 +25,8 @@ type simOptions struct {
 	seed          uint64
 	length        time.Duration  // how long faults are injected, in virtual time
 	configureHost func(*simHost) // called for each host, before it starts
-	log           hclog.Logger
+	formats       simFormats
+	trace         *traceFile // nil: a new one
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
 	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
@@ -104,9 +104,11 @@ func newWorld(opt simOptions) *world {
 	rng := rand.New(rand.NewPCG(opt.seed, 0))
 	w := &world{opt: opt, bucket: buckettest.New("s3://sim/logd"), rng: rng, stop: make(chan struct{}), hosts: map[string]*simHost{}}
 	w.o = newOracle(newSimModel(5+rng.IntN(8), 16+rng.IntN(64)))
+	w.o.file = opt.trace
 	w.net = newSimNet(rand.New(rand.NewPCG(opt.seed, 1)))
 	w.heartbeat = []time.Duration{300, 300, 500, 1000}[rng.IntN(4)] * time.Millisecond
 	w.commitTimeout = []time.Duration{0, 0, 5, 50}[rng.IntN(4)] * time.Millisecond // 0: as in production
+	w.traceSettings()
 	return w
 }
 
@@ -136,6 +138,7 @@ func (w *world) add(id string) *simHost {
 	if w.opt.configureHost != nil {
 		w.opt.configureHost(h)
 	}
+	h.traceSettings()
 	w.hosts[id] = h
 	w.ids = append(w.ids, id)
 	return h
@@ -192,7 +195,7 @@ func (h *simHost) start() {
 	}()
 	r, err := Open(Config{
 		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache, ZeroAheadBytes: h.segment / 2,
-		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, AnnounceInterval: 3 * time.Second,
+		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.o.file.logger(h.id), AnnounceInterval: 3 * time.Second,
 		TopicLimits: h.limits, FirstFormat: w.opt.firstFormat(), FlushAge: h.flushAge, Reserve: simReserve, Bucket: w.bucketOf(n),
 		Clock: h.wall, ClockOf: w.clockOf,
 		Dial:      func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
@@ -204,6 +207,7 @@ func (h *simHost) start() {
 	}
 	if w.opt.packs && w.opt.seed%4 == 3 {
 		r.Retain(Retain{Bytes: 48 << 10})
+		w.o.logEvent(h.id, "has a retain.size of 48 KiB")
 	}
 	n.r, r.probe = r, h.probe(n)
 	r.repair.BeforeReplay = func(m *machine.Machine) { m.LimitTables(w.o.model.maxProducers, w.o.model.maxKeys) }
@@ -344,16 +348,18 @@ func (w *world) boot(n int) {
 type simResult struct {
 	found   *violation
 	tail    string
+	trace   string // the path of the trace file, which only a failure leaves
 	virtual time.Duration
 	counts  counts
 }
 
 // simulate runs one seed. It causes faults for a while, and then checks that the cluster recovers.
 func simulate(t *testing.T, opt simOptions) (res simResult) {
+	if opt.trace == nil {
+		opt.trace = newTraceFile(t, opt.seed)
+	}
 	inBubble(t, func() {
-		if opt.log == nil {
-			opt.log = hclog.NewNullLogger()
-		}
+		opt.trace.begin = time.Now()
 		begin := time.Now()
 		w := newWorld(opt)
 		voters := 3
@@ -377,6 +383,7 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		close(w.stop)
 		w.wg.Wait()
 		w.settle()
+		w.traceNodes()
 		for _, h := range w.all() {
 			if n := w.running(h); n != nil {
 				h.die(n, n.disk.mem.Kill)
@@ -392,5 +399,6 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 			res.tail = w.o.tail(400)
 		}
 	})
+	res.trace = opt.trace.finish(t, res.found)
 	return res
 }
