@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -47,7 +48,7 @@ func (grantingAsker) Promise(context.Context, string, bootstrap.Promise) error {
 // run executes the node's bootstrap on fsys with the given peers, until it ends or fails. It returns the node's promise
 // at that point.
 func (b *bootstrapNode) run(fsys vfs.FS, others ...string) (p bootstrap.Promise, promised bool, err error) {
-	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
+	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second, FirstFormat: replica.Format})
 	if err != nil {
 		return p, false, err
 	}
@@ -68,7 +69,8 @@ func (b *bootstrapNode) run(fsys vfs.FS, others ...string) (p bootstrap.Promise,
 	return p, promised, err
 }
 
-// requireBootstrapped checks the disk against the promise: the cluster id, and entry 1 with the list of servers.
+// requireBootstrapped checks the disk against the promise: the cluster id, entry 1 with the list of servers, and entry 2
+// with the format.
 func (b *bootstrapNode) requireBootstrapped(p bootstrap.Promise) {
 	b.t.Helper()
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: b.fs, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
@@ -91,7 +93,9 @@ func (b *bootstrapNode) requireBootstrapped(p bootstrap.Promise) {
 	require.Equal(b.t, uint64(1), term)
 	last, err := r.Store().LastIndex()
 	require.NoError(b.t, err)
-	require.Equal(b.t, uint64(1), last)
+	require.Equal(b.t, uint64(2), last)
+	require.NoError(b.t, r.Store().GetLog(2, &l))
+	require.Equal(b.t, entry.SetFormat(replica.Format, r.TopicLimits()), l.Data)
 }
 
 // Each disk operation of a bootstrap, from the promise to entry 1, fails in turn or is the last before a power

@@ -179,7 +179,7 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 		for _, n := range c.up() {
 			n.awaitNext(uint64(next))
 			c.eventually(func() bool { return n.r.Log().Start().Index > 0 }, "%s: start of the log moves", n.id)
-			require.Equal(t, uint64(30), n.r.Log().Lowest())
+			require.Equal(t, uint64(30), n.retainedFrom())
 		}
 
 		lagging.start()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"sync"
 	"testing"
@@ -102,7 +103,7 @@ func dataEntry(msg string) []byte {
 }
 
 // bootFollower returns one bootstrapped node, and a puppet for one of its two peers. The node never becomes leader,
-// because its election timeout is longer than any test.
+// because its election timeout is longer than any test. It has two entries of term 1: the configuration and the format.
 func bootFollower(t testing.TB) (*cluster, *node, *fakePeer) {
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = time.Hour })
 	n := c.add(nodeID(1))
@@ -112,25 +113,32 @@ func bootFollower(t testing.TB) (*cluster, *node, *fakePeer) {
 	return c, n, newFakePeer(c, nodeID(2))
 }
 
+// readLog is read for a node whose log a puppet has started above retained records.
+func (n *node) readLog() (lowest uint64, msgs []string) {
+	lowest, msgs, err := readRetained(n.c.t, n.r, n.r.Log().Lowest(), math.MaxInt)
+	require.NoError(n.c.t, err)
+	return lowest, msgs
+}
+
 // I6: a follower commits only what the leader's RPC verified. Without the clamp
 // it applies the stale entries of an older leader.
 func TestCommitIsClamped(t *testing.T) {
 	t.Parallel()
 	_, n, p := bootFollower(t)
-	resp, err := p.appendEntries(n.id, 2, 1, 1, 1, entries(2, 10, 2, "stale")...)
+	resp, err := p.appendEntries(n.id, 2, 2, 1, 2, entries(3, 10, 2, "stale")...)
 	require.NoError(t, err)
 	require.True(t, resp.Success)
 	resp, err = p.appendEntries(n.id, 3, 4, 2, 10) // entries 5 to 10 differ on the new leader
 	require.NoError(t, err)
 	require.True(t, resp.Success)
-	n.awaitNext(3)
+	n.awaitNext(2)
 	require.Equal(t, uint64(4), n.r.Stats().CommitIndex)
 	resp, err = p.appendEntries(n.id, 3, 4, 2, 10, entries(5, 10, 3, "good")...)
 	require.NoError(t, err)
 	require.True(t, resp.Success)
-	n.awaitNext(9)
+	n.awaitNext(8)
 	_, msgs := n.read()
-	require.Equal(t, []string{"stale 2", "stale 3", "stale 4", "good 5", "good 6", "good 7", "good 8", "good 9", "good 10"}, msgs)
+	require.Equal(t, []string{"stale 3", "stale 4", "good 5", "good 6", "good 7", "good 8", "good 9", "good 10"}, msgs)
 }
 
 // checkpointOf appends k records to a separate cluster, and returns a checkpoint that covers them.
@@ -172,7 +180,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 		meta, state := checkpointOf(t, 5)
 		c, n, p := bootFollower(t)
 		last := meta.Index + 10
-		resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
+		resp, err := p.appendEntries(n.id, 3, 2, 1, 2, entries(3, last, 3, "stale")...)
 		require.NoError(t, err)
 		require.True(t, resp.Success)
 		// The transport leaves the answer to Raft if the term is below or above the follower's.
@@ -194,7 +202,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, resp.Success)
 		n.awaitNext(7)
-		lowest, msgs := n.read()
+		lowest, msgs := n.readLog()
 		require.Equal(t, uint64(5), lowest)
 		require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
 
@@ -217,9 +225,9 @@ func TestInstallAgainstTheCommitIndexIsFatal(t *testing.T) {
 		meta, state := checkpointOf(t, 5)
 		_, n, p := bootFollower(t)
 		last := meta.Index + 5
-		_, err := p.appendEntries(n.id, 3, 1, 1, last, entries(2, last, 3, "committed")...)
+		_, err := p.appendEntries(n.id, 3, 2, 1, last, entries(3, last, 3, "committed")...)
 		require.NoError(t, err)
-		n.awaitNext(last - 1)
+		n.awaitNext(last - 2)
 		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
 		require.NoError(t, err)
 		_, err = p.install(n.id, 4, meta, 4, state)
@@ -280,20 +288,20 @@ func TestHeadersMustNameThePeer(t *testing.T) {
 func TestMalformedAppendEntries(t *testing.T) {
 	t.Parallel()
 	_, n, p := bootFollower(t)
-	gap := append(entries(2, 2, 2, "a"), entries(4, 4, 2, "b")...)
-	_, err := p.appendEntries(n.id, 2, 1, 1, 4, gap...)
+	gap := append(entries(3, 3, 2, "a"), entries(5, 5, 2, "b")...)
+	_, err := p.appendEntries(n.id, 2, 2, 1, 5, gap...)
 	require.ErrorContains(t, err, "do not follow")
-	ext := entries(2, 2, 2, "a")
+	ext := entries(3, 3, 2, "a")
 	ext[0].Extensions = []byte{1}
-	_, err = p.appendEntries(n.id, 2, 1, 1, 2, ext...)
+	_, err = p.appendEntries(n.id, 2, 2, 1, 3, ext...)
 	require.ErrorContains(t, err, "extensions")
 	for _, typ := range []raft.LogType{raft.LogConfiguration, raft.LogAddPeerDeprecated, 200} {
-		garbage := entries(2, 2, 2, "a")
+		garbage := entries(3, 3, 2, "a")
 		garbage[0].Type, garbage[0].Data = typ, []byte{0xff, 0xff}
-		_, err = p.appendEntries(n.id, 2, 1, 1, 2, garbage...) // Raft would panic on the first two
-		require.ErrorContains(t, err, "entry 2", "type %d", typ)
+		_, err = p.appendEntries(n.id, 2, 2, 1, 3, garbage...) // Raft would panic on the first two
+		require.ErrorContains(t, err, "entry 3", "type %d", typ)
 	}
-	require.Equal(t, uint64(1), n.r.Log().Last())
+	require.Equal(t, uint64(2), n.r.Log().Last())
 }
 
 // I11: the preface's refusals.
@@ -344,7 +352,7 @@ func TestALeaderOutsideTheConfigurationIsAccepted(t *testing.T) {
 	t.Parallel()
 	c, n, _ := bootFollower(t)
 	p := newFakePeer(c, "stranger.0000000a")
-	resp, err := p.appendEntries(n.id, 7, 1, 1, 2, entries(2, 2, 7, "a")...)
+	resp, err := p.appendEntries(n.id, 7, 2, 1, 3, entries(3, 3, 7, "a")...)
 	require.NoError(t, err)
 	require.True(t, resp.Success)
 	n.awaitNext(1)

@@ -62,7 +62,7 @@ func TestACheckpointAtADamagedEntry(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		meta, state := checkpointOf(t, 5)
 		last := meta.Index + 10
-		stale := entries(2, last, 3, "stale")
+		stale := entries(3, last, 3, "stale")
 		source := &fakeSource{id: nodeID(3), closed: true}
 		for _, e := range stale {
 			source.entries = append(source.entries, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), Data: e.Data})
@@ -77,13 +77,13 @@ func TestACheckpointAtADamagedEntry(t *testing.T) {
 		}
 		n.start()
 		n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
-		resp, err := p.appendEntries(n.id, 3, 1, 1, 1, stale...)
+		resp, err := p.appendEntries(n.id, 3, 2, 1, 2, stale...)
 		require.NoError(t, err)
 		require.True(t, resp.Success)
 		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
 		require.NoError(t, err)
 
-		n.flipAt(stale[meta.Index-2].Data, true)
+		n.flipAt(stale[meta.Index-3].Data, true)
 		_, err = p.install(n.id, 4, meta, 4, state)
 		require.Error(t, err, "the node returns an error, or closes the connection as Raft stops")
 		c.eventually(func() bool { return n.r.WaitsFor() != "" && n.r.Raft() == nil }, "the node stops Raft and waits for the repair")

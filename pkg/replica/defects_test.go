@@ -44,12 +44,12 @@ func TestDefect03ConflictingTailIsKept(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, resp.Success)
 	}
-	send(2, 1, 1, 3, entries(2, 9, 2, "old")...)
-	n.awaitNext(2)
+	send(2, 2, 1, 3, entries(3, 9, 2, "old")...)
+	n.awaitNext(1)
 	send(3, 4, 2, 4, entries(5, 6, 3, "new")...)
 	send(3, 6, 3, 6)
-	n.awaitNext(5)
+	n.awaitNext(4)
 	_, msgs := n.read()
-	require.Equal(t, []string{"old 2", "old 3", "old 4", "new 5", "new 6"}, msgs)
+	require.Equal(t, []string{"old 3", "old 4", "new 5", "new 6"}, msgs)
 	require.Equal(t, uint64(6), n.r.Log().Last())
 }

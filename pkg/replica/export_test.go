@@ -1,10 +1,11 @@
 package replica
 
 import (
+	"container/list"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"math"
+	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,8 +18,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
-	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
+	"github.com/logd-io/logd/pkg/replica/requestid"
 )
 
 // ActAsVersionWithoutFrontiers makes the transport of a replica that does not run yet neither send nor check frontiers.
@@ -111,41 +112,44 @@ func Preface(cluster, from, to string) []byte {
 	return fmt.Appendf(nil, "logdrft1%c%s%c%s%c%s", len(cluster), cluster, len(from), from, len(to), to)
 }
 
-// Flip flips a bit of the state machine in memory, in its encoded state (see state.go of package
-// machine).
+// Flip flips a bit of the state machine in memory. It cannot go through a checkpoint, whose fingerprint would reveal that.
 func (r *Replica) Flip(what string) {
 	f := r.engine.Load().fsm
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b := f.m.Encode()
-	le := binary.LittleEndian
-	fields := 2 + int(b[1])      // after the version and the cluster id
-	producer := fields + 6*8 + 4 // where the first producer begins
-	keys := producer
-	for range le.Uint32(b[producer-4:]) {
-		keys += 37 + 20*int(b[keys+36])
-	}
-	flip := map[string]struct{ bit, at int }{
-		"lowest":     {0, fields + 3*8},
-		"bytes":      {30, fields + 4*8},
-		"hash":       {17, fields + 5*8},
-		"other hash": {18, fields + 5*8},
-		"principal":  {63, producer + 16},
-		"sequence":   {40, producer + 16 + 8 + 4},
-		"window":     {0, producer + 16 + 8 + 4 + 8 + 1 + 8},
-		"key":        {20, keys + 4 + 16},
-	}[what]
-	for at := flip.at; at < len(b); at += 24 { // flip all keys, since a fingerprint covers only some of them
-		b[at+flip.bit/8] ^= 1 << (flip.bit % 8)
-		if what != "key" {
-			break
+	m := reflect.ValueOf(f.m)
+	producer := reflect.ValueOf(privateField(m, "producers", "order").Interface().(*list.List).Front().Value)
+	flip := func(v reflect.Value, bit int) { v.SetUint(v.Uint() ^ 1<<bit) }
+	switch what {
+	case "bytes":
+		f.m.Bytes ^= 1 << 30
+	case "hash":
+		f.m.Hash ^= 1 << 17
+	case "other hash":
+		f.m.Hash ^= 1 << 18
+	case "principal":
+		flip(privateField(producer, "principalHash"), 63)
+	case "sequence":
+		flip(privateField(producer, "nextSeq"), 40)
+	case "window":
+		flip(privateField(privateField(producer, "window").Index(0), "at"), 0)
+	case "key": // all of them, since a fingerprint covers only some
+		keys := privateField(m, "keys", "byKey").Interface().(map[[16]byte]requestid.Original)
+		for key, original := range keys {
+			original.Offset ^= 1 << 20
+			keys[key] = original
 		}
+	default:
+		panic("cannot flip " + what)
 	}
-	m, err := machine.Decode(b)
-	if err != nil {
-		panic(err)
+}
+
+// privateField follows a path of unexported fields, and makes the last one writable.
+func privateField(v reflect.Value, path ...string) reflect.Value {
+	for _, name := range path {
+		v = reflect.Indirect(v).FieldByName(name)
 	}
-	f.m = m
+	return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem()
 }
 
 // Compared returns how many announced states agreed with this node's, how many differed, and how many were for entries

@@ -27,10 +27,18 @@ func reporting(format *atomic.Uint32) func(*replica.Config) {
 	}
 }
 
+// beforeTheSwitch adds inFormat1 to a configuration, for a test of the switch to a newer format.
+func beforeTheSwitch(conf func(*replica.Config)) func(*replica.Config) {
+	return func(cfg *replica.Config) {
+		inFormat1(cfg)
+		conf(cfg)
+	}
+}
+
 // I29.
 func TestUpgradeNeedsEveryMember(t *testing.T) {
 	var format atomic.Uint32
-	withRetention(t, 1, replica.Retain{}, reporting(&format), func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, beforeTheSwitch(reporting(&format)), func(s *retentionSim) {
 		t, r, ctx := s.t, s.leader().r, s.t.Context()
 		var refusal *replica.FormatError
 		require.ErrorAs(t, r.Upgrade(ctx), &refusal)
@@ -43,7 +51,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 		require.Len(t, refusal.Old, 3)
 		require.Equal(t, refusal, r.CheckUpgrade(ctx))
 
-		format.Store(3)
+		format.Store(replica.Format)
 		require.NoError(t, r.CheckUpgrade(ctx))
 		r.SetTopicLimits(replica.TopicLimits{Max: 7, Queues: 10})
 		time.Sleep(3 * time.Second)
@@ -54,35 +62,32 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 		require.NoError(t, s.submitPart(forTopic("a", "x")).Err)
 		s.requireRange("a", 0, 1)
 		for _, n := range s.up() {
-			require.Equal(t, 3, n.r.Topics().Format())
+			require.Equal(t, replica.Format, n.r.Topics().Format())
 			require.Equal(t, entry.Counts{Topics: 7, Cursors: 120_000, Queues: 8}, n.r.Topics().Limits().Share)
 		}
 		format.Store(2)
-		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: 3}, r.AddNonvoter(ctx, oldNode))
+		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: replica.Format}, r.AddNonvoter(ctx, oldNode))
 		require.NoError(t, r.Upgrade(ctx), "a repeated call asks nobody")
 	})
 }
 
 // I29.
 func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
-	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
+	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.EnableTopics(t.Context()))
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		require.NoError(t, <-upgraded)
-		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: 3}, err)
+		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: replica.Format}, err)
 	})
 }
 
 func TestANewClusterBeginsInAFormatThatAllFoundersRead(t *testing.T) {
-	for reported, want := range map[uint32]int{0: 1, 1: 1, 2: 1, 3: 3} { // 0: they stay silent
+	for reported, want := range map[uint32]int{0: 1, 1: 1, 2: 1, replica.Format: replica.Format} { // 0: they stay silent
 		testutil.Bubble(t, func(t *testing.T) {
 			var format atomic.Uint32
 			time.AfterFunc(10*time.Second, func() { format.Store(reported) }) // silent founders are not taken for old ones
-			c := newCluster(t, func(cfg *replica.Config) {
-				reporting(&format)(cfg)
-				cfg.FirstFormat = replica.Format
-			})
+			c := newCluster(t, reporting(&format))
 			c.boot(3)
 			require.Equal(t, want, c.leader().r.Topics().Format())
 		})
@@ -91,7 +96,7 @@ func TestANewClusterBeginsInAFormatThatAllFoundersRead(t *testing.T) {
 
 func TestUpgradeWorksOnLowDisks(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		d := bootDisks(t)
+		d := bootDisksIn(t, entry.FormatLog)
 		defer d.close()
 		for _, n := range d.up() {
 			d.setFree(n, diskReserve/3)
@@ -103,7 +108,7 @@ func TestUpgradeWorksOnLowDisks(t *testing.T) {
 		d.requireRefused(d.up()...)
 		require.NoError(t, d.leader().r.Upgrade(t.Context()))
 		for _, n := range d.up() {
-			d.eventually(func() bool { return n.r.Topics().Format() == 3 }, "%s has switched", n.id)
+			d.eventually(func() bool { return n.r.Topics().Format() == replica.Format }, "%s has switched", n.id)
 		}
 	})
 }

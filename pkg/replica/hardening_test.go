@@ -40,7 +40,7 @@ func TestACheckpointThatContradictsTheLogIsNotHeld(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		meta, state := checkpointOf(t, 5)
 		c, n, p := bootFollower(t)
-		resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, meta.Index+10, 3, "stale")...)
+		resp, err := p.appendEntries(n.id, 3, 2, 1, 2, entries(3, meta.Index+10, 3, "stale")...)
 		require.NoError(t, err)
 		require.True(t, resp.Success)
 		_, err = p.appendEntries(n.id, 4, 0, 0, 0)

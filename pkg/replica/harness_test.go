@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -17,6 +18,8 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -27,7 +30,10 @@ const testCluster = "0f0e0d0c-0b0a-4908-8706-050403020100"
 // it to run out.
 const testTimeout = 60 * time.Second
 
-// cluster is some replicas over in-memory connections and filesystems.
+// inFormat1 makes a cluster begin as the first release did. Only a test of an older format or of the switch uses it.
+func inFormat1(cfg *replica.Config) { cfg.FirstFormat = entry.FormatLog }
+
+// cluster is some replicas over in-memory connections and filesystems. It begins in the newest format.
 type cluster struct {
 	t      testing.TB
 	conf   func(*replica.Config)
@@ -167,7 +173,7 @@ func (c *cluster) compare(from, to string, index, digest uint64) (bool, uint64, 
 func (n *node) open() *replica.Replica {
 	cfg := replica.Config{
 		ID: n.id, FS: n.fs, Dir: "data", SegmentBytes: 1 << 20,
-		Heartbeat: time.Second,
+		Heartbeat: time.Second, FirstFormat: replica.Format,
 		Dial: func(_ context.Context, id string) (net.Conn, error) {
 			return n.c.dial(n.id, id)
 		},
@@ -355,23 +361,46 @@ func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result
 	}
 }
 
-// read returns every record of a node from its lowest offset on.
+// retainedFrom returns the position below which retention has deleted all records. Log.Lowest also rises by packing.
+func (n *node) retainedFrom() uint64 { return uint64(n.r.Topics().View().Lowest) }
+
+// read returns every record of a node from its lowest position on, from its packs and its log. It waits for packs that
+// the node has yet to fetch.
 func (n *node) read() (lowest uint64, msgs []string) {
-	log := n.r.Log()
-	lowest = log.Lowest()
-	for off := lowest; off < log.Visible(); {
-		batches, err := log.Read(off, 1<<20)
-		require.NoError(n.c.t, err)
-		for _, b := range batches {
-			got := recordsOf(n.c.t, b)
-			if b.FirstOffset < off {
-				got = got[off-b.FirstOffset:]
-			}
-			msgs = append(msgs, got...)
-			off = b.FirstOffset + uint64(b.Count)
+	n.c.t.Helper()
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(20 * time.Millisecond) {
+		lowest, msgs, err := readRetained(n.c.t, n.r, 0, math.MaxInt)
+		if !errors.Is(err, catalog.ErrRestoring) || time.Now().After(deadline) {
+			require.NoError(n.c.t, err, n.id)
+			return lowest, msgs
 		}
 	}
-	return lowest, msgs
+}
+
+// readRetained returns the records of up to that many batches from a position on, and the position of the first. That is
+// higher if retention has passed the wanted one. Any other hole is an error.
+func readRetained(t testing.TB, r *replica.Replica, from uint64, batches int) (first uint64, msgs []string, _ error) {
+	topics := r.Topics()
+	first = max(from, uint64(topics.View().Lowest))
+	end := r.Log().Visible()
+	scanner := topics.Scan(nil, record.Position(first), func(uint64) bool { return true })
+	for at := first; at < end && batches > 0; batches-- {
+		b, err := scanner.Peek(record.Position(end))
+		if err != nil {
+			return first, msgs, err
+		}
+		if b == nil || uint64(b.Position) > at {
+			if uint64(topics.View().Lowest) > at {
+				return readRetained(t, r, at, batches)
+			}
+			return first, msgs, fmt.Errorf("position %d is retained, and in no pack or segment", at)
+		}
+		values := recordsOf(t, commitlog.RecordBatch{Count: b.Count, Records: b.Records})
+		msgs = append(msgs, values[at-uint64(b.Position):]...)
+		at = uint64(b.PositionAfter())
+		scanner.Advance()
+	}
+	return first, msgs, nil
 }
 
 func recordsOf(t testing.TB, b commitlog.RecordBatch) []string {

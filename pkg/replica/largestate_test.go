@@ -137,7 +137,7 @@ func TestACorruptTransferDropsNoData(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		_, n, p := bootFollower(t)
-		_, err := p.appendEntries(n.id, 3, 1, 1, 5, entries(2, 5, 3, "kept")...)
+		_, err := p.appendEntries(n.id, 3, 2, 1, 5, entries(3, 5, 3, "kept")...)
 		require.NoError(t, err)
 		state, _ := largeState()
 		flipped := slices.Clone(state)

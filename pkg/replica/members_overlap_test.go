@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // oldNode is the only node in this file's tests whose version does not support topics.
@@ -26,11 +27,17 @@ type pausableLeader struct {
 
 // withPausableLeader runs test in virtual time.
 func withPausableLeader(t *testing.T, test func(*testing.T, *pausableLeader)) {
+	withPausableLeaderIn(t, replica.Format, test)
+}
+
+// withPausableLeaderIn is withPausableLeader for a test of the switch from an older format.
+func withPausableLeaderIn(t *testing.T, format int, test func(*testing.T, *pausableLeader)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		held, resume := context.WithCancel(t.Context())
 		defer resume()
 		o := &pausableLeader{t: t, resume: resume}
 		c := newCluster(t, func(cfg *replica.Config) {
+			cfg.FirstFormat = format
 			cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
 				if id == oldNode {
 					return 1, nil
@@ -87,7 +94,6 @@ func TestAPromotionSeesAnAbandonedRemoval(t *testing.T) {
 
 func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
 	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
-		require.NoError(t, o.Upgrade(t.Context())) // so that a join stores only its configuration
 		o.abandon(o.AddNonvoter, nodeID(4))
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), "n4.ffffffff") })
 		require.Equal(t, &replica.NameTakenError{Name: "n4", ID: nodeID(4)}, err)
@@ -106,7 +112,7 @@ func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
 
 // I29.
 func TestAnOldNodeCannotJoinWhileTopicsAreBeingEnabled(t *testing.T) {
-	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
+	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
 		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		require.NoError(t, <-enabled)
@@ -116,7 +122,7 @@ func TestAnOldNodeCannotJoinWhileTopicsAreBeingEnabled(t *testing.T) {
 
 // I29.
 func TestTopicsStayOffWhileAnOldNodeIsJoining(t *testing.T) {
-	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
+	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
 		joined := o.begin(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
 		time.Sleep(300 * time.Millisecond) // heartbeats confirm the leader, which then asks the members
@@ -126,13 +132,16 @@ func TestTopicsStayOffWhileAnOldNodeIsJoining(t *testing.T) {
 	})
 }
 
+// Only a cluster that can still switch its format commits a barrier before a join.
 func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
-	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
-		last := o.Stats().LastIndex
-		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(2)))
-		require.ErrorAs(t, o.AddNonvoter(t.Context(), "n2.ffffffff"), new(*replica.NameTakenError))
-		require.Equal(t, last, o.Stats().LastIndex)
-	})
+	for _, format := range []int{entry.FormatLog, replica.Format} {
+		withPausableLeaderIn(t, format, func(t *testing.T, o *pausableLeader) {
+			last := o.Stats().LastIndex
+			require.NoError(t, o.AddNonvoter(t.Context(), nodeID(2)))
+			require.ErrorAs(t, o.AddNonvoter(t.Context(), "n2.ffffffff"), new(*replica.NameTakenError))
+			require.Equal(t, last, o.Stats().LastIndex)
+		})
+	}
 }
 
 func TestARemovalNeedsTheConfigurationThatItsCallerSaw(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -46,11 +47,19 @@ type stoppedTopics struct {
 	records []savedRecord
 }
 
-// stopWithTopics returns a stopped node. It has records from before topics were enabled, refused parts, a topic that
-// was deleted and created again, and an empty topic. Topics without their own retention age keep no records below the
-// given floor.
-func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
-	c := newCluster(t, func(cfg *replica.Config) { cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 8, "/data" })
+// stopWithTopics returns a stopped node. It has legacy batches, refused parts, a topic that was deleted and created again,
+// and an empty topic. The records before that deletion are packed. Topics without their own retention age keep no records
+// below the given floor.
+func stopWithTopics(t *testing.T, floor int) stoppedTopics {
+	return stopWithTopicsIn(t, replica.Format, floor)
+}
+
+// stopWithTopicsIn can begin in format 1. The node then has records from before topics were enabled, and no packs.
+func stopWithTopicsIn(t *testing.T, format, floor int) (s stoppedTopics) {
+	c := newCluster(t, func(cfg *replica.Config) {
+		cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 8, "/data"
+		cfg.FirstFormat = format
+	})
 	n := c.startNamed("n1")
 	s.fs, s.id = n.fs, n.id
 	require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{s.id}))
@@ -98,6 +107,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 			}
 		}
 		require.NoError(t, n.r.CreateTopic(t.Context(), "back", record.TopicConfig{}, 0))
+		time.Sleep(10 * time.Second) // the purge ends
 	}
 	require.NoError(t, n.r.SetLowest(t.Context(), record.Position(floor)))
 	if err := n.r.Checkpoint(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -170,12 +180,22 @@ func recordsOfExport(t *testing.T, file []byte) (all []savedRecord) {
 
 func TestExportImportAndRebuildKeepTopics(t *testing.T) {
 	t.Parallel()
-	// The floor lies before topics were enabled, at that moment, inside a batch, and near the end of the log.
+	exportImportAndRebuild(t, replica.Format)
+}
+
+// The records from before topics have another index.
+func TestExportImportAndRebuildKeepTopicsOfOlderFormats(t *testing.T) {
+	t.Parallel()
+	exportImportAndRebuild(t, entry.FormatLog)
+}
+
+func exportImportAndRebuild(t *testing.T, format int) {
+	// The floor lies before the first topic was created, at that moment, inside a batch, and near the end of the log.
 	for _, floor := range []int{3, 6, 53, 170} {
 		t.Run(fmt.Sprint("floor ", floor), func(t *testing.T) {
 			t.Parallel()
 			testutil.Bubble(t, func(t *testing.T) {
-				s := stopWithTopics(t, floor)
+				s := stopWithTopicsIn(t, format, floor)
 				file, x := exportRange(t, s.fs, 0, math.MaxUint64)
 				require.Equal(t, s.topics, x.Topics)
 				require.Equal(t, s.records, recordsOfExport(t, file))
@@ -218,7 +238,7 @@ func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 		o := inspect(t, s.fs)
 		var damaged commitlog.Frame
 		require.NoError(t, o.Entries(0, false, func(e *offline.Entry) error {
-			if slices.ContainsFunc(e.Batches, func(b offline.Batch) bool { return b.Topic == "orders" && b.FirstOffset == 16 }) {
+			if slices.ContainsFunc(e.Batches, func(b offline.Batch) bool { return b.Topic == "orders" && b.FirstOffset == 30 }) {
 				damaged = *e.Frame
 			}
 			return nil
@@ -226,8 +246,8 @@ func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 		require.NoError(t, o.Close())
 		require.NoError(t, s.fs.Corrupt(path.Join("/data/log", path.Base(damaged.Segment)), damaged.Place+100, 1))
 		try("", 0, math.MaxUint64, fmt.Sprintf("entry %d is corrupt", damaged.Index))
-		try("orders", 0, 17, "is corrupt")
-		try("orders", 0, 16, "")
+		try("orders", 0, 31, "is corrupt")
+		try("orders", 0, 30, "")
 		try("orders", 41, math.MaxUint64, "")
 	})
 }

@@ -203,7 +203,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 		checkpoint()
 		require.NoError(t, c.leader().r.SetLowest(ctx, record.Position(lowest)))
 		for _, n := range c.up() {
-			c.eventually(func() bool { return n.r.Log().Lowest() == lowest && n.r.Log().Start().Offset > h.keyedAt }, "%s: start of the log moves", n.id)
+			c.eventually(func() bool { return n.retainedFrom() == lowest && n.r.Log().Start().Offset > h.keyedAt }, "%s: start of the log moves", n.id)
 		}
 		h.repeat(c.leader(), "after the records were given up")
 

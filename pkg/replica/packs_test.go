@@ -19,10 +19,10 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// bootPacked boots a cluster in format 3 that packs early.
+// bootPacked boots a cluster that packs early.
 func bootPacked(t *testing.T, nodes int, conf func(*replica.Config)) *cluster {
 	return boot(t, nodes, func(c *replica.Config) {
-		c.FirstFormat, c.SegmentBytes, c.FlushAge = replica.Format, 64<<10, 5*time.Second
+		c.SegmentBytes, c.FlushAge = 64<<10, 5*time.Second
 		if conf != nil {
 			conf(c)
 		}

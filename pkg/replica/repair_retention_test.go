@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
@@ -101,16 +102,18 @@ func TestARepairDropsNoRetainedRecord(t *testing.T) {
 	}
 }
 
-// writeWithRetention appends records while retention runs, and returns the lowest position after it has stopped.
+// keepUnpacked keeps the few hundred records of a test in the log, so that only retention moves its start.
+func keepUnpacked(cfg *replica.Config) {
+	cfg.SegmentBytes = 12 << 10
+	cfg.FlushAge = time.Hour
+}
+
+// writeWithRetention appends records, deletes all but the newest hundred, and returns the lowest position.
 func (s *retentionSim) writeWithRetention(records int) uint64 {
-	for _, keep := range []replica.Retain{{Bytes: 12 << 10}, {}} {
-		for _, n := range s.up() {
-			n.r.Retain(keep)
-		}
-		s.write(records)
-		records = 0
-	}
-	lowest := s.leader().r.Log().Lowest()
+	s.write(records)
+	require.NoError(s.t, s.leader().r.SetLowest(s.t.Context(), record.Position(len(s.acked)-100)))
+	s.write(0)
+	lowest := s.leader().retainedFrom()
 	require.Positive(s.t, lowest)
 	return lowest
 }
@@ -173,6 +176,7 @@ func (s *retentionSim) joinUnder(n *node) *node {
 // The others' logs start at entry 1, so the node computes its lost base from their entries.
 func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 	rare := func(cfg *replica.Config) {
+		keepUnpacked(cfg)
 		if cfg.ID != nodeID(2) {
 			cfg.CheckpointEntries = 1000
 		}
@@ -202,7 +206,10 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 	testutil.Heavy(t)
 	var log testutil.Log
-	logged := func(cfg *replica.Config) { cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log}) }
+	logged := func(cfg *replica.Config) {
+		keepUnpacked(cfg)
+		cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+	}
 	withRetention(t, 1, replica.Retain{}, logged, func(s *retentionSim) {
 		const line = "lacks records that the cluster retains"
 		lowest := s.writeWithRetention(200)
@@ -255,7 +262,7 @@ func (n *node) offlineDoubt() string {
 }
 
 func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, keepUnpacked, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		late, damaged := s.node(nodeID(1)), s.node(nodeID(3))
 		s.makeLeader(s.node(nodeID(2)))
@@ -276,7 +283,7 @@ func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
 
 // I34: the node has the last copy of some records, and needs no base to start Raft.
 func TestALostBaseCostsNoRecordWhileOtherDamageStopsRaft(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, keepUnpacked, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		late, gone, n := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))
 		s.write(40)

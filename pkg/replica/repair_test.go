@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -27,6 +28,9 @@ func (n *node) allEntries() (all []commitlog.Entry) {
 	log := n.r.Log()
 	for i := log.First(); i <= log.Last(); i++ {
 		e, err := log.Entry(i)
+		if i < log.First() { // packing has moved the start meanwhile
+			continue
+		}
 		require.NoError(n.c.t, err, n.id)
 		e.AppendedAt = 0
 		if len(e.Data) == 0 {
@@ -35,6 +39,18 @@ func (n *node) allEntries() (all []commitlog.Entry) {
 		all = append(all, e)
 	}
 	return all
+}
+
+// requireSameEntries compares the entries that both n and another node have. Each node starts its log at a checkpoint of
+// its own, which must not lie above the packed records.
+func (n *node) requireSameEntries(others []commitlog.Entry) {
+	n.c.t.Helper()
+	require.LessOrEqual(n.c.t, n.r.Log().Start().Offset, uint64(n.r.Topics().View().LogFloor()), n.id)
+	for _, e := range n.allEntries() {
+		if i := slices.IndexFunc(others, func(o commitlog.Entry) bool { return o.Index == e.Index }); i >= 0 {
+			require.Equal(n.c.t, others[i], e, n.id)
+		}
+	}
 }
 
 // awaitRepair waits until nothing is damaged on n, and it follows or leads.
@@ -92,7 +108,7 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 					want := s.leader().allEntries()
 					for _, x := range s.ordered() {
 						x.awaitRepair()
-						require.Equal(t, want, x.allEntries(), x.id)
+						x.requireSameEntries(want)
 					}
 					c.close()
 				})

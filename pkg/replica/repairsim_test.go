@@ -169,16 +169,16 @@ func (s *damageSim) reader(stop chan struct{}, rng *rand.Rand) (read, refused in
 			continue
 		}
 		off := rng.Uint64N(r.Log().Visible())
-		got, err := r.Log().Read(off, 1)
+		_, got, err := readRetained(s.t, r, off, 1)
 		var corrupt *commitlog.CorruptError
-		if err != nil {
+		if err != nil || len(got) == 0 {
 			if errors.As(err, &corrupt) {
 				refused++
 			}
 			continue
 		}
 		read++
-		msg := recordsOf(s.t, got[0])[off-got[0].FirstOffset]
+		msg := got[0]
 		s.ackMu.Lock()
 		want, ok := s.got[off]
 		s.ackMu.Unlock()
@@ -241,8 +241,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 				require.Less(t, off, uint64(len(msgs)), "%s lost %q", n.id, m)
 				require.Equal(t, m, msgs[off], "%s at %d", n.id, off)
 			}
-			got := n.allEntries()
-			require.Equal(t, want[:min(len(want), len(got))], got[:min(len(want), len(got))], n.id)
+			n.requireSameEntries(want)
 		}
 		t.Logf("%d acknowledged; %d reads, %d of them refused; %v in %v", len(s.got), read, refused, s.damageCounts, took.Round(time.Second))
 		c.close()

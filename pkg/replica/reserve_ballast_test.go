@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// writeSegments writes records until the log has ten segments and no node has preallocated the next one. It returns
-// the next sequence.
+// writeSegments writes records until they take the space of ten segments, and no node has preallocated the next
+// one. It returns the next sequence.
 func (d *diskCluster) writeSegments(seq uint64) uint64 {
 	for isDone := false; !isDone; seq++ {
 		d.produce([16]byte{1}, seq, paddedRecord(int(seq), 3<<10))
@@ -20,13 +20,13 @@ func (d *diskCluster) writeSegments(seq uint64) uint64 {
 		isDone = true
 		for _, n := range d.up() {
 			st := n.r.Log().Stats()
-			isDone = isDone && st.Bytes > 10*diskSegment && st.Unused > diskSegment/2 && st.Unused < diskSegment
+			isDone = isDone && n.r.Stats().LogBytes > 10*diskSegment && st.Unused > diskSegment/2 && st.Unused < diskSegment
 		}
 	}
 	return seq
 }
 
-// deleteBelow deletes the records below a position, and checks that the nodes' logs shrink.
+// deleteBelow deletes the records below a position, and checks that the nodes' logs and packs shrink.
 func (d *diskCluster) deleteBelow(position uint64) {
 	require.NoError(d.t, d.leader().r.SetLowest(d.t.Context(), record.Position(position)))
 	d.requireShortLogs()
@@ -34,7 +34,7 @@ func (d *diskCluster) deleteBelow(position uint64) {
 
 func (d *diskCluster) requireShortLogs() {
 	for _, n := range d.up() {
-		d.eventually(func() bool { return n.r.Log().Stats().Bytes < 3*diskSegment }, "%s has a short log", n.id)
+		d.eventually(func() bool { return n.r.Stats().LogBytes < 3*diskSegment }, "%s has a short log", n.id)
 	}
 }
 
@@ -50,13 +50,13 @@ func TestTheBallastServesASecondDeletion(t *testing.T) {
 			}
 		}
 		fill()
-		before := d.leader().r.Log().Stats().Bytes
+		before := d.leader().r.Stats().LogBytes
 		require.NoError(t, d.leader().r.SetLowest(t.Context(), record.Position(next/2)))
 		for range 6000 {
 			time.Sleep(10 * time.Millisecond)
 			fill()
 		}
-		require.Less(t, d.leader().r.Log().Stats().Bytes, before)
+		require.Less(t, d.leader().r.Stats().LogBytes, before)
 		d.deleteBelow(next)
 	})
 }

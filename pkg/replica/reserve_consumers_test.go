@@ -89,7 +89,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 	})
 }
 
-// The leader has room, and a consumer repeats a call for ever.
+// The leader has room, and a consumer repeats a call for ever. Another program takes the space that packing frees.
 func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
@@ -108,7 +108,11 @@ func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
 		d.settle()
 
 		receipts := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 100)
-		for {
+		for calls := 0; ; calls++ {
+			require.Less(t, calls, 500, "the followers have far less space")
+			for _, n := range d.others(l) {
+				d.setFree(n, max(0, diskReserve/3-int64(l.r.Topics().AppliedBytes())))
+			}
 			d.settle()
 			_, _, err := l.r.Consumers().Ack(ctx, queue, dispatch.Ack{Receipts: receipts})
 			if !errors.As(err, new(*dispatch.RefusedError)) {

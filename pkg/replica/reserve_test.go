@@ -1,10 +1,10 @@
 package replica_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +30,10 @@ type diskCluster struct {
 	quota map[string]*faultfs.Quota
 }
 
-func bootDisks(t *testing.T) *diskCluster {
+func bootDisks(t *testing.T) *diskCluster { return bootDisksIn(t, replica.Format) }
+
+// bootDisksIn is bootDisks for a test of an older format or of the switch.
+func bootDisksIn(t *testing.T, format int) *diskCluster {
 	d := &diskCluster{quota: map[string]*faultfs.Quota{}}
 	c := newCluster(t, nil)
 	c.conf = func(cfg *replica.Config) {
@@ -40,6 +43,7 @@ func bootDisks(t *testing.T) *diskCluster {
 		d.quota[cfg.ID] = q
 		c.mu.Unlock()
 		cfg.FS = q
+		cfg.FirstFormat = format
 		cfg.SegmentBytes, cfg.CacheBytes, cfg.CheckpointEntries = diskSegment, 1<<20, 16
 		cfg.Reserve = diskReserve
 		cfg.CheckpointBytes = diskSegment / 2
@@ -58,8 +62,9 @@ func (d *diskCluster) setFree(n *node, bytes int64) {
 // settle waits until the nodes have looked at their disks and told their leader.
 func (d *diskCluster) settle() { time.Sleep(time.Second) }
 
+// paddedRecord does not compress, so it takes its space in a pack too.
 func paddedRecord(i, size int) string {
-	return fmt.Sprintf("record %d ", i) + string(bytes.Repeat([]byte{'x'}, size))
+	return fmt.Sprintf("record %d ", i) + noiseOf(strconv.Itoa(i), size)
 }
 
 // requireRefused checks that the leader refuses a record, and names the given nodes as low.
@@ -106,7 +111,7 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 		d.requireRefused(f...)
 		require.NoError(t, l.r.SetLowest(t.Context(), 5), "retention goes on")
 		for _, n := range d.up() {
-			d.eventually(func() bool { return n.r.Log().Lowest() == 5 }, "%s follows", n.id)
+			d.eventually(func() bool { return n.retainedFrom() == 5 }, "%s follows", n.id)
 			_, msgs := n.read()
 			require.Equal(t, numbered(5, next), msgs, "reads go on")
 		}
@@ -153,10 +158,12 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		l := d.leader()
+		// A flush may borrow the reserve, but it waits for records that expire soon.
+		require.NoError(t, l.r.CreateTopic(t.Context(), "brief", record.TopicConfig{RetainAge: 30 * time.Minute}, 0))
 		begun := time.Now()
 		var low *replica.DiskLowError
 		for i := 0; ; i++ {
-			p, err := l.r.Submit(batchOf(paddedRecord(i, 8<<10)))
+			p, err := l.r.Submit(forTopic("brief", paddedRecord(i, 8<<10)))
 			if errors.As(err, &low) {
 				break
 			}
@@ -166,9 +173,13 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 			require.NoError(t, err, "record %d", i)
 		}
 		t.Logf("full after %v", time.Since(begun))
-		d.settle()
+		for _, n := range d.up() {
+			require.Less(t, n.r.Log().Stats().Bytes, int64(diskBytes-diskReserve/2), n.id)
+		}
+		time.Sleep(10 * time.Second) // the low disks are packed, and get back what that has borrowed
 		for _, n := range d.up() {
 			require.Greater(t, n.r.Stats().DiskFree, uint64(diskReserve/2), n.id)
+			require.Zero(t, n.r.Store().DiskFullCount(), n.id)
 		}
 		d.close()
 	})
@@ -368,7 +379,7 @@ func TestAnAlmostFullNodeFallsBehindAndCatchesUp(t *testing.T) {
 		took := time.Since(begin)
 		t.Logf("caught up after %v", took)
 		require.Less(t, took, 2*time.Second)
-		d.eventually(func() bool { return n.r.Log().Lowest() == 1 }, "the node applies the retention entry")
+		d.eventually(func() bool { return n.retainedFrom() == 1 }, "the node applies the retention entry")
 		_, msgs := n.read()
 		require.Equal(t, numbered(1, next), msgs)
 		require.Equal(t, term, l.r.View().Term)

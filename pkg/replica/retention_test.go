@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
@@ -108,28 +108,17 @@ type reader struct {
 }
 
 func (s *retentionSim) read(r *reader, n *node, limit int) {
-	for range limit {
-		log := n.r.Log()
-		if r.at >= log.Visible() {
-			return // a session never goes back
-		}
-		batches, err := log.Read(r.at, 200)
-		var outOfRange *commitlog.OutOfRangeError
-		if errors.As(err, &outOfRange) {
-			require.Less(s.t, r.at, outOfRange.Lowest, "offset %d is readable", r.at)
-			r.skipped++
-			r.at = outOfRange.Lowest
-			continue
-		}
+	first, msgs, err := readRetained(s.t, n.r, r.at, 4*limit)
+	if !errors.Is(err, catalog.ErrRestoring) {
 		require.NoError(s.t, err)
-		for _, b := range batches {
-			for i, m := range recordsOf(s.t, b) {
-				if off := b.FirstOffset + uint64(i); off >= r.at {
-					r.seen[off] = m
-					r.at = off + 1
-				}
-			}
-		}
+	}
+	if first > r.at {
+		r.skipped++
+	}
+	r.at = first
+	for _, m := range msgs {
+		r.seen[r.at] = m
+		r.at++
 	}
 }
 
@@ -155,6 +144,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 	seed := simSeed(t)
 	retain := replica.Retain{Bytes: 24 << 10}
 	withRetention(t, seed, retain, nil, func(s *retentionSim) {
+		s.padding = 100
 		producers := [][16]byte{{1}, {2}, {3}}
 		tailing, slow := &reader{seen: map[uint64]string{}}, &reader{seen: map[uint64]string{}}
 		var lowest uint64
@@ -212,9 +202,8 @@ func TestRetentionUnderFaults(t *testing.T) {
 			}
 			s.put(producers[round%len(producers)])
 			s.check()
-			l := s.leader().r.Log()
-			require.GreaterOrEqual(s.t, l.Lowest(), lowest, "the lowest offset fell")
-			lowest = l.Lowest()
+			require.GreaterOrEqual(s.t, s.leader().retainedFrom(), lowest, "the lowest offset fell")
+			lowest = s.leader().retainedFrom()
 		}
 		for i := 1; i <= 3; i++ {
 			if x := s.node(nodeID(i)); x.r == nil {
@@ -227,12 +216,12 @@ func TestRetentionUnderFaults(t *testing.T) {
 		require.NotZero(s.t, lowest)
 		for _, n := range s.up() {
 			st, log := n.r.Stats(), n.r.Log()
-			require.Equal(s.t, s.leader().r.Log().Lowest(), log.Lowest(), n.id)
+			require.Equal(s.t, s.leader().retainedFrom(), n.retainedFrom(), n.id)
 			require.LessOrEqual(s.t, log.Start().Offset, log.Lowest(), n.id)
 			require.NotZero(s.t, log.Start().Index, n.id)
 			require.LessOrEqual(s.t, st.LogBytes, maxLogBytes(n.id, retain), n.id)
 			require.Zero(s.t, log.Stats().GoingBytes, n.id)
-			s.t.Logf("%s: [%d, %d) in %d bytes, %d segments, start %+v", n.id, log.Lowest(), log.Visible(), st.LogBytes, st.Segments, log.Start())
+			s.t.Logf("%s: [%d, %d) in %d bytes, %d segments, start %+v", n.id, n.retainedFrom(), log.Visible(), st.LogBytes, st.Segments, log.Start())
 		}
 		require.True(s.t, joined)
 		fresh := s.node(nodeID(4))
@@ -251,6 +240,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 // The retention settings can be changed, and changed back, while the log is in use.
 func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
+		s.padding = 100
 		fill := func() {
 			for range 150 {
 				s.put([16]byte{1})
@@ -262,33 +252,29 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 				n.r.Retain(retain)
 			}
 		}
-		lowest := func() uint64 { return s.leader().r.Log().Lowest() }
+		lowest := func() uint64 { return s.leader().retainedFrom() }
 		fill()
 		require.Zero(s.t, lowest(), "without limits, the log keeps all records")
 
-		// Loss predicts how much a setting would remove.
-		loss := func(to replica.Retain) replica.Loss {
-			l, err := s.leader().r.Loss(to)
+		// TopicFloors predicts how much a setting would remove.
+		floorWith := func(to replica.Retain) uint64 {
+			r := s.leader().r
+			floorOf, err := r.TopicFloors(s.t.Context(), to, func(string) bool { return false })
 			require.NoError(s.t, err)
-			return l
+			topic, err := r.Topics().Find(record.DefaultTopic)
+			require.NoError(s.t, err)
+			return uint64(floorOf(topic))
 		}
-		require.Zero(s.t, loss(replica.Retain{Age: time.Hour, Bytes: 1 << 30}).Records())
-		predicted := loss(replica.Retain{Bytes: 8 << 10})
-		before := s.leader().r.Log().Stats().Bytes
-		all := loss(replica.Retain{Age: time.Second})
-		require.Equal(s.t, replica.Loss{To: record.Position(s.leader().r.Log().Visible()), Bytes: all.Bytes}, all)
-		require.Greater(s.t, all.Bytes, predicted.Bytes)
+		require.Zero(s.t, floorWith(replica.Retain{Age: time.Hour, Bytes: 1 << 30}))
+		require.Equal(s.t, s.leader().r.Log().Visible(), floorWith(replica.Retain{Age: time.Second}))
+		predicted := floorWith(replica.Retain{Bytes: 8 << 10})
 
 		keep(replica.Retain{Bytes: 8 << 10})
 		time.Sleep(10 * time.Second)
 		raised := lowest()
 		require.NotZero(s.t, raised, "a new limit applies without a new record or an election")
-		require.Equal(s.t, record.Position(raised), predicted.To)
-		require.Zero(s.t, predicted.From)
-		require.Equal(s.t, s.leader().r.Log().Visible()-raised, predicted.Left)
-		require.Positive(s.t, predicted.Bytes)
-		require.LessOrEqual(s.t, predicted.Bytes, before)
-		require.Zero(s.t, loss(replica.Retain{Bytes: 8 << 10}).Records(), "the current limit deletes no more records")
+		require.Equal(s.t, raised, predicted)
+		require.Equal(s.t, raised, floorWith(replica.Retain{Bytes: 8 << 10}), "the current limit deletes no more records")
 
 		keep(replica.Retain{})
 		fill()
@@ -297,6 +283,36 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 		keep(replica.Retain{Age: 20 * time.Second})
 		time.Sleep(time.Minute)
 		require.Greater(s.t, lowest(), raised)
+		s.check()
+	})
+}
+
+// Before format 3, the limit on size counts segments, and Loss predicts its effect.
+func TestRetentionBySizeOfOlderFormats(t *testing.T) {
+	withRetention(t, 1, replica.Retain{}, inFormat1, func(s *retentionSim) {
+		s.write(150)
+		r, limit := s.leader().r, replica.Retain{Bytes: 8 << 10}
+		loss := func(to replica.Retain) replica.Loss {
+			l, err := r.Loss(to)
+			require.NoError(s.t, err)
+			return l
+		}
+		require.Zero(s.t, loss(replica.Retain{Age: time.Hour, Bytes: 1 << 30}).Records())
+		predicted := loss(limit)
+		require.Positive(s.t, predicted.Bytes)
+		require.LessOrEqual(s.t, predicted.Bytes, r.Log().Stats().Bytes)
+		all := loss(replica.Retain{Age: time.Second})
+		require.Equal(s.t, replica.Loss{To: record.Position(r.Log().Visible()), Bytes: all.Bytes}, all)
+		require.Greater(s.t, all.Bytes, predicted.Bytes)
+
+		for _, n := range s.up() {
+			n.r.Retain(limit)
+		}
+		time.Sleep(10 * time.Second)
+		raised := s.leader().retainedFrom()
+		require.NotZero(s.t, raised)
+		require.Equal(s.t, replica.Loss{To: record.Position(raised), Bytes: predicted.Bytes, Left: r.Log().Visible() - raised}, predicted)
+		require.Zero(s.t, loss(limit).Records(), "the current limit deletes no more records")
 		s.check()
 	})
 }
@@ -319,6 +335,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 			}))
 		}
 	}, func(s *retentionSim) {
+		s.padding = 100
 		slow := s.node(nodeID(3))
 		for s.leader() == slow {
 			_ = slow.r.Transfer(s.t.Context(), "")
@@ -360,16 +377,16 @@ func TestRetentionByAge(t *testing.T) {
 		}
 		time.Sleep(60 * time.Second)
 		s.put([16]byte{2})
-		require.Zero(s.t, s.leader().r.Log().Lowest())
+		require.Zero(s.t, s.leader().retainedFrom())
 		time.Sleep(40 * time.Second)
 		s.awaitEqual()
-		require.Equal(s.t, uint64(201), s.leader().r.Log().Lowest())
+		require.Equal(s.t, uint64(201), s.leader().retainedFrom())
 		require.NoError(s.t, s.leader().r.Transfer(s.t.Context(), ""))
 		time.Sleep(90 * time.Second)
 		s.awaitEqual()
 		for _, n := range s.up() {
 			log := n.r.Log()
-			require.Equal(s.t, []uint64{202, 202}, []uint64{log.Lowest(), log.Visible()}, n.id)
+			require.Equal(s.t, []uint64{202, 202}, []uint64{n.retainedFrom(), log.Visible()}, n.id)
 			require.Equal(s.t, uint64(202), log.Start().Offset, "an idle log is emptied as well: a checkpoint was taken for it")
 			require.LessOrEqual(s.t, log.Stats().Segments, 2)
 		}
@@ -414,7 +431,7 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 		require.NoError(t, c.leader().r.SetLowest(context.Background(), 1<<40))
 		c.awaitEqual()
 		for _, n := range c.up() {
-			require.Equal(t, uint64(5), n.r.Log().Lowest())
+			require.Equal(t, uint64(5), n.retainedFrom())
 		}
 		require.EqualValues(t, uint64(5), c.produce([16]byte{1}, 5, "record 5").FirstOffset)
 		require.NoError(t, c.leader().r.SetLowest(context.Background(), 2))

@@ -20,12 +20,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// withScrubbingNode runs a single node that has about 120 KiB to scrub, at 1 KiB a second.
+// withScrubbingNode runs a single node that has about 120 KiB to scrub, at 1 KiB a second. They stay in the log, since
+// they expire within the hour. packscrub_test.go is about packs.
 func withScrubbingNode(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more ...faultfs.Rule) {
 	testutil.Bubble(t, func(t *testing.T) {
 		refuse := &faultfs.Switch{}
 		c := newCluster(t, func(cfg *replica.Config) {
 			cfg.SegmentBytes, cfg.Dir, cfg.ScrubRate = 4096, "/data", 1024
+			cfg.Retain.Age = 50 * time.Minute
 			cfg.FS = faultfs.Wrap(faultfs.Wrap(cfg.FS, more...), faultfs.When(
 				faultfs.All(refuse.On, faultfs.Is(faultfs.Write), faultfs.Name("*scrubbed*")), faultfs.Fail(errors.New("it does not write"))))
 		})
@@ -33,7 +35,9 @@ func withScrubbingNode(t *testing.T, use func(n *node, refuseNotes *faultfs.Swit
 		n := c.startNamed("n1")
 		require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{n.id}))
 		for seq := range uint64(100) {
-			c.produce([16]byte{7}, 2*seq, fmt.Sprint("record ", seq), strings.Repeat("x", 1000))
+			records := replica.Framed(fmt.Sprint("record ", seq), strings.Repeat("x", 1000))
+			_, err := c.leader().submitAndWait(replica.LegacyBatch(2, records, time.Now().UnixNano()))
+			require.NoError(t, err)
 		}
 		// The first pass had nothing to read, and the second one begins now.
 		time.Sleep(time.Minute - time.Since(began))

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// interruptedInstall returns three stopped nodes. The first has the uncommitted entries 2 to 80 of term 4, and was
+// interruptedInstall returns three stopped nodes. The first has the uncommitted entries 3 to 80 of term 4, and was
 // killed while it installed a checkpoint at entry 20 of term 3. The parameter split is the index at which one of its
 // segments begins. The other nodes have committed entries of term 3 up to lastOf3, and one of term 5.
 func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node) {
@@ -37,11 +37,11 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 			require.True(t, resp.Success)
 		}
 		if i == 0 {
-			send(1, 1, append(entries(2, split-1, 4, "stale"), entries(split, split, 5, "cut")...))
+			send(1, 1, append(entries(3, split-1, 4, "stale"), entries(split, split, 5, "cut")...))
 			send(4, 1, entries(split, 80, 4, "stale")) // truncates the log, which starts a new segment
 		} else {
-			send(1, 20, entries(2, 20, 3, "good"))
-			n.awaitNext(19)
+			send(1, 20, entries(3, 20, 3, "good"))
+			n.awaitNext(18)
 			require.NoError(t, n.r.Checkpoint())
 			var err error
 			in, state, err = n.r.Store().OpenCheckpoint(20)
@@ -95,12 +95,12 @@ func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
 						nodes[1].start()
 						nodes[2].start()
 						c.produce([16]byte{1}, 0, "later")
-						n.awaitNext(lastOf3 + 1)
+						n.awaitNext(lastOf3)
 						var want []string
 						for i := uint64(21); i <= lastOf3+1; i++ {
 							want = append(want, fmt.Sprint("good ", i))
 						}
-						_, got := n.read()
+						_, got := n.readLog()
 						require.Equal(t, append(want, "later"), got)
 					})
 				})

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -24,16 +25,26 @@ type sim struct {
 	acked map[uint64]string // offset → record, of everything acknowledged
 	seq   map[[16]byte]uint64
 	sent  map[string]int // how often each record was sent
+
+	padding int // bytes that put adds to each record, since limits on size count only the records
 }
 
 func newSim(c *cluster, rng *rand.Rand) *sim {
 	return &sim{cluster: c, rng: rng, acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}
 }
 
+// noiseOf returns bytes that depend only on the seed, and do not compress.
+func noiseOf(seed string, size int) string {
+	noise := make([]byte, size)
+	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(seed))).Read(noise) // it never fails
+	return string(noise)
+}
+
 // put sends the producer's next record until its outcome is known. It fails the test if the virtual deadline
 // passes, because some node must lead again by then.
 func (s *sim) put(p [16]byte) {
 	msg := fmt.Sprintf("%d/%d", p[0], s.seq[p])
+	msg += noiseOf(msg, s.padding)
 	b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Timestamp: time.Now().UnixNano()}, replica.Framed(msg))
 	deadline := time.Now().Add(2 * time.Minute)
 	for time.Now().Before(deadline) {

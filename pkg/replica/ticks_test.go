@@ -28,7 +28,7 @@ func TestRequestIDsExpireOnTimeThroughElections(t *testing.T) {
 		var jump atomic.Int64
 		metrics := prometheus.NewRegistry()
 		c := boot(t, 3, func(cfg *replica.Config) {
-			cfg.FirstFormat, cfg.TopicLimits.RequestIDAge = replica.Format, age
+			cfg.TopicLimits.RequestIDAge = age
 			cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
 			if cfg.ID == nodeID(1) {
 				cfg.Registerer = metrics
@@ -64,7 +64,6 @@ func TestRequestIDsExpireOnTimeThroughElections(t *testing.T) {
 func TestALowDiskGetsNoTicks(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
-		require.NoError(t, d.leader().r.Upgrade(t.Context()))
 		d.produceWithID(1)
 		for want, free := range []int64{diskReserve / 2, diskBytes / 2} {
 			for _, n := range d.up() {

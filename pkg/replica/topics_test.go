@@ -46,7 +46,7 @@ func (s *retentionSim) requireRange(name string, lowest, next record.Offset) {
 // I29.
 func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 	var format atomic.Uint32
-	withRetention(t, 1, replica.Retain{}, reporting(&format), func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, beforeTheSwitch(reporting(&format)), func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		var refusal *replica.FormatError
 		require.ErrorAs(s.t, r.EnableTopics(ctx), &refusal)
@@ -91,7 +91,6 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		}
 		c.boot(3)
 		first := c.leader()
-		require.NoError(t, first.r.EnableTopics(t.Context()))
 		p, err := first.r.Submit(b)
 		require.NoError(t, err)
 		<-p.Done()
@@ -121,6 +120,7 @@ func TestTheLeadersLimitsAreInForce(t *testing.T) {
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
 		r.SetTopicLimits(replica.TopicLimits{Max: 1})
+		time.Sleep(2 * time.Second) // the leader replicates its limits every second
 		require.NoError(s.t, r.CreateTopic(s.t.Context(), "a", record.TopicConfig{}, 0))
 		require.ErrorContains(s.t, s.submitPart(forTopic("b", "x")).Err, "topics.max")
 		r.SetTopicLimits(replica.TopicLimits{Max: 2})
@@ -203,8 +203,9 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 	})
 }
 
+// Without packs, the log cannot shrink past the oldest record of any topic.
 func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Bytes: 1}, inFormat1, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "audit", record.TopicConfig{RetainAge: time.Hour}, 0))
 		first := forTopic("audit", "x")
@@ -235,7 +236,6 @@ func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
-		require.NoError(s.t, r.EnableTopics(s.t.Context()))
 		names := strings.Split(strings.Repeat("aaabb", 40), "")
 		var pending []*replica.PendingBatch
 		for i, name := range names {
@@ -269,7 +269,7 @@ func TestANodeThatJoinsDuringTheFormatCheckIsCheckedToo(t *testing.T) {
 			return replica.Format, nil
 		}
 	}
-	withRetention(t, 1, replica.Retain{}, conf, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, beforeTheSwitch(conf), func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		enabled := make(chan error, 1)
 		go func() { enabled <- r.EnableTopics(ctx) }()

@@ -24,10 +24,10 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			c, n, p := bootFollower(t)
-			known := entries(2, 4, 2, "known")
-			_, err := p.appendEntries(n.id, 2, 1, 1, 4, known...)
+			known := entries(3, 4, 2, "known")
+			_, err := p.appendEntries(n.id, 2, 2, 1, 4, known...)
 			require.NoError(t, err)
-			n.awaitNext(3)
+			n.awaitNext(2)
 			unknown := &raft.Log{Index: 5, Term: 2, Type: raft.LogCommand, Data: payload}
 			later := entries(6, 7, 2, "later")
 			for run := range 3 {
@@ -52,7 +52,7 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 				e, err := n.r.Log().Entry(5)
 				require.NoError(t, err)
 				require.Equal(t, payload, e.Data)
-				require.LessOrEqual(t, n.r.Log().Visible(), uint64(3), "the node applies nothing after the unknown entry")
+				require.LessOrEqual(t, n.r.Log().Visible(), uint64(2), "the node applies nothing after the unknown entry")
 			}
 		})
 	}
