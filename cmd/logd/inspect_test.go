@@ -38,8 +38,9 @@ func runNode(t *testing.T, dataDir string, cluster string, voters []string, use 
 	id, err := datadir.LoadNodeID(vfs.OS{}, dataDir, "n1")
 	require.NoError(t, err)
 	r, err := replica.Open(replica.Config{
-		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, datadir.Subdir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: 100 * time.Millisecond, ScrubRate: 1 << 20,
-		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
+		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, datadir.Subdir), SegmentBytes: 1 << 20, CheckpointBytes: 2 << 20, Heartbeat: 100 * time.Millisecond, ScrubRate: 1 << 20,
+		FirstFormat: replica.Format,
+		Dial:        func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -260,7 +261,7 @@ func TestRecoverPrefersAnIntactSurvivor(t *testing.T) {
 	intact := filepath.Join(t.TempDir(), "n1")
 	runNode(t, intact, inspectedCluster, []string{}, func(r *replica.Replica) {
 		produceTo(t, r, &logv1.Record{Value: []byte("to be damaged")})
-		for range 6 {
+		for range 3 { // more would be packed
 			produceTo(t, r, &logv1.Record{Value: make([]byte, 900<<10)})
 		}
 		require.Eventually(t, func() bool {

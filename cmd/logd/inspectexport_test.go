@@ -77,7 +77,6 @@ func TestAnExportTakesTheUncommittedEndOnRequest(t *testing.T) {
 func agedNode(t *testing.T) (dataDir string) {
 	dataDir = filepath.Join(t.TempDir(), "n1")
 	runNode(t, dataDir, inspectedCluster, []string{}, func(r *replica.Replica) {
-		require.NoError(t, r.EnableTopics(t.Context()))
 		produceTo(t, r, &logv1.Record{Timestamp: 1})
 		produceTo(t, r, &logv1.Record{Timestamp: time.Now().UnixNano()})
 		require.NoError(t, r.UpdateTopic(t.Context(), record.DefaultTopic, record.TopicConfig{RetainAge: time.Hour}, record.SetsRetainAge))

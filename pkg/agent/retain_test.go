@@ -18,6 +18,7 @@ import (
 
 // If an operator sets retain.age to a minute instead of a month, the node deletes records at once and permanently. Its
 // log and its admin page report how many. They do not report a change that deletes nothing.
+// This is the report of format 1, which has no topics to name. The next test has that of the newest format.
 func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -178,6 +178,7 @@ func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	w.requireReads(all[asked%3].node, 0, "keep me")
 }
 
+// It begins in format 1, since it covers the enabling of topics, and a topic that holds the others' segments.
 func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -56,6 +56,7 @@ func TestEachCallNeedsItsPartOfConsumeOnItsTopic(t *testing.T) {
 func TestOnlyTheLeaderAnswersForConsumers(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
+	r.refuseWith(func(replica.Batch) error { return &replica.NotLeaderError{LeaderID: otherID, Term: 4} }) // as a real follower does
 	calls := consumerCalls(r, r.proxy())
 	calls["any"] = []error{call(r.alice.ListCursors(r.ctx, &logv1.ListConsumersRequest{})).err}
 	for _, errs := range calls {

@@ -18,7 +18,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/server"
 )
 
@@ -67,6 +66,9 @@ func TestCursorLifecycle(t *testing.T) {
 
 	ahead := call(record.ParseToken("", done)).ok(t)
 	ahead.Offset++
+	require.Equal(t, billingMoved, r.commit(ahead.Token()).refusal(t), "its check fits no record")
+	stored, _ := r.real.Topics().Consumer(ahead.Consumer)
+	ahead.Epoch = stored.Consumer.Epoch
 	requireField(t, "done", r.commit(ahead.Token()).err)
 	require.Equal(t, apierr.OutOfRange{Offset: 3, Next: 2}, r.rewind(3).refusal(t))
 	require.EqualValues(t, 1, r.rewind(1).ok(t).Lag)
@@ -80,7 +82,16 @@ func TestCursorLifecycle(t *testing.T) {
 }
 
 func TestInvalidCursorFieldsAreRefused(t *testing.T) {
-	r := startTopics(t, aliceAndBob)
+	requireInvalidCursorFields(t, startTopics(t, aliceAndBob))
+}
+
+func TestInvalidCursorFieldsEnableNoTopics(t *testing.T) {
+	r := startTopicsInFormat1(t, aliceAndBob)
+	requireInvalidCursorFields(t, r)
+	require.False(t, r.real.Topics().IsEnabled())
+}
+
+func requireInvalidCursorFields(t *testing.T, r *topicRig) {
 	for req, field := range map[*logv1.TopicConsumeRequest]string{
 		{Cursor: "c", Offset: 1}: "offset", {Cursor: "c", TopicId: 1}: "topic_id", {Cursor: "c", Done: "x"}: "done",
 		{Cursor: "c", WaitMs: math.MaxUint32}: "wait_ms",
@@ -94,7 +105,6 @@ func TestInvalidCursorFieldsAreRefused(t *testing.T) {
 	req := &logv1.TopicConsumeRequest{Topic: "default", Cursor: "c", Exclusive: true, Linearizable: true}
 	requireField(t, "exclusive", call(r.alice.Consume(r.ctx, req)).err)
 	requireField(t, "linearizable", call(call(r.alice.ConsumeStream(r.ctx, req)).ok(t).Recv()).err)
-	require.False(t, r.real.Topics().IsEnabled())
 }
 
 func TestAStreamTakesOverWhenTheHoldBeforeItEnds(t *testing.T) {
@@ -124,8 +134,9 @@ func TestAStreamTakesOverWhenTheHoldBeforeItEnds(t *testing.T) {
 	require.Equal(t, billingMoved, call(stream.Recv()).refusal(t))
 }
 
+// The switch of the format changes the tokens of an open stream.
 func TestAStreamIssuesTheTokensOfSingleReads(t *testing.T) {
-	r := startTopics(t, onlyOrders)
+	r := startTopicsInFormat1(t, onlyOrders)
 	r.fill("orders", "a")
 	stream := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
 	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "billing"})).ok(t)
@@ -173,7 +184,7 @@ func TestACursorReportsRecordsDeletedByRetention(t *testing.T) {
 	}
 	overtaken := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t) // its rate stops it after five records
 	call(overtaken.Recv()).ok(t)
-	r.real.Retain(replica.Retain{Bytes: 1})
+	require.NoError(t, r.real.UpdateTopic(r.ctx, "orders", record.TopicConfig{RetainSize: 2 * mib}, record.SetsRetainSize))
 	require.Eventually(t, func() bool {
 		return call(r.root.GetOffsets(r.ctx, &logv1.TopicOffsetsRequest{Topic: "orders"})).v.GetLowest() > 5
 	}, testTimeout, 10*time.Millisecond)

@@ -136,7 +136,7 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 
 func TestAConsumerEnablesTopicsAndADoneTokenDoesNot(t *testing.T) {
 	const done = "orders~billing~1~1~c"
-	r := startTopics(t, aliceAndBob)
+	r := startTopicsInFormat1(t, aliceAndBob)
 	r.fill("default", "a")
 	require.Equal(t, billingMoved, call(r.alice.Produce(r.ctx, recordWithDone("out", "v", done))).refusal(t))
 	require.Equal(t, billingMoved, r.commit(done).refusal(t))

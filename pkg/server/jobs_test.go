@@ -29,7 +29,7 @@ func inHours(hours uint64, part ...string) *logv1.ScheduleRequest {
 }
 
 func TestOnlyAValidScheduleSwitchesTheFormat(t *testing.T) {
-	r := startTopics(t, onlyOrders, func(c *server.Config) {
+	r := startTopicsInFormat1(t, onlyOrders, func(c *server.Config) {
 		c.Retention = func() *nodev1.Retention { return &nodev1.Retention{AgeNanos: int64(2 * time.Hour)} }
 	})
 	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true})
@@ -68,10 +68,9 @@ func TestScheduleFinishesItsInputOnce(t *testing.T) {
 }
 
 func TestTheJobLimitNamesAQueueThatTheCallerMaySee(t *testing.T) {
-	r := startTopics(t, onlyOrders+"p, bob, other, produce\n")
-	r.real.SetTopicLimits(replica.TopicLimits{Jobs: 10})
+	r := startWithLimits(t, onlyOrders+"p, bob, other, produce\n", replica.TopicLimits{Jobs: 10})
 	alice := r.jobsOf("alice")
-	call(alice.Schedule(r.ctx, inHours(0, "orders", "from format 1"))).ok(t)
+	call(alice.Schedule(r.ctx, inHours(0, "orders", "due now"))).ok(t)
 	r.fill("other", "a")
 	for _, topic := range []string{"orders", "other"} {
 		call(r.root.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: topic, Queue: "mail", Create: true, Offset: new(uint64(1))})).ok(t)
@@ -85,9 +84,15 @@ func TestTheJobLimitNamesAQueueThatTheCallerMaySee(t *testing.T) {
 }
 
 func TestCallsOnJobsNeedTheirPermissionAndChangesAreAudited(t *testing.T) {
-	r := startTopics(t, onlyOrders+"p, receive, orders, consume.receive\np, ack, orders, consume.ack\np, manage, orders, consume.manage\np, bob, other, consume\n")
+	t.Run("newest format", func(t *testing.T) { callJobsWithEachPermission(t, startTopics) })
+	t.Run("only a change switches the format", func(t *testing.T) { callJobsWithEachPermission(t, startTopicsInFormat1) })
+}
+
+func callJobsWithEachPermission(t *testing.T, startRig func(*testing.T, string, ...func(*server.Config)) *topicRig) {
+	r := startRig(t, onlyOrders+"p, receive, orders, consume.receive\np, ack, orders, consume.ack\np, manage, orders, consume.manage\np, bob, other, consume\n")
 	r.fill("orders", "a")
 	receipts := []string{call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt}
+	beganInNewest := r.real.Topics().Format() == replica.Format
 	for _, name := range []string{"bob", "receive", "ack", "manage"} {
 		c := r.jobsOf(name)
 		for permitted, errs := range map[string][]error{
@@ -114,7 +119,7 @@ func TestCallsOnJobsNeedTheirPermissionAndChangesAreAudited(t *testing.T) {
 				}
 			}
 		}
-		require.Equal(t, name == "manage", r.real.Topics().Format() == 3)
+		require.Equal(t, beganInNewest || name == "manage", r.real.Topics().Format() == replica.Format)
 	}
 	require.Len(t, r.log.With("audit: allowed", "log.v1.Jobs/", "queue=mail"), 4)
 }

@@ -23,8 +23,9 @@ type keyRig struct {
 	keys logv1.KeysClient
 }
 
-func startKeyRig(t *testing.T) keyRig {
-	r := startTopics(t, onlyOrders)
+func startKeyRig(t *testing.T) keyRig { return keyRigOf(startTopics(t, onlyOrders)) }
+
+func keyRigOf(r *topicRig) keyRig {
 	return keyRig{r, logv1.NewKeysClient(r.dial(tlsconf.RoleClient, "alice"))}
 }
 
@@ -95,7 +96,7 @@ func TestKeysAreWrittenReadAndDeleted(t *testing.T) {
 }
 
 func TestRefusedCallsOnKeysLeaveTheFormat(t *testing.T) {
-	r, key := startKeyRig(t), []byte("k")
+	r, key := keyRigOf(startTopicsInFormat1(t, onlyOrders)), []byte("k")
 	for part, want := range map[*logv1.KeyRecords]string{
 		toKey("k", 1, ifAbsent()):                                                 "logd topic create -keys history orders",
 		toKey("", 1, ifAbsent()):                                                  "parts[0].key: it is empty",

@@ -90,8 +90,7 @@ func TestProduceStreamAppendsNothingAfterARefusal(t *testing.T) {
 		codes.InvalidArgument:    recordTo("", "x"),
 	} {
 		t.Run(code.String(), func(t *testing.T) {
-			r := startTopics(t, onlyOrders)
-			r.real.SetTopicLimits(replica.TopicLimits{Max: 1})
+			r := startWithLimits(t, onlyOrders, replica.TopicLimits{Max: 1})
 			s := call(r.alice.ProduceStream(r.ctx)).ok(t)
 			for _, req := range []*logv1.TopicProduceRequest{recordTo("orders", "a"), recordAt("orders", "b", 1), refused} {
 				require.NoError(t, s.Send(req))

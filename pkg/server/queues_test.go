@@ -73,11 +73,12 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	require.True(t, proto.Equal(want, r.setMail(&logv1.QueueSettings{Paused: want.Paused}).ok(t).Settings))
 	for s, field := range map[*logv1.QueueSettings]string{
 		{MaxAttempts: n(257)}: "max_attempts", {MaxAttempts: n(0)}: "max_attempts", {LeaseMs: n(math.MaxUint32)}: "lease_ms",
-		{MaxInFlight: n(math.MaxUint32)}: "max_in_flight", {MaxInFlight: n(6)}: "max_in_flight",
+		{MaxInFlight: n(math.MaxUint32)}:   "max_in_flight",
 		{BackoffMs: proto.Uint64(1 << 58)}: "backoff_ms", {MaxBackoffMs: proto.Uint64(1 << 58)}: "max_backoff_ms", {DeadAgeMs: proto.Uint64(1 << 58)}: "dead_age_ms",
 	} {
 		requireField(t, field, r.setMail(s).err)
 	}
+	require.EqualValues(t, 6, r.setMail(&logv1.QueueSettings{MaxInFlight: n(6)}).ok(t).Settings.GetMaxInFlight())
 	requireField(t, "max_records", call(r.alice.Receive(r.ctx, mail(math.MaxUint32, 0))).err)
 	requireField(t, "wait_ms", call(r.alice.Receive(r.ctx, mail(1, 300_001))).err)
 	requireField(t, "action", r.ack(257, "x").err)
@@ -86,8 +87,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 }
 
 func TestLimitsOfQueues(t *testing.T) {
-	r := startTopics(t, onlyOrders)
-	r.real.SetTopicLimits(replica.TopicLimits{Max: 3})
+	r := startWithLimits(t, onlyOrders, replica.TopicLimits{Max: 3})
 	r.fill("orders", "a", "b")
 	r.setMail(&logv1.QueueSettings{MaxInFlight: proto.Uint32(1)}).ok(t)
 	call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t)
@@ -96,23 +96,28 @@ func TestLimitsOfQueues(t *testing.T) {
 	require.Contains(t, full.Why, "max_in_flight")
 	require.NotEmpty(t, full.Limit, "the error names a limit, because the caller caused the overload")
 
+	r.fill("orders2", "a")
+	var limit apierr.ConsumerLimit
+	require.ErrorAs(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "orders2", Queue: "q"})).refusal(t), &limit)
+	require.Equal(t, "max", limit.Limit)
+	require.Contains(t, limit.Why, `"orders2.dead"`)
+}
+
+// In format 2, a queue reserves state for its max_in_flight, and cannot give that back.
+func TestLimitsOfQueuesInFormat2(t *testing.T) {
+	r := startTopicsInFormat1(t, onlyOrders)
+	r.fill("orders", "a")
 	second := &logv1.SetQueueRequest{Topic: "orders", Queue: "q", Create: true, Settings: &logv1.QueueSettings{MaxInFlight: proto.Uint32(10_000)}}
 	r.setMail(second.Settings).ok(t)
 	var limit apierr.ConsumerLimit
 	require.ErrorAs(t, call(r.alice.SetQueue(r.ctx, second)).refusal(t), &limit)
 	require.Equal(t, "share", limit.Limit)
 	call(r.root.SetQueue(r.ctx, second)).ok(t)
-
-	r.fill("orders2", "a")
-	require.ErrorAs(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "orders2", Queue: "q"})).refusal(t), &limit)
-	require.Equal(t, "max", limit.Limit)
-	require.Contains(t, limit.Why, `"orders2.dead"`)
+	requireField(t, "max_in_flight", r.setMail(&logv1.QueueSettings{MaxInFlight: proto.Uint32(6)}).err)
 }
 
 func TestARefusalNamesTheSettingAndItsLargestUser(t *testing.T) {
-	r := startTopics(t, onlyOrders)
-	r.real.SetTopicLimits(replica.TopicLimits{Cursors: 5, Queues: 5})
-	require.NoError(t, r.real.Upgrade(r.ctx))
+	r := startWithLimits(t, onlyOrders, replica.TopicLimits{Cursors: 5, Queues: 5})
 	r.fill("orders", "a")
 	for _, kind := range []string{"cursors", "queues"} {
 		create := func(c logv1.TopicsClient, name string) error {

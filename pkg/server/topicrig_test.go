@@ -17,6 +17,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -101,6 +102,20 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 	return startSerialTopics(t, policy, tweak...)
 }
 
+// startTopicsInFormat1 is startTopics for a test of an older format, or of the calls that switch it.
+func startTopicsInFormat1(t *testing.T, policy string, tweak ...func(*server.Config)) *topicRig {
+	t.Helper()
+	t.Parallel()
+	return startReplicaRig(t, policy, func(c *replica.Config) { c.FirstFormat = entry.FormatLog }, tweak...)
+}
+
+// startWithLimits is startTopics for a cluster that begins with those limits.
+func startWithLimits(t *testing.T, policy string, limits replica.TopicLimits) *topicRig {
+	t.Helper()
+	t.Parallel()
+	return startReplicaRig(t, policy, func(c *replica.Config) { c.TopicLimits = limits })
+}
+
 func startSerialTopics(t testing.TB, policy string, tweak ...func(*server.Config)) *topicRig {
 	t.Helper()
 	return startReplicaRig(t, policy, func(*replica.Config) {}, tweak...)
@@ -109,7 +124,7 @@ func startSerialTopics(t testing.TB, policy string, tweak ...func(*server.Config
 func startReplicaRig(t testing.TB, policy string, configure func(*replica.Config), tweak ...func(*server.Config)) *topicRig {
 	t.Helper()
 	cfg := replica.Config{
-		ID: selfID, FS: memfs.New(), Dir: "data", Heartbeat: 50 * time.Millisecond, SegmentBytes: 4 << 20,
+		ID: selfID, FS: memfs.New(), Dir: "data", Heartbeat: 50 * time.Millisecond, SegmentBytes: 4 << 20, FirstFormat: replica.Format,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
 	}
 	configure(&cfg)

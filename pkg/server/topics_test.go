@@ -72,7 +72,7 @@ func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 }
 
 func TestOnlyAFirstUseEnablesTopics(t *testing.T) {
-	r := startTopics(t, onlyOrders)
+	r := startTopicsInFormat1(t, onlyOrders)
 	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true})
 	p := r.proxy()
 	watch := call(p.WatchCluster(r.ctx, &nodev1.WatchClusterRequest{HeartbeatMs: 3_600_000})).ok(t)
@@ -126,7 +126,7 @@ func TestATopicLimitErrorNamesTheLimit(t *testing.T) {
 }
 
 func TestAFollowerSendsAFirstUseToTheLeader(t *testing.T) {
-	r := startTopics(t, aliceAndBob)
+	r := startTopicsInFormat1(t, aliceAndBob)
 	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true}) // only the leader's setting counts
 	r.becomeFollower()
 	want := apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}
