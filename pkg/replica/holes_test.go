@@ -244,7 +244,7 @@ func TestAMissingPackIsNoHole(t *testing.T) {
 
 func TestTheDefaultTopicIsCompactedAcrossFormats(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := &sparseTopic{cluster: boot(t, 1, nil), name: record.DefaultTopic, cursor: record.Consumer{Topic: record.DefaultTopic, Name: "c"}}
+		s := &sparseTopic{cluster: boot(t, 1, inFormat1), name: record.DefaultTopic, cursor: record.Consumer{Topic: record.DefaultTopic, Name: "c"}}
 		r := s.leader().r
 		_, err := s.leader().submitAndWait(replica.WithRecords(replica.Batch{Count: 4}, replica.Framed(keyedRecord("a", "v"), keyedRecord("b", "v"), keyedRecord("a", "v"), keyedRecord("a", "v"))))
 		require.NoError(t, err)

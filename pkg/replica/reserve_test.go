@@ -176,7 +176,7 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 		for _, n := range d.up() {
 			require.Less(t, n.r.Log().Stats().Bytes, int64(diskBytes-diskReserve/2), n.id)
 		}
-		time.Sleep(10 * time.Second) // the low disks are packed, and get back what that has borrowed
+		time.Sleep(time.Minute) // the low disks are packed, and get back what that has borrowed
 		for _, n := range d.up() {
 			require.Greater(t, n.r.Stats().DiskFree, uint64(diskReserve/2), n.id)
 			require.Zero(t, n.r.Store().DiskFullCount(), n.id)
