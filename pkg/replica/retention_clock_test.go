@@ -22,17 +22,17 @@ func TestALeaderWithAWrongClockExpiresNothingEarly(t *testing.T) {
 		s.setSkew(l.id, 48*time.Hour)
 		time.Sleep(40 * time.Second)
 		require.Equal(s.t, l, s.leader())
-		require.Zero(s.t, l.r.Log().Lowest())
+		require.Zero(s.t, l.retainedFrom())
 		s.putAs(l, [16]byte{2})
 		s.setSkew(l.id, 0)
 		for range 10 {
 			s.put([16]byte{1})
 		}
 		time.Sleep(30 * time.Second)
-		require.Zero(s.t, s.leader().r.Log().Lowest())
+		require.Zero(s.t, s.leader().retainedFrom())
 		time.Sleep(65 * time.Second)
 		s.awaitEqual()
-		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest())
+		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().retainedFrom())
 		// A follower whose clock is wrong changes nothing.
 		for _, n := range s.ordered() {
 			if n != s.leader() {
@@ -42,7 +42,7 @@ func TestALeaderWithAWrongClockExpiresNothingEarly(t *testing.T) {
 		}
 		s.put([16]byte{1})
 		time.Sleep(95 * time.Second)
-		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest())
+		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().retainedFrom())
 	})
 }
 
@@ -52,14 +52,14 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
-		require.EqualValues(s.t, 1, l.r.Log().Lowest())
+		require.EqualValues(s.t, 1, l.retainedFrom())
 		s.setSkew(l.id, -48*time.Hour)
 		s.putAs(l, [16]byte{2})
 		s.setSkew(l.id, 0)
 		time.Sleep(9 * time.Minute)
-		require.EqualValues(s.t, 1, l.r.Log().Lowest())
+		require.EqualValues(s.t, 1, l.retainedFrom())
 		time.Sleep(2 * time.Minute)
-		require.EqualValues(s.t, 2, l.r.Log().Lowest())
+		require.EqualValues(s.t, 2, l.retainedFrom())
 	})
 }
 
@@ -75,7 +75,7 @@ func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T)
 		s.putAs(l, [16]byte{2})
 		s.setSkew(l.id, 0)
 		time.Sleep(9 * time.Minute)
-		require.EqualValues(s.t, 1, l.r.Log().Lowest())
+		require.EqualValues(s.t, 1, l.retainedFrom())
 	})
 }
 
@@ -88,7 +88,7 @@ func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.putAs(l, [16]byte{2})
 		time.Sleep(11 * time.Minute)
-		require.EqualValues(s.t, 2, l.r.Log().Lowest())
+		require.EqualValues(s.t, 2, l.retainedFrom())
 	})
 }
 

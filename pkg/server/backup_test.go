@@ -167,7 +167,7 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 func TestABackupOutlastsDeletions(t *testing.T) {
 	for format := 1; format <= 3; format++ {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			r, topics := startTopics(t, backupPolicy), []string{"default", "gone"}[:min(format, 2)]
+			r, topics := startTopicsInFormat1(t, backupPolicy), []string{"default", "gone"}[:min(format, 2)]
 			var want []string
 			for i := range 4 {
 				for _, topic := range topics {
