@@ -123,7 +123,11 @@ func (s *Store) Survey(run *manifest.Run) (found []Found, unreadable []Span, _ e
 
 // Assemble writes an index for chunks from any packs. They may overlap, so the result is only for Scan.
 func (s *Store) Assemble(found []Found) (manifest.Runs, error) {
-	w, err := s.newWriter(&Task{Pace: func() error { return nil }, NextNumber: func() manifest.Number { return manifest.Number{} }})
+	// The cache knows blocks by their file's number, so each index needs its own. No leader has the term 0.
+	s.mu.Lock()
+	number := manifest.Number{Counter: uint64(len(s.files))}
+	s.mu.Unlock()
+	w, err := s.newWriter(&Task{Pace: func() error { return nil }, NextNumber: func() manifest.Number { return number }})
 	if err != nil {
 		return nil, err
 	}
