@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -22,10 +23,11 @@ type ExportResult struct {
 	Consumers []export.Consumer // as the node has them
 	Batches   uint64
 	Records   uint64
-	Commit    uint64 // entry up to which this node knows the log to be committed
-	Through   uint64 // the last entry that the export covers
-	Last      uint64 // the last entry of which the directory has any evidence, damaged or not
-	Damaged   bool   // entries after Commit are damaged or missing
+	Commit    uint64   // entry up to which this node knows the log to be committed
+	Through   uint64   // the last entry that the export covers
+	Last      uint64   // the last entry of which the directory has any evidence, damaged or not
+	Damaged   bool     // entries after Commit are damaged or missing
+	Salvage   *Salvage // with AcceptDamage: what the whole node has lost
 }
 
 // Selection says what to export.
@@ -34,16 +36,21 @@ type Selection struct {
 	From, To record.Offset // as for export.Narrow
 	// Uncommitted adds the entries that the node does not know to be committed, as a rebuild would.
 	Uncommitted bool
+	// AcceptDamage exports what Salvage finds, with placeholders for lost records. It implies Uncommitted.
+	AcceptDamage bool
 }
 
 // Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Damage,
 // or a missing record, is an error. The output then lacks its end marker and is not a valid export.
 func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (ExportResult, error) {
-	if o.Task != nil && o.Task.Kind != datadir.TaskRebuild {
+	if o.Task != nil && o.Task.Kind != datadir.TaskRebuild && !o.IsSalvaging() {
 		return ExportResult{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
 	x := exporter{node: o, progress: progress}
 	err := x.findEnd(s.Uncommitted)
+	if err == nil && s.AcceptDamage {
+		x.Salvage, err = o.Salvage(progress)
+	}
 	if err == nil {
 		err = x.plan(s.Topic, s.From, s.To)
 	}
@@ -67,14 +74,11 @@ type exporter struct {
 // plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
 // needs, so that an operator can save the records on both sides of damage.
 func (x *exporter) plan(name string, from, to record.Offset) error {
-	m, through, damage := x.node.committedState(x.Through)
-	if m == nil || damage != nil && to == math.MaxUint64 {
+	damage := x.openRecords()
+	if x.records == nil || damage != nil && to == math.MaxUint64 {
 		return damage
 	}
-	if through > x.Through {
-		x.Commit, x.Through = through, through
-	}
-	x.records = x.node.recordsOf(m, through, x.progress)
+	m := x.records.m
 	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return name != "" && t.Name != name })
 	if len(x.topics) == 0 {
 		return errors.Join(fmt.Errorf("this node knows no topic %q", name), damage)
@@ -104,9 +108,26 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	return nil
 }
 
+// openRecords sets x.records, unless the state is unknown. With a damageError they end before the damage.
+func (x *exporter) openRecords() error {
+	if x.Salvage != nil {
+		x.records = x.Salvage.records
+		x.Through = x.records.through
+		return nil
+	}
+	m, through, damage := x.node.committedState(x.Through)
+	if through > x.Through {
+		x.Commit, x.Through = through, through
+	}
+	if m != nil {
+		x.records = x.node.recordsOf(m, through, x.progress)
+	}
+	return damage
+}
+
 // refuseLosses returns an error if the packs lack a selected record. A topic would otherwise seem to begin after it.
 func (x *exporter) refuseLosses(name string, from, to record.Offset) error {
-	if isDamaged, err := x.records.hasDamagedRun(x.begin); !isDamaged {
+	if isDamaged, err := x.records.hasDamagedRun(x.begin); !isDamaged || x.Salvage != nil {
 		return err
 	}
 	lost, err := x.records.losses()
@@ -202,9 +223,18 @@ func (x *exporter) write(w io.Writer) error {
 }
 
 // addHoles writes the compacted offsets of t below an offset. refuseLosses has made sure that no such gap is a loss.
+// In a Salvage, it fills the other gaps with placeholders.
 func (x *exporter) addHoles(out *export.Writer, t *export.Topic, to record.Offset, timestamp int64) error {
 	for p := range entry.Holes(t.Name, out.Next(t.Name), min(to, x.records.compactedEnd(t.ID))) {
 		if _, err := out.Select(export.Batch{Topic: t.Name, FirstOffset: p.Expected, Count: p.Count, Timestamp: timestamp}); err != nil {
+			return err
+		}
+	}
+	for x.Salvage != nil && out.Next(t.Name) < min(to, t.Next) {
+		first := out.Next(t.Name)
+		count := uint32(min(to-first, placeholdersPerBatch))
+		b := export.Batch{Topic: t.Name, FirstOffset: first, Count: count, Timestamp: cmp.Or(timestamp, time.Now().UnixNano()), Records: placeholders(count)}
+		if _, err := out.Select(b); err != nil {
 			return err
 		}
 	}
@@ -214,7 +244,7 @@ func (x *exporter) addHoles(out *export.Writer, t *export.Topic, to record.Offse
 // findEnd sets Commit, Through and Last.
 func (x *exporter) findEnd(uncommitted bool) error {
 	if a, b, found := findDuplicateSegments(x.node.Store.Log.Segments); found {
-		return fmt.Errorf("%s and %s begin at the same entry, so one of them belongs to another log: move that one away", a, b)
+		return duplicateSegmentsError(a, b)
 	}
 	next, err := x.node.NextStart()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// Loss is a range of packed records that no file of the node has.
+// Loss is a range of records that no file of the node has.
 type Loss struct {
 	Topic string        `json:"topic"`
 	First record.Offset `json:"first_offset"`
@@ -83,6 +83,9 @@ func (r *records) losses() ([]Loss, error) {
 
 // stateAtLog returns the state at the position where the runs end.
 func (r *records) stateAtLog() (*machine.Machine, error) {
+	if r.salvaged != nil {
+		return r.m, nil
+	}
 	replayer, err := r.o.replayerBefore(uint64(r.logFrom), true)
 	if err == nil && (replayer.m == nil || replayer.m.Next < r.logFrom) {
 		err = r.o.replayCommitted(replayer, r.through, func(*Entry) error {

@@ -1,8 +1,8 @@
 // Package offline works on the data of a stopped node. Callers can inspect it, verify it, export its records,
-// import an export or restore a bucket into a new node, and rebuild a cluster that has lost its majority.
+// import an export or restore a bucket into a new node, rebuild a cluster that has lost its majority, and salvage a corrupt log.
 //
 // Open locks the directory, so that no node starts in it, and reads everything through an overlay:
-// only Rebuild, Unbind, Import and Restore write. Not promised to importers outside this repository.
+// only Rebuild, RebuildFrom, Unbind, Import and Restore write. Not promised to importers outside this repository.
 package offline
 
 import (
@@ -111,7 +111,7 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 		o.report(FindScrub, path.Join(o.dir, datadir.ScrubFile), 0, err.Error())
 	}
 	o.Diverged = datadir.CheckDiverged(view, o.dir)
-	if o.Store, err = raftstore.Inspect(view, o.dir, o.addFinding); err != nil {
+	if o.Store, err = raftstore.Inspect(view, o.storeDir(), o.addFinding); err != nil {
 		return nil, err
 	}
 	if err := o.trustBucket(); err != nil {
@@ -295,7 +295,7 @@ func (o *Node) findNodeID() error {
 // goroutine on which it occurs, and open returns the fault as an error.
 func (o *Node) open(view vfs.FS, use func(*raftstore.Store) error) error {
 	return runGuarded(func(fail func(error)) error {
-		return withStore(raftstore.Options{FS: view, Dir: o.dir, OnFatal: fail}, use)
+		return withStore(raftstore.Options{FS: view, Dir: o.storeDir(), OnFatal: fail}, use)
 	})
 }
 

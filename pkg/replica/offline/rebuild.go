@@ -24,16 +24,8 @@ func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 		_, err := o.planHandover(o.Task)
 		return o.Task, err
 	}
-	switch {
-	case o.Task != nil:
-		return nil, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
-	case o.Cluster == "":
-		return nil, fmt.Errorf("%s: this node was never in a cluster, or its %s is corrupt", o.dir, datadir.ClusterIDFile)
-	case cluster == o.Cluster || identity.CheckCluster(cluster) != nil:
-		return nil, &record.InvalidError{Field: "cluster", Why: fmt.Sprintf("%q is not the uuid of another cluster", cluster)}
-	}
-	if o.Diverged != nil {
-		return nil, o.Diverged
+	if err := o.checkRebuild(cluster); err != nil {
+		return nil, err
 	}
 	next, err := o.NextStart()
 	switch {
@@ -47,15 +39,34 @@ func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 	if o.NodeID == "" {
 		return nil, fmt.Errorf("%s: no configuration in the log names this node", o.dir)
 	}
+	t := o.newRebuild(datadir.TaskRebuild, cluster, next.Last, next.LastTerm)
+	_, err = o.planHandover(t)
+	return t, err
+}
+
+// checkRebuild returns an error unless the node may begin the cluster with that uuid.
+func (o *Node) checkRebuild(cluster string) error {
+	switch {
+	case o.Task != nil:
+		return &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
+	case o.Cluster == "":
+		return fmt.Errorf("%s: this node was never in a cluster, or its %s is corrupt", o.dir, datadir.ClusterIDFile)
+	case cluster == o.Cluster || identity.CheckCluster(cluster) != nil:
+		return &record.InvalidError{Field: "cluster", Why: fmt.Sprintf("%q is not the uuid of another cluster", cluster)}
+	}
+	return o.Diverged
+}
+
+// newRebuild returns the task that continues after the given entry.
+func (o *Node) newRebuild(kind, cluster string, last, lastTerm uint64) *datadir.Task {
 	t := &datadir.Task{
-		Kind: datadir.TaskRebuild, Cluster: cluster, Former: o.Cluster, NodeID: o.NodeID,
-		Index: next.Last + 1, Term: max(o.Store.Term, o.Store.VoteTerm, next.LastTerm) + 1,
+		Kind: kind, Cluster: cluster, Former: o.Cluster, NodeID: o.NodeID,
+		Index: last + 1, Term: max(o.Store.Term, o.Store.VoteTerm, lastTerm) + 1,
 	}
 	if o.bucket != nil {
 		t.Term = max(t.Term, o.bucket.lastTerm+1)
 	}
-	_, err = o.planHandover(t)
-	return t, err
+	return t
 }
 
 // Rebuild carries out the plan of PlanRebuild. It may be interrupted at any point and repeated. No node
@@ -80,6 +91,11 @@ func (o *Node) Rebuild(t *datadir.Task) error {
 	if err := o.open(o.fs, func(s *raftstore.Store) error { return extendLog(s, t, repairs) }); err != nil {
 		return err
 	}
+	return o.endRebuild(t, h)
+}
+
+// endRebuild gives the bucket and the directory to the new cluster, whose state is stored.
+func (o *Node) endRebuild(t *datadir.Task, h *handover) error {
 	if err := o.handOver(h); err != nil {
 		return err
 	}

@@ -27,6 +27,9 @@ type records struct {
 	deleted  map[pack.KeyID]record.Offset // the newest tombstones that compaction has used, as far as the log has them; nil: not read yet
 
 	packedOnly uint64 // how many records losses has read below the log's start
+
+	salvaged *Salvage // if set, the runs also cover the log, which may be corrupt
+	onLost   visitor  // gets the placeholders for that log's lost batches; may be nil
 }
 
 // visitor receives a batch that is valid until it returns. It may return errStopWalk.
@@ -80,6 +83,9 @@ func (r *records) walkRun(run *storedRun, from record.Position, wants func(topic
 		return err
 	}
 	at := max(from, run.From)
+	if r.salvaged != nil && run == r.salvaged.logRun {
+		return r.walkLog(at, run.To, visit)
+	}
 	if split := max(at, r.o.logStart()); run.isDamaged() && split < run.To {
 		if err := r.walkChunks(run.readable, at, split, wants, visit); err != nil {
 			return err
@@ -129,6 +135,9 @@ func (r *records) walkChunks(runs manifest.Runs, from, to record.Position, wants
 }
 
 func (r *records) walkLog(from, to record.Position, visit visitor) error {
+	if r.salvaged != nil {
+		return r.salvaged.walkLog(from, to, visit)
+	}
 	replayer, err := r.o.replayerBefore(uint64(from), true)
 	if err != nil {
 		return err

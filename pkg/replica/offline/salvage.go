@@ -18,6 +18,7 @@ type storedRun struct {
 	manifest.Run
 	isUnnamed    bool // the node stopped between installing a checkpoint and receiving the swaps for these positions
 	isLogDamaged bool // the log should have some of its records, but cannot be read
+	needsRepack  bool // a Salvage replaces it, even if it is not damaged
 
 	isExamined bool // the fields below are set
 	faults     []fault

@@ -54,6 +54,11 @@ func (o *Node) planHandover(t *datadir.Task) (*handover, error) {
 	if err != nil && !errors.As(err, new(damageError)) {
 		return nil, err
 	}
+	return o.planHandoverOf(m, err, t, false)
+}
+
+// planHandoverOf is planHandover for a state. damage is set if the state ends early, and hasLostChanges if it has passed lost entries.
+func (o *Node) planHandoverOf(m *machine.Machine, damage error, t *datadir.Task, hasLostChanges bool) (_ *handover, err error) {
 	hasBucket := o.EvictedTo != "" || m != nil && m.Manifest().Bucket.Tokens != ""
 	switch {
 	case !hasBucket && o.bucket == nil:
@@ -63,16 +68,16 @@ func (o *Node) planHandover(t *datadir.Task) (*handover, error) {
 			"If the bucket is gone permanently, or no longer in use, give -without-bucket")
 	case o.bucket == nil:
 		return &handover{state: manifest.Bucket{Term: t.Term}}, nil
-	case err != nil:
-		return nil, fmt.Errorf("this node cannot take the bucket over, so use another survivor or logd restore: %w", err)
-	case !hasBucket:
+	case damage != nil:
+		return nil, fmt.Errorf("this node cannot take the bucket over, so use another survivor or logd restore: %w", damage)
+	case !hasBucket && !hasLostChanges:
 		return nil, errors.New("this node knows of no bucket. Omit -take-over or, if its cluster had one, use logd restore")
 	}
 	h := &handover{store: o.bucket.Store, state: m.Manifest().Bucket, runs: m.Manifest().Runs}
 	if h.head, err = readHead(o.bucket.ctx, h.store); err != nil {
 		return nil, err
 	}
-	if err := o.bucket.checkSuccessor(&h.head, m, t); err != nil {
+	if err := o.bucket.checkSuccessor(&h.head, m, t, hasLostChanges); err != nil {
 		return nil, err
 	}
 	h.head.Cluster, h.head.Token = t.Cluster, rand.Text()
@@ -87,7 +92,7 @@ func (o *Node) planHandover(t *datadir.Task) (*handover, error) {
 
 // checkSuccessor refuses a state that is older than the restore point. Its cluster would delete the newer records, and the old
 // one may still be deleting files that it names.
-func (b *listedBucket) checkSuccessor(head *bucket.Head, m *machine.Machine, t *datadir.Task) error {
+func (b *listedBucket) checkSuccessor(head *bucket.Head, m *machine.Machine, t *datadir.Task, hasLostChanges bool) error {
 	switch {
 	case head.Token != "" && head.Cluster != t.Former && head.Cluster != t.Cluster:
 		return fmt.Errorf("%s belongs to the cluster %.40s, and this node to %s. Check the url, or use logd restore", b.URL(), head.Cluster, t.Former)
@@ -101,7 +106,8 @@ func (b *listedBucket) checkSuccessor(head *bucket.Head, m *machine.Machine, t *
 	if err != nil && !bucket.IsBad(err) {
 		return err
 	}
-	if m.Term() < point.Term || m.Applied < point.Index || m.Manifest().Last.Compare(packs.Last) < 0 {
+	lacksFiles := !hasLostChanges && m.Manifest().Last.Compare(packs.Last) < 0
+	if m.Term() < point.Term || m.Applied < point.Index || lacksFiles {
 		return fmt.Errorf("the restore point of %s is newer than this node's data. Use another survivor, or logd restore -take-over -from %s",
 			point.Time.Format(time.RFC3339), b.URL())
 	}

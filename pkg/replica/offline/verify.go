@@ -319,6 +319,8 @@ func (o *Node) checkIdentity(a *audit) {
 	}
 }
 
+const withoutPeers = "; a single server needs logd recover -accept-damage"
+
 // Consequence describes how a finding affects the next start.
 func (v *Verdict) Consequence(f commitlog.Finding) string {
 	switch f.Kind {
@@ -363,7 +365,7 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 	case v.Next.Refused == nil && f.Index > v.Next.Last:
 		return "it is cut as an interrupted write; if it was committed, the node gets it back from the others"
 	case v.Next.Refused == nil:
-		return "the node starts and does not serve it until a peer has repaired it"
+		return "the node starts and does not serve it until a peer has repaired it" + withoutPeers
 	}
-	return "the node takes no part in the cluster before peers have repaired it"
+	return "the node takes no part in the cluster before peers have repaired it" + withoutPeers
 }

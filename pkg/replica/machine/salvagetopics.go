@@ -1,0 +1,135 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// A lost entry may have created a topic, so the ids of later ones are unknown. They get ids from provisionalIDs on, until
+// the offset index shows their own.
+const provisionalIDs = 1 << 63
+
+func (s *Salvage) useProvisionalIDs() {
+	if all := s.m.topics; s.HasLostChanges && all != nil && all.NextID < provisionalIDs {
+		s.nextID += all.NextID
+		all.NextID = provisionalIDs
+	}
+}
+
+// replaceProvisionalIDs gives unused ids to the topics that never got a record.
+func (s *Salvage) replaceProvisionalIDs() {
+	s.useProvisionalIDs()
+	all := s.m.topics
+	if all.NextID < provisionalIDs {
+		return
+	}
+	all.NextID = s.nextID + all.NextID - provisionalIDs
+	for _, t := range slices.Collect(s.m.Topics()) {
+		if t.ID >= provisionalIDs {
+			s.takeOut(&t)
+			t.ID = all.NextID
+			all.NextID++
+			all.index(all.byID.Insert(t))
+		}
+	}
+}
+
+// takeOut removes a topic's row, and leaves its consumers.
+func (s *Salvage) takeOut(t *Topic) {
+	all := s.m.topics
+	deleted := all.deleted
+	all.remove(t, 0)
+	all.deleted = deleted
+}
+
+// topicWithID returns the topic for which the offset index has a batch. It creates the topic if necessary.
+func (s *Salvage) topicWithID(id uint64) *Topic {
+	all := s.m.topics
+	if t := all.byID.Get(id); t != nil {
+		return t
+	}
+	t := Topic{Name: s.names[id]}
+	switch namesake := all.byName(t.Name); {
+	case t.Name == "":
+		s.unnamed[id] = true
+		t.Name = fmt.Sprintf("recovered-%d", id)
+		for all.byName(t.Name) != nil {
+			t.Name += "x"
+		}
+	case namesake == nil:
+	case namesake.ID >= provisionalIDs:
+		t = *namesake
+		s.takeOut(&t)
+	default: // a name gets a new id only after its topic was deleted
+		all.removeConsumers(slices.Collect(all.consumersOf(t.Name)), new(Result))
+		s.takeOut(namesake)
+		if all.Format >= entry.FormatTables {
+			all.packs.RequestPurge(s.m.Applied, s.m.Next)
+		}
+	}
+	t.ID = id
+	if all.NextID >= provisionalIDs {
+		s.nextID = max(s.nextID, id) + 1
+	}
+	all.NextID = max(all.NextID, id+1)
+	all.Changes++
+	all.index(all.byID.Insert(t))
+	return all.byID.Get(id)
+}
+
+// resolve takes the name and the optional id by which a control entry refers to a topic, and returns the id to check.
+func (s *Salvage) resolve(name string, id uint64) uint64 {
+	if t := s.m.topics.byName(name); t != nil && t.ID < provisionalIDs {
+		return id
+	}
+	if s.unnamed[id] && s.names[id] == "" {
+		s.names[id] = name
+	}
+	return 0
+}
+
+// needTopic creates a topic that an entry shows to exist.
+func (s *Salvage) needTopic(name string) {
+	if s.HasLostChanges && s.m.topics.byName(name) == nil {
+		s.m.topics.create(name, 0, 0)
+	}
+}
+
+// needKeys gives keys to a topic that an entry shows to have them.
+func (s *Salvage) needKeys(id uint64, mode record.KeyMode) {
+	if t, ok := s.m.TopicByID(id); ok && !t.HasKeys() {
+		s.Upgrade()
+		t.Config.Keys = mode
+		s.Configure(id, t.Config)
+	}
+}
+
+func (s *Salvage) changeTopic(c *entry.TopicChange) {
+	if c.Op != entry.Create {
+		c.ID = s.resolve(c.Name, c.ID)
+	}
+	if c.Op == entry.Update {
+		s.needTopic(c.Name)
+	}
+	if t := s.m.topics.byName(c.Name); t != nil && c.Op == entry.Trim {
+		c.First = min(c.First, t.Next)
+	}
+	s.m.changeTopic(c, new(Result))
+}
+
+// Configure replaces the settings of an existing topic.
+func (s *Salvage) Configure(id uint64, c record.TopicConfig) {
+	s.m.setConfig(s.m.topics.byID.Edit(id), c)
+}
+
+// AllowHoles notes that a lost swap may have compacted the topics with keys.
+func (s *Salvage) AllowHoles() {
+	for _, t := range slices.Collect(s.m.Topics()) {
+		if t.HasKeys() {
+			s.m.topics.byID.Edit(t.ID).Keys.Through = t.Next
+		}
+	}
+}
