@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/net/lookup"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -78,8 +79,11 @@ agent -config /etc/logd -log-level debug`,
 	}
 }
 
-// asFatal marks the errors after which the process exits with 3.
+// asFatal marks the errors after which the process exits with 3. It adds the remedy for a corrupt log.
 func asFatal(err error) error {
+	if advice := repair.Advice(err); advice != "" {
+		err = fmt.Errorf("%w. %s", err, advice)
+	}
 	if _, ok := errors.AsType[*replica.FatalError](err); ok {
 		return &cli.FatalError{Err: err}
 	}

@@ -24,7 +24,7 @@ import (
 func recoverCommand() cli.Command {
 	return cli.Command{
 		Name:     "recover",
-		Synopsis: "Rebuild a cluster that lost its majority",
+		Synopsis: "Recover from a lost majority or a corrupt log",
 		Args:     "<data dir>",
 		Long: `Use this command if a cluster has permanently lost more than half of its voters. It makes one
 stopped survivor the only node of a new cluster, which begins with all data of that node. Then
@@ -41,6 +41,11 @@ For a survivor that you compare by its listing, run 'logd inspect verify' yourse
 It replaces missing and corrupt packs with what the node's other files have of their records.
 With -accept-damage, readers get placeholders for the rest, or begin after them.
 
+-accept-damage also salvages a corrupt log, such as that of a single server. Intact records keep
+their offsets. The command lists what is lost before it asks, and copies the original log to a
+folder corrupt-* in the data directory. If a change of settings may be lost, it suspends
+retention, and prints the commands that resume it. It switches an older log to format 3.
+
 The new cluster has a new uuid. So nodes of the old cluster cannot connect to it if they come
 back, and you have to restart the proxies. But the old nodes could then continue as the old
 cluster, and clients that reach them would not notice. Make sure that the old nodes stay down,
@@ -54,6 +59,7 @@ that is older than the restore point: use 'logd restore' then.
 
 If the command is interrupted, run it again. Until it has finished, the node cannot start.`,
 		Examples: `recover -dry-run /var/lib/logd/data
+recover -accept-damage /var/lib/logd/data
 recover -compare /mnt/node2/data /var/lib/logd/data
 recover -compare n2.json /var/lib/logd/data
 recover -take-over -config /etc/logd /var/lib/logd/data
@@ -61,7 +67,7 @@ recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := yesFlag(fs)
 			dryRun := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
-			corrupt := fs.Bool("accept-damage", false, "continue although data is corrupt or missing: its records are lost, and new nodes cannot catch up past a corrupt entry")
+			corrupt := fs.Bool("accept-damage", false, "continue although data is corrupt or missing: save the intact records, and list the lost ones")
 			format := cli.FormatFlag(fs)
 			settings := bucketFlags(fs, env)
 			takeOver := fs.Bool("take-over", false, "continue in the old cluster's bucket")
@@ -121,6 +127,11 @@ type rebuildResult struct {
 	FormerID  string              `json:"former_cluster_id"`
 	Rebuilt   bool                `json:"recovered"` // false: with -dry-run
 	Lost      []offline.Loss      `json:"lost,omitempty"`
+
+	// Only the salvage of a corrupt log sets these.
+	KeptDir           string   `json:"kept_dir,omitempty"`
+	Warnings          []string `json:"warnings,omitempty"`
+	RetentionCommands []string `json:"retention_commands,omitempty"`
 }
 
 func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool, format cli.Format) error {
@@ -129,7 +140,13 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 			return err
 		}
 	}
-	result := rebuildResult{plan.Survivors, plan.NodeID, plan.Cluster, plan.Former, !dryRun, plan.Lost}
+	result := rebuildResult{
+		Survivors: plan.Survivors, NodeID: plan.NodeID, ClusterID: plan.Cluster, FormerID: plan.Former, Rebuilt: !dryRun, Lost: plan.Lost, KeptDir: plan.KeptDir,
+	}
+	if plan.Salvage != nil {
+		result.Warnings = recovery.Warnings(plan.Salvage, plan.KeptDir)
+		result.RetentionCommands = recovery.RetentionCommands(plan.Salvage)
+	}
 	if dryRun {
 		return format.Answer(env.Stdout, result, "")
 	}
@@ -143,10 +160,17 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 		}
 	}
 	progress := cli.ShowElapsed(env, "recovering")
-	err := o.Rebuild(plan.Task)
+	err := plan.Run(o)
 	progress.Stop()
 	if err != nil {
 		return err
+	}
+	if plan.Salvage != nil {
+		return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+
+			"    Start it, and restart any separate proxies. Other nodes must join with empty data directories.\n"+
+			"    %s has the original files, and this list as %s.\n"+
+			"    No erasure reaches that folder: move it away once you have checked the server.\n",
+			plan.NodeID, plan.Cluster, plan.KeptDir, offline.ReportFile))
 	}
 	return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+
 		"    Start it. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies.\n",
@@ -165,6 +189,15 @@ func writeRebuildPlan(w io.Writer, plan *recovery.Plan) error {
 		rows.Add(name, s.ClusterID, s.LastTerm, s.LastIndex, s.CommitKnown, s.Position, s.Says)
 	}
 	if err := rows.Write(w); err != nil {
+		return err
+	}
+	if plan.Salvage != nil {
+		_, err := fmt.Fprintf(w, `
+%s
+%s becomes the only voter of cluster %s,
+with its intact records and a new log. If other nodes of its cluster are left, do not
+continue: they may have everything. The original log is kept in %s.
+`, recovery.Report(plan.Salvage, plan.KeptDir), plan.NodeID, plan.Cluster, plan.KeptDir)
 		return err
 	}
 	writeLosses(w, plan.Lost)

@@ -128,6 +128,7 @@ func (o *Node) Examine(meter Meter) (Listing, error) {
 	}
 	d := o.listing(v.Next)
 	d.Lost = v.Lost
+	d.NeedsSalvage = o.NeedsSalvage(v)
 	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
 		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
 	}
@@ -138,24 +139,25 @@ func (o *Node) Examine(meter Meter) (Listing, error) {
 // A Listing describes a stopped node. The other types are its parts.
 type (
 	Listing struct {
-		DataDir     string          `json:"data_dir"`
-		NodeID      string          `json:"node_id"`
-		Cluster     string          `json:"cluster_id"`
-		Unfinished  string          `json:"unfinished,omitempty"`
-		Diverged    string          `json:"diverged,omitempty"`
-		Term        uint64          `json:"term"`
-		VotedFor    string          `json:"voted_for,omitempty"`
-		VotedIn     uint64          `json:"voted_term,omitempty"`
-		Start       Start           `json:"start"`
-		DurableEnd  *End            `json:"durable_end"` // null: absent or unreadable
-		Scrub       *Scrub          `json:"scrub"`       // null: nothing is known
-		NextStart   NextStart       `json:"next_start"`
-		Segments    []Segment       `json:"segments"`
-		Offsets     []OffsetFile    `json:"offset_files"`
-		Checkpoints []Checkpoint    `json:"checkpoints"`
-		Damage      []Finding       `json:"damage"`
-		Format      int             `json:"format,omitempty"` // absent: unknown
-		Tables      []offline.Table `json:"tables,omitempty"`
+		DataDir      string          `json:"data_dir"`
+		NodeID       string          `json:"node_id"`
+		Cluster      string          `json:"cluster_id"`
+		Unfinished   string          `json:"unfinished,omitempty"`
+		Diverged     string          `json:"diverged,omitempty"`
+		Term         uint64          `json:"term"`
+		VotedFor     string          `json:"voted_for,omitempty"`
+		VotedIn      uint64          `json:"voted_term,omitempty"`
+		Start        Start           `json:"start"`
+		NeedsSalvage bool            `json:"-"`           // only Examine sets it
+		DurableEnd   *End            `json:"durable_end"` // null: absent or unreadable
+		Scrub        *Scrub          `json:"scrub"`       // null: nothing is known
+		NextStart    NextStart       `json:"next_start"`
+		Segments     []Segment       `json:"segments"`
+		Offsets      []OffsetFile    `json:"offset_files"`
+		Checkpoints  []Checkpoint    `json:"checkpoints"`
+		Damage       []Finding       `json:"damage"`
+		Format       int             `json:"format,omitempty"` // absent: unknown
+		Tables       []offline.Table `json:"tables,omitempty"`
 		// Topics is absent until the cluster enables topics. From then on, the record numbers in Start, Offsets and
 		// Checkpoints are positions in the whole log, although their JSON keys say "offset".
 		Topics      []Topic           `json:"topics,omitempty"`

@@ -1,5 +1,5 @@
 // Package recovery takes a stopped node out of a cluster that cannot continue: one that has lost its majority,
-// or whose bootstrap never finished.
+// whose only log is corrupt, or whose bootstrap never finished.
 package recovery
 
 import (
@@ -26,12 +26,14 @@ type Options struct {
 	Prepare          func(*inspect.Node) error // tells each data directory about the bucket; may be nil
 }
 
-// Plan is a rebuild that has changed nothing yet. The node's Rebuild method carries out its Task.
+// Plan is a rebuild that has changed nothing yet. Run carries it out.
 type Plan struct {
 	*datadir.Task
-	Survivors []Survivor     // this node first
-	IsBehind  bool           // another survivor may be the better choice
-	Lost      []offline.Loss // the packed records that this node lacks
+	Survivors []Survivor       // this node first
+	IsBehind  bool             // another survivor may be the better choice
+	Lost      []offline.Loss   // the records that this node lacks
+	Salvage   *offline.Salvage // set if the log is corrupt
+	KeptDir   string           // with a Salvage: where the original files go
 }
 
 // Survivor says how much data a stopped node has.
@@ -65,20 +67,49 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 			return nil, fmt.Errorf("-compare %s: %w", path, err)
 		}
 	}
-	p := &Plan{}
-	if p.Task, err = o.PlanRebuild(uuid.NewString()); err != nil {
-		return nil, err
-	}
 	self, err := o.Examine(opt.Meter)
 	if err != nil {
 		return nil, err
 	}
-	if why := self.NextStart.Refused; why != "" && !opt.AcceptCorruption {
+	p := &Plan{Lost: self.Lost}
+	isAccepted := opt.AcceptCorruption || o.IsSalvaging()
+	if self.NeedsSalvage && isAccepted {
+		err = p.planSalvage(o, opt.Meter)
+	} else {
+		p.Task, err = o.PlanRebuild(uuid.NewString())
+	}
+	switch why := self.NextStart.Refused; {
+	case err != nil && self.NeedsSalvage && !isAccepted:
+		return nil, fmt.Errorf("%w. If no other node has the log, -dry-run lists what is lost, and -accept-damage saves the rest", err)
+	case err != nil:
+		return nil, err
+	case why != "" && !isAccepted:
 		return nil, fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so compare the other survivors with -dry-run -compare, or see -accept-damage", why)
 	}
-	p.Lost = self.Lost
 	p.Survivors, p.IsBehind = compareSurvivors(p.Task, self, others)
 	return p, nil
+}
+
+func (p *Plan) planSalvage(o *inspect.Node, meter inspect.Meter) (err error) {
+	update, stop := meter()
+	defer stop()
+	if p.Salvage, err = o.Salvage(update); err != nil {
+		return err
+	}
+	if p.Task, err = o.PlanRebuildFrom(p.Salvage, uuid.NewString()); err != nil {
+		return err
+	}
+	p.Lost = p.Salvage.Lost
+	p.KeptDir = o.KeptDir(p.Task)
+	return nil
+}
+
+// Run rebuilds the node for which the plan was made.
+func (p *Plan) Run(o *inspect.Node) error {
+	if p.Salvage != nil {
+		return o.RebuildFrom(p.Salvage, p.Task, Report(p.Salvage, p.KeptDir))
+	}
+	return o.Rebuild(p.Task)
 }
 
 // maxListing limits the file of a survivor, which lists every segment, topic and consumer.

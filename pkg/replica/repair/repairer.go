@@ -278,6 +278,9 @@ func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
 // stops the node.
 func (r *Repairer) noPeerError(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
+	if len(d.Log) > 0 {
+		err = errors.New("no other node is known to have the data. " + salvageAdvice(d.Log[0].Path))
+	}
 	if d.Blocked && !r.Node.IsRaftRunning() {
 		for _, e := range errorsOf(d) {
 			err = fmt.Errorf("%w: %w", e, err)

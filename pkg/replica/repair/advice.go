@@ -1,0 +1,35 @@
+package repair
+
+import (
+	"errors"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/datadir"
+)
+
+var shellWord = regexp.MustCompile(`^[\w/.][\w/.-]*$`)
+
+// salvageAdvice says what to do if no other node has the entries of a corrupt file. It ends with the command, for copying.
+func salvageAdvice(file string) string {
+	dir := path.Clean(file[:max(strings.LastIndex(file, datadir.Subdir+"/log"), 0)])
+	if strings.HasPrefix(dir, "-") {
+		dir = "./" + dir
+	}
+	if !shellWord.MatchString(dir) {
+		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
+	}
+	return "If this is a single server, this command saves its intact records while it is stopped. " +
+		"It first lists what only a backup can bring back, and it keeps the original files: logd recover -accept-damage " + dir
+}
+
+// Advice returns the remedy if err says that the log is too corrupt to open, and otherwise "".
+func Advice(err error) string {
+	corrupt, ok := errors.AsType[*commitlog.CorruptError](err)
+	if !ok || !strings.Contains(corrupt.Path, datadir.Subdir+"/log") {
+		return ""
+	}
+	return "If the cluster has other nodes, replace this one. " + salvageAdvice(corrupt.Path)
+}
