@@ -194,7 +194,7 @@ func (c *keyCall) run(use func(*client.Client, client.Key) error) error {
 		return err
 	}
 	defer leader.Close()
-	return cli.WithKeyExitCode(use(leader.Client, leader.Topic(*c.topic).Key(string(c.key))))
+	return cli.WithKeyExitCode(use(leader.Client, leader.Topic(*c.topic).WithTimes().Key(string(c.key))))
 }
 
 // keyReader passes records of a key to show.

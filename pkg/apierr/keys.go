@@ -13,14 +13,18 @@ const maxShownKey = 256
 
 // KeyConflict refuses an append whose condition on a key does not hold. Its reason is CONFLICT.
 type KeyConflict struct {
-	Topic   string
-	TopicID uint64
-	Key     string // a client gets at most its first 256 bytes
-	Exists  bool
-	Offset  uint64 // of the key's newest record, if it exists
+	Topic    string
+	TopicID  uint64
+	Key      string // a client gets at most its first 256 bytes
+	Exists   bool
+	Offset   uint64 // of the key's newest record, if it exists
+	IsErased bool   // the newest record is known to be a placeholder
 }
 
 func (e KeyConflict) Error() string {
+	if e.IsErased {
+		return fmt.Sprintf("the condition failed: the newest record of key %.64q in topic %q has offset %d, and is erased", e.Key, e.Topic, e.Offset)
+	}
 	if e.Exists {
 		return fmt.Sprintf("the condition failed: the newest record of key %.64q in topic %q has offset %d", e.Key, e.Topic, e.Offset)
 	}
@@ -33,6 +37,9 @@ func (e KeyConflict) GRPCStatus() *status.Status {
 	metadata[KeyTopicID] = num(e.TopicID)
 	if e.Exists {
 		metadata[KeyOffset] = num(e.Offset)
+	}
+	if e.IsErased {
+		metadata[KeyErased] = "true"
 	}
 	return build(codes.FailedPrecondition, ReasonConflict, e.Error(), metadata)
 }
@@ -108,7 +115,7 @@ func (i Info) keysErr() error {
 	case i.Reason == ReasonConflict && hasKey:
 		key, _ := base64.StdEncoding.DecodeString(encoded)
 		id, _ := i.Uint(KeyTopicID)
-		return KeyConflict{Topic: topic, TopicID: id, Key: string(key), Exists: hasOffset, Offset: offset}
+		return KeyConflict{Topic: topic, TopicID: id, Key: string(key), Exists: hasOffset, Offset: offset, IsErased: i.Metadata[KeyErased] != ""}
 	case i.Reason == ReasonKeyNotFound:
 		return KeyNotFound{Topic: topic}
 	case i.Reason == ReasonKeysDisabled:

@@ -69,6 +69,7 @@ const (
 	KeyMissing      = "missing"        // "topic" if the topic does not exist
 	KeyName         = "name"           // the name of a cursor or a queue
 	KeyRecordKey    = "key"            // the beginning of a record's key, in base64
+	KeyErased       = "erased"         // "true" if a key's newest record is erased
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
 	KeyPosition     = "position"       // how many records, of all topics, the responding node has made readable
 )

@@ -96,9 +96,9 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 
 func (t *Topic) consumeStream(ctx context.Context, from uint64, clean *uint64) (logv1.Log_ConsumeStreamClient, error) {
 	if !t.named {
-		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from, CleanOffset: clean, WithHoles: true})
+		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes})
 	}
-	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true})
+	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes})
 }
 
 // ConsumeRange is Consume for the offsets [from, to). It returns after the last of them.

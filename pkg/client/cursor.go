@@ -19,11 +19,12 @@ import (
 type Cursor struct {
 	client      *Client
 	topic, name string
+	withTimes   bool
 }
 
 // Cursor returns the cursor with that name. It makes no call: the first read creates the cursor at the
 // topic's lowest offset. The topic must come from [Client.Topic].
-func (t *Topic) Cursor(name string) *Cursor { return &Cursor{t.client, t.name, name} }
+func (t *Topic) Cursor(name string) *Cursor { return &Cursor{t.client, t.name, name, t.withTimes} }
 
 // Next makes one call, which returns the next record. The token done is the field Done of the previous response, or empty
 // to begin at the cursor's offset. The cluster commits the cursor up to that token within about 100 ms. If no record
@@ -32,7 +33,7 @@ func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*lo
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return nil, err
 	}
-	return c.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, WaitMs: millis(wait)})
+	return c.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, WaitMs: millis(wait), WithTimes: c.withTimes})
 }
 
 // Commit moves the cursor past the record that came with the token done, and returns when that is durable. It retries
@@ -200,7 +201,7 @@ func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn 
 	defer cancel()
 	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
 		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
-		WithHoles: true,
+		WithHoles: true, WithTimes: c.withTimes,
 	})
 	for err == nil {
 		var res *logv1.ConsumeResponse

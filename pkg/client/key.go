@@ -34,7 +34,7 @@ func (k Key) Linearizable() Key {
 
 // Get returns the key's newest record, or fails with KEY_NOT_FOUND.
 func (k Key) Get(ctx context.Context) (*logv1.Record, error) {
-	req := &logv1.GetKeyRequest{Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable}
+	req := &logv1.GetKeyRequest{Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable, WithTimes: k.topic.withTimes}
 	for {
 		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetKeyResponse, error) { return k.topic.client.keys.Get(ctx, req) })
 		if err != nil || res.GetRecord() != nil {
@@ -72,7 +72,7 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 	return func(yield func(*logv1.Record, error) bool) {
 		req := &logv1.ReadKeyRequest{
 			Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable,
-			Offset: opt.From, Limit: opt.PageSize, WithDeleted: opt.WithDeleted,
+			Offset: opt.From, Limit: opt.PageSize, WithDeleted: opt.WithDeleted, WithTimes: k.topic.withTimes,
 		}
 		oldest := uint64(math.MaxUint64) // of the yielded records
 		for more := true; more; {

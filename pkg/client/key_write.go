@@ -31,12 +31,15 @@ func (k Key) ifExists(exists bool) Key {
 	return k
 }
 
-// IfNewest is IfOffset for a record that the caller has read, or IfAbsent if r is nil.
+// IfNewest is IfOffset for a record that the caller has read, or IfAbsent if r is nil. Writes also fail if the record
+// was erased after the read, so that they cannot bring its value back.
 func (k Key) IfNewest(r *logv1.Record) Key {
 	if r == nil {
 		return k.IfAbsent()
 	}
-	return k.IfOffset(r.GetOffset())
+	k = k.IfOffset(r.GetOffset())
+	k.condition.NotErased = !IsErased(r)
+	return k
 }
 
 // Append is [Client.AppendKeys] for records of this key. It returns the offset of the last one.

@@ -15,6 +15,8 @@ type Topic struct {
 	named  bool // false: calls go to the service Log
 	name   string
 	id     uint64 // 0: whichever topic has the name
+
+	withTimes bool
 }
 
 // Topic returns the topic with that name. It makes no call: the first write creates the topic, and
@@ -35,6 +37,14 @@ func (t *Topic) WithID(id uint64) *Topic {
 	pinned := *t
 	pinned.id = id
 	return &pinned
+}
+
+// WithTimes returns a Topic whose reads set each record's AppendTime and Due, as do those of its keys and cursors. An older
+// server sets neither. A produce does not act on Due: to copy a scheduled job, pass that time to [Topic.Schedule].
+func (t *Topic) WithTimes() *Topic {
+	timed := *t
+	timed.withTimes = true
+	return &timed
 }
 
 // Pin is WithID with the id that the topic has at the moment. It returns t if t has an id already.
@@ -74,9 +84,9 @@ var errNoRecord = errors.New("the server sent no record")
 func (t *Topic) read(ctx context.Context, offset uint64, linearizable bool) (_ *logv1.Record, err error) {
 	var res *logv1.ConsumeResponse
 	if t.named {
-		res, err = t.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: offset, Linearizable: linearizable})
+		res, err = t.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: offset, Linearizable: linearizable, WithTimes: t.withTimes})
 	} else {
-		res, err = t.client.log.Consume(ctx, &logv1.ConsumeRequest{Offset: offset, Linearizable: linearizable})
+		res, err = t.client.log.Consume(ctx, &logv1.ConsumeRequest{Offset: offset, Linearizable: linearizable, WithTimes: t.withTimes})
 	}
 	if err == nil && res.GetRecord() == nil {
 		err = errNoRecord

@@ -15,16 +15,17 @@ const (
 	keyRecordsCondition = 4
 	keyRecordsDelete    = 5
 
-	conditionOffset  = 1
-	conditionExists  = 2
-	conditionTopicID = 3
+	conditionOffset    = 1
+	conditionExists    = 2
+	conditionTopicID   = 3
+	conditionNotErased = 4
 
 	keyResponseRecords = 1
 )
 
 var (
 	keyRecordsSchema = schema{protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.VarintType}
-	conditionSchema  = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType}
+	conditionSchema  = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
 )
 
 // KeyRequest is a log.v1.GetKeyRequest or ReadKeyRequest.
@@ -33,6 +34,7 @@ type KeyRequest interface {
 	GetTopicId() uint64
 	GetKey() []byte
 	GetLinearizable() bool
+	GetWithTimes() bool
 }
 
 // CheckKey returns an *InvalidError for a key that names no records.
@@ -140,6 +142,8 @@ func (p *Part) mergeCondition(msg []byte) error {
 		switch c := p.If; {
 		case num == conditionTopicID:
 			c.TopicID = n
+		case num == conditionNotErased:
+			c.NotErased = n != 0
 		case num == conditionOffset:
 			c.Expect, c.Offset = ExpectOffset, Offset(n)
 		case n == 0:
@@ -154,6 +158,9 @@ func (p *Part) mergeCondition(msg []byte) error {
 // appendCondition appends a log.v1.KeyCondition with its length.
 func appendCondition(b []byte, c *KeyCondition) []byte {
 	msg := appendNumber(make([]byte, 0, 24), conditionTopicID, c.TopicID)
+	if c.NotErased {
+		msg = appendNumber(msg, conditionNotErased, 1)
+	}
 	if c.Expect == ExpectOffset {
 		return protowire.AppendBytes(b, appendNumber(msg, conditionOffset, uint64(c.Offset)))
 	}
@@ -162,9 +169,4 @@ func appendCondition(b []byte, c *KeyCondition) []byte {
 
 func appendNumber(b []byte, num protowire.Number, n uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, num, protowire.VarintType), n)
-}
-
-// AppendKeyRecord appends a stored record to a log.v1.GetKeyResponse or ReadKeyResponse.
-func AppendKeyRecord(b, rec []byte, offset Offset) []byte {
-	return appendRecordField(b, keyResponseRecords, rec, offset)
 }

@@ -110,6 +110,9 @@ type KeyCondition struct {
 	Offset  Offset
 	TopicID uint64    // if not 0, the topic must have this id
 	Found   KeyLookup // the leader sets it; zero: its lookup has failed
+
+	// NotErased adds to ExpectOffset that the record is no placeholder. The leader checks it, and no entry has it.
+	NotErased bool
 }
 
 // KeyLookup is a key's newest record, as of a moment.

@@ -71,7 +71,7 @@ func checkAppendKeys(t *testing.T, req []byte) (isAccepted bool) {
 		p := &parts[i]
 		var condition *record.KeyCondition
 		if c := w.Condition; c != nil {
-			condition = &record.KeyCondition{Expect: record.ExpectAbsent, Offset: record.Offset(c.GetOffset()), TopicID: c.TopicId}
+			condition = &record.KeyCondition{Expect: record.ExpectAbsent, Offset: record.Offset(c.GetOffset()), TopicID: c.TopicId, NotErased: c.NotErased}
 			if _, ok := c.Expected.(*logv1.KeyCondition_Offset); ok {
 				condition.Expect = record.ExpectOffset
 			} else if c.GetExists() {

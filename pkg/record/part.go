@@ -27,7 +27,7 @@ var partSchema = schema{
 }
 
 // MaxPartHead is the most bytes that AppendPartHead appends, not counting the topic's name and a done token.
-const MaxPartHead = 82
+const MaxPartHead = 84
 
 // MaxDone is the most bytes that a done token adds to the head of a part, and the most that AppendDone appends.
 const MaxDone = MaxToken + 16
@@ -147,6 +147,8 @@ func (p *Part) checkComplete() error {
 		return &InvalidError{"records", "a part must have at least one record"}
 	case p.If != nil && p.If.Expect == 0:
 		return &InvalidError{"condition", "set its offset or exists, or omit it"}
+	case p.If != nil && p.If.NotErased && p.If.Expect != ExpectOffset:
+		return &InvalidError{"condition", "not_erased needs an offset"}
 	case p.Delete && p.Count > 1:
 		return &InvalidError{"records", "a deletion has no records; put them into another part"}
 	}

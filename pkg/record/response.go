@@ -64,7 +64,7 @@ func ConsumeResponseSize(size int, offset Offset) int {
 // If a field comes twice, protobuf takes the last value, so consumers see this offset and not one that the
 // record has. The record is copied, since all consumers share the stored bytes.
 func AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
-	return appendRecordField(b, consumeResponseRecord, rec, offset)
+	return appendRecordField(b, consumeResponseRecord, rec, offset, nil)
 }
 
 // AppendDelivery appends a delivery of rec to a log.v1.ReceiveResponse. It takes the record's offset and the attempt
@@ -84,18 +84,20 @@ func appendDelivery(b []byte, num protowire.Number, rec []byte, receipt *Mark, l
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryLease, protowire.VarintType), uint64(lease.Milliseconds()))
 	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeWithOffset(len(rec), receipt.Offset)) + len(rest)
 	b = protowire.AppendVarint(protowire.AppendTag(b, num, protowire.BytesType), uint64(size))
-	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset), rest...)
+	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset, nil), rest...)
 }
 
 // AppendJobRecord appends rec to a log.v1.Job.
 func AppendJobRecord(b, rec []byte, offset Offset) []byte {
-	return appendRecordField(b, jobRecord, rec, offset)
+	return appendRecordField(b, jobRecord, rec, offset, nil)
 }
 
-func appendRecordField(b []byte, num protowire.Number, rec []byte, offset Offset) []byte {
+// appendRecordField appends rec, followed by its encoded times and its offset.
+func appendRecordField(b []byte, num protowire.Number, rec []byte, offset Offset, times []byte) []byte {
 	b = protowire.AppendTag(b, num, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(sizeWithOffset(len(rec), offset)))
+	b = protowire.AppendVarint(b, uint64(sizeWithOffset(len(rec)+len(times), offset)))
 	b = append(b, rec...)
+	b = append(b, times...)
 	b = protowire.AppendTag(b, fieldOffset, protowire.VarintType)
 	return protowire.AppendVarint(b, uint64(offset))
 }

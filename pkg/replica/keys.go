@@ -52,6 +52,9 @@ func (r *Replica) admitKeys(b *Batch) error {
 	for at, group := range record.Groups(b.Parts) {
 		for i := range group {
 			p := &group[i]
+			if p.If != nil && p.If.NotErased && !r.View().IsLeader {
+				return ErrDraining // it has yet to apply its log, which may have an erasure that its lookup would miss
+			}
 			if p.NeedsKeys() && r.topics.Format() < entry.FormatTables {
 				if !r.View().IsLeader {
 					return ErrDraining // it has yet to apply its log

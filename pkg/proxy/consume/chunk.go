@@ -13,7 +13,7 @@ import (
 // the rings' size limits.
 const chunkOverhead = 344
 
-// chunk has consecutive records, each encoded as the ConsumeResponse that every client gets, or the one response of a hole.
+// chunk has consecutive records, each encoded as the ConsumeResponse that every client of its hub gets, or the one response of a hole.
 // It never changes, so any number of streams can send its messages at the same time.
 type chunk struct {
 	first       record.Offset     // the offset of the first record
@@ -50,18 +50,18 @@ func (c *chunk) release() {
 
 // nextChunk encodes a prefix of the given records, whose offsets are [first, offsetAfter). It takes as many as fit into one
 // burst, and at least one. It also returns the remaining records. The caller releases the chunk.
-func nextChunk(account *membudget.Account, records []byte, first, offsetAfter record.Offset) (c *chunk, rest []byte, err error) {
+func nextChunk(account *membudget.Account, records []byte, first, offsetAfter record.Offset, times record.Times) (c *chunk, rest []byte, err error) {
 	b := burst.Builder{Account: account}
 	for at := first; at < offsetAfter; at++ {
 		rec, after, err := record.Cut(records)
 		if err != nil {
 			return nil, nil, record.ErrMalformedFetch
 		}
-		size := record.ConsumeResponseSize(len(rec), at)
+		size := times.ConsumeResponseSize(len(rec), at)
 		if !b.HasRoomFor(size) {
 			break
 		}
-		b.Add(size, func(to []byte) []byte { return record.AppendConsumeResponse(to, rec, at) })
+		b.Add(size, func(to []byte) []byte { return times.AppendConsumeResponse(to, rec, at) })
 		records = after
 	}
 	return newChunk(first, &b), records, nil

@@ -29,6 +29,7 @@ type request interface {
 	GetOffset() uint64
 	GetLinearizable() bool
 	GetWithHoles() bool
+	GetWithTimes() bool
 }
 
 // Consume answers Log.Consume. It sets *servedBy to the id of the node that was asked last.
@@ -65,6 +66,7 @@ func (svc *Service) consume(ctx context.Context, t topic, req request, clean rec
 	}
 	r := svc.reader(t, routingKey(ctx))
 	r.linearizable, r.servedBy = linearizable, servedBy
+	r.withTimes = req.GetWithTimes()
 	got, err := r.readOne(relay.ForPrincipal(ctx, principal), offset, position)
 	switch {
 	case err == nil:
@@ -174,7 +176,8 @@ func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1
 	if b.IsHole() {
 		got.holeEnd = b.Next()
 	} else {
-		got.reply = record.AppendConsumeResponse(make([]byte, 0, record.ConsumeResponseSize(len(rec), offset)+record.MaxOffsetField), rec, offset)
+		times := record.Times{IsWanted: r.withTimes, Appended: b.Timestamp}
+		got.reply = times.AppendConsumeResponse(make([]byte, 0, times.ConsumeResponseSize(len(rec), offset)+record.MaxOffsetField), rec, offset)
 	}
 	return got, nil
 }

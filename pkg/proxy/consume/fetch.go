@@ -189,11 +189,12 @@ func (p *fetch) publishBatch(ctx context.Context, b record.Batch, state record.C
 		if err := p.awaitReaders(ctx); err != nil {
 			return err
 		}
+		times := record.Times{IsWanted: p.hub.key.withTimes, Appended: b.Timestamp}
 		var c *chunk
 		var err error
 		if b.IsHole() && state.HasKeys { // in any other topic it is malformed
 			c, b.Timestamp = holeChunk(p.account, p.nextOffset, end), 0 // its token has no record to check
-		} else if c, rest, err = nextChunk(p.account, rest, p.nextOffset, end); err != nil {
+		} else if c, rest, err = nextChunk(p.account, rest, p.nextOffset, end, times); err != nil {
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
 		}
 		c.servedBy, c.endPosition, c.appended, c.state = p.servedBy, b.PositionOf(c.offsetAfter()), b.Timestamp, state

@@ -17,7 +17,8 @@ type hubKey struct {
 	topic              topic // a named topic includes its id, unless the tails are still waiting to learn it
 	// minClean is the clean offset of named cursors that begin below it. The cluster does not learn what a tail has read, so a record
 	// from before that compaction would leave its reader unprotected (S9).
-	minClean record.Offset
+	minClean  record.Offset
+	withTimes bool // the streams of a hub share encoded responses
 }
 
 // fanout lets consume streams at the same offset share one fetch. It has a hub for each key that has streams.

@@ -40,6 +40,7 @@ type reader struct {
 	// linearizable is set for a linearizable read. A node that answers it has reached the position that the leader
 	// had, so it may give answers that otherwise only the leader may give.
 	linearizable bool
+	withTimes    bool // for the response of readOne
 	rounds       int
 	chosen       route.Upstream // the node for the next attempt only; nil: any
 	servedBy     *string        // gets the id of the node that was asked last; may be nil

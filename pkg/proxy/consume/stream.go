@@ -86,7 +86,7 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 	}
 	t := &tail{downstream: downstream, session: s, startPosition: startPosition, hold: h, span: svc.relay.Span(ctx)}
 	t.cursor, t.clean, t.withHoles = record.Offset(req.GetOffset()), clean, req.GetWithHoles()
-	err = t.run(ctx, svc, hubKey{principal: principal, routing: routingKey(ctx), topic: source})
+	err = t.run(ctx, svc, hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes()})
 	if named && ok && t.started && t.seenPosition >= sent {
 		s.Learn(sent) // a delivered record proves that the position exists
 	}

@@ -52,6 +52,7 @@ type State interface {
 type Topics interface {
 	Find(name string) (catalog.Topic, error)
 	Refresh(l *catalog.Lookup, topic string) error
+	CheckErased(e *catalog.ErasureCheck, found record.KeyLookup) error
 	PackedOffset(topic string, position record.Position) (record.Offset, bool)
 	Read(t catalog.Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error)
 }

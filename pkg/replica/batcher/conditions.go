@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -18,6 +19,7 @@ import (
 // lookup is the leader's result for a condition.
 type lookup struct {
 	catalog.Lookup
+	catalog.ErasureCheck
 	err error
 }
 
@@ -39,16 +41,43 @@ func (p *PendingBatch) lookUp() {
 		}
 		l.err = p.batcher.cfg.Topics.Refresh(&l.Lookup, part.Topic)
 		part.If.Found = l.KeyLookup
+		if l.err == nil {
+			l.err = l.checkErased(p.batcher.cfg.Topics, part.If)
+		}
+		if l.err != nil {
+			part.If.Found = record.KeyLookup{} // an earlier result may have missed an erasure
+		}
 	}
+}
+
+// noOffset is an offset that no record has.
+const noOffset = math.MaxInt64
+
+// checkErased makes c fail if it expects a record that is erased by now. The state machine cannot see that, so c then expects
+// noOffset. The verdict remains the machine's, since the group may be a duplicate.
+func (l *lookup) checkErased(topics Topics, c *record.KeyCondition) error {
+	if !c.Holds(l.KeyLookup) {
+		_ = topics.CheckErased(&l.ErasureCheck, l.KeyLookup) // it only adds to the description of the conflict
+		return nil
+	}
+	if !c.NotErased {
+		return nil
+	}
+	err := topics.CheckErased(&l.ErasureCheck, l.KeyLookup)
+	if l.IsErased {
+		c.Offset = noOffset
+	}
+	return err
 }
 
 // KeyConflictError refuses a group whose condition on a key does not hold.
 type KeyConflictError struct {
-	Topic   string
-	TopicID uint64
-	Key     []byte
-	Exists  bool
-	Offset  record.Offset // of the key's newest record, if it exists
+	Topic    string
+	TopicID  uint64
+	Key      []byte
+	Exists   bool
+	Offset   record.Offset // of the key's newest record, if it exists
+	IsErased bool          // the newest record is known to be a placeholder
 }
 
 func (e *KeyConflictError) Error() string {
@@ -68,8 +97,12 @@ func (e *LookupError) Error() string {
 // conditionError returns the error of a KeyConflict or a LookupOutdated.
 func (p *PendingBatch) conditionError(o machine.PartOutcome) error {
 	part := &p.batch.Parts[o.Cause]
+	l := &p.lookups[o.Cause]
 	if o.Verdict == machine.LookupOutdated {
-		return &LookupError{part.Topic, p.lookups[o.Cause].err}
+		return &LookupError{part.Topic, l.err}
 	}
-	return &KeyConflictError{Topic: part.Topic, TopicID: p.lookups[o.Cause].TopicID, Key: bytes.Clone(part.FirstKey()), Exists: o.Offset > 0, Offset: max(o.Offset, 1) - 1}
+	return &KeyConflictError{
+		Topic: part.Topic, TopicID: l.TopicID, Key: bytes.Clone(part.FirstKey()), Exists: o.Offset > 0, Offset: max(o.Offset, 1) - 1,
+		IsErased: l.IsErased && l.Offset+1 == o.Offset, // the same entry may have written the key
+	}
 }

@@ -31,9 +31,10 @@ type cursor struct {
 // Step is the answer of Next.
 type Step struct {
 	Found    bool
-	Record   []byte      // as stored; its offset is Done.Offset-1
-	Done     record.Mark // for the next call, with its record check
-	Skipped  uint64      // records that retention deleted before they were read
+	Record   []byte       // as stored; its offset is Done.Offset-1
+	Times    record.Times // of the record
+	Done     record.Mark  // for the next call, with its record check
+	Skipped  uint64       // records that retention deleted before they were read
 	Position record.Position
 }
 
@@ -141,6 +142,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		}
 		if s.Done.Offset = rec.next; !rec.isHole {
 			s.Found, s.Record, s.Done.Epoch = true, bytes.Clone(rec.data), tokenEpoch(&r, rec.appended)
+			s.Times = record.Times{Appended: rec.appended, Due: rec.due}
 			return nil
 		}
 	}

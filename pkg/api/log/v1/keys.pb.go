@@ -34,7 +34,9 @@ type GetKeyRequest struct {
 	// If not 0, the topic must have this id.
 	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The scan_before of the previous response.
-	ScanBefore    uint64 `protobuf:"varint,5,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
+	ScanBefore uint64 `protobuf:"varint,5,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
+	// As in TopicConsumeRequest.
+	WithTimes     bool `protobuf:"varint,6,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,6 +104,13 @@ func (x *GetKeyRequest) GetScanBefore() uint64 {
 		return x.ScanBefore
 	}
 	return 0
+}
+
+func (x *GetKeyRequest) GetWithTimes() bool {
+	if x != nil {
+		return x.WithTimes
+	}
+	return false
 }
 
 type GetKeyResponse struct {
@@ -179,7 +188,9 @@ type ReadKeyRequest struct {
 	// At most 1,000; 0 means 1,000. A page also ends after about 1 MiB.
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Also return tombstones, and the deleted or replaced records that await compaction.
-	WithDeleted   bool `protobuf:"varint,7,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
+	WithDeleted bool `protobuf:"varint,7,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
+	// As in TopicConsumeRequest.
+	WithTimes     bool `protobuf:"varint,8,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -259,6 +270,13 @@ func (x *ReadKeyRequest) GetLimit() uint32 {
 func (x *ReadKeyRequest) GetWithDeleted() bool {
 	if x != nil {
 		return x.WithDeleted
+	}
+	return false
+}
+
+func (x *ReadKeyRequest) GetWithTimes() bool {
+	if x != nil {
+		return x.WithTimes
 	}
 	return false
 }
@@ -352,7 +370,10 @@ type KeyCondition struct {
 	//	*KeyCondition_Exists
 	Expected isKeyCondition_Expected `protobuf_oneof:"expected"`
 	// If not 0, the topic must also have this id. A recreated topic reuses offsets, but not its id.
-	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Only with offset: the record must not be erased. An erasure keeps the offset, so without this
+	// a writer could store again what it had read before. Older servers ignore it.
+	NotErased     bool `protobuf:"varint,4,opt,name=not_erased,json=notErased,proto3" json:"not_erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,6 +438,13 @@ func (x *KeyCondition) GetTopicId() uint64 {
 		return x.TopicId
 	}
 	return 0
+}
+
+func (x *KeyCondition) GetNotErased() bool {
+	if x != nil {
+		return x.NotErased
+	}
+	return false
 }
 
 type isKeyCondition_Expected interface {
@@ -734,19 +762,21 @@ var File_log_v1_keys_proto protoreflect.FileDescriptor
 
 const file_log_v1_keys_proto_rawDesc = "" +
 	"\n" +
-	"\x11log/v1/keys.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\x97\x01\n" +
+	"\x11log/v1/keys.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\xb6\x01\n" +
 	"\rGetKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
 	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x1f\n" +
 	"\vscan_before\x18\x05 \x01(\x04R\n" +
-	"scanBefore\"t\n" +
+	"scanBefore\x12\x1d\n" +
+	"\n" +
+	"with_times\x18\x06 \x01(\bR\twithTimes\"t\n" +
 	"\x0eGetKeyResponse\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1f\n" +
 	"\vscan_before\x18\x03 \x01(\x04R\n" +
-	"scanBefore\"\xc8\x01\n" +
+	"scanBefore\"\xe7\x01\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
@@ -754,17 +784,21 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12!\n" +
-	"\fwith_deleted\x18\a \x01(\bR\vwithDeleted\"\xa5\x01\n" +
+	"\fwith_deleted\x18\a \x01(\bR\vwithDeleted\x12\x1d\n" +
+	"\n" +
+	"with_times\x18\b \x01(\bR\twithTimes\"\xa5\x01\n" +
 	"\x0fReadKeyResponse\x12(\n" +
 	"\arecords\x18\x01 \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12%\n" +
-	"\x0edeleted_before\x18\x05 \x01(\x04R\rdeletedBefore\"i\n" +
+	"\x0edeleted_before\x18\x05 \x01(\x04R\rdeletedBefore\"\x88\x01\n" +
 	"\fKeyCondition\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12\x18\n" +
 	"\x06exists\x18\x02 \x01(\bH\x00R\x06exists\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicIdB\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1d\n" +
+	"\n" +
+	"not_erased\x18\x04 \x01(\bR\tnotErasedB\n" +
 	"\n" +
 	"\bexpected\"\xaa\x01\n" +
 	"\n" +

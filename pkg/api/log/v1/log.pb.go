@@ -46,6 +46,11 @@ type Record struct {
 	// The record's own time in Unix nanoseconds. The leader sets it if it is absent. Retention and
 	// GetOffsets go by append time instead.
 	Timestamp int64 `protobuf:"varint,7,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// Only in a read with with_times: when the job was scheduled to be due, in Unix nanoseconds, or 0.
+	// Setting it schedules nothing: to copy a job, pass it to Jobs.Schedule.
+	Due int64 `protobuf:"varint,2045,opt,name=due,proto3" json:"due,omitempty"`
+	// Only in a read with with_times: when the leader appended the record, in Unix nanoseconds.
+	AppendTime int64 `protobuf:"varint,2046,opt,name=append_time,json=appendTime,proto3" json:"append_time,omitempty"`
 	// The record deletes its key, and has no value. Only the service Keys writes one: the log
 	// ignores the client's value of this field.
 	Tombstone     bool `protobuf:"varint,2047,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
@@ -128,6 +133,20 @@ func (x *Record) GetHeaders() []*Header {
 func (x *Record) GetTimestamp() int64 {
 	if x != nil {
 		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *Record) GetDue() int64 {
+	if x != nil {
+		return x.Due
+	}
+	return 0
+}
+
+func (x *Record) GetAppendTime() int64 {
+	if x != nil {
+		return x.AppendTime
 	}
 	return 0
 }
@@ -287,9 +306,10 @@ type ConsumeRequest struct {
 	// Consume only: the response reflects every record that the cluster acknowledged to any
 	// client before the call. It costs a round trip to the leader.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
-	// These two are as in TopicConsumeRequest.
+	// These three are as in TopicConsumeRequest.
 	CleanOffset   *uint64 `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
 	WithHoles     bool    `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	WithTimes     bool    `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -348,6 +368,13 @@ func (x *ConsumeRequest) GetCleanOffset() uint64 {
 func (x *ConsumeRequest) GetWithHoles() bool {
 	if x != nil {
 		return x.WithHoles
+	}
+	return false
+}
+
+func (x *ConsumeRequest) GetWithTimes() bool {
+	if x != nil {
+		return x.WithTimes
 	}
 	return false
 }
@@ -688,7 +715,7 @@ var File_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x10log/v1/log.proto\x12\x06log.v1\"\xd7\x01\n" +
+	"\x10log/v1/log.proto\x12\x06log.v1\"\x8c\x02\n" +
 	"\x06Record\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -696,7 +723,10 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x04type\x18\x04 \x01(\rR\x04type\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\fR\x03key\x12(\n" +
 	"\aheaders\x18\x06 \x03(\v2\x0e.log.v1.HeaderR\aheaders\x12\x1c\n" +
-	"\ttimestamp\x18\a \x01(\x03R\ttimestamp\x12\x1d\n" +
+	"\ttimestamp\x18\a \x01(\x03R\ttimestamp\x12\x11\n" +
+	"\x03due\x18\xfd\x0f \x01(\x03R\x03due\x12 \n" +
+	"\vappend_time\x18\xfe\x0f \x01(\x03R\n" +
+	"appendTime\x12\x1d\n" +
 	"\ttombstone\x18\xff\x0f \x01(\bR\ttombstone\"0\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -704,13 +734,15 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x0eProduceRequest\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\")\n" +
 	"\x0fProduceResponse\x12\x16\n" +
-	"\x06offset\x18\x01 \x01(\x04R\x06offset\"\xa4\x01\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\"\xc3\x01\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12&\n" +
 	"\fclean_offset\x18\v \x01(\x04H\x00R\vcleanOffset\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"with_holes\x18\f \x01(\bR\twithHolesB\x0f\n" +
+	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
+	"\n" +
+	"with_times\x18\r \x01(\bR\twithTimesB\x0f\n" +
 	"\r_clean_offset\"\xc1\x01\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +

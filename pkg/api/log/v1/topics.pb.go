@@ -352,7 +352,9 @@ type TopicConsumeRequest struct {
 	CleanOffset *uint64 `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
 	// ConsumeStream only: report each hole that compaction has left, in a response with hole_end
 	// and no record. A reader that stops at an offset needs this, since a topic can end in a hole.
-	WithHoles     bool `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	WithHoles bool `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	// Set append_time and due in each record. Older servers ignore it.
+	WithTimes     bool `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,6 +469,13 @@ func (x *TopicConsumeRequest) GetCleanOffset() uint64 {
 func (x *TopicConsumeRequest) GetWithHoles() bool {
 	if x != nil {
 		return x.WithHoles
+	}
+	return false
+}
+
+func (x *TopicConsumeRequest) GetWithTimes() bool {
+	if x != nil {
+		return x.WithTimes
 	}
 	return false
 }
@@ -1610,7 +1619,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
 	"\x10_expected_offset\"0\n" +
 	"\x14ProduceBatchResponse\x12\x18\n" +
-	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\x87\x03\n" +
+	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\xa6\x03\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -1625,7 +1634,9 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	" \x01(\rR\x0ftakeOverAfterMs\x12&\n" +
 	"\fclean_offset\x18\v \x01(\x04H\x00R\vcleanOffset\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"with_holes\x18\f \x01(\bR\twithHolesB\x0f\n" +
+	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
+	"\n" +
+	"with_times\x18\r \x01(\bR\twithTimesB\x0f\n" +
 	"\r_clean_offset\"M\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +

@@ -116,7 +116,10 @@ func (e Errors) toAPIError(method string, err error) error {
 	case errors.As(err, &invalid):
 		return recorderr.ToAPI(invalid)
 	case errors.As(err, &conflict):
-		return apierr.KeyConflict{Topic: conflict.Topic, TopicID: conflict.TopicID, Key: string(conflict.Key), Exists: conflict.Exists, Offset: uint64(conflict.Offset)}
+		return apierr.KeyConflict{
+			Topic: conflict.Topic, TopicID: conflict.TopicID, Key: string(conflict.Key), Exists: conflict.Exists, Offset: uint64(conflict.Offset),
+			IsErased: conflict.IsErased,
+		}
 	case errors.As(err, &lookup):
 		return apierr.NotSent{Why: ExplainLookup(lookup.Topic, lookup.Cause)}
 	case errors.As(err, &topic) && topic.Verdict == machine.NoKeys:

@@ -35,7 +35,7 @@ type Service struct {
 	Errors   call.Errors
 	Clock    func() time.Time
 	// SendHeld streams the records of a held cursor.
-	SendHeld func(_ context.Context, _ *call.Sender, _ *dispatch.Hold, withHoles bool) error
+	SendHeld func(context.Context, *call.Sender, *dispatch.Hold, *logv1.TopicConsumeRequest) error
 	// A connection closes AgeGrace after it has reached ConnectionAge, so a long poll must end before that.
 	ConnectionAge, AgeGrace time.Duration
 }

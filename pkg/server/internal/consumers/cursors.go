@@ -61,15 +61,17 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 		if !step.Found {
 			return pollResult{record.AppendDone(nil, &step.Done, step.Skipped), 0, step.Position}, err
 		}
-		return pollResult{cursorResponse(step.Record, &step.Done, step.Skipped), len(step.Record), step.Position}, err
+		step.Times.IsWanted = req.GetWithTimes()
+		return pollResult{cursorResponse(&step), len(step.Record), step.Position}, err
 	})
 }
 
 // cursorResponse returns a ConsumeResponse with a record and its done token. The token's offset is one past the
 // record's.
-func cursorResponse(rec []byte, done *record.Mark, skipped uint64) []byte {
-	b := make([]byte, 0, len(rec)+len(done.Topic)+len(done.Name)+responseOverhead)
-	return record.AppendDone(record.AppendConsumeResponse(b, rec, done.Offset-1), done, skipped)
+func cursorResponse(step *dispatch.Step) []byte {
+	offset := step.Done.Offset - 1
+	b := make([]byte, 0, step.Times.ConsumeResponseSize(len(step.Record), offset)+len(step.Done.Topic)+len(step.Done.Name)+responseOverhead)
+	return record.AppendDone(step.Times.AppendConsumeResponse(b, step.Record, offset), &step.Done, step.Skipped)
 }
 
 // Commit moves a cursor forward, and returns when that is durable.
@@ -186,6 +188,6 @@ func (s *Service) StreamCursor(req *logv1.TopicConsumeRequest, stream grpc.Serve
 		return err
 	}
 	return s.withCursorHold(stream, req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
-		return s.SendHeld(ctx, snd, h, req.GetWithHoles())
+		return s.SendHeld(ctx, snd, h, req)
 	})
 }

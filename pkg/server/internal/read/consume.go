@@ -28,6 +28,7 @@ func (s *Service) logRead(by call.Caller, req *logv1.ConsumeRequest) readCall {
 	q := s.readDefault(by)
 	q.offset, q.linearizable = record.Offset(req.GetOffset()), req.GetLinearizable()
 	q.clean, q.withHoles = record.CleanSince(req.CleanOffset), req.GetWithHoles()
+	q.withTimes = req.GetWithTimes()
 	return q
 }
 
@@ -39,7 +40,12 @@ func (s *Service) topicRead(by call.Caller, req *logv1.TopicConsumeRequest) (rea
 	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
 	q.offset, q.linearizable = record.Offset(req.GetOffset()), req.GetLinearizable()
 	q.clean, q.withHoles = record.CleanSince(req.CleanOffset), req.GetWithHoles()
+	q.withTimes = req.GetWithTimes()
 	return q, err
+}
+
+func (q *readCall) timesOf(b record.Batch) record.Times {
+	return record.Times{IsWanted: q.withTimes, Appended: b.Timestamp}
 }
 
 // ConsumeLog handles Log.Consume.
@@ -94,8 +100,9 @@ func (s *Service) consumeOne(ctx context.Context, q *readCall) (*call.Frame, err
 		return nil, err
 	}
 	by.Rates.ChargeRead(by.Principal, len(rec))
-	b := make([]byte, 0, record.ConsumeResponseSize(len(rec), q.offset)+record.MaxOffsetField)
-	return call.Response(q.clean.AppendUnsent(record.AppendConsumeResponse(b, rec, q.offset))), nil
+	times := q.timesOf(batches[0])
+	b := make([]byte, 0, times.ConsumeResponseSize(len(rec), q.offset)+record.MaxOffsetField)
+	return call.Response(q.clean.AppendUnsent(times.AppendConsumeResponse(b, rec, q.offset))), nil
 }
 
 // StreamLog handles Log.ConsumeStream.
@@ -118,9 +125,10 @@ func (s *Service) StreamTopic(req *logv1.TopicConsumeRequest, stream grpc.Server
 
 // SendHeld sends the records from a held cursor on, each with its done token, until ctx ends. If retention overtakes
 // the stream, it resumes at the lowest offset.
-func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Hold, withHoles bool) (err error) {
+func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Hold, req *logv1.TopicConsumeRequest) (err error) {
 	q := readCall{s: s, by: call.CallerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
-	q.clean, q.withHoles = record.CleanSince(new(uint64(h.Clean))), withHoles
+	q.clean, q.withHoles = record.CleanSince(new(uint64(h.Clean))), req.GetWithHoles()
+	q.withTimes = req.GetWithTimes()
 	done, skipped := h.At, h.Skipped
 	respond := responder{extra: record.MaxDone, finish: func(to []byte, next record.Offset) []byte {
 		done.Offset = next
@@ -188,11 +196,11 @@ func (s *Service) sendNextRecords(ctx context.Context, snd *call.Sender, q *read
 	if !q.withHoles {
 		batches = slices.DeleteFunc(batches, record.Batch.IsHole)
 	}
-	return sendRecords(ctx, snd, batches, respond)
+	return q.sendRecords(ctx, snd, batches, respond)
 }
 
 // sendRecords sends records and holes in bursts.
-func sendRecords(ctx context.Context, snd *call.Sender, batches []record.Batch, respond responder) error {
+func (q *readCall) sendRecords(ctx context.Context, snd *call.Sender, batches []record.Batch, respond responder) error {
 	gathered := burst.Builder{Account: membudget.From(ctx)}
 	flush := func() error {
 		if err := gathered.Flush(ctx, snd.Send); err != nil {
@@ -218,16 +226,17 @@ func sendRecords(ctx context.Context, snd *call.Sender, batches []record.Batch, 
 			gathered.Add(size, func(to []byte) []byte { return respond.finish(record.AppendHoleResponse(to, b.Next()), b.Next()) })
 			continue
 		}
+		times := q.timesOf(b)
 		for off, records := b.First, b.Records; off < b.Next(); off++ {
 			rec, rest, err := record.Cut(records)
 			if err != nil {
 				return cmp.Or(flush(), err)
 			}
-			size := record.ConsumeResponseSize(len(rec), off) + respond.extra
+			size := times.ConsumeResponseSize(len(rec), off) + respond.extra
 			if err := makeSpace(size); err != nil {
 				return err
 			}
-			gathered.Add(size, func(to []byte) []byte { return respond.finish(record.AppendConsumeResponse(to, rec, off), off+1) })
+			gathered.Add(size, func(to []byte) []byte { return respond.finish(times.AppendConsumeResponse(to, rec, off), off+1) })
 			records = rest
 		}
 	}

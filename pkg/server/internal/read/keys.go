@@ -78,6 +78,7 @@ func (s *Service) parseKey(by call.Caller, in *call.Frame, history bool) (*keyCa
 	}
 	k.readCall, err = s.readTopic(by, req.GetTopic(), req.GetTopicId())
 	k.query.Key, k.query.Patience, k.linearizable = req.GetKey(), pack.NoWait, req.GetLinearizable()
+	k.withTimes = req.GetWithTimes()
 	return &k, cmp.Or(err, record.CheckKey(req.GetKey()))
 }
 
@@ -130,7 +131,7 @@ func (k *keyCall) encode() ([]byte, error) {
 	out := make([]byte, 0, recordBytes(p.Records)+(len(p.Records)+2)*record.Overhead)
 	for _, b := range p.Records {
 		rec, _, _ := record.Cut(b.Records)
-		out = record.AppendKeyRecord(out, rec, b.First)
+		out = k.timesOf(b).AppendKeyRecord(out, rec, b.First)
 	}
 	return proto.MarshalOptions{}.MarshalAppend(out, rest)
 }

@@ -63,6 +63,7 @@ type readCall struct {
 	// failsOver is true if the caller tries another node after BEHIND, as a proxy does.
 	failsOver bool
 	withHoles bool // the caller wants to hear of holes
+	withTimes bool // the caller wants each record's append time and due time
 
 	clean record.CleanOffset // of a client; a proxy tracks those of its own clients
 	topic catalog.Topic      // as of the last lookup

@@ -1,0 +1,51 @@
+package catalog
+
+import (
+	"fmt"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// ErasureCheck tells whether a key's newest record is a placeholder. The index cannot, since an erasure keeps the offset.
+type ErasureCheck struct {
+	IsErased bool
+	checked  erasureMoment
+}
+
+// erasureMoment is a record as of an erasure.
+type erasureMoment struct {
+	topicID uint64
+	offset  record.Offset
+	erasure uint64
+}
+
+// CheckErased brings e up to date for the record that a lookup has found. It reads the record only if its topic has had an
+// erasure since its append, and again only after another erasure. It does not wait for the bucket.
+func (c *Catalog) CheckErased(e *ErasureCheck, found record.KeyLookup) error {
+	now := erasureMoment{found.TopicID, found.Offset, c.View().Urgent} // before the read, so that it is never too new
+	if found.Exists && e.checked == now {
+		return nil
+	}
+	*e = ErasureCheck{}
+	if !found.Exists || found.Offset >= c.KeysOf(found.TopicID).Due {
+		return nil
+	}
+	t, err := c.FindID(found.TopicID)
+	if err != nil {
+		return err
+	}
+	batches, err := c.Read(t.NoWait(), found.Offset, 1, func(n int) []byte { return make([]byte, n) })
+	if err != nil {
+		return err
+	}
+	if len(batches) == 0 || batches[0].IsHole() {
+		return fmt.Errorf("offset %d was compacted during the lookup", found.Offset)
+	}
+	b := batches[0]
+	rec, _, err := record.Cut(record.Slice(b.Records, uint64(found.Offset-b.First), uint64(b.Count)))
+	if err != nil {
+		return err
+	}
+	*e = ErasureCheck{IsErased: record.IsPlaceholder(rec), checked: now}
+	return nil
+}
