@@ -173,6 +173,7 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 	format := cli.FormatFlag(fs)
 	var values string
 	cli.ChoiceVar(fs, &values, "values", "json implies -format json, and prints a value that is JSON unescaped,\nin the field \"json\". Default: text", "text", "json")
+	fs.BoolVar(&s.AppendTime, "with-times", false, "implies -format json, and adds the field \"append_time\"")
 	fs.BoolVar(&s.Offsets, "offsets", false, "begin each line with the offset and a tab")
 	delimiter := fs.String("delimiter", `\n`, "`text` after each record; may be empty, or contain \\n, \\r, \\t and \\0. Default: \\n")
 	fs.Func("template", "`template` for each record, like '{{.Offset}} {{.Value}}'", func(text string) (err error) {
@@ -181,8 +182,8 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 	})
 	return func() (consume.Style, error) {
 		s.JSONValues, s.Delimiter = values == "json", cli.Unescape(*delimiter)
-		s.JSON = *format == cli.JSON || s.JSONValues
-		return s, cli.Excludes(fs, "template", "format", "values")
+		s.JSON = *format == cli.JSON || s.JSONValues || s.AppendTime
+		return s, cli.Excludes(fs, "template", "format", "values", "with-times")
 	}
 }
 
@@ -196,7 +197,7 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 	}
 	out := newLineWriter(env.Stdout)
-	err = consume.Range(ctx, cli.Topic(c, topic), o, func(r *logv1.Record) error {
+	err = consume.Range(ctx, cli.Topic(c, topic).WithTimes(), o, func(r *logv1.Record) error {
 		text, err := line(r)
 		if err != nil {
 			return err

@@ -32,7 +32,8 @@ record is limited to 1,044,480 bytes. The first record creates its -topic.
   text    a value per line, such as JSON Lines; Windows line ends are removed
   raw     a value per line; nothing is decoded, and only the line feed is removed
   json    a record per line of up to 8 MiB, as 'logd consume -format json' prints it. A line
-          with "tombstone": true deletes its key, which needs a topic with keys
+          with "tombstone": true deletes its key, which needs a topic with keys. A line with
+          "due", a time or a duration, is a scheduled job; -delay applies to the other lines
   array   a JSON array; each element is a value
 
 The command prints how many records were acknowledged. After a failure, the first 'acked'
@@ -104,14 +105,12 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				target := produce.Target{Topic: *topic, Due: due, Timeout: connect.Timeout}
 				if cli.IsSet(fs, "expected-offset") {
 					target.Expected = expected
-					at, err := produce.Batch(ctx, in, target.Through(c))
+					at, err := produce.Batch(ctx, c, target, in)
 					return errors.Join(writeProduceResult(env.Stdout, *format, at), err)
 				}
-				var p produce.Producer
 				sendCtx := context.WithoutCancel(ctx) // Close ends it after the last acknowledgement
-				if due != nil {
-					p = produce.NewBatcher(sendCtx, *window, target.Through(c))
-				} else if p, err = produce.NewStreamer(sendCtx, cli.Topic(c, *topic), target, *window); err != nil {
+				p, err := produce.NewStreamer(sendCtx, c, cli.Topic(c, *topic), target, *window)
+				if err != nil {
 					return err
 				}
 				progress := showProduceProgress(env, p)
@@ -215,7 +214,7 @@ func warnOfIgnoredInput(env cli.Env, topic string, values []string) {
 	}
 }
 
-func showProduceProgress(env cli.Env, p produce.Producer) *cli.Progress {
+func showProduceProgress(env cli.Env, p *produce.Streamer) *cli.Progress {
 	start, stdin := time.Now(), cli.InputStream(env.Stdin)
 	return cli.ShowProgress(env, func() string {
 		at := p.Progress()

@@ -1,6 +1,6 @@
 // Package recordjson turns JSON into records, in the same way for the HTTP API and the command line.
 //
-// A line describes a record, as in {"key":"k","value":"v"}: see Parse. A document is any JSON value, and becomes the
+// A line describes a record, as in {"key":"k","value":"v"}: see ParseLine. A document is any JSON value, and becomes the
 // value of a record: see Fields.
 package recordjson
 
@@ -15,14 +15,29 @@ import (
 )
 
 // Form describes a line, for error messages.
-const Form = `a line looks like {"value":"text"} or {"json":{"id":1}}, and may have key, headers and time`
+const Form = `a line looks like {"value":"text"} or {"json":{"id":1}}, and may have key, headers, time and due`
 
-// Parse returns the record that a line describes. It accepts the lines of an HTTP list and those of logd consume. It
-// ignores their offset, so that they can be appended to another topic. The record shares no memory with line.
+// Line is a record, and when queues deliver it.
+type Line struct {
+	Record *logv1.Record
+	Due    Due
+}
+
+// Parse is ParseLine for a write that cannot schedule its records.
+func Parse(line []byte) (*logv1.Record, error) {
+	parsed, err := ParseLine(line)
+	if parsed.Due.IsSet {
+		return nil, errors.New("due: this write cannot schedule a job; append the line to the topic's records")
+	}
+	return parsed.Record, err
+}
+
+// ParseLine returns what a line describes. It accepts the lines of an HTTP list and those of logd consume. It
+// ignores their offset and append time, so that they can be appended to another topic. The record shares no memory with line.
 //
 // A line with "tombstone":true gives a record with Tombstone. The caller must delete its key, or refuse it: an
 // ordinary append would store an empty value.
-func Parse(line []byte) (*logv1.Record, error) {
+func ParseLine(line []byte) (Line, error) {
 	var in struct {
 		Offset  uint64          `json:"offset"`
 		Time    json.RawMessage `json:"time"`
@@ -31,38 +46,47 @@ func Parse(line []byte) (*logv1.Record, error) {
 		Value   json.RawMessage `json:"value"`
 		JSON    json.RawMessage `json:"json"`
 
-		Tombstone bool            `json:"tombstone"`
-		Preview   json.RawMessage `json:"preview"`
+		Tombstone  bool            `json:"tombstone"`
+		Preview    json.RawMessage `json:"preview"`
+		Due        json.RawMessage `json:"due"`
+		AppendTime json.RawMessage `json:"append_time"`
 	}
 	err := Decode(line, &in)
 	r := &logv1.Record{Value: in.JSON, Tombstone: in.Tombstone}
 	switch {
 	case in.Preview != nil:
-		return nil, errors.New(`"preview" is only the start of a value; list the records without preview to copy them`)
+		return Line{}, errors.New(`"preview" is only the start of a value; list the records without preview to copy them`)
 	case err != nil:
-		return nil, err
+		return Line{}, err
 	case in.JSON == nil && in.Value == nil && !in.Tombstone:
-		return nil, errors.New("the value is missing")
+		return Line{}, errors.New("the value is missing")
 	case in.JSON == nil:
 		if r.Value, err = parseBytes(in.Value); err != nil {
-			return nil, fmt.Errorf(`value: %w; to store JSON, use the field "json" in place of "value"`, err)
+			return Line{}, fmt.Errorf(`value: %w; to store JSON, use the field "json" in place of "value"`, err)
 		}
 	case !isNull(in.Value):
-		return nil, errors.New(`a record has either "value" or "json", not both`)
+		return Line{}, errors.New(`a record has either "value" or "json", not both`)
 	}
 	if r.Key, err = ParseScalar(in.Key); err != nil {
-		return nil, fmt.Errorf("key: %w", err)
+		return Line{}, fmt.Errorf("key: %w", err)
 	}
 	if r.Timestamp, err = parseTimeValue(in.Time); err != nil {
-		return nil, fmt.Errorf("time: %w", err)
+		return Line{}, fmt.Errorf("time: %w", err)
 	}
 	if r.Headers, err = parseHeaders(in.Headers); err != nil {
-		return nil, fmt.Errorf("headers: %w", err)
+		return Line{}, fmt.Errorf("headers: %w", err)
 	}
 	if r.Tombstone && (len(r.Key) == 0 || len(r.Value) > 0 || len(r.Headers) > 0) {
-		return nil, errors.New("a tombstone needs a key, and has no value or headers")
+		return Line{}, errors.New("a tombstone needs a key, and has no value or headers")
 	}
-	return r, nil
+	due, err := parseDueValue(in.Due)
+	if err != nil {
+		return Line{}, fmt.Errorf("due: %w", err)
+	}
+	if r.Tombstone && due.IsSet {
+		return Line{}, errors.New("a tombstone deletes its key at once, and has no due time")
+	}
+	return Line{r, due}, nil
 }
 
 // parseBytes returns the bytes of a string, {"text":…}, {"base64":…} or null.
@@ -147,4 +171,10 @@ func listHeaders(raw json.RawMessage) (list []header, err error) {
 		}
 	}
 	return list, nil
+}
+
+// Line is f.Record, as a Line without a due time.
+func (f Fields) Line(document []byte) (Line, error) {
+	r, err := f.Record(document)
+	return Line{Record: r}, err
 }

@@ -63,7 +63,7 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 		return err
 	}
 	defer leader.Close()
-	p.cursor = leader.Topic(p.Consumer.Topic).Cursor(p.Consumer.Name)
+	p.cursor = leader.Topic(p.Consumer.Topic).WithTimes().Cursor(p.Consumer.Name)
 	cli.SurviveClosedPipes()
 	return p.stream(ctx)
 }

@@ -9,12 +9,14 @@ import (
 
 // RecordJSON is a record in the JSON of all commands.
 type RecordJSON struct {
-	Offset    uint64       `json:"offset"`
-	Time      string       `json:"time,omitempty"`
-	Key       *BytesJSON   `json:"key,omitempty"`
-	Headers   []HeaderJSON `json:"headers,omitempty"`
-	Tombstone bool         `json:"tombstone,omitempty"`
-	Value     *BytesJSON   `json:"value"` // null: empty
+	Offset     uint64       `json:"offset"`
+	Time       string       `json:"time,omitempty"`
+	AppendTime string       `json:"append_time,omitempty"`
+	Due        string       `json:"due,omitempty"`
+	Key        *BytesJSON   `json:"key,omitempty"`
+	Headers    []HeaderJSON `json:"headers,omitempty"`
+	Tombstone  bool         `json:"tombstone,omitempty"`
+	Value      *BytesJSON   `json:"value"` // null: empty
 }
 
 // HeaderJSON is a header of a RecordJSON.
@@ -29,7 +31,7 @@ type BytesJSON struct {
 	Base64 []byte `json:"base64,omitempty"`
 }
 
-// NewRecordJSON converts r.
+// NewRecordJSON converts r, without the times that only a read with_times can be trusted for.
 func NewRecordJSON(r *logv1.Record) RecordJSON {
 	out := RecordJSON{Offset: r.GetOffset(), Time: cli.Timestamp(r.GetTimestamp()), Key: newBytesJSON(r.GetKey()), Value: newBytesJSON(r.GetValue())}
 	out.Tombstone = r.GetTombstone()

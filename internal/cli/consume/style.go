@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -17,8 +18,9 @@ import (
 
 // Style says how a record is printed. By default, that is its value.
 type Style struct {
-	JSON       bool               // an object with all fields
+	JSON       bool               // an object with all fields; read the record with_times, for its due time
 	JSONValues bool               // with JSON: a value that is JSON goes unescaped into the field "json"
+	AppendTime bool               // with JSON: the object has the field "append_time"
 	Template   *template.Template // from ParseTemplate
 	Offsets    bool               // without JSON: the offset and a tab come first
 	Delimiter  string             // follows each record
@@ -62,6 +64,13 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 
 func (s Style) object(r *logv1.Record) ([]byte, error) {
 	object := NewRecordJSON(r)
+	object.Due = cli.Timestamp(recordjson.DueAhead(r))
+	if s.AppendTime {
+		object.AppendTime = cli.Timestamp(r.GetAppendTime())
+		if object.AppendTime == "" && !client.IsErased(r) {
+			return nil, fmt.Errorf("offset %d: the server sent no append time; upgrade the proxy and the nodes, or leave out -with-times", r.GetOffset())
+		}
+	}
 	if !s.JSONValues || !recordjson.IsJSON(r.GetValue()) {
 		return json.Marshal(object)
 	}

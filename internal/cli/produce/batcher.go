@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Batcher is a Producer for scheduled records, which have no stream. One batch is in flight at a time, to keep the order. The
+// Batcher is a producer for scheduled records, which have no stream. One batch is in flight at a time, to keep the order. The
 // records that arrive meanwhile form the next one, so a slow input waits for no timer.
 type Batcher struct {
 	next   chan *logv1.Record  // the next batch

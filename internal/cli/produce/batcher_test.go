@@ -41,7 +41,7 @@ func TestBatchesKeepTheOrderAndTheLimits(t *testing.T) {
 				calls++
 				return uint64(7 + first), nil
 			})
-			require.NoError(t, Stream(t.Context(), b, Parser{}.Values(values), time.Second))
+			require.NoError(t, Stream(t.Context(), &Streamer{current: b}, Parser{}.Values(values), time.Second))
 			require.Equal(t, client.Acked{Sent: 200, Acked: 200, First: 7, Last: 206}, b.Progress())
 			require.LessOrEqual(t, calls, maxCalls)
 		})
@@ -52,7 +52,7 @@ func TestNoBatchFollowsAFailedOne(t *testing.T) {
 	b := NewBatcher(t.Context(), 1, func(_ context.Context, batch []*logv1.Record) (uint64, error) {
 		return 0, map[string]error{"b": io.ErrClosedPipe}[string(batch[0].GetValue())]
 	})
-	require.ErrorContains(t, Stream(t.Context(), b, Parser{}.Values([]string{"a", "b", "c", "d"}), time.Second), "argument 2 was not acknowledged")
+	require.ErrorContains(t, Stream(t.Context(), &Streamer{current: b}, Parser{}.Values([]string{"a", "b", "c", "d"}), time.Second), "argument 2 was not acknowledged")
 	require.Equal(t, client.Acked{Sent: 2, Acked: 1}, b.Progress())
 }
 

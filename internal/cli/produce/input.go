@@ -24,7 +24,7 @@ type Input iter.Seq2[Item, error]
 
 // Item is a record of an Input.
 type Item struct {
-	Record *logv1.Record
+	recordjson.Line
 	origin origin
 }
 
@@ -204,7 +204,7 @@ func (p Parser) records(unit string, texts iter.Seq2[[]byte, error]) Input {
 		at, skipped := origin{unit: unit}, uint64(0)
 		for text, err := range texts {
 			at.number++
-			var r *logv1.Record
+			var line recordjson.Line
 			switch {
 			case err != nil:
 			case unit == "line" && p.isFiller(text):
@@ -213,13 +213,13 @@ func (p Parser) records(unit string, texts iter.Seq2[[]byte, error]) Input {
 				skipped++
 				continue
 			default:
-				r, err = p.parse(text)
+				line, err = p.parse(text)
 			}
 			if err != nil {
 				yield(Item{}, fmt.Errorf("%s: %w", at, err))
 				return
 			}
-			if !yield(Item{r, at}, nil) {
+			if !yield(Item{line, at}, nil) {
 				return
 			}
 		}
@@ -234,47 +234,48 @@ func (p Parser) isFiller(line []byte) bool {
 	return len(bytes.TrimSpace(line)) == 0 && (p.isJSON() || !bytes.Contains(line, []byte(p.KeySeparator)))
 }
 
-func (p Parser) parse(text []byte) (r *logv1.Record, err error) {
+func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 	switch {
 	case p.isJSON():
-		if r, err = p.parseJSON(bytes.TrimPrefix(text, []byte("\ufeff"))); err != nil { // cat leaves the mark of each file
-			return nil, err
+		if line, err = p.parseJSON(bytes.TrimPrefix(text, []byte("\ufeff"))); err != nil { // cat leaves the mark of each file
+			return line, err
 		}
 	case p.KeySeparator != "":
 		key, value, found := bytes.Cut(bytes.Clone(text), []byte(p.KeySeparator))
 		if !found {
-			return nil, fmt.Errorf("%.40q lacks the key separator %q; for a record without a key, begin with the separator", text, p.KeySeparator)
+			return line, fmt.Errorf("%.40q lacks the key separator %q; for a record without a key, begin with the separator", text, p.KeySeparator)
 		}
-		r = &logv1.Record{Key: key, Value: value}
+		line.Record = &logv1.Record{Key: key, Value: value}
 	default:
-		r = &logv1.Record{Value: bytes.Clone(text)}
+		line.Record = &logv1.Record{Value: bytes.Clone(text)}
 	}
+	r := line.Record
 	if len(r.Key) == 0 {
 		r.Key = []byte(p.Key)
 	}
 	r.Headers = append(r.Headers, p.Headers...)
 	// The server checks the exact limit. A much larger message would break the stream before the last acknowledgements.
 	if p.Format == JSON && proto.Size(r) > record.MaxProduceBatch {
-		return nil, errTooLarge
+		return line, errTooLarge
 	}
-	return r, nil
+	return line, nil
 }
 
-func (p Parser) parseJSON(text []byte) (r *logv1.Record, err error) {
+func (p Parser) parseJSON(text []byte) (line recordjson.Line, err error) {
 	if p.Format == JSON {
-		r, err = recordjson.Parse(text)
+		line, err = recordjson.ParseLine(text)
 	} else {
-		r, err = p.Fields.Record(text)
+		line, err = p.Fields.Line(text)
 	}
 	switch text = bytes.TrimSpace(text); {
 	case err == nil || p.Format == Array:
-		return r, err
+		return line, err
 	case bytes.HasPrefix(text, []byte("[")):
-		return nil, fmt.Errorf("%w; for a JSON array, use -input array", err)
+		return line, fmt.Errorf("%w; for a JSON array, use -input array", err)
 	case string(text) == "{":
-		return nil, fmt.Errorf("%w; 'jq -c .' puts each value on one line", err)
+		return line, fmt.Errorf("%w; 'jq -c .' puts each value on one line", err)
 	case p.Format == JSON:
-		return nil, fmt.Errorf("%w; %s. To store each line as it is, use -input text", err, recordjson.Form)
+		return line, fmt.Errorf("%w; %s. To store each line as it is, use -input text", err, recordjson.Form)
 	}
-	return nil, err
+	return line, err
 }

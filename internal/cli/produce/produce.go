@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -52,16 +53,9 @@ func (in Input) each(ctx context.Context, send func(context.Context, Item) error
 	}
 }
 
-// Producer appends records in order. It is a *Streamer or a *Batcher.
-type Producer interface {
-	Send(context.Context, *logv1.Record) error
-	Progress() client.Acked
-	Close(context.Context) error
-}
-
 // Stream sends each record of the input, until the input ends, a record fails or ctx ends. Then it waits
 // for the records in flight, and closes p. After an interrupt, it waits for at most grace.
-func Stream(ctx context.Context, p Producer, in Input, grace time.Duration) error {
+func Stream(ctx context.Context, p *Streamer, in Input, grace time.Duration) error {
 	var unacked []origin
 	var acked uint64
 	dropAcked := func() {
@@ -72,7 +66,7 @@ func Stream(ctx context.Context, p Producer, in Input, grace time.Duration) erro
 	err := in.each(ctx, func(ctx context.Context, item Item) error {
 		dropAcked()
 		unacked = append(unacked, item.origin)
-		sendErr = p.Send(ctx, item.Record)
+		sendErr = p.Send(ctx, item.Line)
 		return sendErr
 	})
 	closeCtx, cancel := ctx, context.CancelFunc(func() {})
@@ -98,14 +92,27 @@ type AppendFunc func(context.Context, []*logv1.Record) (uint64, error)
 type Target struct {
 	Topic    string
 	Expected *uint64       // the offset that the first record must get; nil: any
-	Due      *client.Due   // when queues deliver the records; nil: at once
+	Due      *client.Due   // when queues deliver the records whose line does not say; nil: at once
 	Timeout  time.Duration // for one batch
 }
 
 var errTombstone = errors.New("the input has a tombstone, which deletes a key: that needs -topic, and neither -delay nor -expected-offset")
 
-// Through returns the function that appends a batch through c.
-func (t Target) Through(c *client.Client) AppendFunc {
+var errDueWithoutTopic = errors.New("the input has a scheduled job, which needs -topic; the unnamed log is -topic default")
+
+// withDue returns the Target of the lines with that due time.
+func (t Target) withDue(due recordjson.Due) Target {
+	switch {
+	case due.At != 0:
+		t.Due = new(client.At(time.Unix(0, due.At)))
+	case due.IsSet:
+		t.Due = new(client.After(due.Delay))
+	}
+	return t
+}
+
+// through returns the function that appends a batch through c.
+func (t Target) through(c *client.Client) AppendFunc {
 	return func(ctx context.Context, records []*logv1.Record) (_ uint64, err error) {
 		if slices.ContainsFunc(records, (*logv1.Record).GetTombstone) {
 			return 0, errTombstone
@@ -126,13 +133,18 @@ func (t Target) Through(c *client.Client) AppendFunc {
 }
 
 // Batch appends all records of the input as one batch.
-func Batch(ctx context.Context, in Input, send AppendFunc) (client.Acked, error) {
+func Batch(ctx context.Context, c *client.Client, t Target, in Input) (client.Acked, error) {
+	var due recordjson.Due
 	var records []*logv1.Record
 	size := 0
 	err := in.each(ctx, func(_ context.Context, item Item) error {
 		if size += proto.Size(item.Record) + record.Overhead; size > record.MaxProduceBatch {
 			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(records)+1, syntax.CompactSize(record.MaxProduceBatch))
 		}
+		if len(records) > 0 && item.Due != due {
+			return fmt.Errorf("%s has another due time than the record before it: with -expected-offset, all records are one batch with one due time", item.origin)
+		}
+		due = item.Due
 		records = append(records, item.Record)
 		return nil
 	})
@@ -140,6 +152,7 @@ func Batch(ctx context.Context, in Input, send AppendFunc) (client.Acked, error)
 	if err != nil || n == 0 {
 		return client.Acked{}, err
 	}
+	send := t.withDue(due).through(c)
 	first, err := send(ctx, records)
 	if err != nil {
 		return client.Acked{Sent: n}, err
