@@ -47,9 +47,6 @@ func (x *exchange) doneToken() string {
 
 func (x *exchange) appendRecords(ctx context.Context) error {
 	expected, done := x.params.number("expected_offset"), x.doneToken()
-	if x.hasPreconditions() && x.r.Header[keyHeader] != nil {
-		x.params.refuse("", "If-Match and If-None-Match need PUT /v1/topics/{topic}/keys/{key}")
-	}
 	if x.r.Header["Logd-Expected-Offset"] != nil {
 		x.params.refuse("expected_offset", "belongs in the query, not in a header")
 	}
@@ -63,10 +60,7 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 			return apierr.Invalid{Why: "Logd-Key and Logd-Header-* describe a single record: JSON lines have their own keys and headers, and split has key_field"}
 		}
 		x.reportIgnored(func(name string) bool { return name == timeHeader || name == delayHeader })
-		body := &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), decoding: &x.door.decoding}
-		if x.schedule != nil {
-			body.dueBytes = record.DueBytes
-		}
+		body := &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), defaultDue: x.due, decoding: &x.door.decoding}
 		return x.appendMany(ctx, body, expected, done)
 	}
 	x.reportIgnored(func(name string) bool { return describesRecord(name) || name == delayHeader })
@@ -89,8 +83,11 @@ func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uin
 	if err != nil {
 		return err
 	}
-	if body.hasTombstone && (expected != nil || x.schedule != nil) {
+	if body.hasTombstone && (expected != nil || x.due.IsSet) {
 		return apierr.Invalid{Field: "body", Why: "has a tombstone, which works neither with expected_offset nor with " + delayHeader}
+	}
+	if done != "" && body.hasSeveralDues {
+		return apierr.Invalid{Field: "body", Why: "with done, the records are one batch, so all lines must have the same due"}
 	}
 	if done != "" && batches > 1 {
 		return invalidAs(http.StatusRequestEntityTooLarge, "with done, the records must fit into one batch: %d records (%d with tombstones), %d bytes",
@@ -138,7 +135,7 @@ func (x *exchange) appendBatch(ctx context.Context, i int, b batch, expected *ui
 		}
 		part := &logv1.TopicRecords{Topic: x.topic, ExpectedOffset: expected}
 		part.ProtoReflect().SetUnknown(b.records) // Marshal writes unknown fields unchanged
-		first, err = x.producePart(ctx, part, done)
+		first, err = x.producePart(ctx, part, done, b.due)
 		return err
 	})
 	return first, err

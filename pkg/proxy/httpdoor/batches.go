@@ -24,13 +24,15 @@ const (
 	// batchRecords is the maximum number of records in a batch. A retry must be split at the same records, even by
 	// a proxy of another version, so this number must not change.
 	batchRecords = 1000
+	// batchOverhead is the memory of a kept batch without its records. Each line with a due time may be a batch.
+	batchOverhead = 128
 )
 
 // bodyFormat says how a body holds many records.
 type bodyFormat struct {
 	item        string // what messages call a record's text
 	split       func(text []byte) iter.Seq2[[]byte, error]
-	parse       func(item []byte) (*logv1.Record, error)
+	parse       func(item []byte) (recordjson.Line, error)
 	atomicItems int    // up to this many items must fit into one batch
 	ifInvalid   string // the remedy for an item that does not parse
 	ifTooLarge  string // the remedy for a body beyond maxLinesBytes
@@ -53,13 +55,13 @@ func (x *exchange) bodyFormat() *bodyFormat {
 	switch p.choice("split", "lines", "array") {
 	case "lines":
 		return &bodyFormat{
-			item: "line", split: splitLines, parse: fields.Record,
+			item: "line", split: splitLines, parse: fields.Line,
 			ifInvalid:  "split=lines takes one JSON value on each line, and split=array takes an array",
 			ifTooLarge: "use `" + command + " <FILE`" + orParts,
 		}
 	case "array":
 		return &bodyFormat{
-			item: "element", split: splitArray, parse: fields.Record,
+			item: "element", split: splitArray, parse: fields.Line,
 			ifInvalid:  "split=array takes one JSON array, and split=lines takes JSON Lines",
 			ifTooLarge: "use `" + command + " -input array <FILE`, or post shorter arrays",
 		}
@@ -67,7 +69,7 @@ func (x *exchange) bodyFormat() *bodyFormat {
 	switch mediaTypeOf(x.r) {
 	case linesType, "application/ndjson", "application/jsonl":
 		return &bodyFormat{
-			item: "line", split: splitLines, parse: recordjson.Parse, atomicItems: atomicLines,
+			item: "line", split: splitLines, parse: recordjson.ParseLine, atomicItems: atomicLines,
 			ifInvalid:  recordjson.Form + "; add ?split=lines to store each line as it is",
 			ifTooLarge: "use `" + command + " -input json <FILE`" + orParts,
 		}
@@ -97,8 +99,18 @@ type batch struct {
 	records []byte // a TopicRecords that has only records
 	count   int
 	size    int // the bytes that count towards record.MaxProduceBatch
+	due     recordjson.Due
 
 	tombstones uint64 // a bit for each record that is one; then the batch has at most record.MaxParts records
+}
+
+// takes returns whether the batch of one record can join b.
+func (b batch) takes(one batch) bool {
+	limit := batchRecords
+	if b.tombstones|one.tombstones != 0 {
+		limit = record.MaxParts
+	}
+	return b.count == 0 || b.count < limit && b.size+one.size <= record.MaxProduceBatch && b.due == one.due
 }
 
 // keyParts returns a part for each record, since only the service Keys appends tombstones.
@@ -119,20 +131,24 @@ func (b batch) keyParts(topic string) []*logv1.KeyRecords {
 // bulkBody is a body with many records.
 type bulkBody struct {
 	*bodyFormat
-	text         []byte
-	defaultTime  int64
-	dueBytes     int // what a due time adds to each record
-	decoding     *decodeBudget
-	kept         []batch // all batches; nil: eachBatch has to parse the text
-	hasTombstone bool    // set by check
+	text           []byte
+	defaultTime    int64
+	defaultDue     recordjson.Due
+	decoding       *decodeBudget
+	kept           []batch // all batches; nil: eachBatch has to parse the text
+	hasTombstone   bool    // set by check
+	hasSeveralDues bool    // set by check
 }
 
 // check parses the whole body, and returns the number of batches. It keeps them unless they are larger than the text,
 // for which memory is reserved. Tiny documents grow several times when they become records.
 func (b *bulkBody) check(ctx context.Context) (batches int, _ error) {
 	var count, size int
+	var lastDue recordjson.Due
 	err := b.parseBatches(func(next batch) error {
-		batches, count, size = batches+1, count+next.count, size+len(next.records)
+		b.hasSeveralDues = b.hasSeveralDues || batches > 0 && next.due != lastDue
+		lastDue = next.due
+		batches, count, size = batches+1, count+next.count, size+len(next.records)+batchOverhead
 		b.hasTombstone = b.hasTombstone || next.tombstones != 0
 		if b.kept = append(b.kept, next); batches > 1 && size > len(b.text) {
 			b.kept = nil
@@ -144,7 +160,7 @@ func (b *bulkBody) check(ctx context.Context) (batches int, _ error) {
 		return 0, err
 	case count == 0:
 		return 0, apierr.Invalid{Field: "body", Why: fmt.Sprintf("has no %s; %s", b.item, b.ifInvalid)}
-	case count <= b.atomicItems && batches > 1:
+	case count <= b.atomicItems && batches > 1 && !b.hasSeveralDues:
 		return 0, tooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", b.atomicItems), record.MaxProduceBatch)
 	}
 	return batches, nil
@@ -177,13 +193,13 @@ func (b *bulkBody) parseBatches(use func(batch) error) error {
 		if err != nil {
 			return b.refusal(number, err)
 		}
-		if next.count == batchRecords || next.size+one.size > record.MaxProduceBatch || next.tombstones|one.tombstones != 0 && next.count >= record.MaxParts {
+		if !next.takes(one) {
 			if err := use(next); err != nil {
 				return err
 			}
 			next = batch{}
 		}
-		next = batch{append(next.records, one.records...), next.count + 1, next.size + one.size, next.tombstones | one.tombstones<<next.count}
+		next = batch{append(next.records, one.records...), next.count + 1, next.size + one.size, one.due, next.tombstones | one.tombstones<<next.count}
 	}
 	return use(next)
 }
@@ -191,16 +207,21 @@ func (b *bulkBody) parseBatches(use func(batch) error) error {
 // encode returns a batch with the record of an item.
 func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 	defer b.decoding.takeTurn(item)()
-	rec, err := b.parse(item)
+	line, err := b.parse(item)
 	if err != nil {
 		return one, err
 	}
+	rec := line.Record
 	rec.Timestamp = cmp.Or(rec.GetTimestamp(), b.defaultTime)
 	size := proto.Size(rec)
 	if size > record.MaxBytes {
 		return one, recordjson.ErrTooLarge
 	}
-	if one.count, one.size = 1, size+record.Overhead+b.dueBytes; rec.GetTombstone() {
+	one = batch{count: 1, size: size + record.Overhead, due: cmp.Or(line.Due, b.defaultDue)}
+	if one.due.IsSet {
+		one.size += record.DueBytes
+	}
+	if rec.GetTombstone() {
 		one.tombstones = 1
 	}
 	one.records, err = proto.Marshal(&logv1.TopicRecords{Records: []*logv1.Record{rec}})

@@ -35,7 +35,9 @@ type exchangeKey struct{}
 func (d *Door) addRPCs(mux *http.ServeMux) {
 	errs := connect.NewErrorWriter()
 	fail := func(x *exchange, err error) {
-		if x.r.Method != http.MethodPost || !isRPCType(x.r) || problemOf(err).status == http.StatusUnsupportedMediaType {
+		code := problemOf(err).status
+		isHTTPError := code == http.StatusUnsupportedMediaType || code == http.StatusPreconditionFailed // no RPC's code gives these
+		if x.r.Method != http.MethodPost || !isRPCType(x.r) || isHTTPError {
 			x.fail(err)
 			return
 		}
@@ -119,6 +121,9 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 				"or GET /v1/topics/{topic}/records with Accept: text/event-stream", method.Name())
 		}
 		if err := x.refuseDelay(); err != nil {
+			return err
+		}
+		if err := x.checkRPC(ctx); err != nil {
 			return err
 		}
 		x.reportIgnored(nil)

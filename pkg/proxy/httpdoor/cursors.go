@@ -67,8 +67,8 @@ func answerConsumers[T any](x *exchange, key string, page []T, more bool, notFou
 }
 
 func (x *exchange) nextRecord(ctx context.Context) error {
-	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done"), WaitMs: valueOr(x.params.millis("wait"), 0)}
-	n, form := x.params.number("n"), x.params.valueForm()
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done"), WaitMs: valueOr(x.params.millis("wait"), 0), WithTimes: true}
+	n, form := x.params.number("n"), x.params.lineForm()
 	switch count := valueOr(n, 1); {
 	case count == 0:
 		x.params.refuse("n", "must be at least 1")
@@ -82,7 +82,7 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 	if x.isValueWanted() {
 		x.w.Header().Set("Logd-Done", resp.GetDone())
 		x.w.Header().Set("Logd-Skipped", strconv.FormatUint(resp.GetSkipped(), 10))
-		return x.sendValue(resp.GetRecord())
+		return x.sendTimedValue(resp.GetRecord())
 	}
 	if n != nil {
 		return x.sendBatch(ctx, &resp, min(*n, batchRecords), form)
@@ -124,7 +124,7 @@ func (x *exchange) extendBatch(ctx context.Context, page *recordPage, first *log
 	if err != nil || topic.GetNext() <= next {
 		return first.GetDone(), err
 	}
-	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: done, WithHoles: true}
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: done, WithHoles: true, WithTimes: true}
 	rest := scan.Span{First: next, Next: topic.GetNext()}
 	err = x.readExisting(ctx, req, func(response, ownFields []byte) error {
 		var own logv1.ConsumeResponse

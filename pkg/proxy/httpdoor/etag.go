@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/logd-io/logd/internal/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -17,15 +18,30 @@ import (
 type etag struct {
 	offset, topicID uint64 // topicID 0: any topic of any cluster
 	cluster         string
+	isErased        bool // an erasure changes the value, and keeps the offset
 }
 
 // foreignTag stands for a tag that logd has not made. It matches no record.
 var foreignTag = etag{offset: math.MaxInt64}
 
-func (t etag) String() string { return fmt.Sprintf("%d@%d.%s", t.offset, t.topicID, t.cluster) }
+const erasedSuffix = "-erased"
+
+func (t etag) String() string {
+	text := fmt.Sprintf("%d@%d.%s", t.offset, t.topicID, t.cluster)
+	if t.isErased {
+		text += erasedSuffix
+	}
+	return text
+}
 
 func (x *exchange) tagOf(topicID, offset uint64) *etag {
-	return &etag{offset, topicID, x.servedCluster()}
+	return &etag{offset: offset, topicID: topicID, cluster: x.servedCluster()}
+}
+
+func (x *exchange) tagOfRecord(topicID uint64, r *logv1.Record) *etag {
+	t := x.tagOf(topicID, r.GetOffset())
+	t.isErased = erase.IsPlaceholder(r) && r.GetTimestamp() == 0 // a client's copy of a placeholder has a time, and keeps the tag of its write
+	return t
 }
 
 func (x *exchange) setETag(t *etag) {
@@ -35,7 +51,7 @@ func (x *exchange) setETag(t *etag) {
 }
 
 // tagPattern allows for the suffix, such as -gzip, that some reverse proxies add when they compress.
-var tagPattern = regexp.MustCompile(`^(\d+)(?:@([1-9]\d*)\.([0-9a-f]+))?(?:--?[a-z]+)?$`)
+var tagPattern = regexp.MustCompile(`^(\d+)(?:@([1-9]\d*)\.([0-9a-f]+)(` + erasedSuffix + `)?)?(?:--?[a-z]+)?$`)
 
 // tagList is the value of If-Match or If-None-Match.
 type tagList struct {
@@ -77,8 +93,11 @@ func parseTag(text string) etag {
 	if err != nil || idErr != nil {
 		return foreignTag
 	}
-	return etag{offset, id, m[3]}
+	return etag{offset, id, m[3], m[4] != ""}
 }
+
+// hasAny returns whether l, which may be nil, has a *.
+func (l *tagList) hasAny() bool { return l != nil && l.isAny }
 
 // matches returns whether l names a key's newest record. current is nil if the key does not exist.
 func (l *tagList) matches(current *etag) bool {
@@ -136,5 +155,7 @@ func expect(t *etag) *logv1.KeyCondition {
 	if t == nil {
 		return &logv1.KeyCondition{Expected: &logv1.KeyCondition_Exists{}}
 	}
-	return &logv1.KeyCondition{Expected: &logv1.KeyCondition_Offset{Offset: t.offset}, TopicId: t.topicID}
+	// A bare offset says nothing about an erasure. A placeholder's tag needs no check, since no erasure is undone.
+	notErased := t.topicID != 0 && !t.isErased
+	return &logv1.KeyCondition{Expected: &logv1.KeyCondition_Offset{Offset: t.offset}, TopicId: t.topicID, NotErased: notErased}
 }

@@ -20,8 +20,8 @@ import (
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/internal/wait"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/record"
@@ -42,10 +42,10 @@ type exchange struct {
 	// Only a plain route sets these fields:
 	topic     string
 	params    params
-	schedule  *logv1.ScheduleRequest // has the due time of Logd-Delay; nil: a plain append
-	steps     int                    // how often step was called
-	isGzipped bool                   // the body needs decompression
-	position  []string               // the logd-position of the last call that reported one
+	due       recordjson.Due // from Logd-Delay
+	steps     int            // how often step was called
+	isGzipped bool           // the body needs decompression
+	position  []string       // the logd-position of the last call that reported one
 }
 
 // passedHeaders are the headers that become metadata of a call. No other header reaches a service.

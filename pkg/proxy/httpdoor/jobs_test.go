@@ -40,7 +40,7 @@ func testEveryAppendCanBeScheduled(w fixture) {
 	s.post(records+"?expected_offset=0", "x", later).expect(409, "CONFLICT")
 	s.post(records, strings.Repeat("x", 1<<20-1), later).expect(413)
 	require.Equal(w, "abc12de", s.get(records).values())
-	require.JSONEq(w, `{"offset":0,"time":"2020-01-01T00:00:00Z","value":"a"}`, s.get(records+"?time_until=2021-01-01").body)
+	require.JSONEq(w, `{"offset":0,"time":"2020-01-01T00:00:00Z","due":"`+tomorrow.Format(time.RFC3339)+`","value":"a"}`, s.get(records+"?time_until=2021-01-01").body)
 	require.NotContains(w, s.post("/log.v1.Topics/Consume", `{"topic":"later"}`, asJSON).expect(200).body, `"term":"1`)
 	s.get(queue+"/jobs/0").expect(200, `"state":"scheduled"`, tomorrow.Format(time.RFC3339))
 

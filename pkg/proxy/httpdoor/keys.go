@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/erase"
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -53,6 +52,7 @@ func (x *exchange) getKey(ctx context.Context) error {
 	p := &x.params
 	p.valueForm() // as in readRecord
 	req := &logv1.GetKeyRequest{Topic: x.topic, Key: x.key(), TopicId: valueOr(p.number("topic_id"), 0), Linearizable: valueOr(p.flag("linearizable"), false)}
+	req.WithTimes = true
 	conditions, err := x.preconditions()
 	if err != nil {
 		return err
@@ -64,25 +64,28 @@ func (x *exchange) getKey(ctx context.Context) error {
 		}
 		req.TopicId, req.ScanBefore = resp.GetTopicId(), resp.GetScanBefore()
 	}
-	current := x.tagOf(resp.GetTopicId(), resp.GetRecord().GetOffset())
+	current := x.tagOfRecord(resp.GetTopicId(), resp.GetRecord())
 	x.setETag(current)
 	switch {
 	case conditions.match != nil && !conditions.match.matches(current):
-		return withStatus(http.StatusPreconditionFailed, apierr.KeyConflict{Topic: x.topic, TopicID: current.topicID, Key: string(req.GetKey()), Exists: true, Offset: current.offset})
-	case conditions.noneMatch.matches(current) && !erase.IsPlaceholder(resp.GetRecord()): // an erasure keeps the offset
+		return withStatus(http.StatusPreconditionFailed, apierr.KeyConflict{
+			Topic: x.topic, TopicID: current.topicID, Key: string(req.GetKey()), Exists: true, Offset: current.offset, IsErased: current.isErased,
+		})
+	case conditions.noneMatch.matches(current) && !current.isErased: // a bare offset or * also matches the erased value
 		x.writeHeader(http.StatusNotModified, valueType)
 		return nil
 	}
-	return x.sendValue(resp.GetRecord())
+	return x.sendTimedValue(resp.GetRecord())
 }
 
 // getHistory responds with a page of a key's records as JSON lines.
 func (x *exchange) getHistory(ctx context.Context) error {
 	p := &x.params
-	page := recordPage{x: x, form: p.valueForm()}
+	page := recordPage{x: x, form: p.lineForm()}
 	req := &logv1.ReadKeyRequest{
 		Topic: x.topic, Key: x.key(), TopicId: valueOr(p.number("topic_id"), 0), Linearizable: valueOr(p.flag("linearizable"), false),
 		Offset: valueOr(p.number("from"), 0), Limit: min(valueOr(p.count("n"), batchRecords), batchRecords), WithDeleted: valueOr(p.flag("with_deleted"), false),
+		WithTimes: true,
 	}
 	if req.GetLimit() == 0 {
 		p.refuse("n", "must be at least 1")
@@ -102,17 +105,17 @@ func (x *exchange) getHistory(ctx context.Context) error {
 		x.setNextLink(query)
 	}
 	if page.count > 0 { // not an ETag, since compaction changes a page and leaves its last record
-		h.Set("Logd-Last-Tag", x.tagOf(resp.GetTopicId(), last).String())
+		h.Set("Logd-Last-Tag", last.String())
 	}
 	return x.send(linesType, page.text.Bytes())
 }
 
-// readHistory fills page. It returns a response that says where the page ends, and the offset of the page's last record.
-func (x *exchange) readHistory(ctx context.Context, req *logv1.ReadKeyRequest, page *recordPage) (resp *logv1.ReadKeyResponse, last uint64, _ error) {
+// readHistory fills page. It returns a response that says where the page ends, and the tag of the page's last record.
+func (x *exchange) readHistory(ctx context.Context, req *logv1.ReadKeyRequest, page *recordPage) (resp *logv1.ReadKeyResponse, last *etag, _ error) {
 	resp = new(logv1.ReadKeyResponse)
 	for read := 0; ; {
 		if err := x.step(ctx, func() error { return x.call(ctx, logv1.Keys_Read_FullMethodName, req, resp) }); err != nil {
-			return nil, 0, err
+			return nil, nil, err
 		}
 		omitted := 0
 		for _, r := range resp.GetRecords() {
@@ -120,9 +123,11 @@ func (x *exchange) readHistory(ctx context.Context, req *logv1.ReadKeyRequest, p
 				resp.More, resp.Next = true, r.GetOffset()
 				return resp, last, nil
 			} else if err != nil {
-				return nil, 0, err
+				return nil, nil, err
 			}
-			last, omitted, req.Limit = r.GetOffset(), omitted+page.form.omitted(r), req.GetLimit()-1
+			last = x.tagOfRecord(resp.GetTopicId(), r)
+			omitted += page.form.omitted(r)
+			req.Limit--
 		}
 		// A client would take the empty page of a scan for a key without records. Cut values leave space for more.
 		read += proto.Size(resp)

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"path"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,10 +33,14 @@ func checkKeyInput(t *testing.T, text string) {
 		if err != nil {
 			continue
 		}
-		for _, current := range []*etag{nil, {1, 2, "ab"}, {1, 3, "ab"}, {11, 2, "ab"}} {
+		for _, current := range []*etag{nil, {1, 2, "ab", false}, {1, 2, "ab", true}, {1, 3, "ab", false}, {11, 2, "ab", false}} {
+			if current != nil && !current.isErased && slices.Contains(list.tags, etag{current.offset, current.topicID, "ab", true}) {
+				continue // such a tag exists only after the erasure
+			}
 			isMet := c.GetExists() == (current != nil)
 			if _, hasOffset := c.GetExpected().(*logv1.KeyCondition_Offset); hasOffset {
 				isMet = current != nil && current.offset == c.GetOffset() && (c.GetTopicId() == 0 || c.GetTopicId() == current.topicID)
+				isMet = isMet && !(c.GetNotErased() && current.isErased)
 			}
 			if isMet || p.isSimple() {
 				require.Equal(t, p.hold(current), isMet, "%q for %v", text, current)
@@ -46,7 +51,7 @@ func checkKeyInput(t *testing.T, text string) {
 
 func TestRandomKeysAndTags(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
-	pieces := []string{"1", "1@2.ab", "@3.ab", "1@2.cd", `"`, "W/", "*", ",", " ", "-gzip", "/", ".", "%", "\xff"}
+	pieces := []string{"1", "1@2.ab", "@3.ab", "1@2.cd", `"`, "W/", "*", ",", " ", "-gzip", "-erased", "/", ".", "%", "\xff"}
 	for range 3000 {
 		text := ""
 		for range random.IntN(5) {

@@ -79,6 +79,7 @@ func (x *exchange) conflictOf(err error) (current *etag, ok bool) {
 	conflict, ok := errors.AsType[apierr.KeyConflict](info.Err())
 	if conflict.Exists {
 		current = x.tagOf(conflict.TopicID, conflict.Offset)
+		current.isErased = conflict.IsErased
 	}
 	return current, ok
 }
@@ -122,9 +123,6 @@ type partJSON struct {
 
 // appendParts appends to several keys and topics, atomically.
 func (x *exchange) appendParts(ctx context.Context) error {
-	if x.hasPreconditions() {
-		return apierr.Invalid{Why: "a batch has its conditions in the fields if_match and if_none_match of its parts, not in headers"}
-	}
 	text, err := x.readText(maxJSONBytes)
 	if err != nil {
 		return err

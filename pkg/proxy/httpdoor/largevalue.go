@@ -76,10 +76,12 @@ func (x *exchange) withRecord(ctx context.Context, message []byte, use func(*log
 func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 	value, isEmbedded := f.shown(r.GetValue()), f.embeds(r.GetValue())
 	if !isEmbedded && len(value) <= pieceBytes {
-		return writeJSON(w, valueForm{preview: f.preview}.recordToJSON(r))
+		f.asJSON = false // saves a second check of the value
+		return writeJSON(w, f.recordToJSON(r))
 	}
 	var text bytes.Buffer
 	rest := asStrings.recordToJSON(&logv1.Record{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), Headers: r.GetHeaders()})
+	f.addTimes(rest, r)
 	if f.cuts(r.GetValue()) {
 		rest.Size, rest.Preview, rest.Value = len(r.GetValue()), "", nil
 	}

@@ -139,6 +139,14 @@ func (p *params) valueForm() valueForm {
 	return valueForm{asJSON: p.choice("values", "string", "json") == "json", preview: p.number("preview")}
 }
 
+// lineForm is valueForm for a route that reads with_times.
+func (p *params) lineForm() valueForm {
+	f := p.valueForm()
+	f.showsDue = true
+	f.showsAppendTime = valueOr(p.flag("with_times"), false)
+	return f
+}
+
 func (p *params) filter() scan.Filter {
 	f := scan.Filter{TimeFrom: p.time("time_from"), TimeUntil: p.time("time_until")}
 	for name, set := range map[string]func(string) error{"key": f.SetKey, "header": f.SetHeader, "text": f.SetText} {

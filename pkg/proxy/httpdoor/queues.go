@@ -140,7 +140,9 @@ func (x *exchange) sendAck(ctx context.Context, req *logv1.AckRequest, isRelease
 }
 
 func (x *exchange) setQueue(ctx context.Context) error {
-	p, create := &x.params, x.r.Method == http.MethodPut // a PATCH must not bring back a deleted queue, which would run all jobs again
+	p := &x.params
+	// Neither a PATCH nor If-Match may bring back a deleted queue, which would run all jobs again.
+	create := x.r.Method == http.MethodPut && x.r.Header["If-Match"] == nil
 	req := &logv1.SetQueueRequest{Topic: x.topic, Queue: x.name(), Create: create, Offset: p.number("offset"), Settings: &logv1.QueueSettings{
 		LeaseMs: p.millis("lease"), MaxAttempts: p.count("max_attempts"), MaxInFlight: p.count("max_in_flight"), ByKey: p.flag("by_key"), Paused: p.flag("paused"),
 		BackoffMs: p.longMillis("backoff"), MaxBackoffMs: p.longMillis("max_backoff"), MaxBlocked: p.count("max_blocked"), DeadAgeMs: p.longMillis("dead_age"),

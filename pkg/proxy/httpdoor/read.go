@@ -3,6 +3,7 @@ package httpdoor
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -13,11 +14,12 @@ func (x *exchange) readRecord(ctx context.Context) error {
 	p.valueForm() // a bare value is never escaped, so both forms are the same
 	p.Set("offset", x.r.PathValue("offset"))
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: valueOr(p.number("topic_id"), 0), Offset: *p.number("offset"), Linearizable: valueOr(p.flag("linearizable"), false)}
+	req.WithTimes = true
 	var resp logv1.ConsumeResponse
 	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.sendValue(resp.GetRecord())
+	return x.sendTimedValue(resp.GetRecord())
 }
 
 const valueType = "application/octet-stream"
@@ -37,6 +39,14 @@ func (x *exchange) sendValue(r *logv1.Record) error {
 	return x.send(valueType, r.GetValue())
 }
 
+// sendTimedValue is sendValue for a record that was read with_times. An older node may not have sent them.
+func (x *exchange) sendTimedValue(r *logv1.Record) error {
+	if r.GetAppendTime() != 0 {
+		x.w.Header().Set("Logd-Append-Time", timeOf(r.GetAppendTime()).Format(time.RFC3339Nano))
+	}
+	return x.sendValue(r)
+}
+
 // selection is the records that a list or a tail asks for.
 type selection struct {
 	scan.Query
@@ -47,7 +57,7 @@ type selection struct {
 // selection returns what the query selects, with these defaults.
 func (x *exchange) selection(from string, n uint64) (selection, error) {
 	p := &x.params
-	sel := selection{n: valueOr(p.number("n"), n), form: p.valueForm(), Query: scan.Query{
+	sel := selection{n: valueOr(p.number("n"), n), form: p.lineForm(), Query: scan.Query{
 		TopicID: valueOr(p.number("topic_id"), 0),
 		From:    p.start("from", from),
 		Clean:   p.number("clean_offset"),

@@ -11,17 +11,19 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// recordJSON is a record in JSON. recordjson.Parse reads the same form.
+// recordJSON is a record in JSON. recordjson.ParseLine reads the same form.
 type recordJSON struct {
-	Offset    record.Offset   `json:"offset"`
-	Time      time.Time       `json:"time,omitzero"`
-	Key       any             `json:"key,omitempty"`
-	Headers   map[string]any  `json:"headers,omitempty"` // a name that comes several times has a list
-	Tombstone bool            `json:"tombstone,omitempty"`
-	Size      int             `json:"size,omitempty"` // of the whole value, if Preview is set
-	Preview   any             `json:"preview,omitempty"`
-	Value     any             `json:"value,omitempty"` // nil if JSON or Preview is set
-	JSON      json.RawMessage `json:"json,omitempty"`
+	Offset     record.Offset   `json:"offset"`
+	Time       time.Time       `json:"time,omitzero"`
+	AppendTime time.Time       `json:"append_time,omitzero"`
+	Due        time.Time       `json:"due,omitzero"`
+	Key        any             `json:"key,omitempty"`
+	Headers    map[string]any  `json:"headers,omitempty"` // a name that comes several times has a list
+	Tombstone  bool            `json:"tombstone,omitempty"`
+	Size       int             `json:"size,omitempty"` // of the whole value, if Preview is set
+	Preview    any             `json:"preview,omitempty"`
+	Value      any             `json:"value,omitempty"` // nil if JSON or Preview is set
+	JSON       json.RawMessage `json:"json,omitempty"`
 }
 
 // base64Bytes is the form of bytes that are not UTF-8.
@@ -33,6 +35,9 @@ type base64Bytes struct {
 type valueForm struct {
 	asJSON  bool    // a value that is JSON goes into the field "json"
 	preview *uint64 // a value with more bytes is cut, and goes into the field "preview"
+
+	// Only a read with_times sets these. In any other, the fields would be the producer's.
+	showsDue, showsAppendTime bool
 }
 
 var asStrings valueForm
@@ -69,6 +74,7 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 		return nil
 	}
 	out := &recordJSON{Offset: record.Offset(r.GetOffset()), Time: timeOf(r.GetTimestamp()), Headers: map[string]any{}, Tombstone: r.GetTombstone()}
+	f.addTimes(out, r)
 	switch value := r.GetValue(); {
 	case f.cuts(value):
 		out.Size, out.Preview = len(value), bytesToJSON(bytes.Clone(f.shown(value))) // so that the value can be freed
@@ -92,6 +98,15 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 		out.Headers[h.GetKey()] = value
 	}
 	return out
+}
+
+func (f valueForm) addTimes(out *recordJSON, r *logv1.Record) {
+	if f.showsDue {
+		out.Due = timeOf(recordjson.DueAhead(r))
+	}
+	if f.showsAppendTime {
+		out.AppendTime = timeOf(r.GetAppendTime())
+	}
 }
 
 func bytesToJSON(b []byte) any {

@@ -23,16 +23,25 @@ type route struct {
 	handle       handler
 }
 
+// The paths that decide what a write's conditions refer to.
+const (
+	topicPath   = "/v1/topics/{topic}"
+	recordsPath = topicPath + "/records"
+	keysPath    = topicPath + "/keys"
+	cursorPath  = topicPath + "/cursors/{name}"
+	queuePath   = topicPath + "/queues/{name}"
+	batchesPath = "/v1/batches"
+)
+
 func routes() []route {
-	const topic = "/v1/topics/{topic}"
-	const cursor, queue = topic + "/cursors/{name}", topic + "/queues/{name}"
-	const get, history = "topic_id linearizable values", "from n with_deleted topic_id linearizable values preview"
+	const topic, cursor, queue = topicPath, cursorPath, queuePath
+	const get, history = "topic_id linearizable values", "from n with_deleted topic_id linearizable values preview with_times"
 	const settings = "retain_age retain_size keep_unfinished keys tombstone_age"
 	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age"
 	return []route{
 		{"POST", topic + "/records", "expected_offset done split key_field time_field", "Append a record, or JSON lines", asAppend((*exchange).appendRecords)},
 		{"GET", topic + "/records/{offset}", get, "Read one value", (*exchange).readRecord},
-		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset values preview", "List records, or follow them live", (*exchange).listRecords},
+		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset values preview with_times", "List records, or follow them live", (*exchange).listRecords},
 		{"GET", topic + "/keys/{key}", get, "Read a key's newest value", (*exchange).getKey},
 		{"PUT", topic + "/keys/{key}", "done", "Append a value to a key", asAppend((*exchange).putKey)},
 		{"DELETE", topic + "/keys/{key}", "done", "Delete a key", asAppend((*exchange).deleteKey)},
@@ -52,7 +61,7 @@ func routes() []route {
 		{"POST", topic + "/erase", "offsets key topic_id", "Erase records by offset or key", withBody((*exchange).eraseRecords)},
 		{"POST", "/v1/erasures", "", "Remove all deleted records from the disks", withBody((*exchange).eraseDeleted)},
 		{"GET", "/v1/erasures/{id}", "", "Tell whether erased records have left the disks", (*exchange).getErasure},
-		{"POST", cursor + "/next", "done wait n values", "Commit, and fetch the next record", withBody((*exchange).nextRecord)},
+		{"POST", cursor + "/next", "done wait n values with_times", "Commit, and fetch the next record", withBody((*exchange).nextRecord)},
 		{"PUT", cursor, "done", "Commit durably", withBody((*exchange).commit)},
 		{"POST", cursor + "/rewind", "to", "Move a cursor", withBody((*exchange).rewindCursor)},
 		{"GET", cursor, "", "Tell where a cursor stands", (*exchange).getCursors},
@@ -105,6 +114,11 @@ func (x *exchange) dispatch(ctx context.Context, pathRoutes []route) error {
 		if r.method == x.r.Method || r.method == http.MethodGet && x.r.Method == http.MethodHead {
 			if err := x.parse(r); err != nil {
 				return err
+			}
+			if r.method != http.MethodGet {
+				if err := x.checkWrite(ctx, r); err != nil {
+					return err
+				}
 			}
 			return r.handle(x, ctx)
 		}

@@ -3,13 +3,12 @@ package httpdoor
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -17,37 +16,34 @@ import (
 
 const delayHeader = "Logd-Delay"
 
-// parseDelay sets x.schedule if the request has Logd-Delay. An empty value is an error: a script's unset variable must not
+// parseDelay sets x.due if the request has Logd-Delay. An empty value is an error: a script's unset variable must not
 // run a job early.
 func (x *exchange) parseDelay() error {
 	if x.r.Header[delayHeader] == nil {
 		return nil
 	}
-	text, now := strings.Join(x.r.Header[delayHeader], "; "), time.Now().UTC()
-	delay, at, err := syntax.ParseDue(text, now)
-	if at != nil {
-		delay = at.Sub(now)
+	due, err := recordjson.ParseDue(strings.Join(x.r.Header[delayHeader], "; "), time.Now().UTC())
+	if err != nil {
+		return apierr.Invalid{Field: delayHeader, Why: err.Error()}
 	}
-	switch {
-	case err != nil:
-		return apierr.Invalid{Field: delayHeader, Why: fmt.Sprintf("%.40q: %v", text, err)}
-	case delay > record.MaxDelay:
-		return apierr.Invalid{Field: delayHeader, Why: fmt.Sprintf("%.40q is more than 366 days ahead", text)}
-	case at == nil:
-		x.schedule = &logv1.ScheduleRequest{Due: &logv1.ScheduleRequest_DelayMs{DelayMs: uint64((delay + time.Millisecond - 1).Milliseconds())}}
-	default:
-		nanos, _ := syntax.UnixNano(*at) // a time that is too early for that becomes 0, which is past too
-		x.schedule = &logv1.ScheduleRequest{Due: &logv1.ScheduleRequest_At{At: nanos}}
-	}
+	x.due = due
 	return nil
 }
 
+func scheduleRequest(parts []*logv1.TopicRecords, done string, due recordjson.Due) *logv1.ScheduleRequest {
+	req := &logv1.ScheduleRequest{Parts: parts, Done: done, Due: &logv1.ScheduleRequest_At{At: due.At}}
+	if due.At == 0 {
+		req.Due = &logv1.ScheduleRequest_DelayMs{DelayMs: uint64((due.Delay + time.Millisecond - 1).Milliseconds())}
+	}
+	return req
+}
+
 // producePart appends or schedules records, and returns their first offset.
-func (x *exchange) producePart(ctx context.Context, part *logv1.TopicRecords, done string) (record.Offset, error) {
+func (x *exchange) producePart(ctx context.Context, part *logv1.TopicRecords, done string, due recordjson.Due) (record.Offset, error) {
 	parts := []*logv1.TopicRecords{part}
 	method, req := logv1.Topics_ProduceBatch_FullMethodName, proto.Message(&logv1.ProduceBatchRequest{Parts: parts, Done: done})
-	if x.schedule != nil {
-		method, req = logv1.Jobs_Schedule_FullMethodName, &logv1.ScheduleRequest{Parts: parts, Done: done, Due: x.schedule.GetDue()}
+	if due.IsSet {
+		method, req = logv1.Jobs_Schedule_FullMethodName, scheduleRequest(parts, done, due)
 	}
 	var resp logv1.ProduceBatchResponse
 	if err := x.call(ctx, method, req, &resp); err != nil {
@@ -58,9 +54,9 @@ func (x *exchange) producePart(ctx context.Context, part *logv1.TopicRecords, do
 
 // produceOne is producePart for one record. An empty topic stands for the listener's.
 func (x *exchange) produceOne(ctx context.Context, req *logv1.TopicProduceRequest) (record.Offset, error) {
-	if x.schedule != nil {
+	if x.due.IsSet {
 		part := &logv1.TopicRecords{Topic: cmp.Or(req.GetTopic(), x.door.cfg.Topic), Records: []*logv1.Record{req.GetRecord()}, ExpectedOffset: req.ExpectedOffset}
-		return x.producePart(ctx, part, req.GetDone())
+		return x.producePart(ctx, part, req.GetDone(), x.due)
 	}
 	method, message := logv1.Topics_Produce_FullMethodName, proto.Message(req)
 	if req.GetTopic() == "" {

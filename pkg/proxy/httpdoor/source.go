@@ -40,7 +40,7 @@ func (x topicSource) Stream(ctx context.Context, s scan.Span, each func(response
 		return nil
 	}
 	read := func() error {
-		req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.TopicID, Offset: s.First, CleanOffset: s.Clean, WithHoles: true}
+		req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.TopicID, Offset: s.First, CleanOffset: s.Clean, WithHoles: true, WithTimes: true}
 		return x.readExisting(ctx, req, func(response, ownFields []byte) error {
 			if len(ownFields) > 0 { // the clean offset travels in an empty hole, which saves a copy of the record
 				if err := pass(record.AppendHoleResponse(slices.Clip(ownFields), record.Offset(s.First))); err != nil {

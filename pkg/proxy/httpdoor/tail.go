@@ -169,7 +169,7 @@ func (t *liveTail) deliver(ctx context.Context) error {
 // their first calls would use up the entire rate.
 func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
-		req := &logv1.TopicConsumeRequest{Topic: t.topic, TopicId: t.sel.TopicID, Offset: t.sel.From.Offset, CleanOffset: t.sel.Clean}
+		req := &logv1.TopicConsumeRequest{Topic: t.topic, TopicId: t.sel.TopicID, Offset: t.sel.From.Offset, CleanOffset: t.sel.Clean, WithTimes: true}
 		err := t.follow(ctx, req, t.out.flush, func(response, ownFields []byte) error {
 			// Without one it is 0, since the topic may get keys later.
 			t.sel.Clean = cmp.Or(scan.Span{Clean: t.sel.Clean}.After(ownFields).Clean, new(uint64))

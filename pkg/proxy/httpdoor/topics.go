@@ -81,7 +81,11 @@ func (x *exchange) createTopic(ctx context.Context) error {
 		Keys: s.GetKeys(), TombstoneSeconds: s.GetTombstoneSeconds(),
 	}
 	var resp logv1.Topic
-	if err := x.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp); err != nil {
+	err := x.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp)
+	if apierr.ReasonOf(err) == apierr.ReasonTopicExists && x.isCreateOnly() {
+		return withStatus(http.StatusPreconditionFailed, err)
+	}
+	if err != nil {
 		return err
 	}
 	return x.answer(http.StatusCreated, topicToJSON(&resp))
