@@ -1393,8 +1393,11 @@ type EraseResponse struct {
 	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// With delete_key, this is the only field.
 	TombstoneOffset uint64 `protobuf:"varint,3,opt,name=tombstone_offset,json=tombstoneOffset,proto3" json:"tombstone_offset,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// <topic>.dead, or one of its own dead-letter topics, has records. They may be copies, and this
+	// call has not erased them. Older nodes omit it.
+	HasDeadLetters bool `protobuf:"varint,4,opt,name=has_dead_letters,json=hasDeadLetters,proto3" json:"has_dead_letters,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *EraseResponse) Reset() {
@@ -1448,9 +1451,19 @@ func (x *EraseResponse) GetTombstoneOffset() uint64 {
 	return 0
 }
 
+func (x *EraseResponse) GetHasDeadLetters() bool {
+	if x != nil {
+		return x.HasDeadLetters
+	}
+	return false
+}
+
 type GetErasureRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ErasureId     uint64                 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ErasureId uint64                 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	// In place of erasure_id: ask where an erasure in this topic has to search for copies. The topic
+	// may be deleted. This needs the permission of Erase on it. Older nodes refuse it as invalid.
+	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1492,12 +1505,21 @@ func (x *GetErasureRequest) GetErasureId() uint64 {
 	return 0
 }
 
+func (x *GetErasureRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
 type GetErasureResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// No member has the records in its files.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
 	// The members that have not confirmed that, by id.
-	Pending       []*PendingMember `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
+	Pending []*PendingMember `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
+	// With topic, this is the only field.
+	DeadLetters   *DeadLetters `protobuf:"bytes,3,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1546,18 +1568,101 @@ func (x *GetErasureResponse) GetPending() []*PendingMember {
 	return nil
 }
 
+func (x *GetErasureResponse) GetDeadLetters() *DeadLetters {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return nil
+}
+
+// DeadLetters describes <topic>.dead, <topic>.dead.dead and so on, even if the caller has no
+// permission on them.
+type DeadLetters struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those that have records.
+	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// One of them has ever had a record, so a redrive may have appended copies.
+	HadRecords bool `protobuf:"varint,2,opt,name=had_records,json=hadRecords,proto3" json:"had_records,omitempty"`
+	// The letters of <topic>.dead below this offset may stem from an earlier topic of the same name.
+	FirstOwnLetter uint64 `protobuf:"varint,3,opt,name=first_own_letter,json=firstOwnLetter,proto3" json:"first_own_letter,omitempty"`
+	// No record of the topic from this offset on has a letter below first_own_letter.
+	CompleteFrom  uint64 `protobuf:"varint,4,opt,name=complete_from,json=completeFrom,proto3" json:"complete_from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadLetters) Reset() {
+	*x = DeadLetters{}
+	mi := &file_log_v1_topics_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadLetters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadLetters) ProtoMessage() {}
+
+func (x *DeadLetters) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadLetters.ProtoReflect.Descriptor instead.
+func (*DeadLetters) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *DeadLetters) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DeadLetters) GetHadRecords() bool {
+	if x != nil {
+		return x.HadRecords
+	}
+	return false
+}
+
+func (x *DeadLetters) GetFirstOwnLetter() uint64 {
+	if x != nil {
+		return x.FirstOwnLetter
+	}
+	return 0
+}
+
+func (x *DeadLetters) GetCompleteFrom() uint64 {
+	if x != nil {
+		return x.CompleteFrom
+	}
+	return 0
+}
+
 type PendingMember struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// For people; the text may change.
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The member keeps the files for a running backup, which may delay it by two hours.
+	AwaitsBackup  bool `protobuf:"varint,3,opt,name=awaits_backup,json=awaitsBackup,proto3" json:"awaits_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PendingMember) Reset() {
 	*x = PendingMember{}
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1674,7 @@ func (x *PendingMember) String() string {
 func (*PendingMember) ProtoMessage() {}
 
 func (x *PendingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1687,7 @@ func (x *PendingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingMember.ProtoReflect.Descriptor instead.
 func (*PendingMember) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PendingMember) GetNodeId() string {
@@ -1597,6 +1702,13 @@ func (x *PendingMember) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *PendingMember) GetAwaitsBackup() bool {
+	if x != nil {
+		return x.AwaitsBackup
+	}
+	return false
 }
 
 var File_log_v1_topics_proto protoreflect.FileDescriptor
@@ -1716,22 +1828,32 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"delete_key\x18\x04 \x01(\fR\tdeleteKey\"7\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"x\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\xa2\x01\n" +
 	"\rEraseResponse\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\x04R\terasureId\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12)\n" +
-	"\x10tombstone_offset\x18\x03 \x01(\x04R\x0ftombstoneOffset\"2\n" +
+	"\x10tombstone_offset\x18\x03 \x01(\x04R\x0ftombstoneOffset\x12(\n" +
+	"\x10has_dead_letters\x18\x04 \x01(\bR\x0ehasDeadLetters\"H\n" +
 	"\x11GetErasureRequest\x12\x1d\n" +
 	"\n" +
-	"erasure_id\x18\x01 \x01(\x04R\terasureId\"Y\n" +
+	"erasure_id\x18\x01 \x01(\x04R\terasureId\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\"\x91\x01\n" +
 	"\x12GetErasureResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12/\n" +
-	"\apending\x18\x02 \x03(\v2\x15.log.v1.PendingMemberR\apending\"@\n" +
+	"\apending\x18\x02 \x03(\v2\x15.log.v1.PendingMemberR\apending\x126\n" +
+	"\fdead_letters\x18\x03 \x01(\v2\x13.log.v1.DeadLettersR\vdeadLetters\"\x95\x01\n" +
+	"\vDeadLetters\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1f\n" +
+	"\vhad_records\x18\x02 \x01(\bR\n" +
+	"hadRecords\x12(\n" +
+	"\x10first_own_letter\x18\x03 \x01(\x04R\x0efirstOwnLetter\x12#\n" +
+	"\rcomplete_from\x18\x04 \x01(\x04R\fcompleteFrom\"e\n" +
 	"\rPendingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason*N\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
+	"\rawaits_backup\x18\x03 \x01(\bR\fawaitsBackup*N\n" +
 	"\aKeyMode\x12\x18\n" +
 	"\x14KEY_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KEY_MODE_HISTORY\x10\x01\x12\x13\n" +
@@ -1778,7 +1900,7 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 }
 
 var file_log_v1_topics_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_log_v1_topics_proto_goTypes = []any{
 	(KeyMode)(0),                 // 0: log.v1.KeyMode
 	(*TopicProduceRequest)(nil),  // 1: log.v1.TopicProduceRequest
@@ -1801,90 +1923,92 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*EraseResponse)(nil),        // 18: log.v1.EraseResponse
 	(*GetErasureRequest)(nil),    // 19: log.v1.GetErasureRequest
 	(*GetErasureResponse)(nil),   // 20: log.v1.GetErasureResponse
-	(*PendingMember)(nil),        // 21: log.v1.PendingMember
-	(*Record)(nil),               // 22: log.v1.Record
-	(*CommitRequest)(nil),        // 23: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 24: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 25: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 26: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 27: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 28: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 29: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 30: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 31: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 32: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 33: log.v1.CommitResponse
-	(*Cursor)(nil),               // 34: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 35: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 36: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 37: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 38: log.v1.AckResponse
-	(*Queue)(nil),                // 39: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 40: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 41: log.v1.DeleteQueueResponse
+	(*DeadLetters)(nil),          // 21: log.v1.DeadLetters
+	(*PendingMember)(nil),        // 22: log.v1.PendingMember
+	(*Record)(nil),               // 23: log.v1.Record
+	(*CommitRequest)(nil),        // 24: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 25: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 26: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 27: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 28: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 29: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 30: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 31: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 32: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 33: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 34: log.v1.CommitResponse
+	(*Cursor)(nil),               // 35: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 36: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 37: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 38: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 39: log.v1.AckResponse
+	(*Queue)(nil),                // 40: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 41: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 42: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	22, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	23, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	3,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	22, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	23, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
 	0,  // 3: log.v1.Topic.keys:type_name -> log.v1.KeyMode
 	8,  // 4: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
 	0,  // 5: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
 	0,  // 6: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
 	8,  // 7: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
 	17, // 8: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	21, // 9: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	1,  // 10: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	2,  // 11: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	1,  // 12: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	5,  // 13: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	5,  // 14: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	6,  // 15: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	9,  // 16: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	11, // 17: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	12, // 18: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	13, // 19: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	14, // 20: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	16, // 21: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	19, // 22: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	23, // 23: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	24, // 24: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	25, // 25: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	26, // 26: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	27, // 27: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	28, // 28: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	28, // 29: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	29, // 30: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	25, // 31: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	30, // 32: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	31, // 33: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	4,  // 34: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	31, // 35: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	32, // 36: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	32, // 37: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	7,  // 38: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	10, // 39: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	8,  // 40: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	8,  // 41: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	8,  // 42: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	15, // 43: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	18, // 44: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	20, // 45: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	33, // 46: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	34, // 47: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	35, // 48: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	36, // 49: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	37, // 50: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	38, // 51: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	38, // 52: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	39, // 53: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	40, // 54: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	41, // 55: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	33, // [33:56] is the sub-list for method output_type
-	10, // [10:33] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	22, // 9: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	21, // 10: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	1,  // 11: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	2,  // 12: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	1,  // 13: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	5,  // 14: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	5,  // 15: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	6,  // 16: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	9,  // 17: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	11, // 18: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	12, // 19: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	13, // 20: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	14, // 21: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	16, // 22: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	19, // 23: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	24, // 24: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	25, // 25: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	26, // 26: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	27, // 27: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	28, // 28: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	29, // 29: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	29, // 30: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	30, // 31: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	26, // 32: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	31, // 33: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	32, // 34: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	4,  // 35: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	32, // 36: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	33, // 37: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	33, // 38: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	7,  // 39: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	10, // 40: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	8,  // 41: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	8,  // 42: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	8,  // 43: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	15, // 44: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	18, // 45: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	20, // 46: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	34, // 47: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	35, // 48: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	36, // 49: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	37, // 50: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	38, // 51: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	39, // 52: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	39, // 53: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	40, // 54: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	41, // 55: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	42, // 56: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	34, // [34:57] is the sub-list for method output_type
+	11, // [11:34] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
@@ -1906,7 +2030,7 @@ func file_log_v1_topics_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
