@@ -37,6 +37,7 @@ type keyWork struct {
 	unindexed    map[manifest.Number]bool // the indexes of runs that lack some topic's keys
 	missingSince time.Time                // since when this node lacks a key file; zero: it has all
 	pass         pass
+	paused       *pass                // continues after the pass of a purge; nil: the current pass is an ordinary one
 	stuck        map[uint64]time.Time // when the topics that have skipped a run may try again
 	failure      *string              // why the last of them did; nil: there is none
 }
@@ -271,6 +272,10 @@ func (w *keyWork) forgetPass() {
 		}
 	}
 	w.pass = pass{lastID: w.pass.lastID}
+	if w.paused != nil {
+		w.pass = *w.paused
+		w.paused = nil
+	}
 }
 
 // endPass returns the swap that raises the clean offsets. The sizes leave out what was packed during the pass, or each pass would

@@ -99,6 +99,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	if l.preparePoint(ctx, hold.View, c.Voters) {
 		return true
 	}
+	l.beginPurgePass(hold.View, disk)
 	l.survey(hold.View, disk)
 	isIdle := l.purge.index <= hold.Purged
 	var least Shortage

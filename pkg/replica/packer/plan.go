@@ -75,17 +75,17 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 			return
 		}
 		compaction := l.passTask(v, disk, space)
-		if compaction != nil && l.hasTurn(kindCompact) && !offer(compaction) { // steady writes leave no idle time
-			return
-		}
-		// Steady retention can make rewrites due as fast as they end, so an erasure must not wait for them.
+		// Steady retention can make rewrites due as fast as they end, and a pass can take hours. An erasure waits for neither.
 		if min(l.purge.index, v.Urgent) > v.Purged && !disk.IsShort {
-			if compaction != nil && !offer(compaction) || !rewrites(0, budget) {
+			if l.keys.isPurgePass() && !offer(compaction) || !rewrites(0, budget) {
 				return
 			}
 			if flush, _ := l.planFlush(v, disk); flush != nil && v.LogFloor() < l.purge.end && !offerFlush(flush) {
 				return
 			}
+		}
+		if compaction != nil && l.hasTurn(kindCompact) && !offer(compaction) { // steady writes leave no idle time
+			return
 		}
 		if !rewrites(divisor, budget) {
 			return
