@@ -34,7 +34,8 @@ for the next record. It needs the permission consume on each topic. If a topic o
 cannot be read, it exits with 1 and writes no file.
 
 The node keeps the backup's records until it has sent them, even if they are deleted meanwhile.
-That ends if it restarts, its disk is low, records are erased, or output stalls for ten minutes.` + manageHelp,
+That ends if it restarts, its disk is low, output stalls for ten minutes, or an erasure has
+waited two hours for the backup.` + manageHelp,
 		Examples: `backup -o records.logd
 backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

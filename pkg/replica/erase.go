@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/replica/packer"
 )
 
 // ErrTooManyErasures refuses an erasure until a purge has finished.
@@ -95,6 +96,9 @@ func (r *Replica) Unpurged(ctx context.Context, purge uint64) (map[string]string
 	}
 	return e.packer.Unpurged(ctx, purge), nil
 }
+
+// AwaitsBackup reports whether a reason of Unpurged names a running backup.
+func AwaitsBackup(reason string) bool { return packer.AwaitsBackup(reason) }
 
 // voidErasedRedrive makes the state machine refuse the redrive of an erased letter. The machine itself knows an erasure only
 // until its purge, and a client may take longer to send the letter back. Its error is a *pack.BucketError.

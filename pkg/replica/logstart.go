@@ -35,9 +35,10 @@ type logStart struct {
 	older, newer uint64 // the last packed entry, at the last two samples
 	sampledAt    time.Time
 
-	goal       uint64        // the purge in progress; later ones do not prolong it
-	purged     atomic.Uint64 // no segment has an entry up to this index
-	needsFlush atomic.Bool   // the purge needs a further entry, or further records packed
+	goal       uint64          // the purge in progress; later ones do not prolong it
+	goalFloor  record.Position // the log must start here to reach the goal; 0: not known yet
+	purged     atomic.Uint64   // no segment has an entry up to this index
+	needsFlush atomic.Bool     // the purge needs a further entry, or further records packed
 }
 
 func (e *engine) isPurging() bool { return e.r.topics.View().Purged > e.start.purged.Load() }
@@ -47,11 +48,17 @@ func (e *engine) moveStart() error {
 	r := e.r
 	v, holds := r.topics.Holds()
 	isLow, isPurging := r.reserve.IsLow(), e.isPurging()
+	isErasing := isPurging && v.Urgent > e.start.purged.Load()
 	deleted, packed := v.Lowest, v.LogFloor()
 	for _, h := range holds {
-		if h.LogFloor() < v.LogFloor() && (isLow || isPurging && v.Urgent > e.start.purged.Load()) {
+		switch {
+		case h.LogFloor() >= v.LogFloor():
+		case isLow:
 			h.Release()
-		} else {
+		case isErasing && h.LogFloor() < e.start.goalFloor:
+			h.YieldToErasure()
+		}
+		if !h.HasEnded() {
 			deleted, packed = min(deleted, h.LogFloor()), min(packed, h.LogFloor())
 		}
 	}
@@ -159,6 +166,7 @@ func (e *engine) beforeSlack(last uint64) uint64 {
 // followed by a checkpoint whose records are all packed. The result says whether that checkpoint is due.
 func (e *engine) advancePurge() (needsCheckpoint bool) {
 	log, s, v := e.r.store.Log(), &e.start, e.r.topics.View()
+	s.goalFloor = 0
 	if s.goal == s.purged.Load() {
 		if s.goal = v.Purged; s.goal == s.purged.Load() {
 			return false
@@ -179,6 +187,7 @@ func (e *engine) advancePurge() (needsCheckpoint bool) {
 	default:
 		next, ok := e.r.store.CheckpointFrom(max(starts[n]-1, later))
 		needsCheckpoint, needsFlush = !ok, next > v.LogFloor()
+		s.goalFloor = next
 	}
 	if s.needsFlush.Swap(needsFlush) != needsFlush {
 		e.packer.Wake()

@@ -196,7 +196,7 @@ func TestABackupOutlastsDeletions(t *testing.T) {
 	}
 }
 
-func TestAnErasureEndsOnlyTheBackupsThatLackRecords(t *testing.T) {
+func TestAnErasureEndsNoBackup(t *testing.T) {
 	r := startTopics(t, backupPolicy)
 	require.NoError(t, r.real.Upgrade(r.ctx))
 	r.fill("a", "x")
@@ -206,9 +206,11 @@ func TestAnErasureEndsOnlyTheBackupsThatLackRecords(t *testing.T) {
 	changed := r.planBackup("").ok(t)
 	require.NoError(t, r.real.TrimTopic(r.ctx, "trimmed", 0, 1))
 	purge := call(r.real.Erase(r.ctx, "", manifest.Erase{})).ok(t)
-	require.Eventually(t, func() bool { return r.real.Packer().Status().Purged >= purge }, testTimeout, time.Millisecond)
+	require.Eventually(t, func() bool { return r.real.Topics().AwaitedBackup() != "" }, testTimeout, time.Millisecond)
 	require.Equal(t, []string{"a 0+1", "b 0+1"}, r.fetchBackup(unchanged).ok(t))
-	require.ErrorAs(t, r.fetchBackup(changed).refusal(t), new(apierr.OutOfRange))
+	require.Less(t, r.real.Packer().Status().Purged, purge)
+	require.Equal(t, []string{"a 0+1", "b 0+1", "trimmed 0+1"}, r.fetchBackup(changed).ok(t))
+	require.Eventually(t, func() bool { return r.real.Packer().Status().Purged >= purge }, testTimeout, time.Millisecond)
 
 	require.NoError(t, r.real.CreateTopic(r.ctx, "sized", record.TopicConfig{RetainSize: 1 << 30}, 0))
 	require.ErrorContains(t, r.planBackup("").err, `cannot save topic "sized"`, "a released program would drop the setting")

@@ -43,6 +43,7 @@ func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Re
 	waitMs := uint32((o.Timeout / 4 * 3).Milliseconds())
 	b := &job{Options: o, node: topicSource{nodev1.NewNodeClient(node.Conn()), o.Timeout, waitMs, o.pageBytes}, reconnect: node.Conn().ResetConnectBackoff}
 	if err := b.copy(ctx, w); err != nil {
+		b.releaseHold(ctx)
 		return Result{}, err
 	}
 	err := b.out.End()
@@ -90,6 +91,23 @@ func (b *job) copy(ctx context.Context, w io.Writer) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+	}
+}
+
+// releaseTimeout is how long a failed backup tries to tell its node.
+const releaseTimeout = 2 * time.Second
+
+// releaseHold tells the node that the backup will not resume, by finishing an empty plan. If that fails, the node keeps the
+// files for ten minutes, and erasures wait for them.
+func (b *job) releaseHold(ctx context.Context) {
+	if b.plan.GetHold() == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	s, err := b.node.fetch(ctx, &nodev1.BackupPlan{ClusterId: b.plan.GetClusterId(), Hold: b.plan.GetHold()})
+	for err == nil {
+		_, err = s.Recv()
 	}
 }
 
@@ -232,7 +250,7 @@ func isDeleted(err error) bool {
 
 func deletedError(cause error) error {
 	return fmt.Errorf("records were deleted before the backup read them; run it again: %w. A node stops keeping them for a backup "+
-		"after a restart or a failover, on a low disk, for an erasure, or if the output stalls for ten minutes", cause)
+		"after a restart or a failover, on a low disk, once an erasure has waited two hours, or if the output stalls for ten minutes", cause)
 }
 
 func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {

@@ -51,6 +51,7 @@ func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 			}
 			s.view.Erasures.Hide(b.Topic, &b.Batch)
 			s.c.View().Erasures.Hide(b.Topic, &b.Batch)
+			s.hold.hidePurged(b) // after the current view, from which erasures move to the hold
 			return b, nil
 		}
 		if s.position = max(s.position, s.after, s.view.Lowest); s.position >= end {

@@ -3,8 +3,6 @@ package catalog
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"sync/atomic"
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
@@ -28,6 +26,7 @@ func (c *Catalog) View() *View { return c.view.Load() }
 // showView publishes the view of m. It must precede the log's SetLowest; mu is held.
 func (c *Catalog) showView(m *machine.Machine) {
 	if v, lowest := c.View(), max(m.Lowest, c.lateStart); v.Lowest != lowest || v.Head != m.Manifest().Head {
+		c.keepErasures(m.Manifest().Purged)
 		c.view.Store(&View{m.Manifest(), lowest})
 		wait.Wake(c.tails.work)
 	}
@@ -65,38 +64,4 @@ func asBehind(err error) error {
 		return fmt.Errorf("%w: %w", ErrRestoring, err)
 	}
 	return err
-}
-
-// Hold keeps this node from removing the packs and segments of a view. A low disk or an erasure may end it early.
-type Hold struct {
-	*View
-	c        *Catalog
-	hasEnded atomic.Bool
-}
-
-// Hold holds the current view. The caller must release it.
-func (c *Catalog) Hold() *Hold {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h := &Hold{View: c.View(), c: c}
-	c.holds = append(c.holds, h)
-	return h
-}
-
-// Release ends the hold. Calling it again is harmless.
-func (h *Hold) Release() {
-	h.c.mu.Lock()
-	defer h.c.mu.Unlock()
-	h.hasEnded.Store(true)
-	h.c.holds = slices.DeleteFunc(h.c.holds, func(o *Hold) bool { return o == h })
-}
-
-// HasEnded reports whether the hold is released.
-func (h *Hold) HasEnded() bool { return h.hasEnded.Load() }
-
-// Holds returns the current view and all holds. Later holds have that view or a newer one.
-func (c *Catalog) Holds() (*View, []*Hold) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.View(), slices.Clone(c.holds)
 }

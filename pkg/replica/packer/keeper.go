@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -113,8 +114,13 @@ func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 	for _, h := range holds {
 		if h.Last == v.Last {
 			continue
-		} else if disk.IsLow || min(v.Urgent, v.Purged) > h.Purged {
+		}
+		if disk.IsLow {
 			h.Release()
+		} else if k.delaysErasure(h, v) {
+			h.YieldToErasure()
+		}
+		if h.HasEnded() {
 			continue
 		}
 		for f := range h.Runs.Files {
@@ -147,6 +153,12 @@ func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 		return !isHeld && n.Compare(awaited) > 0
 	})
 	return left - clean, err
+}
+
+// delaysErasure reports whether a hold has a replaced run from before an erasure that this node has yet to confirm.
+func (k *keeper) delaysErasure(h *catalog.Hold, v *catalog.View) bool {
+	isReplaced := func(r manifest.Run) bool { return !v.Runs.Between(r.From, r.To).Names(r.Index) }
+	return min(v.Urgent, v.Purged) > max(h.Purged, k.purged.Load()) && slices.ContainsFunc(h.Runs, isReplaced)
 }
 
 // fetchMissing fetches for about a tick, and reports whether it got a file.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -92,10 +93,23 @@ func (p *Packer) AwaitHidden(ctx context.Context, erasure uint64) {
 	}
 }
 
+// backupReason precedes the description of a backup.
+const backupReason = "waits up to two hours for "
+
+// AwaitsBackup reports whether a reason of Unpurged names a backup.
+func AwaitsBackup(reason string) bool { return strings.HasPrefix(reason, backupReason) }
+
+// awaitedBackups asks the members that lack a purge for the backups that delay it.
+func (p *Packer) awaitedBackups(ctx context.Context, statuses map[string]Status, purge uint64) map[string]Status {
+	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(statuses)), func(id string) bool { return statuses[id].Purged >= purge })
+	return p.askAll(ctx, ids, &request{op: opBackup})
+}
+
 // Unpurged maps each member that does not confirm a purge to the reason. The caller leads.
 func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
 	v, members := p.Catalog.View(), append(p.Node.Cluster().Members, p.ID) // a Raft that has stopped lists none
 	statuses, reasons := p.Statuses(ctx, members), make(map[string]string)
+	backups := p.awaitedBackups(ctx, statuses, purge)
 	for _, id := range members {
 		if statuses[id].hasBucket && v.Bucket.Tokens != "" && v.Bucket.Purged < purge {
 			reasons[BucketMember] = p.whyBucketIsUnpurged(v)
@@ -106,6 +120,8 @@ func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
 		case s.Purged >= purge:
 		case s.Failure != "":
 			reasons[id] = "leads, and cannot write packs: " + s.Failure
+		case backups[id].backup != "":
+			reasons[id] = backupReason + backups[id].backup
 		case v.Purged < purge:
 			reasons[id] = p.whyPacksAreUnpurged()
 		case s.Last.Compare(v.Last) < 0:

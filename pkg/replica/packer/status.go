@@ -38,14 +38,20 @@ func (p *Packer) Status(bad ...manifest.Number) Status {
 
 // Statuses returns the status of each of these nodes that responds.
 func (p *Packer) Statuses(ctx context.Context, ids []string) map[string]Status {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	statuses, req := make(map[string]Status), &request{op: opStatus}
+	req := &request{op: opStatus}
 	for f, isBad := range p.packs.Suspects() {
 		if isBad && len(req.bad) < maxListed {
 			req.bad = append(req.bad, f.Number)
 		}
 	}
+	return p.askAll(ctx, ids, req)
+}
+
+// askAll returns the response of each of these nodes that accepts a request in time.
+func (p *Packer) askAll(ctx context.Context, ids []string, req *request) map[string]Status {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	statuses := make(map[string]Status)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, id := range ids {

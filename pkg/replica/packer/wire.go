@@ -25,6 +25,7 @@ const (
 	opStatus
 	opFlush
 	opFiles
+	opBackup // no part of opStatus, since an older leader refuses a response with an unknown field
 
 	keepAlive   = 2 * time.Second
 	idleTimeout = 10 * time.Second
@@ -65,6 +66,7 @@ type Status struct {
 	isShort   bool              // opFiles: see Disk
 	bucket    manifest.Bucket   // opFiles
 	hasBucket bool
+	backup    string // opBackup: see Catalog.AwaitedBackup
 }
 
 type response struct {
@@ -87,6 +89,7 @@ func (r *response) fields(c *row.Codec) {
 	row.Int(c, 11, &r.Erased)
 	row.Message(c, 12, &r.bucket, (*manifest.Bucket).Fields)
 	c.Bool(13, &r.hasBucket)
+	c.String(14, &r.backup)
 }
 
 // refusedError is the error of a peer that has responded.
@@ -207,6 +210,8 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 		if len(s.files) > maxFiles { // the caller can still evict
 			s.Last, s.files = manifest.Number{}, nil
 		}
+	case opBackup:
+		s.backup = p.Catalog.AwaitedBackup()
 	case opFlush:
 		p.FlushSoon()
 	default:

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -67,7 +68,8 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 	for _, id := range s.Catalog.KeyedTopics() {
 		cleans[id] = s.Catalog.KeysOf(id).Clean
 	}
-	files := s.Catalog.Hold() // first, so that it has all records of the snapshot
+	description := fmt.Sprintf("the backup that %s began at %s", by.Principal, time.Now().UTC().Format(time.RFC3339))
+	files := s.Catalog.HoldForBackup(description) // first, so that it has all records of the snapshot
 	snap, err := s.snapshot(ctx, req, cleans)
 	if err != nil {
 		files.Release()
