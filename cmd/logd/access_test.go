@@ -26,7 +26,7 @@ func startTokenProxy(t *testing.T, c *devcluster.Cluster, hasTLS bool) string {
 	conf.Upstream.TLS = config.TLS{CAFile: ca, CertFile: own + ".pem", KeyFile: own + "-key.pem"}
 	conf.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{c.Nodes()[0].Addr()}}}
 	conf.Admin.Address = "127.0.0.1:0"
-	conf.Listener = config.Listener{Address: "127.0.0.1:0", TokenFile: filepath.Join(t.TempDir(), "tokens"), AllowPlaintext: !hasTLS}
+	conf.Listener = config.Listener{Address: "127.0.0.1:0", HTTP: true, TokenFile: filepath.Join(t.TempDir(), "tokens"), AllowPlaintext: !hasTLS}
 	if hasTLS {
 		conf.Listener.TLS = config.TLS{CertFile: own + ".pem", KeyFile: own + "-key.pem"}
 	}

@@ -19,12 +19,16 @@ The leader also does this by itself: when the topic has doubled, and about once 
 
 The command returns when no member has those records in its files. If it is interrupted or times
 out, the nodes continue. Tombstones stay for the topic's tombstone age. The command does not wait
-until a bucket has deleted its copies; 'logd erase -wait' does.` + manageHelp,
+until a bucket has deleted its copies; 'logd erase -wait' does. A running backup delays its node
+by up to 2h, which counts only if you give -wait-timeout.` + manageHelp,
 		Examples: `topic compact prices`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := &eraseCall{topicCall: topicFlags(fs, env, cli.SidecarOrNode)}
 			c.waitTimeoutFlag(fs, "all members")
-			return c.compact
+			return func(ctx context.Context, args []string) error {
+				c.hasOwnTimeout = cli.IsSet(fs, "wait-timeout")
+				return c.compact(ctx, args)
+			}
 		},
 	}
 }

@@ -23,13 +23,14 @@ func eraseCommand() cli.Command {
 		Synopsis: "Remove records from every disk",
 		Long: `Permanently replaces records by empty placeholders, and also their dead letters and redriven
 copies. Offsets stay, and queues skip placeholders. On a terminal, the command asks first.
-You may retry it.
+You may retry it. If it has to leave a copy, it names the topic and exits with 1.
 
 In a topic with keys, -record-key also deletes the key and compacts the topic. The tombstone
 holds the key itself for the topic's tombstone age.
 
 The nodes then remove all erased, trimmed and deleted records from their files. -wait waits
 for that, also without -topic. Backups and the disks of removed nodes keep their copies.
+A running backup delays its node by up to 2h, which counts only if you give -wait-timeout.
 
 With a bucket, -wait also waits until its objects are deleted, which takes about an hour
 (bucket.delete_delay). It allows 2h more for that, unless you give -wait-timeout. A bucket with
@@ -90,7 +91,7 @@ type eraseCall struct {
 	yes                  *bool
 	isDryRun, shouldWait bool
 	waitTimeout          time.Duration
-	hasOwnTimeout        bool // waitTimeout includes the bucket
+	hasOwnTimeout        bool // waitTimeout includes backups and the bucket
 	mirrorFiles          []string
 }
 
@@ -151,6 +152,9 @@ func (c *eraseCall) run(ctx context.Context) error {
 	}
 	out := eraseResult{erasure: source, Mirrors: []*erasure{}, Remains: []string{"backups", "mirrors not given with -mirror", "topic names", "the disks of removed nodes"}}
 	if c.isDryRun {
+		if err := source.plan.CheckCopies(); err != nil {
+			cli.Warn(c.env, "warning: "+cli.Explain(err).Error())
+		}
 		return c.format.Answer(c.env.Stdout, out, source.text("==> Would erase")+source.keyNotes())
 	}
 	if source.plan != nil && c.env.Interactive && !*c.yes {
@@ -166,12 +170,12 @@ func (c *eraseCall) run(ctx context.Context) error {
 	if err := source.run(ctx); err != nil {
 		return err
 	}
-	errs := []error{source.keyErr}
+	errs := []error{source.leftErr}
 	for _, m := range mirrors {
 		target, err := c.eraseInTarget(ctx, m, source)
 		if target != nil {
-			if out.Mirrors = append(out.Mirrors, target); target.keyErr != nil {
-				errs = append(errs, fmt.Errorf("the target of mirror %s: %w", m.file, target.keyErr))
+			if out.Mirrors = append(out.Mirrors, target); target.leftErr != nil {
+				errs = append(errs, fmt.Errorf("the target of mirror %s: %w", m.file, target.leftErr))
 			}
 		}
 		if err != nil {
@@ -179,6 +183,9 @@ func (c *eraseCall) run(ctx context.Context) error {
 		}
 	}
 	errs = append(errs, c.wait(ctx, source))
+	if source.plan == nil {
+		out.Remains = append(out.Remains, "the dead letters of deleted topics")
+	}
 	if source.hasBucket || slices.ContainsFunc(out.Mirrors, func(e *erasure) bool { return e.hasBucket }) {
 		out.Remains = append(out.Remains, "old versions and replicas of the bucket's objects")
 	}
@@ -219,14 +226,15 @@ func (c *eraseCall) find(ctx context.Context, e *erasure, s erase.Selection) (er
 	return err
 }
 
-func withWaitTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	if timeout == 0 {
-		return context.WithCancel(ctx)
-	}
+// withWaitTimeout returns a context that ends after the timeout, unless that is 0. restart begins the timeout again.
+func withWaitTimeout(ctx context.Context, timeout time.Duration) (_ context.Context, restart, stop func()) {
 	// A deadline would reach the servers, whose error could then replace the reasons for the wait.
 	ctx, cancel := context.WithCancelCause(ctx)
+	if timeout == 0 {
+		return ctx, func() {}, func() { cancel(nil) }
+	}
 	timer := time.AfterFunc(timeout, func() { cancel(fmt.Errorf("-wait-timeout %s has passed", syntax.Duration(timeout))) })
-	return ctx, func() {
+	return ctx, func() { timer.Reset(timeout) }, func() {
 		timer.Stop()
 		cancel(nil)
 	}
@@ -239,15 +247,19 @@ func (c *eraseCall) wait(ctx context.Context, e *erasure) error {
 	if !c.shouldWait {
 		return nil
 	}
-	timeout := c.waitTimeout
-	if !c.hasOwnTimeout {
-		timeout += bucketWaitTimeout
+	var totalTimeout, bucketTimeout time.Duration
+	if c.hasOwnTimeout {
+		totalTimeout = c.waitTimeout
+	} else {
+		bucketTimeout = c.waitTimeout + bucketWaitTimeout
 	}
-	ctx, cancel := withWaitTimeout(ctx, timeout)
-	defer cancel()
+	ctx, _, stopTotal := withWaitTimeout(ctx, totalTimeout)
+	defer stopTotal()
 	if err := c.waitForDisks(ctx, e); err != nil || e.IsDone {
 		return err
 	}
+	ctx, _, stopBucket := withWaitTimeout(ctx, bucketTimeout)
+	defer stopBucket()
 	cli.Warn(c.env, "No member has the records in its files. The bucket deletes them after bucket.delete_delay, by default\n"+
 		"an hour, even if you interrupt this command.")
 	defer cli.ShowElapsed(c.env, "waiting for the bucket").Stop()
@@ -255,8 +267,11 @@ func (c *eraseCall) wait(ctx context.Context, e *erasure) error {
 }
 
 func (c *eraseCall) waitForDisks(ctx context.Context, e *erasure) error {
-	ctx, cancel := withWaitTimeout(ctx, c.waitTimeout)
-	defer cancel()
+	ctx, restart, stop := withWaitTimeout(ctx, c.waitTimeout)
+	defer stop()
+	if !c.hasOwnTimeout { // the nodes limit the wait for a backup
+		e.cluster.OnBackup = restart
+	}
 	defer cli.ShowElapsed(c.env, "waiting for all members").Stop()
 	return e.notePending(e.cluster.WaitForDisks(ctx, e.ID))
 }
@@ -286,11 +301,13 @@ type (
 		Topics    []erasedTopic   `json:"topics"`
 		IsDone    bool            `json:"done"`
 		Pending   []pendingMember `json:"pending"`
+		// KeptCopies are the topics of a mirror's target that its source has deleted.
+		KeptCopies []string `json:"kept_copies,omitempty"`
 
 		cluster   *erase.Cluster
 		plan      *erase.Plan // nil: no records are selected
 		hasBucket bool        // known only after a wait
-		keyErr    error       // why the selected key remains
+		leftErr   error       // why the selected key or a copy remains
 	}
 	erasedTopic struct {
 		Name    string `json:"name"`
@@ -312,7 +329,7 @@ func (e *erasure) run(ctx context.Context) (err error) {
 		resp, err = e.cluster.Purge(ctx)
 	} else {
 		resp, err = e.plan.Run(ctx)
-		e.keyErr = cli.Explain(e.plan.CheckKeyDeleted())
+		e.leftErr = cli.Explain(e.plan.Check())
 		e.noteFound()
 	}
 	e.ClusterID, e.ID = resp.GetClusterId(), resp.GetErasureId()
@@ -381,6 +398,9 @@ func (r *eraseResult) text() string {
 			state = "Only the bucket may still have the records; the leader deletes them after bucket.delete_delay"
 		}
 		b.WriteString(e.text(prefix+"Erased") + prefix + state + "\n" + e.keyNotes())
+		if e.KeptCopies != nil {
+			b.WriteString("    But it still has copies of deleted topics: " + e.keptCopiesText() + "\n")
+		}
 	}
 	return b.String() + "    Not erased: " + strings.Join(r.Remains, ", ") + "\n"
 }

@@ -69,14 +69,54 @@ func (c *eraseCall) eraseInTarget(ctx context.Context, m namedMirror, source *er
 	if err != nil {
 		return nil, err
 	}
+	if source.plan == nil {
+		target.leftErr = target.checkDeletedTopics(ctx, m)
+	}
 	return target, c.wait(ctx, target)
+}
+
+// checkDeletedTopics fails if a mirror's target has records of topics that the source has deleted. It deletes none of them:
+// the caller has named no topic, and after a mistake in the source they are the last copy.
+func (e *erasure) checkDeletedTopics(ctx context.Context, m namedMirror) error {
+	s, err := m.Status(ctx, "")
+	if err != nil {
+		return err
+	} else if !s.SourceAnswers {
+		return fmt.Errorf("cannot compare the clusters: %s", strings.Join(s.Problems, "; "))
+	}
+	for _, t := range s.Topics {
+		if t.State != mirror.Deleted && t.State != mirror.Recreated {
+			continue
+		}
+		hasRecords, err := e.cluster.HasRecords(ctx, t.Name)
+		if err != nil {
+			return err
+		} else if hasRecords {
+			e.KeptCopies = append(e.KeptCopies, t.Name)
+		}
+	}
+	if e.KeptCopies == nil {
+		return nil
+	}
+	return fmt.Errorf("it still has topics that the source has deleted: %s. They may be the last copies, so back up any that you need. "+
+		"Then run logd topic delete with the target's -address, and repeat this command", e.keptCopiesText())
+}
+
+// maxShownCopies is how many copies of deleted topics the text lists.
+const maxShownCopies = 20
+
+func (e *erasure) keptCopiesText() string {
+	if more := len(e.KeptCopies) - maxShownCopies; more > 0 {
+		return fmt.Sprintf("%s and %d more (see -format json)", strings.Join(e.KeptCopies[:maxShownCopies], ", "), more)
+	}
+	return strings.Join(e.KeptCopies, ", ")
 }
 
 // awaitCopies waits until the copies have passed the searched offsets or are stopped: until then, the mirror may hold a
 // record that it has read before the erasure. It returns what to erase in the target, which is nothing if that has no copy.
 func (c *eraseCall) awaitCopies(ctx context.Context, m namedMirror, source *erasure) (selection erase.Selection, _ error) {
-	ctx, cancel := withWaitTimeout(ctx, c.waitTimeout)
-	defer cancel()
+	ctx, _, stop := withWaitTimeout(ctx, c.waitTimeout)
+	defer stop()
 	report := c.delayReporter()
 	for {
 		s, err := m.Status(ctx, "")

@@ -32,6 +32,8 @@ type Cluster struct {
 	// OnSearch gets the number of offsets that a search has just passed. OnDelay gets the current reasons for a wait. Both may be nil.
 	OnSearch func(offsets uint64)
 	OnDelay  func(reasons []string)
+	// OnBackup is called every few seconds while a member waits for a backup. It may be nil.
+	OnBackup func()
 
 	hasResponded bool // until then, a failed connection probably means a wrong address
 }
@@ -107,6 +109,13 @@ func (c *Cluster) describe(ctx context.Context, name string) (t *logv1.Topic, er
 		return err
 	})
 	return t, err
+}
+
+// HasRecords reports whether a topic may store any record. So may one that the caller cannot see.
+func (c *Cluster) HasRecords(ctx context.Context, name string) (bool, error) {
+	t, err := c.describe(ctx, name)
+	mayHavePins := t.GetKeepUnfinished() && t.GetNext() > 0 // pinned_jobs does not count dead jobs
+	return t == nil || t.GetLowest() < t.GetNext() || mayHavePins, err
 }
 
 func (c *Cluster) queues(ctx context.Context, topic string) (names []string, _ error) {
@@ -247,6 +256,9 @@ func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pendin
 		case err == nil:
 			pending, reasons = state.GetPending(), nil
 			for _, m := range pending {
+				if m.GetAwaitsBackup() && c.OnBackup != nil {
+					c.OnBackup()
+				}
 				if m.GetNodeId() != Bucket {
 					reasons = append(reasons, "node "+m.GetNodeId()+" "+m.GetReason())
 				} else if !skipsBucket {

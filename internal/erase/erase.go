@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // maxRanges is the most ranges that a node accepts in one call.
@@ -36,6 +35,8 @@ type Selection struct {
 
 	// known is what the source has found by Key. The target's search misses a pinned record whose job it lacks.
 	known Offsets
+	// origin is that of the source's letters, or nil. The target has the same offsets, but not the order of the source's log.
+	origin *letterOrigin
 }
 
 // Plan is an erasure in progress.
@@ -44,6 +45,7 @@ type Plan struct {
 	selection Selection
 	topics    []*topic // the selected topic, its dead letters, their dead letters, and so on
 	originals originals
+	letters   letters
 }
 
 // topic is what a plan knows of one topic.
@@ -64,7 +66,7 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 		return nil, err
 	}
 	first := p.topics[0]
-	hasOnlyLetters := len(p.topics) > 1 && s.Offsets == nil // they outlive their topic
+	hasOnlyLetters := (len(p.topics) > 1 || p.letters.hidden != nil) && s.Offsets == nil // they outlive their topic
 	if first.info == nil && !hasOnlyLetters || s.TopicID != 0 && s.TopicID != first.info.GetId() {
 		return nil, apierr.TopicNotFound{Topic: s.Topic, Why: "it does not exist, or you have no permission on it"}
 	}
@@ -75,6 +77,10 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 	if err := p.readOriginals(ctx); err != nil {
 		return nil, err
 	}
+	if p.letters.hidden != nil && p.originals.hasRedriven { // only its contents lead to its letter, so a later erasure needs them
+		return nil, fmt.Errorf("nothing was erased: %w", p.checkHidden())
+	}
+	p.letters.origin = p.findOrigin()
 	for _, t := range p.topics {
 		t.cut = t.info.GetNext()
 	}
@@ -85,40 +91,32 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 // refresh learns where the topics end. It asks for a topic before its dead letters, so the letter of a redriven record is in
 // the same search or an earlier one.
 func (p *Plan) refresh(ctx context.Context) error {
-	for i, name := 0, p.selection.Topic; len(name) <= record.MaxTopicName; i, name = i+1, name+record.DeadSuffix {
-		info, err := p.cluster.describe(ctx, name)
-		switch {
-		case err != nil:
-			return err
-		case info == nil && i > 0:
-			return p.checkNoQueues(ctx, p.topics[i-1])
-		case i == len(p.topics):
-			p.topics = append(p.topics, &topic{name: name})
-		case info.GetId() != p.topics[i].info.GetId():
-			return fmt.Errorf("topic %s was deleted or created during the erasure; retry", name)
-		}
-		if end, ok := p.selection.Ends[name]; ok && info != nil {
-			info.Next = min(info.GetNext(), end)
-		}
-		p.topics[i].info = info
+	info, err := p.cluster.describe(ctx, p.selection.Topic)
+	if err != nil {
+		return err
 	}
+	if err := p.noteTopic(0, p.selection.Topic, info); err != nil {
+		return err
+	}
+	return p.refreshLetters(ctx)
+}
+
+// noteTopic updates or adds p.topics[level].
+func (p *Plan) noteTopic(level int, name string, info *logv1.Topic) error {
+	if level == len(p.topics) {
+		p.topics = append(p.topics, &topic{name: name})
+	} else if info.GetId() != p.topics[level].info.GetId() {
+		return fmt.Errorf("topic %s was deleted or created during the erasure; retry", name)
+	}
+	if end, ok := p.selection.Ends[name]; ok && info != nil {
+		info.Next = min(info.GetNext(), end)
+	}
+	p.topics[level].info = info
 	return nil
 }
 
-// checkNoQueues fails if t must have dead letters that the caller cannot see. A mirror's target may lack them.
-func (p *Plan) checkNoQueues(ctx context.Context, t *topic) error {
-	if t.info == nil || p.selection.Ends != nil {
-		return nil
-	}
-	queues, err := p.cluster.queues(ctx, t.name)
-	if len(queues) > 0 {
-		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, t.name+record.DeadSuffix)}
-	}
-	return err
-}
-
 // Run erases the records, and the copies that have appeared since Find. The response covers all of them. After an error, a
-// new plan finds what is left.
+// new plan finds what is left. After a success, Check says whether anything is.
 func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
 	if p.selection.All {
 		if err := p.trimAll(ctx); err != nil {
@@ -211,6 +209,9 @@ func (p *Plan) Found() (list []Found) {
 func (p *Plan) ForMirror() Selection {
 	s := p.selection
 	s.TopicID, s.Ends = 0, make(map[string]uint64)
+	if p.deadTopic() != nil {
+		s.origin = &p.letters.origin
+	}
 	if len(s.Key) > 0 {
 		s.known = p.topics[0].found
 	}

@@ -54,10 +54,9 @@ func digestOf(r *logv1.Record) digest {
 type originals struct {
 	digests map[digest]bool // true: the named record is itself redriven, so its original goes too
 	read    Offsets         // the digests of the others come from their letters
-}
 
-// hasLetters reports whether any copy can exist.
-func (p *Plan) hasLetters() bool { return len(p.topics) > 1 && p.topics[1].info.GetNext() > 0 }
+	hasRedriven bool
+}
 
 func (p *Plan) readOriginals(ctx context.Context) error {
 	t, named, o := p.topics[0], p.selection.Offsets, &p.originals
@@ -70,7 +69,10 @@ func (p *Plan) readOriginals(ctx context.Context) error {
 			return
 		}
 		d := digestOf(r)
-		if o.digests[d], o.read = o.digests[d] || isRedriven(r), extend(o.read, r.GetOffset()); isRedriven(r) {
+		o.digests[d] = o.digests[d] || isRedriven(r)
+		o.read = extend(o.read, r.GetOffset())
+		if isRedriven(r) {
+			o.hasRedriven = true
 			t.searched = 0
 		}
 	})
@@ -118,16 +120,21 @@ func (p *Plan) isCopy(level int, r *logv1.Record) bool {
 	return isRedriven(r) || level > 0 && (isLetterOf(r, p.topics[level-1].found) || isLetterOf(r, Offsets{{0, p.topics[level-1].cut}}))
 }
 
-// matches reports whether a record of p.topics[level] is to be erased.
+// matches reports whether a record of p.topics[level] is to be erased. It notes a letter that it cannot judge.
 func (p *Plan) matches(level int, r *logv1.Record) bool {
 	if p.selection.All {
 		return p.isCopy(level, r)
 	}
 	o, d := &p.originals, digestOf(r)
 	takesOriginal, isEqual := o.digests[d]
-	// An offset alone counts only if its record is gone: the letter may be from an earlier topic of the same name.
+	// An offset alone counts only if its record is gone, and the letter cannot be from an earlier topic of the same name.
 	if !isEqual && level == 1 && isLetterOf(r, p.selection.Offsets) && !isLetterOf(r, o.read) {
-		o.digests[d], isEqual = false, true
+		if origin := p.letters.origin; origin.isOwn(r) {
+			o.digests[d] = false
+			isEqual = true
+		} else if !origin.isForeign(r) {
+			p.letters.doubtful = extend(p.letters.doubtful, r.GetOffset())
+		}
 	}
 	isJob := r.GetOffset() < p.topics[level].info.GetLowest() // a queue hides the header of a redriven record
 	return isEqual && (level > 0 || takesOriginal || isJob || isRedriven(r))

@@ -25,6 +25,9 @@ type Erasure struct {
 // Erase permanently replaces records by placeholders, and also their dead letters and redriven copies. It retries across a
 // failover, and is idempotent. It needs the same permission as SetRetention. If the topic has dead letters, Erase reads
 // both topics, and needs its permissions on both. The first erasure switches an upgraded cluster to format 3.
+//
+// If dead letters remain that it may not read, or that may stem from an earlier topic of the same name, it returns the Erasure
+// together with an error that names them.
 func (t *Topic) Erase(ctx context.Context, offsets ...uint64) (Erasure, error) {
 	if len(offsets) == 0 || slices.Contains(offsets, math.MaxUint64) {
 		return Erasure{}, apierr.Invalid{Field: "offsets", Why: "give the offsets of one or more records"}
@@ -70,7 +73,7 @@ func (t *Topic) erase(ctx context.Context, s erase.Selection) (e Erasure, _ erro
 		e.Records += f.Offsets.Count()
 	}
 	e.ID = resp.GetErasureId()
-	return e, plan.CheckKeyDeleted()
+	return e, plan.Check()
 }
 
 // Compact starts the compaction of a topic with keys now. It needs the same permission as SetRetention.
@@ -81,7 +84,8 @@ func (t *Topic) Compact(ctx context.Context) (Erasure, error) {
 }
 
 // WaitErased returns nil once no member has the records of an erasure in its files, nor any that were deleted before it.
-// It waits for members that are down. If ctx ends first, the error names them. Backups and mirrors keep their copies.
+// It waits for members that are down, and for running backups. If ctx ends first, the error names them.
+// Backups and mirrors keep their copies.
 func (c *Client) WaitErased(ctx context.Context, id uint64) error {
 	_, err := c.eraser().Wait(ctx, id)
 	return err

@@ -10,6 +10,11 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
+type erasedJSON struct {
+	ID             uint64 `json:"erasure_id"`
+	HasDeadLetters bool   `json:"has_dead_letters,omitempty"`
+}
+
 type erasureJSON struct {
 	Done    bool                `json:"done"`
 	Pending []pendingMemberJSON `json:"pending"`
@@ -57,7 +62,7 @@ func (x *exchange) eraseKey(ctx context.Context) error {
 	if err != nil {
 		return withCancelReason(ctx, err)
 	}
-	if err := plan.CheckKeyDeleted(); err != nil {
+	if err := plan.Check(); err != nil {
 		return err
 	}
 	var count uint64
@@ -88,7 +93,7 @@ func (x *exchange) erase(ctx context.Context, req *logv1.EraseRequest) error {
 	if err := x.call(ctx, logv1.Topics_Erase_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, map[string]uint64{"erasure_id": resp.GetErasureId()})
+	return x.answer(http.StatusOK, erasedJSON{resp.GetErasureId(), resp.GetHasDeadLetters()})
 }
 
 func (x *exchange) getErasure(ctx context.Context) error {

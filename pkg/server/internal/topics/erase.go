@@ -53,7 +53,7 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 	} else if err != nil {
 		return nil, err
 	}
-	return &logv1.EraseResponse{ErasureId: purge, ClusterId: s.Progress.ClusterID()}, nil
+	return &logv1.EraseResponse{ErasureId: purge, ClusterId: s.Progress.ClusterID(), HasDeadLetters: s.mayHaveLetters(name)}, nil
 }
 
 // deleteKey appends the tombstone of an erasure. Whoever may erase a key's records need not also be its producer.
@@ -80,13 +80,16 @@ func (s *Service) deleteKey(ctx context.Context, req *logv1.EraseRequest) (*logv
 
 // GetErasure asks every member whether it has finished a purge.
 func (s *Service) GetErasure(ctx context.Context, req *logv1.GetErasureRequest) (*logv1.GetErasureResponse, error) {
+	if req.GetTopic() != "" {
+		return s.describeLetters(ctx, req)
+	}
 	reasons, err := s.Replica.Unpurged(ctx, req.GetErasureId())
 	if err != nil {
 		return nil, err
 	}
 	resp := &logv1.GetErasureResponse{Done: len(reasons) == 0}
 	for _, id := range slices.Sorted(maps.Keys(reasons)) {
-		resp.Pending = append(resp.Pending, &logv1.PendingMember{NodeId: id, Reason: reasons[id]})
+		resp.Pending = append(resp.Pending, &logv1.PendingMember{NodeId: id, Reason: reasons[id], AwaitsBackup: replica.AwaitsBackup(reasons[id])})
 	}
 	return resp, nil
 }
