@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/backup"
 	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/internal/cli/recovery"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/offline"
 )
@@ -83,7 +84,8 @@ The command does not change the data directory. For evicted records it needs the
 A node may not know that its newest entries are committed, and the other nodes may have
 more entries. The command prints a summary on stderr. If the cluster is lost, give
 -uncommitted. If a record in the range is missing or corrupt, the command exits with 1 and
-writes no usable file.`,
+writes no usable file. With -accept-damage it writes placeholders instead, and lists what is
+lost, as 'logd recover -accept-damage' does.`,
 		Examples: `inspect export -o records.logd /var/lib/logd/data
 inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -93,8 +95,9 @@ inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part
 			to := fs.Uint64("to", math.MaxUint64, "`offset` after the last record. Default: the end of what the node knows to be committed")
 			settings := bucketFlags(fs, env)
 			uncommitted := fs.Bool("uncommitted", false, "also export the entries that the node does not know to be committed; they may be acknowledged")
+			corrupt := fs.Bool("accept-damage", false, "continue although data is corrupt or missing, and list what is lost; implies -uncommitted")
 			return func(ctx context.Context, args []string) error {
-				s := offline.Selection{Topic: *topic, From: record.Offset(*from), To: record.Offset(*to), Uncommitted: *uncommitted}
+				s := offline.Selection{Topic: *topic, From: record.Offset(*from), To: record.Offset(*to), Uncommitted: *uncommitted, AcceptDamage: *corrupt}
 				return withNodeAndBucket(ctx, env, args, settings, false, func(o *inspect.Node) error { return inspectExport(ctx, env, o, *file, s) })
 			}
 		},
@@ -115,7 +118,9 @@ func inspectExport(ctx context.Context, env cli.Env, o *inspect.Node, file strin
 	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n%s"+
 		"    This node knows the log to be committed up to entry %d; others may have more.\n",
 		contentsText(backup.NewContents(x.Topics, x.Consumers, x.Records)), o.Cluster, x.Batches, savedConsumersLine(len(x.Consumers)), x.Commit)
-	if err == nil && x.Last > x.Through {
+	if err == nil && x.Salvage != nil {
+		_, err = fmt.Fprint(env.Stderr, recovery.Report(x.Salvage, o.Dir))
+	} else if err == nil && x.Last > x.Through {
 		advice := "If the cluster is lost, export its last leader with -uncommitted."
 		if s.Uncommitted || x.Damaged {
 			advice = "Some are incomplete or corrupt. Another node may have them."
