@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -16,18 +17,26 @@ import (
 // The calls of this file switch the cluster to format 3. Each returns how many jobs it has changed. After an error it may have
 // changed some.
 
-func (d *Dispatcher) inspectUpgraded(ctx context.Context, name record.Consumer) (*inspection, error) {
+// inspectUpgraded runs check before the switch, which a refused call must not cause.
+func (d *Dispatcher) inspectUpgraded(ctx context.Context, name record.Consumer, check func(catalog.Topic) error) (*inspection, error) {
 	in, err := d.inspect(ctx, name)
+	if err == nil {
+		err = check(in.Topic)
+	}
 	if err != nil || in.Consumer.Jobs != nil {
 		return in, err
 	}
 	if err := d.raft.Upgrade(ctx); err != nil {
 		return nil, err
 	}
-	if in, err = d.inspect(ctx, name); err == nil && in.Consumer.Jobs == nil {
+	in, err = d.inspect(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if in.Consumer.Jobs == nil {
 		return nil, d.raft.Refusal() // another call's switch is still being applied
 	}
-	return in, err
+	return in, check(in.Topic) // the name may belong to a new topic by now
 }
 
 // Cancel finishes jobs in any state. An offset beyond the topic gives a *commitlog.OutOfRangeError.
@@ -77,11 +86,12 @@ func (d *Dispatcher) inspectOffsets(ctx context.Context, name record.Consumer, o
 	if err := entry.CheckCount("offsets", len(offsets)); err != nil {
 		return nil, err
 	}
-	in, err := d.inspectUpgraded(ctx, name)
-	if last := slices.Max(offsets); err == nil && last >= in.Topic.Next {
-		err = d.topics.OutOfRange(in.Topic, last)
-	}
-	return in, err
+	return d.inspectUpgraded(ctx, name, func(t catalog.Topic) error {
+		if last := slices.Max(offsets); last >= t.Next {
+			return d.topics.OutOfRange(t, last)
+		}
+		return nil
+	})
 }
 
 // commit applies an action to jobs, and returns how many marks were accepted.
@@ -125,14 +135,16 @@ func (r *round) noteCancelled(from, to record.Offset) {
 // Purge cancels the unfinished jobs below an offset; nil stands for the topic's end. An offset beyond that gives a
 // *commitlog.OutOfRangeError.
 func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *record.Offset) (uint64, error) {
-	in, err := d.inspectUpgraded(ctx, name)
+	in, err := d.inspectUpgraded(ctx, name, func(t catalog.Topic) error {
+		if before != nil && *before > t.Next {
+			return d.topics.OutOfRange(t, *before)
+		}
+		return nil
+	})
 	if err != nil {
 		return 0, err
 	}
 	end := *cmp.Or(before, &in.Topic.Next)
-	if end > in.Topic.Next {
-		return 0, d.topics.OutOfRange(in.Topic, end)
-	}
 	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(end, record.Purge); { // a rewind ends it
 		if accepted, err = in.commit(ctx, record.Purge, []record.Offset{end}); err != nil {
 			return 0, err
