@@ -132,6 +132,10 @@ func serveService(from config.From, conf config.Serve, build telemetry.Build, en
 	if err != nil {
 		return cli.Service{}, err
 	}
+	if env.Getenv("LOGD_TOKEN_FILE") != "" {
+		tel.Logger.Warn("ignoring LOGD_TOKEN_FILE, which only the client commands read; to choose the server's token, set LOGD_TOKEN or listener.token_file",
+			"required_token", cmp.Or(s.TokenPlace(), "none"))
+	}
 	return cli.Service{
 		Title: "logd serve running!", Facts: serveFacts(conf, s), Process: s,
 		DrainTimeout: conf.DrainDelay + conf.DrainTimeout, StartedWhenReady: true, FactsWhenReady: true,
