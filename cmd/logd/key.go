@@ -92,7 +92,8 @@ func keyPutCommand() cli.Command {
 		Synopsis: "Append records to a key, optionally on a condition",
 		Args:     "<key> [<value>...]",
 		Long: `Appends each value as a record of the key, all or none, and prints the offset of the last.
-Without a value, all of standard input is one value, byte for byte.` + keyWriteHelp,
+Without a value, all of standard input is one value, byte for byte. The command warns if the
+topic has no keys, since the cluster's retention may then delete the value.` + keyWriteHelp,
 		Examples: `key put -topic prices apple 1.20
 key put -topic accounts -if-absent ann opened
 key put -topic accounts -if-offset 17 -request-id transfer-9 ann -- -50
@@ -286,8 +287,18 @@ func (c *keyWrite) write(ctx context.Context, part func(client.Key) *logv1.KeyRe
 		if err != nil {
 			return err
 		}
+		defer c.warnIfNoKeys(ctx, server)
 		return c.format.Answer(c.env.Stdout, keyWriteResult{offsets[0]}, fmt.Sprintf("offset %d\n", offsets[0]))
 	})
+}
+
+// warnIfNoKeys follows a write that has succeeded, so it ignores its own failure.
+func (c *keyWrite) warnIfNoKeys(ctx context.Context, server *client.Client) {
+	t, err := server.Topic(*c.topic).Describe(ctx)
+	if err == nil && t.GetKeys() == 0 {
+		warnf(c.env)("topic %[1]s has no keys, so retention treats this value like any record, and reads by key scan the topic. "+
+			"To index it and exempt it from the cluster's retention: logd topic set -keys history %[1]s", t.GetName())
+	}
 }
 
 // keyEncodingFlag adds -key-encoding, and returns the function that decodes a key. An argument cannot hold a zero byte.
