@@ -91,6 +91,8 @@ var rules = map[string]rule{
 	"/log.v1.Jobs/Purge":    {userRoles, managesConsumers, true, anyTopic},
 	"/log.v1.Jobs/Rewind":   {userRoles, managesConsumers, true, anyTopic},
 
+	"/log.v1.Jobs/GetOffsets": {userRoles, slices.Concat(consumeParts, manages), true, anyTopic}, // a trim needs it too
+
 	"/log.v1.Keys/Get":    {userRoles, reads, true, anyTopic},
 	"/log.v1.Keys/Read":   {userRoles, reads, true, anyTopic},
 	"/log.v1.Keys/Append": {userRoles, produces, true, anyTopic},

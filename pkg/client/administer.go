@@ -103,6 +103,16 @@ func (t *Topic) Set(ctx context.Context, s TopicSettings) (*logv1.Topic, error) 
 	return apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return t.client.topics.SetTopic(ctx, req) })
 }
 
+// Preview checks the settings as Set does, but changes nothing. It returns the topic, whose field Preview says what
+// retention by age would delete. An older leader checks nothing, and leaves that field nil.
+func (t *Topic) Preview(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
+	req, err := s.request(t.name)
+	if err != nil {
+		return nil, err
+	}
+	return t.client.topics.SetTopic(ctx, apiconf.PreviewRequest(req))
+}
+
 // Ensure is like Set, but creates a missing topic. It retries after transient errors until ctx ends.
 func (t *Topic) Ensure(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
 	return retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.Topic, error) {

@@ -4,8 +4,12 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
+	"github.com/logd-io/logd/internal/rpc/jobrange"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const (
@@ -59,7 +63,7 @@ func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, err
 // Cancel finishes jobs in any state. A worker that runs one loses its lease. Cancel returns how many jobs it has
 // changed, even if it fails. Like RunNow, Purge and Rewind, it needs the same permission as [Queue.Delete].
 func (q *Queue) Cancel(ctx context.Context, offsets ...uint64) (uint64, error) {
-	return changeJobs(offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
+	return q.changeJobs(ctx, offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
 		return q.client.jobs.Cancel(ctx, &logv1.CancelJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk})
 	})
 }
@@ -67,12 +71,21 @@ func (q *Queue) Cancel(ctx context.Context, offsets ...uint64) (uint64, error) {
 // RunNow makes dead, scheduled and delayed jobs ready, and ignores others. It appends nothing. A dead job gets all its
 // attempts again. RunNow returns how many jobs it has changed, even if it fails.
 func (q *Queue) RunNow(ctx context.Context, offsets ...uint64) (uint64, error) {
-	return changeJobs(offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
+	return q.changeJobs(ctx, offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
 		return q.client.jobs.Redrive(ctx, &logv1.RedriveJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk})
 	})
 }
 
-func changeJobs(offsets []uint64, call func([]uint64) (*logv1.ChangeJobsResponse, error)) (count uint64, _ error) {
+func (q *Queue) changeJobs(ctx context.Context, offsets []uint64, call func([]uint64) (*logv1.ChangeJobsResponse, error)) (count uint64, _ error) {
+	if len(offsets) > maxJobsPerCall { // a later call must not be refused after the first has changed jobs
+		t, err := q.client.Topic(q.topic).Describe(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if last := slices.Max(offsets); last >= t.GetNext() {
+			return 0, apierr.OutOfRange{Offset: last, Lowest: t.GetLowest(), Next: t.GetNext()}
+		}
+	}
 	for chunk := range slices.Chunk(offsets, maxJobsPerCall) {
 		res, err := call(chunk)
 		if err != nil {
@@ -99,4 +112,11 @@ func (q *Queue) PurgeBefore(ctx context.Context, offset uint64) (uint64, error) 
 // leases, and continue from there.
 func (q *Queue) Rewind(ctx context.Context, offset uint64) (*logv1.Queue, error) {
 	return q.client.jobs.Rewind(ctx, &logv1.RewindQueueRequest{Topic: q.topic, Queue: q.name, Offset: &offset})
+}
+
+// OffsetAt returns the offset of an append time, for PurgeBefore and Rewind. Unlike [Topic.OffsetAt], it allows for pinned
+// jobs. An older server cannot search those, so the result is 0 if they may be newer than the time.
+func (q *Queue) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
+	p, err := jobrange.Locate(ctx, jobrange.Over(q.client.Conn()), q.topic, syntax.Start{Time: at})
+	return p.Offset, err
 }

@@ -38,11 +38,8 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		if errors.Is(err, catalog.ErrNotFound) {
 			return batcher.Refusal(name, machine.NotFound)
 		}
-		if err := cmp.Or(err, t.Config.With(c, fields).CheckWhole()); err != nil {
+		if err := cmp.Or(err, CheckUpdate(t.Config, t.Config.With(c, fields))); err != nil {
 			return err
-		}
-		if t.HasKeys() && t.Config.With(c, fields).Keys == record.NoKeys {
-			return &record.InvalidError{Field: "keys", Why: `a topic cannot lose its keys, since its deletions rest on them; "history" keeps every new record`}
 		}
 		if r.topics.Format() < entry.FormatTables {
 			if fields &= record.SetsRetainAge | c.NonZero(); fields == 0 {
@@ -51,6 +48,14 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		}
 	}
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Update, Name: name, Config: c, Fields: fields})
+}
+
+// CheckUpdate returns a *record.InvalidError unless a topic's configuration can change from one to the other.
+func CheckUpdate(from, to record.TopicConfig) error {
+	if from.Keys != record.NoKeys && to.Keys == record.NoKeys {
+		return &record.InvalidError{Field: "keys", Why: `a topic cannot lose its keys, since its deletions rest on them; "history" keeps every new record`}
+	}
+	return to.CheckWhole()
 }
 
 // DeleteTopic deletes a topic with its records. If id is not 0, the topic must have that id.

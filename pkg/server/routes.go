@@ -36,7 +36,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 		Clock: now, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
-	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic}
+	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: cfg.Clock}
 	backups := &backup.Service{Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
@@ -93,6 +93,8 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Jobs_Redrive_FullMethodName:  unary(consuming.RedriveJobs),
 		logv1.Jobs_Purge_FullMethodName:    unary(consuming.PurgeQueue),
 		logv1.Jobs_Rewind_FullMethodName:   unary(consuming.RewindQueue),
+
+		logv1.Jobs_GetOffsets_FullMethodName: unary(managing.GetJobOffsets),
 
 		logv1.Keys_Get_FullMethodName:    raw(reads.Key(false)),
 		logv1.Keys_Read_FullMethodName:   raw(reads.Key(true)),

@@ -83,29 +83,9 @@ func TestARequestSetsOnlyTheFieldsThatItHas(t *testing.T) {
 	require.Equal(t, record.SetsPaused, fields)
 }
 
-func TestAReleasedLeaderGetsNoPeriodThatReliesOnKeepUnfinished(t *testing.T) {
-	req := &logv1.SetTopicRequest{Topic: "a", RetainSeconds: new(uint64(1)), RetainBytes: new(uint64(9)), KeepUnfinished: new(true)}
-	var c record.TopicConfig
-	leader := func(known record.TopicFields) func(*logv1.SetTopicRequest) (*logv1.Topic, error) {
-		return func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
-			c = c.With(apiconf.FromTopic(req), apiconf.TopicFields(req)&known)
-			return apiconf.Topic(c, &logv1.Topic{}), nil
-		}
-	}
-	_, err := apiconf.SetTopic(req, leader(record.SetsRetainAge))
-	require.ErrorContains(t, err, "upgrade all nodes")
-	require.Zero(t, c)
-
-	_, err = apiconf.SetTopic(req, leader(record.AllTopicFields))
-	require.NoError(t, err)
-	require.Equal(t, apiconf.FromTopic(req), c)
-}
-
-func TestAReleasedLeaderKeepsThePeriodOfATopicThatGetsNoKeys(t *testing.T) {
-	req := &logv1.SetTopicRequest{Topic: "a", RetainSeconds: new(uint64(0)), Keys: new(logv1.KeyMode_KEY_MODE_HISTORY)}
-	_, err := apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
-		require.Nil(t, req.RetainSeconds)
-		return &logv1.Topic{}, nil
-	})
-	require.ErrorContains(t, err, "has ignored keys")
+func TestAPreviewCarriesEachPropertyAndSetsNone(t *testing.T) {
+	req := requestFor(filled[record.TopicConfig](), record.AllTopicFields)
+	preview := apiconf.PreviewRequest(req)
+	require.Zero(t, apiconf.TopicFields(preview))
+	require.Equal(t, filled[record.TopicConfig](), apiconf.FromTopic(apiconf.Previewed(preview)))
 }

@@ -2,9 +2,11 @@ package apiconf
 
 import (
 	"fmt"
+	"math"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Applied returns the response to req, or an error if the topic lacks a setting that released nodes ignore.
@@ -20,13 +22,15 @@ func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
 	return t, nil
 }
 
-// SetTopic sends req, and checks the response with Applied. A retention period goes out only once keep_unfinished is
-// in effect: a released leader would apply the period alone, and delete unfinished jobs.
-// Likewise a period of 0 waits for keys, without which it means the cluster's retention.
-func SetTopic(req *logv1.SetTopicRequest, send func(*logv1.SetTopicRequest) (*logv1.Topic, error)) (*logv1.Topic, error) {
-	if _, err := FromRequest(req); err == nil && req.RetainSeconds != nil && (req.GetKeepUnfinished() || req.GetKeys() != 0 && req.GetRetainSeconds() == 0) {
-		first := &logv1.SetTopicRequest{Topic: req.GetTopic(), RetainBytes: req.RetainBytes, KeepUnfinished: req.KeepUnfinished, Keys: req.Keys}
-		if _, err := SetTopic(first, send); err != nil {
+// Sender calls Topics.SetTopic.
+type Sender func(*logv1.SetTopicRequest) (*logv1.Topic, error)
+
+// SetTopic sends req as one change, and checks the response with Applied. Older servers may apply only a part of a change
+// that has a retention period and another setting, so it checks such a change first.
+func SetTopic(req *logv1.SetTopicRequest, send Sender) (*logv1.Topic, error) {
+	others := FromTopic(req).NonZero() &^ record.SetsRetainAge
+	if req.RetainSeconds != nil && others != 0 {
+		if err := checkWhole(req, others, send); err != nil {
 			return nil, err
 		}
 	}
@@ -35,4 +39,23 @@ func SetTopic(req *logv1.SetTopicRequest, send func(*logv1.SetTopicRequest) (*lo
 		return nil, err
 	}
 	return Applied(req, t)
+}
+
+// checkWhole returns an error if the leader would refuse req, or ignore the fields in others. It changes nothing.
+func checkWhole(req *logv1.SetTopicRequest, others record.TopicFields, send Sender) error {
+	// A released proxy makes two calls of req, and the first stays if the second is refused. It passes a preview on whole.
+	t, err := send(PreviewRequest(req))
+	if err != nil || t.GetPreview() != nil {
+		return err
+	}
+	// A leader from before format 3 would apply the period alone, and delete what keys or keep_unfinished should keep.
+	// Only such a leader accepts a mode of keys that does not exist, since it ignores the field.
+	_, err = send(&logv1.SetTopicRequest{Topic: req.GetTopic(), Keys: new(logv1.KeyMode(math.MaxInt32))})
+	switch {
+	case err == nil:
+		return apierr.Precondition{Why: fmt.Sprintf("topic %q is unchanged, since the leader's version of logd has no %s; upgrade all nodes first", req.GetTopic(), others)}
+	case apierr.ReasonOf(err) == apierr.ReasonInvalid:
+		return nil
+	}
+	return err
 }

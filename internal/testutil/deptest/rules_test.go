@@ -127,6 +127,7 @@ var importTable = deptest.May{
 	{Package: "internal/rpc/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/settings/reload", Imports: []string{"config"}},
+	{Package: "internal/rpc/jobrange", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/rpc/topiclist", Imports: []string{"pkg/api/..."}},
 	{Package: "internal/recordjson", Imports: []string{"pkg/api/...", "pkg/record"}},
 	{Package: "internal/erase", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},

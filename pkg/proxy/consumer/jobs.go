@@ -3,6 +3,8 @@ package consumer
 import (
 	"context"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -54,4 +56,13 @@ func (svc *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest
 // RewindQueue handles Jobs.Rewind. A retry could reopen jobs that were finished meanwhile.
 func (svc *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest, servedBy *string) (*logv1.Queue, error) {
 	return leader.Invoke[logv1.Queue](ctx, svc.jobsCall(leader.Once, servedBy), logv1.Jobs_Rewind_FullMethodName, req)
+}
+
+// GetJobOffsets handles Jobs.GetOffsets.
+func (svc *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest, servedBy *string) (*logv1.TopicOffsetsResponse, error) {
+	resp, err := leader.Invoke[logv1.TopicOffsetsResponse](ctx, svc.jobsCall(leader.Read, servedBy), logv1.Jobs_GetOffsets_FullMethodName, req)
+	if status.Code(err) == codes.Unimplemented { // the leader may have the rest of the service
+		return nil, status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without Jobs.GetOffsets; upgrade all nodes first", *servedBy)
+	}
+	return resp, err
 }

@@ -77,6 +77,7 @@ func (f *Forwarder) jobsService() *grpc.ServiceDesc {
 		unary(logv1.Jobs_Redrive_FullMethodName, f.Consumers.RedriveJobs),
 		unary(logv1.Jobs_Purge_FullMethodName, f.Consumers.PurgeQueue),
 		unary(logv1.Jobs_Rewind_FullMethodName, f.Consumers.RewindQueue),
+		unary(logv1.Jobs_GetOffsets_FullMethodName, f.Consumers.GetJobOffsets),
 	}
 	return &desc
 }

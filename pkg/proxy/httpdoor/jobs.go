@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/rpc/jobrange"
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -124,15 +125,26 @@ func (x *exchange) changeJobs(ctx context.Context, method string, req proto.Mess
 func (x *exchange) rewindQueue(ctx context.Context) error {
 	to := x.params.start("to", "")
 	if !to.Exact {
-		s, err := x.locate(ctx, scan.Query{From: to})
+		point, err := jobrange.Locate(ctx, x.call, x.topic, to)
 		if err != nil {
 			return err
 		}
-		to.Offset = s.First
+		to.Offset = point.Offset
 	}
-	var resp logv1.Queue
-	if err := x.call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: x.topic, Queue: x.name(), Offset: &to.Offset}, &resp); err != nil {
+	q, err := jobrange.Rewind(ctx, x.call, x.topic, x.name(), to.Offset, to.Exact)
+	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, queueToJSON(&resp))
+	return x.answer(http.StatusOK, queueToJSON(q))
+}
+
+func (x *exchange) locateJobs(ctx context.Context) error {
+	point, err := jobrange.Locate(ctx, x.call, x.topic, x.params.start("at", ""))
+	if err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, struct {
+		offsetsJSON
+		Offset uint64 `json:"offset"`
+	}{offsetsJSON{x.topic, point.TopicID, record.Offset(point.Lowest), record.Offset(point.Next)}, point.Offset})
 }

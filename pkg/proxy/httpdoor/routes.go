@@ -55,6 +55,8 @@ func routes() []route {
 		{"GET", topic, "", "Tell where a topic begins and ends", (*exchange).getOffsets},
 		{"PUT", topic, settings, "Create a topic", withBody((*exchange).createTopic)},
 		{"PATCH", topic, settings, "Change a topic's settings", withBody((*exchange).setTopic)},
+		{"GET", topic + "/preview", settings, "Tell what a change of settings would delete", (*exchange).previewTopic},
+		{"GET", topic + "/locate", "at", "Find an offset for a purge or a queue's rewind", (*exchange).locateJobs},
 		{"POST", topic + "/trim", "before topic_id", "Delete a topic's oldest records", withBody((*exchange).trimTopic)},
 		{"DELETE", topic, "topic_id", "Delete a topic with its records", withBody((*exchange).deleteTopic)},
 		{"POST", topic + "/compact", "topic_id", "Compact a topic with keys now", withBody((*exchange).compactTopic)},

@@ -64,10 +64,14 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 	return apiconf.Applied(req, topic)
 }
 
-// SetTopic returns the changed topic.
+// SetTopic returns the changed topic, or a preview.
 func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, servedBy *string) (*logv1.Topic, error) {
 	return apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
-		return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, servedBy), logv1.Topics_SetTopic_FullMethodName, req)
+		c := svc.call(leader.Once, servedBy)
+		if req.GetPreview() != nil && apiconf.TopicFields(req) == 0 {
+			c.Kind = leader.Repeatable
+		}
+		return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_SetTopic_FullMethodName, req)
 	})
 }
 

@@ -1031,7 +1031,7 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x10JOB_STATE_LEASED\x10\x04\x12\x15\n" +
 	"\x11JOB_STATE_BLOCKED\x10\x05\x12\x12\n" +
 	"\x0eJOB_STATE_DEAD\x10\x06\x12\x16\n" +
-	"\x12JOB_STATE_FINISHED\x10\a2\xa6\x04\n" +
+	"\x12JOB_STATE_FINISHED\x10\a2\xf1\x04\n" +
 	"\x04Jobs\x12C\n" +
 	"\bSchedule\x12\x17.log.v1.ScheduleRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x124\n" +
 	"\x05Retry\x12\x14.log.v1.RetryRequest\x1a\x13.log.v1.AckResponse\"\x00\x128\n" +
@@ -1041,7 +1041,9 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x06Cancel\x12\x19.log.v1.CancelJobsRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x12C\n" +
 	"\aRedrive\x12\x1a.log.v1.RedriveJobsRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x12@\n" +
 	"\x05Purge\x12\x19.log.v1.PurgeQueueRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x125\n" +
-	"\x06Rewind\x12\x1a.log.v1.RewindQueueRequest\x1a\r.log.v1.Queue\"\x00B.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
+	"\x06Rewind\x12\x1a.log.v1.RewindQueueRequest\x1a\r.log.v1.Queue\"\x00\x12I\n" +
+	"\n" +
+	"GetOffsets\x12\x1b.log.v1.TopicOffsetsRequest\x1a\x1c.log.v1.TopicOffsetsResponse\"\x00B.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
 
 var (
 	file_log_v1_jobs_proto_rawDescOnce sync.Once
@@ -1073,9 +1075,11 @@ var file_log_v1_jobs_proto_goTypes = []any{
 	(*RewindQueueRequest)(nil),   // 12: log.v1.RewindQueueRequest
 	(*TopicRecords)(nil),         // 13: log.v1.TopicRecords
 	(*Record)(nil),               // 14: log.v1.Record
-	(*ProduceBatchResponse)(nil), // 15: log.v1.ProduceBatchResponse
-	(*AckResponse)(nil),          // 16: log.v1.AckResponse
-	(*Queue)(nil),                // 17: log.v1.Queue
+	(*TopicOffsetsRequest)(nil),  // 15: log.v1.TopicOffsetsRequest
+	(*ProduceBatchResponse)(nil), // 16: log.v1.ProduceBatchResponse
+	(*AckResponse)(nil),          // 17: log.v1.AckResponse
+	(*Queue)(nil),                // 18: log.v1.Queue
+	(*TopicOffsetsResponse)(nil), // 19: log.v1.TopicOffsetsResponse
 }
 var file_log_v1_jobs_proto_depIdxs = []int32{
 	13, // 0: log.v1.ScheduleRequest.parts:type_name -> log.v1.TopicRecords
@@ -1092,17 +1096,19 @@ var file_log_v1_jobs_proto_depIdxs = []int32{
 	9,  // 11: log.v1.Jobs.Redrive:input_type -> log.v1.RedriveJobsRequest
 	10, // 12: log.v1.Jobs.Purge:input_type -> log.v1.PurgeQueueRequest
 	12, // 13: log.v1.Jobs.Rewind:input_type -> log.v1.RewindQueueRequest
-	15, // 14: log.v1.Jobs.Schedule:output_type -> log.v1.ProduceBatchResponse
-	16, // 15: log.v1.Jobs.Retry:output_type -> log.v1.AckResponse
-	16, // 16: log.v1.Jobs.Release:output_type -> log.v1.AckResponse
-	4,  // 17: log.v1.Jobs.Get:output_type -> log.v1.Job
-	7,  // 18: log.v1.Jobs.List:output_type -> log.v1.ListJobsResponse
-	11, // 19: log.v1.Jobs.Cancel:output_type -> log.v1.ChangeJobsResponse
-	11, // 20: log.v1.Jobs.Redrive:output_type -> log.v1.ChangeJobsResponse
-	11, // 21: log.v1.Jobs.Purge:output_type -> log.v1.ChangeJobsResponse
-	17, // 22: log.v1.Jobs.Rewind:output_type -> log.v1.Queue
-	14, // [14:23] is the sub-list for method output_type
-	5,  // [5:14] is the sub-list for method input_type
+	15, // 14: log.v1.Jobs.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	16, // 15: log.v1.Jobs.Schedule:output_type -> log.v1.ProduceBatchResponse
+	17, // 16: log.v1.Jobs.Retry:output_type -> log.v1.AckResponse
+	17, // 17: log.v1.Jobs.Release:output_type -> log.v1.AckResponse
+	4,  // 18: log.v1.Jobs.Get:output_type -> log.v1.Job
+	7,  // 19: log.v1.Jobs.List:output_type -> log.v1.ListJobsResponse
+	11, // 20: log.v1.Jobs.Cancel:output_type -> log.v1.ChangeJobsResponse
+	11, // 21: log.v1.Jobs.Redrive:output_type -> log.v1.ChangeJobsResponse
+	11, // 22: log.v1.Jobs.Purge:output_type -> log.v1.ChangeJobsResponse
+	18, // 23: log.v1.Jobs.Rewind:output_type -> log.v1.Queue
+	19, // 24: log.v1.Jobs.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	15, // [15:25] is the sub-list for method output_type
+	5,  // [5:15] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name

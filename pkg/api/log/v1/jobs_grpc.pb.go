@@ -22,15 +22,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Jobs_Schedule_FullMethodName = "/log.v1.Jobs/Schedule"
-	Jobs_Retry_FullMethodName    = "/log.v1.Jobs/Retry"
-	Jobs_Release_FullMethodName  = "/log.v1.Jobs/Release"
-	Jobs_Get_FullMethodName      = "/log.v1.Jobs/Get"
-	Jobs_List_FullMethodName     = "/log.v1.Jobs/List"
-	Jobs_Cancel_FullMethodName   = "/log.v1.Jobs/Cancel"
-	Jobs_Redrive_FullMethodName  = "/log.v1.Jobs/Redrive"
-	Jobs_Purge_FullMethodName    = "/log.v1.Jobs/Purge"
-	Jobs_Rewind_FullMethodName   = "/log.v1.Jobs/Rewind"
+	Jobs_Schedule_FullMethodName   = "/log.v1.Jobs/Schedule"
+	Jobs_Retry_FullMethodName      = "/log.v1.Jobs/Retry"
+	Jobs_Release_FullMethodName    = "/log.v1.Jobs/Release"
+	Jobs_Get_FullMethodName        = "/log.v1.Jobs/Get"
+	Jobs_List_FullMethodName       = "/log.v1.Jobs/List"
+	Jobs_Cancel_FullMethodName     = "/log.v1.Jobs/Cancel"
+	Jobs_Redrive_FullMethodName    = "/log.v1.Jobs/Redrive"
+	Jobs_Purge_FullMethodName      = "/log.v1.Jobs/Purge"
+	Jobs_Rewind_FullMethodName     = "/log.v1.Jobs/Rewind"
+	Jobs_GetOffsets_FullMethodName = "/log.v1.Jobs/GetOffsets"
 )
 
 // JobsClient is the client API for Jobs service.
@@ -64,6 +65,10 @@ type JobsClient interface {
 	// Rewind forgets the state of all jobs, and restarts the queue at an offset. Workers go on,
 	// but their receipts are stale.
 	Rewind(ctx context.Context, in *RewindQueueRequest, opts ...grpc.CallOption) (*Queue, error)
+	// GetOffsets is Topics.GetOffsets as queues see the topic: lowest and at_time allow for pinned
+	// jobs. Use it to find the offset for Purge or Rewind. The leader responds. It needs the
+	// permission of Topics.GetOffsets or of Topics.SetTopic.
+	GetOffsets(ctx context.Context, in *TopicOffsetsRequest, opts ...grpc.CallOption) (*TopicOffsetsResponse, error)
 }
 
 type jobsClient struct {
@@ -164,6 +169,16 @@ func (c *jobsClient) Rewind(ctx context.Context, in *RewindQueueRequest, opts ..
 	return out, nil
 }
 
+func (c *jobsClient) GetOffsets(ctx context.Context, in *TopicOffsetsRequest, opts ...grpc.CallOption) (*TopicOffsetsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TopicOffsetsResponse)
+	err := c.cc.Invoke(ctx, Jobs_GetOffsets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // JobsServer is the server API for Jobs service.
 // All implementations must embed UnimplementedJobsServer
 // for forward compatibility.
@@ -195,6 +210,10 @@ type JobsServer interface {
 	// Rewind forgets the state of all jobs, and restarts the queue at an offset. Workers go on,
 	// but their receipts are stale.
 	Rewind(context.Context, *RewindQueueRequest) (*Queue, error)
+	// GetOffsets is Topics.GetOffsets as queues see the topic: lowest and at_time allow for pinned
+	// jobs. Use it to find the offset for Purge or Rewind. The leader responds. It needs the
+	// permission of Topics.GetOffsets or of Topics.SetTopic.
+	GetOffsets(context.Context, *TopicOffsetsRequest) (*TopicOffsetsResponse, error)
 	mustEmbedUnimplementedJobsServer()
 }
 
@@ -231,6 +250,9 @@ func (UnimplementedJobsServer) Purge(context.Context, *PurgeQueueRequest) (*Chan
 }
 func (UnimplementedJobsServer) Rewind(context.Context, *RewindQueueRequest) (*Queue, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rewind not implemented")
+}
+func (UnimplementedJobsServer) GetOffsets(context.Context, *TopicOffsetsRequest) (*TopicOffsetsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetOffsets not implemented")
 }
 func (UnimplementedJobsServer) mustEmbedUnimplementedJobsServer() {}
 func (UnimplementedJobsServer) testEmbeddedByValue()              {}
@@ -415,6 +437,24 @@ func _Jobs_Rewind_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_GetOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TopicOffsetsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).GetOffsets(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_GetOffsets_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).GetOffsets(ctx, req.(*TopicOffsetsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Jobs_ServiceDesc is the grpc.ServiceDesc for Jobs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -457,6 +497,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Rewind",
 			Handler:    _Jobs_Rewind_Handler,
+		},
+		{
+			MethodName: "GetOffsets",
+			Handler:    _Jobs_GetOffsets_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

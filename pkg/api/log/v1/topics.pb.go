@@ -643,7 +643,9 @@ type Topic struct {
 	// How many cursors the topic has. Older nodes omit it.
 	Cursors uint32 `protobuf:"varint,16,opt,name=cursors,proto3" json:"cursors,omitempty"`
 	// How many queues the topic has. Older nodes omit it.
-	Queues        uint32 `protobuf:"varint,17,opt,name=queues,proto3" json:"queues,omitempty"`
+	Queues uint32 `protobuf:"varint,17,opt,name=queues,proto3" json:"queues,omitempty"`
+	// Only in the response to a SetTopicRequest with preview. Older nodes omit it.
+	Preview       *TopicPreview `protobuf:"bytes,18,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -797,6 +799,97 @@ func (x *Topic) GetQueues() uint32 {
 	return 0
 }
 
+func (x *Topic) GetPreview() *TopicPreview {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+// TopicPreview says what retention by age would delete after a change, judging by the leader's
+// settings and clock. It leaves out sizes, compaction and the topic's pinned_jobs.
+type TopicPreview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The retention period that would apply, which may be the cluster's. 0, as are the counts,
+	// unless it is the topic's first, is shorter, or stops sparing unfinished jobs.
+	RetainSeconds uint64 `protobuf:"varint,1,opt,name=retain_seconds,json=retainSeconds,proto3" json:"retain_seconds,omitempty"`
+	// The readable records that are older than that.
+	Records uint64 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	// The scheduled and delayed jobs, in all queues, whose records would expire before they are due.
+	ScheduledJobs uint64 `protobuf:"varint,3,opt,name=scheduled_jobs,json=scheduledJobs,proto3" json:"scheduled_jobs,omitempty"`
+	// The counts are upper bounds.
+	AtMost bool `protobuf:"varint,4,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
+	// The cluster's retain.size, if the topic would lose its exemption from it.
+	ClusterBytes  uint64 `protobuf:"varint,5,opt,name=cluster_bytes,json=clusterBytes,proto3" json:"cluster_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicPreview) Reset() {
+	*x = TopicPreview{}
+	mi := &file_log_v1_topics_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicPreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicPreview) ProtoMessage() {}
+
+func (x *TopicPreview) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicPreview.ProtoReflect.Descriptor instead.
+func (*TopicPreview) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TopicPreview) GetRetainSeconds() uint64 {
+	if x != nil {
+		return x.RetainSeconds
+	}
+	return 0
+}
+
+func (x *TopicPreview) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *TopicPreview) GetScheduledJobs() uint64 {
+	if x != nil {
+		return x.ScheduledJobs
+	}
+	return 0
+}
+
+func (x *TopicPreview) GetAtMost() bool {
+	if x != nil {
+		return x.AtMost
+	}
+	return false
+}
+
+func (x *TopicPreview) GetClusterBytes() uint64 {
+	if x != nil {
+		return x.ClusterBytes
+	}
+	return 0
+}
+
 type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Lists only names with this prefix.
@@ -814,7 +907,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[8]
+	mi := &file_log_v1_topics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +919,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[8]
+	mi := &file_log_v1_topics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +932,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListTopicsRequest) GetPrefix() string {
@@ -881,7 +974,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[9]
+	mi := &file_log_v1_topics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +986,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[9]
+	mi := &file_log_v1_topics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +999,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -940,7 +1033,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[10]
+	mi := &file_log_v1_topics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1045,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[10]
+	mi := &file_log_v1_topics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1058,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -1020,13 +1113,16 @@ type SetTopicRequest struct {
 	KeepUnfinished   *bool    `protobuf:"varint,4,opt,name=keep_unfinished,json=keepUnfinished,proto3,oneof" json:"keep_unfinished,omitempty"`
 	Keys             *KeyMode `protobuf:"varint,5,opt,name=keys,proto3,enum=log.v1.KeyMode,oneof" json:"keys,omitempty"`
 	TombstoneSeconds *uint64  `protobuf:"varint,6,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3,oneof" json:"tombstone_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// In place of the settings above: check this change, but do not make it. The response is the
+	// unchanged topic with a preview. An older node changes nothing either, and omits the preview.
+	Preview       *TopicChange `protobuf:"bytes,7,opt,name=preview,proto3" json:"preview,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetTopicRequest) Reset() {
 	*x = SetTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[11]
+	mi := &file_log_v1_topics_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1038,7 +1134,7 @@ func (x *SetTopicRequest) String() string {
 func (*SetTopicRequest) ProtoMessage() {}
 
 func (x *SetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[11]
+	mi := &file_log_v1_topics_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1051,7 +1147,7 @@ func (x *SetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTopicRequest.ProtoReflect.Descriptor instead.
 func (*SetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetTopicRequest) GetTopic() string {
@@ -1096,6 +1192,90 @@ func (x *SetTopicRequest) GetTombstoneSeconds() uint64 {
 	return 0
 }
 
+func (x *SetTopicRequest) GetPreview() *TopicChange {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+// TopicChange has the settings of a SetTopicRequest.
+type TopicChange struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	RetainSeconds    *uint64                `protobuf:"varint,1,opt,name=retain_seconds,json=retainSeconds,proto3,oneof" json:"retain_seconds,omitempty"`
+	RetainBytes      *uint64                `protobuf:"varint,2,opt,name=retain_bytes,json=retainBytes,proto3,oneof" json:"retain_bytes,omitempty"`
+	KeepUnfinished   *bool                  `protobuf:"varint,3,opt,name=keep_unfinished,json=keepUnfinished,proto3,oneof" json:"keep_unfinished,omitempty"`
+	Keys             *KeyMode               `protobuf:"varint,4,opt,name=keys,proto3,enum=log.v1.KeyMode,oneof" json:"keys,omitempty"`
+	TombstoneSeconds *uint64                `protobuf:"varint,5,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3,oneof" json:"tombstone_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *TopicChange) Reset() {
+	*x = TopicChange{}
+	mi := &file_log_v1_topics_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicChange) ProtoMessage() {}
+
+func (x *TopicChange) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicChange.ProtoReflect.Descriptor instead.
+func (*TopicChange) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *TopicChange) GetRetainSeconds() uint64 {
+	if x != nil && x.RetainSeconds != nil {
+		return *x.RetainSeconds
+	}
+	return 0
+}
+
+func (x *TopicChange) GetRetainBytes() uint64 {
+	if x != nil && x.RetainBytes != nil {
+		return *x.RetainBytes
+	}
+	return 0
+}
+
+func (x *TopicChange) GetKeepUnfinished() bool {
+	if x != nil && x.KeepUnfinished != nil {
+		return *x.KeepUnfinished
+	}
+	return false
+}
+
+func (x *TopicChange) GetKeys() KeyMode {
+	if x != nil && x.Keys != nil {
+		return *x.Keys
+	}
+	return KeyMode_KEY_MODE_UNSPECIFIED
+}
+
+func (x *TopicChange) GetTombstoneSeconds() uint64 {
+	if x != nil && x.TombstoneSeconds != nil {
+		return *x.TombstoneSeconds
+	}
+	return 0
+}
+
 type TrimTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1110,7 +1290,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1302,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1315,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1171,7 +1351,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1363,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1376,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1223,7 +1403,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[14]
+	mi := &file_log_v1_topics_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1415,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[14]
+	mi := &file_log_v1_topics_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1428,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteTopicResponse) GetHoldsMost() *Topic {
@@ -1275,7 +1455,7 @@ type EraseRequest struct {
 
 func (x *EraseRequest) Reset() {
 	*x = EraseRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[15]
+	mi := &file_log_v1_topics_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1467,7 @@ func (x *EraseRequest) String() string {
 func (*EraseRequest) ProtoMessage() {}
 
 func (x *EraseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[15]
+	mi := &file_log_v1_topics_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1480,7 @@ func (x *EraseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseRequest.ProtoReflect.Descriptor instead.
 func (*EraseRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EraseRequest) GetTopic() string {
@@ -1343,7 +1523,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_log_v1_topics_proto_msgTypes[16]
+	mi := &file_log_v1_topics_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1535,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[16]
+	mi := &file_log_v1_topics_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1548,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OffsetRange) GetFirst() uint64 {
@@ -1402,7 +1582,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[17]
+	mi := &file_log_v1_topics_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1594,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[17]
+	mi := &file_log_v1_topics_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1607,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EraseResponse) GetErasureId() uint64 {
@@ -1470,7 +1650,7 @@ type GetErasureRequest struct {
 
 func (x *GetErasureRequest) Reset() {
 	*x = GetErasureRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[18]
+	mi := &file_log_v1_topics_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1662,7 @@ func (x *GetErasureRequest) String() string {
 func (*GetErasureRequest) ProtoMessage() {}
 
 func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[18]
+	mi := &file_log_v1_topics_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1675,7 @@ func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
 func (*GetErasureRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetErasureRequest) GetErasureId() uint64 {
@@ -1526,7 +1706,7 @@ type GetErasureResponse struct {
 
 func (x *GetErasureResponse) Reset() {
 	*x = GetErasureResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[19]
+	mi := &file_log_v1_topics_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1718,7 @@ func (x *GetErasureResponse) String() string {
 func (*GetErasureResponse) ProtoMessage() {}
 
 func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[19]
+	mi := &file_log_v1_topics_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1731,7 @@ func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
 func (*GetErasureResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetErasureResponse) GetDone() bool {
@@ -1593,7 +1773,7 @@ type DeadLetters struct {
 
 func (x *DeadLetters) Reset() {
 	*x = DeadLetters{}
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1785,7 @@ func (x *DeadLetters) String() string {
 func (*DeadLetters) ProtoMessage() {}
 
 func (x *DeadLetters) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1798,7 @@ func (x *DeadLetters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetters.ProtoReflect.Descriptor instead.
 func (*DeadLetters) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeadLetters) GetTopics() []string {
@@ -1662,7 +1842,7 @@ type PendingMember struct {
 
 func (x *PendingMember) Reset() {
 	*x = PendingMember{}
-	mi := &file_log_v1_topics_proto_msgTypes[21]
+	mi := &file_log_v1_topics_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1854,7 @@ func (x *PendingMember) String() string {
 func (*PendingMember) ProtoMessage() {}
 
 func (x *PendingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[21]
+	mi := &file_log_v1_topics_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1867,7 @@ func (x *PendingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingMember.ProtoReflect.Descriptor instead.
 func (*PendingMember) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PendingMember) GetNodeId() string {
@@ -1760,7 +1940,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicIdB\n" +
 	"\n" +
-	"\b_at_time\"\x82\x04\n" +
+	"\b_at_time\"\xb2\x04\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1782,7 +1962,14 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x11tombstone_seconds\x18\x0e \x01(\x04R\x10tombstoneSeconds\x12\x1a\n" +
 	"\bindexing\x18\x0f \x01(\bR\bindexing\x12\x18\n" +
 	"\acursors\x18\x10 \x01(\rR\acursors\x12\x16\n" +
-	"\x06queues\x18\x11 \x01(\rR\x06queues\"s\n" +
+	"\x06queues\x18\x11 \x01(\rR\x06queues\x12.\n" +
+	"\apreview\x18\x12 \x01(\v2\x14.log.v1.TopicPreviewR\apreview\"\xb4\x01\n" +
+	"\fTopicPreview\x12%\n" +
+	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
+	"\x0escheduled_jobs\x18\x03 \x01(\x04R\rscheduledJobs\x12\x17\n" +
+	"\aat_most\x18\x04 \x01(\bR\x06atMost\x12#\n" +
+	"\rcluster_bytes\x18\x05 \x01(\x04R\fclusterBytes\"s\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
@@ -1797,14 +1984,26 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\fretain_bytes\x18\x03 \x01(\x04R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\x04 \x01(\bR\x0ekeepUnfinished\x12#\n" +
 	"\x04keys\x18\x05 \x01(\x0e2\x0f.log.v1.KeyModeR\x04keys\x12+\n" +
-	"\x11tombstone_seconds\x18\x06 \x01(\x04R\x10tombstoneSeconds\"\xdc\x02\n" +
+	"\x11tombstone_seconds\x18\x06 \x01(\x04R\x10tombstoneSeconds\"\x8b\x03\n" +
 	"\x0fSetTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12*\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
 	"\fretain_bytes\x18\x03 \x01(\x04H\x01R\vretainBytes\x88\x01\x01\x12,\n" +
 	"\x0fkeep_unfinished\x18\x04 \x01(\bH\x02R\x0ekeepUnfinished\x88\x01\x01\x12(\n" +
 	"\x04keys\x18\x05 \x01(\x0e2\x0f.log.v1.KeyModeH\x03R\x04keys\x88\x01\x01\x120\n" +
-	"\x11tombstone_seconds\x18\x06 \x01(\x04H\x04R\x10tombstoneSeconds\x88\x01\x01B\x11\n" +
+	"\x11tombstone_seconds\x18\x06 \x01(\x04H\x04R\x10tombstoneSeconds\x88\x01\x01\x12-\n" +
+	"\apreview\x18\a \x01(\v2\x13.log.v1.TopicChangeR\apreviewB\x11\n" +
+	"\x0f_retain_secondsB\x0f\n" +
+	"\r_retain_bytesB\x12\n" +
+	"\x10_keep_unfinishedB\a\n" +
+	"\x05_keysB\x14\n" +
+	"\x12_tombstone_seconds\"\xc2\x02\n" +
+	"\vTopicChange\x12*\n" +
+	"\x0eretain_seconds\x18\x01 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
+	"\fretain_bytes\x18\x02 \x01(\x04H\x01R\vretainBytes\x88\x01\x01\x12,\n" +
+	"\x0fkeep_unfinished\x18\x03 \x01(\bH\x02R\x0ekeepUnfinished\x88\x01\x01\x12(\n" +
+	"\x04keys\x18\x04 \x01(\x0e2\x0f.log.v1.KeyModeH\x03R\x04keys\x88\x01\x01\x120\n" +
+	"\x11tombstone_seconds\x18\x05 \x01(\x04H\x04R\x10tombstoneSeconds\x88\x01\x01B\x11\n" +
 	"\x0f_retain_secondsB\x0f\n" +
 	"\r_retain_bytesB\x12\n" +
 	"\x10_keep_unfinishedB\a\n" +
@@ -1900,7 +2099,7 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 }
 
 var file_log_v1_topics_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_log_v1_topics_proto_goTypes = []any{
 	(KeyMode)(0),                 // 0: log.v1.KeyMode
 	(*TopicProduceRequest)(nil),  // 1: log.v1.TopicProduceRequest
@@ -1911,104 +2110,109 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*TopicOffsetsRequest)(nil),  // 6: log.v1.TopicOffsetsRequest
 	(*TopicOffsetsResponse)(nil), // 7: log.v1.TopicOffsetsResponse
 	(*Topic)(nil),                // 8: log.v1.Topic
-	(*ListTopicsRequest)(nil),    // 9: log.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),   // 10: log.v1.ListTopicsResponse
-	(*CreateTopicRequest)(nil),   // 11: log.v1.CreateTopicRequest
-	(*SetTopicRequest)(nil),      // 12: log.v1.SetTopicRequest
-	(*TrimTopicRequest)(nil),     // 13: log.v1.TrimTopicRequest
-	(*DeleteTopicRequest)(nil),   // 14: log.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),  // 15: log.v1.DeleteTopicResponse
-	(*EraseRequest)(nil),         // 16: log.v1.EraseRequest
-	(*OffsetRange)(nil),          // 17: log.v1.OffsetRange
-	(*EraseResponse)(nil),        // 18: log.v1.EraseResponse
-	(*GetErasureRequest)(nil),    // 19: log.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),   // 20: log.v1.GetErasureResponse
-	(*DeadLetters)(nil),          // 21: log.v1.DeadLetters
-	(*PendingMember)(nil),        // 22: log.v1.PendingMember
-	(*Record)(nil),               // 23: log.v1.Record
-	(*CommitRequest)(nil),        // 24: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 25: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 26: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 27: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 28: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 29: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 30: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 31: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 32: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 33: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 34: log.v1.CommitResponse
-	(*Cursor)(nil),               // 35: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 36: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 37: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 38: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 39: log.v1.AckResponse
-	(*Queue)(nil),                // 40: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 41: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 42: log.v1.DeleteQueueResponse
+	(*TopicPreview)(nil),         // 9: log.v1.TopicPreview
+	(*ListTopicsRequest)(nil),    // 10: log.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),   // 11: log.v1.ListTopicsResponse
+	(*CreateTopicRequest)(nil),   // 12: log.v1.CreateTopicRequest
+	(*SetTopicRequest)(nil),      // 13: log.v1.SetTopicRequest
+	(*TopicChange)(nil),          // 14: log.v1.TopicChange
+	(*TrimTopicRequest)(nil),     // 15: log.v1.TrimTopicRequest
+	(*DeleteTopicRequest)(nil),   // 16: log.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),  // 17: log.v1.DeleteTopicResponse
+	(*EraseRequest)(nil),         // 18: log.v1.EraseRequest
+	(*OffsetRange)(nil),          // 19: log.v1.OffsetRange
+	(*EraseResponse)(nil),        // 20: log.v1.EraseResponse
+	(*GetErasureRequest)(nil),    // 21: log.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),   // 22: log.v1.GetErasureResponse
+	(*DeadLetters)(nil),          // 23: log.v1.DeadLetters
+	(*PendingMember)(nil),        // 24: log.v1.PendingMember
+	(*Record)(nil),               // 25: log.v1.Record
+	(*CommitRequest)(nil),        // 26: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 27: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 28: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 29: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 30: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 31: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 32: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 33: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 34: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 35: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 36: log.v1.CommitResponse
+	(*Cursor)(nil),               // 37: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 38: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 39: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 40: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 41: log.v1.AckResponse
+	(*Queue)(nil),                // 42: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 43: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 44: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	23, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	25, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	3,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	23, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	25, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
 	0,  // 3: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	8,  // 4: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 5: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	0,  // 6: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	8,  // 7: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	17, // 8: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	22, // 9: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	21, // 10: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	1,  // 11: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	2,  // 12: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	1,  // 13: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	5,  // 14: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	5,  // 15: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	6,  // 16: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	9,  // 17: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	11, // 18: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	12, // 19: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	13, // 20: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	14, // 21: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	16, // 22: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	19, // 23: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	24, // 24: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	25, // 25: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	26, // 26: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	27, // 27: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	28, // 28: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	29, // 29: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	29, // 30: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	30, // 31: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	26, // 32: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	31, // 33: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	32, // 34: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	4,  // 35: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	32, // 36: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	33, // 37: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	33, // 38: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	7,  // 39: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	10, // 40: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	8,  // 41: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	8,  // 42: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	8,  // 43: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	15, // 44: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	18, // 45: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	20, // 46: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	34, // 47: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	35, // 48: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	36, // 49: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	37, // 50: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	38, // 51: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	39, // 52: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	39, // 53: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	40, // 54: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	41, // 55: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	42, // 56: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	34, // [34:57] is the sub-list for method output_type
-	11, // [11:34] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	9,  // 4: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	8,  // 5: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 6: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	0,  // 7: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	14, // 8: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	0,  // 9: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	8,  // 10: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	19, // 11: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	24, // 12: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	23, // 13: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	1,  // 14: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	2,  // 15: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	1,  // 16: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	5,  // 17: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	5,  // 18: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	6,  // 19: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	10, // 20: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	12, // 21: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	13, // 22: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	15, // 23: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	16, // 24: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	18, // 25: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	21, // 26: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	26, // 27: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	27, // 28: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	28, // 29: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	29, // 30: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	30, // 31: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	31, // 32: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	31, // 33: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	32, // 34: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	28, // 35: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	33, // 36: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	34, // 37: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	4,  // 38: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	34, // 39: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	35, // 40: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	35, // 41: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	7,  // 42: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	11, // 43: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	8,  // 44: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	8,  // 45: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	8,  // 46: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	17, // 47: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	20, // 48: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	22, // 49: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	36, // 50: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	37, // 51: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	38, // 52: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	39, // 53: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	40, // 54: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	41, // 55: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	41, // 56: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	42, // 57: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	43, // 58: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	44, // 59: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	37, // [37:60] is the sub-list for method output_type
+	14, // [14:37] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
@@ -2023,14 +2227,15 @@ func file_log_v1_topics_proto_init() {
 	file_log_v1_topics_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[5].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[6].OneofWrappers = []any{}
-	file_log_v1_topics_proto_msgTypes[11].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[12].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

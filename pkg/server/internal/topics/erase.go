@@ -33,6 +33,12 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 		return s.deleteKey(ctx, req)
 	}
 	name, by := req.GetTopic(), call.CallerOf(ctx)
+	if name == "" && req.GetTopicId() != 0 && len(req.GetRanges()) == 0 { // an id alone compacts its topic
+		name, err = s.nameOf(ctx, by, req.GetTopicId())
+		if err != nil {
+			return nil, err
+		}
+	}
 	if name != "" || len(req.GetRanges()) > 0 {
 		if by, err = by.Permit(name); err != nil {
 			return nil, err

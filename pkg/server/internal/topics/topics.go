@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -47,6 +48,9 @@ type Service struct {
 	Progress *progress.Tracker
 	// DeclaredTopic looks up a topic's block in this node's configuration.
 	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)
+	// Retention returns this node's settings for the cluster's retention.
+	Retention func() *nodev1.Retention
+	Clock     func() time.Time
 }
 
 // floorWait is how long a description waits for the bucket. After that, lowest offsets are estimates.
@@ -121,28 +125,25 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 	return s.describeChanged(ctx, name)
 }
 
-// SetTopic changes a topic's configuration.
+// SetTopic changes a topic's configuration with one entry, or previews a change.
 func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 	name := req.GetTopic()
 	by, err := call.CallerOf(ctx).Permit(name)
 	if err != nil {
 		return nil, err
 	}
-	config, err := apiconf.FromRequest(req)
-	fields := apiconf.TopicFields(req)
-	declared, _ := s.DeclaredTopic(name)
-	switch undone := fields & declared.NonZero() & declared.Diff(config); {
+	if req.GetPreview() != nil {
+		return s.preview(ctx, req)
+	}
+	config, fields, err := s.parseChange(req)
+	switch {
 	case err != nil:
 	case fields == 0:
 		err = s.Progress.ConfirmLeader(ctx)
-	case undone != 0:
-		err = declaredTopicError(name, "change "+undone.String()+" in it")
 	default:
 		by.Audit(config.LogPairs(fields, "topic", name)...)
 		if config.Keys == record.KeysNewest {
-			err = s.refuseBeforeSwitch(ctx, name, machine.CompactsJobs, func() bool {
-				return len(s.Catalog.QueuesOf(name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(name, record.DeadSuffix))) > 0
-			})
+			err = s.refuseBeforeSwitch(ctx, name, machine.CompactsJobs, func() bool { return s.servesQueues(name) })
 		}
 		if err == nil {
 			err = s.Replica.UpdateTopic(ctx, name, config, fields)
@@ -152,6 +153,25 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 		return nil, err
 	}
 	return s.describeChanged(ctx, name)
+}
+
+// parseChange returns the settings of a request, and refuses those that a topic block would undo.
+func (s *Service) parseChange(req *logv1.SetTopicRequest) (record.TopicConfig, record.TopicFields, error) {
+	config, err := apiconf.FromRequest(req)
+	if err != nil {
+		return config, 0, err
+	}
+	fields := apiconf.TopicFields(req)
+	declared, _ := s.DeclaredTopic(req.GetTopic())
+	if undone := fields & declared.NonZero() & declared.Diff(config); undone != 0 {
+		return config, 0, declaredTopicError(req.GetTopic(), "change "+undone.String()+" in it")
+	}
+	return config, fields, nil
+}
+
+// servesQueues reports whether a topic holds the jobs or the dead letters of a queue.
+func (s *Service) servesQueues(name string) bool {
+	return len(s.Catalog.QueuesOf(name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(name, record.DeadSuffix))) > 0
 }
 
 // refuseBeforeSwitch anticipates a verdict on a change that would first switch to format 3, since that cannot be undone.

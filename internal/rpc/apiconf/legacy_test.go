@@ -1,0 +1,98 @@
+package apiconf_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// requestFor returns the request that sets the selected fields, which must not be zero in c.
+func requestFor(c record.TopicConfig, fields record.TopicFields) *logv1.SetTopicRequest {
+	t := apiconf.Topic(record.TopicConfig{}.With(c, fields), &logv1.Topic{})
+	return &logv1.SetTopicRequest{
+		Topic: "a", RetainSeconds: unlessZero(t.RetainSeconds), RetainBytes: unlessZero(t.RetainBytes), KeepUnfinished: unlessZero(t.KeepUnfinished),
+		Keys: unlessZero(t.Keys), TombstoneSeconds: unlessZero(t.TombstoneSeconds),
+	}
+}
+
+func unlessZero[T comparable](v T) *T {
+	if v == *new(T) {
+		return nil
+	}
+	return &v
+}
+
+// fakeLeader is a leader of any version.
+type fakeLeader struct {
+	known, fixed record.TopicFields // a topic block has the fixed ones
+	hasPreviews  bool
+	config       record.TopicConfig
+	entries      int
+}
+
+func (l *fakeLeader) set(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+	isPreview := l.hasPreviews && req.Preview != nil
+	if isPreview {
+		req = apiconf.Previewed(req)
+	}
+	fields := apiconf.TopicFields(req) & l.known
+	if _, err := apiconf.FromRequest(req); err != nil && fields != 0 {
+		return nil, err
+	}
+	switch {
+	case fields&l.fixed != 0:
+		return nil, apierr.Precondition{Why: "a block would undo this"}
+	case isPreview:
+		return &logv1.Topic{Preview: &logv1.TopicPreview{}}, nil
+	case fields != 0:
+		l.config = l.config.With(apiconf.FromTopic(req), fields)
+		l.entries++
+	}
+	return apiconf.Topic(l.config, &logv1.Topic{}), nil
+}
+
+func TestAChangeIsOneEntryOrNoneWithEveryLeader(t *testing.T) {
+	c := filled[record.TopicConfig]()
+	for _, version := range []fakeLeader{{known: record.SetsRetainAge}, {known: record.AllTopicFields}, {known: record.AllTopicFields, hasPreviews: true}} {
+		for fields := record.TopicFields(1); fields <= record.AllTopicFields; fields++ {
+			for fixed := range record.AllTopicFields + 1 {
+				l := version
+				l.fixed = fixed
+				_, err := apiconf.SetTopic(requestFor(c, fields), l.set)
+				if fields&(fixed|^l.known) != 0 {
+					require.Error(t, err)
+					require.Zero(t, l.entries, "%s with %+v", fields, l)
+					continue
+				}
+				require.NoError(t, err)
+				require.Equal(t, 1, l.entries)
+				require.Equal(t, fields, l.config.NonZero())
+			}
+		}
+	}
+}
+
+func TestAReleasedProxyGetsNoChangeOfWhichItWouldApplyAPart(t *testing.T) {
+	l := fakeLeader{known: record.AllTopicFields, fixed: record.SetsRetainAge, hasPreviews: true}
+	req := &logv1.SetTopicRequest{Topic: "a", RetainSeconds: new(uint64(0)), Keys: new(logv1.KeyMode_KEY_MODE_NEWEST)}
+	_, err := apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+		if _, err := l.set(&logv1.SetTopicRequest{Keys: req.Keys}); err != nil {
+			return nil, err
+		}
+		return l.set(req)
+	})
+	require.ErrorContains(t, err, "would undo")
+	require.Zero(t, l.entries)
+}
+
+func TestAnOldLeaderKeepsThePeriodOfATopicThatGetsNoKeys(t *testing.T) {
+	l := fakeLeader{known: record.SetsRetainAge}
+	_, err := apiconf.SetTopic(&logv1.SetTopicRequest{Topic: "a", RetainSeconds: new(uint64(0)), Keys: new(logv1.KeyMode_KEY_MODE_HISTORY)}, l.set)
+	require.ErrorContains(t, err, "has no keys; upgrade all nodes")
+	require.Zero(t, l.entries)
+}

@@ -1,0 +1,32 @@
+package httpdoor
+
+import (
+	"context"
+	"net/http"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+type topicPreviewJSON struct {
+	Retain        uint64 `json:"retain_seconds"`
+	Records       uint64 `json:"records"`
+	ScheduledJobs uint64 `json:"scheduled_jobs"`
+	AtMost        bool   `json:"at_most"`
+	ClusterSize   uint64 `json:"cluster_bytes"`
+}
+
+func (x *exchange) previewTopic(ctx context.Context) error {
+	var resp logv1.Topic
+	if err := x.call(ctx, logv1.Topics_SetTopic_FullMethodName, apiconf.PreviewRequest(x.topicSettings()), &resp); err != nil {
+		return err
+	}
+	p := resp.GetPreview()
+	if p == nil {
+		return status.Error(codes.Unimplemented, "the leader runs a version of logd that cannot preview a change; upgrade all nodes first")
+	}
+	return x.answer(http.StatusOK, topicPreviewJSON{p.GetRetainSeconds(), p.GetRecords(), p.GetScheduledJobs(), p.GetAtMost(), p.GetClusterBytes()})
+}

@@ -1,0 +1,72 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// GetJobOffsets handles Jobs.GetOffsets.
+func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
+	if _, err := call.CallerOf(ctx).Permit(req.GetTopic()); err != nil {
+		return nil, err
+	}
+	t, described, err := s.findAtLeader(ctx, req.GetTopic())
+	if err != nil {
+		return nil, err
+	}
+	resp := &logv1.TopicOffsetsResponse{TopicId: t.ID, Lowest: described.GetLowest(), Next: described.GetNext()}
+	if t.HasPins() {
+		resp.Lowest = uint64(t.Pins.From)
+	}
+	if req.Time == nil {
+		return resp, nil
+	}
+	at, err := pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return s.Catalog.OffsetAt(t.WithPins().NoWait(), req.GetTime()) })
+	if err != nil {
+		return nil, err
+	}
+	resp.AtTime = new(uint64(max(at, t.Pins.From))) // the files may still hold pins that a trim has dropped
+	return resp, nil
+}
+
+// findAtLeader returns a topic with its description, if this node leads.
+func (s *Service) findAtLeader(ctx context.Context, name string) (catalog.Topic, *logv1.Topic, error) {
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return catalog.Topic{}, nil, err
+	}
+	t, err := s.Catalog.Find(name)
+	if errors.Is(err, catalog.ErrNotFound) {
+		return t, nil, apierr.TopicNotFound{Topic: name}
+	} else if err != nil {
+		return t, nil, err
+	}
+	s.Catalog.LearnFloors(ctx, floorWait, t)
+	described, err := s.describeRepaired(ctx, t)
+	return t, described, err
+}
+
+// nameOf resolves a topic id, since permissions go by name. A caller that may not see the topic learns neither its name nor
+// whether it exists.
+func (s *Service) nameOf(ctx context.Context, by call.Caller, id uint64) (string, error) {
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return "", err
+	}
+	switch t, err := s.Catalog.FindID(id); {
+	case errors.Is(err, catalog.ErrNotFound):
+	case err != nil:
+		return "", err
+	case by.CanSee(t.Name):
+		return t.Name, nil
+	default:
+		_, _ = by.Permit(t.Name) // only the audit log gets this refusal
+	}
+	return "", apierr.TopicNotFound{Why: fmt.Sprintf("no topic on which you have a permission has the id %d", id)}
+}

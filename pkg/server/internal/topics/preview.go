@@ -1,0 +1,151 @@
+package topics
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// countTimeout is how long a preview looks up append times. What is left then counts as lost.
+const countTimeout = 2 * time.Second
+
+// preview handles a SetTopicRequest that has one.
+func (s *Service) preview(ctx context.Context, req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+	if fields := apiconf.TopicFields(req); fields != 0 {
+		return nil, apierr.Invalid{Field: "preview", Why: "it excludes other settings; move " + fields.String() + " into it"}
+	}
+	change, fields, err := s.parseChange(apiconf.Previewed(req))
+	if err != nil {
+		return nil, err
+	}
+	t, described, err := s.findAtLeader(ctx, req.GetTopic())
+	if err != nil {
+		return nil, err
+	}
+	next := t.Config.With(change, fields)
+	if err := replica.CheckUpdate(t.Config, next); err != nil {
+		return nil, err
+	}
+	if change.Keys == record.KeysNewest && s.servesQueues(t.Name) {
+		return nil, &replica.TopicError{Topic: t.Name, Verdict: machine.CompactsJobs}
+	}
+	described.Preview = s.countLosses(ctx, t, record.Offset(described.GetLowest()), next)
+	return described, nil
+}
+
+// ageOf returns the retention period of a topic with that configuration, or 0 if it has none.
+func (s *Service) ageOf(name string, c record.TopicConfig) time.Duration {
+	if c.HasOwnRetention() {
+		return c.RetainAge
+	}
+	age := time.Duration(s.Retention().GetAgeNanos())
+	if source, isDead := strings.CutSuffix(name, record.DeadSuffix); isDead && age > 0 {
+		for _, q := range s.Catalog.QueuesOf(source) {
+			if q.Jobs != nil { // before format 3, dead letters expire like other records
+				age = max(age, q.Effective().DeadAge)
+			}
+		}
+	}
+	return age
+}
+
+// countLosses never fails, since a shorter period may be the remedy for records that cannot be read.
+func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest record.Offset, next record.TopicConfig) *logv1.TopicPreview {
+	p := new(logv1.TopicPreview)
+	if t.Config.HasOwnRetention() && !next.HasOwnRetention() {
+		p.ClusterBytes = uint64(s.Retention().GetBytes())
+	}
+	was, age := s.ageOf(t.Name, t.Config), s.ageOf(t.Name, next)
+	keepsLess := was == 0 || age < was || t.Config.KeepUnfinished && !next.KeepUnfinished
+	if age == 0 || !keepsLess {
+		return p
+	}
+	var queues jobs.Tables
+	for _, q := range s.Catalog.QueuesOf(t.Name) {
+		if q.Jobs != nil {
+			queues = append(queues, q.Jobs.Clone())
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	e := expiry{catalog: s.Catalog, topic: t.NoWait(), lowest: lowest, age: age, now: s.Clock()}
+	end := e.firstKept(ctx)
+	if next.KeepUnfinished {
+		end = min(end, t.FloorLimit(queues, lowest))
+	} else {
+		for _, q := range queues {
+			p.ScheduledJobs += e.countDoomed(ctx, q, jobs.Scheduled)
+			p.ScheduledJobs += e.countDoomed(ctx, q, jobs.Delayed)
+		}
+	}
+	p.RetainSeconds = uint64((age + time.Second - 1) / time.Second)
+	p.Records = uint64(max(end, lowest) - lowest)
+	hasHolesOrPins := t.HasKeys() || next.KeepUnfinished && queues.Has(lowest, end)
+	p.AtMost = e.hasGuessed || p.Records > 0 && hasHolesOrPins
+	return p
+}
+
+// expiry works out what a retention period deletes of a topic's readable records.
+type expiry struct {
+	catalog    *catalog.Catalog
+	topic      catalog.Topic
+	lowest     record.Offset
+	age        time.Duration
+	now        time.Time
+	hasGuessed bool // an append time was unknown, so its record counts as lost
+}
+
+// firstKept returns the offset of the first record that has not expired.
+func (e *expiry) firstKept(ctx context.Context) record.Offset {
+	cutoff := e.now.Add(-e.age).UnixNano()
+	offset, err := pack.Await(ctx, countTimeout, func() (record.Offset, error) { return e.catalog.OffsetAt(e.topic, cutoff) })
+	if err != nil {
+		e.hasGuessed = true
+		return e.topic.Next
+	}
+	return offset
+}
+
+// countDoomed counts the waiting jobs of one state whose records expire before they are due. The queue must be frozen.
+func (e *expiry) countDoomed(ctx context.Context, queue *jobs.Table, state jobs.State) (n uint64) {
+	// Append times rise with the offsets, so each remaining record expires between these two. That spares most lookups.
+	earliest, latest := e.now, e.now.Add(e.age)
+	for j := range queue.Rows(state, e.lowest) {
+		due := j.Time.Time()
+		if due.After(earliest) && due.Before(latest) {
+			if expires := e.expiresAt(ctx, j.Offset); expires.After(earliest) {
+				earliest = expires
+			}
+		}
+		if due.After(earliest) {
+			n++
+		}
+	}
+	return n
+}
+
+// expiresAt returns when a record expires, or the present if that is unknown.
+func (e *expiry) expiresAt(ctx context.Context, offset record.Offset) time.Time {
+	appended, err := pack.Await(ctx, countTimeout, func() (int64, error) {
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		_, appended, err := e.catalog.Locate(e.topic, offset)
+		return appended, err
+	})
+	if err != nil {
+		e.hasGuessed = true
+		return e.now
+	}
+	return time.Unix(0, appended).Add(e.age)
+}
