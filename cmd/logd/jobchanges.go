@@ -7,7 +7,8 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/consume"
+	"github.com/logd-io/logd/internal/rpc/jobrange"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -170,7 +171,11 @@ queue purge -topic orders -before 2h -yes mail`,
 			yes := yesFlag(fs)
 			before := fs.String("before", "latest", startUsage+". The jobs from there on stay. Default: latest")
 			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
-				q, end, err := c.locate(ctx, "-before", *before)
+				at, err := parseStart("-before", *before)
+				if err != nil {
+					return err
+				}
+				q, end, err := c.locate(ctx, at)
 				if err != nil {
 					return err
 				}
@@ -203,42 +208,56 @@ queue rewind -topic orders -to earliest -yes mail`,
 			yes := yesFlag(fs)
 			to := fs.String("to", "", startUsage)
 			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
-				q, offset, err := c.locate(ctx, "-to", *to)
+				at, err := parseStart("-to", *to)
 				if err != nil {
 					return err
 				}
-				isEarliest := *to == "earliest"
-				if isEarliest && q.GetLag() > 0 { // with keep_unfinished, jobs lie below the topic's lowest offset
-					offset = min(offset, q.GetFirstOpen())
-				}
-				if err := c.ask(*yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), offset); err != nil {
-					return err
-				}
-				return c.showQueue(ctx, "Rewound queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-					if isEarliest {
-						return consume.RewindRetained(ctx, t.Queue(c.Name), offset)
-					}
-					return t.Queue(c.Name).Rewind(ctx, offset)
-				})
+				return c.rewindQueue(ctx, at, *yes)
 			})
 		},
 	}
 }
 
-// locate returns the queue, and the offset that a flag names. A command fixes that offset before it asks, so that it does
+func (c *consumerCall) rewindQueue(ctx context.Context, to syntax.Start, yes bool) error {
+	q, offset, err := c.locate(ctx, to)
+	if err != nil {
+		return err
+	}
+	if err := c.ask(yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), offset); err != nil {
+		return err
+	}
+	err = c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		q, err = jobrange.Rewind(ctx, jobrange.Over(leader.Conn()), c.Topic, c.Name, offset, to.Exact)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer warnOfLoss(c.env, q)
+	return writeQueue(c.env.Stdout, *c.format, "Rewound queue "+c.title(), q)
+}
+
+// locate returns the queue, and the offset of a point. A command fixes that offset before it asks, so that it does
 // what the user has confirmed.
-func (c *consumerCall) locate(ctx context.Context, flag, text string) (q *logv1.Queue, offset uint64, _ error) {
-	at, err := parseStart(flag, text)
+func (c *consumerCall) locate(ctx context.Context, at syntax.Start) (q *logv1.Queue, offset uint64, _ error) {
+	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
+		q, err = t.Queue(c.Name).Describe(ctx)
+		return err
+	})
 	if err != nil {
 		return nil, 0, err
 	}
-	err = c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
-		if q, err = t.Queue(c.Name).Describe(ctx); err == nil {
-			offset, err = consume.ResolveAtLeader(ctx, t, at)
-		}
+	point, err := locateJobs(ctx, c.connect, c.Topic, at)
+	return q, point.Offset, err
+}
+
+// locateJobs asks the leader for a point in a topic, as its queues see it.
+func locateJobs(ctx context.Context, connect *cli.Connect, topic string, at syntax.Start) (point jobrange.Point, err error) {
+	err = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		point, err = jobrange.Locate(ctx, jobrange.Over(leader.Conn()), topic, at)
 		return err
 	})
-	return q, offset, err
+	return point, err
 }
 
 // ask makes a user on a terminal confirm a warning, unless the command has -yes.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
@@ -98,7 +97,8 @@ func topicSetCommand() cli.Command {
 		Args:     "<topic>",
 		Long: `Changes the settings that you name, and leaves the others. A shorter period or a smaller size
 deletes records permanently. On a terminal, the command asks before it sets a size that the
-topic exceeds, -keep-unfinished=false, or -keys newest.
+topic exceeds, -keep-unfinished=false, or -keys newest. It also asks if the new period, or the
+cluster's, deletes records now or scheduled jobs before they are due, and counts both.
 
 -keys works at any time: the leader indexes the existing records. With newest, compaction then
 permanently deletes all but the newest record of each key.
@@ -214,32 +214,12 @@ func (c topicCall) set(ctx context.Context, args []string, s client.TopicSetting
 	if s == (client.TopicSettings{}) {
 		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys or -tombstone-age")
 	}
-	if ask && (s.RetainSize != nil || s.KeepUnfinished != nil || s.Keys != nil) {
-		t, err := c.call(ctx, args, (*client.Topic).Describe)
-		if warning := lossWarning(t, s); warning != "" {
-			err = confirm(c.env, *c.format, warning, t.GetName())
-		}
-		if err != nil {
+	if ask {
+		if err := c.confirmLosses(ctx, args, s); err != nil {
 			return err
 		}
 	}
 	return c.show("Changed topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) { return t.Set(ctx, s) })(ctx, args)
-}
-
-// lossWarning describes what the size, keep_unfinished and keys in s delete at once. It is empty if they delete nothing.
-func lossWarning(t *logv1.Topic, s client.TopicSettings) (text string) {
-	if size := s.RetainSize; size != nil && *size > 0 && t.GetBytes() > *size {
-		text = fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first. ",
-			t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size))
-	}
-	if t.GetKeepUnfinished() && s.KeepUnfinished != nil && !*s.KeepUnfinished {
-		text += fmt.Sprintf("This permanently deletes the unfinished jobs of topic %s that are beyond its age or size. ", t.GetName())
-	}
-	if newest := logv1.KeyMode_KEY_MODE_NEWEST; s.Keys != nil && *s.Keys == newest && t.GetKeys() != newest && t.GetNext() > t.GetLowest() {
-		text += fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes all but the newest record of each key; -keys history keeps them all.",
-			t.GetName(), t.GetLowest(), t.GetNext())
-	}
-	return strings.TrimSpace(text)
 }
 
 func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/consume"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -43,24 +42,17 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 	if err != nil {
 		return err
 	}
-	var offset uint64
-	t, err := c.call(ctx, args, func(named *client.Topic, ctx context.Context) (*logv1.Topic, error) {
-		first, err := named.Describe(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if offset, err = consume.ResolveAtLeader(ctx, named, at); err != nil {
-			return nil, err
-		}
-		now, err := named.Describe(ctx) // the lowest offset may have risen
-		first.Lowest = now.GetLowest()
-		return first, err
-	})
+	t, err := c.call(ctx, args, (*client.Topic).Describe)
 	if err != nil {
 		return err
 	}
+	point, err := locateJobs(ctx, c.connect, t.GetName(), at)
+	if err != nil {
+		return err
+	}
+	offset := point.Offset
 	if isLatest := at.FromEnd && at.Last == 0; !at.Exact && !isLatest && offset <= t.GetLowest() {
-		offset = 0 // the search stops at the lowest offset, so the pinned jobs below it may be newer than the point
+		offset = 0 // a routine trim that finds no readable record spares the pinned jobs, whatever their age
 	}
 	if ask && (offset > t.GetLowest() || offset > 0 && t.GetKeepUnfinished()) {
 		warning := fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes its records below %d, also unfinished jobs.",
