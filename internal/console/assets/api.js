@@ -92,6 +92,16 @@ export async function locate(name, point) {
   const topic = await get(`topics/${name}`);
   const offset = offsetIn(point) ?? new Map([['earliest', topic.lowest_offset], ['latest', topic.next_offset]]).get(point) ??
     (await list(`topics/${name}/records`, {from: point, until: topic.next_offset, n: 1, preview: 1})).records[0]?.offset ?? topic.next_offset;
+  return checkInside(topic, offset);
+}
+
+// locateJobs is locate as queues see the topic. Their pinned jobs lie below the records that others can read.
+export async function locateJobs(name, point) {
+  const found = await get(`topics/${name}/locate`, {at: offsetIn(point) ?? point});
+  return checkInside(found, found.offset);
+}
+
+function checkInside(topic, offset) {
   if (offset < topic.lowest_offset || offset > topic.next_offset) {
     throw new Error(`Offset ${offset} is outside the topic. Choose one from ${topic.lowest_offset} to ${topic.next_offset}.`);
   }

@@ -62,9 +62,9 @@ export const consumersView = (view) => [
 ];
 
 // askToRewind asks for a point, then shows what explain says about it, and sends exactly the offset that it has shown.
-export function askToRewind({topic, name, path}, explain) {
+export function askToRewind({topic, name, path}, explain, find = locate) {
   const confirm = async ({point}) => {
-    const [to, consumer] = await Promise.all([locate(topic, point), get(path)]);
+    const [to, consumer] = await Promise.all([find(topic, point), get(path)]);
     ask({
       title: `Move ${name} to offset ${to.offset}?`, text: explain(to, consumer), action: 'Rewind',
       async send() {

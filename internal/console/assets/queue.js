@@ -1,6 +1,6 @@
 // One queue, and the changes to all of it.
 
-import {call, get} from './api.js';
+import {call, get, locateJobs} from './api.js';
 import {askToDelete, askToRewind, lagTiles} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
@@ -23,7 +23,7 @@ export function queueView(view) {
         button(paused ? 'Resume' : 'Pause', setPaused, {class: paused && 'primary'}),
         button('Settings…', () => askForSettings(view, queue)),
         button('Redrive all dead…', () => askToRedrive(view, jobs.dead), {disabled: !jobs?.dead}),
-        button('Rewind…', () => askToRewind(view, explainRewind)),
+        button('Rewind…', () => askToRewind(view, explainRewind, locateQueue)),
         danger('Purge…', act(() => askToPurge(view))),
         danger('Delete…', () => askToDelete(view, 'queue',
           `It forgets its settings, ${count(queue.lag, 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
@@ -41,8 +41,14 @@ export function queueView(view) {
   return [heading(name, [link('Queues', 'queues'), link(topic, `topics/${topic}`)]), h('div.stack.regions', live(signal, load), jobList(view))];
 }
 
-const explainRewind = ({offset, next_offset: next}, queue) => [
-  `Workers will run the ${count(next - offset, 'job')} from there on, including the finished ones.`,
+async function locateQueue(topic, point) {
+  const [to, {lowest_offset: readable}] = await Promise.all([locateJobs(topic, point), get(`topics/${topic}`)]);
+  return {...to, readable};
+}
+
+const explainRewind = ({offset, readable, next_offset: next}, queue) => [
+  offset < readable && `The queue keeps its pinned jobs at offsets ${offset} to ${readable - 1}.`,
+  `Workers will run the ${count(Math.max(next - Math.max(offset, readable), 0), 'job')} ${offset < readable ? 'after those' : 'from there on'}, including the finished ones.`,
   offset > queue.first_open_offset && `Unfinished jobs at offsets ${queue.first_open_offset} to ${offset - 1} will never run.`,
   `The queue forgets all attempts, ${count(queue.in_flight, 'lease')} and ${count(queue.jobs?.dead ?? 0, 'dead job')}.`,
 ];

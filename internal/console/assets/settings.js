@@ -1,6 +1,6 @@
 // Creates, configures, trims and deletes a topic.
 
-import {call, describeTopic, get, locate} from './api.js';
+import {call, describeTopic, get, locateJobs} from './api.js';
 import {h} from './dom.js';
 import {count, exactDuration, exactSize, size} from './format.js';
 import {act, announce, ask, field, form, pointField, submit} from './forms.js';
@@ -40,6 +40,14 @@ export function settingsView(view) {
   ), {once: true})];
 }
 
+function lossesByAge({retain_seconds: seconds, records, scheduled_jobs: jobs, at_most: isBound}) {
+  const counted = (n, noun) => (isBound ? 'up to ' : '') + count(n, noun);
+  return [
+    seconds > 0 && `Records older than ${exactDuration(1000 * seconds)} will be deleted: now ${counted(records, 'record')}.`,
+    jobs > 0 && `Retention will delete ${counted(jobs, 'scheduled or delayed job')} before the due time. “Keep unfinished jobs” prevents that.`,
+  ];
+}
+
 async function save({topic, path}, values, changes) {
   if (Object.keys(changes).length === 0) throw new Error('Nothing has changed.');
   if (/^[1-9]\d*$/.test(changes.retain_age)) throw new Error(`Give the period a unit, like ${changes.retain_age}d.`);
@@ -49,13 +57,14 @@ async function save({topic, path}, values, changes) {
     return `Saved the settings of ${topic}.`;
   };
   const t = await describeTopic(topic), isSet = (text) => /[1-9]/.test(text ?? '');
-  // The count is a courtesy: managing a topic does not include the permission to read it.
-  const aged = isSet(changes.retain_age) && await locate(topic, changes.retain_age).catch(() => null);
+  const preview = await get(`topics/${topic}/preview`, changes).catch((error) => {
+    if (error.status !== 501) throw error; // an older leader cannot count
+  });
   const losses = [
-    isSet(changes.retain_age) && `Records older than ${changes.retain_age} will be deleted${aged ? `: now ${count(aged.offset - aged.lowest_offset, 'record')}` : ''}.`,
+    ...preview ? lossesByAge(preview) : [isSet(changes.retain_age) && `Records older than ${changes.retain_age} will be deleted, even if their jobs are not due yet.`],
     isSet(changes.retain_size) && `The oldest records beyond ${changes.retain_size} will be deleted. The topic has ${size(t.bytes)}.`,
     !isSet(values.retain_age) && !isSet(values.retain_size) && !values.keys && 'The cluster’s retention will apply, and may delete records.',
-    changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(t.pinned_jobs ?? 0, 'job')}.`,
+    changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(t.pinned_jobs ?? 0, 'pinned job')}.`,
     changes.keys === 'newest' && 'All but the newest record of each key will be deleted.',
   ];
   const text = [
@@ -69,8 +78,10 @@ async function save({topic, path}, values, changes) {
 
 async function askToTrim(topic, point) {
   const path = `topics/${topic}`;
-  const [{id, lowest_offset: lowest, offset}, cursors, queues] = await Promise.all([locate(topic, point), get(`${path}/cursors`), get(`${path}/queues`)]);
-  if (offset === lowest) throw new Error('The topic has no records before that point.');
+  const [{id, offset}, {lowest_offset: lowest, pinned_jobs: pinned}, cursors, queues] = await Promise.all([
+    locateJobs(topic, point), describeTopic(topic), get(`${path}/cursors`), get(`${path}/queues`),
+  ]);
+  if (offset <= lowest) throw new Error('The topic has no records before that point.');
   const behind = [
     ...cursors.cursors.filter((c) => c.next_offset < offset).map((c) => `cursor ${c.name}`),
     ...queues.queues.filter((q) => q.first_open_offset < offset).map((q) => `queue ${q.name}`),
@@ -79,6 +90,7 @@ async function askToTrim(topic, point) {
     title: `Trim ${topic}?`, action: `Delete ${count(offset - lowest, 'record')}`,
     text: [
       `This permanently deletes the records at offsets ${lowest} to ${offset - 1}.`,
+      pinned > 0 && `It also deletes ${count(pinned, 'pinned job')} below those offsets.`,
       behind.length > 0 && `Not finished with them: ${behind.slice(0, 10).join(', ')}${behind.length > 10 ? ` and ${behind.length - 10} more` : ''}.`,
       queues.queues.some((q) => q.jobs?.dead) && 'Dead jobs among them leave their queues. Only their dead letters stay.',
       (cursors.more || queues.more) && 'Only the first 1,000 cursors and queues were checked.',

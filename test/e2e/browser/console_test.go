@@ -72,6 +72,8 @@ func TestSystemConsole(t *testing.T) {
 		"manage a queue":    manageAQueue,
 		"rewind a cursor":   rewindACursor,
 		"manage a topic":    manageATopic,
+		"shorten a period":  shortenAPeriod,
+		"keep pinned jobs":  keepPinnedJobs,
 		"markup stays text": markupStaysText,
 		"on a phone":        onAPhone,
 	} {
