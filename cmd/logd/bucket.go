@@ -45,8 +45,8 @@ func bucketCheckCommand() cli.Command {
 		Name:     "bucket check",
 		Synopsis: "Check a bucket, and show what it holds",
 		Long: `Tries everything that a cluster needs of its bucket, conditional writes included. It then shows
-which cluster uses the prefix, and the time of its restore point. It writes and deletes one small
-object, which is safe while a cluster runs.
+which cluster uses the prefix, the time of its restore point, and a lifecycle rule that deletes
+objects. It writes and deletes up to two small objects, which is safe while a cluster runs.
 
 The settings come from flags, then LOGD_BUCKET_* variables, then the bucket block in -config.
 The exit code is 1 if a step fails, or if two clusters have written to the prefix.`,
@@ -85,14 +85,15 @@ bucket check -bucket-url s3://logs/prod -bucket-endpoint http://127.0.0.1:9000`,
 
 // bucketCheck is the result of logd bucket check.
 type bucketCheck struct {
-	URL          string    `json:"url"`
-	IsOK         bool      `json:"ok"`
-	Passed       []string  `json:"passed"`
-	IsEmpty      bool      `json:"empty"`
-	ClusterID    string    `json:"cluster_id,omitempty"`
-	RestorePoint time.Time `json:"restore_point,omitzero"`
-	HasConflict  bool      `json:"conflict"`
-	Error        string    `json:"error,omitempty"`
+	URL           string    `json:"url"`
+	IsOK          bool      `json:"ok"`
+	Passed        []string  `json:"passed"`
+	IsEmpty       bool      `json:"empty"`
+	ClusterID     string    `json:"cluster_id,omitempty"`
+	RestorePoint  time.Time `json:"restore_point,omitzero"`
+	HasConflict   bool      `json:"conflict"`
+	LifecycleRule string    `json:"lifecycle_rule,omitempty"`
+	Error         string    `json:"error,omitempty"`
 }
 
 // run fills in c, and writes each finding to w at once, since a step may take long.
@@ -112,11 +113,26 @@ func (c *bucketCheck) run(ctx context.Context, conf config.Bucket, w io.Writer) 
 		return cmp.Or(failed, err)
 	}
 	if c.HasConflict {
-		failed = errors.Join(failed, fmt.Errorf("two clusters have written to %s. Stop all but one, then delete the objects %s and %s",
-			store.URL(), bucket.HeadName, bucket.ConflictName))
+		failed = errors.Join(failed, fmt.Errorf("two clusters have written to %s. Stop all but one, the owner; logd status on each leader says which that is. "+
+			"If no owner runs, the bucket may have the last copy, which logd restore reads. The others need a copy of %s in another prefix, "+
+			"or they lose their evicted records. Then delete only the object %s", store.URL(), bucket.PacksDir, bucket.ConflictName))
 	}
 	_, err = fmt.Fprintf(w, "==> The prefix %s\n", c.contents())
+	c.checkLifecycle(ctx, store, w)
 	return errors.Join(failed, err)
+}
+
+// checkLifecycle only warns, since a rule is harmless if retention ends earlier.
+func (c *bucketCheck) checkLifecycle(ctx context.Context, store bucket.Store, w io.Writer) {
+	expiry, err := bucket.FindExpiry(ctx, store)
+	c.LifecycleRule = expiry.Rule
+	switch {
+	case expiry.IsSet():
+		fmt.Fprintf(w, "==> Warning: the lifecycle rule %q deletes objects of this prefix, one of them on %s. Exempt the prefix from it.\n"+
+			"    Records that are retained for longer stay on the nodes' disks, and a restore may lack them.\n", expiry.Rule, expiry.Date())
+	case err != nil:
+		fmt.Fprintf(w, "==> Warning: cannot tell whether a lifecycle rule applies: %v\n", err)
+	}
 }
 
 func (c *bucketCheck) readContents(ctx context.Context, store bucket.Store) error {

@@ -95,6 +95,7 @@ func TestCommandsOfANodeWhoseBucketFails(t *testing.T) {
 			return nil
 		})
 	}
+	shell{t, nil}.exitsWith(0, "wait -timeout 1m -admin", address) // an empty log gives the bucket ten seconds
 	admin.ok("topic create -keys newest t")
 	admin.ok("produce -topic t -record-key k a b")
 	awaitStatus(`(?s)the bucket fails: .*AccessDenied.*Restore point +none yet`)

@@ -143,6 +143,8 @@ type View struct {
 	// Unreached are the voters that this node cannot connect to, sorted. The node tries the other voters
 	// only while it cannot connect to its leader.
 	Unreached []string
+	// EmptyLog says why the cluster must not accept its first record; see EmptyLogError. It is normally "".
+	EmptyLog string
 }
 
 // Stats is a snapshot of figures for operators and autopilot.

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/bucket"
 	"github.com/logd-io/logd/pkg/replica/bucket/buckettest"
 )
@@ -85,8 +86,9 @@ func TestBucketToleratesADeposedLeader(t *testing.T) {
 
 func TestBucketRefusesAStranger(t *testing.T) {
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
-		before, stranger := b.store.Objects(), bootBucket(t, 1, b.store, nil)
+		before, stranger := b.store.Objects(), bootBucket(t, 1, b.store, func(c *replica.Config) { c.Bucket = bucket.Config{} })
 		stranger.grow()
+		stranger.restartWith(nil, stranger.up()...)
 		stranger.awaitFailure("belongs to the cluster " + testCluster + ", so this one uploads nothing")
 		require.Equal(t, before, b.store.Objects())
 		b.setFault(failsAfter(0))
@@ -107,7 +109,7 @@ func TestBucketStopsForAClonedDisk(t *testing.T) {
 			b.awaitSaved()
 			clone.node(nodeID(1)).start()
 			clone.awaitFailure("another writer")
-			b.awaitFailure("delete the objects head and conflict")
+			b.awaitFailure("delete only the object conflict")
 			both := []*bucketCluster{b, clone}
 			for _, c := range both {
 				evicted := c.leader().bucketReport().Evicted
@@ -118,8 +120,11 @@ func TestBucketStopsForAClonedDisk(t *testing.T) {
 				c.written.requireOn(c.cluster, "a", 0)
 			}
 			both[1-survivor].close()
-			b.store.Set(bucket.HeadName, nil)
-			b.store.Set(bucket.ConflictName, nil)
+			if both[survivor] == clone {
+				clone.moveToACopyOfPacks()
+			} else {
+				b.store.Set(bucket.ConflictName, nil)
+			}
 			time.Sleep(time.Minute)
 			both[survivor].requireWhole()
 		})

@@ -88,7 +88,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if r.topics.Format() < entry.FormatTables && slices.ContainsFunc(batches, func(b entry.CopiedBatch) bool { return b.SourceIndex != 0 || b.Done != nil || b.IsHole() }) {
 		return errNoJobs
 	}
-	if err := cmp.Or(r.awaitKeySpace(ctx), e.checkSpace()); err != nil {
+	if err := cmp.Or(e.checkEmptyLog(), r.awaitKeySpace(ctx), e.checkSpace()); err != nil {
 		return err
 	}
 	r.reserve.Note(int64(len(data)))

@@ -17,7 +17,7 @@ import (
 )
 
 // Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
-// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError,
+// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError, *EmptyLogError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
 // reports every later outcome.
 func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
@@ -33,6 +33,9 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	}
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
+	}
+	if err := e.checkEmptyLog(); err != nil {
+		return nil, err
 	}
 	checkSpace := e.checkSpace
 	if b.Marks != nil {

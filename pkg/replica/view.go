@@ -57,7 +57,7 @@ func (r *Replica) publish(v View) {
 func (v *View) equal(o *View) bool {
 	return v.ClusterID == o.ClusterID && v.Term == o.Term && v.LeaderID == o.LeaderID && v.Ready == o.Ready &&
 		v.Draining == o.Draining && v.State == o.State && v.IsLeader == o.IsLeader && slices.Equal(v.Peers, o.Peers) &&
-		slices.Equal(v.Unreached, o.Unreached)
+		slices.Equal(v.Unreached, o.Unreached) && v.EmptyLog == o.EmptyLog
 }
 
 // idleView is the View while Raft does not run.
@@ -68,9 +68,12 @@ func (r *Replica) idleView() View {
 // watch keeps the View current, and calls proposeClusterID when this node becomes leader.
 func (e *engine) watch() {
 	var proposedTerm uint64 // term in which proposeClusterID was called last
+	judged := e.packer.EmptyLogChanges()
 	for {
 		select {
 		case <-e.changed:
+		case <-judged:
+			judged = e.packer.EmptyLogChanges()
 		case <-e.stop:
 			return
 		}
@@ -103,6 +106,7 @@ func (e *engine) currentView() View {
 	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.leaderTerm.Load() == v.Term
 	v.Ready = e.isReady(v.IsLeader) && !e.detector.IsInDoubt()
 	v.Peers, v.Unreached = e.peers(), e.outbox.unreached()
+	v.EmptyLog, _ = e.packer.EmptyLogRefusal()
 	return v
 }
 

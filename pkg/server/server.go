@@ -142,7 +142,7 @@ func (s *Server) followReadiness(done <-chan struct{}) {
 	for {
 		changed := s.replica.Changes()
 		state, leaderState := healthv1.HealthCheckResponse_NOT_SERVING, healthv1.HealthCheckResponse_NOT_SERVING
-		if v := s.replica.View(); v.Ready && !v.Draining && !wait.IsClosed(s.draining) {
+		if v := s.replica.View(); v.Ready && v.EmptyLog == "" && !v.Draining && !wait.IsClosed(s.draining) {
 			state = healthv1.HealthCheckResponse_SERVING
 			if v.IsLeader {
 				leaderState = state

@@ -48,6 +48,7 @@ type appender struct {
 	// and no record expires. setStalled sets it. Guarded by mu.
 	stalledSince int64
 	overloaded   *apierr.Overloaded // the node's last refusal, if that was OVERLOADED; guarded by mu
+	whyNotSent   string             // the cause of the node's last refusal, if that was NOT_SENT; guarded by mu
 	nextDue      int64              // the latest time at which the run goroutine wakes; guarded by mu
 	lastAck      int64              // guarded by mu
 	acks         int                // batches acknowledged on the open stream; guarded by mu

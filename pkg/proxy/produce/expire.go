@@ -111,5 +111,5 @@ func (a *appender) notSent() error {
 	if overloaded := a.overloaded; overloaded != nil {
 		return apierr.Overloaded{RetryAfter: pushback, Why: overloaded.Why, Limit: overloaded.Limit, IsDiskLow: overloaded.IsDiskLow}
 	}
-	return apierr.NotSent{}
+	return apierr.NotSent{Why: a.whyNotSent}
 }

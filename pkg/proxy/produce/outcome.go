@@ -116,6 +116,7 @@ func (a *appender) noteProgress() {
 		a.setStalled(0)
 	}
 	a.overloaded = nil
+	a.whyNotSent = ""
 	a.lastAck = a.svc.now()
 	a.acks++
 }
@@ -152,6 +153,10 @@ func (a *appender) settle(err error, servedBy string) verdict {
 	a.overloaded = nil
 	if overloaded := new(apierr.Overloaded); v == refusedForNow && errors.As(relay.Refusal(err), overloaded) {
 		a.overloaded = overloaded
+	}
+	a.whyNotSent = ""
+	if info, _ := apierr.From(err); info.Reason == apierr.ReasonNotSent {
+		a.whyNotSent = info.Metadata[apierr.KeyWhy]
 	}
 	inDoubt := false
 	for _, b := range a.inflight {

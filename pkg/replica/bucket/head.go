@@ -66,7 +66,8 @@ func parseHead(data []byte) (h Head, _ error) {
 		return h, fmt.Errorf("it has format %d, and this version reads up to %d; upgrade logd", h.Format, headFormat)
 	case err != nil, h.Token == "", h.Checksum != h.checksum(),
 		slices.ContainsFunc(h.Points, func(p Point) bool { return slices.ContainsFunc(slices.Concat(p.Manifest, p.State), isBadPart) }):
-		return h, fmt.Errorf("%w; if its cluster still runs, delete it, and the leader writes another", ErrCorrupt)
+		return h, fmt.Errorf("%w; logd restore works without it. If its cluster still runs on its newest disks, keep a copy of this object, "+
+			"delete it, and the leader writes another", ErrCorrupt)
 	}
 	return h, nil
 }

@@ -41,7 +41,8 @@ func (s *Store) UseBucket(c bucket.Config, uploaded func() manifest.Number) erro
 	url, err := vfs.ReadFile(s.fs, s.evictedPath())
 	if s.hasEvicted = err == nil; s.hasEvicted && (c.Store == nil || c.Store.URL() != string(url)) {
 		return fmt.Errorf("this node has evicted records to %.300s, so its bucket block must keep that url. To leave the bucket, first run "+
-			"without local_size until logd_bucket_evicted_bytes is 0. If its objects have moved to the new url, or are lost, delete %s", url, s.evictedPath())
+			"without local_size until logd_bucket_evicted_bytes is 0. If you have copied its objects to the new url, delete %s. "+
+			"Without that copy, deleting the file leaves the evicted records unreadable", url, s.evictedPath())
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

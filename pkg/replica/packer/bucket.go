@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// bucketWork is what the goroutines of a packer share about the bucket. The invariants B1 to B5 are in bucket's DESIGN.md.
+// bucketWork is what the goroutines of a packer share about the bucket. The invariants B1 to B8 are in bucket's DESIGN.md.
 type bucketWork struct {
 	upload             chan struct{} // capacity 1: wakes the uploader
 	uploads, evictions health
@@ -24,6 +24,8 @@ type bucketWork struct {
 	downloads          atomic.Pointer[[]manifest.File] // in flight
 	leaders            atomic.Pointer[manifest.Bucket] // what the leader has told a full follower
 	currentAt          atomic.Int64                    // when the restore point last lacked nothing, in unix ns
+	lifecycleReport    atomic.Pointer[LifecycleReport]
+	gate               emptyLogGate
 }
 
 // health is the outcome of one goroutine's last attempt.
@@ -49,9 +51,8 @@ func (h *health) note(logger hclog.Logger, work string, err error) {
 func (p *Packer) runBucket(ctx context.Context) {
 	retries := wait.Backoff{Min: tickInterval / 2, Max: min(30*time.Second, p.Bucket.PointInterval)}
 	var wg sync.WaitGroup
-	wg.Go(func() {
-		repeat(ctx, nil, (&evictor{Packer: p, retries: retries, checkedAt: make(map[manifest.File]time.Time)}).step)
-	})
+	wg.Go(func() { p.guardEmptyLog(ctx) })
+	wg.Go(func() { repeat(ctx, nil, newEvictor(p, retries).step) })
 	u := &uploader{Packer: p, retries: retries}
 	repeat(ctx, p.upload, u.step)
 	u.endRequest()
@@ -75,6 +76,7 @@ type BucketReport struct {
 	BadObjects      int   // missing or corrupt, as far as this node has found
 	IsConflict      bool  // this node leads, and another cluster writes to the prefix
 	Failure         string
+	Lifecycle       LifecycleReport
 
 	PointAt time.Time // of the newest restore point; zero: there is none
 	// PointAge is for how long the restore point has lacked changes, so it is 0 in an idle cluster. Without one, it counts from the node's start.
@@ -88,6 +90,9 @@ func (p *Packer) reportBucket(v *catalog.View) (r BucketReport) {
 	r.URL, r.Failure = p.Bucket.Store.URL(), *cmp.Or(p.uploads.failure.Load(), p.evictions.failure.Load(), new(string))
 	if r.IsConflict = p.uploads.isConflict.Load(); r.IsConflict && r.Failure == "" {
 		r.Failure = p.conflictError().Error()
+	}
+	if lifecycle := p.lifecycleReport.Load(); lifecycle != nil {
+		r.Lifecycle = *lifecycle
 	}
 	suspects := p.packs.Suspects()
 	var local int64

@@ -23,8 +23,16 @@ const recheckPause = time.Minute
 // evictor runs on every node. It keeps the newest packs on the disk, and repairs objects from them.
 type evictor struct {
 	*Packer
+	lifecycle
 	retries   wait.Backoff
 	checkedAt map[manifest.File]time.Time // for bad objects
+}
+
+func newEvictor(p *Packer, retries wait.Backoff) *evictor {
+	return &evictor{
+		Packer: p, retries: retries, checkedAt: make(map[manifest.File]time.Time),
+		lifecycle: lifecycle{expiries: newExpiries(p.Bucket), endangered: make(map[manifest.Number]bool)},
+	}
 }
 
 // placement is what a node has to do with its files.
@@ -41,8 +49,9 @@ func (e *evictor) step(ctx context.Context) (again bool) {
 	if !e.Node.Cluster().IsReady && !e.Node.Disk().IsLow {
 		return false
 	}
+	hasMore, watchErr := e.watchLifecycle(ctx)
 	plan := e.place()
-	err := e.carryOut(ctx, &plan)
+	err := cmp.Or(e.carryOut(ctx, &plan), watchErr)
 	if ctx.Err() != nil {
 		return false
 	}
@@ -51,7 +60,7 @@ func (e *evictor) step(ctx context.Context) (again bool) {
 		return true
 	}
 	e.retries.Reset()
-	return len(plan.evict)+len(plan.download)+len(plan.suspect) > 0
+	return hasMore || len(plan.evict)+len(plan.download)+len(plan.suspect) > 0
 }
 
 func (e *evictor) place() (plan placement) {
@@ -75,12 +84,25 @@ func (e *evictor) place() (plan placement) {
 		}
 	}
 	slices.Reverse(plan.download) // the keeper begins at the other end
-	if budget = min(budget, e.Bucket.LocalBytes); e.Bucket.LocalBytes == 0 {
+	for _, f := range e.toFetch {
+		_, isSuspect := suspects[f]
+		isWanted := !local[f.Number] && !isSuspect && f.Size < spare
+		if isWanted && len(plan.download) < transfers && v.Runs.Names(f) {
+			plan.download = append(plan.download, f)
+			spare -= f.Size
+		}
+	}
+	budget = min(budget-e.endangeredBytes, e.Bucket.LocalBytes) // other packs give way to the endangered ones
+	if e.Bucket.LocalBytes == 0 {
 		budget = math.MaxInt64
 	}
 	var total int64
 	for i := range slices.Backward(v.Runs) {
 		for _, f := range slices.Backward(v.Runs[i].Packs) {
+			if e.endangered[f.Number] {
+				plan.lacksAny = plan.lacksAny || !local[f.Number]
+				continue
+			}
 			total += f.Size
 			_, isSuspect := suspects[f]
 			switch isBorrowed := spare > 0 && slices.Contains(borrowed, f); {
@@ -124,7 +146,7 @@ func (e *evictor) carryOut(ctx context.Context, plan *placement) error {
 	}))
 }
 
-// evict checks the suspects, and removes packs whose objects it has just verified (B1).
+// evict checks the suspects, and removes packs whose objects it has just verified (B1, B7).
 func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	before := e.BucketState()
 	head, err := bucket.ReadHead(ctx, e.Bucket.Store)
@@ -143,7 +165,11 @@ func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	if isConflict, err := e.hasConflict(ctx); err != nil || isConflict {
 		return cmp.Or(err, e.conflictError())
 	}
-	return cmp.Or(repairErr, inParallel(plan.evict, transfers, func(f manifest.File) error {
+	safe, err := e.withoutEndangered(ctx, plan.evict)
+	if err != nil {
+		return cmp.Or(repairErr, err)
+	}
+	return cmp.Or(repairErr, inParallel(safe, transfers, func(f manifest.File) error {
 		if err := e.packs.VerifyObject(ctx, f); err != nil {
 			return err
 		}

@@ -71,7 +71,7 @@ func (p *Packer) lostFiles(ctx context.Context, v *catalog.View) []manifest.File
 
 // advise tells an operator how to get lost files back, or how to do without them.
 func (p *Packer) advise(v *catalog.View, lost []manifest.File) string {
-	var paths, commands []string
+	var paths []string
 	for _, f := range lost {
 		paths = append(paths, p.packs.Path(f))
 	}
@@ -81,14 +81,19 @@ func (p *Packer) advise(v *catalog.View, lost []manifest.File) string {
 	} else if isUploaded {
 		advice += fmt.Sprintf(". Or restore an earlier version of the object of that name in %s/%s", p.Bucket.Store.URL(), bucket.PacksDir)
 	}
+	if commands := p.trimCommands(v, lost); commands != "" {
+		advice += ". As a last resort, delete the unreadable records and all older ones of their topics, intact or not: " + commands
+	}
+	return advice
+}
+
+func (p *Packer) trimCommands(v *catalog.View, lost []manifest.File) string {
+	var commands []string
 	trims := p.trimsFor(v, lost)
 	for _, name := range slices.Sorted(maps.Keys(trims)) {
 		commands = append(commands, fmt.Sprintf("logd topic trim -before %d %s", trims[name], name))
 	}
-	if commands != nil {
-		advice += ". Or delete the unreadable records and all older ones: " + firstOf(commands)
-	}
-	return advice
+	return firstOf(commands)
 }
 
 func firstOf(list []string) string {

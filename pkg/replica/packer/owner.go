@@ -9,10 +9,12 @@ import (
 
 	"github.com/logd-io/logd/pkg/replica/bucket"
 	"github.com/logd-io/logd/pkg/replica/manifest"
-	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-const conflictAdvice = "Stop all but one of the clusters, give its nodes the same bucket block, then delete the objects head and conflict"
+// olderDiskAdvice is for a cluster that does not own its prefix any more. It cannot tell whether it runs on an older disk, or a clone has taken over.
+const olderDiskAdvice = "The bucket may be newer than this cluster's disks, so delete nothing in it. Read it with logd restore into a new directory. " +
+	"To keep these disks, copy packs/ to a new prefix, and give the nodes that url. To continue from the bucket instead, stop this cluster, " +
+	"move its data_dir aside, and run logd restore -take-over: that leaves out the records that only these disks have"
 
 // hasConflict reports whether any cluster has found a second writer.
 func (p *Packer) hasConflict(ctx context.Context) (bool, error) {
@@ -24,7 +26,8 @@ func (p *Packer) hasConflict(ctx context.Context) (bool, error) {
 }
 
 func (p *Packer) conflictError() error {
-	return fmt.Errorf("two clusters write to %s, so nothing is evicted or deleted. %s", p.Bucket.Store.URL(), conflictAdvice)
+	return fmt.Errorf("two clusters write to %s, so nothing is evicted or deleted. This one owns the prefix. "+
+		"Stop the other, or give it another prefix with a copy of packs/, since it would lose its evicted records. Then delete only the object conflict", p.Bucket.Store.URL())
 }
 
 // own reads the head, and returns nil if this cluster has written it (B3). It claims a prefix without one.
@@ -62,46 +65,15 @@ func (u *uploader) refuse(ctx context.Context, writer string) error {
 	u.uploads.isConflict.Store(true)
 	url := u.Bucket.Store.URL()
 	if u.Catalog.View().Bucket.Uploaded == (manifest.Number{}) { // it has nothing there to protect, so it leaves the owner alone
-		return fmt.Errorf("%s belongs to the cluster %.40s, so this one uploads nothing. Choose another prefix, or continue that cluster with logd restore -take-over", url, writer)
+		return fmt.Errorf("%s belongs to the cluster %.40s, so this one uploads nothing. Choose another prefix. "+
+			"Or, if that cluster's disks are lost, continue it with logd restore -take-over, which leaves out this one's records", url, writer)
 	}
 	text := fmt.Sprintf("%s of the cluster %s has found a head in %s that another writer, of the cluster %.40s, has written. It uploads nothing. %s",
-		u.ID, u.ClusterID, url, writer, conflictAdvice)
+		u.ID, u.ClusterID, url, writer, olderDiskAdvice)
 	if err := u.Bucket.Store.Replace(ctx, bucket.ConflictName, []byte(text+"\n"), ""); err != nil && !errors.Is(err, bucket.ErrChanged) {
 		return fmt.Errorf("%s; %w", text, err)
 	}
 	return errors.New(text)
-}
-
-// claim writes the first head. The prefix must be empty, or have files of this cluster: it would delete those of another.
-func (u *uploader) claim(ctx context.Context) error {
-	v, url := u.Catalog.View(), u.Bucket.Store.URL()
-	hashes, hasEvicted := make(map[manifest.Number]string), false
-	for f := range v.Runs.Files {
-		hashes[f.Number], hasEvicted = f.Hash, hasEvicted || u.packs.IsEvicted(f)
-	}
-	hasOurs, isEmpty := false, true
-	for o, err := range u.Bucket.Store.List(ctx, bucket.PacksDir) {
-		if err != nil {
-			return err
-		}
-		f, isPack := pack.FileOf(o)
-		if isEmpty, hasOurs = isEmpty && !isPack, isPack && hashes[f.Number] == f.Hash; hasOurs {
-			break
-		}
-	}
-	switch {
-	case !hasOurs && !isEmpty:
-		return fmt.Errorf("%s has no head, but packs of another cluster, or outdated ones. Choose another prefix, or empty this one", url)
-	case !hasOurs && hasEvicted:
-		return fmt.Errorf("%s is empty, but this node has evicted records to its bucket. Check url and endpoint, or bring the objects back. "+
-			"If they are lost, let a node lead that has evicted nothing, or trim those records", url)
-	}
-	u.listedAt = time.Time{}
-	return u.writeHead(ctx, bucket.Head{}, func(b *manifest.Bucket) {
-		if b.PointIndex, b.PointAt = 0, 0; isEmpty && b.Uploaded != (manifest.Number{}) {
-			b.Uploaded, b.Tokens = manifest.Number{}, "" // Uploaded no longer describes the former prefix, so no leader may continue there
-		}
-	})
 }
 
 // writeHead commits a new token along with a change, and then writes it.

@@ -54,7 +54,7 @@ func (r *Readiness) NotReady() []string {
 	for _, p := range v.Peers {
 		if !v.Ready && p.ID != r.id && strings.HasSuffix(p.ID, r.id[len(r.id)-identity.SuffixLen:]) {
 			return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s. If the data is a copy, "+
-				"start with an empty directory. Otherwise use that node's certificate, or import the backup with -name %[2]s", p.ID, identity.NameOf(r.id))}
+				"move it aside, and start with an empty directory. Otherwise use that node's certificate, or import the backup with -name %[2]s", p.ID, identity.NameOf(r.id))}
 		}
 	}
 	if why := r.removalReason.Load(); why != nil {
@@ -68,6 +68,9 @@ func (r *Readiness) NotReady() []string {
 			return []string{why}
 		}
 		return []string{"has not caught up with a leader since it started" + r.roster.aloneReason()}
+	}
+	if v.EmptyLog != "" {
+		return []string{v.EmptyLog}
 	}
 	return nil
 }

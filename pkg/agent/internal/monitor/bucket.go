@@ -19,6 +19,9 @@ func bucketWarnings(b *packer.BucketReport) (warnings []string) {
 	if b.BadObjects > 0 {
 		warnings = append(warnings, fmt.Sprintf("%d objects in %s are missing or corrupt; this node's log names them", b.BadObjects, b.URL))
 	}
+	if warning := b.Lifecycle.Warning(); warning != "" {
+		warnings = append(warnings, warning)
+	}
 	return warnings
 }
 
@@ -36,11 +39,15 @@ func bucketFacts(b *packer.BucketReport) []adminpage.Fact {
 	default:
 		point += fmt.Sprintf(", %s behind", b.PointAge.Round(time.Second))
 	}
-	return []adminpage.Fact{
+	facts := []adminpage.Fact{
 		{Name: "Bucket", Value: b.URL},
 		{Name: "Uploaded", Value: fmt.Sprintf("%s, %s of them evicted; %s to upload", size(b.Stored), size(b.Evicted), size(b.Pending))},
 		{Name: "Restore point", Value: point},
 	}
+	if rule := b.Lifecycle.First; rule.IsSet() {
+		facts = append(facts, adminpage.Fact{Name: "Lifecycle rule", Value: fmt.Sprintf("%q, which deletes %s too early", rule.Rule, size(b.Lifecycle.Endangered))})
+	}
+	return facts
 }
 
 type bucketMetrics struct {
@@ -75,12 +82,16 @@ func (m *bucketMetrics) Collect(ch chan<- prometheus.Metric) {
 	if b.IsConflict {
 		conflict = 1
 	}
+	failing := 0.0
+	if b.Failure != "" || b.Lifecycle.Endangered > 0 { // the node cannot evict those packs
+		failing = 1
+	}
 	gauge(ch, m.stored, float64(b.Stored))
 	gauge(ch, m.pending, float64(b.Pending))
 	gauge(ch, m.evicted, float64(b.Evicted))
 	gauge(ch, m.bad, float64(b.BadObjects))
 	gauge(ch, m.conflict, conflict)
-	gauge(ch, m.failing, float64(min(len(b.Failure), 1)))
+	gauge(ch, m.failing, failing)
 	gauge(ch, m.age, b.PointAge.Seconds())
 	gauge(ch, m.timestamp, float64(max(b.PointAt.UnixMilli(), 0))/1000)
 	gauge(ch, m.interval, m.pointInterval.Seconds())

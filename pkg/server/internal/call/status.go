@@ -75,6 +75,7 @@ func (e Errors) toAPIError(method string, err error) error {
 		partial    *replica.PartialRetryError
 		reused     *replica.ReusedError
 		diskLow    *replica.DiskLowError
+		emptyLog   *replica.EmptyLogError
 		invalid    *record.InvalidError
 		gap        *replica.GapError
 		fenced     *replica.FencedError
@@ -113,6 +114,8 @@ func (e Errors) toAPIError(method string, err error) error {
 		return apierr.Overloaded{RetryAfter: throttled.After, Why: throttled.Error(), Limit: throttled.Limit}
 	case errors.As(err, &diskLow):
 		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error(), IsDiskLow: true}
+	case errors.As(err, &emptyLog):
+		return apierr.NotSent{Why: emptyLog.Why}
 	case errors.As(err, &invalid):
 		return recorderr.ToAPI(invalid)
 	case errors.As(err, &conflict):
@@ -197,7 +200,7 @@ func topicRefusal(e *replica.TopicError) error {
 		return apierr.Precondition{Why: fmt.Sprintf("topic %q is in use: %s", e.Topic, e.Why())}
 	case machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf(
-			`topic %q holds a queue's jobs or dead letters, which keys "newest" would delete; choose "history", or delete the queue first`, e.Topic)}
+			`topic %q holds a queue's jobs or dead letters, which keys "newest" would delete; choose "history", or delete the queue first, which loses its jobs`, e.Topic)}
 	case machine.KeyReused:
 		return apierr.RequestIDReused{Offset: uint64(e.Next)}
 	}
@@ -225,7 +228,7 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 		return apierr.Precondition{Why: fmt.Sprintf("topic %q or that of its dead letters keeps only the newest record of each key, so a queue would lose jobs; "+
 			"use a cursor, or change the mode with logd topic set -keys history", e.Topic)}
 	case v == machine.Shrinks:
-		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered before format 3; run logd operator upgrade, or delete the queue and create it again"}
+		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered before format 3; run logd operator upgrade, or delete the queue and create it again, which loses its progress"}
 	}
 	return nil
 }

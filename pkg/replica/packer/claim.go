@@ -1,0 +1,103 @@
+package packer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/replica/bucket"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// claim writes the first head, unless the sweeps that follow would delete what this cluster lacks (B8).
+func (u *uploader) claim(ctx context.Context) error {
+	v := u.Catalog.View()
+	found, err := u.listPacks(ctx, v.Runs)
+	if err != nil {
+		return err
+	}
+	if !found.hasOurs && found.hasAny {
+		return fmt.Errorf("%s has no head, but packs of another cluster, or of another time. They may be the last copy, which logd restore can read. "+
+			"Choose another prefix", u.Bucket.Store.URL())
+	}
+	if err := u.checkNoNewerPoint(ctx, &v.Bucket); err != nil {
+		return err
+	}
+	if found.lacking != nil {
+		return u.lackingError(v, &found)
+	}
+	u.listedAt = time.Time{}
+	return u.writeHead(ctx, bucket.Head{}, func(b *manifest.Bucket) {
+		b.PointIndex, b.PointAt = 0, 0
+		if !found.hasAny && b.Uploaded != (manifest.Number{}) {
+			b.Uploaded, b.Tokens = manifest.Number{}, "" // Uploaded no longer describes the former prefix, so no leader may continue there
+		}
+	})
+}
+
+// listedPacks compares a prefix with the manifest.
+type listedPacks struct {
+	hasAny, hasOurs bool
+	lacking         []manifest.File // the oldest evicted packs that the prefix lacks
+}
+
+func (u *uploader) listPacks(ctx context.Context, runs manifest.Runs) (found listedPacks, _ error) {
+	hashes := make(map[manifest.Number]string)
+	for f := range runs.Files {
+		hashes[f.Number] = f.Hash
+	}
+	sizes := make(map[manifest.Number]int64)
+	for o, err := range u.Bucket.Store.List(ctx, bucket.PacksDir) {
+		if err != nil {
+			return found, err
+		}
+		f, isFile := pack.FileOf(o)
+		found.hasAny = found.hasAny || isFile
+		if isFile && hashes[f.Number] == f.Hash {
+			found.hasOurs = true
+			sizes[f.Number] = f.Size
+		}
+	}
+	for f := range runs.Files {
+		if sizes[f.Number] != f.Size && len(found.lacking) < batchFiles && u.packs.IsEvicted(f) {
+			found.lacking = append(found.lacking, f)
+		}
+	}
+	return found, nil
+}
+
+func (u *uploader) lackingError(v *catalog.View, found *listedPacks) error {
+	const lastResort = "If they are lost, let a node lead that has evicted nothing. As a last resort, trim those records, which also deletes all older ones of their topics"
+	url := u.Bucket.Store.URL()
+	if !found.hasAny {
+		return fmt.Errorf("%s is empty, but this node has evicted records to its bucket. Check url and endpoint, or bring the objects back. %s", url, lastResort)
+	}
+	text := fmt.Sprintf("%s has no head, and lacks packs that this node has evicted, such as %s. Finish copying the objects, or bring them back. %s",
+		url, pack.ObjectOf(found.lacking[0]).Name, lastResort)
+	if commands := u.trimCommands(v, found.lacking); commands != "" {
+		text += ": " + commands
+	}
+	return errors.New(text)
+}
+
+func (u *uploader) checkNoNewerPoint(ctx context.Context, state *manifest.Bucket) error {
+	for o, err := range u.Bucket.Store.List(ctx, bucket.PointsDir) {
+		if err != nil {
+			return err
+		}
+		if point, isPart := bucket.PointOf(o.Name); isPart && !knowsPoint(state, point) {
+			return fmt.Errorf("%s has no head, but a restore point that this cluster does not know, at entry %d. It uploads nothing. %s",
+				u.Bucket.Store.URL(), point.Counter, olderDiskAdvice)
+		}
+	}
+	return nil
+}
+
+// knowsPoint reports whether the cluster still owned its prefix after that restore point. The applied index and the current term
+// would not tell, since an older disk overtakes both. But it commits no state of the bucket once the head is another's.
+func knowsPoint(state *manifest.Bucket, point manifest.Number) bool {
+	return state.Tokens != "" && point.Term <= state.Term && point.Counter <= state.Index
+}
