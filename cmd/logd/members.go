@@ -87,7 +87,7 @@ func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cl
 func writeStorageNotes(env cli.Env, id string, isDiskLow bool, toFetch uint64) error {
 	var notes string
 	if isDiskLow {
-		notes = fmt.Sprintf("\n%s is not healthy: its disk is below the reserve. Delete or trim a topic, or enlarge the disk.\n", id)
+		notes = fmt.Sprintf("\n%s is not healthy: its disk is below the reserve. Enlarge the disk, or free up space outside data_dir. Trimming a topic loses its records.\n", id)
 	}
 	if toFetch > 0 {
 		notes += fmt.Sprintf("\n%s has %s of packs to fetch.\n", id, syntax.CompactSize(toFetch))

@@ -24,7 +24,7 @@ func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positi
 
 // joinAdvice explains how to add nodes to a single-node cluster. Empty nodes that still have bootstrap_expect could
 // find each other first, and bootstrap a second cluster.
-const joinAdvice = "    If there are other nodes, remove their bootstrap_expect, or they may begin a second cluster. Start them empty: they join this one.\n"
+const joinAdvice = "    If there are other nodes, remove their bootstrap_expect, or they may begin a second cluster. Move their data aside, and start them empty: they join this one.\n"
 
 // warnf returns a function that reports a problem after which the command continues.
 func warnf(env cli.Env) func(format string, args ...any) {

@@ -67,7 +67,7 @@ func (p *Plan) CheckKeyDeleted() error {
 		if !t.needsTombstone() {
 			continue
 		}
-		why := errors.New("the copy lacks the tombstone. If it is stopped, promote it and erase there, or delete it; otherwise delete the key in the source, and erase again")
+		why := errors.New("the copy lacks the tombstone. If it is stopped, promote it and erase there, or delete it with all its records; otherwise delete the key in the source, and erase again")
 		if t.key.refusal != nil {
 			why = fmt.Errorf("erase again once it takes a tombstone: %w", t.key.refusal)
 		}

@@ -204,7 +204,7 @@ func TestAnUncertainNodeIDIsNotGuessed(t *testing.T) {
 		}
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "peers.json"), []byte(text+"}"), 0o600))
 	}
-	refuses("only the log names the node", []string{s.id, "logd members", "node-id", "remove all of data_dir"}, func(dir string) {
+	refuses("only the log names the node", []string{s.id, "logd members", "node-id", "move all of data_dir aside"}, func(dir string) {
 		remove(dir, "node-id", "addrs.json", "promise", "peers.json", "raft/raft-state")
 	})
 	refuses("the node has replaced another with the same name", []string{s.id, "n1.00000000", "node-id"}, func(dir string) {
@@ -255,7 +255,7 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 	damage(t, filepath.Join(c.DataDir, "promise"), damages["zeros"])
 	_, err = agent.Open(c, agent.Deps{})
 	require.ErrorContains(t, err, "promise")
-	require.ErrorContains(t, err, "remove its data_dir")
+	require.ErrorContains(t, err, "move its data_dir aside")
 
 	// Once it is bound to the cluster, the node does not need the promise. Either file gives the
 	// cluster's uuid.
@@ -274,7 +274,7 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 	damage(t, filepath.Join(c.DataDir, "raft/cluster-id"), damages["empty"])
 	_, err = agent.Open(c, agent.Deps{})
 	require.ErrorContains(t, err, "cluster-id")
-	require.ErrorContains(t, err, "remove all of data_dir")
+	require.ErrorContains(t, err, "move all of data_dir aside")
 }
 
 func TestANodeThatWasKilledInItsFirstStartStarts(t *testing.T) {

@@ -20,7 +20,7 @@ type CorruptError struct{ Path, Reason string }
 
 func (e *CorruptError) Error() string {
 	return fmt.Sprintf("promise file %s is corrupt: %s. This node was about to bootstrap a cluster and has no records yet: "+
-		"remove its data_dir to make it a new node. If the others wait for it, stop them, run 'logd bootstrap forget' on each, and start them", e.Path, e.Reason)
+		"move its data_dir aside to make it a new node. If the others wait for it, stop them, run 'logd bootstrap forget' on each, and start them", e.Path, e.Reason)
 }
 
 // PromisedError refuses a promise because the node has made another one.

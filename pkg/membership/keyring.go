@@ -80,7 +80,7 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 			}
 		}
 		if !slices.ContainsFunc(saved, func(k []byte) bool { return bytes.Equal(k, cfg.Key) }) {
-			logger.Warn("the configured gossip key is not in the keyring, which is used instead; to use the configured key, stop the node and remove the keyring file",
+			logger.Warn("the configured gossip key is not in the keyring, which is used instead; to use the configured key, stop the node and move the keyring file aside",
 				"file", cfg.KeyringPath, "configured", KeyID(cfg.Key), "speaks", KeyID(saved[0]))
 		}
 		keys = saved

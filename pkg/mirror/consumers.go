@@ -172,7 +172,7 @@ func (p *pair) skippingConsumer() string {
 	for _, name := range slices.SortedFunc(maps.Keys(consumers), record.Consumer.Compare) {
 		if c := consumers[name]; c.Next < begin && (c.Next >= lowest || lacksMuch) || slices.ContainsFunc(c.Open, isDropped) {
 			return fmt.Sprintf("%s has not finished the offsets below %d, which the target has dropped or left out: "+
-				"let it catch up, move it or delete it, and check that the target retains as much as the source", name, begin)
+				"let it catch up, and check that the target retains as much as the source; moving or deleting it leaves those records unprocessed", name, begin)
 		}
 	}
 	return ""

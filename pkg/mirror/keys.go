@@ -42,7 +42,7 @@ func (p *pair) checkHorizon() {
 	if now.GetHorizon() <= max(p.next, min(p.clean(), now.GetClean())) {
 		return
 	}
-	advice := "delete the topic in the target, and the mirror copies it again"
+	advice := "back up the copy, since it may have records that the source has dropped; then delete the topic in the target, and the mirror copies it again"
 	if p.name == record.DefaultTopic {
 		advice = "it cannot be deleted, so use an empty cluster as the target"
 	}

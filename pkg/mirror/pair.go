@@ -156,7 +156,7 @@ func (p *pair) stop(state State, format string, args ...any) {
 
 // stopForeign stops a topic whose record at offset in the target is not the source's.
 func (p *pair) stopForeign(offset uint64) {
-	advice := "save its records, and delete the topic in the target"
+	advice := "save its records, which may exist nowhere else, and delete the topic in the target"
 	if p.name == record.DefaultTopic {
 		advice = "it cannot be deleted, so use an empty cluster as the target, or leave the topic out if no mirror between the two has had it"
 	}
@@ -303,7 +303,8 @@ func (p *pair) checkGap() {
 	case p.isFirstCopy():
 		p.mustSkip = true
 	default:
-		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied, or never had them: logd mirror skip resumes without them", p.next, lowest-1)
+		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied, or never had them: back up the copy, which may be the last; "+
+			"logd mirror skip resumes without them, and deletes the copy's records before the gap", p.next, lowest-1)
 	}
 }
 

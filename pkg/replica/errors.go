@@ -48,7 +48,7 @@ var (
 
 	// ErrRaftStopped ends Run when Raft stopped by itself: this node was removed
 	// from the configuration.
-	ErrRaftStopped = errors.New("raft stopped: this node was removed from the cluster; remove its data_dir to let it join as a new node")
+	ErrRaftStopped = errors.New("raft stopped: this node was removed from the cluster; move its data_dir aside to let it join as a new node")
 )
 
 // NotLeaderError reports that this node does not lead, so that nothing was
@@ -70,7 +70,7 @@ func (e *NotLeaderError) Error() string {
 type DiskLowError struct {
 	Low          []string // ids of voters below their reserve
 	Silent       []string // ids of voters that do not answer
-	Holder       string   // the topic to trim; "" without topics
+	Holder       string   // the topic to trim; "" unless one holds the missing bytes
 	Missing      uint64   // the bytes to free on the leader
 	PackingLacks uint64   // the bytes that packing lacks to free any space
 	NeedsUpgrade bool     // in this format, deleting a topic may free nothing
@@ -82,7 +82,7 @@ func (e *DiskLowError) Error() string {
 	if len(e.Silent) > 0 {
 		msg += ", and no response from " + strings.Join(e.Silent, ", ")
 	}
-	msg += ": free up space in data_dir there, or lower the retention or log.reserve"
+	msg += ": enlarge the disk, free up space outside data_dir, or lower log.reserve"
 	if e.Missing > 0 {
 		msg += "; the leader lacks " + syntax.CompactSize(e.Missing)
 	}
@@ -92,11 +92,11 @@ func (e *DiskLowError) Error() string {
 	switch {
 	case e.Holder == "":
 	case e.PackingLacks > 0:
-		msg += fmt.Sprintf("; trim or delete topic %q", e.Holder)
+		msg += fmt.Sprintf("; otherwise trim or delete topic %q, which loses those records", e.Holder)
 	case e.NeedsUpgrade:
 		msg += fmt.Sprintf("; topic %q holds most of the space", e.Holder)
 	default:
-		msg += fmt.Sprintf("; topic %q holds most of the space: trim or delete it", e.Holder)
+		msg += fmt.Sprintf("; topic %q holds most of the space: if you can lose its records, trim or delete it", e.Holder)
 	}
 	if e.NeedsUpgrade {
 		msg += "; to free the space of deleted topics, run logd operator upgrade"

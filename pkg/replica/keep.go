@@ -216,7 +216,7 @@ func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 	r.keepMetrics.full.WithLabelValues(t.Name).Set(full)
 	switch {
 	case ratio >= 1 && !t.IsFull:
-		r.logger.Warn("a topic refuses produces, since unfinished jobs fill its retain_size; add workers, purge its queues, or raise the size",
+		r.logger.Warn("a topic refuses produces, since unfinished jobs fill its retain_size; add workers, raise the size, or purge jobs that need never run",
 			"node", r.cfg.ID, "topic", t.Name, "retain_size", t.Config.RetainSize)
 		defer func() { k.fullSince = time.Now() }()
 		return k.commit(ctx, entry.Keep{Op: entry.SetFull})

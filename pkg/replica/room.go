@@ -3,6 +3,7 @@ package replica
 import (
 	"time"
 
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/followers"
 )
@@ -45,12 +46,29 @@ func (e *engine) diskLowError() error {
 		Low: d.Low, Silent: d.Silent, RetryAfter: diskRetryAfter, Missing: e.r.reserve.Missing(), PackingLacks: uint64(shortage.Bytes),
 		NeedsUpgrade: e.r.topics.Format() == entry.FormatTopics,
 	}
-	if t, err := e.r.topics.FindID(shortage.Topic); shortage.Topic != 0 && err == nil {
-		refusal.Holder = t.Name
-	} else if t, ok := e.r.topics.Holder(); ok {
-		refusal.Holder = t.Name
-	}
+	// The leader does not know what a follower lacks, but a low disk needs at least an eighth of its reserve to recover.
+	_, reserved, _ := e.r.reserve.State()
+	refusal.Holder = e.topicToTrim(shortage.Topic, max(refusal.Missing, refusal.PackingLacks, reserved/8))
 	return refusal
+}
+
+// topicToTrim returns the topic that blocks packing or else the largest, but only one that holds the missing bytes. Otherwise it returns "".
+func (e *engine) topicToTrim(blocking, missing uint64) string {
+	if b := e.r.cfg.Bucket; b.Store != nil && b.LocalBytes > 0 { // a trim would begin with evicted records, which frees nothing
+		return ""
+	}
+	topics := e.r.topics
+	holdsEnough := func(t catalog.Topic) bool {
+		extent, _ := topics.Extent(t) // an estimate suffices
+		return extent.Held >= missing
+	}
+	if t, err := topics.FindID(blocking); blocking != 0 && err == nil && holdsEnough(t) {
+		return t.Name
+	}
+	if t, ok := topics.Holder(); ok && holdsEnough(t) {
+		return t.Name
+	}
+	return ""
 }
 
 // disks reports whether too few voters are above their reserve, and then also which.

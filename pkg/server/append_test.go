@@ -125,7 +125,7 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 		"draining":   {replica.ErrDraining, apierr.Draining{}},
 		"disk low": {
 			&replica.DiskLowError{Low: []string{"b.00000002"}, Silent: []string{"c.00000003"}, RetryAfter: 1e9},
-			apierr.Overloaded{RetryAfter: 1e9, IsDiskLow: true, Why: "disk below its reserve on b.00000002, and no response from c.00000003: free up space in data_dir there, or lower the retention or log.reserve"},
+			apierr.Overloaded{RetryAfter: 1e9, IsDiskLow: true, Why: "disk below its reserve on b.00000002, and no response from c.00000003: enlarge the disk, free up space outside data_dir, or lower log.reserve"},
 		},
 		"overloaded": {&replica.OverloadedError{RetryAfter: 2e9}, apierr.Overloaded{RetryAfter: 2e9}},
 		"invalid":    {&record.InvalidError{Field: "count", Why: "odd"}, apierr.Invalid{Field: "count", Why: "odd"}},

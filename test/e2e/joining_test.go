@@ -93,7 +93,7 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	w.kill(n)
 	w.removePeer(old)
 	w.boot(n)
-	w.awaitReasonEverywhere(n, "not part of the cluster any more", old+" was removed from the cluster", "remove its data_dir")
+	w.awaitReasonEverywhere(n, "not part of the cluster any more", old+" was removed from the cluster", "move its data_dir aside")
 	require.Len(t, w.stats(w.leader()).GetPeers(), 2)
 	// The join is also refused when sent by hand to any node.
 	for _, through := range w.Nodes {

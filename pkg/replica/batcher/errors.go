@@ -111,13 +111,13 @@ func (e *TopicError) Why() string {
 	case machine.NotCreated:
 		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
 	case machine.InUse:
-		return "a queue sends its dead letters there; delete the queue first"
+		return "a queue sends its dead letters there; delete the queue first, which loses its jobs"
 	case machine.TooMany:
-		return "the cluster has as many topics as topics.max allows; delete some, or raise it"
+		return "the cluster has as many topics as topics.max allows; raise it, or delete unused topics with their records"
 	case machine.StateFull:
-		return "the cluster's table of topics, cursors and queues is full (1.8 MB); delete some, or lift this limit with logd operator upgrade"
+		return "the cluster's table of topics, cursors and queues is full (1.8 MB); lift this limit with logd operator upgrade, or delete unused ones with all they hold"
 	case machine.ShareFull:
-		return "the topics, cursors and queues of this principal fill its quota, a tenth of the cluster's table; delete some, or lift this limit with logd operator upgrade"
+		return "the topics, cursors and queues of this principal fill its quota, a tenth of the cluster's table; lift this limit with logd operator upgrade, or delete unused ones with all they hold"
 	}
 	return ""
 }

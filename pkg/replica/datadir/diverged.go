@@ -36,7 +36,7 @@ func (e *DivergenceError) Error() string {
 		}
 		return fmt.Sprintf("%sthe cluster has lost records: node %s has the committed entries %d to %d, and the leader has others in their place; "+
 			"this node keeps them and does not start on this data again; 'logd inspect dump -entries %d-%d -records' shows them; "+
-			"produce the missing records again, then remove node %s from the cluster (logd operator raft remove-peer) and start it with an empty data_dir",
+			"produce the missing records again, then remove node %s from the cluster (logd operator raft remove-peer), move its data aside, and start it with an empty data_dir",
 			at, e.Node, e.Lost, e.Index, e.Lost, e.Index, e.Node)
 	}
 	what := fmt.Sprintf("the state of node %s at entry %d (%016x) differs from that of %d of %d voters (%016x)",
@@ -50,10 +50,10 @@ func (e *DivergenceError) Error() string {
 		return what
 	case e.Votes == 0:
 		return fmt.Sprintf("%s says: %s; compare the nodes (logd inspect), delete that file on the nodes whose state is correct, "+
-			"and let the others start with an empty data_dir as new nodes", e.Path, what)
+			"move the others' data aside, and let them start with an empty data_dir as new nodes", e.Path, what)
 	}
 	return fmt.Sprintf("%s says: %s; this data is not used again: remove node %s from the cluster "+
-		"(logd operator raft remove-peer) and start it with an empty data_dir, as a new node", e.Path, what, e.Node)
+		"(logd operator raft remove-peer), move its data aside, and start it with an empty data_dir, as a new node", e.Path, what, e.Node)
 }
 
 // Save writes the file that declares dir diverged. Only CheckDiverged reads it.
@@ -81,7 +81,7 @@ func CheckDiverged(fsys vfs.FS, dir string) error {
 	e := &DivergenceError{}
 	if err := json.Unmarshal(b, e); err != nil {
 		return fmt.Errorf("%s marks this data as diverged, and is itself corrupt: %w; this data is not used again: remove this node from the cluster "+
-			"(logd operator raft remove-peer) and start it with an empty data_dir, as a new node", name, err)
+			"(logd operator raft remove-peer), move its data aside, and start it with an empty data_dir, as a new node", name, err)
 	}
 	e.Path = name
 	return e

@@ -38,7 +38,7 @@ func (e *UnfinishedError) Error() string {
 	case TaskRestore:
 		return fmt.Sprintf("%s: a restore into it was not finished; run logd restore again", e.Dir)
 	case TaskImport:
-		return fmt.Sprintf("%s: an import into it was not finished; remove the directory and import again", e.Dir)
+		return fmt.Sprintf("%s: an import into it was not finished; move the directory aside and import again", e.Dir)
 	}
 	return fmt.Sprintf("%s: a rebuild of it was not finished; run logd recover again", e.Dir)
 }
@@ -69,7 +69,7 @@ func (t *Task) End(fsys vfs.FS, dir string) error {
 func CheckFinished(fsys vfs.FS, dir string) error {
 	switch t, err := ReadTask(fsys, dir); {
 	case err != nil:
-		return fmt.Errorf("open %s: a rebuild of it or an import into it was not finished: run logd recover again, or remove the directory and import again: %w", dir, err)
+		return fmt.Errorf("open %s: a rebuild of it or an import into it was not finished: run logd recover again, or move the directory aside and import again: %w", dir, err)
 	case t != nil:
 		return &UnfinishedError{Dir: dir, Kind: t.Kind}
 	}

@@ -303,7 +303,7 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 		return true
 	}
 	p.limit = &LimitError{fmt.Sprintf("%s cannot pass offset %d: all queues together track %d jobs, and the rest of queues.max_jobs (%d) is "+
-		"reserved; raise it, or cancel or purge jobs", p.rc.name, j.Offset, quota.Rows, quota.Limit)}
+		"reserved; raise it, or cancel or purge jobs that need never run", p.rc.name, j.Offset, quota.Rows, quota.Limit)}
 	p.scheduleRescan(p.now.Add(time.Second)) // other queues may free rows
 	return false
 }

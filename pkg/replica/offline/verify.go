@@ -334,7 +334,7 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 		if v.Next.Refused == nil {
 			return "the node restores the corrupt copy from the good one"
 		}
-		return "the node refuses to start: remove its data_dir and let it join anew"
+		return "the node refuses to start: if other nodes have the records, move its data_dir aside and let it join anew"
 	case raftstore.FindStable:
 		return "the node takes no part in the cluster before its peers have told it their terms"
 	case FindCluster, FindNode:

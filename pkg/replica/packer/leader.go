@@ -166,9 +166,9 @@ func (l *leader) noteShortage(s Shortage) {
 		l.fitAt = time.Now()
 		l.shortage.Store(nil)
 	} else if time.Since(l.fitAt) >= shortageDelay {
-		l.lastFailure.Store(new("no task fits: free " + syntax.CompactSize(uint64(s.Bytes)) + " on the leader and a majority, or trim a topic"))
+		l.lastFailure.Store(new("no task fits: free " + syntax.CompactSize(uint64(s.Bytes)) + " on the leader and a majority, or trim a topic, which loses its records"))
 		if l.shortage.Swap(&s) == nil {
-			l.Logger.Warn("packing lacks disk space; free some on the leader and a majority, or trim a topic", "bytes", s.Bytes)
+			l.Logger.Warn("packing lacks disk space; free some on the leader and a majority, or trim a topic, which loses its records", "bytes", s.Bytes)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 func StorageWarnings(st *replica.Stats) []string {
 	warnings := []string{}
 	if st.DiskLow || st.RefusesRecords {
-		warnings = append(warnings, fmt.Sprintf("the disk is low: %s are free, and the reserve is %s. Delete or trim a topic, or enlarge the disk",
+		warnings = append(warnings, fmt.Sprintf("the disk is low: %s are free, and the reserve is %s. Enlarge the disk, or free up space outside data_dir. Trimming a topic loses its records",
 			syntax.Size(st.DiskFree), syntax.Size(st.DiskReserve)))
 	}
 	if p := &st.Packs; p.Loss.Files > 0 {

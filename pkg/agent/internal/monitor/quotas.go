@@ -27,25 +27,25 @@ func checkQuotas(u *topicUsage, check func(kind string, used, limit uint64, warn
 		k := q.Kind.String()
 		if q.Max > 0 {
 			check(k+"_max", uint64(q.Used), uint64(q.Max),
-				fmt.Sprintf("%d of at most %d %s exist: delete some, or raise %[3]s.max; %s", q.Used, q.Max, k, q.LargestUser()),
+				fmt.Sprintf("%d of at most %d %s exist: raise %[3]s.max, or delete unused ones with all they hold; %s", q.Used, q.Max, k, q.LargestUser()),
 				fmt.Sprintf("the number of %s is well below %[1]s.max again", k))
 		}
 		if q.MaxPerPrincipal > 0 && q.MaxPerPrincipal < q.Max {
 			check(k+"_share", uint64(q.ByLargest), uint64(q.MaxPerPrincipal),
-				fmt.Sprintf("%s has created %d of at most %d %s: delete some, or raise %[4]s.max_per_principal", q.Largest, q.ByLargest, q.MaxPerPrincipal, k),
+				fmt.Sprintf("%s has created %d of at most %d %s: raise %[4]s.max_per_principal, or delete unused ones with all they hold", q.Largest, q.ByLargest, q.MaxPerPrincipal, k),
 				fmt.Sprintf("every principal is well below %s.max_per_principal again", k))
 		}
 	}
 	used, limit := scheduling(u.jobs)
 	check("jobs_max", uint64(used), uint64(limit),
-		fmt.Sprintf("the queues track %d unfinished jobs, and scheduling stops at %d: finish or purge some, or raise queues.max_jobs (%d); %s has %d",
+		fmt.Sprintf("the queues track %d unfinished jobs, and scheduling stops at %d: finish some, raise queues.max_jobs (%d), or purge jobs that need never run; %s has %d",
 			used, limit, u.jobs.Limit, u.jobs.Largest, u.jobs.ByLargest),
 		"the number of tracked jobs is well below queues.max_jobs again")
 	var bytes, percent uint64 // they stay 0 after the switch, which ends these warnings
 	if limitsBytes(u.quotas) {
 		bytes, percent = uint64(u.StateBytes), uint64(100*u.FullestShare)
 	}
-	const remedy = "delete some, or lift this limit with logd operator upgrade"
+	const remedy = "lift this limit with logd operator upgrade, or delete unused ones with all they hold"
 	check("topics_state", bytes, uint64(u.MaxStateBytes),
 		fmt.Sprintf("topics, cursors and queues take %d of at most %d bytes of state: %s", bytes, u.MaxStateBytes, remedy),
 		"the state of topics, cursors and queues is well below its limit again")

@@ -103,7 +103,7 @@ func (m *TopicMeter) observe(u *topicUsage) {
 	}
 	checkQuotas(u, check)
 	check("topic_pins", u.pinned, u.capacity,
-		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's retention period, or give the log more space",
+		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: give the log more space, or shorten the topic's retention period, which deletes its older records",
 			u.pinningTopic, syntax.Size(u.pinned), u.limitName, syntax.Size(u.capacity)),
 		"topics with their own retention period leave the log enough space again")
 	if m.failedChecks++; u.undeclared == "" && u.differing == "" {

@@ -15,6 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
+const newNodeAdvice = "move all of data_dir aside to make this a new node, which has only the records that other nodes give it"
+
 // LoadID finds out the id of this node, whose certificate has that name, and repairs the files of its id and its
 // cluster's.
 func (d *Dir) LoadID(name string) error {
@@ -81,7 +83,7 @@ func (d *Dir) loadNodeID(name string) (err error) {
 			hint = fmt.Sprintf(" It may be one of %s.", strings.Join(candidates, ", "))
 		}
 		return fmt.Errorf("%w, and no other file gives this node's id for certain.%s "+
-			"'logd members' on another node shows it: write its last 8 characters to %s. Or remove all of data_dir to make this a new node", err, hint, file)
+			"'logd members' on another node shows it: write its last 8 characters to %s. Or %s", err, hint, file, newNodeAdvice)
 	}
 	return d.restoreNodeID(id, err)
 }
@@ -144,8 +146,7 @@ func (d *Dir) checkLogExists(dir string) error {
 	}
 	switch _, err := d.FS.Stat(d.file(datadir.AddrsFile)); {
 	case err == nil:
-		return fmt.Errorf("data_dir %s belongs to node %s, but its log in %s is gone: bring it back, or remove all of data_dir to make this a new node",
-			d.path, d.ID, dir)
+		return fmt.Errorf("data_dir %s belongs to node %s, but its log in %s is gone: bring it back, or %s", d.path, d.ID, dir, newNodeAdvice)
 	case errors.Is(err, fs.ErrNotExist):
 		return nil // this node is new
 	default:
@@ -179,7 +180,7 @@ func (d *Dir) repairClusterID() error {
 	file := filepath.Join(dir, "cluster-id")
 	if uuid == "" {
 		return fmt.Errorf("%w, and no other file gives the uuid of this node's cluster. 'logd members -format json' on another node "+
-			"shows it as cluster_id: write it to %s. Or remove all of data_dir to make this a new node", err, file)
+			"shows it as cluster_id: write it to %s. Or %s", err, file, newNodeAdvice)
 	}
 	return d.restoreClusterID(uuid, err)
 }

@@ -73,7 +73,7 @@ func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 func (e Errors) explainFull(topic string) string {
 	t, _ := e.Catalog.Find(topic)
 	full := fmt.Sprintf("topic %q is full: unfinished jobs fill its retain_size of %s", topic, syntax.Size(uint64(t.Config.RetainSize)))
-	const remedy = "or raise the size with logd topic set -retain-size"
+	const remedy = "raise the size with logd topic set -retain-size"
 	var largest *machine.Consumer
 	var most uint64
 	for _, q := range e.Catalog.QueuesOf(topic) {
@@ -82,20 +82,20 @@ func (e Errors) explainFull(topic string) string {
 		}
 	}
 	if largest == nil {
-		return full + ", since all its records wait for a first queue; start a worker, trim the topic, " + remedy
+		return full + ", since all its records wait for a first queue; start a worker, " + remedy + ", or trim jobs that need never run"
 	}
 	lag, _ := e.Catalog.Lag(largest, time.Now()) // the refusal stands without the age
-	return fmt.Sprintf("%s. Queue %q has %d, and the oldest has waited for %s; add workers, purge the queue, %s",
+	return fmt.Sprintf("%s. Queue %q has %d, and the oldest has waited for %s; add workers, %s, or purge jobs that need never run",
 		full, largest.Name, most, syntax.Duration(lag.Age.Round(time.Second)), remedy)
 }
 
 func (e Errors) explainMax(k catalog.Kind) string {
 	q := e.Catalog.Quotas()[k]
-	return fmt.Sprintf("the cluster has as many %s as %[1]s.max allows (%d), and %s; delete some, or raise that setting", k, q.Max, q.LargestUser())
+	return fmt.Sprintf("the cluster has as many %s as %[1]s.max allows (%d), and %s; raise that setting, or delete unused ones with all they hold", k, q.Max, q.LargestUser())
 }
 
 func (e Errors) explainShare(k catalog.Kind) string {
-	return fmt.Sprintf("this principal has as many %s as %[1]s.max_per_principal allows (%d); delete some, or raise that setting",
+	return fmt.Sprintf("this principal has as many %s as %[1]s.max_per_principal allows (%d); raise that setting, or delete unused ones with all they hold",
 		k, e.Catalog.Quotas()[k].MaxPerPrincipal)
 }
 
@@ -106,5 +106,5 @@ func (e Errors) explainJobs() string {
 		largest = fmt.Sprintf("the largest queue has %d", u.ByLargest)
 	}
 	return fmt.Sprintf("waiting jobs may fill 80%% of queues.max_jobs (%d), and %s; "+
-		"let workers catch up, cancel or purge jobs, delete unused queues, or raise that setting", u.Limit, largest)
+		"let workers catch up, or raise that setting; cancelling jobs and deleting queues also helps, but those jobs never run", u.Limit, largest)
 }

@@ -97,7 +97,7 @@ func (m *Members) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Jo
 	v := m.Replica.View()
 	if got := req.GetClusterId(); got != "" && got != v.ClusterID {
 		return nil, apierr.Invalid{Field: "cluster_id", Why: fmt.Sprintf(
-			"%s belongs to cluster %s, this is %s: start it with another data_dir, or empty its data_dir so that it joins as a new node", req.GetId(), got, v.ClusterID)}
+			"%s belongs to cluster %s, this is %s: check which cluster it should join, or move its data_dir aside so that it joins as a new node", req.GetId(), got, v.ClusterID)}
 	}
 	for _, p := range v.Peers {
 		switch {
@@ -121,7 +121,7 @@ func (m *Members) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Jo
 			return &nodev1.JoinResponse{ClusterId: v.ClusterID}, nil
 		}
 		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf(
-			"%s was removed from the cluster, and a removed id does not come back: stop it and remove its data_dir, then it joins as a new node", req.GetId())}
+			"%s was removed from the cluster, and a removed id does not come back: stop it and move its data_dir aside, then it joins as a new node", req.GetId())}
 	}
 	if err := m.Replica.AddNonvoter(ctx, req.GetId()); err != nil {
 		return nil, fmt.Errorf("join %s: %w", req.GetId(), err)
