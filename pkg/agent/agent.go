@@ -63,6 +63,9 @@ type Deps struct {
 	Load func() (config.Node, error)
 	// Standalone runs the node without gossip. It then needs no gossip key or port, and no other node can find it.
 	Standalone bool
+	// Gossip replaces the gossip on the operating system's sockets, for tests in virtual time. It gets this node's first
+	// announcement. nil: the node gossips, unless it is Standalone.
+	Gossip func(self membership.Member) Gossip
 	// OpenAdmin opens the admin server, and may add the state of the rest of the process; nil: telemetry.OpenAdmin.
 	OpenAdmin func(telemetry.AdminOptions) (*telemetry.Admin, error)
 }
@@ -98,7 +101,7 @@ type Agent struct {
 	server   *server.Server
 	readers  *server.Readers
 
-	gossip     gossip
+	gossip     Gossip
 	keyring    server.Keyring // nil for a standalone node
 	roster     *cluster.Roster
 	joiner     *cluster.Joiner
@@ -307,10 +310,19 @@ func (a *Agent) openMembership() error {
 		ID: a.id, Began: a.began, FS: a.dir.FS, DataDir: a.cfg.DataDir, Book: a.book, Dial: a.names.DialContext,
 		Peers: a.peers, Replica: a.replica, Roster: a.roster, Logger: a.logger,
 	})
-	if a.deps.Standalone {
-		a.gossip = noGossip{ID: a.id, Role: membership.RoleStorage, State: membership.Alive, Expect: a.cfg.BootstrapExpect, Version: a.deps.Version}
-	} else if err := a.openGossip(); err != nil {
-		return err
+	self := membership.Member{ID: a.id, Role: membership.RoleStorage, State: membership.Alive, Expect: a.cfg.BootstrapExpect, Version: a.deps.Version}
+	switch {
+	case a.deps.Standalone:
+		a.gossip = noGossip(self)
+	case a.deps.Gossip != nil:
+		self.RPCAddr = a.book.Address(a.id)
+		self.HasState = a.replica.HasState()
+		self.Cluster = a.replica.View().ClusterID
+		a.gossip = a.deps.Gossip(self)
+	default:
+		if err := a.openGossip(); err != nil {
+			return err
+		}
 	}
 	a.roster.Gossip = a.gossip
 	return nil

@@ -7,8 +7,8 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// gossip is what the agent needs of a *membership.Gossip.
-type gossip interface {
+// Gossip is what the agent needs of a *membership.Gossip.
+type Gossip interface {
 	cluster.Gossip
 	Run(context.Context) error
 }

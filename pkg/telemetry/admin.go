@@ -29,6 +29,8 @@ type AdminOptions struct {
 	Program  string
 	Address  string // host:port to bind; port 0 for any
 	Gatherer prometheus.Gatherer
+	// Listen binds Address. Nil: net.Listen.
+	Listen func(network, address string) (net.Listener, error)
 	// Ready returns the reasons why the process cannot serve, if any. It must not block. Nil:
 	// always ready.
 	Ready func() []string
@@ -76,7 +78,10 @@ func OpenAdmin(o AdminOptions) (*Admin, error) {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
 	}
-	lis, err := net.Listen("tcp", o.Address)
+	if o.Listen == nil {
+		o.Listen = net.Listen
+	}
+	lis, err := o.Listen("tcp", o.Address)
 	if err != nil {
 		return nil, fmt.Errorf("admin listener: %w", err)
 	}
