@@ -1,0 +1,141 @@
+package deletions
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+// cluster is a set of whole nodes, with their disks and network in memory.
+type cluster struct {
+	t       *testing.T
+	network *network
+	admin   *tlsconf.Source
+	nodes   []*node
+	log     testutil.Log
+}
+
+type node struct {
+	*voter
+	disk *memfs.FS
+
+	agent   *agent.Agent // nil while the node is down
+	client  *client.Client
+	metrics *prometheus.Registry
+	drain   context.CancelFunc
+	ended   chan error // the result of Run
+}
+
+func (n *node) isDown() bool { return n.agent == nil }
+
+func startCluster(t *testing.T, voters int) *cluster {
+	ca := tlstest.NewCA(t, "test")
+	c := &cluster{t: t, network: &network{listeners: map[string]*bufconn.Listener{}}, admin: ca.Source(t, tlsconf.RoleAdmin, "admin")}
+	t.Cleanup(func() {
+		for _, n := range c.running() {
+			c.kill(n)
+		}
+		time.Sleep(time.Minute) // goroutines that sleep must end before the bubble does
+	})
+	for i := range voters {
+		file := config.DefaultNode()
+		file.Name = fmt.Sprint("node", i+1)
+		file.DataDir = "/data"
+		file.BindAddr = fmt.Sprint("127.0.0.", i+1)
+		file.BootstrapExpect = voters
+		file.RetryJoin = []string{"127.0.0.1:8401"}
+		file.GossipKey = membership.GenerateKey()
+		file.Raft.HeartbeatTimeout = 3 * time.Second // heartbeats are most of the cost of virtual time
+		file.Log.SegmentSize = 64 * config.KiB
+		file.Log.CacheSize = config.MiB
+		file.Log.ScrubRate = 0
+		certs := ca.Files(t, tlsconf.RoleStorage, file.Name)
+		file.TLS = config.TLS{CAFile: certs.CA, CertFile: certs.Cert, KeyFile: certs.Key}
+		require.NoError(t, file.Validate())
+		c.nodes = append(c.nodes, &node{voter: &voter{file: &file}, disk: memfs.New()})
+		c.start(c.nodes[i])
+	}
+	return c
+}
+
+func (c *cluster) running() []*node { return slices.DeleteFunc(slices.Clone(c.nodes), (*node).isDown) }
+
+func (c *cluster) start(n *node) {
+	n.metrics = prometheus.NewRegistry()
+	a, err := agent.Open(*n.file, agent.Deps{
+		Logger:   hclog.New(&hclog.LoggerOptions{Name: n.file.Name, Output: &c.log, TimeFormat: timeFormat, TimeFn: func() time.Time { return time.Now().UTC() }}),
+		Registry: n.metrics, FS: n.disk, Listen: c.network.listen, Dial: c.network.dial, Gossip: c.network.join,
+		OpenAdmin: func(o telemetry.AdminOptions) (*telemetry.Admin, error) {
+			o.Listen = c.network.listen
+			return telemetry.OpenAdmin(o)
+		},
+	})
+	require.NoError(c.t, err)
+	n.client, err = client.Dial(a.Addr(), c.admin.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.file.Name),
+		grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			return c.network.dial(ctx, "tcp", address)
+		}))
+	require.NoError(c.t, err)
+	ctx, drain := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	n.agent, n.drain, n.ended = a, drain, ended
+	go func() {
+		defer close(ended)
+		ended <- a.Run(ctx)
+	}()
+}
+
+// stop ends a node as SIGTERM does.
+func (c *cluster) stop(n *node) {
+	n.drain()
+	assert.NoError(c.t, <-n.ended)
+	c.kill(n)
+}
+
+func (c *cluster) kill(n *node) {
+	assert.Zero(c.t, testutil.Sum(c.t, n.metrics, "logd_replica_retention_refused_total"), "only the second check has kept young records")
+	assert.NoError(c.t, n.client.Close())
+	assert.NoError(c.t, n.agent.Close())
+	n.drain()
+	if err := <-n.ended; err != nil {
+		assert.ErrorIs(c.t, err, agent.ErrClosed)
+	}
+	n.agent = nil
+}
+
+// leader waits until all running nodes are ready and idle, and one of them leads.
+func (c *cluster) leader() *node {
+	for range 120 {
+		synctest.Wait()
+		nodes := c.running()
+		i := slices.IndexFunc(nodes, func(n *node) bool { return n.agent.View().IsLeader })
+		if i >= 0 && !slices.ContainsFunc(nodes, func(n *node) bool { return len(n.agent.NotReady()) > 0 }) {
+			return nodes[i]
+		}
+		time.Sleep(time.Second)
+	}
+	c.t.Fatal("the cluster is not ready after two minutes")
+	return nil
+}

@@ -1,0 +1,236 @@
+package deletions
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/internal/rpc/jobrange"
+	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file has the calls about queues and cursors, each with its effect on the model.
+
+func (w *world) callQueue(name string, t *topic, queue string, details any, send func(context.Context, *client.Queue) error, effect func()) {
+	w.call(name, fmt.Sprintf("%s/%s %v", t.name, queue, details), func(ctx context.Context, cl *client.Client) error {
+		return send(ctx, cl.Topic(t.name).Queue(queue))
+	}, effect)
+}
+
+// setQueue changes a queue, or creates it.
+func (w *world) setQueue(t *topic, name string, c change) {
+	w.callQueue("set queue", t, name, c, func(ctx context.Context, q *client.Queue) error {
+		_, err := q.Ensure(ctx, c.queueSettings())
+		return err
+	}, func() {
+		if t.config.Keys == record.KeysNewest {
+			w.violation("not refused", "topic %s has a queue and %v", t.name, t.config)
+		}
+		q := t.queues[name]
+		if q == nil {
+			q = &queue{name: name, config: withDefaults(record.QueueConfig{}), jobs: map[uint64]*job{}}
+			t.queues[name] = q
+			t.restart(q, t.lowest)
+		}
+		next := withDefaults(changed(q.config, c))
+		w.countChanges("queue", q.config, next)
+		q.config = next
+	})
+}
+
+// restart gives a queue a new job for each readable record from an offset on.
+func (t *topic) restart(q *queue, from uint64) {
+	q.reached = from
+	for _, r := range filter(t.records[from:], (*item).isReadable) {
+		q.add(r)
+	}
+}
+
+func (w *world) deleteQueue(t *topic, q *queue) {
+	w.callQueue("delete queue", t, q.name, "", func(ctx context.Context, cq *client.Queue) error { return cq.Delete(ctx) }, func() { delete(t.queues, q.name) })
+}
+
+// outcome is what a worker does with a job.
+type outcome string
+
+const (
+	ack     outcome = "ack"
+	retry   outcome = "retry"
+	release outcome = "release"
+	giveUp  outcome = "give up"
+	abandon outcome = "abandon" // the lease expires
+)
+
+// work receives one job for each outcome, if there are as many.
+func (w *world) work(t *topic, q *queue, outcomes ...outcome) {
+	var deliveries []*logv1.Delivery
+	w.callQueue("receive", t, q.name, outcomes, func(ctx context.Context, cq *client.Queue) (err error) {
+		deliveries, err = cq.Receive(ctx, client.ReceiveOptions{Max: uint32(len(outcomes))})
+		return err
+	}, func() {
+		for _, d := range deliveries {
+			j := q.jobs[d.Record.Offset]
+			if j == nil || j.isDead() {
+				w.violation("exists again", "queue %s has delivered %s", q.name, describeRecord(t, t.records[d.Record.Offset]))
+			}
+			w.checkContent(t, j.record, d.Record)
+			j.note("delivered")
+			j.deliveries++
+			if !j.isTracked {
+				q.reached = max(q.reached, j.record.offset+1)
+			}
+			j.isTracked = true
+		}
+	})
+	for i, d := range deliveries {
+		if j := q.jobs[d.Record.Offset]; j != nil && outcomes[i] != abandon {
+			w.finish(t, q, j, d.Receipt, outcomes[i])
+		}
+	}
+}
+
+func (w *world) finish(t *topic, q *queue, j *job, receipt string, o outcome) {
+	var results []logv1.AckResult
+	delay := pick(w, 0, 20*time.Second, time.Hour)
+	w.callQueue(string(o), t, q.name, j.record.offset, func(ctx context.Context, cq *client.Queue) (err error) {
+		switch o {
+		case ack:
+			results, err = cq.Ack(ctx, receipt)
+		case retry:
+			results, err = cq.Retry(ctx, delay, "failed", receipt)
+		case release:
+			results, err = cq.Release(ctx, delay, receipt)
+		default:
+			results, err = cq.GiveUp(ctx, "hopeless", receipt)
+		}
+		return err
+	}, func() {
+		j.note("%s: %v", o, results[0])
+		switch {
+		case results[0] != logv1.AckResult_ACK_RESULT_OK:
+		case o == ack:
+			j.order(acked)
+		case o == release:
+			j.deliveries--
+		case o == giveUp:
+			j.isGivenUp = true
+		}
+	})
+}
+
+func (w *world) cancel(t *topic, q *queue, j *job) {
+	w.callQueue("cancel", t, q.name, j.record.offset, func(ctx context.Context, cq *client.Queue) error {
+		_, err := cq.Cancel(ctx, j.record.offset)
+		return err
+	}, func() { j.order(cancelled) })
+}
+
+func (w *world) runNow(t *topic, q *queue, j *job) {
+	w.callQueue("run", t, q.name, j.record.offset, func(ctx context.Context, cq *client.Queue) error {
+		_, err := cq.RunNow(ctx, j.record.offset)
+		return err
+	}, func() {
+		if j.isDead() {
+			*j = job{fate: j.fate, record: j.record, isTracked: true}
+			j.note("redriven")
+		}
+	})
+}
+
+func (w *world) purge(t *topic, q *queue, before uint64) {
+	w.callQueue("purge", t, q.name, before, func(ctx context.Context, cq *client.Queue) error {
+		_, err := cq.PurgeBefore(ctx, before)
+		return err
+	}, func() { q.drop(purged, func(j *job) bool { return !j.isDead() && j.record.offset < before }) })
+}
+
+// purgeByAge does what "logd queue purge -before" does with an age.
+func (w *world) purgeByAge(t *topic, q *queue, age time.Duration) {
+	at := time.Now().Add(-age - time.Second/10) // no record has exactly that time
+	w.callQueue("purge by age", t, q.name, age, func(ctx context.Context, cq *client.Queue) error {
+		before, err := cq.OffsetAt(ctx, at)
+		if err != nil {
+			return err
+		}
+		_, err = cq.PurgeBefore(ctx, before)
+		return err
+	}, func() {
+		q.drop(purged, func(j *job) bool { return !j.isDead() && j.record.appendedAt.Before(at) })
+	})
+}
+
+func (w *world) rewind(t *topic, q *queue, to uint64) {
+	w.callQueue("rewind", t, q.name, to, func(ctx context.Context, cq *client.Queue) error {
+		_, err := cq.Rewind(ctx, to)
+		return err
+	}, func() {
+		q.drop(rewound, func(j *job) bool { return j.record.offset < to })
+		t.restart(q, to)
+	})
+}
+
+// rewindToEarliest does what the command and the HTTP API do. It keeps all pinned jobs.
+func (w *world) rewindToEarliest(t *topic, q *queue) {
+	w.call("rewind to earliest", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
+		earliest, err := jobrange.Locate(ctx, jobrange.Over(cl.Conn()), t.name, syntax.Start{})
+		if err != nil {
+			return err
+		}
+		_, err = jobrange.Rewind(ctx, jobrange.Over(cl.Conn()), t.name, q.name, earliest.Offset, false)
+		return err
+	}, func() {
+		for _, j := range q.jobs {
+			*j = job{fate: j.fate, record: j.record, isTracked: true}
+			j.note("rewound to earliest")
+		}
+		t.restart(q, t.lowest)
+	})
+}
+
+// rewindCursor moves a cursor, or creates it.
+func (w *world) rewindCursor(t *topic, name string, to uint64) {
+	w.call("rewind cursor", fmt.Sprintf("%s/%s %d", t.name, name, to), func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Topic(t.name).Cursor(name).Rewind(ctx, to)
+		return err
+	}, func() { t.cursors[name] = &cursor{next: to, keys: map[string]*item{}} })
+}
+
+func (w *world) deleteCursor(t *topic, name string) {
+	w.call("delete cursor", t.name+"/"+name, func(ctx context.Context, cl *client.Client) error {
+		return cl.Topic(t.name).Cursor(name).Delete(ctx)
+	}, func() { delete(t.cursors, name) })
+}
+
+// readCursor reads one record, and commits it.
+func (w *world) readCursor(t *topic, name string) {
+	c := t.cursors[name]
+	want := t.firstFrom(c.next)
+	w.call("read cursor", t.name+"/"+name, func(ctx context.Context, cl *client.Client) error {
+		res, err := cl.Topic(t.name).Cursor(name).Next(ctx, "", 0)
+		if apierr.ReasonOf(err) == apierr.ReasonTombstonesMissed && len(filter(t.records, func(r *item) bool { return r.isTombstone })) == 0 {
+			w.violation("wrong cursor", "%s/%s: %v", t.name, name, err)
+		}
+		if err != nil {
+			return err
+		}
+		if (res.Record == nil) != (want == nil) || want != nil && res.Record.Offset != want.offset {
+			w.violation("wrong cursor", "%s/%s at %d has read %.40v", t.name, name, c.next, res.Record)
+		}
+		return cl.Topic(t.name).Cursor(name).Commit(ctx, res.Done)
+	}, func() {
+		for _, r := range c.keys {
+			tombstone := r.deletedBy
+			if tombstone != nil && tombstone.offset >= t.lowest && !tombstone.isReadable() && tombstone.replacedBy == nil {
+				w.violation("tombstone missed", "cursor %s has passed %s", name, describeRecord(t, tombstone))
+			}
+		}
+		if want != nil {
+			c.next = want.offset + 1
+			c.keys[want.key] = want
+		}
+	})
+}

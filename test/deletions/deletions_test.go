@@ -1,0 +1,77 @@
+package deletions
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/logd-io/logd/internal/testutil"
+)
+
+// quickSeeds is how many seeds make test runs. Any run of as many must see all that wanted lists.
+const quickSeeds = 4
+
+var (
+	firstSeed = flag.Uint64("from", 1, "the first seed")
+	seeds     = flag.Uint64("seeds", quickSeeds, "how many seeds to run")
+)
+
+func TestModel(t *testing.T) {
+	testutil.Heavy(t)
+	counts := map[string]int{}
+	played := 0
+	for i := range *seeds {
+		seed := *firstSeed + i
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			played++
+			testutil.Bubble(t, func(t *testing.T) { play(t, seed, counts) })
+		})
+	}
+	if played < quickSeeds || t.Failed() {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		t.Logf("%7d × %s", counts[name], name)
+	}
+	assert.Empty(t, filter(wanted(), func(name string) bool { return counts[name] == 0 }), "no seed has seen these; add a story that leads to them")
+}
+
+// play tells all stories in a random order. Odd seeds tell them to their ends, and half of the seeds have a single voter.
+func play(t *testing.T, seed uint64, counts map[string]int) {
+	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], counts)
+	for _, i := range w.rand.Perm(len(stories)) {
+		w.rand = rand.New(rand.NewPCG(seed, uint64(i+1))) // so a difference in timing does not change the later stories
+		w.tell(stories[i], seed%2 == 0)
+	}
+	w.unify(nil)
+	w.sleep(time.Minute)
+	for range w.voters { // checks read from the leader
+		w.elect()
+	}
+}
+
+// wanted returns what a run must count. Without it, a cluster that refuses every call would pass.
+func wanted() (names []string) {
+	for _, c := range allCauses {
+		names = append(names, "deletion by "+string(c))
+	}
+	for prefix, all := range map[string][]string{
+		"change of topic ": topicChoices.fields(),
+		"change of block ": blockChoices.fields(),
+		"change of queue ": queueChoices.fields(),
+		"change of node ":  slices.Concat(retainChoices.fields(), otherChoices.fields()),
+		"refusal of ":      {"set topic", "set queue", "reload", "read cursor"},
+		"call ":            {"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest"},
+	} {
+		for _, name := range all {
+			names = append(names, prefix+name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,219 @@
+package deletions
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/config"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// model is what the cluster should hold. It uses the product's configurations as plain data, and calls none of their methods.
+type model struct {
+	topics    map[string]*topic
+	voters    []*voter
+	leaders   []*voter  // the voters that may have led since the last check
+	calmSince time.Time // the last election, or the last check at which the voters' files were not in force
+}
+
+type voter struct {
+	file    *config.Node // immutable
+	earlier []earlierFile
+}
+
+// earlierFile is a replaced configuration, by which the leader may go until it hears of the new one.
+type earlierFile struct {
+	file  *config.Node
+	until time.Time
+}
+
+type topic struct {
+	name      string
+	id        uint64
+	config    record.TopicConfig
+	changedAt time.Time
+	lowest    uint64
+	records   []*item // by offset, including the deleted ones
+	queues    map[string]*queue
+	cursors   map[string]*cursor
+}
+
+// item is a record, a tombstone or a dead letter.
+type item struct {
+	fate
+	offset      uint64
+	batch       uint64 // the first offset that may be in the same batch
+	key         string
+	value       []byte // unique, except that a dead letter has that of its job
+	maxSize     int64  // with headers and framing
+	appendedAt  time.Time
+	seenAt      time.Time // the last check at which plain readers got it
+	goneAt      time.Time // zero while plain readers get it
+	isScheduled bool
+	replacedBy  *item // the next record of its key
+	deletedBy   *item // the next tombstone of its key
+	isTombstone bool
+	isErased    bool
+	isPacked    bool // certainly; any record may be
+}
+
+type queue struct {
+	name    string
+	config  record.QueueConfig
+	jobs    map[uint64]*job // the unfinished and the dead ones
+	reached uint64          // the queue has certainly read its topic up to here
+}
+
+type job struct {
+	fate
+	record     *item
+	state      logv1.JobState // as last listed
+	isTracked  bool           // it was scheduled, blocked or delivered, so retention may pass it
+	deliveries int
+	isGivenUp  bool
+	diedAt     time.Time // zero unless it is dead
+}
+
+type cursor struct {
+	next uint64
+	keys map[string]*item // its consumer's copy of the topic: the last record that it has read of each key
+}
+
+// fate says whether a record or a job may go, or must.
+type fate struct {
+	ordered  cause               // a call has deleted it
+	allowed  []cause             // why it may have gone since the last check
+	dueSince map[cause]time.Time // since when the cluster should have been deleting it
+	history  []string
+}
+
+func (f *fate) note(format string, args ...any) {
+	f.history = append(f.history, stamped(format, args...))
+}
+
+func (f *fate) order(c cause) {
+	f.ordered = c
+	f.note("must go now: %s", c)
+}
+
+func (f *fate) allow(causes ...cause) {
+	for _, c := range causes {
+		if !slices.Contains(f.allowed, c) {
+			f.allowed = append(f.allowed, c)
+		}
+	}
+}
+
+func (r *item) isReadable() bool { return r.goneAt.IsZero() }
+func (j *job) isDead() bool      { return !j.diedAt.IsZero() }
+func (t *topic) next() uint64    { return uint64(len(t.records)) }
+
+func (m *model) addTopic(name string, id uint64, c record.TopicConfig) {
+	m.topics[name] = &topic{name: name, id: id, config: c, queues: map[string]*queue{}, cursors: map[string]*cursor{}}
+}
+
+// append adds a record, and its job to each queue.
+func (t *topic) append(r *item) {
+	r.offset = t.next()
+	r.maxSize += int64(len(r.key)+len(r.value)) + maxFraming
+	r.note("appended: key %q, %d bytes, tombstone %t, with %v", r.key, len(r.value), r.isTombstone, t.config)
+	for _, older := range t.withKey(r.key) {
+		if older.replacedBy == nil {
+			older.replacedBy = r
+			older.note("offset %d has the same key", r.offset)
+		}
+		if r.isTombstone && older.deletedBy == nil {
+			older.deletedBy = r
+			older.note("offset %d deletes its key", r.offset)
+		}
+	}
+	t.records = append(t.records, r)
+	for _, q := range t.queues {
+		q.add(r)
+	}
+}
+
+// add gives the queue a new job, unless workers never get that record.
+func (q *queue) add(r *item) {
+	if !r.isTombstone && !r.isErased {
+		q.jobs[r.offset] = &job{record: r, isTracked: r.isScheduled}
+	}
+}
+
+func (t *topic) configure(c record.TopicConfig) {
+	if c == t.config {
+		return
+	}
+	for _, r := range t.records {
+		if r.isReadable() || t.hasJob(r) {
+			r.note("the topic now has %v", c)
+		}
+	}
+	if !c.KeepUnfinished {
+		t.dropJobs(keepSwitchedOff, func(j *job) bool { return !j.record.isReadable() })
+	}
+	t.config = c
+	t.changedAt = time.Now()
+}
+
+func (t *topic) trim(before uint64, c cause) {
+	for _, r := range filter(t.records[:before], (*item).isReadable) {
+		r.order(c)
+	}
+	t.dropJobs(jobTrimmed, func(j *job) bool { return j.record.offset < before })
+}
+
+func (t *topic) dropJobs(c cause, matches func(*job) bool) {
+	for _, q := range t.queues {
+		q.drop(c, matches)
+	}
+}
+
+func (q *queue) drop(c cause, matches func(*job) bool) {
+	for _, j := range q.jobs {
+		if matches(j) {
+			j.order(c)
+		}
+	}
+}
+
+func (t *topic) hasJob(r *item) bool {
+	for _, q := range t.queues {
+		if q.jobs[r.offset] != nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *topic) readable() []*item { return filter(t.records[t.lowest:], (*item).isReadable) }
+
+func (t *topic) withKey(key string) []*item {
+	return filter(t.records, func(r *item) bool { return key != "" && r.key == key })
+}
+
+func filter[T any](all []T, keep func(T) bool) (kept []T) {
+	for _, v := range all {
+		if keep(v) {
+			kept = append(kept, v)
+		}
+	}
+	return kept
+}
+
+// sorted returns the values of m in the order of their keys, so that a seed repeats its choices.
+func sorted[K string | uint64, V any](m map[K]V) (values []V) {
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		values = append(values, m[k])
+	}
+	return values
+}
+
+const timeFormat = "15:04:05.000"
+
+func stamped(format string, args ...any) string {
+	return time.Now().UTC().Format(timeFormat) + " " + fmt.Sprintf(format, args...)
+}

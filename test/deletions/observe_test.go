@@ -1,0 +1,133 @@
+package deletions
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// seenTopic is all that a client can read of a topic.
+type seenTopic struct {
+	*logv1.Topic
+	records map[uint64]*logv1.Record
+	queues  map[string]seenQueue
+	cursors map[string]uint64
+
+	key     string        // each check reads one key
+	newest  *logv1.Record // nil: the key does not exist
+	history []uint64
+}
+
+type seenQueue struct {
+	*logv1.Queue
+	jobs map[uint64]*logv1.Job
+}
+
+// observe reads the whole cluster at one instant. Virtual time stands still unless a read has to wait.
+func (w *world) observe() map[string]*seenTopic {
+	var err error
+	for range 20 {
+		leader := w.cluster.leader()
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(w.t.Context(), callTimeout)
+		var seen map[string]*seenTopic
+		seen, err = readAll(ctx, leader.client, keys[len(w.steps)%len(keys)])
+		cancel()
+		if time.Since(began) > 0 {
+			continue
+		}
+		if err == nil {
+			return seen
+		}
+		time.Sleep(time.Second) // a new leader may have to fetch files
+	}
+	w.violation("cannot be read", "the cluster: %v", err)
+	return nil
+}
+
+func readAll(ctx context.Context, c *client.Client, key string) (map[string]*seenTopic, error) {
+	topics, topicsErr := c.Topics(ctx, "")
+	queues, queuesErr := c.Queues(ctx, "")
+	cursors, cursorsErr := c.Cursors(ctx, "")
+	if err := cmp.Or(topicsErr, queuesErr, cursorsErr); err != nil {
+		return nil, err
+	}
+	seen := map[string]*seenTopic{}
+	for _, t := range topics {
+		s := &seenTopic{Topic: t, key: key, records: map[uint64]*logv1.Record{}, queues: map[string]seenQueue{}, cursors: map[string]uint64{}}
+		seen[t.Name] = s
+		if err := cmp.Or(s.readRecords(ctx, c.Topic(t.Name)), s.readKey(ctx, c.Topic(t.Name).Key(key))); err != nil {
+			return nil, fmt.Errorf("topic %s: %w", t.Name, err)
+		}
+	}
+	for _, q := range queues {
+		jobs := map[uint64]*logv1.Job{}
+		for j, err := range c.Topic(q.Topic).Queue(q.Name).Jobs(ctx, client.JobFilter{}) {
+			if err != nil {
+				return nil, fmt.Errorf("queue %s/%s: %w", q.Topic, q.Name, err)
+			}
+			// A job without its record never runs. A placeholder is listed as ready until a worker's call has skipped it.
+			isSkipped := client.IsErased(j.Record) && j.State == logv1.JobState_JOB_STATE_READY
+			if j.Record != nil && !isSkipped {
+				jobs[j.Offset] = j
+			}
+		}
+		seen[q.Topic].queues[q.Name] = seenQueue{q, jobs}
+	}
+	for _, cursor := range cursors {
+		seen[cursor.Topic].cursors[cursor.Name] = cursor.Next
+	}
+	return seen, nil
+}
+
+func (s *seenTopic) readRecords(ctx context.Context, t *client.Topic) error {
+	if s.Lowest == s.Next {
+		return nil
+	}
+	return t.ConsumeRange(ctx, s.Lowest, s.Next, func(r *logv1.Record) error {
+		s.records[r.Offset] = r
+		return nil
+	})
+}
+
+func (s *seenTopic) readKey(ctx context.Context, k client.Key) (err error) {
+	if s.Keys == logv1.KeyMode_KEY_MODE_UNSPECIFIED {
+		return nil
+	}
+	s.newest, err = k.Get(ctx)
+	if apierr.ReasonOf(err) == apierr.ReasonKeyNotFound {
+		return nil
+	}
+	if err != nil || s.Keys != client.KeysHistory {
+		return err
+	}
+	for r, err := range k.History(ctx) {
+		if err != nil {
+			return err
+		}
+		s.history = append(s.history, r.Offset)
+	}
+	return nil
+}
+
+func (s *seenTopic) config() record.TopicConfig {
+	return record.TopicConfig{
+		RetainAge: time.Duration(s.RetainSeconds) * time.Second, RetainSize: int64(s.RetainBytes), KeepUnfinished: s.KeepUnfinished,
+		Keys: record.KeyMode(s.Keys), TombstoneAge: time.Duration(s.TombstoneSeconds) * time.Second,
+	}
+}
+
+func (q seenQueue) config() record.QueueConfig {
+	s := q.Settings
+	return record.QueueConfig{
+		Lease: time.Duration(s.GetLeaseMs()) * time.Millisecond, MaxAttempts: uint8(s.GetMaxAttempts()), MaxOpen: s.GetMaxInFlight(),
+		ByKey: s.GetByKey(), Paused: s.GetPaused(), MaxBlocked: s.GetMaxBlocked(), DeadAge: time.Duration(s.GetDeadAgeMs()) * time.Millisecond,
+		Backoff: time.Duration(s.GetBackoffMs()) * time.Millisecond, MaxBackoff: time.Duration(s.GetMaxBackoffMs()) * time.Millisecond,
+	}
+}

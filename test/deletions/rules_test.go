@@ -1,0 +1,358 @@
+package deletions
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file says what the cluster may and must delete by itself. The quotes are from retention.md, keys.md and queues.md
+// in docs/guides.
+
+// cause is a kind of deletion.
+type cause string
+
+// allCauses lists what a run must see.
+var allCauses []cause
+
+func newCause(name cause) cause {
+	allCauses = append(allCauses, name)
+	return name
+}
+
+var (
+	topicAge     = newCause("the topic's age")
+	topicSize    = newCause("the topic's size")
+	clusterAge   = newCause("the cluster's age")
+	clusterSize  = newCause("the cluster's size")
+	letterAge    = newCause("the age of dead letters")
+	replaced     = newCause("compaction of a replaced record")
+	keyDeleted   = newCause("compaction of a deleted key")
+	tombstoneAge = newCause("tombstone_age")
+	trimmed      = newCause("a trim")
+	erased       = newCause("an erasure")
+	letterErased = newCause("the erasure of a dead letter")
+	allErased    = newCause("the erasure of a whole topic")
+
+	acked           = newCause("an ack")
+	cancelled       = newCause("a cancel")
+	purged          = newCause("a purge")
+	rewound         = newCause("a rewind")
+	jobTrimmed      = newCause("the trim of a job")
+	jobErased       = newCause("the erasure of a job")
+	jobLost         = newCause("the loss of a job's record")
+	jobKeyDeleted   = newCause("the deletion of a job's key")
+	keepSwitchedOff = newCause("switching keep_unfinished off")
+	deadAge         = newCause("dead_age")
+	deadSize        = newCause("the size of a topic with dead jobs")
+	maxJobs         = newCause("queues.max_jobs")
+)
+
+const (
+	// maxFraming is the most bytes that a record takes besides its key, value and headers.
+	maxFraming = 128
+	// chunkBytes is how much of a topic a pack compresses together. The cluster's size deletes such records together.
+	chunkBytes = 64 << 10
+	// fewSeconds is how long the model waits where the manual says "a few seconds" or "within seconds".
+	fewSeconds = 15 * time.Second
+	// sizeDelay is how long a compacted record may count towards a size: "about a second".
+	sizeDelay = 3 * time.Second
+)
+
+func tombstoneAgeOf(c record.TopicConfig) time.Duration { return cmp.Or(c.TombstoneAge, 24*time.Hour) }
+func (q *queue) deadAge() time.Duration                 { return cmp.Or(q.config.DeadAge, 30*24*time.Hour) }
+
+// isExempt reports whether the cluster's limits do not apply.
+func isExempt(c record.TopicConfig) bool {
+	return c.RetainAge > 0 || c.RetainSize > 0 || c.Keys != record.NoKeys
+}
+
+// allowDeletions notes what the present settings let the cluster delete by now. It runs before and after each change of
+// the model, since a check cannot tell on which side of the change something went.
+func (m *model) allowDeletions() {
+	for _, t := range m.topics {
+		for _, r := range t.readable() {
+			r.allow(m.agreedCauses(t, func(v view) []cause { return append(m.mayExpire(t, r, v), t.mayCompact(r, v)...) })...)
+		}
+		for _, q := range t.queues {
+			for _, j := range q.jobs {
+				j.allow(m.mayForget(t, q, j)...)
+			}
+		}
+	}
+}
+
+// ageOf returns the age at which a topic's records go, or 0.
+func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
+	if isExempt(v.TopicConfig) {
+		return v.RetainAge, topicAge
+	}
+	age, why := v.cluster.Age, clusterAge
+	name, isLetters := strings.CutSuffix(t.name, ".dead")
+	if source := m.topics[name]; isLetters && source != nil && age > 0 {
+		// Letters "stay until the longest dead_age of the queues has passed too".
+		for _, q := range source.queues {
+			age, why = max(age, q.deadAge()), letterAge
+		}
+	}
+	return age, why
+}
+
+// mayExpire returns why retention may take a record from plain readers.
+func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
+	if v.KeepUnfinished && !t.mayPass(r) {
+		return nil
+	}
+	if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
+		causes = append(causes, why)
+	}
+	if v.RetainSize > 0 && t.mayExceed(r, v) {
+		causes = append(causes, topicSize)
+	}
+	if !isExempt(v.TopicConfig) && v.cluster.Size > 0 && m.mayExceed(t, r, int64(v.cluster.Size)) {
+		causes = append(causes, clusterSize)
+	}
+	return causes
+}
+
+// mayPass is the rule of keep_unfinished: "Retention stops at the first job that some queue has yet to deliver. A topic
+// without a queue keeps all its records."
+func (t *topic) mayPass(r *item) bool {
+	for _, q := range t.queues {
+		j := q.jobs[r.offset]
+		if j == nil || j.ordered != "" {
+			continue
+		}
+		// If only a block has keep_unfinished, nothing would pin the record.
+		if !j.isTracked || !t.config.KeepUnfinished {
+			return false
+		}
+	}
+	return len(t.queues) > 0
+}
+
+// mayCount reports whether a record may have counted towards a size since the last check.
+func (r *item) mayCount() bool {
+	return r.isReadable() || time.Since(r.goneAt) < sizeDelay+checkInterval
+}
+
+// maxBytes returns an upper bound of the size of the readable records from an offset on.
+func (t *topic) maxBytes(from uint64) (sum int64) {
+	for _, r := range t.records[max(from, t.lowest):] {
+		if r.mayCount() {
+			sum += r.maxSize
+		}
+	}
+	return sum
+}
+
+// minBytes returns a lower bound of the size of the batches after that of r. Values are random, so packs cannot compress them.
+func (t *topic) minBytes(r *item) (sum int64) {
+	for _, later := range t.records[r.offset:] {
+		if later.isReadable() && !later.isErased && later.batch > r.batch {
+			sum += int64(len(later.value))
+		}
+	}
+	return sum
+}
+
+// jobBytes returns an upper bound of the size of the records below an offset that have jobs.
+func (t *topic) jobBytes(before uint64) (sum int64) {
+	for _, r := range filter(t.records[:before], t.hasJob) {
+		sum += r.maxSize
+	}
+	return sum
+}
+
+// mayExceed reports whether the topic can be above its own size while it keeps r.
+func (t *topic) mayExceed(r *item, v view) bool {
+	switch {
+	case t.config.KeepUnfinished:
+		from := max(r.batch, t.lowest)
+		return t.jobBytes(from)+t.maxBytes(from) > v.RetainSize-v.RetainSize/50
+	case r.offset == t.next()-1:
+		return false // "The newest batch stays even if it exceeds the size."
+	case t.config.Keys == record.KeysNewest:
+		return t.maxCompactedBytes(r.batch) > v.RetainSize
+	}
+	return t.maxBytes(r.batch) > v.RetainSize
+}
+
+// maxCompactedBytes is maxBytes with one record of each key: "frequent updates of one key push no other key out".
+func (t *topic) maxCompactedBytes(from uint64) (sum int64) {
+	largest := map[string]int64{}
+	for _, r := range filter(t.records[from:], (*item).mayCount) {
+		sum += max(r.maxSize-largest[r.key], 0)
+		if r.key != "" {
+			largest[r.key] = max(largest[r.key], r.maxSize)
+		}
+	}
+	return sum
+}
+
+// mayExceed reports whether the cluster's size can cost t the record r: "the largest ones lose their oldest records, down to
+// a common level". Three quarters of the size may go to the newest records and to dead letters.
+func (m *model) mayExceed(t *topic, r *item, size int64) bool {
+	level := min(t.maxBytes(r.batch)+chunkBytes, t.maxBytes(0))
+	total, levelled := level, level
+	for _, other := range m.topics {
+		if other != t && !isExempt(other.config) {
+			bytes := other.maxBytes(0)
+			total += bytes
+			levelled += min(bytes, level)
+		}
+	}
+	return total > size && levelled > size/4
+}
+
+// mayCompact returns why compaction may remove a record.
+func (t *topic) mayCompact(r *item, v view) []cause {
+	switch {
+	case r.deletedBy != nil:
+		return []cause{keyDeleted}
+	case r.replacedBy != nil && v.Keys == record.KeysNewest:
+		return []cause{replaced}
+	case r.isTombstone && time.Since(t.earliestApplied(r)) >= tombstoneAgeOf(v.TopicConfig):
+		return []cause{tombstoneAge}
+	}
+	return nil
+}
+
+// earliestApplied returns a lower bound of the time in "Once compaction has applied a tombstone, readers have
+// tombstone_age to see it".
+func (t *topic) earliestApplied(tombstone *item) time.Time {
+	at := tombstone.appendedAt
+	for _, r := range t.records[:tombstone.offset] {
+		if r.deletedBy == tombstone && !r.isTombstone && r.seenAt.After(at) {
+			at = r.seenAt
+		}
+	}
+	return at
+}
+
+// mayForget returns why a queue may drop a job whose record stays.
+func (m *model) mayForget(t *topic, q *queue, j *job) (causes []cause) {
+	if !j.isDead() {
+		return nil
+	}
+	if time.Since(j.diedAt) >= q.deadAge() {
+		causes = append(causes, deadAge)
+	}
+	if m.mayLackJobRows() {
+		causes = append(causes, maxJobs)
+	}
+	// "At retain_size, finished jobs go first, and then dead ones."
+	return append(causes, m.agreedCauses(t, func(v view) []cause {
+		if passed := t.passed(); v.KeepUnfinished && t.jobBytes(passed)+t.maxBytes(passed) > v.RetainSize {
+			return []cause{deadSize}
+		}
+		return nil
+	})...)
+}
+
+// mayLackJobRows reports whether the queues can have reached 70% of max_jobs: see "Tracked jobs" in docs/reference/limits.md.
+// A leader takes a moment to replicate its limit, so that of an earlier file or leader may still apply.
+func (m *model) mayLackJobRows() bool {
+	rows := 0
+	for _, t := range m.topics {
+		rows += len(t.queues) * len(t.records)
+	}
+	limit := math.MaxInt
+	for _, v := range m.voters {
+		limit = min(limit, v.file.Queues.MaxJobs)
+		for _, e := range v.earlier {
+			limit = min(limit, e.file.Queues.MaxJobs)
+		}
+	}
+	return rows >= limit*7/10
+}
+
+// passed returns the offset below which keep_unfinished certainly does not stop retention.
+func (t *topic) passed() uint64 {
+	if len(t.queues) == 0 {
+		return t.lowest
+	}
+	end := t.next()
+	for _, q := range t.queues {
+		end = min(end, q.reached)
+		for offset, j := range q.jobs {
+			if j.state == logv1.JobState_JOB_STATE_READY || !j.isTracked {
+				end = min(end, offset)
+			}
+		}
+	}
+	return max(end, t.lowest)
+}
+
+// deadlines says how long the cluster may take for each deletion that is due.
+type deadlines map[cause]time.Duration
+
+// mustDelete returns why a settled cluster must take a record from plain readers.
+func (m *model) mustDelete(t *topic, r *item) deadlines {
+	v := view{t.config, m.voters[0].file.Retain}
+	due := deadlines{}
+	if !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() {
+		// "A record may outlive its age by about 3% or a few seconds."
+		if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
+			due[why] = age*3/100 + fewSeconds
+		}
+		if v.RetainSize > 0 && v.Keys != record.KeysNewest && t.minBytes(r) > v.RetainSize {
+			due[topicSize] = fewSeconds
+		}
+		if size := int64(v.cluster.Size); !isExempt(t.config) && size > 0 && t.minBytes(r) > size {
+			due[clusterSize] = fewSeconds
+		}
+	}
+	// Compaction "runs on packed records ... a day after the last compaction, or after tombstone_age if that is shorter".
+	pause := tombstoneAgeOf(t.config) + fewSeconds
+	if why := t.mustCompact(r); why != "" {
+		due[why] = pause
+	}
+	if r.isTombstone && r.isPacked {
+		due[tombstoneAge] = 3 * pause // one until it is applied, and then "one to two times the topic's tombstone_age"
+	}
+	return due
+}
+
+func (t *topic) lastOfBatch(r *item) uint64 {
+	if n := slices.IndexFunc(t.records[r.offset:], func(later *item) bool { return later.batch > r.batch }); n > 0 {
+		return r.offset + uint64(n) - 1
+	}
+	return t.next() - 1
+}
+
+// mustCompact returns why the next compaction must remove a record, or "".
+func (t *topic) mustCompact(r *item) cause {
+	switch {
+	case r.isTombstone:
+		return ""
+	case r.deletedBy != nil && r.deletedBy.isPacked:
+		return keyDeleted
+	case t.config.Keys == record.KeysNewest && r.replacedBy != nil && r.replacedBy.isPacked:
+		return replaced
+	}
+	return ""
+}
+
+// mustForget returns why a queue must drop a job whose record stays.
+func (q *queue) mustForget(j *job) deadlines {
+	if j.isDead() && time.Since(j.diedAt) >= q.deadAge() {
+		return deadlines{deadAge: fewSeconds}
+	}
+	return nil
+}
+
+// history returns the offsets that reads by key give: the key's readable records after its last tombstone.
+func (t *topic) history(key string) (offsets []uint64) {
+	for _, r := range t.withKey(key) {
+		if r.isReadable() && !r.isTombstone && r.deletedBy == nil {
+			offsets = append(offsets, r.offset)
+		}
+	}
+	return offsets
+}

@@ -1,0 +1,139 @@
+package deletions
+
+import (
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/config"
+)
+
+var (
+	topicNames    = []string{"red", "green", "blue", "default"}
+	consumerNames = []string{"one", "two"}
+)
+
+// step is something that can happen to a topic at any time.
+type step struct {
+	weight int
+	run    func(*world, *topic)
+}
+
+var steps = []step{
+	{12, func(w *world, t *topic) { w.produceSome(t, 0) }},
+	{4, func(w *world, t *topic) { w.produceSome(t, pick(w, 5*time.Second, 50*time.Second, 24*time.Hour)) }},
+	{3, func(w *world, t *topic) { w.deleteKey(t, pick(w, keys...)) }},
+	{10, func(w *world, _ *topic) { w.sleep(pick[time.Duration](w, 1, 2, 4, 12, 30) * time.Second) }},
+
+	{10, func(w *world, t *topic) { w.setTopic(t, w.draw(topicChoices, 3)) }},
+	{1, onLetters(func(w *world, t *topic) {
+		w.setTopic(t, w.draw(choices{"RetainAge": topicChoices["RetainAge"], "RetainSize": topicChoices["RetainSize"]}, 2))
+	})},
+	{2, func(w *world, _ *topic) { w.createTopic(pick(w, topicNames...), w.draw(topicChoices, 2)) }},
+	{1, (*world).deleteTopic},
+	{1, func(w *world, t *topic) { w.trim(t, w.anyOffset(t)) }},
+	{1, onLetters(func(w *world, t *topic) { w.trim(t, w.anyOffset(t)) })},
+	{2, func(w *world, t *topic) {
+		if len(t.records) > 0 {
+			w.eraseRecord(t, pick(w, t.records...))
+		}
+	}},
+	{1, func(w *world, t *topic) { w.eraseKey(t, pick(w, keys...)) }},
+	{1, (*world).eraseAll},
+	{2, (*world).pack},
+	{2, func(w *world, _ *topic) { w.pack(nil) }},
+
+	{6, func(w *world, t *topic) { w.setQueue(t, pick(w, consumerNames...), w.draw(queueChoices, 6)) }},
+	{8, onQueue(func(w *world, t *topic, q *queue) {
+		w.work(t, q, pick(w, ack, retry, giveUp), pick(w, ack, release, abandon), pick(w, retry, giveUp, abandon))
+	})},
+	{1, onQueue((*world).deleteQueue)},
+	{2, onJob((*world).cancel)},
+	{2, onJob((*world).runNow)},
+	{1, onQueue(func(w *world, t *topic, q *queue) { w.purge(t, q, w.anyOffset(t)) })},
+	{1, onQueue(func(w *world, t *topic, q *queue) { w.purgeByAge(t, q, pick(w, 5*time.Second, time.Minute, time.Hour)) })},
+	{1, onQueue(func(w *world, t *topic, q *queue) { w.rewind(t, q, max(t.lowest, w.anyOffset(t))) })},
+	{1, onQueue((*world).rewindToEarliest)},
+
+	{2, func(w *world, t *topic) { w.rewindCursor(t, pick(w, consumerNames...), max(t.lowest, w.anyOffset(t))) }},
+	{3, onCursor((*world).readCursor)},
+	{1, onCursor((*world).deleteCursor)},
+
+	{3, func(w *world, _ *topic) { w.reload(w.someNodes(), w.draw(retainChoices, 3)) }},
+	{4, func(w *world, t *topic) { w.declare(w.someNodes(), t.name, w.draw(blockChoices, 4)) }},
+	{1, func(w *world, _ *topic) { w.declare(w.someNodes(), pick(w, topicNames...), w.draw(blockChoices, 2)) }},
+	{1, func(w *world, _ *topic) { // the zone needs a restart, so the whole reload is refused
+		w.reload(w.byRole(), change{"Retain.Age": 61 * time.Second, "Zone": "elsewhere"})
+	}},
+	{3, func(w *world, _ *topic) { w.unify(pick(w, []config.Topic(nil), w.cluster.leader().file.Declared)) }},
+	{2, func(w *world, _ *topic) { w.elect() }},
+	{2, func(w *world, _ *topic) { w.halt(pick(w, w.byRole()...)) }},
+	{1, func(w *world, _ *topic) { w.halt(w.byRole()...) }},
+	{2, func(w *world, _ *topic) { w.startAll() }},
+}
+
+// wander takes n random steps. Most concern the named topic, while it exists.
+func (w *world) wander(n int, name string) {
+	var deck []step
+	for _, s := range steps {
+		for range s.weight {
+			deck = append(deck, s)
+		}
+	}
+	for range n {
+		s := pick(w, deck...)
+		t := w.topics[name]
+		if w.oneIn(3) || t == nil {
+			t = pick(w, filter(sorted(w.topics), func(t *topic) bool { return !strings.HasSuffix(t.name, ".dead") })...)
+		}
+		s.run(w, t)
+	}
+}
+
+func (w *world) produceSome(t *topic, delay time.Duration) {
+	batch := make([]string, 1+w.rand.IntN(3))
+	for i := range batch {
+		if !w.oneIn(4) {
+			batch[i] = pick(w, keys...)
+		}
+	}
+	w.produce(t, pick(w, 20, 500, 2000), delay, batch...)
+}
+
+// anyOffset may lie beyond the topic's end.
+func (w *world) anyOffset(t *topic) uint64 { return w.rand.Uint64N(t.next() + 2) }
+
+func onLetters(run func(*world, *topic)) func(*world, *topic) {
+	return func(w *world, t *topic) {
+		if letters := w.topics[t.name+".dead"]; letters != nil {
+			run(w, letters)
+		}
+	}
+}
+
+func onQueue(run func(*world, *topic, *queue)) func(*world, *topic) {
+	return func(w *world, t *topic) {
+		others := filter(sorted(w.topics), func(other *topic) bool { return len(other.queues) > 0 })
+		if len(t.queues) == 0 && len(others) > 0 {
+			t = pick(w, others...)
+		}
+		if len(t.queues) > 0 {
+			run(w, t, pick(w, sorted(t.queues)...))
+		}
+	}
+}
+
+func onJob(run func(*world, *topic, *queue, *job)) func(*world, *topic) {
+	return onQueue(func(w *world, t *topic, q *queue) {
+		if len(q.jobs) > 0 {
+			run(w, t, q, pick(w, sorted(q.jobs)...))
+		}
+	})
+}
+
+func onCursor(run func(*world, *topic, string)) func(*world, *topic) {
+	return func(w *world, t *topic) {
+		if names := filter(consumerNames, func(name string) bool { return t.cursors[name] != nil }); len(names) > 0 {
+			run(w, t, pick(w, names...))
+		}
+	}
+}

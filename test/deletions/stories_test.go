@@ -1,0 +1,237 @@
+package deletions
+
+import (
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// stories lead a new topic to states that random steps seldom reach. They assert nothing: the model judges each call. A
+// story asks detour whether to leave its usual course, which mostly means that random steps take over.
+var stories = []func(w *world, t *topic, detour func() bool){
+	sharedAge, pinnedJobs, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
+}
+
+// tell runs a story on a new topic, and then random steps.
+func (w *world) tell(story func(*world, *topic, func() bool), hasDetours bool) {
+	name := pick(w, topicNames[:3]...)
+	w.unify(nil)
+	if !w.isSettled() {
+		w.sleep(reportDelay + time.Second)
+	}
+	if t := w.topics[name]; t != nil {
+		w.deleteTopic(t)
+	}
+	w.createTopic(name, nil)
+	require.Contains(w.t, w.topics, name)
+	story(w, w.topics[name], func() bool { return hasDetours && w.oneIn(2) })
+	w.wander(20, name)
+}
+
+// newQueue creates a queue with some jobs, each in its own batch.
+func (w *world) newQueue(t *topic, c change, jobs int) *queue {
+	w.setQueue(t, "one", c)
+	require.Contains(w.t, t.queues, "one")
+	for i := range jobs {
+		w.produce(t, 2000, 0, keys[i%len(keys)])
+	}
+	return t.queues["one"]
+}
+
+// sharedAge gives a topic with young records the age of a newer topic.
+func sharedAge(w *world, t *topic, detour func() bool) {
+	age := pick(w, 90*time.Second, 30*24*time.Hour) // no older topic has these
+	w.setTopic(t, change{"RetainAge": pick(w, 0, 10*time.Second, time.Hour)})
+	w.produceSome(t, 0)
+	w.pack(nil)
+	if !detour() {
+		w.trim(t, t.next()) // then the search for its expired records goes past the packs
+	}
+	w.produceSome(t, 0)
+	w.createTopic("newer", change{"RetainAge": age})
+	require.Contains(w.t, w.topics, "newer")
+	w.produceSome(w.topics["newer"], 0)
+	w.sleep(2 * time.Second)
+	w.setTopic(t, change{"RetainAge": age})
+	w.sleep(4 * time.Second)
+	w.deleteTopic(w.topics["newer"])
+}
+
+func pinnedJobs(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 1 << 20, "KeepUnfinished": true, "Keys": pick(w, record.NoKeys, record.KeysHistory)})
+	q := w.newQueue(t, nil, 4)
+	w.produceSome(t, 24*time.Hour)
+	w.produce(t, 500, 0, "")
+	w.work(t, q, giveUp, retry, ack, abandon, ack)
+	w.produceSome(t, 0)
+	w.sleep(12 * time.Second)
+	if detour() {
+		return
+	}
+	w.pack(nil)
+	w.purgeByAge(t, q, time.Hour)
+	w.rewindToEarliest(t, q)
+	if detour() {
+		return
+	}
+	w.setTopic(t, change{"KeepUnfinished": false})
+	w.sleep(4 * time.Second)
+}
+
+// droppedJobs ends jobs by each call that can.
+func droppedJobs(w *world, t *topic, detour func() bool) {
+	q := w.newQueue(t, nil, 7)
+	w.work(t, q, abandon, giveUp, release)
+	w.setQueue(t, q.name, change{
+		"Lease": time.Second, "MaxAttempts": 2, "MaxOpen": 3, "ByKey": true, "Paused": true,
+		"Backoff": time.Second, "MaxBackoff": 20 * time.Minute, "MaxBlocked": 2, "DeadAge": time.Hour,
+	})
+	w.setQueue(t, q.name, change{"Paused": false})
+	w.setQueue(t, q.name, change{"DeadAge": time.Second, "Lease": time.Millisecond})
+	if detour() {
+		return
+	}
+	w.trim(t, 1)
+	w.eraseRecord(t, t.records[1])
+	w.purge(t, q, 3)
+	w.rewind(t, q, 4)
+	onJob((*world).cancel)(w, t)
+	w.eraseAll(t)
+	w.deleteQueue(t, q)
+}
+
+func deadJobs(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"RetainSize": 16 << 10, "KeepUnfinished": true})
+	q := w.newQueue(t, change{"MaxAttempts": 1, "Lease": time.Second}, 5)
+	w.work(t, q, giveUp, retry, ack, abandon, giveUp)
+	w.sleep(2 * time.Second)
+	w.work(t, q, ack)
+	if detour() {
+		return
+	}
+	w.setTopic(t, change{"RetainSize": 7 << 10})
+	w.sleep(4 * time.Second)
+	onJob((*world).runNow)(w, t)
+}
+
+func deadLetters(w *world, t *topic, detour func() bool) {
+	w.reload(w.byRole(), change{"Retain.Age": time.Minute})
+	q := w.newQueue(t, change{"DeadAge": 80 * time.Second}, 2)
+	w.setQueue(t, "two", change{"DeadAge": 10 * time.Second})
+	w.setTopic(w.topics[t.name+".dead"], change{"RetainAge": 0, "RetainSize": 0})
+	w.work(t, q, giveUp)
+	w.work(t, t.queues["two"], giveUp)
+	w.sleep(55 * time.Second)
+	if detour() {
+		return
+	}
+	w.sleep(55 * time.Second)
+}
+
+func deletedKeys(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory, "TombstoneAge": 10 * time.Second})
+	q := w.newQueue(t, nil, 5)
+	w.rewindCursor(t, "one", 0)
+	w.readCursor(t, "one")
+	w.deleteKey(t, keys[0])
+	w.pack(t)
+	w.sleep(4 * time.Second)
+	if detour() {
+		return
+	}
+	w.deleteQueue(t, q)
+	w.setTopic(t, change{"Keys": record.KeysNewest})
+	w.sleep(25 * time.Second)
+	w.readCursor(t, "one")
+	w.deleteCursor(t, "one")
+	w.eraseKey(t, keys[2])
+}
+
+// busyKey updates one key until the topic exceeds its size.
+func busyKey(w *world, t *topic, _ func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysNewest, "RetainSize": 4 << 10})
+	w.produce(t, 500, 0, keys[0])
+	w.pack(t)
+	for range 3 {
+		w.produce(t, 2000, 0, keys[1])
+	}
+	w.sleep(2 * time.Second)
+}
+
+func fullCluster(w *world, t *topic, detour func() bool) {
+	w.reload(w.byRole(), change{"Retain.Size": 0})
+	w.sleep(4 * time.Second)
+	for range 7 {
+		w.produce(t, smallCluster/5, 0, "")
+	}
+	w.reload(w.byRole()[:1], change{"Retain.Size": smallCluster})
+	w.sleep(4 * time.Second)
+	if detour() {
+		return
+	}
+	w.reload(w.byRole(), change{"Retain.Size": smallCluster})
+	w.sleep(25 * time.Second)
+	w.setTopic(t, change{"RetainSize": 4 << 10})
+	w.produceSome(t, 0)
+	w.sleep(2 * time.Second)
+}
+
+func disputedLimits(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 4 << 10})
+	disputedBlock(w, t, detour)
+}
+
+func disputedKeys(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysNewest})
+	disputedBlock(w, t, detour)
+}
+
+// disputedBlock gives only the followers a block that keeps more than the topic's settings.
+func disputedBlock(w *world, t *topic, detour func() bool) {
+	w.declare(w.byRole()[1:], t.name, change{"RetainAge": time.Hour, "RetainSize": 1 << 20, "Keys": "history"})
+	w.sleep(4 * time.Second)
+	for range 4 {
+		w.produce(t, 2000, 0, keys[0])
+	}
+	w.pack(t)
+	w.sleep(15 * time.Second)
+	if detour() {
+		return
+	}
+	w.halt(w.byRole()...)
+}
+
+// agreedBlock declares a topic on all nodes, and then contradicts the block.
+func agreedBlock(w *world, t *topic, detour func() bool) {
+	w.produce(t, 500, 0, keys[0], keys[0])
+	w.declare(w.byRole(), t.name, change{"RetainAge": time.Hour})
+	w.sleep(4 * time.Second)
+	w.setTopic(t, change{"RetainAge": 0, "Keys": record.KeysNewest})
+	if detour() {
+		return
+	}
+	w.declare(w.byRole(), t.name, change{"RetainSize": 1 << 20, "KeepUnfinished": true, "Keys": "history", "TombstoneAge": 5 * time.Second})
+	w.sleep(4 * time.Second)
+}
+
+// lowQuotas changes all of otherChoices for a while.
+func lowQuotas(w *world, t *topic, detour func() bool) {
+	q := w.newQueue(t, nil, 4)
+	w.work(t, q, giveUp, giveUp, abandon)
+	low, usual := change{}, change{}
+	for _, field := range otherChoices.fields() {
+		low[field] = pick(w, otherChoices[field]...)
+		usual[field] = fieldOf(config.DefaultNode(), field).Interface()
+	}
+	w.reload(w.byRole(), low)
+	w.sleep(6 * time.Second)
+	if detour() {
+		w.wander(10, t.name)
+	}
+	w.startAll()
+	w.reload(w.byRole(), usual)
+	w.sleep(4 * time.Second)
+}

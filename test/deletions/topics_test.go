@@ -1,0 +1,215 @@
+package deletions
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file has the calls about topics and records, each with its effect on the model.
+
+var keys = []string{"ann", "bob", "eve"}
+
+func (w *world) createTopic(name string, c change) {
+	var created *logv1.Topic
+	w.call("create topic", fmt.Sprint(name, " ", c), func(ctx context.Context, cl *client.Client) (err error) {
+		created, err = cl.Topic(name).CreateWith(ctx, c.topicSettings())
+		return err
+	}, func() { w.addTopic(name, created.Id, changed(record.TopicConfig{}, c)) })
+}
+
+func (w *world) setTopic(t *topic, c change) {
+	w.call("set topic", fmt.Sprint(t.name, " ", c), func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Topic(t.name).Set(ctx, c.topicSettings())
+		return err
+	}, func() {
+		next := changed(t.config, c)
+		if !t.canHave(next) {
+			w.violation("not refused", "topic %s with %d queues went from %v to %v", t.name, len(t.queues), t.config, next)
+		}
+		w.countChanges("topic", t.config, next)
+		t.configure(next)
+	})
+}
+
+func (w *world) deleteTopic(t *topic) {
+	w.call("delete topic", t.name, func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Topic(t.name).Delete(ctx)
+		return err
+	}, func() { delete(w.topics, t.name) })
+}
+
+// produce appends a batch with one record for each key. It and deleteKey make one attempt, where the client's methods would
+// wait while the topic is full.
+func (w *world) produce(t *topic, size int, delay time.Duration, keys ...string) {
+	part := &logv1.TopicRecords{Topic: t.name}
+	now := time.Now()
+	for _, key := range keys {
+		// "The age counts from the append, not from the record's timestamp."
+		r := &logv1.Record{Key: []byte(key), Value: make([]byte, size), Timestamp: now.AddDate(pick(w, -1, 0, 1), 0, 0).UnixNano()}
+		_, _ = rand.Read(r.Value) // it never fails
+		part.Records = append(part.Records, r)
+	}
+	details := fmt.Sprintf("%s at %d: keys %q, %d bytes each, delay %v", t.name, t.next(), keys, size, delay)
+	w.call("produce", details, func(ctx context.Context, cl *client.Client) (err error) {
+		parts := []*logv1.TopicRecords{part}
+		if delay == 0 {
+			_, err = logv1.NewTopicsClient(cl.Conn()).ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts})
+			return err
+		}
+		due := &logv1.ScheduleRequest_DelayMs{DelayMs: uint64(delay.Milliseconds())}
+		_, err = logv1.NewJobsClient(cl.Conn()).Schedule(ctx, &logv1.ScheduleRequest{Parts: parts, Due: due})
+		return err
+	}, func() {
+		batch := t.next()
+		for _, r := range part.Records {
+			t.append(&item{batch: batch, key: string(r.Key), value: r.Value, appendedAt: now, isScheduled: delay > 0})
+		}
+	})
+}
+
+func (w *world) deleteKey(t *topic, key string) {
+	w.call("delete key", fmt.Sprintf("%s of %s at %d", key, t.name, t.next()), func(ctx context.Context, cl *client.Client) error {
+		_, err := logv1.NewKeysClient(cl.Conn()).Delete(ctx, &logv1.DeleteKeyRequest{Topic: t.name, Key: []byte(key)})
+		return err
+	}, func() { w.appendTombstone(t, key) })
+}
+
+func (w *world) appendTombstone(t *topic, key string) {
+	t.append(&item{batch: t.next(), key: key, isTombstone: true, appendedAt: w.checkedAt})
+}
+
+func (w *world) trim(t *topic, before uint64) {
+	w.call("trim", fmt.Sprint(t.name, " before ", before), func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Topic(t.name).Trim(ctx, before)
+		return err
+	}, func() { t.trim(before, trimmed) })
+}
+
+func (w *world) eraseAll(t *topic) {
+	w.call("erase all", t.name, func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Topic(t.name).EraseAll(ctx)
+		return err
+	}, func() {
+		t.trim(t.next(), allErased)
+		if letters := w.topics[t.name+".dead"]; letters != nil {
+			letters.trim(letters.next(), allErased)
+		}
+	})
+}
+
+func (w *world) eraseRecord(t *topic, r *item) {
+	isCopy := func(other *item) bool { return bytes.Equal(other.value, r.value) }
+	w.call("erase record", fmt.Sprint(r.offset, " of ", t.name), func(ctx context.Context, cl *client.Client) error {
+		erasure, err := cl.Topic(t.name).Erase(ctx, r.offset)
+		letters := w.topics[t.name+".dead"]
+		isIntact := r.isReadable() && !r.isErased && !r.isTombstone
+		if err == nil || erasure.ID == 0 || letters == nil || isIntact {
+			return err
+		}
+		// Without the record, letters "may stem from an earlier topic of the same name". The user must erase the right ones.
+		w.logf("  incomplete: %v", err)
+		for _, letter := range filter(letters.readable(), isCopy) {
+			if _, err := cl.Topic(letters.name).Erase(ctx, letter.offset); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func() { w.noteErasure(t, isCopy) })
+}
+
+func (w *world) eraseKey(t *topic, key string) {
+	var offsets client.Offsets
+	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
+		erasure, err := cl.Topic(t.name).EraseKey(ctx, []byte(key))
+		if err != nil && erasure.ID == 0 {
+			return err
+		}
+		isDeleted := err == nil && t.config.Keys != record.NoKeys && len(t.history(key)) > 0 // a full topic takes no tombstone
+		offsets, err = cl.Topic(t.name).Offsets(ctx)
+		if err == nil && isDeleted && offsets.Next == t.next() {
+			w.violation("not deleted", "the erased key %s of %s has no tombstone", key, t.name)
+		}
+		return err
+	}, func() {
+		w.noteErasure(t, func(r *item) bool { return r.key == key })
+		if offsets.Next > t.next() {
+			w.appendTombstone(t, key)
+		}
+	})
+}
+
+// noteErasure turns the matching records and dead letters into placeholders, and finishes their jobs.
+func (w *world) noteErasure(source *topic, matches func(*item) bool) {
+	for why, t := range map[cause]*topic{erased: source, letterErased: w.topics[source.name+".dead"]} {
+		if t == nil {
+			continue
+		}
+		for _, r := range t.records {
+			if r.isTombstone || r.isErased || !matches(r) {
+				continue
+			}
+			r.isErased = true
+			r.note("erased")
+			if t.config.Keys == record.NoKeys {
+				t.removeKey(r)
+			}
+			if r.isReadable() {
+				w.countDeletion(why)
+			}
+		}
+		t.dropJobs(jobErased, func(j *job) bool { return j.record.isErased })
+	}
+}
+
+// removeKey makes r a record without a key, which replaces no other.
+func (t *topic) removeKey(r *item) {
+	for _, older := range t.withKey(r.key) {
+		if older.replacedBy == r {
+			older.replacedBy = r.replacedBy
+		}
+	}
+	r.key = ""
+	r.replacedBy = nil
+}
+
+// pack does what "logd erase -wait" does, which packs all records. With a topic, it does "logd topic compact".
+func (w *world) pack(compacted *topic) {
+	name, req := "pack", &logv1.EraseRequest{}
+	if compacted != nil {
+		name, req.Topic = "compact", compacted.name
+	}
+	// The wait includes nodes that are down, and compaction needs the voters' agreement.
+	canWait := w.isSettled() && !slices.ContainsFunc(w.cluster.nodes, (*node).isDown)
+	w.call(name, req.Topic, func(ctx context.Context, cl *client.Client) error {
+		res, err := logv1.NewTopicsClient(cl.Conn()).Erase(ctx, req)
+		if err != nil || !canWait {
+			return err
+		}
+		return cl.WaitErased(ctx, res.ErasureId)
+	}, func() {
+		if !canWait {
+			return
+		}
+		for _, t := range w.topics {
+			for _, r := range t.readable() {
+				r.isPacked = true
+			}
+		}
+		if compacted == nil {
+			return
+		}
+		for _, r := range compacted.readable() {
+			if why := compacted.mustCompact(r); why != "" {
+				r.order(why)
+			}
+		}
+	})
+}
