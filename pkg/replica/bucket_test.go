@@ -208,6 +208,19 @@ func TestABucketHoldsTheHistory(t *testing.T) {
 	})
 }
 
+func TestBucketErasureWaitsForABackupOnAnyNode(t *testing.T) {
+	withHistory(t, 3, nil, func(t *testing.T, b *bucketCluster) {
+		secret := b.written["a"][0]
+		hold := b.followers()[0].r.Topics().HoldForBackup("the nightly backup")
+		purge := b.erase(0)
+		time.Sleep(2 * time.Minute)
+		require.True(t, hasInBucket(t, b.store, secret), "the backup may need the other records of an evicted pack")
+		hold.Release()
+		b.awaitPurged(purge)
+		require.False(t, hasInBucket(t, b.store, secret))
+	})
+}
+
 func TestBucketErasureTakesTheDelayWhateverTheClockDoes(t *testing.T) {
 	for _, jump := range []time.Duration{0, 24 * time.Hour, -24 * time.Hour} {
 		var skew atomic.Int64

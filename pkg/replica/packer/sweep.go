@@ -49,6 +49,9 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 	if time.Since(u.listedAt) < u.Bucket.DeleteDelay && point.Purged <= max(v.Bucket.Purged, u.listedFor) {
 		return nil
 	}
+	if u.isBackupAwaited(ctx) {
+		return nil // it may need objects that the purge has made obsolete
+	}
 	if err := u.checkPoint(ctx); err != nil {
 		return err
 	}
@@ -79,6 +82,19 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 		return nil
 	}
 	return u.commit(ctx, func(b *manifest.Bucket) { b.Swept, b.Purged = point.Index, point.Purged })
+}
+
+// isBackupAwaited reports whether an erasure waits for a backup on any member. catalog.MaxErasureDelay bounds that.
+func (u *uploader) isBackupAwaited(ctx context.Context) bool {
+	if v := u.Catalog.View(); v.Urgent <= v.Bucket.Purged {
+		return false
+	}
+	for _, s := range u.askAll(ctx, u.Node.Cluster().Members, &request{op: opBackup}) {
+		if s.backup != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // checkPoint verifies the parts of an idle cluster's restore point, which nothing else would replace.
