@@ -24,6 +24,9 @@ func (e *engine) sweepQueues() {
 		case <-e.stop:
 			return
 		case <-tick.C:
+			if e.r.TopicLimits().Jobs > e.r.topics.Limits().Jobs {
+				continue // a raised limit is not replicated yet, and the old one would make queues forget dead jobs
+			}
 			if queue, n := e.r.consumers.Sweep(context.Background()); n > 0 {
 				e.r.logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise queues.max_jobs",
 					"topic", queue.Topic, "queue", queue.Name, "jobs", n)
