@@ -60,7 +60,7 @@ BEFORE_PACKS  := 32e62148
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
-	test-bucket test-browser test-deploy old upgrade upgrade-older sim crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
+	test-bucket test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
@@ -196,6 +196,12 @@ sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 
 	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica
 	@cd pkg/replica && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) SIM_SEEDS=$(SIM_SEEDS) \
 		SIM_TRACES=$(abspath $(SIM_TRACES)) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
+
+deletions: ## change all settings at random, and check each deletion against a model (DELETIONS_FROM=1, DELETIONS_SEEDS=200)
+	$(GO) test -v -vet off -count 1 -timeout 55m ./test/deletions -from $(or $(DELETIONS_FROM),1) -seeds $(or $(DELETIONS_SEEDS),200)
+
+salvage: ## corrupt each entry of a single server's log, and check what logd recover saves
+	SALVAGE_SEED=0 $(TEST) -run '^TestSalvageSweep' ./pkg/replica/offline
 
 crash: ## check every state that a crash can leave (two million) against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)
