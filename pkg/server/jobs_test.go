@@ -79,7 +79,7 @@ func TestTheJobLimitNamesAQueueThatTheCallerMaySee(t *testing.T) {
 	var limit apierr.ConsumerLimit
 	require.ErrorAs(t, call(alice.Schedule(r.ctx, inHours(1, "orders", "8", "9"))).refusal(t), &limit)
 	require.Equal(t, apierr.LimitJobs, limit.Limit)
-	require.Regexp(t, `queues.max_jobs \(10\), and .*mail.*orders.* has 7; .*purge`, limit.Why)
+	require.Regexp(t, `queues.max_jobs \(10\), and .*mail.*orders.* has 7; .*raise`, limit.Why)
 	require.ErrorContains(t, call(r.jobsOf("bob").Schedule(r.ctx, inHours(1, "other", "8", "9"))).err, "the largest queue has 7")
 }
 

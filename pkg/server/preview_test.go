@@ -67,7 +67,7 @@ func TestAPreviewCountsWhatAnAgeDeletes(t *testing.T) {
 }
 
 func TestARefusedChangeOfJobsSwitchesNoFormat(t *testing.T) {
-	r := startTopics(t, onlyOrders)
+	r := startTopicsInFormat1(t, onlyOrders)
 	r.fill("orders", "a")
 	r.setMail(nil).ok(t)
 	alice := r.jobsOf("alice")

@@ -33,14 +33,14 @@ var validWrites = map[string]struct{ query, body string }{
 }
 
 func testEveryWriteEvaluatesConditions(w fixture) {
-	const topic = "/v1/topics/guarded"
-	s := w.start(func(c *config.Proxy) { c.Listener.Topic = "guarded" })
+	const topic = "/v1/topics/conditional"
+	s := w.start(func(c *config.Proxy) { c.Listener.Topic = "conditional" })
 	var table struct{ Routes []string }
 	require.NoError(w, json.Unmarshal([]byte(s.get("/no-route").expect(404).body), &table))
 	require.Contains(w, table.Routes, "DELETE /v1/topics/{topic}")
 	drifting := regexp.MustCompile(`,"(lag_ms|bytes|stored_bytes|held_bytes)":\d+`)
 	state := func() (all string) {
-		for _, path := range []string{"/v1/topics?prefix=guarded", topic + "/records", topic + "/cursors", topic + "/queues"} {
+		for _, path := range []string{"/v1/topics?prefix=conditional", topic + "/records", topic + "/cursors", topic + "/queues"} {
 			all += s.get(path).expect(200).body
 		}
 		return drifting.ReplaceAllString(all, "")
@@ -54,7 +54,7 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 		s.put(topic+"?keys=history", "").expect(201)
 		s.post(topic+"/records", strings.Repeat(`{"key":"k","value":"v"}`+"\n", 2), asLines).expect(200)
 		s.put(topic+"/queues/n?lease=1h", "").expect(200)
-		fill := strings.NewReplacer("{topic}", "guarded", "{name}", "n", "{key}", "k",
+		fill := strings.NewReplacer("{topic}", "conditional", "{name}", "n", "{key}", "k",
 			"{done}", s.post(topic+"/cursors/n/next", "").field("done"), "{receipt}", s.post(topic+"/queues/n/receive", "").field("receipt"))
 		valid := validWrites[strings.Replace(route, "/v1/topics/{topic}", "", 1)]
 		body := fill.Replace(valid.body)

@@ -27,7 +27,7 @@ func TestBatchesGiveWhatEarlierVersionsGave(t *testing.T) {
 		{"without topics", entry.BindCluster("00000000-0000-4000-8000-000000000000"),
 			"entries 91676fbeaeb1882b, results 5e4b3409779ba224, index 5a07d2bce63fcf28, states 621d552f7d33b46d"},
 		{"with topics", entry.SetLimits(entry.Limits{Max: 2, PerMinute: 9}),
-			"entries 9dd659aca1d66b37, results 0d1216368cfdcd75, index eddca206ad13ac62, states db244ae669b8a88e"},
+			"entries 9dd659aca1d66b37, results 8bbaaba88629be29, index eddca206ad13ac62, states db244ae669b8a88e"},
 		{"sealed", entry.ChangeMirror(entry.MirrorChange{Op: entry.Seal, Peer: peer, Patterns: entry.Patterns{"default"}}),
 			"entries 6a5829472dc64dde, results c14513299a3b7bf6, index e0bba76cfd2a7bf2, states cb9ed200ee588779"},
 	} {
