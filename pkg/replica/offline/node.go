@@ -34,6 +34,7 @@ const (
 	FindEntry     commitlog.FindingKind = "entry"
 	FindTask      commitlog.FindingKind = "unfinished task"
 	FindScrub     commitlog.FindingKind = "scrub note"
+	FindClock     commitlog.FindingKind = "clock"
 	FindAddresses commitlog.FindingKind = "addresses"
 	FindFrontiers commitlog.FindingKind = "acknowledged entries"
 	FindDiverged  commitlog.FindingKind = "diverged"
@@ -109,6 +110,9 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	}
 	if o.Scrub, err = datadir.ReadScrubNote(view, o.dir); err != nil {
 		o.report(FindScrub, path.Join(o.dir, datadir.ScrubFile), 0, err.Error())
+	}
+	if _, err := datadir.ReadClock(view, o.dir); err != nil {
+		o.report(FindClock, path.Join(o.dir, datadir.ClockFile), 0, err.Error())
 	}
 	o.Diverged = datadir.CheckDiverged(view, o.dir)
 	if o.Store, err = raftstore.Inspect(view, o.storeDir(), o.addFinding); err != nil {

@@ -353,6 +353,8 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 		return "the node starts, and fetches the file from a peer"
 	case FindKeyFile:
 		return "no record is lost: the node fetches the file from a peer, or the leader builds it again"
+	case FindClock:
+		return "the node starts, and compares its clock with the time of its last entry"
 	case FindScrub:
 		return "the scrub starts again from the beginning"
 	case commitlog.FindFile:
