@@ -125,6 +125,9 @@ func (x *exchange) changeJobs(ctx context.Context, method string, req proto.Mess
 func (x *exchange) rewindQueue(ctx context.Context) error {
 	to := x.params.start("to", "")
 	if !to.Exact {
+		if _, err := x.locate(ctx, scan.Query{}); err != nil { // only a read gives the response its Logd-Position
+			return err
+		}
 		point, err := jobrange.Locate(ctx, x.call, x.topic, to)
 		if err != nil {
 			return err
