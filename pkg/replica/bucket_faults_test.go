@@ -215,7 +215,7 @@ func TestBucketObjectWithoutACopyIsPutBackOrTrimmed(t *testing.T) {
 			l, name, before := b.leader(), b.oldestPack(), b.store.Objects()
 			damage(name)
 			require.Error(t, l.readFirst("a"))
-			b.awaitLog("no node has an intact copy", name, "restore an earlier version", "logd topic trim -before 1 a")
+			b.awaitLog("no node has an intact copy", name, "restore an earlier version", "logd recover -accept-damage", "logd topic trim -before 1 a")
 			require.ErrorContains(t, l.readFirst("a"), "no node has this file")
 			require.Equal(t, 1, l.bucketReport().BadObjects)
 			b.grow()

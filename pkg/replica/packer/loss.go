@@ -81,6 +81,10 @@ func (p *Packer) advise(v *catalog.View, lost []manifest.File) string {
 	} else if isUploaded {
 		advice += fmt.Sprintf(". Or restore an earlier version of the object of that name in %s/%s", p.Bucket.Store.URL(), bucket.PacksDir)
 	}
+	advice += ". Without a copy, logd recover -accept-damage on a stopped node saves all intact records, and first lists the others"
+	if len(p.Node.Cluster().Members) > 1 {
+		advice += "; it rebuilds the cluster from that node"
+	}
 	if commands := p.trimCommands(v, lost); commands != "" {
 		advice += ". As a last resort, delete the unreadable records and all older ones of their topics, intact or not: " + commands
 	}

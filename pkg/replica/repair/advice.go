@@ -12,6 +12,10 @@ import (
 
 var shellWord = regexp.MustCompile(`^[\w/.][\w/.-]*$`)
 
+// exportAdvice is for a node that has lost its term, which logd recover needs.
+const exportAdvice = "If this is a single server, it needs no older backup: logd inspect export -accept-damage saves its intact records. " +
+	"Then move its data directory aside, and make a new one with logd inspect import"
+
 // salvageAdvice says what to do if no other node has the entries of a corrupt file. It ends with the command, for copying.
 func salvageAdvice(file string) string {
 	dir := path.Clean(file[:max(strings.LastIndex(file, datadir.Subdir+"/log"), 0)])

@@ -278,7 +278,10 @@ func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
 // stops the node.
 func (r *Repairer) noPeerError(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
-	if len(d.Log) > 0 {
+	switch {
+	case d.Stable != nil:
+		err = errors.New("no other node is known to have the data. " + exportAdvice)
+	case len(d.Log) > 0:
 		err = errors.New("no other node is known to have the data. " + salvageAdvice(d.Log[0].Path))
 	}
 	if d.Blocked && !r.Node.IsRaftRunning() {
