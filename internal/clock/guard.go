@@ -177,7 +177,12 @@ func (g *Guard) current() Time {
 	}
 	stamp := later(now, g.history.Last)
 	if reached := g.voters.reached; reached != nil {
-		stamp = later(stamp, reached.continued(g.own.at))
+		other := reached.continued(g.own.at)
+		stamp = later(stamp, other)
+		// Otherwise a node that boots with a wrong date, while another voter is down, would run all scheduled jobs.
+		if g.voters.agreed == nil && !agree(other, wall) && g.history.prefers(other, wall) {
+			now = other
+		}
 	}
 	return Time{Now: now, Stamp: stamp, IsInDoubt: true}
 }

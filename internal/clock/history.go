@@ -9,6 +9,8 @@ import (
 const (
 	// maxBehind is how long a node runs with a clock that has jumped back, before it believes that clock.
 	maxBehind = time.Hour
+	// suspectFor is how long a gap counts against a clock that another voter contradicts.
+	suspectFor = 7 * 24 * time.Hour
 	// maxGaps bounds a History.
 	maxGaps = 256
 )
@@ -17,10 +19,12 @@ const (
 type Gap struct {
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
+	// Earlier is the rest of an older gap that a wrong jump back has split off.
+	Earlier time.Duration `json:"earlier_nanos,omitempty"`
 }
 
 // Length returns how long the gap is.
-func (g Gap) Length() time.Duration { return g.To.Sub(g.From) }
+func (g Gap) Length() time.Duration { return g.To.Sub(g.From.Add(-g.Earlier)) }
 
 // History is what a node remembers of its own clock, also across restarts.
 type History struct {
@@ -30,6 +34,14 @@ type History struct {
 	Behind time.Duration `json:"behind_nanos,omitempty"`
 	// Gaps ascend. A Time shares them, so a change copies them.
 	Gaps []Gap `json:"gaps,omitempty"`
+	// Split is what the last jump back has done to the gap in which it landed.
+	Split Split `json:"split,omitzero"`
+}
+
+// Split has the lengths of the two parts of a gap.
+type Split struct {
+	Kept    time.Duration `json:"kept_nanos"`
+	Removed time.Duration `json:"removed_nanos"`
 }
 
 // advance notes the clock's time, after the node has run for elapsed.
@@ -50,6 +62,11 @@ func (h *History) advance(wall time.Time, elapsed time.Duration) {
 func (h *History) isAheadOf(wall time.Time) bool { return h.Last.Sub(wall) > Tolerance }
 
 func (h *History) addGap(g Gap) {
+	// g may undo the jump back. Only the longest gap counts, so the older records need both parts in one again.
+	if g.Length() >= h.Split.Removed-Tolerance {
+		g.Earlier = h.Split.Kept
+		h.Split = Split{}
+	}
 	gaps := append(slices.Clone(h.Gaps), g)
 	if len(gaps) > maxGaps { // short ages need the newest gaps, and long ages the longest
 		shortest := slices.MinFunc(gaps[:maxGaps/2], func(a, b Gap) int { return cmp.Compare(a.Length(), b.Length()) })
@@ -81,14 +98,28 @@ func (h *History) isCorrection(wall time.Time) bool {
 
 // backTo returns the history without what lies after wall. If that time is wrong, its correction makes a gap that covers the rest.
 func (h *History) backTo(wall time.Time) History {
-	back := History{Last: wall}
+	back := History{Last: wall, Split: h.Split}
 	for _, g := range h.Gaps {
 		if g.To.After(wall) {
+			removed := g.To.Sub(wall)
 			g.To = wall
+			if g.Length() > Tolerance {
+				back.Split = Split{Kept: g.Length(), Removed: removed}
+			}
 		}
 		if g.Length() > Tolerance {
 			back.Gaps = append(back.Gaps, g)
 		}
 	}
 	return back
+}
+
+// prefers reports whether the history speaks for another clock against the node's own: its own has jumped back, or has
+// recently jumped ahead by the whole difference.
+func (h *History) prefers(other, own time.Time) bool {
+	if other.After(own) {
+		return h.isAheadOf(own)
+	}
+	recent := Time{Now: own, gaps: h.Gaps}.LongestGap(suspectFor)
+	return own.Sub(other)-Tolerance <= recent.Length()
 }

@@ -182,6 +182,22 @@ func TestStampsFallOnlyOnceThatIsSaved(t *testing.T) {
 	})
 }
 
+func TestAWrongJumpIntoAGapKeepsItsProtection(t *testing.T) {
+	withServer(t, func(t *testing.T, s *server) {
+		s.setSkew(-400 * day)
+		time.Sleep(61 * time.Minute)
+		stamp := s.Read().Stamp
+		for _, skew := range []time.Duration{0, -200 * day, -200 * day, 0, -300 * day, 0, -100 * day, 0} {
+			s.restart(time.Hour, skew)
+			require.False(t, s.hasExpired(stamp, day), skew)
+		}
+		for range 3 {
+			s.restart(10*time.Hour, 0)
+		}
+		require.True(t, s.hasExpired(stamp, day))
+	})
+}
+
 func TestATrustedClockHasNoGaps(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		stamp := s.Read().Stamp

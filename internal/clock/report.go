@@ -53,10 +53,11 @@ type report struct {
 func (g *Guard) logChanges(was report) report {
 	g.lock()
 	t, skew, isAlone := g.current(), g.skew(), g.goesByHistory()
+	hasReadings := g.voters.reached != nil
 	g.mu.Unlock()
 
 	is := report{isOutvoted: skew != 0, isBehind: isAlone && t.IsInDoubt, gapFrom: was.gapFrom}
-	if t.IsInDoubt {
+	if t.IsInDoubt && (was.isOutvoted || !hasReadings) {
 		is.isOutvoted = was.isOutvoted // new readings will tell
 	}
 	switch log := g.cfg.Logger; {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -109,6 +110,19 @@ func TestTheMajoritysTimeOutlastsAVoter(t *testing.T) {
 		require.Equal(t, offsets{0, 35 * day, true}, offsetsOf(l.Await()))
 		require.Contains(t, l.Status(0), "b: -840h0m0s, c: unknown")
 	})
+}
+
+func TestItsHistoryDecidesBetweenTwoClocks(t *testing.T) {
+	for _, skews := range [][]time.Duration{{35 * day, 0, down}, {-35 * day, 0, down}, {0, 35 * day, down}, {0, -35 * day, down}} {
+		withVoters(t, []time.Duration{0, down, down}, func(t *testing.T, l *leader) {
+			l.set(skews...)
+			time.Sleep(5 * time.Second)
+			got := offsetsOf(l.Await())
+			require.Zero(t, got.now, skews)
+			require.True(t, got.isInDoubt)
+			require.Equal(t, skews[0] != 0, strings.Contains(l.log.String(), "clock differs"), skews)
+		})
+	}
 }
 
 func TestAJumpNeedsNewReadings(t *testing.T) {
