@@ -66,6 +66,24 @@ func TestAPreviewCountsWhatAnAgeDeletes(t *testing.T) {
 	require.IsType(t, apierr.Invalid{}, call(r.root.SetTopic(r.ctx, mixed)).refusal(t))
 }
 
+func TestAPreviewPassesStampsFromTheFuture(t *testing.T) {
+	var ahead atomic.Int64
+	r := startTopics(t, onlyOrders, func(c *server.Config) {
+		c.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	})
+	for _, hours := range []time.Duration{999, 0, 0, 0, 10} {
+		ahead.Store(int64(hours * time.Hour))
+		r.fill("orders", "x")
+		if hours < 999 {
+			r.fill("later", "x")
+		}
+	}
+	for topic, want := range map[string]uint64{"orders": 4, "later": 3} {
+		req := &logv1.SetTopicRequest{Topic: topic, Preview: &logv1.TopicChange{RetainSeconds: new(uint64(3600))}}
+		require.Equal(t, want, call(r.root.SetTopic(r.ctx, req)).ok(t).GetPreview().GetRecords(), topic)
+	}
+}
+
 func TestARefusedChangeOfJobsSwitchesNoFormat(t *testing.T) {
 	r := startTopicsInFormat1(t, onlyOrders)
 	r.fill("orders", "a")

@@ -2,9 +2,11 @@ package topics
 
 import (
 	"context"
+	"sort"
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -113,7 +115,19 @@ func (e *expiry) firstKept(ctx context.Context) record.Offset {
 		e.hasGuessed = true
 		return e.topic.Next
 	}
-	return offset
+	if offset == e.topic.Next || e.isKept(ctx, offset) {
+		return offset
+	}
+	// The search has stopped at a stamp from the future, in any topic. Retention passes those.
+	e.hasGuessed = true
+	expired := sort.Search(int(e.topic.Next-offset), func(i int) bool { return e.isKept(ctx, offset+record.Offset(i)) })
+	return offset + record.Offset(expired)
+}
+
+// isKept reports whether a record is known to be younger than the age.
+func (e *expiry) isKept(ctx context.Context, offset record.Offset) bool {
+	left := e.expiresAt(ctx, offset).Sub(e.now)
+	return left > 0 && left <= e.age+clock.Tolerance
 }
 
 // countDoomed counts the waiting jobs of one state whose records expire before they are due. The queue must be frozen.
