@@ -131,6 +131,12 @@ func TestSearchesAllowForPinnedJobs(t *testing.T) {
 			}
 
 			server := clustertest.Dial(t, c)
+			weekAgo, err := syntax.ParseStart("7d", time.Now().AddDate(0, 0, 35)) // by a clock that is ahead
+			require.NoError(t, err)
+			found, err := jobrange.Locate(t.Context(), jobrange.Over(server.Conn()), "t", weekAgo)
+			require.NoError(t, err)
+			require.EqualValues(t, 1, found.Offset)
+
 			older := func(ctx context.Context, method string, req, resp proto.Message) error {
 				if method == logv1.Jobs_GetOffsets_FullMethodName {
 					method += "Unknown"

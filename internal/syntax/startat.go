@@ -13,7 +13,8 @@ type Start struct {
 	Exact   bool
 	Last    uint64 // how many records before the end; used if FromEnd is set
 	FromEnd bool
-	Time    time.Time // used unless zero
+	Time    time.Time     // used unless zero
+	Ago     time.Duration // if not 0, Time lies that long before the local clock's time
 }
 
 // ParseStart returns the Start that text names. A duration counts back from now, and a time without a
@@ -35,7 +36,8 @@ func ParseStart(text string, now time.Time) (Start, error) {
 	if errors.Is(err, errNotTime) {
 		err = errors.New("write earliest, latest, an offset, -5 for the last five, " + timeExamples + ", or how long ago, like 10m or 7d")
 	}
-	return Start{Time: t}, err
+	ago, _ := ParseDuration(text) // 0 for a time
+	return Start{Time: t, Ago: ago}, err
 }
 
 // UnixNano returns Time in Unix nanoseconds, or nil if it is zero. A time that an int64 cannot

@@ -5,6 +5,7 @@ package jobrange
 import (
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -38,6 +39,10 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	}
 	if err != nil {
 		return Point{}, err
+	}
+	// A local clock that is ahead would take new records for old ones.
+	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && o.GetNow() != 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
+		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
 	}
 	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), at.Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())}, nil
 }

@@ -543,7 +543,10 @@ type TopicOffsetsResponse struct {
 	// next if there is no such batch.
 	AtTime *uint64 `protobuf:"varint,3,opt,name=at_time,json=atTime,proto3,oneof" json:"at_time,omitempty"`
 	// Send it with later reads, so that they never continue in a new topic of the same name.
-	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Only from Jobs.GetOffsets: the cluster's time, in Unix nanoseconds. Count an age back from it,
+	// so that a wrong local clock deletes nothing.
+	Now           int64 `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -602,6 +605,13 @@ func (x *TopicOffsetsResponse) GetAtTime() uint64 {
 func (x *TopicOffsetsResponse) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
+	}
+	return 0
+}
+
+func (x *TopicOffsetsResponse) GetNow() int64 {
+	if x != nil {
+		return x.Now
 	}
 	return 0
 }
@@ -1933,12 +1943,13 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\x87\x01\n" +
+	"\x05_time\"\x99\x01\n" +
 	"\x14TopicOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
-	"\btopic_id\x18\x04 \x01(\x04R\atopicIdB\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03nowB\n" +
 	"\n" +
 	"\b_at_time\"\xb2\x04\n" +
 	"\x05Topic\x12\x12\n" +

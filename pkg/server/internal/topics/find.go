@@ -22,7 +22,7 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 	if err != nil {
 		return nil, err
 	}
-	resp := &logv1.TopicOffsetsResponse{TopicId: t.ID, Lowest: described.GetLowest(), Next: described.GetNext()}
+	resp := &logv1.TopicOffsetsResponse{TopicId: t.ID, Lowest: described.GetLowest(), Next: described.GetNext(), Now: s.Clock().UnixNano()}
 	if t.HasPins() {
 		resp.Lowest = uint64(t.Pins.From)
 	}
