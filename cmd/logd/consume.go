@@ -91,6 +91,9 @@ consume -linearizable -from 4711`,
 					return style.Line(r)
 				}
 				if !hasCursor {
+					if mayBeCopy := style.JSON && *topic != "" && o.From == (syntax.Start{}); mayBeCopy {
+						warnOfPinnedJobs(ctx, env, connect, *topic)
+					}
 					return printRange(ctx, env, connect, *topic, o, line)
 				}
 				name := record.Consumer{Topic: *topic, Name: *cursor}
@@ -184,6 +187,23 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 		s.JSONValues, s.Delimiter = values == "json", cli.Unescape(*delimiter)
 		s.JSON = *format == cli.JSON || s.JSONValues || s.AppendTime
 		return s, cli.Excludes(fs, "template", "format", "values", "with-times")
+	}
+}
+
+// describeTimeout bounds what a warning adds to a read, which works without a leader.
+const describeTimeout = 2 * time.Second
+
+// warnOfPinnedJobs leaves all errors to the read that follows.
+func warnOfPinnedJobs(ctx context.Context, env cli.Env, connect *cli.Connect, topic string) {
+	c, err := connect.DialWithCallTimeout()
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	if t, _ := c.Topic(topic).Describe(ctx); t.GetPinnedJobs() > 0 {
+		warnf(env)("the output lacks the topic's %d pinned jobs, which only its queues see; logd backup and logd mirror copy them", t.GetPinnedJobs())
 	}
 }
 

@@ -79,6 +79,11 @@ func otherLossWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) 
 		lines = append(lines, fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first.",
 			t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size)))
 	}
+	lowersSize := s.RetainSize != nil && *s.RetainSize > 0 && *s.RetainSize < t.GetRetainBytes()
+	if lowersSize && t.GetPinnedJobs() > 0 {
+		lines = append(lines, fmt.Sprintf("The %d pinned jobs of topic %s count towards its size. Beyond %s, its queues forget their dead jobs, and then it refuses produces.",
+			t.GetPinnedJobs(), t.GetName(), syntax.Size(*s.RetainSize)))
+	}
 	if size := t.GetPreview().GetClusterBytes(); size > 0 && hasRecords {
 		lines = append(lines, fmt.Sprintf("Topic %s holds %s, which will count towards the cluster's size of %s. Beyond that, the largest topics lose their oldest records.",
 			t.GetName(), syntax.Size(t.GetHeldBytes()), syntax.Size(size)))

@@ -130,6 +130,9 @@ func TestSearchesAllowForPinnedJobs(t *testing.T) {
 				require.Contains(t, callTopicRoute(t, c, "GET", "t/locate?at="+point), `"lowest_offset":1,"next_offset":6,"offset":1`)
 			}
 
+			require.Contains(t, s.exitsWith(0, "consume -topic t -format json").stderr, "4 pinned jobs")
+			require.Contains(t, s.runOnTerminal(1, "topic set -retain-size 1KiB t", "no\n"), "4 pinned jobs")
+
 			server := clustertest.Dial(t, c)
 			weekAgo, err := syntax.ParseStart("7d", time.Now().AddDate(0, 0, 35)) // by a clock that is ahead
 			require.NoError(t, err)
