@@ -16,6 +16,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -215,4 +216,11 @@ func TestAnErasureEndsNoBackup(t *testing.T) {
 	require.NoError(t, r.real.CreateTopic(r.ctx, "sized", record.TopicConfig{RetainSize: 1 << 30}, 0))
 	require.ErrorContains(t, r.planBackup("").err, `cannot save topic "sized"`, "a released program would drop the setting")
 	r.planBackup("a").ok(t)
+}
+
+func TestALostLogGivesNoEmptyBackup(t *testing.T) {
+	r := startTopics(t, backupWriter)
+	r.node.updateView(func(v *replica.View) { v.EmptyLog = "run logd restore" })
+	_, err := r.backupClient().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{})
+	require.ErrorContains(t, err, "run logd restore")
 }

@@ -37,7 +37,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		Clock: now, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
 	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: now}
-	backups := &backup.Service{Catalog: catalog, Progress: tracker, Streams: streams}
+	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
 	}

@@ -16,6 +16,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -32,6 +33,7 @@ type Service struct {
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
 	Streams  *call.Supervisor
+	View     func() replica.View
 
 	holds holds
 }
@@ -63,6 +65,9 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 	}
 	if err := s.Progress.CatchUp(ctx, progress.WaitOf(req.GetWaitMs())); err != nil {
 		return err
+	}
+	if why := s.View().EmptyLog; why != "" { // an empty backup could rotate the good ones away
+		return &replica.EmptyLogError{Why: why}
 	}
 	cleans := map[uint64]record.Offset{} // before the hold, so that they are true of its files
 	for _, id := range s.Catalog.KeyedTopics() {
