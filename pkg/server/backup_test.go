@@ -219,7 +219,7 @@ func TestAnErasureEndsNoBackup(t *testing.T) {
 }
 
 func TestALostLogGivesNoEmptyBackup(t *testing.T) {
-	r := startTopics(t, backupWriter)
+	r := startTopics(t, backupPolicy)
 	r.node.updateView(func(v *replica.View) { v.EmptyLog = "run logd restore" })
 	_, err := r.backupClient().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{})
 	require.ErrorContains(t, err, "run logd restore")

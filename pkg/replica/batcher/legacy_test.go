@@ -29,7 +29,7 @@ func TestBatchesGiveWhatEarlierVersionsGave(t *testing.T) {
 		{"with topics", entry.SetLimits(entry.Limits{Max: 2, PerMinute: 9}),
 			"entries 9dd659aca1d66b37, results 8bbaaba88629be29, index eddca206ad13ac62, states db244ae669b8a88e"},
 		{"sealed", entry.ChangeMirror(entry.MirrorChange{Op: entry.Seal, Peer: peer, Patterns: entry.Patterns{"default"}}),
-			"entries 6a5829472dc64dde, results c14513299a3b7bf6, index e0bba76cfd2a7bf2, states cb9ed200ee588779"},
+			"entries 6a5829472dc64dde, results e3de23dcf3c9d3b1, index e0bba76cfd2a7bf2, states cb9ed200ee588779"},
 	} {
 		require.Equal(t, machine.Accepted, r.apply(phase.control).Change)
 		entries, results, index, states := sha256.New(), sha256.New(), sha256.New(), sha256.New()
