@@ -53,6 +53,8 @@ func call(c *ClientWithResponses) {
 	search := &ListRecordsParams{Header: new("h=2"), Text: new("B"), Preview: new(int64)}
 	equal(bytes.Count(must(c.ListRecordsWithResponse(ctx, topic, search)).Body, []byte(`"size":1`)), 1)
 	equal(must(c.GetOffsetsWithResponse(ctx, topic, nil)).JSON200.NextOffset, 2)
+	equal(*must(c.LocateJobsWithResponse(ctx, topic, &LocateJobsParams{At: "latest"})).JSON200.Offset, 2)
+	equal(*must(c.PreviewTopicWithResponse(ctx, topic, &PreviewTopicParams{RetainAge: new("1h")})).JSON200.RetainSeconds, 3600)
 	equal(must(c.ListTopicsWithResponse(ctx, &ListTopicsParams{Prefix: new(topic)})).JSON200.Topics[0].Id, id)
 
 	next := must(c.NextRecordWithResponse(ctx, topic, "c", &NextRecordParams{Wait: new("1s")})).JSON200
