@@ -78,18 +78,21 @@ func (g *Guard) ask(ctx context.Context, id string) {
 }
 
 func (g *Guard) keepHistory(stop <-chan struct{}) {
+	due := time.NewTimer(saveInterval)
+	defer due.Stop()
 	for hasFailed := false; ; {
 		pause, err := g.save()
 		if err != nil && !hasFailed {
 			g.cfg.Logger.Warn("the time cannot be saved; after a restart, a single server may keep records longer", "err", err)
 		}
 		hasFailed = err != nil
+		due.Reset(pause)
 		select {
 		case <-stop:
 			_, _ = g.save() // a failure only lengthens the next gap
 			return
 		case <-g.saveNow:
-		case <-time.After(pause):
+		case <-due.C:
 		}
 	}
 }

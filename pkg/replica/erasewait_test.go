@@ -96,7 +96,7 @@ func TestALowDiskEndsABackupThatDelaysAnErasure(t *testing.T) {
 		purge := w.eraseOne(f.cluster, "a", 7)
 		time.Sleep(30 * time.Second)
 		require.False(t, f.confirmsPurge(purge))
-		f.fill("other")
+		_ = f.fill("other")
 		require.True(t, hold.HasEnded())
 		f.eventually(func() bool { return f.confirmsPurge(purge, "<a 7>") }, "purged")
 	})

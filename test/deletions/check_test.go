@@ -88,7 +88,7 @@ func (w *world) checkSettings(t *topic, s *seenTopic) {
 	if !w.areFilesEqual() || !t.canHave(declared) {
 		w.equalSince = time.Now()
 	}
-	if declared != t.config && w.checkedAt.Sub(w.equalSince) > fewSeconds && time.Since(t.changedAt) > fewSeconds {
+	if declared != t.config && w.checkedAt.Sub(w.equalSince) > shortWhile && time.Since(t.changedAt) > shortWhile {
 		w.violation("block not applied", "topic %s has %v, not %v", t.name, t.config, declared)
 	}
 }

@@ -58,8 +58,8 @@ const (
 	maxFraming = 128
 	// chunkBytes is how much of a topic a pack compresses together. The cluster's size deletes such records together.
 	chunkBytes = 64 << 10
-	// fewSeconds is how long the model waits where the manual says "a few seconds" or "within seconds".
-	fewSeconds = 15 * time.Second
+	// shortWhile is how long the model waits where the manual says "a few seconds" or "within seconds".
+	shortWhile = 15 * time.Second
 	// sizeDelay is how long a compacted record may count towards a size: "about a second".
 	sizeDelay = 3 * time.Second
 )
@@ -299,17 +299,17 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	if !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() {
 		// "A record may outlive its age by about 3% or a few seconds."
 		if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
-			due[why] = age*3/100 + fewSeconds
+			due[why] = age*3/100 + shortWhile
 		}
 		if v.RetainSize > 0 && v.Keys != record.KeysNewest && t.minBytes(r) > v.RetainSize {
-			due[topicSize] = fewSeconds
+			due[topicSize] = shortWhile
 		}
 		if size := int64(v.cluster.Size); !isExempt(t.config) && size > 0 && t.minBytes(r) > size {
-			due[clusterSize] = fewSeconds
+			due[clusterSize] = shortWhile
 		}
 	}
 	// Compaction "runs on packed records ... a day after the last compaction, or after tombstone_age if that is shorter".
-	pause := tombstoneAgeOf(t.config) + fewSeconds
+	pause := tombstoneAgeOf(t.config) + shortWhile
 	if why := t.mustCompact(r); why != "" {
 		due[why] = pause
 	}
@@ -342,7 +342,7 @@ func (t *topic) mustCompact(r *item) cause {
 // mustForget returns why a queue must drop a job whose record stays.
 func (q *queue) mustForget(j *job) deadlines {
 	if j.isDead() && time.Since(j.diedAt) >= q.deadAge() {
-		return deadlines{deadAge: fewSeconds}
+		return deadlines{deadAge: shortWhile}
 	}
 	return nil
 }
