@@ -286,11 +286,21 @@ spec:
     - alert: LogdRetentionPaused
       annotations:
         description: The leader at {{ $labels.instance }} deletes nothing by age until
-          a majority's clocks are within a minute of its own. Expired records stay readable,
-          and the disks keep filling.
+          a majority's clocks agree within a minute, or for an hour after a single server's
+          clock has jumped back. Expired records stay readable, and the disks keep filling.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionpaused
         summary: 'Retention by age is paused: the nodes'' clocks disagree.'
       expr: logd_replica_retention_paused == 1
+      for: 10m
+      labels:
+        severity: warning
+    - alert: LogdClockWrong
+      annotations:
+        description: The node uses the majority's time. Another wrong clock or a lost
+          voter can pause retention by age.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdclockwrong
+        summary: The clock of {{ $labels.instance }} differs from the majority's.
+      expr: logd_replica_clock_skew_seconds != 0
       for: 10m
       labels:
         severity: warning
