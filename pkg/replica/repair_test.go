@@ -123,10 +123,10 @@ func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (descriptio
 	switch kind {
 	case "sealed":
 		names = files(t, n.fs, ".seg")
-		names = names[:len(names)-1]
+		names = names[:max(len(names)-1, 0)] // after installing a checkpoint, a log has no segment until its next entry
 	case "tail":
 		names = files(t, n.fs, ".seg")
-		names = names[len(names)-1:]
+		names = names[max(len(names)-1, 0):]
 	case "offsets":
 		names = files(t, n.fs, ".off")
 	case "checkpoint":
