@@ -138,7 +138,7 @@ func testErasingAKey(w fixture) {
 func testReadersPassHoles(w fixture) {
 	const topic, records = "/v1/topics/holes", "/v1/topics/holes/records"
 	s := w.start()
-	s.put(topic+"?keys=newest&tombstone_age=1s", "").expect(201)
+	s.put(topic+"?keys=history&tombstone_age=1s", "").expect(201) // with newest, another test's flush could start a pass too early
 	for _, key := range strings.Split("zazzbzcz", "") {
 		s.put(topic+"/keys/"+key, key).expect(200)
 	}
@@ -146,6 +146,7 @@ func testReadersPassHoles(w fixture) {
 	tail := s.tail(records + "?from=0&n=1")
 	tail.next("id: -1@")
 	earlyID := tail.next("id: 0@")
+	s.do("PATCH", topic+"?keys=newest", "").expect(200)
 	s.do("DELETE", topic+"/keys/z", "").expect(200, `"offset":8`)
 	s.post(topic+"/compact", "").expect(200)
 	testutil.Eventually(w.T, bound, func() error {
