@@ -38,10 +38,11 @@ func (d *disk) crash(ch Chooser) *disk {
 		for _, base := range sortedKeys(names) {
 			id := names[base]
 			if c.inodes[id] != nil {
-				continue // two names, in the middle of a rename
+				c.inodes[id].names++ // two names, in the middle of a rename
+				continue
 			}
 			result := d.inodes[id].crash(m, d.freed)
-			c.inodes[id] = &inode{live: result, durable: result.clone()}
+			c.inodes[id] = &inode{live: result, durable: result.clone(), names: 1}
 		}
 	}
 	for _, id := range sortedKeys(d.inodes) {

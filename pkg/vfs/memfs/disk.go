@@ -25,6 +25,7 @@ type inode struct {
 	dirty   []version // sectors written since, in order
 	sizes   []resize  // sizes set since, in order
 	opens   int       // open files; 0 after a replay or a crash
+	names   int       // durable names and pending rebindings that refer to it
 }
 
 // version is the content of a sector after an unsynced write.
@@ -117,19 +118,36 @@ func (d *disk) apply(o op) {
 		d.free(dir.live, &o.re)
 		o.re.apply(dir.live)
 		dir.pending = append(dir.pending, o.re)
+		if o.re.bind != "" {
+			d.addNames(o.re.inode, 1)
+		}
 	case opSyncDir:
-		dir := d.dirs[o.path]
-		unbound := false
-		for i := range dir.pending {
-			r := &dir.pending[i]
-			_, replaced := dir.durable[r.bind]
-			unbound = unbound || replaced || r.unbind != ""
-			r.apply(dir.durable)
+		d.syncDir(d.dirs[o.path])
+	}
+}
+
+func (d *disk) syncDir(dir *directory) {
+	hasLostName := false
+	for _, r := range dir.pending {
+		for _, name := range []string{r.unbind, r.bind} {
+			if id, isBound := dir.durable[name]; isBound {
+				delete(dir.durable, name)
+				d.addNames(id, -1)
+				hasLostName = true
+			}
 		}
-		dir.pending = nil
-		if unbound {
-			d.prune()
-		}
+		r.apply(dir.durable)
+	}
+	dir.pending = nil
+	if hasLostName {
+		d.prune()
+	}
+}
+
+// addNames changes the number of an inode's names. During a replay, the inode may be pruned already.
+func (d *disk) addNames(id uint64, delta int) {
+	if n := d.inodes[id]; n != nil {
+		n.names += delta
 	}
 }
 
@@ -229,20 +247,8 @@ func (d *disk) addFreed(c content) {
 
 // prune forgets the inodes that have no name and are not open.
 func (d *disk) prune() {
-	named := map[uint64]bool{}
-	for _, dir := range d.dirs {
-		for _, id := range dir.live {
-			named[id] = true
-		}
-		for _, id := range dir.durable {
-			named[id] = true
-		}
-		for i := range dir.pending {
-			named[dir.pending[i].inode] = true
-		}
-	}
 	for id, n := range d.inodes {
-		if n.opens == 0 && !named[id] {
+		if n.opens == 0 && n.names == 0 {
 			delete(d.inodes, id)
 		}
 	}
@@ -255,7 +261,7 @@ func (d *disk) clone() *disk {
 	}
 	for id, n := range d.inodes {
 		c.inodes[id] = &inode{
-			live: n.live.clone(), durable: n.durable.clone(),
+			live: n.live.clone(), durable: n.durable.clone(), names: n.names,
 			dirty: append([]version(nil), n.dirty...), sizes: append([]resize(nil), n.sizes...),
 		}
 	}
