@@ -27,6 +27,9 @@ type Damage struct {
 	// entries may have been stored, too. Once all entries up to Last are repaired, First stays at Last+1 until
 	// DropDamagedTail is called.
 	Open bool
+	// NeedsWholeRun is true if Repair needs all entries up to Last in one call, because only their total size shows where
+	// the first one belongs. They fit in one segment.
+	NeedsWholeRun bool
 	// Before is the entry First-1. After is the entry Last or Last+1, whichever is known.
 	Before, After Anchor
 
@@ -71,6 +74,7 @@ type damage struct {
 	header      frameHeader // the header of the one frame, if Pinned
 	end         int64       // byte offset of the frame after the corruption; 0: the file ends with the corruption
 	endsCleanly bool        // the file ends cleanly where the corruption begins: the frames are missing, not garbled
+	isClipped   bool        // the corruption begins below the log's start, so Place is only a lower bound
 }
 
 // corruptError returns the error of a read of the entry at index, which is corrupt.
@@ -112,7 +116,7 @@ func (l *damageList) set(runs []*damage) {
 
 // replace removes all known corruption that overlaps [first, last] and adds the runs in found. It ignores runs that end at
 // or below start, the index before the log's first entry. It returns the runs that were not known before.
-func (l *damageList) replace(first, last uint64, found []*damage, start uint64) (fresh []*damage) {
+func (l *damageList) replace(first, last uint64, found []*damage, start Start) (fresh []*damage) {
 	var kept []*damage
 	for _, d := range l.runs {
 		if d.Last < first || d.First > last {
@@ -120,9 +124,10 @@ func (l *damageList) replace(first, last uint64, found []*damage, start uint64) 
 		}
 	}
 	for _, d := range found {
-		if d.Last <= start {
+		if d.Last <= start.Index {
 			continue
 		}
+		d = d.clippedAt(start)
 		if l.at(d.First) == nil {
 			fresh = append(fresh, d)
 		}
@@ -134,15 +139,16 @@ func (l *damageList) replace(first, last uint64, found []*damage, start uint64) 
 }
 
 // forget drops the corruption of entries that have left the log: indexes up to start, and indexes at or above cutIndex.
-func (l *damageList) forget(start, cutIndex uint64) {
+func (l *damageList) forget(start Start, cutIndex uint64) {
 	if len(l.runs) == 0 {
 		return
 	}
 	var kept []*damage
 	for _, d := range l.runs {
-		if d.Last <= start || d.First >= cutIndex {
+		if d.Last <= start.Index || d.First >= cutIndex {
 			continue
 		}
+		d = d.clippedAt(start)
 		if d.Last >= cutIndex {
 			c := *d
 			c.Last, c.After, c.Open = cutIndex-1, Anchor{}, false

@@ -41,7 +41,7 @@ func (l *Log) setStart(s Start) error {
 	if s.Offset > l.offsets.nextOffset() {
 		obsoleteFiles = l.offsets.reset(r)
 	}
-	l.damage.forget(s.Index, ^uint64(0))
+	l.damage.forget(s, ^uint64(0))
 	isQuarantined := l.damage.quarantined
 	l.generation++
 	l.mu.Unlock()

@@ -315,12 +315,17 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	if err != nil {
 		return err
 	}
+	endsBelowStart := v.last.index < l.start.Index
+	if endsBelowStart && d.index == l.start.Index {
+		// Corruption up to the start loses nothing, and the durable end shows that it hides no later entry.
+		v.next.index = l.start.Index + 1
+	}
 	if v.damage != "" {
 		if err := l.checkTornWrite(s, v, d); err != nil {
 			return err
 		}
 	}
-	if v.damage == "" && v.last.index < l.start.Index {
+	if endsBelowStart {
 		return l.removeLeftover(s, d)
 	}
 	// Check this before any write: if the durable end were lowered first, the next Open would not notice the missing
@@ -376,14 +381,15 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	return l.durable.lower(end)
 }
 
-// removeLeftover removes the only segment, which ends below the start. Several segments were being removed, and a
-// power loss has brought back this one alone.
+// removeLeftover removes the only segment, which ends below the start. Its last frames are corrupt or cut, or several
+// segments were being removed, and a power loss has brought back this one alone.
 func (l *Log) removeLeftover(s *segment, d durableEnd) error {
 	if err := l.checkReaches(l.start.Index, d); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	l.segments = nil
+	l.last = tail{l.start.Index, l.start.Term}
 	l.mu.Unlock()
 	if err := l.discard(s); err != nil {
 		return err

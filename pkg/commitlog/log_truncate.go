@@ -70,7 +70,7 @@ func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 	l.mu.Lock()
 	l.cache.truncate(cutIndex)
 	l.last = tail{end.index, end.term}
-	l.damage.forget(l.start.Index, cutIndex)
+	l.damage.forget(l.start.Start, cutIndex)
 	l.segments = slices.Clone(l.segments[:keep])
 	if keep > n && s != nil {
 		// Cut the segment in the same step that shortens l.segments. A reader that begins after it

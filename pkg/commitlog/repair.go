@@ -3,6 +3,7 @@ package commitlog
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -32,6 +33,7 @@ func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err erro
 	if err := checkAppendable(tail{entries[0].Index - 1, 0}, entries); err != nil {
 		return 0, err
 	}
+	r.locateClipped(entries, committed)
 	l.mu.RLock()
 	runs := l.damage.runs
 	l.mu.RUnlock()
@@ -110,6 +112,9 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 	if a.Known && a.Index == d.Last+1 && part[len(part)-1].Term > a.Term {
 		return refuse("entry %d has term %d, above the %d of entry %d here", last, part[len(part)-1].Term, a.Term, a.Index)
 	}
+	if d.NeedsWholeRun {
+		return 0, &ProofError{Damage: d.Damage, Unproven: true, Reason: "the log starts within the corruption, so all its entries must be proven at once"}
+	}
 	// Then: is one of the proofs there?
 	if d.Pinned {
 		e := &part[0]
@@ -148,9 +153,10 @@ func (r *repairer) dropTail(from uint64) error {
 		return &CommittedError{From: from, Committed: c}
 	}
 	l.mu.RLock()
-	isDamageStart := slices.ContainsFunc(l.damage.runs, func(d *damage) bool { return d.First == from })
+	runs := l.damage.runs
 	last, quarantined := l.last.index, l.damage.quarantined
 	l.mu.RUnlock()
+	isDamageStart := slices.ContainsFunc(runs, func(d *damage) bool { return d.First == from })
 	switch {
 	case !isDamageStart && !quarantined:
 		return errNotDamaged
@@ -165,7 +171,7 @@ func (r *repairer) dropTail(from uint64) error {
 	end := durableEnd{index: from - 1, term: term, cut: 1}
 	switch {
 	case n < 0: // the entries are in no file
-	case l.segments[n].first == from:
+	case l.segments[n].first == from, from == l.start.Index+1: // the frames below the start are not needed, and may be corrupt
 		end.id, end.place = l.segments[n].id, segmentHeaderBytes
 	default:
 		s := l.segments[n]
@@ -194,11 +200,16 @@ func (r *repairer) restoreHeaders() error {
 		}
 		w := newWindow(s, s.length())
 		h, ok, err := w.header(s.id, segmentHeaderBytes)
+		isMisnamed := ok && h.index != s.first
+		if err == nil && !ok && s.prevIndex < l.start.Index {
+			// No repair restores the frames below the start, so a later frame has to vouch for the name.
+			h, _, ok, err = w.searchAfter(s.id, point{s.first, segmentHeaderBytes}, math.MaxUint64, 0)
+		}
 		w.free()
 		if err != nil {
 			return err
 		}
-		if ok && h.index != s.first || !ok && i+1 < len(l.segments) {
+		if isMisnamed || !ok && i+1 < len(l.segments) {
 			continue // the name or the first frame is wrong as well
 		}
 		if !ok && max(r.endAtOpen.index, l.committed.Load(), l.options.VerifiedTo) > s.prevIndex {

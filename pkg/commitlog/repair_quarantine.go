@@ -68,6 +68,9 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 	}
 	// The start can lie within a segment. Corruption below the start does not matter.
 	runs = slices.DeleteFunc(runs, func(d *damage) bool { return !d.Open && d.Last <= l.start.Index })
+	for i, d := range runs {
+		runs[i] = d.clippedAt(l.start.Start)
+	}
 	return runs, last, nil
 }
 

@@ -71,7 +71,7 @@ func isDamaged(list []commitlog.Damage, index uint64) bool {
 // repairLog repairs l with the model's entries, which stand in for a peer's. It drops a damaged tail that follows the
 // last entry.
 func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
-	for range m.entries {
+	for range len(m.entries) + 2 {
 		list := l.Damage()
 		if len(list) == 0 {
 			return nil

@@ -40,7 +40,14 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	last := &part[len(part)-1]
 	isComplete := last.Index >= d.Last
 	s := d.seg
-	if s == nil || d.endsCleanly && d.end == 0 && !s.headless && s.length()+need > max(l.options.SegmentBytes, need+segmentHeaderBytes) {
+	if s == nil {
+		return r.writeSegments(d, part, prevTerm)
+	}
+	if d.isClipped {
+		return r.replaceFirstSegment(d, part, prevTerm)
+	}
+	isFileComplete := d.endsCleanly && d.end == 0 && !s.headless
+	if isFileComplete && s.length()+need > max(l.options.SegmentBytes, need+segmentHeaderBytes) {
 		return r.writeSegments(d, part, prevTerm)
 	}
 	end := d.Place + need
@@ -121,6 +128,7 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 			c.First, c.Place, c.Last = last.index+1, place, max(o.Last, last.index)
 			c.Before = Anchor{Index: last.index, Term: last.term, Known: true}
 			c.endsCleanly = d.endsCleanly && d.seg != nil
+			c.isClipped, c.NeedsWholeRun = false, false
 			kept = append(kept, &c)
 		}
 	}

@@ -95,7 +95,7 @@ func (c *scrubber) recordDamage(s *storedSegment, found []*damage) bool {
 		l.mu.Unlock()
 		return false
 	}
-	fresh := l.damage.replace(s.first, s.lastIndex(), found, l.start.Index)
+	fresh := l.damage.replace(s.first, s.lastIndex(), found, l.start.Start)
 	l.mu.Unlock()
 	for _, d := range fresh {
 		c.reportDamage(d)

@@ -56,18 +56,11 @@ func (n *node) requireSameEntries(others []commitlog.Entry) {
 // awaitRepair waits until nothing is damaged on n, and it follows or leads.
 func (n *node) awaitRepair() {
 	n.c.t.Helper()
-	n.awaitRepairWith(func() {})
-}
-
-// awaitRepairWith is awaitRepair, but calls meanwhile after each check.
-func (n *node) awaitRepairWith(meanwhile func()) {
-	n.c.t.Helper()
 	var s replica.Stats
 	for end := time.Now().Add(2 * testTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if s = n.r.Stats(); s.State != replica.StateIdle && s.Damaged == 0 && n.r.WaitsFor() == "" && !n.r.Store().Damage().Blocked {
 			return
 		}
-		meanwhile()
 	}
 	var ended error
 	select {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -24,8 +23,6 @@ type damageSim struct {
 
 	ackMu sync.Mutex
 	got   map[uint64]string // offset → record, of everything acknowledged; guarded by ackMu
-
-	lateProducers byte // those of awaitRepairOf
 }
 
 // anyLeader returns a replica that believes it leads, or nil if none does.
@@ -114,17 +111,6 @@ func (s *damageSim) ack(res replica.Result, seq uint64, name func(uint64) string
 	}
 }
 
-// awaitRepairOf allows for a known limit: corrupt entries stay while every peer's log starts among them. Only further writes
-// move those starts.
-func (s *damageSim) awaitRepairOf(n *node) {
-	n.awaitRepairWith(func() {
-		if strings.Contains(n.r.WaitsFor(), "so it lacks some of the corrupt entries") {
-			s.lateProducers++
-			s.produceWindowed(100+s.lateProducers, 100, s.rng)
-		}
-	})
-}
-
 // round damages one node, running or stopped, and waits until it is repaired.
 func (s *damageSim) round(t *testing.T) {
 	up := s.ordered()
@@ -164,7 +150,7 @@ func (s *damageSim) round(t *testing.T) {
 		n.start()
 	}
 	n.scanForDamage()
-	s.awaitRepairOf(n)
+	n.awaitRepair()
 }
 
 // reader reads random records and compares them with the acknowledged ones. A node may refuse or be away, but
@@ -240,7 +226,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 		c.produce([16]byte{42}, 0, "the end")
 		for _, n := range c.up() {
 			n.scanForDamage() // entries that were last read from memory may be damaged on disk
-			s.awaitRepairOf(n)
+			n.awaitRepair()
 		}
 		want := c.leader().allEntries()
 		for _, n := range c.up() {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -221,34 +222,47 @@ func (r *Repairer) moveStart(from string, in *raftstore.Sink) error {
 func (r *Repairer) chooseMove(in raftstore.EntryID) (func(*raftstore.Sink) error, error) {
 	d, last := r.Store.Damage(), r.Store.Log().Last()
 	isOpen := len(d.Log) > 0 && d.Log[len(d.Log)-1].Open
-	term, isKnown := r.termAt(d, in.Index)
-	move := r.Store.Install
+	lowest, highest, err := r.possibleTerms(d, in.Index)
+	if err != nil {
+		return nil, err
+	}
+	isContradicted := in.Term < lowest || in.Term > highest
 	switch {
-	case isKnown && term != in.Term && in.Index <= r.Node.Committed():
+	case isContradicted && in.Index <= r.Node.Committed():
 		return nil, fmt.Errorf("its checkpoint contradicts this node's committed entry %d", in.Index)
-	case isKnown && term != in.Term: // this log diverged from the committed log at or before that entry
-	case in.Index >= last && (!isOpen || d.Stable == nil && in.Term > r.Store.Term()): // the base covers all acknowledged entries
-	case isKnown && in.Index < last:
-		move = r.Store.MoveStart
-	case in.Index >= last:
-		return nil, fmt.Errorf("its log starts after entry %d, and this node's lost entries may reach beyond that; replace this node", in.Index)
-	default:
-		return nil, startsWithinDamageError(in.Index)
+	case isContradicted: // this log diverged from the committed log at or before that entry
+		return r.Store.Install, nil
+	case in.Index < last:
+		// If the entry is corrupt, the base stands in for it, as the committed entry itself would in a repair. The rest of
+		// the run is then repaired or dropped by the usual proofs.
+		return r.Store.MoveStart, nil
+	case !isOpen || d.Stable == nil && in.Term > r.Store.Term(): // the base covers all acknowledged entries
+		return r.Store.Install, nil
 	}
-	return move, nil
+	return nil, fmt.Errorf("its log starts after entry %d, and this node's lost entries may reach beyond that; replace this node", in.Index)
 }
 
-// startsWithinDamageError returns the error for a peer whose log starts within a run of damaged entries. A repair in
-// place needs the whole run.
-func startsWithinDamageError(index uint64) error {
-	return fmt.Errorf("the peer's log starts after entry %d, so it lacks some of the corrupt entries; wait until retention passes the corruption, or replace this node", index)
-}
-
-// termAt returns the term of this node's entry at index, if the entry is readable or the damage report has its term.
-func (r *Repairer) termAt(d raftstore.Damage, index uint64) (term uint64, isKnown bool) {
-	if i := slices.IndexFunc(d.Log, func(l commitlog.Damage) bool { return l.After.Known && l.After.Index == index }); i >= 0 {
-		return d.Log[i].After.Term, true
+// possibleTerms returns the bounds of the term of this node's entry at index. Terms never fall within a log, so a corrupt
+// entry's neighbours bound its term.
+func (r *Repairer) possibleTerms(d raftstore.Damage, index uint64) (lowest, highest uint64, err error) {
+	highest = math.MaxUint64
+	if index > r.Store.Log().Last() {
+		return lowest, highest, nil
 	}
-	e, err := r.Store.Log().Entry(index)
-	return e.Term, err == nil
+	i := slices.IndexFunc(d.Log, func(run commitlog.Damage) bool { return run.First <= index && index <= run.Last })
+	if i < 0 {
+		e, err := r.Store.Log().Entry(index)
+		return e.Term, e.Term, err
+	}
+	if before := d.Log[i].Before; before.Known {
+		lowest = before.Term
+	}
+	after := anchorOf(d.Log, d.Log[i])
+	if after.Known {
+		highest = after.Term
+	}
+	if after.Index == index {
+		lowest = after.Term
+	}
+	return lowest, highest, nil
 }

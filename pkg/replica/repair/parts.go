@@ -26,7 +26,7 @@ var errStopWalk = errors.New("enough")
 // proven correct. If no peer supplies any, and retention has removed the entries from a peer, it moves the start of
 // this node's log forward to the start of that peer's log.
 func (r *Repairer) repairEntries(ctx context.Context, d commitlog.Damage, peers []string) error {
-	laterStarts := map[string]uint64{} // by peer, the start of its log, if starting there would remove the damage
+	laterStarts := map[string]uint64{} // by peer, the start of its log, if it lacks the first corrupt entry
 	first := d.First
 	err := tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
@@ -42,12 +42,8 @@ func (r *Repairer) repairEntries(ctx context.Context, d commitlog.Damage, peers 
 			r.Logger.Info("entries repaired", "node", r.ID, "from", id, "first", d.First, "entries", f.n)
 		}
 		d.First += f.n
-		switch {
-		case f.peerStart < d.First:
-		case f.peerStart >= d.Last || !r.Node.IsRaftRunning():
+		if f.peerStart >= d.First {
 			laterStarts[id] = f.peerStart
-		default:
-			return false, startsWithinDamageError(f.peerStart)
 		}
 		if err == nil {
 			err = f.refused
@@ -101,9 +97,18 @@ func (f *runRepair) take(x Extract) error {
 	f.run = append(f.run, x.Entries...)
 	end := f.run[len(f.run)-1].Index
 	part := f.run
-	switch reached := end >= max(f.d.Last, f.anchor.Index); {
+	reached := end >= max(f.d.Last, f.anchor.Index)
+	f.refused = nil
+	if f.d.NeedsWholeRun && end < min(f.d.Last, x.Last) {
+		f.refused = fmt.Errorf("has no readable entry %d", end+1) // unless more entries follow
+		return nil
+	}
+	switch {
 	case f.d.Open || !reached:
 		part = committedOf(f.run, commit)
+		if f.d.NeedsWholeRun && commit < f.d.Last && end < x.Last {
+			part = nil // the anchor may yet prove the rest of the run
+		}
 	case f.anchor.Known && f.run[f.anchor.Index-f.run[0].Index].Term == f.anchor.Term:
 		// Log Matching: both logs are identical up to the anchor.
 		commit = max(commit, f.anchor.Index)
@@ -166,7 +171,9 @@ func (r *Repairer) storeEntries(part []commitlog.Entry, commit uint64) (n uint64
 		switch {
 		case rerr == nil:
 			continue
-		case !errors.As(rerr, &proof) || !d.Before.Known || r.Node.IsRaftRunning():
+		case !errors.As(rerr, &proof) || proof.Unproven: // only a contradiction shows that this node's entry differs
+			return n, rerr
+		case !d.Before.Known || r.Node.IsRaftRunning():
 			return n, rerr
 		}
 		if committed := r.Node.Committed(); e.Index <= committed {
