@@ -3,6 +3,7 @@ package replica
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -96,7 +97,7 @@ func env(t *testing.T, name string, fallback float64) float64 {
 	return v
 }
 
-// TestSim implements "make sim". It runs seeds from SIM_FROM on, in one process for each core, until SIM_SEEDS seeds
+// TestSim implements "make sim". It runs seeds from SIM_FROM on, each in a process and one on each core, until SIM_SEEDS seeds
 // or SIM_HOURS virtual hours are done, or SIM_FOR seconds have passed. With SIM_SEED it runs that seed SIM_TRIES times,
 // because a seed repeats the faults but not the scheduling of goroutines.
 func TestSim(t *testing.T) {
@@ -108,67 +109,51 @@ func TestSim(t *testing.T) {
 	if !hasEnd && !isSingleSeed {
 		t.Skip("set SIM_SEEDS, SIM_HOURS, SIM_FOR or SIM_SEED; see make sim")
 	}
-	from, step, tries := uint64(env(t, "SIM_FROM", 1)), uint64(1), -1
+	s := &simRun{
+		t: t, begin: time.Now(), hours: hours, until: time.Duration(seconds * float64(time.Second)),
+		from: uint64(env(t, "SIM_FROM", 1)), step: 1, maxSeeds: seeds,
+	}
 	if isSingleSeed {
 		seed, err := strconv.ParseUint(seedText, 10, 64)
 		require.NoError(t, err)
-		from, step, tries = seed, 0, int(env(t, "SIM_TRIES", 10))
-	}
-	if child := os.Getenv("SIM_CHILD"); child != "" {
-		n, err := strconv.ParseUint(child, 10, 64)
-		require.NoError(t, err)
-		procs := int(env(t, "SIM_PROCS", 1))
-		if seeds > 0 && !isSingleSeed {
-			tries = shareOfSeeds(seeds, procs, int(n))
+		if os.Getenv("SIM_CHILD") != "" {
+			simulateInChild(t, seed)
+			return
 		}
-		step *= uint64(procs)
-		simulateMany(t, from+n*min(step, 1), step, tries)
-		return
+		s.from, s.step, s.maxSeeds = seed, 0, int(env(t, "SIM_TRIES", 10))
 	}
-	s := &simRun{t: t, begin: time.Now(), hours: hours, until: time.Duration(seconds * float64(time.Second))}
 	s.run(int(env(t, "SIM_PROCS", float64(runtime.NumCPU()))))
 }
 
-// shareOfSeeds returns how many seeds a child process runs. The processes take them in turns.
-func shareOfSeeds(seeds, procs, child int) int { return (seeds - child + procs - 1) / procs }
-
-func TestProcessesShareTheSeeds(t *testing.T) {
-	for seeds := 1; seeds < 10; seeds++ {
-		var want [4]int
-		for seed := range seeds {
-			want[seed%len(want)]++
-		}
-		for child, share := range want {
-			require.Equal(t, share, shareOfSeeds(seeds, len(want), child))
-		}
+func TestEachSeedRunsOnce(t *testing.T) {
+	s := &simRun{from: 700, step: 1, maxSeeds: 3}
+	var seeds []uint64
+	for seed, ok := s.nextSeed(); ok; seed, ok = s.nextSeed() {
+		seeds = append(seeds, seed)
 	}
+	require.Equal(t, []uint64{700, 701, 702}, seeds)
 }
 
-// simulateMany runs that many seeds in a child process of "make sim". With -1, it runs until its parent ends it.
-func simulateMany(t *testing.T, seed, step uint64, tries int) {
+// simulateInChild runs a seed in a child process of "make sim".
+func simulateInChild(t *testing.T, seed uint64) {
 	out := json.NewEncoder(prefixWriter{os.Stdout})
-	for ; tries != 0; seed, tries = seed+step, tries-1 {
-		trace := newTraceFile(t, seed)
-		require.NoError(t, out.Encode(simLine{Seed: seed, Trace: trace.Name()}))
-		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, and
-		// some of the others about busy queues. Two in eleven are about packs instead, one of them with a bucket.
-		// About half have keys.
-		opt := simOptions{seed: seed, formats: formatsOf(seed), trace: trace, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
-		if !opt.packs {
-			opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
-		}
-		opt.keys = seed%13%2 == 1
-		opt.bucket = seed%11 == 10
-		res := simulate(t, opt)
-		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
-		if res.found != nil {
-			line.Violation = res.report(seed)
-		}
-		require.NoError(t, out.Encode(line))
-		if res.found != nil {
-			return
-		}
+	trace := newTraceFile(t, seed)
+	require.NoError(t, out.Encode(simLine{Seed: seed, Trace: trace.Name()}))
+	// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, and
+	// some of the others about busy queues. Two in eleven are about packs instead, one of them with a bucket.
+	// About half have keys.
+	opt := simOptions{seed: seed, formats: formatsOf(seed), trace: trace, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
+	if !opt.packs {
+		opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
 	}
+	opt.keys = seed%13%2 == 1
+	opt.bucket = seed%11 == 10
+	res := simulate(t, opt)
+	line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
+	if res.found != nil {
+		line.Violation = res.report(seed)
+	}
+	require.NoError(t, out.Encode(line))
 }
 
 type prefixWriter struct{ f *os.File }
@@ -187,37 +172,65 @@ type simRun struct {
 	hours float64
 	until time.Duration
 
-	mu       sync.Mutex
-	virtual  time.Duration
-	seeds    int
-	counts   counts
-	failure  string // the first violation, or a process that broke down
-	children []*exec.Cmd
-	stopped  bool
+	from, step uint64
+	maxSeeds   int                // 0: any number
+	cancel     context.CancelFunc // kills the processes
+
+	mu      sync.Mutex
+	begun   int // seeds
+	virtual time.Duration
+	seeds   int
+	counts  counts
+	failure string // the first violation, or a process that broke down
+	stopped bool
+}
+
+// nextSeed gives a seed to whichever core is free, because some seeds take thirty times as long as others.
+func (s *simRun) nextSeed() (seed uint64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopped || s.maxSeeds > 0 && s.begun == s.maxSeeds {
+		return 0, false
+	}
+	seed = s.from + uint64(s.begun)*s.step
+	s.begun++
+	return seed, true
+}
+
+// runChild runs a seed in a process of its own.
+func (s *simRun) runChild(ctx context.Context, seed uint64) {
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestSim$", "-test.timeout", "0")
+	cmd.Env = append(os.Environ(), "SIM_CHILD=1", fmt.Sprint("SIM_SEED=", seed), "GOMAXPROCS=1", "GOGC=400")
+	var stderr tailBuffer
+	cmd.Stderr = &stderr
+	stdout, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		s.end(fmt.Sprintf("seed %d: start its process: %v", seed, err))
+		return
+	}
+	last, rest := s.follow(bufio.NewReaderSize(stdout, 1<<20))
+	err = cmd.Wait()
+	if err == nil {
+		return
+	}
+	isCause := s.end(fmt.Sprintf("%s\n%s\nseed %d: the process that ran it: %v\ntrace: %s", rest, stderr.String(), seed, err, last.Trace))
+	if !isCause && last.Trace != "" {
+		_ = os.Remove(last.Trace) // the end of the run has interrupted the seed; a leftover does no harm
+	}
 }
 
 func (s *simRun) run(procs int) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	defer cancel()
+	s.cancel = cancel
 	var wg sync.WaitGroup
-	for i := range procs {
-		cmd := exec.Command(os.Args[0], "-test.run", "^TestSim$", "-test.timeout", "0")
-		cmd.Env = append(os.Environ(), fmt.Sprint("SIM_CHILD=", i), fmt.Sprint("SIM_PROCS=", procs), "GOMAXPROCS=1", "GOGC=400")
-		var stderr tailBuffer
-		cmd.Stderr = &stderr
-		stdout, err := cmd.StdoutPipe()
-		require.NoError(s.t, err)
-		require.NoError(s.t, cmd.Start())
-		s.mu.Lock()
-		s.children = append(s.children, cmd)
-		s.mu.Unlock()
+	for range procs {
 		wg.Go(func() {
-			last, rest := s.follow(bufio.NewReaderSize(stdout, 1<<20))
-			err := cmd.Wait()
-			if err == nil {
-				return
-			}
-			isCause := s.end(fmt.Sprintf("%s\n%s\nseed %d: the process that ran it: %v\ntrace: %s", rest, stderr.String(), last.Seed, err, last.Trace))
-			if !isCause && last.Trace != "" {
-				_ = os.Remove(last.Trace) // the end of the run has interrupted the seed; a leftover does no harm
+			for seed, ok := s.nextSeed(); ok; seed, ok = s.nextSeed() {
+				s.runChild(ctx, seed)
 			}
 		})
 	}
@@ -290,9 +303,7 @@ func (s *simRun) end(failure string) (isFirst bool) {
 		return false
 	}
 	s.stopped, s.failure = true, failure
-	for _, k := range s.children {
-		_ = k.Process.Kill()
-	}
+	s.cancel()
 	return true
 }
 
