@@ -198,7 +198,8 @@ func (r *simReader) readAllKeys() bool {
 }
 
 // checkSparse checks a batch or a hole, given the node's clean offset from before the read and its horizon from after it; mu is held.
-func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset) {
+// Only a read of pins may see the finished jobs between them as a hole. The pins may be newer than the snapshot.
+func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, readsPins bool) {
 	if !b.IsHole() {
 		r.checkBatch(r.want, b)
 	} else if r.counts.Holes++; b.Next() > r.t.Next {
@@ -206,9 +207,9 @@ func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset) {
 	}
 	for at := b.First; at < b.Next() && r.found == nil; at++ {
 		switch rec := &r.want.records[at]; {
-		case b.IsHole() && rec.deletedBy != 0 && r.t.HasPins(): // it lies among the pins
+		case b.IsHole() && rec.deletedBy != 0 && readsPins:
 		case b.IsHole() && !r.want.mayLack(at):
-			r.fail(ruleCompaction, "offset %d is in a hole, with %+v: %+v", at, r.want.compaction, *rec)
+			r.fail(ruleCompaction, "offset %d is in the hole [%d, %d) (a read of pins: %t), with %+v: %+v", at, b.First, b.Next(), readsPins, r.want.compaction, *rec)
 		case r.since == 0 || r.want.deleted != nil: // the two offsets belong to another state
 		case b.IsHole() && rec.isTombstone && at >= horizon:
 			r.fail(ruleTombstones, "tombstone %d is gone, and the horizon is %d", at, horizon)

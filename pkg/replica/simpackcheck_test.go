@@ -8,9 +8,11 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/zstd"
+	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -55,16 +57,32 @@ func (p *packHistory) noteMove(n *simNode) {
 }
 
 // tag marks the text of a record, so that tags finds it in any file.
-func tag(format string, args ...any) string { return "<[" + fmt.Sprintf(format, args...) + "]>" }
+func tag(format string, args ...any) string {
+	text := fmt.Sprintf(format, args...)
+	if !isTagText(text) {
+		panic("no search would find the tag " + text)
+	}
+	return "<[" + text + "]>"
+}
+
+// isTagText tells a tag from the bytes of a hash, which may happen to contain both marks.
+func isTagText(text string) bool {
+	return len(text) >= 5 && strings.TrimLeft(text, "abcdefghijklmnopqrstuvwxyz0123456789 ./") == ""
+}
 
 func tags(data string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for piece := range strings.SplitSeq(data, "<[") {
-			if text, _, ok := strings.Cut(piece, "]>"); ok && !yield(text) {
+			if text, _, ok := strings.Cut(piece, "]>"); ok && isTagText(text) && !yield(text) {
 				return
 			}
 		}
 	}
+}
+
+func TestAHashIsNoTag(t *testing.T) {
+	data := "<[\x88\xcb^E\x81\x80g\xa9A]>" + tag("1.0/%d", 7) + "<[]>"
+	require.Equal(t, []string{"1.0/7"}, slices.Collect(tags(data)))
 }
 
 // diskOf returns the disk of a node, whether it runs or not.

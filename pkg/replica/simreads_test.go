@@ -180,7 +180,8 @@ func (r *simReader) read(offset *record.Offset, maxBytes int) bool {
 			r.fail(ruleReadable, "offset %d has %d batches after entry %d", *offset, len(batches), r.since)
 		}
 		for _, b := range batches {
-			if r.checkSparse(&b, clean, horizon); !b.Has(*offset) {
+			r.checkSparse(&b, clean, horizon, false)
+			if !b.Has(*offset) {
 				r.fail("committed only", "offset %d comes for %d", b.First, *offset)
 			}
 			*offset = b.Next()
@@ -209,7 +210,7 @@ func (r *simReader) readPins() bool {
 				r.fail(ruleKept, "the pinned record %d is missing", offset)
 			} else if len(batches) > 0 {
 				r.counts.PinnedReads++
-				r.checkSparse(&batches[0], 0, r.t.Next)
+				r.checkSparse(&batches[0], 0, r.t.Next, true)
 			}
 		}) {
 			return false
