@@ -1,0 +1,76 @@
+package agent
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/agent/internal/cluster"
+	"github.com/logd-io/logd/pkg/agent/internal/declared"
+	"github.com/logd-io/logd/pkg/agent/internal/nodedir"
+	"github.com/logd-io/logd/pkg/agent/internal/peer"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+func (a *Agent) openDir() (err error) {
+	if a.dir, err = nodedir.Open(a.deps.FS, a.cfg.DataDir, a.logger); err != nil {
+		return err
+	}
+	a.closers.push(a.dir)
+	return nil
+}
+
+func (a *Agent) openReplica() (err error) {
+	dir := a.dir.RaftDir()
+	if err := a.dir.CheckLog(); err != nil {
+		return err
+	}
+	a.book, err = a.dir.OpenAddressBook(advertised(a.cfg, a.addrs.RPC))
+	if err != nil {
+		return err
+	}
+	a.peers.Book = a.book
+	// These three and the replica need each other. The replica calls them only once it runs.
+	a.policy = declared.New(a.id, new(a.cfg), a.now, a.events, a.logger)
+	a.roster = &cluster.Roster{ID: a.id, Book: a.book, Logger: a.logger}
+	source := &peer.RepairSource{Client: a.peers}
+	a.replica, err = replica.Open(replica.Config{
+		ID: a.id, FS: a.dir.FS, Dir: dir,
+		Heartbeat:        a.cfg.Raft.HeartbeatTimeout,
+		MaxInFlightBytes: int64(a.cfg.Log.MaxInFlight),
+		SegmentBytes:     int64(a.cfg.Log.SegmentSize),
+		ZeroAheadBytes:   vfs.ZeroAheadBytes(a.cfg.DataDir),
+		CacheBytes:       int64(a.cfg.Log.CacheSize),
+		Reserve:          int64(a.cfg.Log.Reserve),
+		AnnounceInterval: announceInterval(a.cfg.Raft.AnnounceInterval),
+		Compare:          a.peers.Compare,
+		ReadIndex:        a.leader.ReadIndex,
+		Retain:           declared.Retain(a.cfg.Retain),
+		AgreedRetain:     a.policy.AgreedRetain,
+		OutdatedTopics:   a.policy.OutdatedTopics,
+		TopicLimits:      declared.TopicLimits(&a.cfg),
+		FirstFormat:      a.firstFormat,
+		FormatOf:         a.peers.FormatOf,
+		Witnesses:        a.roster.Witnesses,
+		HasReaders:       a.readers.HasAny,
+		Clock:            a.deps.Clock,
+		ClockOf:          a.peers.ClockOf,
+		TrustClock:       a.cfg.Retain.TrustClock,
+		Dial:             a.peers.DialRaft,
+		Source:           source,
+		Bucket:           a.bucket,
+		ScrubRate:        int64(a.cfg.Log.ScrubRate),
+		Logger:           a.logger.Named("replica"),
+		Registerer:       a.deps.Registry,
+	})
+	if err != nil {
+		return fmt.Errorf("open the log in %s: %w", dir, err)
+	}
+	a.closers.push(a.replica)
+	a.policy.Replica, a.roster.Replica, source.Replica = a.replica, a.replica, a.replica
+	a.promises, err = a.dir.OpenPromises(a.replica)
+	return err
+}
+
+// now returns the guarded time, once the replica is open.
+func (a *Agent) now() time.Time { return a.replica.Clock().Now() }
