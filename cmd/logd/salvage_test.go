@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
 // runAsPrinted gives a command from logd's output to sh.
@@ -24,21 +25,25 @@ func (s shell) runAsPrinted(command, stdin string) string {
 	return testutil.CombinedOutput(s.t, sh)
 }
 
+func (s shell) serveFrom(dir string) *process {
+	return s.prepare("serve -listen 127.0.0.1:0 -ports-admin 0 -data-dir", dir).start()
+}
+
+// clientOf waits for a single server, and returns a shell whose commands use it.
+func clientOf(t *testing.T, server *process) shell {
+	const clients = `Clients:?\s+http://(\S+)\n`
+	server.waitOutput(clients)
+	output := server.stdout.String() + server.stderr.String()
+	return shell{t, []string{"LOGD_ADDR=" + regexp.MustCompile(clients).FindStringSubmatch(output)[1]}}
+}
+
 func TestAFailedStartNamesTheCommandThatSavesTheRecords(t *testing.T) {
 	for name, isSector := range map[string]bool{"a byte after a stop": false, "a sector after a kill": true} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "it's data")
 			servers := shell{t, []string{"LOGD_LOG_SEGMENT_SIZE=4MiB"}}
-			launch := func() *process {
-				return servers.prepare("serve -listen 127.0.0.1:0 -ports-admin 0 -data-dir", dir).start()
-			}
-			connect := func(p *process) shell {
-				const clients = `Clients:?\s+http://(\S+)\n`
-				p.waitOutput(clients)
-				return shell{t, []string{"LOGD_ADDR=" + regexp.MustCompile(clients).FindStringSubmatch(p.stdout.String() + p.stderr.String())[1]}}
-			}
-			server := launch()
-			sh := connect(server)
+			server := servers.serveFrom(dir)
+			sh := clientOf(t, server)
 			sh.ok("topic create -retain-age 7d -retain-size 1GiB -keys history audit")
 			sh.ok("produce -topic audit -record-key k first")
 			sh.ok("produce -topic clicks", strings.Repeat("x", 600)+"UNIMPORTANT")
@@ -61,7 +66,7 @@ func TestAFailedStartNamesTheCommandThatSavesTheRecords(t *testing.T) {
 			}
 			require.NoError(t, os.WriteFile(segment, data, 0o600))
 
-			server = launch()
+			server = servers.serveFrom(dir)
 			server.waitExit(3)
 			command := regexp.MustCompile(`logd recover .*\n$`).FindString(server.stderr.String())
 			require.NotEmpty(t, command, server.stderr.String())
@@ -78,7 +83,7 @@ func TestAFailedStartNamesTheCommandThatSavesTheRecords(t *testing.T) {
 			require.Contains(t, output, testutil.ReadFile(t, filepath.Join(kept[0], "lost.txt")))
 			require.Contains(t, servers.exitsWith(1, "inspect dump -records", kept[0]).stdout, "intact")
 
-			sh = connect(launch())
+			sh = clientOf(t, servers.serveFrom(dir))
 			require.Equal(t, "first\nlast\n", sh.ok("consume -topic audit"))
 			require.Equal(t, "intact\n", sh.ok("consume -topic clicks -from 2"))
 			sh.waitOutput("key get -topic audit k", "last")
@@ -93,4 +98,26 @@ func TestAFailedStartNamesTheCommandThatSavesTheRecords(t *testing.T) {
 			require.Contains(t, sh.ok("topic describe audit"), "7d, up to 1GiB")
 		})
 	}
+}
+
+func TestASingleServerThatHasLostItsTermFollowsTheAdvice(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	servers := shell{t, []string{"LOGD_LOG_SEGMENT_SIZE=4MiB"}}
+	server := servers.serveFrom(dir)
+	clientOf(t, server).ok("produce -topic orders first last")
+	require.NoError(t, server.Process.Kill())
+	server.waitExit(-1)
+	state := filepath.Join(dir, datadir.Subdir, "raft-state")
+	garbage := bytes.Repeat([]byte{'X'}, len(testutil.ReadFile(t, state)))
+	require.NoError(t, os.WriteFile(state, garbage, 0o600))
+
+	server = servers.serveFrom(dir)
+	server.waitExit(3)
+	require.Regexp(t, "logd inspect export -accept-damage .* logd inspect import", server.stderr.String())
+	backup := filepath.Join(t.TempDir(), "records.logd")
+	servers.ok("inspect export -accept-damage -o", backup, dir)
+	require.NoError(t, os.Rename(dir, dir+".corrupt"))
+	servers.ok("inspect import -name node1 -i", backup, dir)
+
+	require.Equal(t, "first\nlast\n", clientOf(t, servers.serveFrom(dir)).ok("consume -topic orders"))
 }

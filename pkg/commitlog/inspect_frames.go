@@ -88,7 +88,11 @@ func (n *Inspection) walk(s *segment, active bool, each func(*Frame) error) (tai
 				n.report(FindHeader, s.name, place, prev.index+1, "no frame verifies from here to the end of the segment, and it is not empty")
 				return prev, nil
 			}
-			n.report(FindHeader, s.name, place, prev.index+1, fmt.Sprintf("frame header checksum mismatch; the next good frame is entry %d at %d", at.index, next))
+			first := prev.index + 1
+			if at.index > n.Start.Index+1 {
+				first = max(first, n.Start.Index+1) // an index up to the start would say that no needed entry is affected
+			}
+			n.report(FindHeader, s.name, place, first, fmt.Sprintf("frame header checksum mismatch; the next good frame is entry %d at %d", at.index, next))
 			h, place = at, next
 			prev.index = h.index - 1
 		}

@@ -147,3 +147,24 @@ func TestCorruptionBelowTheStartOfAnEmptyLogIsIgnored(t *testing.T) {
 		empty.requireMatches(t, l, fs, how)
 	}
 }
+
+func TestAnInspectionTellsWhetherCorruptionReachesAboveTheStart(t *testing.T) {
+	t.Parallel()
+	for _, c := range clippedLogs(t) {
+		fs := c.disk.Kill()
+		lacksEntries := func() (lacks bool) {
+			n, err := commitlog.Inspect(fs, dir, func(f commitlog.Finding) {
+				lacks = lacks || f.Kind == commitlog.FindMissing || f.Index > c.start.Index
+			})
+			require.NoError(t, err, c.what)
+			require.NoError(t, n.Frames(0, func(*commitlog.Frame) error { return nil }), c.what)
+			require.NoError(t, n.Close())
+			return lacks
+		}
+		l := c.open(t, fs, 0)
+		require.True(t, lacksEntries(), c.what)
+		require.NoError(t, c.repairLog(l, c.last()), c.what)
+		require.NoError(t, l.Close())
+		require.False(t, lacksEntries(), c.what)
+	}
+}

@@ -31,6 +31,8 @@ type Verdict struct {
 	Next             NextStart
 	// RebuildRisk says why a cluster that is rebuilt from this node would lack records, or could not grow. Empty: no reason.
 	RebuildRisk string
+
+	start uint64 // the entry before the log's first
 }
 
 // Verify reads and checks every byte of the replicated data: each frame, the chain of segments, Raft's state, each pack, and
@@ -63,6 +65,7 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 	}
 	o.checkIdentity(a)
 	o.checkSmallFiles()
+	a.v.start = o.Store.Log.Start.Index
 	a.v.Findings, a.v.Next, a.v.RebuildRisk = o.findings, next, cmp.Or(a.v.RebuildRisk, a.rebuildRisk())
 	if a.v.RebuildRisk == "" && a.v.Lost != nil {
 		a.v.RebuildRisk = describeLosses(a.v.Lost)
@@ -74,12 +77,15 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 // repair. A torn write at the log's end does not count.
 func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
 	for _, f := range v.Findings {
-		isFrameDamage := f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
-		if f.Index <= v.Next.Last && (f.Kind == commitlog.FindMissing || isFrameDamage && f.Index > o.Store.Log.Start.Index) {
+		if f.Index <= v.Next.Last && (f.Kind == commitlog.FindMissing || isAboutFrame(f) && f.Index > o.Store.Log.Start.Index) {
 			return f, true
 		}
 	}
 	return commitlog.Finding{}, false
+}
+
+func isAboutFrame(f commitlog.Finding) bool {
+	return f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
 }
 
 // audit replays the entries, and compares the results with the offset index and the checkpoints.
@@ -364,6 +370,8 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 		return "it is ignored"
 	}
 	switch {
+	case v.Next.Refused == nil && isAboutFrame(f) && f.Index <= v.start:
+		return "the log starts after that entry, so the node does not need it"
 	case v.Next.Refused == nil && f.Index > v.Next.Last:
 		return "it is cut as an interrupted write; if it was committed, the node gets it back from the others"
 	case v.Next.Refused == nil:
