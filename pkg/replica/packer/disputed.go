@@ -25,16 +25,24 @@ func (p *Packer) CompactsDisputed(s *manifest.Swap) bool {
 	})
 }
 
-// whyPacksAreUnpurged tells the caller of an erasure what the leader's tasks wait for.
-func (p *Packer) whyPacksAreUnpurged() string {
+// isForcedPassDisputed reports whether a purge has to wait for the voters' agreement.
+func (p *Packer) isForcedPassDisputed() bool {
 	outdated := p.Outdated()
 	for name := range outdated {
 		t, err := p.Catalog.Find(name)
 		keys := p.Catalog.KeysOf(t.ID)
 		if err == nil && isDisputed(&t, outdated) && !keys.IsCleanTo(keys.Due) {
-			// The caller may lack the permission to learn the topic's name.
-			return "waits until the voters agree on a topic's compaction; give all nodes the same topic blocks"
+			return true
 		}
+	}
+	return false
+}
+
+// whyPacksAreUnpurged tells the caller of an erasure what the leader's tasks wait for.
+func (p *Packer) whyPacksAreUnpurged() string {
+	if p.isForcedPassDisputed() {
+		// The caller may lack the permission to learn the topic's name.
+		return "waits until the voters agree on a topic's compaction; give all nodes the same topic blocks"
 	}
 	return "waits for the rewritten packs"
 }

@@ -63,6 +63,9 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 		k := l.Catalog.KeysOf(id)
 		return k.Since == 0 || k.IsCleanTo(due)
 	})
+	if len(r.passes) > 0 && l.isForcedPassDisputed() {
+		r.began = time.Now() // that wait takes no time from merges, so the next erasure need not pause for it
+	}
 	isDone := v.LogFloor() >= r.end && len(r.passes) == 0
 	for f := range v.Runs.Files {
 		if _, isDirty := r.dirty[f.Number]; f.Planned >= r.index {
