@@ -133,6 +133,8 @@ func commands(build telemetry.Build) []cli.Command {
 			keyringInstallCommand(),
 			keyringUseCommand(),
 			keyringRemoveCommand(),
+			cli.Command{Name: "kubernetes", Synopsis: "Make the Secrets of a cluster on Kubernetes"},
+			kubernetesSecretsCommand(),
 		),
 		cli.Task("Other commands",
 			cli.CompletionCommand("logd"),

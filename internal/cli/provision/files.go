@@ -30,9 +30,9 @@ type clusterFiles struct {
 	caKey string
 }
 
-// check returns an error if something is missing that the new files need. It changes nothing.
-func (c *clusterFiles) check() error {
-	for _, path := range []string{gossipFile, modelFile, rulesFile, caDir} {
+// check returns an error if the CA's key or one of the needed files is missing. It changes nothing.
+func (c *clusterFiles) check(needed ...string) error {
+	for _, path := range needed {
 		if slices.Contains(c.Unmade, path) {
 			continue
 		}
@@ -136,6 +136,11 @@ func (c *clusterFiles) fill(path, dir string) error {
 			return c.writeNodeCertificate(m, dir)
 		case filepath.Join(m.Name, "logproxy", tlsDir):
 			return c.writeProxyCertificate(m, dir)
+		}
+	}
+	for _, h := range c.Kubernetes.holders() {
+		if path == h.dir() {
+			return c.writeCertificate(dir, h.name, tlsconf.Identity{Role: h.role, Name: h.name}, h.dns, nil)
 		}
 	}
 	return fmt.Errorf("%s: %s belongs to no machine of the plan", planFile, path)

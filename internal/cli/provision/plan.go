@@ -51,6 +51,8 @@ type plan struct {
 	Machines []machine `json:"machines"`
 	Unmade   []string  `json:"unmade"` // missing files and directories, in the order in which to make them
 
+	Kubernetes *deployment `json:"kubernetes,omitempty"`
+
 	original []byte // the content of the plan file when it was read; nil: there was none
 }
 
@@ -313,8 +315,12 @@ func (p *plan) addIfMissing(dir, path string) bool {
 	if _, err := os.Lstat(filepath.Join(dir, path)); err == nil {
 		return false
 	}
+	p.addUnmade(path)
+	return true
+}
+
+func (p *plan) addUnmade(path string) {
 	if !slices.Contains(p.Unmade, path) {
 		p.Unmade = append(p.Unmade, path)
 	}
-	return true
 }

@@ -1,7 +1,7 @@
 // Package provision makes the files of a cluster: its CA, gossip key and policy, and the certificates and
-// configuration of each machine.
+// configuration of each machine. For a cluster on Kubernetes, it turns them into Secrets.
 //
-// It never replaces one of those files, so operators may edit them. Each appears atomically, and the
+// It replaces none of those files unless asked to renew it, so operators may edit them. Each appears atomically, and the
 // next run completes an interrupted one.
 package provision
 
@@ -76,7 +76,7 @@ func Run(o Options) (*Result, error) {
 	files := clusterFiles{plan: &p, dir: dir, caKey: cmp.Or(o.CAKeyFile, filepath.Join(dir, caDir, "ca-key.pem"))}
 	made := append([]string{}, p.Unmade...)
 	if len(made) > 0 {
-		if err := files.check(); err != nil {
+		if err := files.check(gossipFile, modelFile, rulesFile, caDir); err != nil {
 			return nil, err
 		}
 		unlock, err := p.lock(dir)

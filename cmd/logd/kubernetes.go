@@ -1,0 +1,62 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/provision"
+)
+
+func kubernetesSecretsCommand() cli.Command {
+	return cli.Command{
+		Name:     "kubernetes secrets",
+		Synopsis: "Print all Secrets of a cluster, for kubectl apply",
+		Long: `Prints the Secrets that the chart and the manifests expect: the gossip key, and certificates for
+the nodes, the gateway, helm test and each application. Pipe them into 'kubectl apply -f -'.
+They contain private keys, but never that of the CA.
+
+The first run makes a directory with the cluster's CA and the admin's certificate. It remembers
+the nodes and the applications, so name only what you add. Later runs print the same Secrets,
+and need the CA's key only for new certificates.
+
+The Secrets' type is unique to the directory, so kubectl refuses to replace those of another cluster.`,
+		Examples: `kubernetes secrets -create-namespace
+kubernetes secrets -app apps/shop -secret shop-logproxy
+kubernetes secrets -nodes 5
+kubernetes secrets -renew`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			var o provision.SecretsOptions
+			fs.StringVar(&o.Dir, "out", "cluster", "`directory` of the cluster. Default: cluster")
+			fs.StringVar(&o.Cluster, "cluster", "", "`name` of the cluster, the chart's clusterName. Default: k8s")
+			fs.StringVar(&o.CAKeyFile, "ca-key", "", "`file` with the CA's key. Default: ca/ca-key.pem in -out")
+			fs.StringVar(&o.Namespace, "namespace", "", "`namespace` of the nodes. Default: logd")
+			fs.BoolVar(&o.CreateNamespace, "create-namespace", false, "also print that Namespace, which admits only restricted pods")
+			fs.StringVar(&o.Release, "release", "", "`name` of the Helm release. Default: logd, which also suits the manifests")
+			fs.IntVar(&o.Nodes, "nodes", 0, "`number` of nodes that need a certificate. Default: 3, or as many as before")
+			gatewayDNS := fs.String("gateway-dns", "", "further DNS `names` at which clients reach the gateway, separated by commas")
+			fs.StringVar(&o.App, "app", "", "`namespace/name` of an application whose sidecars need a Secret")
+			fs.StringVar(&o.Secret, "secret", "", "`name` of that application's Secret. Default: logproxy")
+			fs.StringVar(&o.Discovery, "discovery", "", "`gossip|dns`: with dns, that Secret has no gossip key. Default: gossip")
+			fs.BoolVar(&o.Renew, "renew", false, "issue all certificates again, with new private keys")
+			return func(context.Context, []string) error {
+				o.GatewayDNS = splitList(*gatewayDNS)
+				result, err := provision.Secrets(o)
+				if err != nil {
+					return err
+				}
+				if result.NewCA {
+					fmt.Fprintf(env.Stderr, "==> Wrote the credentials of a new cluster to %s. Keep that directory, and keep %s offline\n",
+						o.Dir, filepath.Join(o.Dir, "ca", "ca-key.pem"))
+				} else if len(result.Made) > 0 {
+					fmt.Fprintf(env.Stderr, "==> Wrote to %s: %s\n", o.Dir, strings.Join(result.Made, ", "))
+				}
+				_, err = env.Stdout.Write(result.Manifest)
+				return err
+			}
+		},
+	}
+}

@@ -1,0 +1,130 @@
+package provision
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+
+	"github.com/logd-io/logd/internal/cli"
+)
+
+// SecretsOptions names a cluster's directory, and what to add to its deployment on Kubernetes. Empty values keep what the
+// directory has.
+type SecretsOptions struct {
+	Dir       string
+	Cluster   string // empty for a new cluster: k8s
+	CAKeyFile string // empty: ca/ca-key.pem in Dir
+
+	Namespace  string
+	Release    string
+	Nodes      int
+	GatewayDNS []string
+
+	App       string // namespace/name
+	Secret    string // of App
+	Discovery string // of App: gossip or dns
+
+	CreateNamespace bool // the manifest includes the nodes' Namespace
+	Renew           bool // all certificates are issued again
+}
+
+// SecretsResult is what Secrets has made.
+type SecretsResult struct {
+	Manifest []byte   // YAML, for kubectl apply
+	Made     []string // paths in the directory
+	NewCA    bool
+}
+
+// Secrets makes the missing credentials of a cluster on Kubernetes, and returns all its Secrets. A mistake in o is a
+// *cli.UsageError.
+func Secrets(o SecretsOptions) (*SecretsResult, error) {
+	dir, err := filepath.Abs(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	p, err := o.plan(dir)
+	if err != nil {
+		return nil, err
+	}
+	d := p.Kubernetes
+	before := *d
+	before.Apps = slices.Clone(d.Apps)
+	if err := d.update(o); err != nil {
+		return nil, err
+	}
+	certificates := []string{adminName}
+	for _, h := range d.holders() {
+		certificates = append(certificates, h.dir())
+	}
+	for _, path := range certificates {
+		p.addIfMissing(dir, path)
+	}
+	var outdated []string
+	if o.Renew {
+		outdated = certificates
+	} else if !slices.Equal(before.GatewayDNS, d.GatewayDNS) {
+		outdated = []string{d.gateway().dir()}
+	}
+	for _, path := range outdated {
+		p.addUnmade(path)
+	}
+
+	c := clusterFiles{plan: &p, dir: dir, caKey: cmp.Or(o.CAKeyFile, filepath.Join(dir, caDir, "ca-key.pem"))}
+	result := &SecretsResult{Made: slices.Clone(p.Unmade), NewCA: slices.Contains(p.Unmade, caDir)}
+	if len(p.Unmade) > 0 || !reflect.DeepEqual(before, *d) {
+		if err := c.replace(outdated); err != nil {
+			return nil, err
+		}
+	}
+	result.Manifest, err = c.manifest(o.CreateNamespace)
+	return result, err
+}
+
+// plan returns the directory's plan, or a new one. Either has a deployment.
+func (o SecretsOptions) plan(dir string) (plan, error) {
+	p, exists, err := readPlan(dir)
+	if err != nil {
+		return plan{}, err
+	}
+	if !exists {
+		if o.Renew {
+			return plan{}, fmt.Errorf("-renew: %s has no %s: name the cluster's directory with -out", dir, planFile)
+		}
+		p, err = Options{Cluster: cmp.Or(o.Cluster, "k8s")}.newPlan(dir)
+		p.Kubernetes = o.newDeployment()
+		p.Unmade = []string{gossipFile, caDir} // the manifests have the policy
+		return p, err
+	}
+	if p.Kubernetes == nil {
+		d, ok := deploymentOf(p)
+		if !ok {
+			return plan{}, cli.Usagef("the cluster in %s does not run on Kubernetes: choose another directory with -out", o.Dir)
+		}
+		p.Kubernetes = d
+	}
+	return p, Options{Dir: o.Dir, Cluster: o.Cluster}.checkPlan(p)
+}
+
+// replace deletes the outdated certificates, makes all files in c.Unmade and writes the plan.
+func (c *clusterFiles) replace(outdated []string) (err error) {
+	if len(c.Unmade) > 0 {
+		if err := c.check(gossipFile, caDir); err != nil {
+			return err
+		}
+	}
+	unlock, err := c.lock(c.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	for _, path := range outdated {
+		if err := os.RemoveAll(filepath.Join(c.dir, path)); err != nil {
+			return err
+		}
+	}
+	return c.makeAll()
+}
