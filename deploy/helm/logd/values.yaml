@@ -63,10 +63,10 @@ acl:
   policy: ""
 
 gossip:
-  secretName: logd-gossip # has gossip.key, made by `logd keygen`
+  secretName: logd-gossip # has gossip.key, from `logd kubernetes secrets` or `logd keygen`
 
 tls:
-  # Create this Secret with `logd tls`: ca.pem, and <pod>.pem and <pod>-key.pem for each pod.
+  # `logd kubernetes secrets` makes it: ca.pem, and <pod>.pem and <pod>-key.pem for each pod.
   secretName: logd-tls
   certManager:
     enabled: false # true: cert-manager makes and renews them

@@ -1,6 +1,6 @@
 # A cluster of three nodes, for an overlay to build on: see ../overlays.
 #
-# Needs two Secrets in the namespace (docs/ops/kubernetes.md makes them):
+# Needs two Secrets in the namespace (`logd kubernetes secrets` makes them):
 #   logd-gossip  gossip.key
 #   logd-tls     ca.pem, and for each pod logd-0.pem and logd-0-key.pem, and so on
 # The component cert-manager replaces the second.

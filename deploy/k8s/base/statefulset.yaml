@@ -70,6 +70,11 @@ spec:
             # It includes the namespace, because proxies in other namespaces dial it too.
             - name: LOGD_ADVERTISE_ADDR
               value: $(POD_NAME).logd.$(POD_NAMESPACE).svc
+            # Gossip needs an IP address, and for a while DNS still gives that of the previous pod.
+            - name: LOGD_GOSSIP_ADVERTISE_ADDR
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: LOGD_TLS_CERT_FILE
               value: /etc/logd/tls/$(POD_NAME).pem
             - name: LOGD_TLS_KEY_FILE

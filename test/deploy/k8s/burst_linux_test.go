@@ -111,12 +111,7 @@ func burst(ctx context.Context, t *testing.T, steps ...func(ctx context.Context,
 // startNodesWithRules starts production's nodes with more rules in their policy, and waits until they are ready.
 func startNodesWithRules(t *testing.T, rules string) (k *kubelet, nodes []*process) {
 	o := newOperatorShell(t)
-	for _, line := range pageCommands(t) {
-		if strings.HasPrefix(line, "logd tls") || strings.HasPrefix(line, "mkdir ") || strings.HasPrefix(line, "logd init") ||
-			strings.HasPrefix(line, "kubectl apply -f") || strings.Contains(line, "create secret") && !strings.Contains(line, "-n storage") {
-			o.run(t, line)
-		}
-	}
+	o.createSecrets(t)
 	k = newKubelet(t, func(namespace string) secrets { return o.secrets(t, namespace) })
 	policy := fileText(t, repo+"/deploy/k8s/components/acl/policy.csv")
 	k.replacements = append(k.replacements, policy, policy+rules+"\n")

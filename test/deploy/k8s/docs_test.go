@@ -5,13 +5,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// page returns docs/ops/kubernetes.md, whose commands are in blocks marked "sh kubernetes".
+// page returns docs/ops/kubernetes.md, whose commands are in blocks marked "sh" and the tool that they are for.
 func page(t *testing.T) string {
 	t.Helper()
 	return fileText(t, filepath.Join(repo, "docs/ops/kubernetes.md"))
@@ -24,39 +25,33 @@ func fileText(t *testing.T, path string) string {
 	return string(text)
 }
 
-// TestThePagesCommands runs all commands of docs/ops/kubernetes.md in order, as an operator would. The logd commands
-// run unchanged. kubectl and helm are stand-ins that read the same files as the real tools.
+// TestThePagesCommands runs the commands of docs/ops/kubernetes.md in order, as an operator would. The logd commands
+// run unchanged. kubectl and helm are stand-ins that read the same files as the real tools, which test/kubernetes runs.
 //
-//docs:run docs/ops/kubernetes.md
+//docs:run docs/ops/kubernetes.md kubernetes, helm, kustomize, cert-manager
 func TestThePagesCommands(t *testing.T) {
-	o := newOperatorShell(t)
-	n := 0
-	for _, line := range pageCommands(t) {
-		n++
-		// Commands that need a running cluster are only checked here. TestThePodsRun has a cluster.
-		if strings.Contains(line, " -address 127.0.0.1:8400 ") {
-			_, _, err := programs.Check(strings.Fields(line))
-			require.NoError(t, err)
-			continue
+	needsCluster := regexp.MustCompile(`^logd (operator|produce|consume|leave|keyring) `)
+	for _, tool := range []string{"helm", "kustomize"} {
+		o := newOperatorShell(t)
+		for _, line := range pageCommands(t, "kubernetes", tool, "cert-manager") {
+			if needsCluster.MatchString(line) {
+				_, _, err := programs.Check(strings.Fields(line))
+				require.NoError(t, err)
+				continue
+			}
+			o.run(t, strings.TrimSuffix(line, " && sleep 120"))
 		}
-		o.run(t, line)
-	}
-	require.Greater(t, n, 20)
-	for _, name := range []string{"logd/logd-tls/logd-2-key.pem", "logd/.applied/statefulset/logd", "storage/.applied/certificate/logd-2", "default/.applied/job/export"} {
-		require.FileExists(t, filepath.Join(o.cluster, name))
+		for _, name := range []string{"logd/logd-tls/logd-4-key.pem", "logd/.applied/statefulset/logd", "storage/.applied/certificate/logd-2", "apps/.applied/job/export"} {
+			require.FileExists(t, filepath.Join(o.cluster, name))
+		}
 	}
 }
 
 // The stand-ins refuse wrong commands.
 func TestTheStandInsRefuseWrongCommands(t *testing.T) {
 	o := newOperatorShell(t)
-	for _, line := range pageCommands(t) { // set up the objects that the commands below refer to
-		if strings.HasPrefix(line, "kubectl apply -k deploy/k8s/overlays/") {
-			o.run(t, line)
-			break
-		}
-		o.run(t, line)
-	}
+	o.createSecrets(t)
+	o.run(t, "kubectl apply -k deploy/k8s/overlays/production")
 	for _, line := range []string{
 		"kubectl -n nowhere create secret generic x --from-file=cluster/gossip.key",
 		"kubectl create secret generic x --from-literal=a=b",
@@ -67,26 +62,25 @@ func TestTheStandInsRefuseWrongCommands(t *testing.T) {
 		"kubectl taint nodes --all",
 		"kubectl -n logd port-forward deployment/logd-gateway 8412:8402",
 		"kubectl -n logd exec deployment/logd-gateway -- logproxy states",
-		"helm upgrade --install logd deploy/helm/logd -n storage --create-namespace --set nodes.replicas=2",
-		"helm upgrade --install logd deploy/k8s -n storage --create-namespace",
+		"helm install logd deploy/helm/logd -n logd --set nodes.replicas=2",
+		"helm install logd deploy/k8s -n logd",
+		"helm test other -n logd",
 	} {
 		cmd := o.command(line)
 		require.Error(t, cmd.Run(), line)
 	}
 }
 
-// pageCommands returns the page's commands, one per line.
-func pageCommands(t *testing.T) (lines []string) {
+// pageCommands returns the page's commands in the blocks with one of the markers, one per line.
+func pageCommands(t *testing.T, markers ...string) (lines []string) {
 	t.Helper()
 	parts := strings.Split("\n"+page(t), "\n```")
 	require.Equal(t, 1, len(parts)%2, "a code fence is not closed")
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
-		if strings.HasPrefix(info, "yaml ") { // the tests of sidecars and network policies use these blocks
-			continue
+		if marker, ok := strings.CutPrefix(info, "sh "); ok && slices.Contains(markers, marker) {
+			lines = append(lines, strings.Split(body, "\n")...)
 		}
-		require.Equal(t, "sh kubernetes", info, "the page has a code block that no test runs")
-		lines = append(lines, strings.Split(body, "\n")...)
 	}
 	return lines
 }
@@ -105,7 +99,8 @@ func newOperatorShell(t *testing.T) *operatorShell {
 	for _, d := range []string{o.dir, tools, filepath.Join(o.cluster, "default")} {
 		require.NoError(t, os.MkdirAll(d, 0o700))
 	}
-	require.NoError(t, os.Symlink(filepath.Join(root, "deploy"), filepath.Join(o.dir, "deploy")))
+	require.NoError(t, os.CopyFS(filepath.Join(o.dir, "deploy"), os.DirFS(filepath.Join(root, "deploy"))))
+	require.NoError(t, os.WriteFile(filepath.Join(o.dir, "bucket.yaml"), []byte(yamlBlock(t, page(t), "bucket")), 0o600))
 	require.NoError(t, os.WriteFile(filepath.Join(o.dir, "credentials"), []byte(bucketCredentials), 0o600))
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -127,6 +122,17 @@ func (o *operatorShell) run(t *testing.T, line string) {
 	t.Helper()
 	out, err := o.command(line).CombinedOutput()
 	require.NoError(t, err, "%s\n%s", line, out)
+}
+
+// createSecrets runs the page's commands that make the first certificates and Secrets.
+func (o *operatorShell) createSecrets(t *testing.T) {
+	t.Helper()
+	makesThem := regexp.MustCompile(`^logd tls cert|secrets -(create-namespace|app)|^kubectl .*create `)
+	for _, line := range pageCommands(t, "kubernetes", "kustomize") {
+		if makesThem.MatchString(line) {
+			o.run(t, line)
+		}
+	}
 }
 
 // secrets returns the Secrets that the page's commands made in a namespace.

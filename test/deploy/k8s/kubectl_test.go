@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -38,19 +39,8 @@ func kubectl(args []string) error {
 		return os.Mkdir(filepath.Join(cluster, args[2]), 0o700)
 	case is("create", "secret", "generic") && len(args) > 4:
 		return createSecret(filepath.Join(namespaceDir, args[3]), args[4:])
-	case is("apply", "-f") && len(args) == 3:
-		text, err := os.ReadFile(args[2])
-		if err != nil {
-			return err
-		}
-		var n corev1.Namespace
-		if err := sigsyaml.UnmarshalStrict(text, &n); err != nil {
-			return err
-		}
-		if n.Kind != "Namespace" {
-			return fmt.Errorf("%s: only a Namespace is expected", args[2])
-		}
-		return os.MkdirAll(filepath.Join(cluster, n.Name), 0o700)
+	case is("apply", "-f", "-") && len(args) == 3:
+		return applySecrets(cluster, os.Stdin)
 	case is("apply", "-k") && len(args) == 3:
 		text, err := kustomize(args[2])
 		if err != nil {
@@ -59,16 +49,10 @@ func kubectl(args []string) error {
 		return apply(cluster, namespace, text)
 	case is("rollout", "status") && len(args) == 3, is("rollout", "restart") && len(args) == 3:
 		return checkApplied(namespaceDir, args[2])
-	case is("scale") && len(args) == 3 && strings.HasPrefix(args[2], "--replicas="):
-		return checkApplied(namespaceDir, args[1])
-	case is("wait", "--for=condition=complete") && len(args) == 3, is("logs") && len(args) == 2:
+	case is("wait", "--for=condition=complete"), is("logs") && len(args) == 2:
 		return checkApplied(namespaceDir, args[len(args)-1])
-	case is("delete", "pvc") && len(args) == 3:
-		claim, ok := strings.CutPrefix(args[2], "data-")
-		if !ok {
-			return fmt.Errorf("%s is not a node's volume claim", args[2])
-		}
-		return checkApplied(namespaceDir, "statefulset/"+claim[:strings.LastIndex(claim, "-")])
+	case is("get"), is("annotate"), is("delete"): // these are about what Kubernetes itself creates, so only test/kubernetes checks them
+		return nil
 	case is("exec") && len(args) > 3 && args[2] == "--":
 		if err := checkApplied(namespaceDir, statefulSetOf(args[1])); err != nil {
 			return err
@@ -96,6 +80,33 @@ func statefulSetOf(pod string) string {
 		return pod
 	}
 	return "statefulset/" + name[:max(strings.LastIndex(name, "-"), 0)]
+}
+
+// applySecrets stores the Namespaces and Secrets of a manifest.
+func applySecrets(cluster string, manifest io.Reader) error {
+	text, err := io.ReadAll(manifest)
+	if err != nil {
+		return err
+	}
+	for doc := range bytes.SplitSeq(text, []byte("\n---\n")) {
+		var s corev1.Secret
+		if err := sigsyaml.UnmarshalStrict(doc, &s); err != nil {
+			return err
+		}
+		if s.Kind != "Namespace" && s.Kind != "Secret" {
+			return fmt.Errorf("only Namespaces and Secrets are expected, not %q", s.Kind)
+		}
+		dir := filepath.Join(cluster, s.Namespace, s.Name)
+		if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+			return err
+		}
+		for key, value := range s.Data {
+			if err := os.WriteFile(filepath.Join(dir, key), value, 0o600); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // createSecret makes a Secret from one or more flags --from-file=[key=]path. If a path is a folder, it adds each file
@@ -140,6 +151,7 @@ func apply(cluster, namespace string, text []byte) error {
 			Metadata struct{ Name, Namespace string }
 			Spec     struct {
 				SecretName string
+				Volumes    []corev1.Volume
 				Template   corev1.PodTemplateSpec
 			}
 		}
@@ -156,7 +168,7 @@ func apply(cluster, namespace string, text []byte) error {
 		if o.Kind == "Certificate" {
 			made = append(made, filepath.Join(namespaceDir, o.Spec.SecretName))
 		}
-		for _, v := range o.Spec.Template.Spec.Volumes {
+		for _, v := range slices.Concat(o.Spec.Volumes, o.Spec.Template.Spec.Volumes) {
 			if v.Secret != nil {
 				needed = append(needed, filepath.Join(namespaceDir, v.Secret.SecretName))
 			}
@@ -188,13 +200,33 @@ func checkApplied(namespaceDir, kindAndName string) error {
 	return err
 }
 
-// helmCommand is the stand-in for helm. It accepts only "upgrade --install NAME CHART -n NAMESPACE --create-namespace",
-// with optional --set, --set-file and -f flags.
+// helmCommand is the stand-in for helm. Each command names its namespace with -n.
 func helmCommand(args []string) error {
-	if len(args) < 4 || args[0] != "upgrade" || args[1] != "--install" {
+	n := slices.Index(args, "-n")
+	if n < 2 || n == len(args)-1 {
 		return fmt.Errorf("the stand-in does not support %q", args)
 	}
-	release, chart, namespace := args[2], args[3], "default"
+	namespace := args[n+1]
+	switch {
+	case n == 3 && (args[0] == "install" || args[0] == "upgrade"):
+		return helmInstall(args[1], args[2], namespace, args[n+2:])
+	case n == 3 && args[0] == "get" && args[1] == "values":
+		text, err := os.ReadFile(valuesFile(args[2], namespace))
+		fmt.Print(string(text))
+		return err
+	case n == 2 && args[0] == "test":
+		return checkApplied(filepath.Join(os.Getenv("CLUSTER"), namespace), "pod/"+args[1]+"-test")
+	case n == 2 && args[0] == "uninstall":
+		return os.Remove(valuesFile(args[1], namespace))
+	}
+	return fmt.Errorf("the stand-in does not support %q", args)
+}
+
+func valuesFile(release, namespace string) string {
+	return filepath.Join(os.Getenv("CLUSTER"), namespace, "."+release+".yaml")
+}
+
+func helmInstall(release, chart, namespace string, args []string) error {
 	real, err := filepath.EvalSymlinks(chart)
 	if err != nil {
 		return err
@@ -203,13 +235,13 @@ func helmCommand(args []string) error {
 		return fmt.Errorf("%s is not the chart", chart)
 	}
 	values := map[string]any{}
-	create := false
-	for args = args[4:]; len(args) > 0; args = args[1:] {
+	for ; len(args) > 0; args = args[1:] {
 		switch {
-		case args[0] == "--create-namespace":
-			create = true
-		case len(args) > 1 && args[0] == "-n":
-			namespace, args = args[1], args[1:]
+		case args[0] == "--wait":
+		case args[0] == "--reuse-values":
+			if values, err = chartutil.ReadValuesFile(valuesFile(release, namespace)); err != nil {
+				return err
+			}
 		case len(args) > 1 && args[0] == "--set":
 			if err := strvals.ParseInto(args[1], values); err != nil {
 				return err
@@ -235,11 +267,12 @@ func helmCommand(args []string) error {
 			return fmt.Errorf("helm: the stand-in does not support %s", args[0])
 		}
 	}
-	namespaceDir := filepath.Join(os.Getenv("CLUSTER"), namespace)
-	if create {
-		if err := os.MkdirAll(namespaceDir, 0o700); err != nil {
-			return err
-		}
+	saved, err := sigsyaml.Marshal(values)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(valuesFile(release, namespace), saved, 0o600); err != nil {
+		return err
 	}
 	files, err := template(values, release, namespace)
 	if err != nil {
@@ -251,5 +284,5 @@ func helmCommand(args []string) error {
 			all.WriteString(text + "\n---\n")
 		}
 	}
-	return errors.Join(apply(os.Getenv("CLUSTER"), namespace, all.Bytes()))
+	return apply(os.Getenv("CLUSTER"), namespace, all.Bytes())
 }

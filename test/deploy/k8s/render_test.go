@@ -103,7 +103,7 @@ func render(t *testing.T) []rendering {
 		for _, path := range paths {
 			text, err := kustomize(path)
 			require.NoError(t, err)
-			namespace := "default"
+			namespace := "apps"
 			if dir == "base" {
 				namespace = "logd"
 			}
@@ -190,6 +190,7 @@ func helmNotes(t *testing.T, values string) string {
 var kinds = map[string]func() metav1.Object{
 	"v1/ConfigMap":                            func() metav1.Object { return &corev1.ConfigMap{} },
 	"v1/Namespace":                            func() metav1.Object { return &corev1.Namespace{} },
+	"v1/Pod":                                  func() metav1.Object { return &corev1.Pod{} },
 	"v1/Service":                              func() metav1.Object { return &corev1.Service{} },
 	"v1/ServiceAccount":                       func() metav1.Object { return &corev1.ServiceAccount{} },
 	"apps/v1/Deployment":                      func() metav1.Object { return &appsv1.Deployment{} },

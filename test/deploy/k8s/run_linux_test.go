@@ -205,17 +205,6 @@ func (r *process) waitExit(t *testing.T) {
 	}
 }
 
-// createSecrets runs the page's commands that make certificates and Secrets.
-func (o *operatorShell) createSecrets(t *testing.T) {
-	t.Helper()
-	for _, line := range pageCommands(t) {
-		if strings.HasPrefix(line, "logd tls") || strings.HasPrefix(line, "mkdir ") || strings.HasPrefix(line, "logd init") ||
-			strings.HasPrefix(line, "kubectl apply -f") || strings.Contains(line, "create secret") && !strings.Contains(line, "-n storage") {
-			o.run(t, line)
-		}
-	}
-}
-
 // TestThePodsRun follows docs/ops/kubernetes.md, with the programs in place of the containers. It makes Secrets
 // with the page's commands, and runs production's pods and gateway, a pod with a sidecar, and a Job. It checks
 // the probes throughout.

@@ -2,6 +2,7 @@ package k8s_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -13,10 +14,11 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// runningSet is a fake Kubernetes client that answers every lookup with a StatefulSet of the given number of replicas.
+// runningSet is a fake Kubernetes client that has a StatefulSet of the given number of replicas.
 type runningSet struct {
 	dynamic.NamespaceableResourceInterface
 	replicas int64
+	left     []string // the pods that the operator has marked
 }
 
 func (s runningSet) GetClientFor(_, _ string) (dynamic.NamespaceableResourceInterface, bool, error) {
@@ -25,7 +27,12 @@ func (s runningSet) GetClientFor(_, _ string) (dynamic.NamespaceableResourceInte
 
 func (s runningSet) Namespace(string) dynamic.ResourceInterface { return s }
 
-func (s runningSet) Get(context.Context, string, metav1.GetOptions, ...string) (*unstructured.Unstructured, error) {
+func (s runningSet) Get(_ context.Context, name string, _ metav1.GetOptions, _ ...string) (*unstructured.Unstructured, error) {
+	if slices.Contains(s.left, name) {
+		var pod unstructured.Unstructured
+		pod.SetAnnotations(map[string]string{"logd.io/left": "true"})
+		return &pod, nil
+	}
 	return &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"replicas": s.replicas}}}, nil
 }
 
@@ -41,4 +48,16 @@ func TestTheChartRemovesNoRunningNode(t *testing.T) {
 	}
 	_, err = engine.RenderWithClientProvider(chart, three, runningSet{replicas: 5})
 	require.ErrorContains(t, err, "5 nodes run")
+	_, err = engine.RenderWithClientProvider(chart, three, runningSet{replicas: 5, left: []string{"logd-3"}})
+	require.ErrorContains(t, err, "kubectl -n storage annotate pod logd-4 logd.io/left=true")
+	_, err = engine.RenderWithClientProvider(chart, three, runningSet{replicas: 5, left: []string{"logd-3", "logd-4"}})
+	require.NoError(t, err)
+}
+
+func TestFiveNodesExpectEachOther(t *testing.T) {
+	all := pods(userKustomization(t, "{resources: [deploy/k8s/overlays/production], components: [deploy/k8s/components/five-nodes]}"))
+	node := all[4].load(t, all[4].agent(t)).node
+	require.Equal(t, "logd-4", node.Name)
+	require.Equal(t, 5, node.BootstrapExpect)
+	require.Len(t, node.RetryJoin, 5)
 }

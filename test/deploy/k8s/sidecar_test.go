@@ -139,7 +139,7 @@ func TestTheHelpersValues(t *testing.T) {
 	require.NoError(t, err)
 	proxy := p.load(t, p.agent(t)).proxy
 	require.Equal(t, "orders", proxy.Listener.Topic)
-	_, nodes := podDNSNames(t, rendered(t, "helm, default"))
+	_, nodes := podDNSNames(t, rendered(t, "overlays/production"))
 	for _, addr := range proxy.Gossip.RetryJoin {
 		require.Contains(t, nodes, strings.TrimSuffix(addr, ":8401"))
 	}

@@ -52,10 +52,33 @@ func TestPodsAreWithinTheRestrictedStandard(t *testing.T) {
 		p.spec.Containers[0].SecurityContext.Capabilities = nil
 		require.False(t, allowed(p).Allowed)
 	})
+	test := objectNamed[*corev1.Pod](t, rendered(t, "helm, default"), "logd-test")
+	require.True(t, allowed(pod{meta: test.ObjectMeta, spec: test.Spec}).Allowed)
+}
+
+// Deleting a Namespace deletes its claims and Secrets.
+func TestUninstallingKeepsTheNamespace(t *testing.T) {
 	for _, r := range renderings(t) {
-		for _, n := range objectsOf[*corev1.Namespace](r) {
-			require.Equal(t, "restricted", n.Labels[psa.EnforceLevelLabel], n.Name)
+		require.Empty(t, objectsOf[*corev1.Namespace](r), r.name)
+	}
+}
+
+func TestNodesGossipTheAddressOfTheirPod(t *testing.T) {
+	eachPod(t, func(t *testing.T, p pod) {
+		if node := p.load(t, p.agent(t)).node; node != nil {
+			require.NotNil(t, net.ParseIP(node.GossipAdvertiseAddr))
 		}
+	})
+}
+
+func TestHelmTestMayReachTheNodes(t *testing.T) {
+	r := rendered(t, "helm, default")
+	object := objectNamed[*corev1.Pod](t, r, "logd-test")
+	test := pod{in: r, namespace: object.Namespace, meta: object.ObjectMeta, spec: object.Spec}
+	require.True(t, isAllowed(t, r, test.side(), pods(r)[0].side(), 8400, corev1.ProtocolTCP))
+	for _, c := range test.containers() {
+		_, _, err := programs.Check(c.Command)
+		require.NoError(t, err)
 	}
 }
 

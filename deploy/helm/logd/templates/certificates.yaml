@@ -71,6 +71,27 @@ spec:
   issuerRef:
     {{- include "logd.issuer" $ | trim | nindent 4 }}
 {{- end }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ $name }}-test
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "logd.labels" . | nindent 4 }}
+spec:
+  commonName: helm-test
+  uris: ["spiffe://{{ .Values.clusterName }}/client/helm-test"]
+  secretName: {{ $name }}-test-tls
+  duration: {{ .Values.tls.certManager.duration }}
+  renewBefore: {{ .Values.tls.certManager.renewBefore }}
+  privateKey:
+    algorithm: ECDSA
+    size: 256
+    rotationPolicy: Always
+  usages: [digital signature, client auth]
+  issuerRef:
+    {{- include "logd.issuer" . | trim | nindent 4 }}
 {{- if .Values.gateway.enabled }}
 ---
 apiVersion: cert-manager.io/v1

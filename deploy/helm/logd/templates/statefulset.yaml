@@ -1,7 +1,11 @@
 {{- $name := include "logd.name" . }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
-{{- if gt (int $running) (int .Values.nodes.replicas) }}
-{{- fail (printf "%v nodes run, and the missing ones would still count for the majority: remove them one at a time, as docs/ops/kubernetes.md shows, before you lower nodes.replicas. If they never joined, kubectl scale is enough" $running) }}
+{{- /* The annotation ends with its pod, so it cannot vouch for a later node of the same name. */}}
+{{- range $i := untilStep (int .Values.nodes.replicas) (int $running) 1 }}
+{{- $pod := printf "%s-%d" $name $i }}
+{{- if ne (dig "metadata" "annotations" "logd.io/left" "" (lookup "v1" "Pod" $.Release.Namespace $pod)) "true" }}
+{{- fail (printf "%v nodes run, and %s would still count for the majority: let it leave, as docs/ops/kubernetes.md shows. If it has left or never joined, run: kubectl -n %s annotate pod %[2]s logd.io/left=true" $running $pod $.Release.Namespace) }}
+{{- end }}
 {{- end }}
 {{- $bucket := include "logd.bucket" . | fromYaml }}
 {{- if and $bucket.restore.from (gt (int $running) 1) }}

@@ -2,7 +2,8 @@
 #
 # - The cluster's network policy and monitors select the labels.
 # - restartPolicy makes a native sidecar, which starts before the program and stops after it.
-# - The program starts when /readyz passes. /healthz passes even while the cluster is down.
+# - The program starts when /readyz passes. /healthz passes even while the cluster is down. It
+#   fails when only a restart helps, as after a restore.
 # - Kubernetes 1.35 and later copy the zone label from the machine.
 # - The proxy's memory budget follows the container's limit.
 # - The proxy refuses a key that everyone can read. Without an fsGroup, which is the

@@ -5,8 +5,8 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: logd
+# namespace.yaml is no resource here: deleting the overlay would delete all claims and Secrets with it.
 resources:
-  - namespace.yaml
   - ../../base
 components:
   - ../../components/acl
