@@ -60,7 +60,7 @@ BEFORE_PACKS  := 32e62148
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
-	test-bucket test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
+	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
@@ -168,6 +168,11 @@ test-packages: $(TOOLS)/deb.stamp ## install and run the Debian packages and the
 
 test-bucket: $(TOOLS)/s3.stamp ## fill a real S3 server under kills, destroy every node, and restore; needs root
 	$(SYSTEM_TEST) -run '^TestSystemBucket' $(TEST_FLAGS) ./test/e2e
+
+test-kubernetes: TEST_TIMEOUT = 110m
+test-kubernetes: ## follow docs/ops/kubernetes.md on throw-away clusters, which need root, or on that of LOGD_TEST_KUBECONFIG
+	$(if $(LOGD_TEST_KUBECONFIG),,test/kubernetes/cluster/install.sh $(TOOLS)/kubernetes)
+	PATH="$(TOOLS)/kubernetes/bin:$$PATH" CNI=$(TOOLS)/kubernetes/cni $(SYSTEM_TEST) -parallel 2 $(TEST_FLAGS) ./test/kubernetes
 
 # test/deploy is a separate module because its dependencies (Kubernetes, Helm) are large.
 test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafana, against their libraries and our programs
