@@ -10,7 +10,8 @@
 //   - A member that fails stays in the list as Failed. It becomes Left only if it said so itself, or if an operator removed it.
 //
 // The keys change on all members together (keyring.go). A key is used only when every live member
-// has it, and removed only when no member encrypts with it.
+// has it, and removed only when no member encrypts with it. A member whose key the others refuse reads its key
+// file again (keyfile.go).
 //
 // A file stores the member list (snapshot.go), so that this member finds the others after a restart even if
 // none of the configured addresses responds.

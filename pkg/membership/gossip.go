@@ -37,6 +37,10 @@ type Config struct {
 	SnapshotPath  string   // file that keeps the members for the next start; empty: none
 	Tags          Tags     // the initial tags; see SetTags
 
+	// ReadKeys returns the configured keys as they are now. A member whose key the others refuse tries them
+	// (keyfile.go). If it is nil, only the keyring methods change the keys.
+	ReadKeys func() ([][]byte, error)
+
 	// Names looks host names up, and gossip tells it the addresses of nodes. Close it after
 	// gossip. If it is nil, memberlist looks names up, and a silent name server delays it.
 	Names *dial.Names
@@ -95,6 +99,7 @@ type Gossip struct {
 	transport  *transport
 	names      *dial.Names         // nil: memberlist looks names up
 	ring       *memberlist.Keyring // nil: not encrypted
+	keyFile    *keyFile            // nil: the configured keys are read only once
 
 	events    chan serf.Event // from Serf; see pump
 	switches  switches        // the zero value in production
@@ -213,6 +218,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		joining: make(chan struct{}, 1),
 		closing: make(chan struct{}), stopPump: make(chan struct{}), pumpDone: make(chan struct{}),
 	}
+	g.keyFile = newKeyFile(g, cfg)
 	g.wanted.Store(&cfg.Tags)
 	g.announced = cfg.Tags
 	g.view.Store(&view{unanswered: g.retryJoin, changed: make(chan struct{})})
@@ -502,5 +508,12 @@ func (g *Gossip) isAliveAt(addr string) bool {
 func (g *Gossip) hasLiveOthers() bool {
 	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
 		return m.Name != g.id && m.Status == serf.StatusAlive
+	})
+}
+
+// hasLiveNode reports whether a storage node other than this member is alive.
+func (g *Gossip) hasLiveNode() bool {
+	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
+		return m.Name != g.id && m.Status == serf.StatusAlive && Role(m.Tags[tagRole]) == RoleStorage
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -83,6 +84,17 @@ func awaitMembers(t *testing.T, g *testMember, want ...string) {
 		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			return fmt.Errorf("%v, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+// awaitAliveAt waits until g lists the member as alive at an address with that prefix.
+func awaitAliveAt(t *testing.T, g *testMember, id, prefix string) {
+	t.Helper()
+	testutil.EventuallyOn(t, timeout, g.Changes, func() error {
+		if m := find(g, id); m.State != membership.Alive || !strings.HasPrefix(m.GossipAddr, prefix) {
+			return fmt.Errorf("%s is %s at %s, not alive at %s", id, m.State, m.GossipAddr, prefix)
 		}
 		return nil
 	})

@@ -17,7 +17,7 @@ const (
 )
 
 // Run keeps Members current, announces the tags, and joins the configured addresses. It joins them again whenever no
-// other member is alive. It blocks until ctx ends or Close is called, and then returns nil. If this process has to
+// other node is alive. It blocks until ctx ends or Close is called, and then returns nil. If this process has to
 // yield to another one with the same id, Run returns a *ConflictError. The member answers gossip until Close. Call Run
 // once.
 func (g *Gossip) Run(ctx context.Context) error {
@@ -60,7 +60,9 @@ func (g *Gossip) Run(ctx context.Context) error {
 // keepJoined contacts every configured address until it has answered once. One answer in total is
 // not enough, since it may come from this process or from another new member.
 //
-// While no other member is alive, keepJoined retries all configured addresses and the members in the snapshot. After
+// While no other node is alive, keepJoined retries all configured addresses.
+//
+// While no other member is alive, it also retries the members in the snapshot. After
 // it has found a live member, it also contacts, once, each member of the snapshot that gossip does not show as alive.
 // Otherwise, if all nodes came back at new addresses, the proxies would never learn of them.
 func (g *Gossip) keepJoined(ctx context.Context) {
@@ -88,13 +90,16 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		alone := !g.hasLiveOthers()
-		if alone {
+		if g.keyFile != nil {
+			g.keyFile.check()
+		}
+		if !g.hasLiveNode() { // proxies keep each other alive, even after all nodes were replaced
 			pending = slices.Clone(g.RetryJoin())
-			if hadPeers {
-				g.log.Warn("no other member is alive; joining again", "addresses", g.RetryJoin())
-				hadPeers, rounds = false, 0
-			}
+		}
+		alone := !g.hasLiveOthers()
+		if alone && hadPeers {
+			g.log.Warn("no other member is alive; joining again", "addresses", g.RetryJoin())
+			hadPeers, rounds = false, 0
 		}
 		var failure error
 		join := func(addr string) bool {
@@ -169,7 +174,7 @@ func (g *Gossip) noteAnswer(addr string) bool {
 // connection.
 func joinHint(err error) string {
 	switch why := err.Error(); {
-	case strings.Contains(why, "could decrypt"):
+	case isWrongKey(err):
 		return "is gossip_key the same there?"
 	case strings.Contains(why, "EOF"), strings.Contains(why, "reset by peer"), strings.Contains(why, "broken pipe"):
 		return "it closed the connection: are gossip_key and the cluster the same there?"
