@@ -25,7 +25,9 @@ type Node struct {
 	// The IP address or, better, the DNS name that others use. Empty: a specific bind_addr, else
 	// the machine's private address.
 	AdvertiseAddr string `hcl:"advertise_addr,optional"`
-	Ports         Ports  `hcl:"ports,block"`
+	// The host that others use for gossip, such as a pod's IP address. Empty: advertise_addr.
+	GossipAdvertiseAddr string `hcl:"gossip_advertise_addr,optional"`
+	Ports               Ports  `hcl:"ports,block"`
 
 	// How many nodes form a new cluster. It does not form until that many are up. 0: this node only joins one. 1: it
 	// forms one alone, once every address in retry_join has responded. A node with state ignores it.
@@ -245,6 +247,14 @@ func (c *Node) AdvertiseHost() (string, error) {
 		return c.AdvertiseAddr, nil
 	}
 	return advertised(c.BindAddr, "advertise_addr")
+}
+
+// GossipAdvertiseHost returns the host at which gossip reaches this node: gossip_advertise_addr, or else AdvertiseHost.
+func (c *Node) GossipAdvertiseHost() (string, error) {
+	if c.GossipAdvertiseAddr != "" {
+		return c.GossipAdvertiseAddr, nil
+	}
+	return c.AdvertiseHost()
 }
 
 // GossipKeys returns the gossip keys, from the file if one is set. There is at least one, and the

@@ -15,6 +15,9 @@ type Proxy struct {
 	Name string `hcl:"name,optional"`
 	// The cluster's name, as in the certificate. Empty: read from there.
 	Cluster string `hcl:"cluster,optional"`
+	// The id of the only cluster to serve, a UUID. A restored cluster has a new id. Empty: the first cluster that
+	// responds after each start.
+	ClusterID string `hcl:"cluster_id,optional"`
 
 	// Roles for standard SPIFFE ids, like "proxy=spiffe://example.org/ns/*/sa/*": docs/ops/security.md. Empty: such
 	// ids are refused.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/google/uuid"
 	hclog "github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/net/lookup"
@@ -47,13 +48,9 @@ func (c *Node) Validate() error {
 	if v.required("bind_addr", c.BindAddr) && strings.Contains(c.BindAddr, ":") && net.ParseIP(c.BindAddr) == nil {
 		v.add("bind_addr", "%q: a host, without a port", c.BindAddr)
 	}
-	if ip := net.ParseIP(c.AdvertiseAddr); ip != nil && ip.IsUnspecified() {
-		v.add("advertise_addr", "%q cannot be reached by others", c.AdvertiseAddr)
-	} else if ip == nil && strings.Contains(c.AdvertiseAddr, ":") {
-		v.add("advertise_addr", "%q: a host, without a port", c.AdvertiseAddr)
-	}
 	v.host("bind_addr", c.BindAddr)
-	v.host("advertise_addr", c.AdvertiseAddr)
+	v.advertisedHost("advertise_addr", c.AdvertiseAddr)
+	v.advertisedHost("gossip_advertise_addr", c.GossipAdvertiseAddr)
 	v.ports(c.Ports)
 	checkRange(v, "bootstrap_expect", c.BootstrapExpect, 0, 99)
 	if c.BootstrapExpect == 0 && len(c.RetryJoin) == 0 {
@@ -111,6 +108,7 @@ func (c *Node) Validate() error {
 func (c *Proxy) Validate() error {
 	v := &validator{origins: c.origins}
 	v.identity(c.Name, c.Cluster)
+	v.clusterID(c.ClusterID)
 	v.listener(c.Listener)
 	v.http(c.Listener)
 	v.bind("admin.address", c.Admin.Address)
@@ -198,6 +196,21 @@ const maxHost = 253
 func (v *validator) host(path, host string) {
 	if len(host) > maxHost {
 		v.add(path, "%d bytes: a host has at most %d", len(host), maxHost)
+	}
+}
+
+func (v *validator) advertisedHost(path, host string) {
+	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
+		v.add(path, "%q cannot be reached by others", host)
+	} else if ip == nil && strings.Contains(host, ":") {
+		v.add(path, "%q: a host, without a port", host)
+	}
+	v.host(path, host)
+}
+
+func (v *validator) clusterID(id string) {
+	if parsed, err := uuid.Parse(id); id != "" && (err != nil || !strings.EqualFold(parsed.String(), id)) {
+		v.add("cluster_id", "%q: a UUID, as logproxy status shows it; the cluster's name belongs in cluster", id)
 	}
 }
 

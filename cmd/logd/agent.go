@@ -121,6 +121,9 @@ func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, 
 	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, tel.Logger.Warn); err != nil {
 		return nil, err
 	}
+	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "gossip_advertise_addr", conf.GossipAdvertiseAddr, tel.Logger.Warn); err != nil {
+		return nil, err
+	}
 	tracing, err := tel.OpenTracing(conf.Telemetry.OTLPEndpoint, conf.Telemetry.SampleRatio)
 	if err != nil {
 		return nil, err

@@ -63,7 +63,7 @@ func (a *Agent) openGossip() error {
 		return err
 	}
 	// The system may choose the port, so gossip adds the one that it got.
-	host, err := a.cfg.AdvertiseHost()
+	host, err := a.cfg.GossipAdvertiseHost()
 	if err != nil {
 		return err
 	}
@@ -83,6 +83,7 @@ func (a *Agent) openGossip() error {
 		Label:         a.tls.Identity().Cluster,
 		Key:           keys[0],
 		OtherKeys:     keys[1:],
+		ReadKeys:      a.cfg.GossipKeys,
 		KeyringPath:   filepath.Join(a.cfg.DataDir, "gossip.keyring"),
 		RetryJoin:     a.cfg.RetryJoin,
 		Names:         a.names,

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
@@ -38,4 +39,14 @@ func (p *Proxy) reportHealth(ctx context.Context) error {
 		setHealth(p.health, s)
 	})
 	return nil
+}
+
+// restartReason returns why only a restart can make the proxy serve again, or "". With cluster_id, a restart would
+// change nothing.
+func (p *Proxy) restartReason() string {
+	st := p.control.Status()
+	if st.ReplacedBy == "" || p.cfg.ClusterID != "" {
+		return ""
+	}
+	return fmt.Sprintf("the nodes now form cluster %s, and this proxy serves %s; restart it to serve the new cluster", st.ReplacedBy, st.ClusterID)
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -193,7 +194,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	}
 	p.control, err = control.New(control.Config{
 		Sources: sources, Pool: p.pool, Holder: p.holder, Policy: policy, MaxLag: uint64(max(cfg.Consume.MaxLag, 0)),
-		Zone: cfg.Zone, Principal: principal, Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
+		ClusterID: strings.ToLower(cfg.ClusterID),
+		Zone:      cfg.Zone, Principal: principal, Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
 	})
 	if err != nil {
 		return nil, err
@@ -223,7 +225,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		p.cfg.Admin.Address = p.reusePort(cfg.Admin.Address, before.Admin)
 		p.admin, err = telemetry.OpenAdmin(telemetry.AdminOptions{
 			Program: "logproxy", Address: p.cfg.Admin.Address, TLS: adminTLS, Gatherer: exportedMetrics(reg, cfg.Admin.Metrics),
-			Ready: p.NotReady, Profiling: cfg.Admin.PProf,
+			Ready: p.NotReady, RestartReason: p.restartReason, Profiling: cfg.Admin.PProf,
 			Status: func() any { return p.Status() }, Page: p.page, Drain: p.beginDrain, Reload: reload, Logger: p.log.Named("admin"),
 		})
 		if err != nil {
@@ -299,7 +301,7 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 		p.gossip, err = membership.Open(membership.Config{
 			ID: p.id, Role: membership.RoleProxy, BindAddr: p.cfg.Gossip.Address, AdvertiseAddr: advertise,
 			Label: id.Cluster, Key: keys[0], OtherKeys: keys[1:], RetryJoin: p.cfg.Gossip.RetryJoin, Names: p.names,
-			Tags: membership.Tags{Version: p.version}, SnapshotPath: snapshot,
+			Tags: membership.Tags{Version: p.version}, SnapshotPath: snapshot, ReadKeys: p.cfg.GossipKeys,
 			Logger: p.log.Named("gossip"), Registerer: reg,
 		})
 		if err != nil {

@@ -100,3 +100,36 @@ func TestCallsFailWhenAnotherClusterReplacesOurs(t *testing.T) {
 	requireOtherCluster(err)
 	requireOtherCluster(cc.Invoke(ctx, "/test.Other/Echo", text("x"), text("")))
 }
+
+func TestLivenessFailsWhileAnotherClusterReplacesOurs(t *testing.T) {
+	n, r, _ := startAndDial(t)
+	r.awaitReadiness(t, true, "")
+	const another = "00000000-6c3e-4b53-9d0c-0e8f5b8f1a11"
+	n.updateView(func() { n.cluster = another })
+	r.awaitReadiness(t, false, another)
+	code, body := get(t, r.AdminAddr(), "/healthz")
+	require.Equal(t, http.StatusServiceUnavailable, code)
+	require.Contains(t, body, "the nodes now form cluster "+another)
+
+	n.updateView(func() { n.cluster = uuid })
+	r.awaitReadiness(t, true, "")
+	code, _ = get(t, r.AdminAddr(), "/healthz")
+	require.Equal(t, http.StatusOK, code)
+}
+
+func TestAPinnedProxyWaitsForItsCluster(t *testing.T) {
+	const pinned = "00000000-6c3e-4b53-9d0c-0e8f5b8f1a11"
+	ca := tlstest.NewCA(t, cluster)
+	n := startNode(t, ca)
+	c := conf(t, ca, n)
+	c.ClusterID = strings.ToUpper(pinned)
+	r := run(t, c)
+	r.awaitReadiness(t, false, "cluster_id pins this proxy to "+pinned)
+	n.updateView(func() { n.cluster = pinned })
+	r.awaitReadiness(t, true, "")
+
+	n.updateView(func() { n.cluster = uuid })
+	r.awaitReadiness(t, false, uuid)
+	code, _ := get(t, r.AdminAddr(), "/healthz")
+	require.Equal(t, http.StatusOK, code, "a restart would not help")
+}

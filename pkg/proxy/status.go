@@ -209,6 +209,8 @@ func (p *Proxy) canRead() Availability {
 		return Availability{Why: "the proxy is draining"}
 	case isDenied(t):
 		return Availability{Why: deniedPrefix + t.Denial}
+	case t.OtherID != "":
+		return Availability{Why: "no node can be read from" + p.clusterRemark()}
 	case shrunk != nil:
 		return Availability{Why: shrunk.Error()}
 	case t.Leader == nil && len(t.Followers) > 0:
@@ -286,6 +288,9 @@ func (p *Proxy) clusterRemark() string {
 		}
 		return p.unreachableRemark()
 	}
+	if p.cfg.ClusterID != "" {
+		return fmt.Sprintf(" (nodes that respond are of cluster %s, and cluster_id pins this proxy to %s)", st.OtherID, st.ClusterID)
+	}
 	return fmt.Sprintf(" (nodes that respond are of cluster %s, and this proxy serves %s until it is restarted)", st.OtherID, st.ClusterID)
 }
 
@@ -318,6 +323,8 @@ func (p *Proxy) notReadyReason(t *route.Table) string {
 	switch {
 	case isDenied(t):
 		return deniedPrefix + t.Denial
+	case t.OtherID != "": // calls fail, even while the proxy still dials the last leader
+		return "no node can be written to or read from" + p.clusterRemark()
 	case t.Leader != nil:
 		return ""
 	case len(t.Nodes) == 0:

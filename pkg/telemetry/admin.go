@@ -34,6 +34,9 @@ type AdminOptions struct {
 	// Ready returns the reasons why the process cannot serve, if any. It must not block. Nil:
 	// always ready.
 	Ready func() []string
+	// RestartReason returns why only a restart can help the process, or "". /healthz fails with the reason. It must
+	// not block. Nil: there is none.
+	RestartReason func() string
 	// Voter returns the reasons why a ready node does not count for the majority, if any. /readyz?voter
 	// adds them. It must not block. Nil: there are none.
 	Voter func() []string
@@ -168,6 +171,12 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 		}))
 	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		if o.RestartReason != nil {
+			if reason := o.RestartReason(); reason != "" {
+				writeText(w, http.StatusServiceUnavailable, reason)
+				return
+			}
+		}
 		writeText(w, http.StatusOK, "ok")
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {

@@ -26,6 +26,8 @@ type Config struct {
 	Holder  *route.Holder  // control alone publishes to it
 	Policy  balance.Policy // nil: round robin
 
+	// ClusterID is the uuid of the cluster to serve. Empty: the first one that a node reports.
+	ClusterID string
 	// Zone is the proxy's availability zone, whose followers reads prefer. Empty: none.
 	Zone string
 	// Principal is the principal of all clients, whose permissions the nodes report on. Empty: each client has its own.

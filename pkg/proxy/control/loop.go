@@ -30,7 +30,7 @@ type loop struct {
 	members map[string]*member // by id
 
 	cluster    string // the pinned uuid; only correctPin replaces it
-	isPinFinal bool   // a view has confirmed the pinned uuid
+	isPinFinal bool   // the pinned uuid is configured, or a view has confirmed it
 	denial     string // from the newest view of the cluster
 	lead       leadership
 	peers      peers
@@ -57,6 +57,8 @@ func newLoop(ctx context.Context, c *Control, workers *sync.WaitGroup) *loop {
 		sets:         make([][]discovery.Node, len(c.cfg.Sources)),
 		seeds:        map[string]*seed{},
 		members:      map[string]*member{},
+		cluster:      c.cfg.ClusterID,
+		isPinFinal:   c.cfg.ClusterID != "",
 		lastLeaderAt: time.Now(),
 	}
 }
@@ -144,7 +146,7 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 	l.correctPin(v)
 	k.identified, k.otherCluster = false, ""
 	if l.isForeign(v) {
-		k.otherCluster = v.ClusterId
+		k.otherCluster, k.otherName = v.ClusterId, upstream.Name(v.NodeId)
 	}
 	switch {
 	case m != nil:

@@ -31,6 +31,8 @@ type link struct {
 	identified bool
 	// otherCluster is the node's cluster if it is known to differ from ours, and empty otherwise.
 	otherCluster string
+	// otherName is the name of the node of otherCluster.
+	otherName string
 }
 
 // isBroken reports whether a call on the link would fail at once.

@@ -18,6 +18,8 @@ type Status struct {
 	OtherID   string // a foreign cluster that some of our nodes belong to; empty: none
 	Term      uint64
 	Topics    bool // a node reports that the cluster has enabled topics
+	// ReplacedBy is the cluster that has taken the place of ours (replaced.go). Empty: none.
+	ReplacedBy string
 	// LeaderID is the leader, if it is reachable or another node's view names it. Empty: none is known.
 	LeaderID string
 	// LastLeaderAt is the last time, as of this Status, at which a leader was reachable. Until there is one, it is
@@ -110,6 +112,7 @@ func (l *loop) confirmedLeader(ms []*member, spec *route.Spec) string {
 // describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.confirmedLeader(ms, spec), LastLeaderAt: l.lastLeaderAt}
+	st.ReplacedBy = l.replacement(ms)
 	for _, addr := range slices.Sorted(maps.Keys(l.seeds)) {
 		if s := l.seeds[addr]; s.link != nil {
 			st.seeds = append(st.seeds, s.node)
