@@ -13,6 +13,8 @@
 // has it, and removed only when no member encrypts with it. A member whose key the others refuse reads its key
 // file again (keyfile.go).
 //
+// A member that advertises a host name follows that name to a new IP address (readdress.go).
+//
 // A file stores the member list (snapshot.go), so that this member finds the others after a restart even if
 // none of the configured addresses responds.
 //

@@ -3,7 +3,7 @@ package membership
 import "errors"
 
 // QueuedQueries returns how many of Serf's queries this member still passes on.
-func (g *Gossip) QueuedQueries() string { return g.serf.Stats()["query_queue"] }
+func (g *Gossip) QueuedQueries() string { return g.serf().Stats()["query_queue"] }
 
 // OpenHeld is like Open, but the member reads no event from Serf until the caller calls the returned function, which it
 // must do.
@@ -19,7 +19,7 @@ func OpenHeld(cfg Config) (g *Gossip, release func(), err error) {
 // FillEvents makes events until there is no room for more.
 func (g *Gossip) FillEvents() error {
 	for range cap(g.events) - len(g.events) {
-		if err := g.serf.UserEvent("filler", nil, false); err != nil {
+		if err := g.serf().UserEvent("filler", nil, false); err != nil {
 			return err
 		}
 	}
@@ -43,5 +43,5 @@ func (g *Gossip) AnnounceTags(t Tags) (encodeErr, serfErr error) {
 	if err != nil {
 		return err, nil
 	}
-	return nil, g.serf.SetTags(tags)
+	return nil, g.serf().SetTags(tags)
 }

@@ -83,51 +83,53 @@ type view struct {
 
 // Gossip is this process's part in gossip. It is safe for concurrent use.
 type Gossip struct {
-	id         string
-	role       Role
-	seeds      string   // the seedLine of the list at Open, to which the members trace back even after SetRetryJoin
-	snapshot   string   // file that keeps the members; empty: none
-	remembered []string // host:port of the members in snapshot at the start
-	moved      bool     // snapshot had this member at another address
-	bound      string
-	ownAddr    string // ip:port that this member announces
-	log        hclog.Logger
-	lines      *pacedWriter // passes the lines of Serf and memberlist to log
-	reg        prometheus.Registerer
-	metrics    *metrics
-	serf       *serf.Serf
-	transport  *transport
-	names      *dial.Names         // nil: memberlist looks names up
-	ring       *memberlist.Keyring // nil: not encrypted
-	keyFile    *keyFile            // nil: the configured keys are read only once
+	id        string
+	role      Role
+	seeds     string // the seedLine of the list at Open, to which the members trace back even after SetRetryJoin
+	snapshot  string // file that keeps the members; empty: none
+	moved     bool   // snapshot had this member at another address
+	bound     string
+	ownName   string // the advertised host, if it is a name
+	log       hclog.Logger
+	lines     *pacedWriter // passes the lines of Serf and memberlist to log
+	reg       prometheus.Registerer
+	metrics   *metrics
+	current   atomic.Pointer[instance] // replaced when the address changes; see readdress.go
+	configure func(tags map[string]string, addr hostPort) *serf.Config
+	transport *transport
+	names     *dial.Names         // nil: memberlist looks names up
+	ring      *memberlist.Keyring // nil: not encrypted
+	keyFile   *keyFile            // nil: the configured keys are read only once
 
-	events    chan serf.Event // from Serf; see pump
-	switches  switches        // the zero value in production
-	claimed   chan Claim      // capacity 1: another address that others know for this id; see moved.go
-	ask       func(context.Context, Claim) Answer
-	isGone    func(string) bool // as in Config
-	dirty     chan struct{}     // one token: the members may differ from view
-	retag     chan struct{}     // one token: g.wanted may differ from g.announced
-	rejoin    chan struct{}     // one token: retryJoin has changed
-	joining   chan struct{}     // holds a token during a join or Leave; see tryJoin
-	closing   chan struct{}     // closed by Close
-	stopPump  chan struct{}     // closed when Serf has ended; ends pump
-	pumpDone  chan struct{}     // closed when pump has ended
-	view      atomic.Pointer[view]
-	wanted    atomic.Pointer[Tags]         // the tags to announce; the value is immutable
-	refused   atomic.Pointer[ForeignError] // the newest member that was refused; nil: none
-	rival     atomic.Pointer[string]       // address of the process that made this one end; nil: none
-	announced Tags                         // the tags that gossip announces; used only by keepTagged
+	events   chan serf.Event // from Serf; see pump
+	switches switches        // the zero value in production
+	claimed  chan Claim      // capacity 1: another address that others know for this id; see moved.go
+	resolved chan hostPort   // unbuffered: a new address of ownName
+	ended    chan error      // capacity 1: why handleClaims has ended gossip
+	ask      func(context.Context, Claim) Answer
+	isGone   func(string) bool // as in Config
+	dirty    chan struct{}     // one token: the members may differ from view
+	retag    chan struct{}     // one token: g.wanted may differ from g.announced
+	rejoin   chan struct{}     // one token: retryJoin has changed
+	joining  chan struct{}     // holds a token during a join or Leave; see tryJoin
+	closing  chan struct{}     // closed by Close
+	stopPump chan struct{}     // closed when Serf has ended; ends pump
+	pumpDone chan struct{}     // closed when pump has ended
+	view     atomic.Pointer[view]
+	wanted   atomic.Pointer[Tags]         // the tags to announce; the value is immutable
+	refused  atomic.Pointer[ForeignError] // the newest member that was refused; nil: none
 
-	mu        sync.Mutex
-	retryJoin []string        // replaced, never changed in place; guarded by mu
-	answered  map[string]bool // addresses of retryJoin that have answered; guarded by mu
-	closed    bool            // guarded by mu; once it is true, nothing is added to g.worker
-	closeErr  error           // what Close returns; set within closeOnce
-	closeOnce sync.Once       // the work of Close
-	keysMu    sync.Mutex      // held during a change of the keys
-	tagsMu    sync.Mutex      // held while g.wanted is read, changed and stored
-	worker    sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
+	mu         sync.Mutex
+	retryJoin  []string        // replaced, never changed in place; guarded by mu
+	remembered []string        // ip:port of the members before the current Serf; never changed in place; guarded by mu
+	answered   map[string]bool // addresses of retryJoin that have answered; guarded by mu
+	closed     bool            // guarded by mu; once it is true, nothing is added to g.worker
+	closeErr   error           // what Close returns; set within closeOnce
+	closeOnce  sync.Once       // the work of Close
+	keysMu     sync.Mutex      // held during a change of the keys
+	viewMu     sync.Mutex      // held by refresh, and by readdress until the new Serf has tried to join
+	tagsMu     sync.Mutex      // held while g.wanted is read, changed and stored
+	worker     sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
 }
 
 // switches are the settings of a Gossip that only tests change.
@@ -156,10 +158,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	if err := checkRoom(cfg.Role, cfg.Tags); err != nil {
 		return nil, err
 	}
-	tags, err := encodeTags(cfg.Role, cfg.Tags)
-	if err != nil {
-		return nil, err
-	}
+	ownName := hostName(cfg.AdvertiseAddr)
 	if err := cfg.resolveOwn(); err != nil {
 		return nil, err
 	}
@@ -194,9 +193,8 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ownAddr := net.JoinHostPort(advertise.host, strconv.Itoa(advertise.port))
 	seeds := seedLine(cfg.Role, cfg.RetryJoin)
-	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, ownAddr, seeds, logger)
+	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, advertise.String(), seeds, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -207,23 +205,27 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	g := &Gossip{
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound:   net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
-		ownAddr: ownAddr, seeds: seeds, switches: sw,
+		ownName: ownName, seeds: seeds, switches: sw,
 		ask: cfg.Ask, isGone: cfg.IsGone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
-		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled
-		dirty:   make(chan struct{}, 1),
-		claimed: make(chan Claim, 1),
-		retag:   make(chan struct{}, 1),
-		rejoin:  make(chan struct{}, 1),
-		joining: make(chan struct{}, 1),
-		closing: make(chan struct{}), stopPump: make(chan struct{}), pumpDone: make(chan struct{}),
+		events:   make(chan serf.Event, 512), // room for a burst while pump is not scheduled
+		dirty:    make(chan struct{}, 1),
+		claimed:  make(chan Claim, 1),
+		resolved: make(chan hostPort),
+		ended:    make(chan error, 1),
+		retag:    make(chan struct{}, 1),
+		rejoin:   make(chan struct{}, 1),
+		joining:  make(chan struct{}, 1),
+		closing:  make(chan struct{}), stopPump: make(chan struct{}), pumpDone: make(chan struct{}),
 	}
 	g.keyFile = newKeyFile(g, cfg)
 	g.wanted.Store(&cfg.Tags)
-	g.announced = cfg.Tags
+	g.configure = func(tags map[string]string, addr hostPort) *serf.Config {
+		return g.serfConfig(cfg, tags, std, addr, port)
+	}
 	g.view.Store(&view{unanswered: g.retryJoin, changed: make(chan struct{})})
 	go g.pump() // joined by Close
-	if g.serf, err = serf.Create(g.serfConfig(cfg, tags, std, advertise, port)); err != nil {
+	if err := g.startSerf(advertise); err != nil {
 		close(g.stopPump)
 		<-g.pumpDone
 		m.unregister(cfg.Registerer)
@@ -255,10 +257,10 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	c.ReconnectInterval = 5 * time.Second
 	c.ReconnectTimeout = 72 * time.Hour
 	c.ReconnectTimeoutOverride = reconnectTimeout{}
-	c.Merge = guard{g}
+	c.Merge = guard{g: g, ownAddr: adv.String()}
 
 	ml := memberlist.DefaultLANConfig()
-	ml.Transport = g.transport
+	ml.Transport = sharedTransport{g.transport}
 	ml.Logger, ml.LogOutput = std, nil
 	ml.BindPort = port // also the port of join addresses without one
 	ml.AdvertiseAddr, ml.AdvertisePort = adv.host, adv.port
@@ -338,6 +340,13 @@ func (g *Gossip) SetRetryJoin(addrs []string) {
 	wait.Wake(g.dirty)
 }
 
+// rememberedAddrs returns the members from before the start, or the last change of address. The slice must not be changed.
+func (g *Gossip) rememberedAddrs() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.remembered
+}
+
 // unanswered returns a new slice with the addresses of retryJoin that have not answered.
 func (g *Gossip) unanswered() []string {
 	g.mu.Lock()
@@ -374,7 +383,7 @@ func (g *Gossip) tryJoin(addrs []string) (int, error) {
 		return 0, err
 	}
 	defer g.hedge(addrs)()
-	return g.serf.Join(addrs, true)
+	return g.serf().Join(addrs, true)
 }
 
 // leaveJoinTimeout is how long Leave waits before it ends a join in progress. A join that reaches a
@@ -397,7 +406,7 @@ func (g *Gossip) Leave() error {
 		g.joining <- struct{}{}
 	}
 	defer func() { <-g.joining }()
-	if err := g.serf.Leave(); err != nil {
+	if err := g.serf().Leave(); err != nil {
 		return fmt.Errorf("leave gossip: %w", err)
 	}
 	return nil
@@ -411,7 +420,7 @@ func (g *Gossip) Forget(id string) error {
 		return ErrClosed
 	}
 	defer g.worker.Done()
-	if err := g.serf.RemoveFailedNode(id); err != nil {
+	if err := g.serf().RemoveFailedNode(id); err != nil {
 		return fmt.Errorf("forget %s in gossip: %w", id, err)
 	}
 	return nil
@@ -429,7 +438,7 @@ func (g *Gossip) Close() error {
 		g.lines.end()     // Serf logs errors about closed sockets until it has ended
 		g.transport.end() // ends a Join in progress
 		g.worker.Wait()
-		if err := g.serf.Shutdown(); err != nil {
+		if err := g.shutdown(); err != nil {
 			g.closeErr = fmt.Errorf("close gossip: %w", err)
 		}
 		close(g.stopPump)
@@ -437,6 +446,11 @@ func (g *Gossip) Close() error {
 		g.metrics.unregister(g.reg)
 	})
 	return g.closeErr
+}
+
+// shutdown closes the sockets and ends Serf. It may be called again.
+func (g *Gossip) shutdown() error {
+	return errors.Join(g.transport.Shutdown(), g.serf().Shutdown())
 }
 
 // beginWork counts a call that may block on the network, so that Close waits for it. The caller ends
@@ -477,9 +491,13 @@ func (g *Gossip) pump() {
 
 // refresh publishes the members that Serf knows, if they changed.
 func (g *Gossip) refresh() {
+	if !g.viewMu.TryLock() {
+		return // readdress asks for a refresh when it is done
+	}
+	defer g.viewMu.Unlock()
 	// Read g.answered before the members, so that the list includes every member that an answered address reported.
 	unanswered := g.unanswered()
-	known := g.serf.Members()
+	known := g.serf().Members()
 	members := make([]Member, 0, len(known))
 	for _, m := range known {
 		if x, err := memberOf(m); err == nil { // guard has already reported members with invalid tags
@@ -499,21 +517,21 @@ func (g *Gossip) refresh() {
 
 // isAliveAt reports whether a live member has that gossip address.
 func (g *Gossip) isAliveAt(addr string) bool {
-	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
+	return slices.ContainsFunc(g.serf().Members(), func(m serf.Member) bool {
 		return m.Status == serf.StatusAlive && gossipAddr(&m) == addr
 	})
 }
 
 // hasLiveOthers reports whether another member is alive.
 func (g *Gossip) hasLiveOthers() bool {
-	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
+	return slices.ContainsFunc(g.serf().Members(), func(m serf.Member) bool {
 		return m.Name != g.id && m.Status == serf.StatusAlive
 	})
 }
 
 // hasLiveNode reports whether a storage node other than this member is alive.
 func (g *Gossip) hasLiveNode() bool {
-	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
+	return slices.ContainsFunc(g.serf().Members(), func(m serf.Member) bool {
 		return m.Name != g.id && m.Status == serf.StatusAlive && Role(m.Tags[tagRole]) == RoleStorage
 	})
 }

@@ -3,6 +3,7 @@ package membership
 import (
 	"fmt"
 	"net"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -26,7 +27,10 @@ func (g *Gossip) Refused() error {
 
 // guard refuses members without valid logd tags, and members of another cluster that happens to use the same label and
 // key. Serf calls it for every "alive" message, including messages that other members forward.
-type guard struct{ g *Gossip }
+type guard struct {
+	g       *Gossip
+	ownAddr string // ip:port that the guarded Serf announces
+}
 
 func (d guard) NotifyMerge(members []*serf.Member) error {
 	// Serf also calls NotifyMerge with the complete member list of an exchange. Refusing that list because of one bad
@@ -37,10 +41,12 @@ func (d guard) NotifyMerge(members []*serf.Member) error {
 	}
 	m := members[0]
 	if m.Name == d.g.id {
-		return d.g.claim(Claim{
-			Addr:    gossipAddr(m),
-			RPCAddr: m.Tags[tagRPCAddr],
-		})
+		addr := gossipAddr(m)
+		if addr == d.ownAddr {
+			return nil
+		}
+		d.g.claim(Claim{Addr: addr, RPCAddr: m.Tags[tagRPCAddr]})
+		return fmt.Errorf("%s is at %s, and not at %s", m.Name, d.ownAddr, addr) // makes Serf ignore the address
 	}
 	_, tags, err := decodeTags(m.Tags)
 	if err != nil {
@@ -87,6 +93,8 @@ type hostPort struct {
 	host string // an IP address
 	port int
 }
+
+func (a hostPort) String() string { return net.JoinHostPort(a.host, strconv.Itoa(a.port)) }
 
 // advertised returns the address to announce. Port 0 stands for the bound port.
 func advertised(addr string, bound int) (hostPort, error) {

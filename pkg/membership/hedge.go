@@ -15,7 +15,7 @@ const (
 )
 
 // hedge contacts the other remembered and configured addresses if the join of addrs is slow and this member is still
-// alone. Serf joins one address at a time, and waits ten seconds for a silent one. The returned function waits for the
+// alone. Serf joins one address at a time, and waits many seconds for a silent one. The returned function waits for the
 // extra contacts. The caller holds the g.joining token until it has called that function.
 func (g *Gossip) hedge(addrs []string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -27,7 +27,7 @@ func (g *Gossip) hedge(addrs []string) (stop func()) {
 		for _, addr := range others {
 			if len(asked) < limit && !slices.Contains(asked, addr) {
 				asked = append(asked, addr)
-				contacts.Go(func() { _, _ = g.serf.Memberlist().Join([]string{addr}) })
+				contacts.Go(func() { _, _ = g.serf().Memberlist().Join([]string{addr}) })
 			}
 		}
 	}
@@ -35,7 +35,7 @@ func (g *Gossip) hedge(addrs []string) (stop func()) {
 		if wait.Sleep(ctx, hedgeAfter) != nil || g.hasLiveOthers() {
 			return
 		}
-		contact(g.remembered) // first, since they need no name server
+		contact(g.rememberedAddrs()) // first, since they need no name server
 		configured, _ := g.resolveAll(g.RetryJoin())
 		contact(configured)
 	})

@@ -172,7 +172,7 @@ func (g *Gossip) InstallKey(key []byte) (Keyring, error) {
 	if _, known := byID[id]; !known && len(byID) >= maxKeys {
 		return ring, keyringErrorf("the keyring has reached its limit of %d keys; remove old ones", len(byID))
 	}
-	return g.changeConfirmed(ring, "install", key, g.serf.KeyManager().InstallKey, func(r Keyring) error {
+	return g.changeConfirmed(ring, "install", key, g.serf().KeyManager().InstallKey, func(r Keyring) error {
 		if k := r.find(id); k.Has < r.Members {
 			return keyringErrorf("%d of %d members have key %s; install it again", k.Has, r.Members, id)
 		}
@@ -188,7 +188,7 @@ func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
 		if k := ring.find(id); k.Has < ring.Members {
 			return ring, keyringErrorf("only %d of %d members have key %s, and the others would be cut off; install it first", k.Has, ring.Members, id)
 		}
-		return g.changeConfirmed(ring, "use", key, g.serf.KeyManager().UseKey, func(r Keyring) error {
+		return g.changeConfirmed(ring, "use", key, g.serf().KeyManager().UseKey, func(r Keyring) error {
 			if k := r.find(id); k.Encrypts < r.Members {
 				return keyringErrorf("%d of %d members encrypt with key %s; retry the command", k.Encrypts, r.Members, id)
 			}
@@ -204,7 +204,7 @@ func (g *Gossip) RemoveKey(id string, force bool) (Keyring, error) {
 		if k := ring.find(id); k.Encrypts > 0 {
 			return ring, keyringErrorf("%d of %d members encrypt with key %s; rotate to a new key first", k.Encrypts, ring.Members, id)
 		}
-		return g.changeConfirmed(ring, "remove", key, g.serf.KeyManager().RemoveKey, func(r Keyring) error {
+		return g.changeConfirmed(ring, "remove", key, g.serf().KeyManager().RemoveKey, func(r Keyring) error {
 			if k := r.find(id); k.Has > 0 {
 				return keyringErrorf("%d of %d members still have key %s; remove it again", k.Has, r.Members, id)
 			}
@@ -315,7 +315,7 @@ func refusals(resp *serf.KeyResponse) string {
 func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 	var resp *serf.KeyResponse
 	for range keyAttempts {
-		next, err := g.serf.KeyManager().ListKeys()
+		next, err := g.serf().KeyManager().ListKeys()
 		if resp == nil || next.NumResp >= resp.NumResp {
 			resp = next
 		}
@@ -341,7 +341,7 @@ func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 		ring.Keys = append(ring.Keys, Key{ID: id, Has: has, Encrypts: resp.PrimaryKeys[encoded]})
 	}
 	slices.SortFunc(ring.Keys, func(a, b Key) int { return bytes.Compare([]byte(a.ID), []byte(b.ID)) })
-	for _, m := range g.serf.Members() {
+	for _, m := range g.serf().Members() {
 		if m.Status == serf.StatusFailed && Role(m.Tags[tagRole]) == RoleStorage && !(g.isGone != nil && g.isGone(m.Name)) {
 			ring.Down = append(ring.Down, m.Name)
 		}

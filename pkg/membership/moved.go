@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"time"
 
@@ -33,17 +32,12 @@ const (
 	Stronger               // another process, which keeps running: this one ends
 )
 
-// claim handles an address that gossip reports for this member's id. If it is not this member's own address, claim
-// passes it to handleClaims and returns an error, which makes Serf ignore the address.
-func (g *Gossip) claim(c Claim) error {
-	if c.Addr == g.ownAddr {
-		return nil
-	}
+// claim passes another address of this member's id to handleClaims. It does not block.
+func (g *Gossip) claim(c Claim) {
 	select {
 	case g.claimed <- c:
 	default: // handleClaims is busy with another address; gossip repeats this one
 	}
-	return fmt.Errorf("%s is at %s, and not at %s", g.id, g.ownAddr, c.Addr)
 }
 
 const (
@@ -64,6 +58,7 @@ const (
 
 // handleClaims handles claims that this member's id is at another address. It finds out which process is there, and
 // announces this member's own address. If the other process is the one to keep running, handleClaims ends gossip.
+// It also changes the address for followName, so that only one goroutine ends or replaces Serf.
 func (g *Gossip) handleClaims(ctx context.Context) {
 	lastLogged := ""
 	var until time.Time // introduce this member until then
@@ -77,7 +72,17 @@ func (g *Gossip) handleClaims(ctx context.Context) {
 	var cache answerCache
 	for {
 		select {
+		case addr := <-g.resolved:
+			if err := g.readdress(ctx, addr); err != nil {
+				g.ended <- err
+				return
+			}
+			until = time.Now().Add(introduceDuration)
+			tick.Reset(introduceInterval)
 		case c := <-g.claimed:
+			if c.Addr == g.ownAddr() { // this member has taken that address since
+				continue
+			}
 			answer := cache.ask(ctx, g, c)
 			isNew := c.Addr != lastLogged
 			lastLogged = c.Addr
@@ -87,24 +92,24 @@ func (g *Gossip) handleClaims(ctx context.Context) {
 				return
 			case Myself:
 				if isNew {
-					g.log.Info("other members know this node at another address, which also leads to this process", "node", g.id, "there", c.Addr, "here", g.ownAddr)
+					g.log.Info("other members know this node at another address, which also leads to this process", "node", g.id, "there", c.Addr, "here", g.ownAddr())
 				}
 				continue
 			case Weaker:
 				if isNew {
-					g.log.Warn("duplicate node: another process has this node's id; that process must stop", "node", g.id, "there", c.Addr, "here", g.ownAddr)
+					g.log.Warn("duplicate node: another process has this node's id; that process must stop", "node", g.id, "there", c.Addr, "here", g.ownAddr())
 					g.introduce(c.Addr) // otherwise that process may never learn of this one
 				}
 			case NoAnswer:
 				if isNew {
-					g.log.Info("other members still know this node at its old address", "node", g.id, "old", c.Addr, "new", g.ownAddr)
+					g.log.Info("other members still know this node at its old address", "node", g.id, "old", c.Addr, "new", g.ownAddr())
 				}
 			}
 			until = time.Now().Add(introduceDuration)
 			tick.Reset(introduceInterval)
 		case <-tick.C:
 			var to []string
-			for _, m := range g.serf.Members() {
+			for _, m := range g.serf().Members() {
 				if m.Name != g.id && m.Status == serf.StatusAlive && len(to) < introduceFanout {
 					to = append(to, gossipAddr(&m))
 				}
@@ -153,11 +158,11 @@ func (l *answerCache) ask(ctx context.Context, g *Gossip, c Claim) Answer {
 
 // concede ends gossip, and so Run, in favour of the process at that address.
 func (g *Gossip) concede(to string) {
-	g.log.Error("duplicate node: another process has this node's id and keeps running; this process stops", "node", g.id, "there", to, "here", g.ownAddr)
-	g.rival.Store(&to)
-	if err := g.serf.Shutdown(); err != nil {
+	g.log.Error("duplicate node: another process has this node's id and keeps running; this process stops", "node", g.id, "there", to, "here", g.ownAddr())
+	if err := g.shutdown(); err != nil {
 		g.log.Warn("gossip did not end cleanly", "err", err)
 	}
+	g.ended <- &ConflictError{ID: g.id, Addr: to}
 }
 
 // isGossipingAt returns whether a process with this member's id answers over UDP at addr. It
@@ -171,7 +176,7 @@ func (g *Gossip) isGossipingAt(ctx context.Context, addr string) bool {
 		if ctx.Err() != nil {
 			return false
 		}
-		if _, err := g.serf.Memberlist().Ping(g.id, udp); err == nil {
+		if _, err := g.serf().Memberlist().Ping(g.id, udp); err == nil {
 			return true
 		}
 	}

@@ -25,7 +25,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	defer cancel()
 	// These goroutines may block in network calls that take no context. Only Close can interrupt those calls, so Close
 	// waits for the goroutines and Run does not.
-	for _, work := range []func(context.Context){g.keepJoined, g.keepTagged, g.handleClaims, g.keepSnapshot, g.watchUDP} {
+	for _, work := range []func(context.Context){g.keepJoined, g.keepTagged, g.handleClaims, g.keepSnapshot, g.watchUDP, g.followName} {
 		if !g.beginWork() {
 			return nil
 		}
@@ -39,16 +39,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 		select {
 		case <-g.dirty:
 			g.refresh()
-		case <-g.serf.ShutdownCh():
-			select {
-			case <-g.closing:
-				return nil
-			default:
-			}
-			if rival := g.rival.Load(); rival != nil {
-				return &ConflictError{ID: g.id, Addr: *rival}
-			}
-			return errors.New("gossip stopped unexpectedly")
+		case err := <-g.ended:
+			return err
 		case <-g.closing:
 			return nil
 		case <-ctx.Done():
@@ -66,7 +58,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 // it has found a live member, it also contacts, once, each member of the snapshot that gossip does not show as alive.
 // Otherwise, if all nodes came back at new addresses, the proxies would never learn of them.
 func (g *Gossip) keepJoined(ctx context.Context) {
-	if len(g.RetryJoin())+len(g.remembered) == 0 {
+	if len(g.RetryJoin())+len(g.rememberedAddrs()) == 0 {
 		if g.role == RoleProxy {
 			g.log.Warn("gossip.retry_join is empty; waiting for a reload that adds a node's gossip address")
 		}
@@ -74,7 +66,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			return
 		}
 	}
-	pending, unasked := g.unanswered(), slices.Clone(g.remembered)
+	pending, unasked := g.unanswered(), slices.Clone(g.rememberedAddrs())
 	hadPeers := false     // another member was alive in the last round
 	var lastLogged string // the last failure that was logged as a warning
 	rounds := 0           // since the backoff was last reset
@@ -123,7 +115,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 				g.log.Info("joined a member of the gossip snapshot", "address", addr)
 			}
 		}
-		for _, addr := range g.remembered {
+		for _, addr := range g.rememberedAddrs() {
 			if alone && !g.hasLiveOthers() {
 				joinRemembered(addr)
 			}
@@ -140,7 +132,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			hadPeers, lastLogged = true, ""
 		case failure != nil && failure.Error() != lastLogged:
 			lastLogged = failure.Error()
-			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.remembered), "err", failure, "hint", joinHint(failure))
+			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.rememberedAddrs()), "err", failure, "hint", joinHint(failure))
 		case rounds == 0:
 			g.log.Info("no other member yet, still joining", "addresses", g.RetryJoin())
 		}
@@ -197,8 +189,9 @@ func waitFor[T any](ctx context.Context, g *Gossip, c <-chan T) bool {
 // five seconds until the change has been sent.
 func (g *Gossip) keepTagged(ctx context.Context) {
 	for waitFor(ctx, g, g.retag) {
+		s := g.serf()
 		want := *g.wanted.Load()
-		if want == g.announced {
+		if want == s.announced {
 			continue
 		}
 		tags, err := encodeTags(g.role, want)
@@ -208,10 +201,10 @@ func (g *Gossip) keepTagged(ctx context.Context) {
 		}
 		// An error means that the change was not sent in time. It is in effect all the same, and
 		// spreads with the next exchange.
-		if err := g.serf.SetTags(tags); err != nil {
+		if err := s.SetTags(tags); err != nil {
 			g.log.Warn("the new gossip tags spread slowly", "err", err)
 		}
-		g.announced = want
+		s.announced = want
 		wait.Wake(g.dirty)
 	}
 }

@@ -130,7 +130,7 @@ func (g *Gossip) snapshotText() string {
 		}
 	}
 	if !others {
-		for i, addr := range g.remembered {
+		for i, addr := range g.rememberedAddrs() {
 			lines = append(lines, fmt.Sprintf("alive: once.%d %s\n", i, addr))
 		}
 	}

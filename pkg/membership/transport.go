@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -24,6 +25,9 @@ const (
 	maxPacketBytes = 64 << 10
 	// socketBufferBytes is how many bytes of packets the kernel is asked to keep during a burst.
 	socketBufferBytes = 2 << 20
+	// connectTimeout limits a dial, and allows for two lost packets. Joins run one at a time, so with memberlist's ten
+	// seconds a few stale addresses would delay the next lookup of retry_join by half a minute.
+	connectTimeout = 3500 * time.Millisecond
 	// socketPause is the wait after a socket has failed, for example for lack of file descriptors.
 	socketPause = 100 * time.Millisecond
 )
@@ -94,6 +98,20 @@ func bindBoth(ip net.IP, port int) (*net.TCPListener, *net.UDPConn, error) {
 func portOf(l *net.TCPListener) int {
 	addr, _ := l.Addr().(*net.TCPAddr)
 	return addr.Port
+}
+
+// listensAt reports whether ip is an address of this machine at which the sockets receive.
+func (t *transport) listensAt(ip netip.Addr) bool {
+	if bound, _ := t.tcp.Addr().(*net.TCPAddr); !bound.IP.IsUnspecified() {
+		return bound.IP.Equal(ip.AsSlice())
+	}
+	// Try to bind it: listing the interfaces needs netlink, which a sandbox may forbid.
+	probe, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip.AsSlice()})
+	if err != nil {
+		return false
+	}
+	_ = probe.Close() // unused
+	return true
 }
 
 // passStreams passes accepted connections on to memberlist. It bounds their number by closing the
@@ -176,7 +194,7 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 func (t *transport) StreamCh() <-chan net.Conn { return t.accepted }
 
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: timeout}
+	dialer := net.Dialer{Timeout: min(timeout, connectTimeout)}
 	conn, err := dialer.DialContext(t.dials, "tcp", addr)
 	if err != nil {
 		return nil, err

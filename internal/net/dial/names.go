@@ -25,6 +25,8 @@ const (
 	// lookupTimeout limits a lookup. It is long: with several search domains and a silent name server,
 	// each domain takes a second or more.
 	lookupTimeout = 30 * time.Second
+	// staleLookupTime is how long lookups may still return the address that a host has left. Kubernetes caches for 30 s.
+	staleLookupTime = 45 * time.Second
 )
 
 // ErrClosed is returned after Close.
@@ -64,6 +66,8 @@ type host struct {
 	answer      []netip.Addr   // the result of the newest successful lookup; never changed in place
 	hint        netip.Addr     // see Names.Hint; the zero value: none
 	hintIsNewer bool           // the hint is more recent than the answer
+	formerHint  netip.Addr     // the hint before the current one
+	hintedAt    time.Time      // when the hint changed
 	pending     *pendingLookup // the current lookup; may be nil
 }
 
@@ -104,7 +108,8 @@ func (n *Names) Close() error {
 }
 
 // Hint notes that the host was found at addr by other means than a lookup. The address is used if
-// a lookup is late or fails, or if none of the addresses that it found answers.
+// a lookup is late or fails, or if none of the addresses that it found answers. For staleLookupTime, it also
+// comes before a lookup that returns the former hint, at which another host may accept connections by now.
 func (n *Names) Hint(name string, addr netip.Addr) {
 	if isAddress(name) || !addr.IsValid() {
 		return
@@ -112,6 +117,8 @@ func (n *Names) Hint(name string, addr netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if h := n.host(name); h.hint != addr.Unmap() {
+		h.formerHint = h.hint
+		h.hintedAt = time.Now()
 		h.hint, h.hintIsNewer = addr.Unmap(), true
 	}
 }
@@ -144,6 +151,17 @@ func (n *Names) LookupNetIP(ctx context.Context, name string) ([]netip.Addr, err
 	}
 	n.metrics.remembered.Inc()
 	return known, nil
+}
+
+// Resolve waits for a lookup of name. Unlike LookupNetIP, it never returns remembered addresses or hints.
+func (n *Names) Resolve(ctx context.Context, name string) ([]netip.Addr, error) {
+	l, _ := n.ensureLookup(name)
+	select {
+	case <-l.done:
+		return l.addrs, l.err
+	case <-ctx.Done():
+		return nil, unansweredError(ctx, name)
+	}
 }
 
 func unansweredError(ctx context.Context, name string) error {
@@ -233,7 +251,8 @@ func (n *Names) startLookup(name string, h *host) *pendingLookup {
 		defer n.mu.Unlock()
 		h.pending = nil
 		if err == nil {
-			h.answer, h.hintIsNewer = l.addrs, false
+			h.answer = l.addrs
+			h.hintIsNewer = slices.Contains(l.addrs, h.formerHint) && time.Since(h.hintedAt) < staleLookupTime
 			l.candidates = h.known()
 		}
 	})
