@@ -59,12 +59,14 @@ type keyJSON struct {
 	Has      uint32 `json:"members_with_key"`   // members that accept it
 	Encrypts uint32 `json:"members_encrypting"` // members that encrypt with it
 	Members  uint32 `json:"members"`            // live members
+
+	Skipped []string `json:"skipped,omitempty"` // members that are down or did not respond
 }
 
 func showKeyring(w io.Writer, ring *nodev1.Keyring, format cli.Format) error {
 	shown := make([]keyJSON, 0, len(ring.GetKeys()))
 	for _, k := range ring.GetKeys() {
-		shown = append(shown, keyJSON{ID: k.GetId(), Has: k.GetHas(), Encrypts: k.GetSpeaks(), Members: ring.GetMembers()})
+		shown = append(shown, keyJSON{ID: k.GetId(), Has: k.GetHas(), Encrypts: k.GetSpeaks(), Members: ring.GetMembers(), Skipped: ring.GetDown()})
 	}
 	if format == cli.JSON {
 		return cli.WriteJSON(w, shown)
@@ -80,7 +82,8 @@ func showKeyring(w io.Writer, ring *nodev1.Keyring, format cli.Format) error {
 		fmt.Fprintf(w, "==> %d of %d members have not responded\n", n, ring.GetMembers())
 	}
 	if down := ring.GetDown(); len(down) > 0 {
-		fmt.Fprintf(w, "==> These nodes are down and keep their old keys: %s\n", strings.Join(down, ", "))
+		fmt.Fprintf(w, "==> Skipped, because they are down or do not respond: %s\n"+
+			"    They keep their old keys. If one of them will return, put the current keys into its key file\n", strings.Join(down, ", "))
 	}
 	if len(shown) > 1 {
 		fmt.Fprint(w, "==> A key rotation is in progress. Nodes keep their keys; a proxy starts with those of its\n"+

@@ -29,9 +29,12 @@ func TestKeyringIsShown(t *testing.T) {
 		Members: 4, Answered: 3, Down: []string{"node3.1a2b3c4d"},
 		Keys: []*nodev1.GossipKey{{Id: "0123456789ab", Has: 3, Speaks: 3}, {Id: "ba9876543210", Has: 2}},
 	}
-	for _, part := range []string{"1 of 4 members have not responded", "These nodes are down and keep their old keys: node3.1a2b3c4d", "a proxy starts with those of its"} {
+	for _, part := range []string{"1 of 4 members have not responded", "Skipped, because they are down or do not respond: node3.1a2b3c4d", "a proxy starts with those of its"} {
 		require.Contains(t, show(rotating), part)
 	}
+	out.Reset()
+	require.NoError(t, showKeyring(&out, rotating, cli.JSON))
+	require.Regexp(t, `"skipped":\s*\[\s*"node3.1a2b3c4d"`, out.String())
 }
 
 func TestGossipKeyIDAcceptsAnIDAFileOrStdin(t *testing.T) {

@@ -44,7 +44,7 @@ func toAPI(ring membership.Keyring, err error) (*nodev1.Keyring, error) {
 	case err != nil:
 		return nil, err
 	}
-	out := &nodev1.Keyring{Members: uint32(ring.Members), Answered: uint32(ring.Answered), Down: ring.Down}
+	out := &nodev1.Keyring{Members: uint32(ring.Members), Answered: uint32(ring.Answered), Down: ring.Skipped()}
 	for _, key := range ring.Keys {
 		out.Keys = append(out.Keys, &nodev1.GossipKey{Id: key.ID, Has: uint32(key.Has), Speaks: uint32(key.Encrypts)})
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/memberlist"
@@ -30,10 +31,23 @@ const (
 
 // Keyring summarizes the gossip keys of all members.
 type Keyring struct {
-	Keys     []Key    // sorted by id
-	Members  int      // live members, this one included
-	Answered int      // the members that answered
-	Down     []string // ids of failed storage nodes that could not be asked and may come back
+	Keys        []Key    // sorted by id
+	Members     int      // live members, this one included
+	Answered    int      // the members that answered
+	Down        []string // ids of failed storage nodes that could not be asked and may come back
+	DownProxies []string // ids of failed proxies, which may only be cut off
+	Silent      []string // ids of live members that did not respond
+}
+
+// Skipped returns the sorted ids of the members whose keys are unknown, and which a change may have missed.
+func (r Keyring) Skipped() []string { return distinct(r.Down, r.DownProxies, r.Silent) }
+
+// silentRemark returns the end of an error that names the silent members, or "".
+func (r Keyring) silentRemark() string {
+	if len(r.Silent) == 0 {
+		return ""
+	}
+	return " (no response from " + strings.Join(r.Silent, ", ") + ")"
 }
 
 // Key is one gossip key.
@@ -174,7 +188,7 @@ func (g *Gossip) InstallKey(key []byte) (Keyring, error) {
 	}
 	return g.changeConfirmed(ring, "install", key, g.serf().KeyManager().InstallKey, func(r Keyring) error {
 		if k := r.find(id); k.Has < r.Members {
-			return keyringErrorf("%d of %d members have key %s; install it again", k.Has, r.Members, id)
+			return keyringErrorf("%d of %d members have key %s; install it again%s", k.Has, r.Members, id, r.silentRemark())
 		}
 		return nil
 	})
@@ -190,7 +204,7 @@ func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
 		}
 		return g.changeConfirmed(ring, "use", key, g.serf().KeyManager().UseKey, func(r Keyring) error {
 			if k := r.find(id); k.Encrypts < r.Members {
-				return keyringErrorf("%d of %d members encrypt with key %s; retry the command", k.Encrypts, r.Members, id)
+				return keyringErrorf("%d of %d members encrypt with key %s; retry the command%s", k.Encrypts, r.Members, id, r.silentRemark())
 			}
 			return nil
 		})
@@ -250,7 +264,7 @@ func (g *Gossip) withKey(id string, force bool, change func(Keyring, []byte) (Ke
 	case !known:
 		return ring, keyringErrorf("no member has a key %q; list shows their ids", id)
 	case ring.Answered < ring.Members:
-		return ring, keyringErrorf("only %d of %d members have responded", ring.Answered, ring.Members)
+		return ring, keyringErrorf("only %d of %d members have responded%s", ring.Answered, ring.Members, ring.silentRemark())
 	case len(ring.Down) > 0 && !force:
 		return ring, keyringErrorf("%v may lack the key and cannot be asked; bring them back, or force the change and give them the keys before they start", ring.Down)
 	default:
@@ -314,7 +328,13 @@ func refusals(resp *serf.KeyResponse) string {
 // keys by their ids.
 func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 	var resp *serf.KeyResponse
-	for range keyAttempts {
+	var ping *serf.QueryResponse
+	for attempt := range keyAttempts {
+		if attempt == keyAttempts-1 {
+			// Serf counts the responses without naming their senders, so a ping runs beside the last attempt. If it
+			// fails, only the names are missing.
+			ping, _ = g.serf().Query(serf.InternalQueryPrefix+"ping", nil, &serf.QueryParam{RequestAck: true})
+		}
 		next, err := g.serf().KeyManager().ListKeys()
 		if resp == nil || next.NumResp >= resp.NumResp {
 			resp = next
@@ -341,11 +361,34 @@ func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 		ring.Keys = append(ring.Keys, Key{ID: id, Has: has, Encrypts: resp.PrimaryKeys[encoded]})
 	}
 	slices.SortFunc(ring.Keys, func(a, b Key) int { return bytes.Compare([]byte(a.ID), []byte(b.ID)) })
+	if ping != nil && ring.Answered < ring.Members {
+		ring.Silent = g.silentMembers(ping)
+	}
 	for _, m := range g.serf().Members() {
-		if m.Status == serf.StatusFailed && Role(m.Tags[tagRole]) == RoleStorage && !(g.isGone != nil && g.isGone(m.Name)) {
+		switch {
+		case m.Status != serf.StatusFailed:
+		case Role(m.Tags[tagRole]) == RoleProxy:
+			ring.DownProxies = append(ring.DownProxies, m.Name)
+		case Role(m.Tags[tagRole]) == RoleStorage && (g.isGone == nil || !g.isGone(m.Name)):
 			ring.Down = append(ring.Down, m.Name)
 		}
 	}
 	slices.Sort(ring.Down)
+	slices.Sort(ring.DownProxies)
 	return ring, byID, nil
+}
+
+// silentMembers waits for the end of ping, and returns the sorted ids of the live members that have not acknowledged it.
+func (g *Gossip) silentMembers(ping *serf.QueryResponse) (ids []string) {
+	acknowledged := map[string]bool{}
+	for id := range ping.AckCh() {
+		acknowledged[id] = true
+	}
+	for _, m := range g.serf().Members() {
+		if m.Status == serf.StatusAlive && !acknowledged[m.Name] {
+			ids = append(ids, m.Name)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }

@@ -119,6 +119,7 @@ func TestKeysWaitForNodesThatAreDown(t *testing.T) {
 	ring, err := n1.Keyring()
 	require.NoError(t, err)
 	require.Equal(t, []string{"n2"}, ring.Down)
+	require.Equal(t, []string{"n2", "p1"}, ring.Skipped())
 	_, err = n1.UseKey(membership.KeyID(newKey), false)
 	requireRefused(t, err, "n2")
 	_, err = n1.UseKey(membership.KeyID(newKey), true)
@@ -191,4 +192,15 @@ func TestKeyringThatIsDamaged(t *testing.T) {
 			require.False(t, out.has("MDEy"))
 		})
 	}
+}
+
+// A member that gets no UDP stays alive over TCP, but misses the queries.
+func TestKeysNameAMemberThatDoesNotRespond(t *testing.T) {
+	t.Parallel()
+	n1, _, p1, _ := startKeyedCluster(t)
+	p1.DropPackets(true)
+	ring, err := n1.Keyring()
+	require.NoError(t, err)
+	require.Contains(t, ring.Skipped(), "p1")
+	require.NotContains(t, ring.Skipped(), "n1")
 }
