@@ -95,6 +95,8 @@ type Member struct {
 	OldID string `json:"old_id,omitempty"`
 	// DiskLow is true if the member announces that its disk is below the reserve.
 	DiskLow bool `json:"disk_low"`
+	// GossipAddress is the ip:port at which this node gossips with the member.
+	GossipAddress string `json:"gossip_address,omitempty"`
 }
 
 // Addrs holds the addresses that a node has bound, as host:port. The node writes them to

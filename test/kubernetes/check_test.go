@@ -5,7 +5,8 @@ package kubernetes_test
 import (
 	"errors"
 	"fmt"
-	"regexp"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,11 @@ type autopilotState struct {
 	Healthy          bool
 	FailureTolerance int `json:"failure_tolerance"`
 	Servers          []struct{ ID string }
+}
+
+type member struct {
+	ID, Gossip string
+	Address    string `json:"gossip_address"`
 }
 
 // counts is the output of pod verify.
@@ -88,15 +94,17 @@ func (o *operator) checkNodes(nodes int) {
 func (o *operator) checkGossip() error {
 	pods := o.run(nodePods + "--no-headers -o custom-columns=:.metadata.name,:.status.podIP")
 	for observer := range strings.Lines(pods) {
-		members, err := o.try("kubectl -n logd exec " + strings.Fields(observer)[0] + " -- logd members -admin 127.0.0.1:8402")
+		members, err := query[[]member](o.workstation, "kubectl -n logd exec "+strings.Fields(observer)[0]+" -- logd members -admin 127.0.0.1:8402 -format json")
 		if err != nil {
 			return err
 		}
 		for pod := range strings.Lines(pods) {
 			words := strings.Fields(pod)
-			alive := regexp.MustCompile(`(?m)^` + words[0] + `\..* ` + regexp.QuoteMeta(words[1]) + `:8401 .*alive`)
-			if !alive.MatchString(members) {
-				return fmt.Errorf("%s is not alive at %s for %s%s", words[0], words[1], observer, members)
+			isCurrent := func(m member) bool {
+				return strings.HasPrefix(m.ID, words[0]+".") && m.Gossip == "alive" && m.Address == net.JoinHostPort(words[1], "8401")
+			}
+			if !slices.ContainsFunc(members, isCurrent) {
+				return fmt.Errorf("%s is not alive at %s for %s%+v", words[0], words[1], observer, members)
 			}
 		}
 	}

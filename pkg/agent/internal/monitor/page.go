@@ -193,6 +193,7 @@ type Member struct {
 	Voter, Draining          bool
 	Version, OldID           string
 	DiskLow                  bool
+	GossipAddress            string
 }
 
 // Members describes the members of gossip, with their roles in Raft's configuration.
@@ -203,7 +204,7 @@ func Members(gossip []membership.Member, configured []replica.Peer) (members []M
 			addr = m.GossipAddr
 		}
 		members = append(members, Member{
-			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr, Draining: m.Draining, Version: m.Version, DiskLow: m.DiskLow,
+			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr, Draining: m.Draining, Version: m.Version, DiskLow: m.DiskLow, GossipAddress: m.GossipAddr,
 			Voter: slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == m.ID && p.Voter }),
 		})
 	}
