@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -117,19 +118,22 @@ func (l *loader) expand(path string) (files []string, ok bool) {
 
 // parse returns the valid part of a file, or nil.
 func (l *loader) parse(name string) hcl.Body {
+	checkDepth, parse := checkHCLDepth, l.parser.ParseHCL
+	if strings.HasSuffix(name, ".json") {
+		checkDepth, parse = checkJSONDepth, l.parser.ParseJSON
+	}
 	src, err := files.ReadText(name, files.MaxText)
 	if err == nil {
 		err = checkTokens(src)
+	}
+	if err == nil {
+		err = checkDepth(src)
 	}
 	if err != nil {
 		l.unreadable(name, err)
 		return nil
 	}
 	l.read = append(l.read, name)
-	parse := l.parser.ParseHCL
-	if strings.HasSuffix(name, ".json") {
-		parse = l.parser.ParseJSON
-	}
 	file, diags := parse(src, name)
 	for _, d := range diags {
 		l.problems = append(l.problems, problemOf("", d))
@@ -146,10 +150,12 @@ func (l *loader) parse(name string) hcl.Body {
 const maxTokens = 300_000
 
 // roughToken matches a word or a symbol, also in comments and strings.
-var roughToken = regexp.MustCompile(`\w[\w.-]*|[^ \t\r]`)
+var roughToken = regexp.MustCompile(`\w[\w.-]*|\r\n|[^ \t]`)
 
 func checkTokens(src []byte) error {
-	if len(src) > maxTokens && len(roughToken.FindAllIndex(src, maxTokens+1)) > maxTokens {
+	// Outside a string, a word like 1-1-1 or a.b.c is a chain of operators.
+	joints := bytes.Count(src, []byte(".")) + bytes.Count(src, []byte("-"))
+	if joints > maxTokens || len(src) > maxTokens && len(roughToken.FindAllIndex(src, maxTokens+1)) > maxTokens {
 		return fmt.Errorf("the file exceeds the limit of %d words and symbols: check that it is a configuration, or split it into several files", maxTokens)
 	}
 	return nil
