@@ -12,9 +12,11 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// IsPlaceholder reports whether r stands for an erased record. In a topic with keys it has its key.
+// IsPlaceholder reports whether r stands for an erased record. In a topic with keys it has its key. A client can
+// write the header too, but its record always has a time.
 func IsPlaceholder(r *logv1.Record) bool {
-	return len(r.GetValue()) == 0 && len(r.GetHeaders()) == 1 && header(r, record.HeaderErased) != ""
+	isBlank := r.GetTimestamp() == 0 && len(r.GetValue()) == 0
+	return isBlank && len(r.GetHeaders()) == 1 && header(r, record.HeaderErased) != ""
 }
 
 func header(r *logv1.Record, key string) (value string) {

@@ -36,6 +36,12 @@ func TestIfNewestDoesNotBringBackAnErasedValue(t *testing.T) {
 	_, err = key.IfNewest(placeholder).Append(ctx, "", &logv1.Record{Value: []byte("new")})
 	require.NoError(t, err)
 
+	_, err = key.Append(ctx, "", &logv1.Record{Headers: placeholder.GetHeaders()})
+	require.NoError(t, err)
+	lookalike, err := key.Get(ctx)
+	require.NoError(t, err)
+	require.False(t, client.IsErased(lookalike))
+
 	part := key.IfExists().DeletePart()
 	part.Condition.NotErased = true
 	_, err = c.AppendKeys(ctx, "", part)

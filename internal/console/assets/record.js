@@ -16,7 +16,9 @@ export function keyLink(topic, key, limit) {
   return bytesOf(key).length > 4096 ? text : link(text, `topics/${topic}/history`, isText(key) ? {key} : {base64: key.base64});
 }
 
-const absence = (record) => record.tombstone ? badge('key deleted', 'warn') : record.headers?.['logd-erased'] !== undefined && badge('erased', 'warn');
+// A client can write the header too, but its record always has a time.
+const isErased = (record) => !record.time && record.value === '' && record.headers?.['logd-erased'] !== undefined;
+const absence = (record) => record.tombstone ? badge('key deleted', 'warn') : isErased(record) && badge('erased', 'warn');
 
 // marked highlights what the user has searched for, and begins near it.
 function marked(text, search) {
@@ -27,10 +29,12 @@ function marked(text, search) {
 
 export function valueCell(record, {hasHeaders = true, search} = {}) {
   const data = record.preview ?? record.value, reason = headersOf(record).find(([name]) => name === 'logd-dead-reason');
-  const headers = headersOf(record).slice(0, 8).map(([name, value]) => `${excerpt(name, 40)}: ${excerpt(value, 60)}`);
+  const others = headersOf(record).filter(([name]) => !reason || !name.startsWith('logd-dead-'));
+  const headers = others.slice(0, 8).map(([name, value]) => `${excerpt(name, 40)}: ${excerpt(value, 60)}`);
   return absence(record) || [
     h('div.data.line', record.size > 1024 && [badge(size(record.size)), ' '], data === '' ? badge('empty') : marked(excerpt(data, preview), search), record.size && '…'),
-    reason ? h('div.line.error', excerpt(reason[1], preview)) : hasHeaders && headers.length > 0 && h('div.line.note', marked(headers.join(' · '), search)),
+    reason && h('div.line.error', excerpt(reason[1], preview)),
+    hasHeaders && headers.length > 0 && h('div.line.note', marked(headers.join(' · '), search)),
   ];
 }
 

@@ -40,7 +40,7 @@ func (x *exchange) tagOf(topicID, offset uint64) *etag {
 
 func (x *exchange) tagOfRecord(topicID uint64, r *logv1.Record) *etag {
 	t := x.tagOf(topicID, r.GetOffset())
-	t.isErased = erase.IsPlaceholder(r) && r.GetTimestamp() == 0 // a client's copy of a placeholder has a time, and keeps the tag of its write
+	t.isErased = erase.IsPlaceholder(r)
 	return t
 }
 

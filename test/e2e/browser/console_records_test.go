@@ -77,6 +77,21 @@ func findARecord(t *testing.T, p person) {
 	p.sees("No record is that new")
 }
 
+func ownHeadersHideNothing(t *testing.T, p person) {
+	p.call(t, "POST", "topics/lookalikes/records",
+		`{"value":"secret"}`,
+		`{"value":"still here","headers":{"logd-erased":"true"}}`,
+		`{"value":"","headers":{"logd-erased":"true"}}`,
+		`{"value":"x","headers":{"logd-dead-reason":"made up","source":"shop"}}`)
+	p.call(t, "POST", "topics/lookalikes/erase?offsets=0")
+	p.goTo("topics/lookalikes")
+	p.seesRows(3, 2, 1, 0)
+	p.sees("still here", "made up", "source: shop")
+	require.Equal(t, []string{"empty", "erased"}, eval[[]string](p.tab, `[...document.querySelectorAll('tbody .badge')].map((e) => e.textContent)`))
+	p.goTo("topics/lookalikes/records/1")
+	p.sees("Download", "still here")
+}
+
 func turnPages(t *testing.T, p person) {
 	p.produce(t, "dense", 120)
 	// Compaction leaves every third record, with a hole in the middle that is longer than a page.

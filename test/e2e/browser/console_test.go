@@ -67,6 +67,7 @@ func TestSystemConsole(t *testing.T) {
 		"find a record":     findARecord,
 		"turn pages":        turnPages,
 		"read values":       readValues,
+		"own logd headers":  ownHeadersHideNothing,
 		"indent JSON":       indentJSON,
 		"fix jobs":          fixJobs,
 		"manage a queue":    manageAQueue,
