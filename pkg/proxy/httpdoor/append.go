@@ -65,7 +65,7 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 	}
 	x.reportIgnored(func(name string) bool { return describesRecord(name) || name == delayHeader })
 	if rec.Value, err = x.readBody(record.MaxProduceBatch); err != nil {
-		return withHintFor(http.StatusRequestEntityTooLarge, err, "it is one record unless you add ?split=lines or ?split=array")
+		return withHintFor(http.StatusRequestEntityTooLarge, err, "it is one record unless you add ?split=text, ?split=lines or ?split=array")
 	}
 	offset, err := x.produceOne(ctx, &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done})
 	if err != nil {

@@ -34,6 +34,7 @@ type bodyFormat struct {
 	split       func(text []byte) iter.Seq2[[]byte, error]
 	parse       func(item []byte) (recordjson.Line, error)
 	atomicItems int    // up to this many items must fit into one batch
+	keepsEmpty  bool   // an empty item is a record
 	ifInvalid   string // the remedy for an item that does not parse
 	ifTooLarge  string // the remedy for a body beyond maxLinesBytes
 }
@@ -45,18 +46,25 @@ func (x *exchange) bodyFormat() *bodyFormat {
 	p := &x.params
 	fields := recordjson.Fields{Key: p.Get("key_field"), Time: p.Get("time_field")}
 	command := "logd produce -topic " + x.topic
+	split := p.choice("split", "text", "lines", "array")
+	hasFields := split == "lines" || split == "array"
 	for _, name := range []string{"key_field", "time_field"} {
-		if p.Has(name) && (p.Get(name) == "" || !p.Has("split")) {
+		if p.Has(name) && (p.Get(name) == "" || !hasFields) {
 			p.refuse(name, "needs the name of a field, and split=lines or split=array")
 		} else if p.Has(name) {
 			command += fmt.Sprintf(" -%s '%s'", strings.ReplaceAll(name, "_", "-"), p.Get(name))
 		}
 	}
-	switch p.choice("split", "lines", "array") {
+	switch split {
+	case "text":
+		return &bodyFormat{
+			item: "line", split: splitText, parse: textLine, keepsEmpty: true,
+			ifTooLarge: "use `" + command + " <FILE`" + orParts,
+		}
 	case "lines":
 		return &bodyFormat{
 			item: "line", split: splitLines, parse: fields.Line,
-			ifInvalid:  "split=lines takes one JSON value on each line, and split=array takes an array",
+			ifInvalid:  "split=lines takes one JSON value on each line, split=text takes lines of any text, and split=array takes an array",
 			ifTooLarge: "use `" + command + " <FILE`" + orParts,
 		}
 	case "array":
@@ -70,7 +78,7 @@ func (x *exchange) bodyFormat() *bodyFormat {
 	case linesType, "application/ndjson", "application/jsonl":
 		return &bodyFormat{
 			item: "line", split: splitLines, parse: recordjson.ParseLine, atomicItems: atomicLines,
-			ifInvalid:  recordjson.Form + "; add ?split=lines to store each line as it is",
+			ifInvalid:  recordjson.Form + "; add ?split=lines to store each line as it is, or ?split=text if it is not JSON",
 			ifTooLarge: "use `" + command + " -input json <FILE`" + orParts,
 		}
 	}
@@ -87,6 +95,22 @@ func splitLines(text []byte) iter.Seq2[[]byte, error] {
 			}
 		}
 	}
+}
+
+// splitText yields each line without its line end. An empty text is one empty line: a log shipper sends that for an
+// empty message, and would retry a refusal forever.
+func splitText(text []byte) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for line := range bytes.SplitSeq(bytes.TrimSuffix(text, []byte("\n")), []byte("\n")) {
+			if !yield(bytes.TrimSuffix(line, []byte("\r")), nil) {
+				return
+			}
+		}
+	}
+}
+
+func textLine(line []byte) (recordjson.Line, error) {
+	return recordjson.Line{Record: &logv1.Record{Value: line}}, nil
 }
 
 func splitArray(text []byte) iter.Seq2[[]byte, error] {
@@ -186,7 +210,7 @@ func (b *bulkBody) parseBatches(use func(batch) error) error {
 		if number++; err != nil {
 			return b.refusal(number, err)
 		}
-		if len(item) == 0 {
+		if len(item) == 0 && !b.keepsEmpty {
 			continue
 		}
 		one, err := b.encode(item)

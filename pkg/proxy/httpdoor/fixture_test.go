@@ -48,6 +48,7 @@ func TestDoor(t *testing.T) {
 		"many lines":                testManyLinesAreRepeatable,
 		"JSON values":               testJSONStaysJSON,
 		"split":                     testOrdinaryFilesAreSplit,
+		"text":                      testTextLinesBecomeRecords,
 		"gzip requests":             testGzipRequests,
 		"gzip responses":            testGzipResponses,
 		"CloudEvents":               testCloudEvents,
