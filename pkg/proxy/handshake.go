@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -73,7 +75,11 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	case isGRPC && g.tokens:
 		return conn, &tokenConn{lacksTLS: g.tls != nil}, nil
 	case g.tls != nil && isHTTP:
-		return nil, nil, refuseProtocol(raw, "this listener has TLS: use https://")
+		err := refuseProtocol(raw, "this listener has TLS: use https://")
+		if netlimit.CloseWrite(raw) == nil {
+			_, _ = io.Copy(io.Discard, raw) // an unread body would reset the connection before the client reads the refusal
+		}
+		return nil, nil, err
 	case g.tls != nil:
 		return g.handshakeTLS(conn)
 	case isGRPC:
@@ -149,3 +155,5 @@ func (a *replayConn) Read(b []byte) (int, error) {
 	}
 	return n, nil
 }
+
+func (a *replayConn) CloseWrite() error { return netlimit.CloseWrite(a.Conn) }

@@ -42,6 +42,7 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 	case err != nil:
 		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
 	}
+	x.conn.mayBeSending.Store(false)
 	return body, nil
 }
 
@@ -66,14 +67,6 @@ func (x *exchange) readReserved(r io.Reader, length int64, limit int) (body []by
 		}
 	}
 	return body, nil
-}
-
-// discardBody reads the body of a refused request, if its size is moderate. Many clients send the complete request
-// before they read, and would otherwise see a broken connection or a reset stream in place of the response.
-func (x *exchange) discardBody() {
-	if x.r.Header.Get("Expect") == "" && x.r.ContentLength <= 2*maxLinesBytes {
-		_, _ = io.CopyN(io.Discard, x.r.Body, x.r.ContentLength) // the refusal stands anyway
-	}
 }
 
 // mediaTypeOf returns the Content-Type of r in lower case, without parameters.

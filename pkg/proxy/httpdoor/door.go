@@ -112,20 +112,25 @@ func New(cfg Config) (*Door, error) {
 		ErrorLog:    cfg.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), // clients cause these lines
 		BaseContext: func(net.Listener) context.Context { return d.closed },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		ConnState: func(c net.Conn, state http.ConnState) {
-			switch state {
-			case http.StateNew:
-				d.conns.Add(1)
-				c.(*Conn).memory.Set(membudget.ConnBytes)
-			case http.StateClosed:
-				c.(*Conn).memory.Release()
-				d.conns.Done()
-			}
-		},
+		ConnState:   d.noteState,
 	}
 	d.server.Protocols.SetHTTP1(true)
 	d.server.Protocols.SetUnencryptedHTTP2(true) // TLS lies below a Conn, where the server does not see it
 	return d, nil
+}
+
+func (d *Door) noteState(conn net.Conn, state http.ConnState) {
+	c := conn.(*Conn)
+	switch state {
+	case http.StateNew:
+		d.conns.Add(1)
+		c.memory.Set(membudget.ConnBytes)
+	case http.StateActive, http.StateIdle:
+		c.mayBeSending.Store(state == http.StateActive)
+	case http.StateClosed:
+		c.memory.Release()
+		d.conns.Done()
+	}
 }
 
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
@@ -140,8 +145,10 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler)
 		}
 	}()
+	conn := r.Context().Value(connKey{}).(*Conn)
+	conn.mayBeSending.Store(r.ProtoMajor == 1 && r.ContentLength != 0)
 	if r.ProtoMajor == 2 {
-		stream := timedStream{w, r.Context().Value(connKey{}).(*Conn)}
+		stream := timedStream{w, conn}
 		defer stream.arm() // bounds the write of the data that is still buffered when the handler returns
 		w = stream
 	}
@@ -173,6 +180,7 @@ func (d *Door) Run() error {
 
 // Take passes c to the server, which serves it and then closes it. It blocks until Run has accepted c.
 func (d *Door) Take(c *Conn) {
+	c.door = d
 	c.watchedTimeout, c.account = d.timeout, d.cfg.Memory.ForConn("")
 	c.memory = c.account.Reserve(membudget.Calls)
 	select {
@@ -191,6 +199,7 @@ func (d *Door) Drain() {
 
 // Close ends all connections and waits for their handlers.
 func (d *Door) Close() {
+	d.drain()            // or closing a connection could wait for its client
 	_ = d.server.Close() // it only returns the error of handoffListener.Close, which is nil
 	d.close()
 	d.handlers.Lock()
@@ -210,6 +219,8 @@ type Conn struct {
 	// Patience limits each write.
 	Patience netlimit.Patience
 
+	door           *Door
+	mayBeSending   atomic.Bool        // a request has begun, and is not known to be read to its end
 	account        *membudget.Account // for requests without an identity
 	memory         membudget.Reservation
 	waitingBodies  atomic.Int32

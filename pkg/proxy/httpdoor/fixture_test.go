@@ -79,6 +79,7 @@ func TestDoor(t *testing.T) {
 		"dense JSON":                testDenseJSONIsRefused,
 		"common mistakes":           testMistakesAreExplained,
 		"refusals of uploads":       testRefusalsFollowTheBody,
+		"refusals of huge uploads":  testRefusalsReachClientsThatSendFirst,
 		"plaintext with TLS":        testPlaintextIsSentToHTTPS,
 		"slow and huge":             testSlowAndHugeRequestsEnd,
 		"limits":                    testLimits,

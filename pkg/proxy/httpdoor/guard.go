@@ -24,7 +24,7 @@ func (Caller) AuthType() string { return "http" }
 // A handler answers a request that has passed the guards, or returns the error to answer with.
 type handler func(*exchange, context.Context) error
 
-// refusedBodyTimeout is how long a request that a guard has refused may take to send its body.
+// refusedBodyTimeout is how long net/http may wait for the body of a request that a guard has refused.
 const refusedBodyTimeout = time.Second
 
 // guarded returns a handler that runs the guards and then h. The fail callback writes an error from either to the
@@ -40,8 +40,7 @@ func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc 
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")
 		if err := x.guard(r.Context(), h); err != nil {
 			x.memory.release()
-			x.discardBody()
-			fail(x, err)
+			x.deliverRefusal(func() { fail(x, err) })
 		}
 	}
 }
