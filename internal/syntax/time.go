@@ -38,7 +38,7 @@ var (
 const maxTimeBytes = 128
 
 // ParseTime parses "now", RFC 3339, Unix seconds after an @, and the forms that Python, PostgreSQL and date print.
-// A time without a zone is in the zone of now.
+// A time without a zone is in the zone of now. It is refused if that zone could not be loaded, or skips or repeats the time.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return t, nil
@@ -59,9 +59,9 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	}
 	mistake := errNotTime
 	for _, layout := range layouts {
-		t, err := time.ParseInLocation(layout, text, zone)
+		t, err := time.Parse(layout, text)
 		if err == nil {
-			return t, nil
+			return inZone(t, zone, layout == time.DateOnly)
 		}
 		if e, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(e.Message, "out of range") {
 			mistake = errors.New("there is no such time" + e.Message)

@@ -103,5 +103,5 @@ export const act = (work) => async () => {
 };
 
 export const pointField = (label) => field(label, 'point', {
-  required: true, hint: 'An offset, earliest, latest, or when a record was appended: 2024-03-01 09:00, or an age like 2h.',
+  required: true, hint: 'An offset, earliest, latest, or when a record was appended: 2024-03-01 09:00 UTC, or an age like 2h.',
 });

@@ -39,6 +39,6 @@ export function produceView(view) {
     field('Or a file as the value', 'file', {type: 'file'}),
     field('Key', 'key', {'data-exact': true, hint: 'Optional.'}),
     field('Headers', 'headers', {rows: 2, hint: 'Optional. One on each line, as name: value.'}),
-    field('Delay', 'delay', {hint: 'Optional. Queues deliver the record after a duration like 10m, or at a time.'}),
+    field('Delay', 'delay', {hint: 'Optional. Queues deliver the record after a duration like 10m, or at a time, which is UTC unless it ends like +01:00.'}),
     h('div.row', submit('Produce')))];
 }

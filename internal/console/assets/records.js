@@ -27,7 +27,7 @@ export function recordsView(view) {
         field('Key', 'key', {value: filter.key, placeholder: 'the whole key', 'data-exact': true}),
         field('Header', 'header', {value: filter.header, placeholder: 'name or name=value'}),
         submit('Search'), isFiltered && linkButton('Clear', href(path, {follow: query.follow}))),
-      form('form.row', jump, field('Offset or time', 'point', {required: true, value: query.time, placeholder: '120, 2h, 2024-03-01 09:00'}), submit('Jump', null))),
+      form('form.row', jump, field('Offset or time', 'point', {required: true, value: query.time, placeholder: '120, 2h, 2024-03-01 09:00', title: 'A time is UTC unless it ends like +01:00.'}), submit('Jump', null))),
     (query.follow ? follow : browse)({...view, filter, isFiltered}),
   ];
 }
