@@ -3,9 +3,7 @@ package recordjson
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"strings"
 	"unicode/utf8"
@@ -91,46 +89,8 @@ func (o object) find(path string) json.RawMessage {
 	return nil
 }
 
-// Elements yields the text of each element of the JSON array in r. An error ends the sequence. It buffers about one
-// record, so the array can have any length.
-func Elements(r io.Reader) iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
-		if err := eachElement(r, func(element []byte) bool { return yield(element, nil) }); err != nil {
-			yield(nil, err)
-		}
-	}
-}
-
 // ErrTooLarge says that a document cannot fit into a record.
 var ErrTooLarge = fmt.Errorf("exceeds the record limit of %d bytes", record.MaxBytes)
-
-func eachElement(r io.Reader, yield func([]byte) bool) error {
-	window := &io.LimitedReader{R: r, N: record.MaxProduceBatch}
-	dec := json.NewDecoder(window)
-	if first, err := dec.Token(); err != nil {
-		return explain(err)
-	} else if first != json.Delim('[') {
-		return errors.New("the text is not a JSON array")
-	}
-	for ; dec.More(); window.N = record.MaxProduceBatch {
-		var element json.RawMessage
-		switch err := dec.Decode(&element); {
-		case err != nil && window.N == 0, len(element) > record.MaxBytes:
-			return ErrTooLarge
-		case err != nil:
-			return explain(err)
-		case !yield(element):
-			return nil
-		}
-	}
-	if _, err := dec.Token(); err != nil {
-		return explain(err)
-	}
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) || window.N == 0 {
-		return ErrTrailingText
-	}
-	return nil
-}
 
 // IsJSON returns whether a record's value can be shown in the field "json".
 func IsJSON(value []byte) bool { return json.Valid(value) && utf8.Valid(value) }
