@@ -21,7 +21,7 @@ import (
 func produceCommand() cli.Command {
 	return cli.Command{
 		Name:     "produce",
-		Synopsis: "Append values, lines, JSON or files to a topic",
+		Synopsis: "Append lines, CSV, JSON or files to a topic",
 		Args:     "[<value>...]",
 		Long: `Appends each value or -file as a record. Without them, it appends each line of standard input,
 in order. The input may have any length, be gzipped, or be UTF-16 with a byte-order mark. A
@@ -29,12 +29,15 @@ record is limited to 1,044,480 bytes. The first record creates its -topic.
 
 -input says what standard input contains:
 
-  text    a value per line, such as JSON Lines; Windows line ends are removed
-  raw     a value per line; nothing is decoded, and only the line feed is removed
-  json    a record per line of up to 8 MiB, as 'logd consume -format json' prints it. A line
-          with "tombstone": true deletes its key, which needs a topic with keys. A line with
-          "due", a time or a duration, is a scheduled job; -delay applies to the other lines
-  array   a JSON array; each element is a value
+  text       a value per line, such as JSON Lines; Windows line ends are removed
+  raw        a value per line; nothing is decoded, and only the line feed is removed
+  json       a record per line of up to 8 MiB, as 'logd consume -format json' prints it. A line
+             with "tombstone": true deletes its key, which needs a topic with keys. A line with
+             "due", a time or a duration, is a scheduled job; -delay applies to the other lines
+  array      one or more JSON arrays; each element is a value
+  documents  one or more JSON documents, which may be indented; each is a value
+  csv        a table with a header, separated by commas, semicolons, tabs or |; each row
+             becomes a JSON object of strings
 
 The command prints how many records were acknowledged. After a failure, the first 'acked'
 records are in the log, and some of the later ones may be; -skip resumes after them.
@@ -50,6 +53,8 @@ cluster to format 3, as 'logd operator upgrade' does.`,
 produce -topic orders -record-key user-7 -header source=shop paid
 produce -topic orders -key-separator : <records.txt
 produce -topic orders -key-field customer.id -time-field created_at <orders.jsonl.gz
+produce -topic orders -input csv -key-field id <orders.csv
+produce -topic orders -input array -array-field items <export.json
 produce -topic copy -input json <consumed.jsonl
 produce -topic images -file logo.png
 produce -topic reminders -delay 1d user-7
@@ -155,16 +160,36 @@ func bindProduceInput(fs *flag.FlagSet, env cli.Env) *produceInput {
 		}
 	}
 	cli.ChoiceVar(fs, &in.Format, "input", "form of the input. Default: text, but a carriage return stays\n"+
-		"unless the input has a byte-order mark or its lines have keys or times", "text", "raw", "json", "array")
+		"unless the input has a byte-order mark or its lines have keys or times", "text", "raw", "json", "array", "documents", "csv")
+	fs.StringVar(&in.ArrayField, "array-field", "", "`field` of each document that holds the array of -input array, like data.items")
+	bindTable(fs, &in.Table)
 	fs.Var(&in.files, "file", "`file` to append as one record, byte for byte; - is standard input. May be repeated")
 	fs.Func("delimiter", "`text` that ends a record in the input; may contain \\n, \\r, \\t and \\0. Default: \\n", separator(&in.Delimiter))
 	fs.StringVar(&in.Key, "record-key", "", "`key` of every record that has no other")
 	fs.Func("key-separator", "`text` between the key and the value of each line, like : or \\t", separator(&in.KeySeparator))
-	fs.StringVar(&in.Fields.Key, "key-field", "", "`field` of each JSON value that is its key, like customer.id; 'id?' may be missing")
-	fs.StringVar(&in.Fields.Time, "time-field", "", "`field` of each JSON value that is its time, as text or Unix time; UTC unless it has a zone")
+	fs.StringVar(&in.Fields.Key, "key-field", "", "JSON `field` or CSV column that is the key, like customer.id; 'id?' may be missing")
+	fs.StringVar(&in.Fields.Time, "time-field", "", "JSON `field` or CSV column that is the time, as text or Unix time; UTC unless it has a zone")
 	fs.Uint64Var(&in.Skip, "skip", 0, "`number` of records to leave out at the beginning, to resume an import. Default: 0")
 	headerFlag(fs, &in.Headers)
 	return in
+}
+
+func bindTable(fs *flag.FlagSet, table *produce.Table) {
+	fs.Func("csv-separator", "`character` between the cells of -input csv, like ';' or \\t. Default: that of the first row", func(s string) error {
+		table.Separator = cli.Unescape(s)
+		if !produce.IsSeparator(table.Separator) {
+			return errors.New(`write one ASCII character other than a quote or a line end, like ';' or '\t'`)
+		}
+		return nil
+	})
+	fs.Func("csv-columns", "`names` of the columns, like id,total, if -input csv has no header", func(s string) error {
+		if s == "" {
+			return errors.New("write names with commas between them")
+		}
+		table.Columns = strings.Split(s, ",")
+		return nil
+	})
+	fs.Uint64Var(&table.StartLine, "csv-start-line", 1, "`number` of the line at which -input csv begins, after a title. Default: 1")
 }
 
 func headerFlag(fs *flag.FlagSet, headers *[]*logv1.Header) {
@@ -183,17 +208,28 @@ func headerFlag(fs *flag.FlagSet, headers *[]*logv1.Header) {
 }
 
 func (in *produceInput) check(fs *flag.FlagSet, values []string) error {
+	for _, name := range []string{"csv-separator", "csv-columns", "csv-start-line"} {
+		if cli.IsSet(fs, name) && in.Format != produce.CSV {
+			return cli.Usagef("-%s needs -input csv", name)
+		}
+	}
 	switch err := cli.Excludes(fs, "file", "input", "delimiter", "key-separator", "key-field", "time-field"); {
 	case err != nil:
 		return fmt.Errorf("%w: -file makes one record of a whole file. For a record per line, write <%s", err, cli.ShellQuote(in.files[0]))
 	case len(values) > 0 && len(in.files) > 0:
 		return cli.Usagef("unexpected argument %q: write -file before each file, and -topic before the topic", values[0])
-	case len(values) > 0 && (in.Format == produce.Array || in.Delimiter != ""):
-		return cli.Usagef("unexpected argument %q: -input array and -delimiter read standard input", values[0])
+	case len(values) > 0 && in.Format.SpansLines():
+		return cli.Usagef("unexpected argument %q: -input %s reads standard input; for a file, write <%s", values[0], in.Format, cli.ShellQuote(values[0]))
+	case len(values) > 0 && in.Delimiter != "":
+		return cli.Usagef("unexpected argument %q: -delimiter is for standard input", values[0])
+	case in.ArrayField != "" && in.Format != produce.Array:
+		return cli.Usagef("-array-field needs -input array")
+	case in.Format == produce.CSV && in.Delimiter != "":
+		return cli.Usagef("-input csv takes no -delimiter; -csv-separator names the character between cells")
 	case in.Format == produce.JSON && in.KeySeparator+in.Fields.Key+in.Fields.Time != "":
 		return cli.Usagef("the lines of -input json have their own key and time; for an ordinary JSON Lines file, leave out -input")
-	case in.Format == produce.Array && in.KeySeparator+in.Delimiter != "":
-		return cli.Usagef("-input array takes neither -key-separator nor -delimiter; use -key-field for keys")
+	case in.Format.SpansLines() && in.KeySeparator+in.Delimiter != "":
+		return cli.Usagef("-input %s takes neither -key-separator nor -delimiter; use -key-field for keys", in.Format)
 	}
 	return cli.Excludes(fs, "key-separator", "key-field", "time-field")
 }

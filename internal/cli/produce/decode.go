@@ -25,11 +25,11 @@ var byteOrderMarks = []struct {
 }
 
 // archives are formats whose "lines" would be garbage.
-var archives = []struct{ magic, name, command string }{
-	{"\x28\xb5\x2f\xfd", "zstd", "zstd -dc"},
-	{"\xfd7zXZ\x00", "xz", "xz -dc"},
-	{"BZh91AY&SY", "bzip2", "bzip2 -dc"},
-	{"PK\x03\x04", "zip", "unzip -p"},
+var archives = []struct{ magic, name, remedy string }{
+	{"\x28\xb5\x2f\xfd", "zstd", "pipe it from 'zstd -dc'"},
+	{"\xfd7zXZ\x00", "xz", "pipe it from 'xz -dc'"},
+	{"BZh91AY&SY", "bzip2", "pipe it from 'bzip2 -dc'"},
+	{"PK\x03\x04", "zip", "pipe it from 'unzip -p', save it as CSV if it is a spreadsheet"},
 }
 
 const gzipMagic = "\x1f\x8b\x08"
@@ -47,7 +47,7 @@ func decode(r io.Reader) (_ io.Reader, marked string, _ error) {
 	}
 	for _, a := range archives {
 		if in.hasPrefix(a.magic) {
-			return nil, "", fmt.Errorf("the input is a %s file: pipe it from '%s', or use -file to store it as one record", a.name, a.command)
+			return nil, "", fmt.Errorf("the input is a %s file: %s, or use -file to store it as one record", a.name, a.remedy)
 		}
 	}
 	for _, m := range byteOrderMarks {

@@ -32,20 +32,40 @@ type Item struct {
 type origin struct {
 	unit   string
 	number uint64
+	line   uint64 // where a unit that may span lines begins; 0: none
 }
 
-func (o origin) String() string { return fmt.Sprintf("%s %d", o.unit, o.number) }
+func (o origin) String() string {
+	if o.line > 0 {
+		return fmt.Sprintf("line %d, %s %d", o.line, o.unit, o.number)
+	}
+	return fmt.Sprintf("%s %d", o.unit, o.number)
+}
+
+// piece is the input for one record. It is parsed only if needed, so -skip can pass a bad one.
+type piece struct {
+	origin origin
+	parse  func() (recordjson.Line, error) // valid until the next piece
+}
+
+// pieces yields the pieces of an input. An error ends it, and comes with an origin.
+type pieces iter.Seq2[piece, error]
 
 // Format is the form of the input.
 type Format string
 
 const (
-	Auto  Format = ""      // Text, except that plain lines keep their carriage returns, on which scripts may rely
-	Text  Format = "text"  // each line is a value
-	Raw   Format = "raw"   // Text without any decoding
-	JSON  Format = "json"  // each line describes a record
-	Array Format = "array" // each element of a JSON array is a value
+	Auto      Format = ""          // Text, except that plain lines keep their carriage returns, on which scripts may rely
+	Text      Format = "text"      // each line is a value
+	Raw       Format = "raw"       // Text without any decoding
+	JSON      Format = "json"      // each line describes a record
+	Array     Format = "array"     // each element of a JSON array is a value
+	Documents Format = "documents" // each JSON document is a value
+	CSV       Format = "csv"       // each row is a value, as a JSON object
 )
+
+// SpansLines returns whether the format's own syntax, and not a delimiter, ends a record.
+func (f Format) SpansLines() bool { return f == Array || f == Documents || f == CSV }
 
 // MaxJSONLine limits a line that describes a record. JSON needs up to six bytes for one byte of a value.
 const MaxJSONLine = 8 << 20
@@ -61,6 +81,8 @@ type Parser struct {
 	Delimiter    string // what ends a line; empty: a line feed
 	Key          string // for records that have no other key
 	KeySeparator string // if set, what precedes it in a line is the key
+	ArrayField   string // for Array: the field of each document that holds the array; empty: the document is one
+	Table        Table  // for CSV
 	Fields       recordjson.Fields
 	Headers      []*logv1.Header // added to each record
 	Skip         uint64          // how many records to leave out at the beginning
@@ -69,18 +91,18 @@ type Parser struct {
 
 // Values returns an Input with a record for each value.
 func (p Parser) Values(values []string) Input {
-	return p.records("argument", func(yield func([]byte, error) bool) {
+	return p.records(p.numbered("argument", func(yield func([]byte, error) bool) {
 		for _, value := range values {
 			if !yield([]byte(value), nil) {
 				return
 			}
 		}
-	})
+	}))
 }
 
 // Files returns an Input with a record for each file, byte for byte. The name "-" stands for stdin.
 func (p Parser) Files(names []string, stdin io.Reader) Input {
-	return p.records("file", func(yield func([]byte, error) bool) {
+	return p.records(p.numbered("file", func(yield func([]byte, error) bool) {
 		for _, name := range names {
 			content, err := ReadValue(name, stdin)
 			if errors.Is(err, errTooLarge) {
@@ -93,7 +115,7 @@ func (p Parser) Files(names []string, stdin io.Reader) Input {
 				return
 			}
 		}
-	})
+	}))
 }
 
 // ReadValue returns the bytes of a file, or of r if the name is "-".
@@ -113,7 +135,7 @@ func ReadValue(name string, r io.Reader) ([]byte, error) {
 	return content, err
 }
 
-// Read returns an Input with a record for each line or array element of r. It holds about one of them in memory.
+// Read returns an Input with a record for each line, row, document or array element of r. It holds about one of them in memory.
 func (p Parser) Read(r io.Reader) Input {
 	return func(yield func(Item, error) bool) {
 		var marked string
@@ -125,13 +147,20 @@ func (p Parser) Read(r io.Reader) Input {
 		switch {
 		case err != nil:
 			yield(Item{}, err)
-		case p.Format == Array:
-			p.records("element", recordjson.Elements(r))(yield)
+		case p.Format == CSV:
+			p.records(p.rows(r))(yield)
+		case p.Format == Array, p.Format == Documents:
+			p.records(p.documents(r))(yield)
 		default:
 			if isPlain && marked != "" { // binary values may begin like a mark
 				p.Warnf("the input begins with a byte-order mark, so it is read as %s text; -input raw keeps every byte", marked)
 			}
-			p.records("line", p.lines(r, p.Format == Raw || p.Delimiter != "" || isPlain && marked == ""))(yield)
+			isVerbatim := p.Format == Raw || p.Delimiter != ""
+			lines := p.lines(r, isVerbatim || isPlain && marked == "")
+			if !isVerbatim && !p.isJSON() { // where JSON is needed, a fragment is an error
+				lines = p.warnOfFragments(lines)
+			}
+			p.records(p.numbered("line", lines))(yield)
 		}
 	}
 }
@@ -183,13 +212,19 @@ func (p Parser) lines(r io.Reader, keepCR bool) iter.Seq2[[]byte, error] {
 	}
 }
 
+// These describe a line in another encoding.
+const (
+	hasZeroBytes = "has zero bytes: if it is UTF-16 without a byte-order mark, convert it with 'iconv -f UTF-16LE -t UTF-8'"
+	isNotUTF8    = "is not UTF-8: if it is text, convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'"
+)
+
 // oddity returns what suggests that a line was saved with another encoding or line end, or "".
 func oddity(line []byte) string {
 	switch {
 	case bytes.IndexByte(line, 0) >= 0:
-		return "has zero bytes: if it is UTF-16 without a byte-order mark, convert it with 'iconv -f UTF-16LE -t UTF-8'"
+		return hasZeroBytes
 	case !utf8.Valid(line):
-		return "is not UTF-8: if it is text, convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'"
+		return isNotUTF8
 	case bytes.IndexByte(bytes.TrimRight(line, "\r"), '\r') >= 0:
 		return `contains carriage returns: if they separate records, use -delimiter '\r'`
 	case bytes.HasSuffix(line, []byte("\r")):
@@ -198,28 +233,44 @@ func oddity(line []byte) string {
 	return ""
 }
 
-// records parses each text. The unit is what the user calls one of them.
-func (p Parser) records(unit string, texts iter.Seq2[[]byte, error]) Input {
-	return func(yield func(Item, error) bool) {
-		at, skipped := origin{unit: unit}, uint64(0)
+// numbered yields a piece for each text. The unit is what the user calls one of them.
+func (p Parser) numbered(unit string, texts iter.Seq2[[]byte, error]) pieces {
+	return func(yield func(piece, error) bool) {
+		at := origin{unit: unit}
 		for text, err := range texts {
 			at.number++
+			if unit == "line" && err == nil && p.isFiller(text) {
+				continue
+			}
+			if unit == "line" && at.number == 1 && errors.Is(err, errTooLarge) { // many exports are one line
+				err = fmt.Errorf("%w. For a record per element of a JSON array, use -input array", err)
+			}
+			if !yield(piece{at, func() (recordjson.Line, error) { return p.parse(text) }}, err) {
+				return
+			}
+		}
+	}
+}
+
+// records parses the pieces after the first p.Skip.
+func (p Parser) records(all pieces) Input {
+	return func(yield func(Item, error) bool) {
+		var skipped uint64
+		for next, err := range all {
 			var line recordjson.Line
 			switch {
 			case err != nil:
-			case unit == "line" && p.isFiller(text):
-				continue
 			case skipped < p.Skip:
 				skipped++
 				continue
 			default:
-				line, err = p.parse(text)
+				line, err = p.complete(next)
 			}
 			if err != nil {
-				yield(Item{}, fmt.Errorf("%s: %w", at, err))
+				yield(Item{}, fmt.Errorf("%s: %w", next.origin, err))
 				return
 			}
-			if !yield(Item{line, at}, nil) {
+			if !yield(Item{line, next.origin}, nil) {
 				return
 			}
 		}
@@ -237,7 +288,7 @@ func (p Parser) isFiller(line []byte) bool {
 func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 	switch {
 	case p.isJSON():
-		if line, err = p.parseJSON(bytes.TrimPrefix(text, []byte("\ufeff"))); err != nil { // cat leaves the mark of each file
+		if line, err = p.parseJSON(bytes.TrimPrefix(text, []byte(byteOrderMark))); err != nil { // cat leaves the mark of each file
 			return line, err
 		}
 	case p.KeySeparator != "":
@@ -249,13 +300,22 @@ func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 	default:
 		line.Record = &logv1.Record{Value: bytes.Clone(text)}
 	}
+	return line, nil
+}
+
+// complete parses a piece, and adds the key and the headers that all records share.
+func (p Parser) complete(next piece) (recordjson.Line, error) {
+	line, err := next.parse()
+	if err != nil {
+		return line, err
+	}
 	r := line.Record
 	if len(r.Key) == 0 {
 		r.Key = []byte(p.Key)
 	}
 	r.Headers = append(r.Headers, p.Headers...)
 	// The server checks the exact limit. A much larger message would break the stream before the last acknowledgements.
-	if p.Format == JSON && proto.Size(r) > record.MaxProduceBatch {
+	if (p.Format == JSON || p.Format.SpansLines()) && proto.Size(r) > record.MaxProduceBatch {
 		return line, errTooLarge
 	}
 	return line, nil
@@ -268,14 +328,18 @@ func (p Parser) parseJSON(text []byte) (line recordjson.Line, err error) {
 		line, err = p.Fields.Line(text)
 	}
 	switch text = bytes.TrimSpace(text); {
-	case err == nil || p.Format == Array:
+	case err == nil:
 		return line, err
 	case bytes.HasPrefix(text, []byte("[")):
 		return line, fmt.Errorf("%w; for a JSON array, use -input array", err)
+	case string(text) == "{" && p.Format != JSON:
+		return line, fmt.Errorf("%w; for indented JSON, use -input documents", err)
 	case string(text) == "{":
-		return line, fmt.Errorf("%w; 'jq -c .' puts each value on one line", err)
+		return line, fmt.Errorf("%w; 'jq -c .' puts each value on one line, and -input documents stores each as it is", err)
 	case p.Format == JSON:
 		return line, fmt.Errorf("%w; %s. To store each line as it is, use -input text", err, recordjson.Form)
+	case !bytes.HasPrefix(text, []byte("{")) && bytes.ContainsAny(text, usualSeparators):
+		return line, fmt.Errorf("%w; for CSV, use -input csv", err)
 	}
 	return line, err
 }

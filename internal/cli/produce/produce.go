@@ -1,4 +1,4 @@
-// Package produce appends values, files, lines or JSON to a topic, as a stream, as scheduled batches or as one conditional batch.
+// Package produce appends values, files, lines, CSV or JSON to a topic, as a stream, as scheduled batches or as one conditional batch.
 package produce
 
 import (

@@ -65,7 +65,7 @@ func TestRead(t *testing.T) {
 		"skip beyond the end":      {Parser{Skip: 2}, "a", "", "exceeds the 1 records"},
 		"array":                    {Parser{Format: Array, Fields: byID}, `[{"id":1}, {}]`, `1={"id":1};`, "element 2: "},
 		"an array as lines":        {Parser{Fields: byID}, "[\n", "", "-input array"},
-		"indented JSON":            {Parser{Fields: byID}, "{\n", "", "jq -c"},
+		"indented JSON":            {Parser{Fields: byID}, "{\n", "", "-input documents"},
 		"documents as records":     {Parser{Format: JSON}, `{"id":1}`, "", "-input text"},
 		"long JSON":                {Parser{Format: JSON}, strings.Repeat("x", MaxJSONLine+1), "", "limit of 8388608 bytes"},
 		"large JSON record":        {Parser{Format: JSON}, `{"value":"` + strings.Repeat("x", 2<<20) + `"}`, "", "record limit"},
@@ -147,11 +147,11 @@ func TestTheJSONOfConsumeIsReadWithoutLoss(t *testing.T) {
 
 // Whatever the input is, each record that it yields survives a copy through JSON.
 func FuzzRead(f *testing.F) {
-	for _, seed := range []string{"k:v\r\n", "\xff\xfea\x00", gzipMagic, `{"value":"v","headers":{"a":"b"}}`, `[{"id":1}]`} {
+	for _, seed := range []string{"k:v\r\n", "\xff\xfea\x00", gzipMagic, `{"value":"v","headers":{"a":"b"}}`, `[{"id":1}]`, `{"x":[1],"a":{"b":[2]}}`, "{}\ufeff{}", "a;b\n1;\"x\ny\""} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
-		for _, p := range []Parser{{}, {Format: Raw}, {Format: JSON}, {Format: Array, Fields: byID}, {KeySeparator: ":"}} {
+		for _, p := range []Parser{{}, {Format: Raw}, {Format: JSON}, {Format: Array, Fields: byID}, {KeySeparator: ":"}, {Format: CSV}, {Format: Documents}, {Format: Array, ArrayField: "a.b"}} {
 			p.Warnf = t.Logf
 			for item, err := range p.Read(bytes.NewReader(input)) {
 				if err == nil {
