@@ -52,6 +52,11 @@ bench produce -stream -in-flight 1024`,
 					return cli.Usagef("-size %d: a record has at most %d bytes", size, config.MaxRecordSize)
 				}
 				load.Size = int(size)
+				leader, err := flags.connect.ForWrites(ctx)
+				if err != nil {
+					return err
+				}
+				flags.connect = leader
 				return flags.run(ctx, "a record until acknowledged", func(b *loadgen.Bench) { b.Produce(ctx, load) })
 			}
 		},

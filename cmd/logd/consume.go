@@ -195,14 +195,14 @@ const describeTimeout = 2 * time.Second
 
 // warnOfPinnedJobs leaves all errors to the read that follows.
 func warnOfPinnedJobs(ctx context.Context, env cli.Env, connect *cli.Connect, topic string) {
-	c, err := connect.DialWithCallTimeout()
-	if err != nil {
-		return
-	}
-	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	if t, _ := c.Topic(topic).Describe(ctx); t.GetPinnedJobs() > 0 {
+	var t *logv1.Topic
+	err := connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		t, err = leader.Topic(topic).Describe(ctx)
+		return err
+	})
+	if err == nil && t.GetPinnedJobs() > 0 {
 		warnf(env)("the output lacks the topic's %d pinned jobs, which only its queues see; logd backup and logd mirror copy them", t.GetPinnedJobs())
 	}
 }

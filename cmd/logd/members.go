@@ -6,9 +6,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"strings"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/nodes"
+	"github.com/logd-io/logd/internal/rpc/tunnel"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -73,6 +75,9 @@ func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cl
 		return err
 	}
 	for _, p := range found {
+		if strings.Contains(p.Error, tunnel.Unsupported) { // the peer may be healthy
+			warnf(env)("%s", p.Error)
+		}
 		if err := writeNewIDAdvice(env, p.ID, p.NewID, connect.Address); err != nil {
 			return err
 		}

@@ -15,7 +15,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/net/linger"
 	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/rpc/tunnel"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -29,6 +31,9 @@ const (
 	SidecarOrNode = Sidecar + ", or " + Node + " with -cert"
 )
 
+// defaultTimeout is the default of -timeout. It also limits connecting for streams that have no timeout.
+const defaultTimeout = 15 * time.Second
+
 // maxTokenBytes limits a token, well below the limit on a call's headers.
 const maxTokenBytes = 4 << 10
 
@@ -38,6 +43,8 @@ type Connect struct {
 	Address          string
 	Token, TokenFile string        // the file has priority
 	Timeout          time.Duration // limit for one call and, on a stream of produces, for the next response
+
+	nodeID, nodeAddress string // set by At: the node to call instead of the server at Address
 
 	readToken sync.Once // replaces Token and sets tokenErr
 	tokenErr  error
@@ -89,7 +96,7 @@ func ConnectFlags(fs *flag.FlagSet, env Env, address string) *Connect {
 			"`file` with your bearer token, of at most 4 KiB. You can also set LOGD_TOKEN_FILE, or put the token in LOGD_TOKEN")
 	}
 	c.flags(fs, env, "Without it, the command uses plaintext, or TLS with the system's CAs to send a token to another machine")
-	syntax.DurationVar(fs, &c.Timeout, "timeout", 15*time.Second, "longest `duration` to wait for the response to a call or for the acknowledgement of a record. Default: 15s")
+	syntax.DurationVar(fs, &c.Timeout, "timeout", defaultTimeout, "longest `duration` to wait for the response to a call or for the acknowledgement of a record. Default: 15s")
 	return c
 }
 
@@ -121,12 +128,25 @@ func (c *Certs) load(alpn string) (*tls.Config, error) {
 }
 
 // Dial returns the client. It connects at the first call.
-func (c *Connect) Dial() (*client.Client, error) { return c.DialTo(c.Address) }
+func (c *Connect) Dial() (*client.Client, error) { return c.dial() }
 
-// DialTo is Dial for another address, with the same certificates.
-func (c *Connect) DialTo(address string) (*client.Client, error) { return c.dial(address) }
+func (c *Connect) dial(opts ...grpc.DialOption) (*client.Client, error) {
+	opts = append(opts, grpc.WithStreamInterceptor(responseTimeoutInterceptor(c.Timeout)))
+	switch {
+	case c.nodeAddress == "":
+		return c.newClient(c.Address, opts...)
+	case c.Cert == "" || isUnix(c.nodeAddress): // the server is a proxy, which has no tunnels
+		return c.newClient(c.nodeAddress, opts...)
+	}
+	route := tunnel.Route{
+		NodeID: c.nodeID, Address: c.nodeAddress, Entry: c.withDefault(c.Address), NewClient: c.newClient,
+		Timeout: cmp.Or(c.Timeout, defaultTimeout) / 3 * 2, // ends before the call does, so that the call reports the cause
+	}
+	return route.Dial(opts...)
+}
 
-func (c *Connect) dial(address string, opts ...grpc.DialOption) (*client.Client, error) {
+// newClient returns a client that connects straight to address.
+func (c *Connect) newClient(address string, opts ...grpc.DialOption) (*client.Client, error) {
 	token, err := c.token()
 	if err != nil {
 		return nil, err
@@ -135,17 +155,27 @@ func (c *Connect) dial(address string, opts ...grpc.DialOption) (*client.Client,
 	if err != nil {
 		return nil, err
 	}
-	return client.Dial(address, conf, append(opts, client.WithToken(token), grpc.WithStreamInterceptor(responseTimeoutInterceptor(c.Timeout)))...)
+	own := []grpc.DialOption{client.WithToken(token)}
+	if c.Cert != "" && !isUnix(address) { // it may be a node's forwarded port
+		own = append(own, grpc.WithContextDialer(linger.Dial))
+	}
+	return client.Dial(address, conf, append(own, opts...)...)
+}
+
+// withDefault returns address, or what it stands for if it is SidecarOrNode.
+func (c *Connect) withDefault(address string) string {
+	switch {
+	case address != SidecarOrNode:
+		return address
+	case c.Cert != "":
+		return Node
+	}
+	return Sidecar
 }
 
 // transport returns the address and the TLS configuration for client.Dial.
 func (c *Connect) transport(address string, hasToken bool) (_ string, conf *tls.Config, err error) {
-	if address == SidecarOrNode {
-		if address = Sidecar; c.Cert != "" {
-			address = Node
-		}
-	}
-	scheme, address, err := splitScheme(address)
+	scheme, address, err := splitScheme(c.withDefault(address))
 	switch {
 	case err != nil:
 		err = &UsageError{err}
@@ -175,13 +205,18 @@ func splitScheme(address string) (scheme, rest string, err error) {
 // isLocal returns whether a connection to a valid address stays on this machine.
 func isLocal(address string) bool {
 	host, _, err := net.SplitHostPort(address)
-	return strings.HasPrefix(address, "/") || strings.HasPrefix(address, "unix://") || err == nil && (lookup.IsLoopback(host) || lookup.IsUnspecified(host))
+	return isUnix(address) || err == nil && (lookup.IsLoopback(host) || lookup.IsUnspecified(host))
 }
 
-// At returns a copy of c for another address.
-func (c *Connect) At(address string) *Connect {
+func isUnix(address string) bool {
+	return strings.HasPrefix(address, "/") || strings.HasPrefix(address, "unix://")
+}
+
+// At returns a copy of c for a node that the server at c.Address has named. If the node's address does not work on this
+// machine, its clients connect through that server.
+func (c *Connect) At(id, address string) *Connect {
 	token, err := c.token()
-	return &Connect{Certs: c.Certs, Address: address, Token: token, Timeout: c.Timeout, tokenErr: err}
+	return &Connect{Certs: c.Certs, Address: c.Address, Token: token, Timeout: c.Timeout, nodeID: id, nodeAddress: address, tokenErr: err}
 }
 
 // token returns the bearer token, or "" if there is none. It reads the file only once, since that may be a pipe.

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/tunnel"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -64,6 +65,9 @@ var noListener = regexp.MustCompile(`dial (?:tcp|unix) (\S+): connect: (?:connec
 
 // explainConnection returns the cause of a failed connection, and the remedy. gRPC gives the cause only as text.
 func explainConnection(message string) string {
+	if text, ok := tunnel.Explain(message); ok {
+		return text
+	}
 	if m := noListener.FindStringSubmatch(message); m != nil {
 		return "no server listens on " + m[1] + " (is it running, and is this the right -address or LOGD_ADDR?)"
 	}

@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/tunnel"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -16,7 +19,11 @@ const leaderPause = 100 * time.Millisecond
 
 // RetryWhileNotLeader repeats the callback while it fails with NOT_LEADER, for at most c.Timeout.
 func (c *Connect) RetryWhileNotLeader(ctx context.Context, try func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	return retryWhileNotLeader(ctx, c.Timeout, try)
+}
+
+func retryWhileNotLeader(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	tick := time.NewTicker(leaderPause)
 	defer tick.Stop()
@@ -54,7 +61,7 @@ func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client
 		if info, _ := apierr.From(refusal); !errors.As(info.Err(), &notLeader) || notLeader.Address == "" {
 			return refusal
 		}
-		leader, err := c.DialTo(notLeader.Address)
+		leader, err := c.At(notLeader.Leader, notLeader.Address).Dial()
 		if err != nil {
 			return err
 		}
@@ -66,6 +73,44 @@ func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client
 		}
 		return do(ctx, leader)
 	})
+}
+
+// ForWrites returns c for the current leader if the server at c.Address is a follower, and otherwise c itself. It suits
+// writes that cannot be repeated after NOT_LEADER. It waits for an election as RetryWhileNotLeader does.
+func (c *Connect) ForWrites(ctx context.Context) (*Connect, error) {
+	if c.Cert == "" { // only a proxy accepts that
+		return c, nil
+	}
+	server, err := c.Dial()
+	if err != nil {
+		return nil, err
+	}
+	defer server.Close()
+	target := c
+	err = retryWhileNotLeader(ctx, cmp.Or(c.Timeout, defaultTimeout), func(ctx context.Context) error {
+		id, servers, err := tunnel.Identify(ctx, server)
+		i := slices.IndexFunc(servers, (*logv1.Server).GetIsLeader)
+		switch {
+		case err != nil && !apierr.Answered(err):
+			return err
+		case id == "": // a proxy, an older node, or a refusal that the write explains better
+		case i < 0:
+			return fmt.Errorf("%s: %w", id, apierr.NotLeader{})
+		case servers[i].GetId() != id:
+			target = c.At(servers[i].GetId(), servers[i].GetRpcAddr())
+		}
+		return nil
+	})
+	return target, err
+}
+
+// DialForWrites is Dial for the server that ForWrites chooses.
+func (c *Connect) DialForWrites(ctx context.Context) (*client.Client, error) {
+	target, err := c.ForWrites(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return target.Dial()
 }
 
 // Topics returns the topics that begin with prefix, through a proxy or any node.

@@ -19,15 +19,18 @@ type LeaderClient struct {
 	connect *Connect
 
 	mu      sync.Mutex
-	leader  *client.Client            // nil: none is known; guarded by mu
-	leaders map[string]*client.Client // all leaders so far, by address; nil after Close; guarded by mu
-	others  []string                  // what to try in turn while no server responds; "" is the original one. Guarded by mu
+	leader  *client.Client                 // nil: none is known; guarded by mu
+	leaders map[destination]*client.Client // all leaders so far; nil after Close; guarded by mu
+	others  []destination                  // what to try in turn while no server responds; guarded by mu
 }
+
+// destination is a target of calls. The zero value is the original server.
+type destination struct{ id, address string }
 
 // DialLeader is Dial for a LeaderClient.
 func (c *Connect) DialLeader() (_ *LeaderClient, err error) {
-	l := &LeaderClient{connect: c, leaders: map[string]*client.Client{}}
-	if l.Client, err = c.dial(c.Address, grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open)); err != nil {
+	l := &LeaderClient{connect: c, leaders: map[destination]*client.Client{}}
+	if l.Client, err = c.dial(grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open)); err != nil {
 		return nil, err
 	}
 	return l, nil
@@ -40,9 +43,9 @@ func (l *LeaderClient) LearnServers(ctx context.Context) {
 	servers, _ := l.Servers(ctx) // the next call reports a failure
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.others = []string{""}
+	l.others = []destination{{}}
 	for _, s := range servers {
-		l.others = append(l.others, s.GetRpcAddr())
+		l.others = append(l.others, destination{s.GetId(), s.GetRpcAddr()})
 	}
 }
 
@@ -78,12 +81,14 @@ func (l *LeaderClient) updateTarget(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	notLeader, _ := errors.AsType[apierr.NotLeader](info.Err())
+	next := destination{notLeader.Leader, notLeader.Address}
 	if len(l.others) > 0 && !apierr.Answered(err) {
-		notLeader.Address, l.others = l.others[0], append(l.others[1:], l.others[0])
+		next = l.others[0]
+		l.others = append(l.others[1:], next)
 	}
-	if l.leader = l.leaders[notLeader.Address]; l.leader == nil && notLeader.Address != "" && l.leaders != nil {
-		if c, err := l.connect.DialTo(notLeader.Address); err == nil { // otherwise the caller keeps getting NOT_LEADER
-			l.leader, l.leaders[notLeader.Address] = c, c
+	if l.leader = l.leaders[next]; l.leader == nil && next.address != "" && l.leaders != nil {
+		if c, err := l.connect.At(next.id, next.address).Dial(); err == nil { // otherwise the caller keeps getting NOT_LEADER
+			l.leader, l.leaders[next] = c, c
 		}
 	}
 	return err

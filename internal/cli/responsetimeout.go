@@ -14,7 +14,7 @@ import (
 
 // DialWithCallTimeout is Dial, but limits each unary call to c.Timeout. It suits long work that mixes calls and streams.
 func (c *Connect) DialWithCallTimeout() (*client.Client, error) {
-	return c.dial(c.Address, grpc.WithChainUnaryInterceptor(
+	return c.dial(grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 			defer cancel()

@@ -70,6 +70,7 @@ func (a *Agent) openServer() (err error) {
 		ReadIndex:            a.leader.ReadPoint,
 		Autopilot:            func() *nodev1.Autopilot { return autopilotState(a.autopilot.State()) },
 		Probe:                a.peers.Probe,
+		DialTunnel:           a.peers.DialTunnel,
 		RaftConn:             a.replica.Accept,
 		MemoryBytes:          int(max(a.cfg.MemoryBudget()-a.cfg.BucketCache(), 0)), // 0 stays unlimited
 		MaxRecordBytes:       int(a.cfg.Log.MaxRecordSize),

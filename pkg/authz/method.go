@@ -30,6 +30,7 @@ var (
 	userRoles     = []string{client, proxy, admin}
 	internalRoles = []string{proxy, storage, admin}
 	managerRoles  = []string{proxy, admin}
+	commandRoles  = []string{client, admin}
 	nodeRoles     = []string{storage}
 	adminRoles    = []string{admin}
 
@@ -116,6 +117,7 @@ var rules = map[string]rule{
 	"/node.v1.Node/FetchBackupPages":   {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/WatchCluster":       {internalRoles, byRoleOnly, false, everything},
 	"/node.v1.Node/Stats":              {internalRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/Tunnel":             {commandRoles, anyAction, false, anyTopic}, // the destination authorizes each call inside
 	"/node.v1.Node/Join":               {nodeRoles, joins, false, everything},
 	"/node.v1.Node/Promise":            {nodeRoles, joins, false, everything},
 	"/node.v1.Node/FetchEntries":       {nodeRoles, byRoleOnly, false, everything},

@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/net/linger"
+	"github.com/logd-io/logd/internal/rpc/tunnel"
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -49,6 +51,7 @@ type cluster struct {
 	turn    int
 	conn    *client.Client // nil: the next call connects
 	address string         // the address that conn connects to
+	entry   string         // the last address that was tried without a hint; its node can relay to the leader
 
 	lacksPages bool   // the node that last described its topics is too old for pages
 	extend     func() // restarts the timeout of the running attempt
@@ -61,40 +64,48 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 	if len(addresses) == 0 {
 		return fmt.Errorf("no address of the %s is given", c.role)
 	}
-	began, lastTurn, leader := time.Now(), c.turn+len(addresses), ""
+	began, lastTurn := time.Now(), c.turn+len(addresses)
+	var hint apierr.NotLeader
 	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for {
-		hinted := leader != ""
-		if c.conn == nil {
-			if c.address = leader; !hinted {
-				c.address = addresses[c.turn%len(addresses)]
-				c.turn++
-			}
+		hinted := hint.Address != ""
+		var err error
+		switch {
+		case c.conn != nil:
+		case hinted:
+			c.address = hint.Address
+			c.conn, err = tunnel.Route{NodeID: hint.Leader, Address: hint.Address, Entry: c.entry, Timeout: timeout / 5 * 4, NewClient: c.newClient}.Dial()
+		default:
+			c.address = addresses[c.turn%len(addresses)]
+			c.entry = c.address
+			c.turn++
+			c.conn, err = c.newClient(c.address)
 		}
-		err := c.try(ctx, timeout, do)
+		if err == nil {
+			err = c.try(ctx, timeout, do)
+		}
 		if err == nil || !canRetryElsewhere(err) {
 			return err
 		}
 		c.close()
-		var other apierr.NotLeader
-		info, _ := apierr.From(err)
-		if leader = ""; !hinted && errors.As(info.Err(), &other) {
-			leader = other.Address
+		hint = apierr.NotLeader{}
+		if info, _ := apierr.From(err); !hinted {
+			hint, _ = errors.AsType[apierr.NotLeader](info.Err())
 		}
-		if leader == "" && (time.Since(began) > c.leaderTimeout && c.turn >= lastTurn || wait.Sleep(ctx, backoff.Next()) != nil) {
+		if hint.Address == "" && (time.Since(began) > c.leaderTimeout && c.turn >= lastTurn || wait.Sleep(ctx, backoff.Next()) != nil) {
 			return err
 		}
 	}
 }
 
-// try is one attempt of call, at c.address.
-func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) (err error) {
-	if c.conn == nil {
-		conf := c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "")
-		if c.conn, err = client.Dial(c.address, conf, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes))); err != nil {
-			return err
-		}
-	}
+// newClient returns a client that connects straight to address.
+func (c *cluster) newClient(address string, opts ...grpc.DialOption) (*client.Client, error) {
+	own := []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)), grpc.WithContextDialer(linger.Dial)}
+	return client.Dial(address, c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, ""), append(own, opts...)...)
+}
+
+// try is one attempt of call, on c.conn.
+func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })

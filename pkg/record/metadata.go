@@ -17,6 +17,8 @@ const (
 	MetadataPrincipal = "logd-original-principal"
 	// MetadataCluster is the uuid of the cluster that a proxy means to call.
 	MetadataCluster = "logd-cluster"
+	// MetadataNode is the id of the node that responds. Nodes send it in the header of GetServers.
+	MetadataNode = "logd-node"
 	// MetadataMaxRecordSize is the size of the largest record that a node accepts, in bytes.
 	// Nodes send it to proxies in the header of an Append stream.
 	MetadataMaxRecordSize = "logd-max-record-size"

@@ -110,6 +110,9 @@ type Config struct {
 	// Probe probes another node. It returns nil if the node responds, ErrDiskLow if it responds but is low on disk
 	// space, and another error otherwise. Nil: no node is probed before a removal.
 	Probe func(ctx context.Context, id string) error
+	// DialTunnel returns a connection without TLS to address, if the node with that id listens there. Nil: tunnels are
+	// refused.
+	DialTunnel func(ctx context.Context, id, address string) (net.Conn, error)
 	// Readers counts the calls that read. Nil: they are not counted.
 	Readers *Readers
 	// RaftConn takes over an authenticated logd-raft/1 connection from the

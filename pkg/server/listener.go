@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"os"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/bulktls"
+	"github.com/logd-io/logd/internal/net/linger"
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/internal/rpc/rpcserver"
@@ -60,6 +62,9 @@ func (sc *serverCreds) accept(raw net.Conn) (net.Conn, credentials.AuthInfo, err
 	if err != nil {
 		sc.conns.refused.WithLabelValues("handshake").Inc()
 		sc.failures.Log(sc.logger, raw.RemoteAddr(), tlsconf.Explain(err))
+		if c, ok := raw.(*netlimit.Conn); ok && !errors.Is(err, os.ErrDeadlineExceeded) {
+			linger.Finish(c.Conn) // a wrong certificate must not end the operator's forwarded port
+		}
 		return nil, nil, err
 	}
 	if c, ok := raw.(*netlimit.Conn); ok {

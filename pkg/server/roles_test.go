@@ -59,7 +59,7 @@ var allowedRoles = map[string]string{
 	"/node.v1.Node/ReadIndex":        "storage", "/node.v1.Node/CompareHash": "storage",
 	"/node.v1.Node/TransferLeadership": "admin", "/node.v1.Node/RemovePeer": "admin", "/node.v1.Node/ForceVote": "admin",
 	"/node.v1.Node/ListKeys": "admin", "/node.v1.Node/InstallKey": "admin", "/node.v1.Node/Upgrade": "admin",
-	"/node.v1.Node/UseKey": "admin", "/node.v1.Node/RemoveKey": "admin",
+	"/node.v1.Node/UseKey": "admin", "/node.v1.Node/RemoveKey": "admin", "/node.v1.Node/Tunnel": "client admin",
 	"/node.v1.Mirror/Describe": "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
 	"/node.v1.Mirror/DescribePages": "admin", "/node.v1.Mirror/ReadPages": "admin",
 	"/node.v1.Mirror/ChangeLink": "admin", "/node.v1.Mirror/ChangeCopies": "admin", "/node.v1.Mirror/StartTopic": "admin",

@@ -49,6 +49,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	members := &cluster.Members{
 		NodeID: cfg.NodeID, Replica: rep, Promises: cfg.Promises, Streams: streams, Address: cfg.address, Probe: cfg.Probe, Logger: cfg.Logger,
 	}
+	tunnels := &cluster.Tunnels{NodeID: cfg.NodeID, View: rep.View, Address: cfg.address, Dial: cfg.DialTunnel, Streams: streams}
 	repairs := cluster.NewRepairs(rep, streams)
 	keys := &cluster.Keys{Keyring: cfg.Keyring, Logger: cfg.Logger}
 
@@ -134,6 +135,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Node_InstallKey_FullMethodName:         unary(keys.InstallKey),
 		nodev1.Node_UseKey_FullMethodName:             unary(keys.UseKey),
 		nodev1.Node_RemoveKey_FullMethodName:          unary(keys.RemoveKey),
+		nodev1.Node_Tunnel_FullMethodName:             serverStream(tunnels.Tunnel),
 
 		nodev1.Mirror_Read_FullMethodName:          unpaged(mirrors.Read),
 		nodev1.Mirror_ReadPages_FullMethodName:     paged(mirrors.Read),

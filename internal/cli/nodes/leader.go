@@ -25,7 +25,7 @@ func onLeader(ctx context.Context, connect *cli.Connect, do func(context.Context
 		if i < 0 {
 			return fmt.Errorf("%s knows no leader; a majority of the nodes must be up, and a removed node hears from no leader: %w", view.GetNodeId(), apierr.NotLeader{Term: view.GetTerm()})
 		}
-		c, err := connect.DialTo(view.GetPeers()[i].GetRpcAddr())
+		c, err := connect.At(view.GetLeaderId(), view.GetPeers()[i].GetRpcAddr()).Dial()
 		if err != nil {
 			return err
 		}

@@ -99,7 +99,7 @@ func Peers(ctx context.Context, connect *cli.Connect) ([]Peer, error) {
 	for i, p := range view.GetPeers() {
 		out[i] = Peer{ID: p.GetId(), Address: p.GetRpcAddr(), Voter: p.GetVoter(), Leader: p.GetId() == view.GetLeaderId(), HasTopics: hasTopics}
 		wg.Go(func() {
-			if err := out[i].fetchState(ctx, connect.At(p.GetRpcAddr())); err != nil {
+			if err := out[i].fetchState(ctx, connect); err != nil {
 				out[i].State, out[i].Error = "unreachable", cli.Explain(err).Error()
 			}
 		})
@@ -110,13 +110,15 @@ func Peers(ctx context.Context, connect *cli.Connect) ([]Peer, error) {
 
 // peerTimeout is how long one peer may take to respond, so that a dead one does not delay the
 // result for long.
-const peerTimeout = 3 * time.Second
+const peerTimeout = 5 * time.Second
 
-func (p *Peer) fetchState(ctx context.Context, connect *cli.Connect) error {
+func (p *Peer) fetchState(ctx context.Context, entry *cli.Connect) error {
 	if p.Address == "" {
 		return errors.New("its address is not known")
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	connect := entry.At(p.ID, p.Address)
+	connect.Timeout = min(connect.Timeout, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
 	defer cancel()
 	stats, err := Call(ctx, connect, func(ctx context.Context, node nodev1.NodeClient) (*nodev1.StatsResponse, error) {
 		return node.Stats(ctx, &nodev1.StatsRequest{})

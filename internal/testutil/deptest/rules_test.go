@@ -128,6 +128,7 @@ var importTable = deptest.May{
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/settings/reload", Imports: []string{"config"}},
 	{Package: "internal/rpc/jobrange", Imports: []string{"pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/rpc/tunnel", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/client", "pkg/record"}},
 	{Package: "internal/rpc/topiclist", Imports: []string{"pkg/api/..."}},
 	{Package: "internal/recordjson", Imports: []string{"pkg/api/...", "pkg/record"}},
 	{Package: "internal/erase", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},

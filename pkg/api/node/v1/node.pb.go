@@ -1,5 +1,5 @@
 // Proxies, peers and the command line call this service on a node. Naive clients never need
-// it: a node refuses it to the role client, and a proxy never forwards it.
+// it: a node refuses all but Tunnel to the role client, and a proxy never forwards it.
 //
 // An offset numbers the records of a topic, a position those of the whole cluster.
 // min_position and visible are positions if the request sets `positions`. For other
@@ -4220,7 +4220,7 @@ type Keyring struct {
 	// Members that are alive, and how many of them have responded.
 	Members  uint32 `protobuf:"varint,2,opt,name=members,proto3" json:"members,omitempty"`
 	Answered uint32 `protobuf:"varint,3,opt,name=answered,proto3" json:"answered,omitempty"`
-	// Ids of storage nodes that are down and could not be asked.
+	// Ids of the nodes and proxies that were skipped, because they are down or did not respond.
 	Down          []string `protobuf:"bytes,4,rep,name=down,proto3" json:"down,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4345,6 +4345,105 @@ func (x *GossipKey) GetSpeaks() uint32 {
 		return x.Speaks
 	}
 	return 0
+}
+
+// TunnelRequest has only node_id if it is the first of its stream, and otherwise only data.
+type TunnelRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A node in the Raft configuration.
+	NodeId        string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Data          []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TunnelRequest) Reset() {
+	*x = TunnelRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TunnelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TunnelRequest) ProtoMessage() {}
+
+func (x *TunnelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TunnelRequest.ProtoReflect.Descriptor instead.
+func (*TunnelRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *TunnelRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *TunnelRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// TunnelResponse carries the member's bytes. The first is empty, and confirms the connection.
+type TunnelResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TunnelResponse) Reset() {
+	*x = TunnelResponse{}
+	mi := &file_node_v1_node_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TunnelResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TunnelResponse) ProtoMessage() {}
+
+func (x *TunnelResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TunnelResponse.ProtoReflect.Descriptor instead.
+func (*TunnelResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *TunnelResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
 }
 
 var File_node_v1_node_proto protoreflect.FileDescriptor
@@ -4715,7 +4814,12 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tGossipKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03has\x18\x02 \x01(\rR\x03has\x12\x16\n" +
-	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\x82\x12\n" +
+	"\x06speaks\x18\x03 \x01(\rR\x06speaks\"<\n" +
+	"\rTunnelRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"$\n" +
+	"\x0eTunnelResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data2\xc3\x12\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12C\n" +
 	"\n" +
@@ -4755,7 +4859,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"InstallKey\x12\x1a.node.v1.InstallKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x124\n" +
 	"\x06UseKey\x12\x16.node.v1.UseKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x12:\n" +
-	"\tRemoveKey\x12\x19.node.v1.RemoveKeyRequest\x1a\x10.node.v1.Keyring\"\x00B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\tRemoveKey\x12\x19.node.v1.RemoveKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x12?\n" +
+	"\x06Tunnel\x12\x16.node.v1.TunnelRequest\x1a\x17.node.v1.TunnelResponse\"\x00(\x010\x01B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_node_proto_rawDescOnce sync.Once
@@ -4769,7 +4874,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -4831,11 +4936,13 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*RemoveKeyRequest)(nil),           // 57: node.v1.RemoveKeyRequest
 	(*Keyring)(nil),                    // 58: node.v1.Keyring
 	(*GossipKey)(nil),                  // 59: node.v1.GossipKey
-	nil,                                // 60: node.v1.Retention.TopicAgeNanosEntry
-	nil,                                // 61: node.v1.Retention.TopicBytesEntry
-	nil,                                // 62: node.v1.Retention.TopicKeepsUnfinishedEntry
-	nil,                                // 63: node.v1.Retention.TopicKeysEntry
-	nil,                                // 64: node.v1.Retention.TopicTombstoneNanosEntry
+	(*TunnelRequest)(nil),              // 60: node.v1.TunnelRequest
+	(*TunnelResponse)(nil),             // 61: node.v1.TunnelResponse
+	nil,                                // 62: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 63: node.v1.Retention.TopicBytesEntry
+	nil,                                // 64: node.v1.Retention.TopicKeepsUnfinishedEntry
+	nil,                                // 65: node.v1.Retention.TopicKeysEntry
+	nil,                                // 66: node.v1.Retention.TopicTombstoneNanosEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -4851,11 +4958,11 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	37, // 10: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
 	36, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
 	35, // 12: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	60, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	61, // 14: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
-	62, // 15: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
-	63, // 16: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
-	64, // 17: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
+	62, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	63, // 14: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	64, // 15: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	65, // 16: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
+	66, // 17: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
 	38, // 18: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
 	41, // 19: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
 	59, // 20: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
@@ -4892,41 +4999,43 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	55, // 51: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
 	56, // 52: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
 	57, // 53: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	12, // 54: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	12, // 55: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	4,  // 56: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	14, // 57: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	14, // 58: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	23, // 59: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	14, // 60: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	14, // 61: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	23, // 62: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	6,  // 63: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	11, // 64: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	8,  // 65: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	17, // 66: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	20, // 67: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	17, // 68: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	20, // 69: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	25, // 70: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	28, // 71: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	30, // 72: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	34, // 73: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	40, // 74: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	43, // 75: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	43, // 76: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	45, // 77: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	47, // 78: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	49, // 79: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	51, // 80: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	53, // 81: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	32, // 82: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	58, // 83: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	58, // 84: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	58, // 85: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	58, // 86: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	54, // [54:87] is the sub-list for method output_type
-	21, // [21:54] is the sub-list for method input_type
+	60, // 54: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	12, // 55: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	12, // 56: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	4,  // 57: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	14, // 58: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	14, // 59: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	23, // 60: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	14, // 61: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	14, // 62: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	23, // 63: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	6,  // 64: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	11, // 65: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	8,  // 66: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	17, // 67: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	20, // 68: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	17, // 69: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	20, // 70: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	25, // 71: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	28, // 72: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	30, // 73: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	34, // 74: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	40, // 75: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	43, // 76: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	43, // 77: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	45, // 78: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	47, // 79: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	49, // 80: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	51, // 81: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	53, // 82: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	32, // 83: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	58, // 84: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	58, // 85: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	58, // 86: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	58, // 87: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	61, // 88: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	55, // [55:89] is the sub-list for method output_type
+	21, // [21:55] is the sub-list for method input_type
 	21, // [21:21] is the sub-list for extension type_name
 	21, // [21:21] is the sub-list for extension extendee
 	0,  // [0:21] is the sub-list for field type_name
@@ -4948,7 +5057,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

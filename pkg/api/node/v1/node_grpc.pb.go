@@ -1,5 +1,5 @@
 // Proxies, peers and the command line call this service on a node. Naive clients never need
-// it: a node refuses it to the role client, and a proxy never forwards it.
+// it: a node refuses all but Tunnel to the role client, and a proxy never forwards it.
 //
 // An offset numbers the records of a topic, a position those of the whole cluster.
 // min_position and visible are positions if the request sets `positions`. For other
@@ -60,6 +60,7 @@ const (
 	Node_InstallKey_FullMethodName         = "/node.v1.Node/InstallKey"
 	Node_UseKey_FullMethodName             = "/node.v1.Node/UseKey"
 	Node_RemoveKey_FullMethodName          = "/node.v1.Node/RemoveKey"
+	Node_Tunnel_FullMethodName             = "/node.v1.Node/Tunnel"
 )
 
 // NodeClient is the client API for Node service.
@@ -160,6 +161,10 @@ type NodeClient interface {
 	UseKey(ctx context.Context, in *UseKeyRequest, opts ...grpc.CallOption) (*Keyring, error)
 	// RemoveKey removes a key from all members. No member may still encrypt with it.
 	RemoveKey(ctx context.Context, in *RemoveKeyRequest, opts ...grpc.CallOption) (*Keyring, error)
+	// Tunnel relays bytes to and from the RPC port of a member, for a caller that reaches only
+	// this node. The caller makes its own TLS handshake inside. The tunnel ends as soon as
+	// either side closes.
+	Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TunnelRequest, TunnelResponse], error)
 }
 
 type nodeClient struct {
@@ -581,6 +586,19 @@ func (c *nodeClient) RemoveKey(ctx context.Context, in *RemoveKeyRequest, opts .
 	return out, nil
 }
 
+func (c *nodeClient) Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TunnelRequest, TunnelResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[11], Node_Tunnel_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TunnelRequest, TunnelResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_TunnelClient = grpc.BidiStreamingClient[TunnelRequest, TunnelResponse]
+
 // NodeServer is the server API for Node service.
 // All implementations must embed UnimplementedNodeServer
 // for forward compatibility.
@@ -679,6 +697,10 @@ type NodeServer interface {
 	UseKey(context.Context, *UseKeyRequest) (*Keyring, error)
 	// RemoveKey removes a key from all members. No member may still encrypt with it.
 	RemoveKey(context.Context, *RemoveKeyRequest) (*Keyring, error)
+	// Tunnel relays bytes to and from the RPC port of a member, for a caller that reaches only
+	// this node. The caller makes its own TLS handshake inside. The tunnel ends as soon as
+	// either side closes.
+	Tunnel(grpc.BidiStreamingServer[TunnelRequest, TunnelResponse]) error
 	mustEmbedUnimplementedNodeServer()
 }
 
@@ -787,6 +809,9 @@ func (UnimplementedNodeServer) UseKey(context.Context, *UseKeyRequest) (*Keyring
 }
 func (UnimplementedNodeServer) RemoveKey(context.Context, *RemoveKeyRequest) (*Keyring, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveKey not implemented")
+}
+func (UnimplementedNodeServer) Tunnel(grpc.BidiStreamingServer[TunnelRequest, TunnelResponse]) error {
+	return status.Error(codes.Unimplemented, "method Tunnel not implemented")
 }
 func (UnimplementedNodeServer) mustEmbedUnimplementedNodeServer() {}
 func (UnimplementedNodeServer) testEmbeddedByValue()              {}
@@ -1314,6 +1339,13 @@ func _Node_RemoveKey_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_Tunnel_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NodeServer).Tunnel(&grpc.GenericServerStream[TunnelRequest, TunnelResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_TunnelServer = grpc.BidiStreamingServer[TunnelRequest, TunnelResponse]
+
 // Node_ServiceDesc is the grpc.ServiceDesc for Node service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1468,6 +1500,12 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "StreamCheckpoint",
 			Handler:       _Node_StreamCheckpoint_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Tunnel",
+			Handler:       _Node_Tunnel_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "node/v1/node.proto",

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -62,8 +63,11 @@ func (s *Status) view() replica.View {
 }
 
 // GetServers lists the storage nodes of the Raft configuration whose address is
-// known.
-func (s *Status) GetServers(context.Context, *logv1.GetServersRequest) (*logv1.GetServersResponse, error) {
+// known. The header names this node, so that a command can tell where an address has led it.
+func (s *Status) GetServers(ctx context.Context, _ *logv1.GetServersRequest) (*logv1.GetServersResponse, error) {
+	if err := grpc.SetHeader(ctx, metadata.Pairs(record.MetadataNode, s.NodeID)); err != nil {
+		return nil, err
+	}
 	v := s.view()
 	resp := &logv1.GetServersResponse{}
 	for _, p := range v.Peers {
