@@ -84,7 +84,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				if err := input.check(fs, values); err != nil {
 					return err
 				}
-				c, err := connect.Dial()
+				c, err := connect.DialForWrites(ctx)
 				if cli.IsSet(fs, "key") && !cli.IsSet(fs, "cert") && err != nil {
 					err = fmt.Errorf("%w; to set the key of records, use -record-key", err)
 				}

@@ -75,18 +75,40 @@ func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client
 	})
 }
 
-// ForWrites returns c for the current leader if the server at c.Address is a follower, and otherwise c itself. It suits
+// ForWrites returns c for the current leader if the server at c.Address is a node, and otherwise c itself. It suits
 // writes that cannot be repeated after NOT_LEADER. It waits for an election as RetryWhileNotLeader does.
 func (c *Connect) ForWrites(ctx context.Context) (*Connect, error) {
-	if c.Cert == "" { // only a proxy accepts that
-		return c, nil
-	}
 	server, err := c.Dial()
 	if err != nil {
 		return nil, err
 	}
 	defer server.Close()
-	target := c
+	leader, _, err := c.findLeader(ctx, server)
+	return leader, err
+}
+
+// DialForWrites is Dial for the server that ForWrites chooses.
+func (c *Connect) DialForWrites(ctx context.Context) (*client.Client, error) {
+	server, err := c.Dial()
+	if err != nil {
+		return nil, err
+	}
+	leader, isServer, err := c.findLeader(ctx, server)
+	if err == nil && isServer {
+		return server, nil // behind a load balancer, another connection may lead to a follower
+	}
+	defer server.Close()
+	if err != nil {
+		return nil, err
+	}
+	return leader.Dial()
+}
+
+// findLeader asks server who takes writes. isServer is true if it does so itself.
+func (c *Connect) findLeader(ctx context.Context, server *client.Client) (leader *Connect, isServer bool, err error) {
+	if c.Cert == "" { // only a proxy accepts that
+		return c, true, nil
+	}
 	err = retryWhileNotLeader(ctx, cmp.Or(c.Timeout, defaultTimeout), func(ctx context.Context) error {
 		id, servers, err := tunnel.Identify(ctx, server)
 		i := slices.IndexFunc(servers, (*logv1.Server).GetIsLeader)
@@ -94,23 +116,16 @@ func (c *Connect) ForWrites(ctx context.Context) (*Connect, error) {
 		case err != nil && !apierr.Answered(err):
 			return err
 		case id == "": // a proxy, an older node, or a refusal that the write explains better
+			leader, isServer = c, true
 		case i < 0:
 			return fmt.Errorf("%s: %w", id, apierr.NotLeader{})
-		case servers[i].GetId() != id:
-			target = c.At(servers[i].GetId(), servers[i].GetRpcAddr())
+		default:
+			leader = c.At(servers[i].GetId(), servers[i].GetRpcAddr())
+			isServer = servers[i].GetId() == id
 		}
 		return nil
 	})
-	return target, err
-}
-
-// DialForWrites is Dial for the server that ForWrites chooses.
-func (c *Connect) DialForWrites(ctx context.Context) (*client.Client, error) {
-	target, err := c.ForWrites(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return target.Dial()
+	return leader, isServer, err
 }
 
 // Topics returns the topics that begin with prefix, through a proxy or any node.

@@ -120,6 +120,7 @@ func (o *operator) explain() {
 		"kubectl get pods,pvc -A -o wide",
 		"kubectl get events -A --field-selector type=Warning --sort-by .lastTimestamp | tail -n 30",
 		"kubectl -n logd logs -l app.kubernetes.io/name --all-containers --prefix --ignore-errors --tail 100",
+		"kubectl -n logd logs logd-test --all-containers --ignore-errors",
 		"kubectl -n apps logs deployment/shop --all-containers --prefix --ignore-errors --tail 100",
 	} {
 		out, err := o.try(line)
