@@ -30,6 +30,13 @@ var (
 	ErrCorrupt = errors.New("the object is corrupt")
 )
 
+// TransientError is a failure that may pass by itself, such as throttling, a server's error or a lost connection.
+type TransientError struct{ Err error }
+
+func (e TransientError) Error() string { return e.Err.Error() }
+
+func (e TransientError) Unwrap() error { return e.Err }
+
 // Object describes an object. Its name is relative to the prefix.
 type Object struct {
 	Name string
@@ -38,7 +45,7 @@ type Object struct {
 }
 
 // Store is one prefix of a bucket. It is safe for concurrent use. Each call retries passing failures a few times, and fails
-// if it makes no progress. A write that has failed may still take effect, even much later.
+// with a TransientError if it makes no progress. A write that has failed may still take effect, even much later.
 type Store interface {
 	// URL returns the location, like s3://name/prefix.
 	URL() string
@@ -52,10 +59,16 @@ type Store interface {
 	// Replace writes an object if it has that version or, with "", does not exist. Otherwise it returns ErrChanged. So may
 	// the retry of a write that has succeeded.
 	Replace(ctx context.Context, name string, data []byte, version string) error
-	// List yields the objects whose names begin so, in any order, and ends with the first error.
+	// List yields the objects whose names begin so, in any order, and ends with the first error. After an error, a further loop
+	// over the same sequence yields the remaining objects.
 	List(ctx context.Context, prefix string) iter.Seq2[Object, error]
 	// Delete is idempotent.
 	Delete(ctx context.Context, name string) error
+}
+
+// Copier is a Store that can copy and verify an object by itself.
+type Copier interface {
+	Copy(ctx context.Context, from Store, o Object) error
 }
 
 // MaxLoadBytes limits Store.Load.
@@ -68,6 +81,8 @@ type Config struct {
 	LocalBytes int64
 	// CacheBytes is the memory for ranges of evicted packs.
 	CacheBytes int64
+	// HasNoReadTimeout lets a range of an evicted pack take as long as the store keeps trying.
+	HasNoReadTimeout bool
 	// PointInterval is the time between two restore points, and between two looks at the head.
 	PointInterval time.Duration
 	// DeleteDelay is how long the head must have shown an object as obsolete. A restore and a second writer get that time.

@@ -147,6 +147,7 @@ func (m *Memory) Replace(ctx context.Context, name string, data []byte, version 
 
 // List implements bucket.Store.
 func (m *Memory) List(ctx context.Context, prefix string) iter.Seq2[bucket.Object, error] {
+	var last string
 	return func(yield func(bucket.Object, error) bool) {
 		var all map[string][]byte
 		if err := m.call(ctx, "list", prefix, func() error { all = maps.Clone(m.data); return nil }); err != nil {
@@ -155,17 +156,18 @@ func (m *Memory) List(ctx context.Context, prefix string) iter.Seq2[bucket.Objec
 		}
 		var listed int64
 		for _, name := range slices.Sorted(maps.Keys(all)) {
-			if !strings.HasPrefix(name, prefix) {
+			if !strings.HasPrefix(name, prefix) || name <= last {
 				continue
 			}
 			var err error
 			if cut := m.CutListings.Load(); cut > 0 && listed >= cut {
-				err = fmt.Errorf("list %s/%s: %w", m.url, prefix, io.ErrUnexpectedEOF)
+				err = fmt.Errorf("list %s/%s: %w", m.url, prefix, bucket.TransientError{Err: io.ErrUnexpectedEOF})
 			}
 			listed++
 			if !yield(bucket.Object{Name: name, Size: int64(len(all[name]))}, err) || err != nil {
 				return
 			}
+			last = name
 		}
 	}
 }
