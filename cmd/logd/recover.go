@@ -85,12 +85,12 @@ recover -yes /var/lib/logd/data`,
 				case *withoutBucket:
 					opt.Prepare = (*inspect.Node).AbandonBucket
 				case *takeOver:
-					store, err := openOldBucket(env, *settings)
+					store, err := openOldBucket(env, settings.From)
 					if err != nil {
 						return err
 					}
 					defer store.Close()
-					opt.Prepare = func(o *inspect.Node) error { return o.UseBucket(ctx, store, false) }
+					opt.Prepare = func(o *inspect.Node) error { return o.UseBucket(ctx, settings.retrying(env, store), false) }
 				}
 				return withStoppedNode(args, func(o *inspect.Node) error {
 					plan, err := recovery.NewPlan(o, opt)

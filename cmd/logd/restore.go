@@ -14,10 +14,10 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/replica/bucket"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -38,8 +38,8 @@ It reaches the source with the same settings, unless the -from-* flags give othe
 With -take-over it copies nothing, and the new cluster continues in the source's prefix. All
 nodes of the old cluster must be stopped, and must never start on their data again.
 
-If the command is interrupted, run it again: it keeps what it has copied. Until it has finished,
-no node starts in the directory.`,
+The command waits while the store throttles or fails. If it is interrupted, run it again: it
+keeps what it has copied. Until it has finished, no node starts in the directory.`,
 		Examples: `restore -from s3://logs/prod -take-over -config /etc/logd /var/lib/logd/data
 restore -from s3://logs/prod -bucket-url s3://logs/drill data
 restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
@@ -56,6 +56,7 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 			r := offline.Restore{FS: vfs.OS{}, Dir: datadir.Subdir}
 			fs.StringVar(&r.Name, "name", "node1", "`name` in the node's certificate; logd serve accepts any. Default: node1")
 			fs.BoolVar(&r.AcceptDamage, "accept-damage", false, "continue although objects are missing or corrupt: their records are lost")
+			fs.BoolVar(&r.SkipIfRestored, "skip-if-restored", false, "succeed without any change if a restore from this source has finished in the directory; for init containers")
 			takeOver := fs.Bool("take-over", false, "continue in the source's prefix; the old cluster must be stopped")
 			return func(ctx context.Context, args []string) error {
 				switch {
@@ -64,46 +65,15 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 				case source["bucket.url"] == "":
 					return cli.Usagef("-from is required: the url in the old cluster's bucket block, like s3://name/prefix")
 				}
-				from, to, err := loadRestoreBuckets(*target, source)
+				from, to, err := loadRestoreBuckets(target.From, source)
 				if err != nil {
 					return validate.Show(env, err)
 				}
 				r.Home, r.Cluster = args[0], uuid.NewString()
-				return restore(ctx, env, r, from, to, *takeOver, *format)
+				return restore(ctx, env, r, target, from, to, *takeOver, *format)
 			}
 		},
 	}
-}
-
-// bucketFlags adds -config and the -bucket-* flags.
-func bucketFlags(fs *flag.FlagSet, env cli.Env) *config.From {
-	from := &config.From{Environ: env.Environ, Flags: map[string]string{}}
-	from.Bind(fs, bucketSettings())
-	return from
-}
-
-// withNodeAndBucket is withStoppedNode for a command that reads evicted packs, if the settings name a bucket.
-func withNodeAndBucket(ctx context.Context, env cli.Env, args []string, from *config.From, verifies bool, use func(*inspect.Node) error) error {
-	return withStoppedNode(args, func(o *inspect.Node) error {
-		if o.EvictedTo == "" && len(from.Paths)+len(from.Flags) == 0 { // variables alone must not make it depend on the bucket
-			return use(o)
-		}
-		conf, err := config.LoadBucket(*from)
-		if err != nil {
-			return validate.Show(env, err)
-		} else if conf.URL == "" {
-			return use(o)
-		}
-		store, err := agent.OpenBucket(conf, nil)
-		if err != nil {
-			return err
-		}
-		defer store.Close()
-		if err := o.UseBucket(ctx, store, verifies); err != nil {
-			return err
-		}
-		return use(o)
-	})
 }
 
 func loadRestoreBuckets(settings config.From, source map[string]string) (from, to config.Bucket, err error) {
@@ -115,19 +85,21 @@ func loadRestoreBuckets(settings config.From, source map[string]string) (from, t
 	return from, to, err
 }
 
-func restore(ctx context.Context, env cli.Env, r offline.Restore, from, to config.Bucket, takeOver bool, format cli.Format) error {
+func restore(ctx context.Context, env cli.Env, r offline.Restore, access *bucketAccess, from, to config.Bucket, takeOver bool, format cli.Format) error {
 	source, err := agent.OpenBucket(from, nil)
 	if err != nil {
 		return fmt.Errorf("-from: %w", err)
 	}
 	defer source.Close()
-	if r.From = source; to.URL != "" {
+	r.From = access.retrying(env, source)
+	if to.URL != "" {
 		target, err := agent.OpenBucket(to, nil)
 		if err != nil {
 			return err
 		}
 		defer target.Close()
-		if r.To = target; takeOver && target.URL() != source.URL() {
+		r.To = access.retrying(env, target)
+		if takeOver && target.URL() != source.URL() {
 			return cli.Usagef("-take-over continues in %s, but the node's bucket is %s. Omit -take-over to copy, or correct the url", source.URL(), target.URL())
 		}
 	}
@@ -140,6 +112,7 @@ func restore(ctx context.Context, env cli.Env, r offline.Restore, from, to confi
 	progress := cli.ShowProgress(env, func() string {
 		return fmt.Sprintf("restoring: %s of %s", syntax.Size(uint64(done.Load())), syntax.Size(uint64(total.Load())))
 	})
+	r.OnResume = func() { warnf(env)("resuming the unfinished restore in %s", r.Home) }
 	out, err := r.Run(ctx)
 	progress.Stop()
 	if err == nil || errors.Is(err, offline.ErrLostRecords) {
@@ -150,10 +123,16 @@ func restore(ctx context.Context, env cli.Env, r offline.Restore, from, to confi
 			fmt.Fprintf(env.Stderr, "The bucket lacks %s.\n", l)
 		}
 	}
-	if err != nil {
+	switch {
+	case errors.As(err, new(bucket.TransientError)):
+		return fmt.Errorf("%w. Run the command again to resume", err)
+	case err != nil:
 		return err
-	} else if format == cli.JSON {
+	case format == cli.JSON:
 		return cli.WriteJSON(env.Stdout, out)
+	case out.IsSkipped:
+		_, err := fmt.Fprintf(env.Stdout, "==> %s is already restored from %s. Nothing was changed.\n", r.Home, source.URL())
+		return err
 	}
 	return writeRestored(env, &r, &out)
 }

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
 )
 
 func TestRestoreAndRecoverWithABucket(t *testing.T) {
@@ -61,6 +65,7 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 
 	node.Stop()
 	require.Contains(t, sh.exitsWith(1, "restore -take-over -from s3://logd/p", dir).stderr, "is not empty")
+	require.Contains(t, sh.exitsWith(1, "restore -skip-if-restored -take-over -from s3://logd/p", dir).stderr, "is not empty")
 	require.NoError(t, os.RemoveAll(dir))
 	require.Contains(t, sh.exitsWith(0, "restore -take-over -from s3://logd/p", dir).stderr, "must be stopped")
 	require.Contains(t, sh.exitsWith(1, "recover -yes -accept-damage", dir).stderr, "-take-over")
@@ -76,11 +81,13 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 		require.NotEqual(t, leased.GetReceipt(), receive().GetReceipt())
 		bare.waitOutput("status -admin "+node.Agent().AdminAddr(), "Restore point .*up to date")
 		node.Stop()
+		require.Contains(t, sh.exitsWith(0, "restore -skip-if-restored -take-over -from s3://logd/p", dir).stdout, "already restored")
 		sh.ok("recover -yes -take-over", dir)
 	}
 }
 
-func TestASingleServerSavesItsLastChangesWhenItStops(t *testing.T) {
+// stoppedServersBucket is bucketShell after a single server has got a record for the topic farewell, and has stopped.
+func stoppedServersBucket(t *testing.T) (*s3test.Server, shell) {
 	server, sh := bucketShell(t)
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Configure = 1, func(n *config.Node) {
@@ -90,10 +97,55 @@ func TestASingleServerSavesItsLastChangesWhenItStops(t *testing.T) {
 			}
 		}
 	})
-	node, dir := c.Nodes()[0], t.TempDir()
+	node := c.Nodes()[0]
 	shell{t, nil}.waitOutput("status -admin "+node.Agent().AdminAddr(), `Restore point +\d`)
 	adminShell(t, c, node).ok("produce -topic farewell x")
 	node.Stop()
+	return server, sh
+}
+
+func TestASingleServerSavesItsLastChangesWhenItStops(t *testing.T) {
+	_, sh := stoppedServersBucket(t)
+	dir := t.TempDir()
 	sh.ok("restore -take-over -from s3://logd/p", dir)
 	require.Regexp(t, `farewell +\d+ +0 +1 `, sh.ok("inspect list", dir))
+}
+
+func TestCommandsWaitForAThrottlingStore(t *testing.T) {
+	server, sh := stoppedServersBucket(t)
+	// throttle refuses as many requests as the S3 client tries by itself. Listings get a page for each object.
+	throttle := func(inURL string) {
+		var refused atomic.Int32
+		server.SetFault(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+			if strings.Contains(r.URL.String(), inURL) && refused.Add(1) <= 4 {
+				s3test.Refuse(http.StatusServiceUnavailable, "SlowDown")(w, r, store)
+				return
+			}
+			if s3test.Op(r) == "list" {
+				r.URL.RawQuery += "&max-keys=1"
+			}
+			store.ServeHTTP(w, r)
+		})
+	}
+	const restore, waiting = "restore -from s3://logd/p -bucket-url s3://logd/new", `waiting for the store, for up to 15m: .*503 SlowDown`
+	dir := t.TempDir()
+	throttle(".index")
+	require.Regexp(t, `SlowDown.*Run the command again`, sh.exitsWith(1, restore+" -retry-for 0", dir).stderr)
+	throttle(".index")
+	require.Regexp(t, `resuming.*\n.*`+waiting, sh.exitsWith(0, restore, dir).stderr)
+	require.NotZero(t, server.Requests()["copy"])
+
+	verify := func(throttled string) (stderr string, listings int) {
+		throttle(throttled)
+		before := server.Requests()["list"]
+		stderr = sh.exitsWith(0, "inspect verify -bucket-url s3://logd/new", dir).stderr
+		return stderr, server.Requests()["list"] - before
+	}
+	_, pages := verify("nothing")
+	stderr, listings := verify("continuation-token")
+	require.Regexp(t, waiting, stderr)
+	require.Equal(t, pages+4, listings, "a listing continues at the failed page")
+
+	server.SetFault(s3test.Refuse(http.StatusForbidden, "AccessDenied"))
+	require.NotContains(t, sh.exitsWith(1, restore+" -retry-for 1s", t.TempDir()).stderr, "waiting")
 }

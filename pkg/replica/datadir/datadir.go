@@ -7,6 +7,7 @@
 //	raft/cluster-id  uuid of its cluster
 //	raft/raft.lock   locked while a process uses the directory
 //	raft/unfinished  a rebuild, an import or a restore that has not finished
+//	raft/restored    the restore that has made the directory
 //	raft/diverged    the node's state was wrong, or its cluster lost records: it must not start
 //	raft/scrubbed    progress of the search for damage (the scrub)
 //	raft/clock       the last time of the node's clock, and its gaps

@@ -2,11 +2,15 @@ package datadir
 
 import (
 	"fmt"
+	"path"
 
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-const TaskFile = "unfinished"
+const (
+	TaskFile     = "unfinished"
+	RestoredFile = "restored" // the Task of a finished restore
+)
 
 // The kinds of Task. Each prepares a directory for a node, and leaves it unusable until the task has
 // finished.
@@ -25,6 +29,9 @@ type Task struct {
 	NodeID  string `json:"node_id"`
 	Index   uint64 `json:"index,omitempty"` // TaskRebuild only: index of the first entry that the rebuild adds
 	Term    uint64 `json:"term,omitempty"`  // TaskRebuild only: term of the added entries
+
+	Source string   `json:"source,omitempty"` // TaskRestore only: URL of the bucket
+	Tokens []string `json:"tokens,omitempty"` // TaskRestore only: of the heads with which it may have completed a copy
 }
 
 // UnfinishedError refuses a directory in which a task was begun.
@@ -62,6 +69,23 @@ func (t *Task) End(fsys vfs.FS, dir string) error {
 		return fmt.Errorf("record the end of the task: %w", err)
 	}
 	return nil
+}
+
+// EndRestore is End for a restore. It keeps the task as RestoredFile, in the same atomic step.
+func EndRestore(fsys vfs.FS, dir string) error {
+	err := fsys.Rename(path.Join(dir, TaskFile), path.Join(dir, RestoredFile))
+	if err == nil {
+		err = fsys.SyncDir(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("record the end of the restore: %w", err)
+	}
+	return nil
+}
+
+// ReadRestored reads the task of the restore that has made dir; nil when there is none.
+func ReadRestored(fsys vfs.FS, dir string) (*Task, error) {
+	return readSealed[Task](fsys, dir, RestoredFile)
 }
 
 // CheckFinished returns an *UnfinishedError if a task was begun in dir and not finished. No node may

@@ -98,7 +98,11 @@ func (o *Node) openPacks(s bucket.Store, uploaded manifest.Number) (err error) {
 	if o.packFiles = o.Packs.Files(); s == nil {
 		return nil
 	}
-	return o.Packs.UseBucket(bucket.Config{Store: s, CacheBytes: cacheBytes}, func() manifest.Number { return uploaded })
+	err = o.Packs.UseBucket(bucket.Config{Store: s, CacheBytes: cacheBytes, HasNoReadTimeout: true}, func() manifest.Number { return uploaded })
+	if o.bucket != nil { // reads of packs take no context, and an interrupted command must not wait for the store
+		context.AfterFunc(o.bucket.ctx, o.Packs.CloseBucket)
+	}
+	return err
 }
 
 // trustBucket opens the packs. If the node has evicted any, all uploaded ones count as safe.

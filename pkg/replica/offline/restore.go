@@ -33,7 +33,10 @@ type Restore struct {
 	// To is the new cluster's bucket. If it is From, the cluster takes that over. If it is nil, all packs go onto the disk.
 	To           bucket.Store
 	AcceptDamage bool
-	Progress     func(bytes, total int64) // may be nil
+	// SkipIfRestored makes Run succeed without any change if a restore from the same URL has finished in Home.
+	SkipIfRestored bool
+	Progress       func(bytes, total int64) // may be nil
+	OnResume       func()                   // called if Home has an unfinished restore; may be nil
 }
 
 // RestoreResult describes the result of a restore.
@@ -49,6 +52,8 @@ type RestoreResult struct {
 	Bytes      int64    `json:"pack_bytes"`
 	BadObjects []string `json:"bad_objects,omitempty"` // what is wrong with each
 	Lost       []Loss   `json:"lost,omitempty"`
+	// IsSkipped says that an earlier run has finished. Only the uuids of the clusters are then set.
+	IsSkipped bool `json:"skipped,omitempty"`
 }
 
 // ErrLostRecords refuses a restore without AcceptDamage. The result lists the records.
@@ -58,6 +63,14 @@ var ErrLostRecords = errors.New("records are lost with missing or corrupt object
 // begins again at the newest restore point, and keeps the files that are already in place.
 func (c Restore) Run(ctx context.Context) (RestoreResult, error) {
 	r := &restorer{Restore: c, dir: path.Join(c.Home, c.Dir)}
+	if c.SkipIfRestored {
+		switch done, err := datadir.ReadRestored(c.FS, r.dir); {
+		case err != nil:
+			return r.out, fmt.Errorf("cannot tell whether %s is restored: %w", c.Home, err)
+		case done != nil && done.Source == c.From.URL(): // its process may have been killed before the last sync
+			return RestoreResult{Cluster: done.Cluster, Former: done.Former, IsSkipped: true}, c.FS.SyncDir(r.dir)
+		}
+	}
 	err := r.run(ctx)
 	return r.out, err
 }
@@ -69,15 +82,20 @@ type restorer struct {
 	m    *machine.Machine
 	term uint64 // of the entries that make m the new cluster's
 	disk *pack.Store
+	task datadir.Task // as stored; zero until a run has begun
 
 	source, target         *listedBucket // target is nil without To
 	sourceHead, targetHead bucket.Head
 	transferred            map[manifest.File]bool // a newer restore point does not verify these again
+	copies                 *copyJournal           // open during transferFiles, for a copy
 }
 
 func (r *restorer) run(ctx context.Context) (err error) {
 	if err := errors.Join(identity.CheckCluster(r.Cluster), identity.CheckNode(r.Name+".00000000"), r.checkHome()); err != nil {
 		return err
+	}
+	if r.task.Kind != "" && r.OnResume != nil {
+		r.OnResume()
 	}
 	if err := r.readBuckets(ctx); err != nil {
 		return err
@@ -93,8 +111,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	task := &datadir.Task{Kind: datadir.TaskRestore, Cluster: r.Cluster, Former: r.out.Former}
-	if err := task.Begin(r.FS, r.dir); err != nil {
+	if err := r.storeTask(); err != nil {
 		return err
 	}
 	if r.out.NodeID, err = datadir.LoadNodeID(r.FS, r.Home, r.Name); err != nil {
@@ -115,7 +132,15 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	for range r.m.Consumers() {
 		r.out.Consumers++
 	}
-	return task.End(r.FS, r.dir)
+	if err := removeCopyJournal(r.FS, r.dir); err != nil {
+		return err
+	}
+	return datadir.EndRestore(r.FS, r.dir)
+}
+
+func (r *restorer) storeTask() error {
+	r.task = datadir.Task{Kind: datadir.TaskRestore, Cluster: r.Cluster, Former: r.out.Former, Source: r.From.URL(), Tokens: r.task.Tokens}
+	return r.task.Begin(r.FS, r.dir)
 }
 
 // checkHome accepts an unfinished restore, whose uuid it adopts, and what a crash leaves before the task is durable.
@@ -124,7 +149,8 @@ func (r *restorer) checkHome() error {
 	if err != nil {
 		return err
 	} else if task != nil && task.Kind == datadir.TaskRestore {
-		r.Cluster, r.out.Former = task.Cluster, task.Former
+		r.task = *task
+		r.Cluster = task.Cluster
 		return nil
 	}
 	for dir, allowed := range map[string][]string{r.Home: {"lost+found", "lock", r.Dir}, r.dir: {datadir.LockFile, datadir.TaskFile + vfs.TempSuffix}} {
@@ -150,8 +176,9 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 	if err := r.readPoint(); err != nil {
 		return err
 	}
-	if r.m.Cluster != r.Cluster {
-		r.out.Former = r.m.Cluster
+	r.out.Former = r.m.Cluster
+	if r.m.Cluster == r.Cluster { // an interrupted run has published this point
+		r.out.Former = r.task.Former
 	}
 	if r.term = max(r.m.Term(), r.m.Manifest().Last.Term, r.source.lastTerm) + 1; r.To == nil {
 		return nil
@@ -163,13 +190,23 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 		if r.target, err = listBucket(ctx, r.To); err != nil {
 			return err
 		}
-		if r.targetHead.Cluster != r.Cluster && (r.targetHead.Version != "" || len(r.target.sizes) > 0) {
+		if !r.canFillTarget() {
 			return fmt.Errorf("%s is not empty. Give the new cluster an empty prefix or, to continue in that of -from, give -take-over", r.To.URL())
 		}
 		r.term = max(r.term, r.target.lastTerm+1)
 		r.target.verifies = true // an earlier run may have ended between copying an object and verifying it
 	}
 	return bucket.Check(ctx, r.To, func(string) {})
+}
+
+// canFillTarget reports whether the target is empty, or has only this restore's copies.
+func (r *restorer) canFillTarget() bool {
+	head := &r.targetHead
+	if head.Cluster != r.Cluster {
+		return head.Version == "" && len(r.target.sizes) == 0
+	}
+	// The uuid is no proof. An earlier run may have taken the prefix over, or a cluster may run on a clone of this directory.
+	return len(head.Points) == 0 || slices.Contains(r.task.Tokens, head.Token)
 }
 
 func (r *restorer) readPoint() (err error) {
@@ -259,6 +296,12 @@ func (r *restorer) beginCluster(ctx context.Context) error {
 	point := bucket.Point{Term: frozen.Term, Index: frozen.Index, Time: r.out.Time, Published: time.Now().UTC()}
 	if err := point.Upload(ctx, r.To, &frozen.Manifest, frozen.State.Write); err != nil {
 		return err
+	}
+	if r.isCopy() {
+		r.task.Tokens = append(r.task.Tokens, state.Tokens)
+		if err := r.storeTask(); err != nil {
+			return err
+		}
 	}
 	if stored, err := claim(ctx, r.To, bucket.Head{Cluster: r.Cluster, Token: state.Tokens, Points: []bucket.Point{point}, Version: r.targetHead.Version}); err != nil {
 		if stored.Token != "" && stored.Version != r.targetHead.Version { // its writer would never delete parts of a later term

@@ -91,6 +91,14 @@ func (r *restorer) transferFiles(ctx context.Context) (bad []manifest.File, _ er
 		return nil, err
 	}
 	defer r.disk.CloseBucket()
+	if r.isCopy() {
+		copies, err := openCopyJournal(r.FS, r.dir, r.target, r.m.Manifest().Runs)
+		if err != nil {
+			return nil, err
+		}
+		defer copies.Close()
+		r.copies = copies
+	}
 	var mu sync.Mutex
 	var done, total int64
 	cost := func(f manifest.File) int64 {
@@ -128,11 +136,6 @@ func (r *restorer) transferFiles(ctx context.Context) (bad []manifest.File, _ er
 	return bad, err
 }
 
-// copier is a store that can copy and verify an object by itself.
-type copier interface {
-	Copy(ctx context.Context, from bucket.Store, o bucket.Object) error
-}
-
 func (r *restorer) transferFile(ctx context.Context, f manifest.File) error {
 	err := context.Cause(ctx)
 	if err == nil && r.disk.Check(f) != nil {
@@ -140,13 +143,26 @@ func (r *restorer) transferFile(ctx context.Context, f manifest.File) error {
 			err = r.disk.Download(ctx, f)
 		}
 	}
-	if err != nil || r.To == nil {
+	switch {
+	case err != nil || r.To == nil:
+		return err
+	case !r.isCopy():
+		return r.supplyTarget(ctx, f)
+	case r.copies.has(f):
+		return nil
+	}
+	if err := r.supplyTarget(ctx, f); err != nil {
 		return err
 	}
+	return r.copies.add(f)
+}
+
+// supplyTarget stores a file in the target, unless the object there passes its check.
+func (r *restorer) supplyTarget(ctx context.Context, f manifest.File) error {
 	if err := r.target.check(f); !bucket.IsBad(err) {
 		return err
 	}
-	if c, ok := r.To.(copier); ok && !r.disk.Has(f) && c.Copy(ctx, r.From, pack.ObjectOf(f)) == nil {
+	if c, ok := r.To.(bucket.Copier); ok && !r.disk.Has(f) && c.Copy(ctx, r.From, pack.ObjectOf(f)) == nil {
 		return nil
 	}
 	return r.upload(ctx, f) // the target's credentials need not reach the source

@@ -48,6 +48,7 @@ func (s *Store) UseBucket(c bucket.Config, uploaded func() manifest.Number) erro
 	}
 	if c.Store != nil {
 		s.remote, s.uploaded = newRanges(c.Store, c.CacheBytes), uploaded
+		s.remote.hasNoTimeout = c.HasNoReadTimeout
 		s.suspects, s.borrowed = make(map[manifest.File]bool), make(map[manifest.File]time.Time)
 	}
 	return nil

@@ -39,6 +39,8 @@ type ranges struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	hasNoTimeout bool // rangeTimeout does not apply
+
 	mu          sync.Mutex
 	cached      *simplelru.LRU[frameID, *cachedRange] // guarded by mu
 	streaks     *simplelru.LRU[frameID, int64]        // how many consecutive bytes were read up to there; guarded by mu
@@ -213,8 +215,12 @@ func (r *ranges) start(f manifest.File, at int64) *cachedRange {
 
 func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {
 	defer close(c.done)
-	ctx, cancel := context.WithTimeout(r.ctx, rangeTimeout)
-	defer cancel()
+	ctx := r.ctx
+	if !r.hasNoTimeout {
+		limited, cancel := context.WithTimeout(ctx, rangeTimeout)
+		defer cancel()
+		ctx = limited
+	}
 	began, size := time.Now(), min(rangeBytes, f.Size-at)
 	body, err := r.store.Get(ctx, ObjectOf(f).Name, at, size)
 	if err == nil {
@@ -224,7 +230,7 @@ func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {
 		}
 		_ = body.Close() // the data counts
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
+	if errors.Is(err, context.DeadlineExceeded) && !r.hasNoTimeout {
 		err = fmt.Errorf("%s has not sent %d bytes within %v", r.store.URL(), size, rangeTimeout)
 	}
 	c.err, c.endedAt = err, time.Now()
