@@ -24,12 +24,13 @@ job "logproxy" {
   # Nomad updates one host at a time, because a host's programs cannot produce while its
   # proxy is down.
   update {
-    max_parallel     = 1
-    health_check     = "checks"
-    min_healthy_time = "10s"
-    healthy_deadline = "2m"
-    auto_revert      = true
-    stagger          = "5m" # time to revert by hand, if an older Nomad runs the system job
+    max_parallel      = 1
+    health_check      = "checks"
+    min_healthy_time  = "10s"
+    healthy_deadline  = "2m"
+    progress_deadline = "0" # revert at the first unhealthy proxy; the default waits for 10m
+    auto_revert       = true
+    stagger           = "5m" # time to revert by hand, if an older Nomad runs the system job
   }
 
   group "logproxy" {

@@ -70,6 +70,7 @@ func TestTheRulesFindMistakes(t *testing.T) {
 		{"batch", `"delay"`, `"fail"`, "logproxy gives up"},
 		{"batch", `change_mode = "noop"`, ``, "restarts its task"},
 		{"batch", `"noop"`, `"none"`, "unknown change_mode"},
+		{"system", `progress_deadline `, `# progress_deadline `, "auto_revert waits for progress_deadline 10m0s"},
 		{"system", `stagger `, `# stagger `, "stagger must be"},
 		{"system", `: 1 #`, `: 3 #`, "count must be 1"},
 	} {
@@ -87,6 +88,7 @@ func TestTheHostsProxiesCanBeAServiceJob(t *testing.T) {
 	require.Equal(t, 1, *g.Update.MaxParallel)
 	require.Equal(t, "checks", *g.Update.HealthCheck)
 	require.True(t, *g.Update.AutoRevert)
+	require.Zero(t, *g.Update.ProgressDeadline)
 }
 
 func TestNomadValidatesTheJobs(t *testing.T) {

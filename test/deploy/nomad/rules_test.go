@@ -46,6 +46,7 @@ func (r *rules) checkUpdate(jobType string, g *api.TaskGroup) {
 	}
 	r.need(*u.MinHealthyTime < *u.HealthyDeadline, "min_healthy_time %s must be below healthy_deadline %s", u.MinHealthyTime, u.HealthyDeadline)
 	if deadline := *u.ProgressDeadline; deadline != 0 {
+		r.need(!*u.AutoRevert, "auto_revert waits for progress_deadline %s: set that to 0", deadline)
 		r.need(*u.HealthyDeadline < deadline, "healthy_deadline %s must be below progress_deadline %s", u.HealthyDeadline, deadline)
 		for _, task := range g.Tasks {
 			r.need(*task.KillTimeout <= deadline, "kill_timeout %s exceeds progress_deadline %s", task.KillTimeout, deadline)
