@@ -48,9 +48,13 @@ services:
     image: ${LOGD_IMAGE:-logd:dev}
     command: [logproxy, agent, -config, /etc/logd/config/proxy.hcl]
     mem_limit: 512m
-    environment: { LOGPROXY_GOSSIP_ADVERTISE_ADDRESS: gateway }
+    # The service's name can resolve to its address on clients, which the nodes cannot reach.
+    # The alias exists only on their network.
+    environment: { LOGPROXY_GOSSIP_ADVERTISE_ADDRESS: gateway-gossip }
     volumes: ["gateway-tls:/etc/logd/tls:ro", "./config:/etc/logd/config:ro"]
-    networks: [cluster, clients]
+    networks:
+      cluster: { aliases: [gateway-gossip] }
+      clients: {}
     # A variable that is set but empty selects any free port.
     ports: ["127.0.0.1:${LOGD_GATEWAY_PORT-8410}:8410", "127.0.0.1:${LOGD_GATEWAY_ADMIN_PORT-8412}:8412"]
     healthcheck:
