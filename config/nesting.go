@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -21,7 +22,17 @@ func tooDeep(line int) error {
 		"look for a missing or misplaced closing bracket, or write the value plainly", line, maxDepth)
 }
 
-// checkJSONDepth returns an error if parsing src could recurse too deeply.
+var hugeExponent = regexp.MustCompile(`[eE][-+]?0*[1-9][0-9]{3}`)
+
+// checkExponent refuses a number like 1e99999999, all of whose digits HCL would write out for a setting that takes text.
+func checkExponent(number string) error {
+	if hugeExponent.MatchString(number) {
+		return fmt.Errorf("the number %.40s has an exponent above the limit of 999: if it is text, put it in quotes", number)
+	}
+	return nil
+}
+
+// checkJSONDepth returns an error if parsing src could recurse too deeply, or meet a huge number.
 func checkJSONDepth(src []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(src))
 	dec.UseNumber()
@@ -36,6 +47,11 @@ func checkJSONDepth(src []byte) error {
 			}
 			return nil
 		}
+		if number, ok := token.(json.Number); ok {
+			if err := checkExponent(number.String()); err != nil {
+				return fmt.Errorf("line %d: %w", line(), err)
+			}
+		}
 		switch token {
 		case json.Delim('['), json.Delim('{'):
 			depth++
@@ -46,13 +62,19 @@ func checkJSONDepth(src []byte) error {
 	return tooDeep(line())
 }
 
-// checkHCLDepth returns an error if parsing or evaluating src could recurse too deeply. HCL's lexer does not recurse.
+// checkHCLDepth returns an error if parsing or evaluating src could recurse too deeply, or meet a huge number.
+// HCL's lexer does not recurse.
 func checkHCLDepth(src []byte) error {
 	tokens, diags := hclsyntax.LexConfig(src, "", hcl.InitialPos)
 	tokens = withoutComments(tokens)
 	n := nesting{{isBlock: true, hasLines: true}}
 	previous := hclsyntax.TokenNewline
 	for i, token := range tokens[:len(tokens)-1] { // the last is the end of the file
+		if token.Type == hclsyntax.TokenNumberLit {
+			if err := checkExponent(string(token.Bytes)); err != nil {
+				return fmt.Errorf("line %d: %w", token.Range.Start.Line, err)
+			}
+		}
 		n.advance(previous, token, tokens[i+1].Type)
 		if previous != hclsyntax.TokenTemplateControl || token.Type != hclsyntax.TokenNewline { // a directive's keyword may be on the next line
 			previous = token.Type

@@ -114,3 +114,12 @@ func FuzzNesting(f *testing.F) {
 		}
 	})
 }
+
+func TestAHugeExponentIsRefused(t *testing.T) {
+	for name, text := range map[string]string{"a.hcl": "name = 12e45678901", "a.json": `{"name": 1e-99999999}`} {
+		file := filepath.Join(t.TempDir(), name)
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		_, err := LoadNode(From{Paths: []string{file}})
+		require.ErrorContains(t, err, "put it in quotes", name)
+	}
+}
