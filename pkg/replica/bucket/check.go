@@ -9,8 +9,15 @@ import (
 	"io"
 )
 
-// ErrIgnoresConditions refuses a store in which two clusters could overwrite each other's head unnoticed.
-var ErrIgnoresConditions = errors.New("the store ignores conditions on writes; upgrade it, or use one that supports If-Match and If-None-Match")
+// ChooseStore is the remedy for a store that cannot work.
+const ChooseStore = "choose another store from the table in docs/ops/bucket.md"
+
+var (
+	// ErrIgnoresConditions refuses a store in which two clusters could overwrite each other's head unnoticed.
+	ErrIgnoresConditions = errors.New("the store ignores conditions on writes (If-Match and If-None-Match); upgrade it, or " + ChooseStore)
+	// ErrNotEncrypted fails a write that the store has accepted, but perhaps without its KMS key.
+	ErrNotEncrypted = errors.New("the store does not confirm the encryption with a KMS key; set up its KMS, or remove the bucket's kms_key")
+)
 
 // Check tries all that a cluster needs of a store, on an object of its own. It names each step that has passed to passed,
 // and returns the error of the first that fails.
@@ -49,7 +56,7 @@ func Check(ctx context.Context, s Store, passed func(step string)) (err error) {
 		}},
 	} {
 		if err := step.run(); err != nil {
-			if i > 0 {
+			if i > 0 || errors.Is(err, ErrNotEncrypted) {
 				_ = s.Delete(ctx, name) // a leftover is harmless
 			}
 			return fmt.Errorf("%s fails the check %q: %w", s.URL(), step.name, err)

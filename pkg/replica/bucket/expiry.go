@@ -48,7 +48,7 @@ func FindExpiry(ctx context.Context, s Store) (Expiry, error) {
 	}
 	data := []byte("logd looks for a lifecycle rule")
 	probe := Describe(ProbesDir+rand.Text(), data)
-	if err := s.Put(ctx, probe, bytes.NewReader(data)); err != nil {
+	if err := s.Put(ctx, probe, bytes.NewReader(data)); err != nil && !errors.Is(err, ErrNotEncrypted) { // that one is stored
 		return Expiry{}, err
 	}
 	expiry, err := expirer.Expiry(ctx, probe.Name)

@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sync/semaphore"
-
-	"github.com/logd-io/logd/internal/files"
 )
 
 const (
@@ -45,7 +41,7 @@ func (k *key) isUsable() bool {
 
 func (k *key) isDue() bool { return k.refused.Load() || !time.Now().Before(k.renewAt) }
 
-func newKeyring(o Options, region string, transport *http.Transport) (_ *keyring, err error) {
+func (s *Store) newKeyring(o Options) (_ *keyring, err error) {
 	r := &keyring{fetching: semaphore.NewWeighted(1)}
 	var first credentials.Value
 	switch tokenFile := env("AWS_WEB_IDENTITY_TOKEN_FILE"); {
@@ -59,7 +55,7 @@ func newKeyring(o Options, region string, transport *http.Transport) (_ *keyring
 		first, err = valueOf(env)
 	case tokenFile != "":
 		r.source = "the web identity token " + tokenFile
-		r.fetch = webIdentity(tokenFile, region, &http.Client{Transport: transport})
+		r.fetch = s.webIdentity(tokenFile, o.stsEndpoint(s.region))
 	case o.MetadataService:
 		r.source = "the metadata service"
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // never through a proxy
@@ -72,6 +68,9 @@ func newKeyring(o Options, region string, transport *http.Transport) (_ *keyring
 	}
 	if err != nil {
 		return nil, r.explain(err)
+	}
+	if env("AWS_PROFILE") != "" && o.CredentialsFile == "" {
+		s.warnf("AWS_PROFILE is ignored without the bucket's credentials_file; the credentials are from %s", r.source)
 	}
 	r.current.Store(&key{Value: first})
 	return r, nil
@@ -109,32 +108,12 @@ func (r *keyring) renew(ctx context.Context, old *key) {
 	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
 		err = errors.New("the response has no key; check the service")
 	}
-	if err == nil {
+	switch {
+	case err == nil:
 		r.current.Store(&key{Value: v, renewAt: time.Now().Add(max(time.Until(v.Expiration)/2, renewInterval))})
-	} else if ctx.Err() == nil || old.isUsable() { // one caller's cancellation must not fail the others
+	case errors.Is(err, errOtherIdentity): // the last good key is not the identity that the file names now
+		r.current.Store(&key{err: err, renewAt: time.Now().Add(renewInterval)})
+	case ctx.Err() == nil || old.isUsable(): // one caller's cancellation must not fail the others
 		r.current.Store(&key{Value: old.Value, err: err, renewAt: time.Now().Add(max(time.Until(old.Expiration)/10, renewInterval))})
-	}
-}
-
-func webIdentity(tokenFile, region string, client *http.Client) fetcher {
-	endpoint, role := cmp.Or(env("AWS_ENDPOINT_URL_STS"), amazonHost("sts", region)), env("AWS_ROLE_ARN")
-	if !strings.Contains(endpoint, "://") {
-		endpoint = "https://" + endpoint
-	}
-	return func(ctx context.Context) (credentials.Value, error) {
-		text, err := files.ReadText(tokenFile, files.MaxText)
-		if err != nil {
-			return credentials.Value{}, fmt.Errorf("%s; check AWS_WEB_IDENTITY_TOKEN_FILE", files.Cause(err).Error()) // fs.ErrNotExist could pass for a missing pack
-		}
-		token := &credentials.WebIdentityToken{Token: strings.TrimSpace(string(text))}
-		sts := credentials.STSWebIdentity{
-			STSEndpoint: endpoint, RoleARN: role, GetWebIDTokenExpiry: func() (*credentials.WebIdentityToken, error) { return token, nil },
-		}
-		v, err := sts.RetrieveWithCredContext(&credentials.CredContext{Client: client, Context: ctx})
-		if err != nil {
-			return v, fmt.Errorf("%.500s; check that STS is reachable (AWS_ENDPOINT_URL_STS), and that the role %q (AWS_ROLE_ARN) allows "+
-				"sts:AssumeRoleWithWebIdentity for this token", redact(err.Error(), token.Token), role)
-		}
-		return v, nil
 	}
 }

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -20,10 +21,20 @@ const (
 	sessionName = "AWS_SESSION_TOKEN"
 )
 
+// roleSettings make a profile's key only the means to get another identity. sourceSettings say where a profile without a key gets one.
 var (
-	sectionLine = regexp.MustCompile(`^\[\s*(?:profile\s+)?([^\]]*)\]`)
+	roleSettings   = []string{"ROLE_ARN", "WEB_IDENTITY_TOKEN_FILE"}
+	sourceSettings = []string{"CREDENTIAL_PROCESS", "CREDENTIAL_SOURCE", "SOURCE_PROFILE", "SSO_SESSION", "SSO_START_URL", "LOGIN_SESSION"}
+)
+
+var errOtherIdentity = errors.New("logd takes only a key from a profile, and uses no other identity instead. Have the key of that identity written to the file, " +
+	"or remove credentials_file and get the role by AWS_WEB_IDENTITY_TOKEN_FILE or metadata_service")
+
+var (
+	settingNames = strings.Join(slices.Concat([]string{idName, secretName, sessionName}, roleSettings, sourceSettings), "|")
+	sectionLine  = regexp.MustCompile(`^\[\s*(?:profile\s+)?([^\]]*)\]`)
 	// The prefixes are those of the lines that AWS's console offers for sh, cmd and PowerShell.
-	settingLine = regexp.MustCompile(`(?i)^(?:export\s+|set\s+|\$env:)?(` + idName + `|` + secretName + `|` + sessionName + `)\s*[=:]\s*(.*?)(?:\s+[#;].*)?$`)
+	settingLine = regexp.MustCompile(`(?i)^(?:export\s+|set\s+|\$env:)?(` + settingNames + `)\s*[=:]\s*(.*?)(?:\s+[#;].*)?$`)
 )
 
 func readCredentials(path string) (credentials.Value, error) {
@@ -57,7 +68,24 @@ func parseCredentials(text, wanted string) (credentials.Value, error) {
 	} else if wanted = cmp.Or(wanted, "default"); len(names) > 0 && profiles[wanted] == nil {
 		return credentials.Value{}, fmt.Errorf("the profile %q has no key; set AWS_PROFILE to one of %.40q", wanted, names)
 	}
+	if setting := otherIdentity(profiles[wanted]); setting != "" {
+		return credentials.Value{}, fmt.Errorf("the profile %q has %s; %w", cmp.Or(wanted, "default"), strings.ToLower(setting), errOtherIdentity)
+	}
 	return valueOf(func(name string) string { return profiles[wanted][name] })
+}
+
+// otherIdentity returns the setting by which a profile names another identity than its own key, or "".
+func otherIdentity(profile map[string]string) string {
+	settings := roleSettings
+	if profile[idName] == "" { // AWS's tools also prefer a profile's key to its process
+		settings = slices.Concat(roleSettings, sourceSettings)
+	}
+	for _, name := range settings {
+		if profile[name] != "" {
+			return name
+		}
+	}
+	return ""
 }
 
 func valueOf(get func(name string) string) (credentials.Value, error) {
@@ -65,7 +93,7 @@ func valueOf(get func(name string) string) (credentials.Value, error) {
 		switch v := get(name); {
 		case v == "" && name != sessionName:
 			return credentials.Value{}, fmt.Errorf("%s is missing; set it like %[1]s=value", name)
-		case strings.ContainsFunc(v, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }):
+		case strings.ContainsFunc(v, isOddInHeader):
 			return credentials.Value{}, fmt.Errorf("%s has a space, a stray quote or a character outside ASCII; copy it again", name)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -23,7 +24,11 @@ func (e finalError) Unwrap() error { return e.error }
 
 func finalf(format string, a ...any) error { return finalError{fmt.Errorf(format, a...)} }
 
-const checkEndpoint = "check that the endpoint is the store's S3 API, and any proxy in front of it"
+const (
+	checkEndpoint   = "check that the endpoint is the store's S3 API, and any proxy in front of it"
+	backblazeAdvice = "Backblaze B2 cannot work, since it has no conditional writes; " + bucket.ChooseStore
+	azureAdvice     = "Azure Blob Storage cannot work, since it has no S3 API; " + bucket.ChooseStore
+)
 
 func notS3(flaw string) error { return finalf("the response %s; %s", flaw, checkEndpoint) }
 
@@ -87,6 +92,10 @@ func (e *responseError) blamesKey() bool {
 	return e.isExpired() || e.has("InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId")
 }
 
+func (e *responseError) blamesKMS() bool {
+	return strings.HasPrefix(e.Code, "KMS.") || strings.Contains(e.Message, "kms:") || strings.Contains(e.Message, "Cloud KMS")
+}
+
 func (e *responseError) isThrottled() bool {
 	return e.status == http.StatusTooManyRequests || strings.HasPrefix(e.Code, "SlowDown") || e.has("KMS.ThrottlingException")
 }
@@ -94,7 +103,8 @@ func (e *responseError) isThrottled() bool {
 func (e *responseError) isTransient() bool {
 	// A wrong digest is damage in transit, since upload has verified the body.
 	return e.isThrottled() || e.status == http.StatusRequestTimeout || e.status >= 500 && e.status != http.StatusNotImplemented ||
-		e.has("InternalError", "RequestTimeout", "ConditionalRequestConflict", "OperationAborted", "IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch")
+		e.has("InternalError", "RequestTimeout", "ConditionalRequestConflict", "ConcurrentModification", "OperationAborted",
+			"IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch")
 }
 
 func (x *exchange) remedy(e *responseError) string {
@@ -104,6 +114,10 @@ func (x *exchange) remedy(e *responseError) string {
 		keys += fmt.Sprintf(" (the last good ones, since renewing fails: %v)", x.key.err)
 	}
 	switch {
+	case x.response.Header.Get("X-Ms-Request-Id") != "":
+		return azureAdvice
+	case e.has("NotImplemented") && strings.HasSuffix(s.base.Hostname(), ".backblazeb2.com"):
+		return backblazeAdvice
 	case e.isExpired():
 		return keys + " have expired; renew them"
 	case e.Region != "" && e.Region != s.region:
@@ -122,12 +136,20 @@ func (x *exchange) remedy(e *responseError) string {
 		return "the store limits the rate of requests; if that lasts, raise its limit"
 	case e.isTransient():
 		return "if that lasts, check the store at " + s.base.Host
-	case strings.HasPrefix(e.Code, "KMS."), strings.Contains(e.Message, "kms:"):
+	case x.isGoogle && e.blamesKMS():
+		return "check that the bucket's KMS key is enabled, and grant roles/cloudkms.cryptoKeyEncrypterDecrypter on it to the project's Cloud Storage service agent"
+	case x.isGoogle && e.has("AccessDenied"):
+		return "grant roles/storage.objectUser on the bucket for " + keys
+	case e.blamesKMS():
 		return "check that the bucket's KMS key is enabled, and allow kms:GenerateDataKey and kms:Decrypt on it for " + keys
+	case e.has("AccessDenied") && e.op.method == http.MethodPut:
+		return fmt.Sprintf("allow %s for %s; if a policy demands encryption, set kms_key to its key", e.op.permission, keys)
+	case s.kmsKey != "" && e.op.method == http.MethodPut && e.has("NotImplemented", "InvalidArgument", "InvalidRequest"):
+		return fmt.Sprintf("check that the store supports KMS keys and has the kms_key %q, and that the endpoint has https", s.kmsKey)
 	case e.has("AccessDenied"):
 		return fmt.Sprintf("allow %s for %s", e.op.permission, keys)
 	case e.has("NotImplemented"):
-		return "upgrade the store, or use one that supports conditional writes and SHA-256 checksums"
+		return "logd needs conditional writes and SHA-256 checksums, so upgrade the store, or " + bucket.ChooseStore
 	case e.Code == "":
 		return checkEndpoint
 	}
@@ -163,5 +185,9 @@ func (s *Store) explain(r request, err error) error {
 	default:
 		remedy = "; check the store at " + s.base.Host + ", and the network to it"
 	}
+	if isVirtual := s.base.Path == "/"; isVirtual && (is[*net.DNSError](err) || is[x509.HostnameError](err)) {
+		remedy += "; if the store has no host name for each bucket, set addressing_style to path"
+	}
+	remedy += s.origin()
 	return fmt.Errorf("%s %s/%s: %w%s", r.op.name, s.URL(), r.Name, err, remedy)
 }

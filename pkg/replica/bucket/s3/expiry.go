@@ -21,6 +21,9 @@ func (s *Store) Expiry(ctx context.Context, name string) (bucket.Expiry, error) 
 			return err
 		}
 		expiry = parseExpiry(x.response.Header.Get("X-Amz-Expiration"))
+		if date := x.response.Header.Get("X-Goog-Expiration"); date != "" { // Google's rules have no names
+			expiry = parseExpiry("expiry-date=" + date)
+		}
 		_, _ = io.CopyN(io.Discard, x, 2) // reaching the end only keeps the connection open
 		return nil
 	})

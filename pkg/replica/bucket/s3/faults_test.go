@@ -197,6 +197,26 @@ func TestTLS(t *testing.T) {
 	o.CAFile = filepath.Join(t.TempDir(), "ca.pem")
 	testutil.ReplaceFile(t, o.CAFile, "\ufeff"+string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
 	require.Equal(t, content, outcome(load(t.Context(), open(t, o), "x")))
+
+	t.Setenv("AWS_CA_BUNDLE", o.CAFile+".missing")
+	require.Empty(t, open(t, o).Warnings(), "the setting wins")
+	require.Contains(t, open(t, srv.Options("a")).Warnings()[0], "AWS_CA_BUNDLE is ignored")
+	t.Setenv("AWS_CA_BUNDLE", o.CAFile)
+	o.CAFile = ""
+	require.Equal(t, content, outcome(load(t.Context(), open(t, o), "x")))
+}
+
+func TestAnEndpointFromAVariableIsNamed(t *testing.T) {
+	srv, _ := start(t)
+	t.Setenv("AWS_ENDPOINT_URL", srv.Endpoint)
+	o := srv.Options("a")
+	require.Empty(t, open(t, o).Warnings())
+	o.Endpoint = ""
+	s := openAt(t, srv, o)
+	require.Contains(t, s.Warnings()[0], srv.Endpoint+", from AWS_ENDPOINT_URL")
+	require.Equal(t, content, outcome(load(t.Context(), s, "x")))
+	srv.SetFault(s3test.Refuse(403, "InvalidAccessKeyId"))
+	require.ErrorContains(t, errOf(load(t.Context(), s, "x")), "the endpoint is from AWS_ENDPOINT_URL")
 }
 
 // acceptOnly makes all other session tokens expire.
@@ -227,8 +247,10 @@ func TestCredentialsFromTheEnvironment(t *testing.T) {
 	require.ErrorContains(t, errOf(s3.Open(o)), "s3://logd/a: there are no credentials")
 
 	var asked atomic.Int64
+	var session atomic.Value
 	sts := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
+		session.Store(r.FormValue("RoleSessionName"))
 		token := r.FormValue("WebIdentityToken")
 		if token == "revoked" {
 			respond(403, "<Error><Code>AccessDenied</Code><Message>Bad token "+token+"</Message></Error>")(w, r, nil)
@@ -244,6 +266,7 @@ func TestCredentialsFromTheEnvironment(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_STS", sts.URL)
 	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", file)
 	t.Setenv("AWS_ROLE_ARN", "role")
+	t.Setenv("AWS_ROLE_SESSION_NAME", "logd-0")
 	call := calls(t.Context(), open(t, o))["get"]
 	for _, token := range []string{"one", "one", "two"} {
 		testutil.ReplaceFile(t, file, token+"\r\n")
@@ -251,6 +274,13 @@ func TestCredentialsFromTheEnvironment(t *testing.T) {
 		require.NoError(t, call())
 	}
 	require.EqualValues(t, 2, asked.Load())
+	require.Equal(t, "logd-0", session.Load())
+	t.Setenv("AWS_ROLE_SESSION_NAME", "$(POD NAME)")
+	t.Setenv("AWS_PROFILE", "other")
+	s := open(t, o)
+	require.Regexp(t, "AWS_ROLE_SESSION_NAME is ignored.*AWS_PROFILE is ignored", s.Warnings())
+	require.Equal(t, content, outcome(load(t.Context(), s, "x")))
+	require.Regexp(t, `^\d+$`, session.Load())
 	testutil.ReplaceFile(t, file, "revoked")
 	require.ErrorContains(t, errOf(load(t.Context(), open(t, o), "x")), "Bad token [redacted]; check")
 

@@ -40,6 +40,15 @@ func TestProfilesAndMistakes(t *testing.T) {
 		{plainFile + "aws_session_token = plain", "b", "plain"},
 		{two, "", `set AWS_PROFILE to one of ["a" "b"]`},
 		{"[default]\n" + plainFile, "b", `the profile "b" has no key`},
+		{"[default]\nrole_arn = r\nsource_profile = a\n[a]\n" + plainFile, "", `"default" has role_arn`},
+		{"[default]\ncredential_process = get hush\n[a]\n" + plainFile, "", "has credential_process"},
+		{"[default]\nsso_session = s\n[a]\n" + plainFile, "", "has sso_session"},
+		{"[default]\nrole_arn = r\n" + plainFile, "", "has role_arn"},
+		{plainFile + "[profile b]\nRole_ARN=r", "b", `"b" has role_arn`},
+		{"[b]\nrole_arn = r\n[a]\n" + plainFile, "", "set AWS_PROFILE"},
+		{"[default]\nrole_arn = r\n" + two, "b", "of-b"},
+		{"[default]\nregion = r\n[a]\n" + plainFile + "aws_session_token = only", "", "only"},
+		{plainFile + "credential_process = get\naws_session_token = its-own", "", "its-own"},
 		{"id:hush", "", "AWS_ACCESS_KEY_ID is missing"},
 		{plainFile + "aws_secret_access_key = hush2", "", "line 3 sets AWS_SECRET_ACCESS_KEY again"},
 		{plainFile + "aws_session_token = hush hush", "", "copy it again"},
@@ -69,6 +78,11 @@ func TestLocations(t *testing.T) {
 		{"s3://logs/", "https://logs.s3.eu-west-1.amazonaws.com:443/", "", "s3://logs https://logs.s3.eu-west-1.amazonaws.com/ eu-west-1"},
 		{"s3://logs", "Store:9000", "", " https://store:9000/logs/ "},
 		{"s3://logs", "HTTP://[::1]:9000/logs/", "", " http://[::1]:9000/logs/ "},
+		{"s3://logs", "https://logs.fra1.digitaloceanspaces.com", "", " https://fra1.digitaloceanspaces.com/logs/ "},
+		{"s3://logs", "logs.storage.googleapis.com", "", " https://logs.storage.googleapis.com/ "},
+		{"gs://logs", "", "", "set the endpoint https://storage.googleapis.com"},
+		{"b2://logs", "", "", "B2 cannot work"},
+		{"az://logs", "", "", "Azure Blob Storage cannot work"},
 		{"", "", "", "s3://name/prefix"},
 		{"s3:///prefix", "", "", "with a name"},
 		{"s3:/logs", "", "", "with a name"},
@@ -87,6 +101,40 @@ func TestLocations(t *testing.T) {
 		require.Contains(t, got, c.want)
 		require.NotContains(t, got, "hush")
 	}
+}
+
+func TestAddressingStyles(t *testing.T) {
+	for _, c := range []struct{ endpoint, style, want string }{
+		{"", "path", "https://s3.us-east-1.amazonaws.com/logs/"},
+		{"store", "auto", "https://store/logs/"},
+		{"store:9000", " Virtual\n", "https://logs.store:9000/"},
+		{"[::1]:9000", "virtual", "needs a host name"},
+		{"store", "dns", "must be auto, path or virtual"},
+	} {
+		l, err := Options{URL: "s3://logs", Endpoint: c.endpoint, AddressingStyle: c.style}.locate()
+		require.Contains(t, fmt.Sprint(l.base.String(), err), c.want)
+	}
+}
+
+func TestEndpointVariables(t *testing.T) {
+	endpoints := func(setting string) string {
+		o := Options{URL: "s3://logs", Endpoint: setting, Region: "r"}
+		l, err := o.locate()
+		if err != nil {
+			return err.Error()
+		}
+		return l.Endpoint() + " " + o.stsEndpoint(l.region)
+	}
+	const amazon = "https://s3.r.amazonaws.com https://sts.r.amazonaws.com"
+	t.Setenv("AWS_ENDPOINT_URL", "http://all\r")
+	require.Equal(t, "http://all http://all", endpoints(""))
+	t.Setenv("AWS_ENDPOINT_URL_S3", "http://s3/")
+	require.Equal(t, "http://s3 http://all", endpoints(""))
+	t.Setenv("AWS_ENDPOINT_URL_S3", "ftp://s3")
+	require.Contains(t, endpoints(""), "from AWS_ENDPOINT_URL_S3")
+	require.Equal(t, amazon, endpoints("s3.amazonaws.com"))
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "True")
+	require.Equal(t, amazon, endpoints(""))
 }
 
 func FuzzLocation(f *testing.F) {

@@ -25,17 +25,22 @@ import (
 // Options say where a store is, and how to authenticate to it.
 type Options struct {
 	URL             string // s3://name/prefix
-	Endpoint        string // empty: Amazon S3
+	Endpoint        string // empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3
+	AddressingStyle string // auto, path or virtual; empty: auto
+	KMSKey          string // empty: the bucket's default encryption
 	Region          string // empty: that of an Amazon endpoint, AWS_REGION, AWS_DEFAULT_REGION or us-east-1
-	CAFile          string // trusted besides the system's authorities
+	CAFile          string // trusted besides the system's authorities; empty: AWS_CA_BUNDLE
 	CredentialsFile string // empty: the AWS_* variables, then a web identity token
 	MetadataService bool   // without other credentials, ask the instance's or container's service
 	Registerer      prometheus.Registerer
 }
 
-// Validate checks the URL, the endpoint and the region. Unlike Open, it needs no files or credentials.
+// Validate checks the location and the name of the KMS key. Unlike Open, it needs no files or credentials.
 func (o Options) Validate() error {
-	_, err := o.locate()
+	if _, err := o.locate(); err != nil {
+		return err
+	}
+	_, err := parseKMSKey(o.KMSKey)
 	return err
 }
 
@@ -43,6 +48,19 @@ type location struct {
 	bucket, region string
 	prefix         string  // empty, or ends with a slash
 	base           url.URL // of the bucket; the path ends with a slash
+	endpoint       string  // of the store, like https://host:port
+	variable       string  // that has set the endpoint, if any
+}
+
+// Endpoint returns the store's address.
+func (l location) Endpoint() string { return l.endpoint }
+
+// origin returns a note for errors if the endpoint is not in the settings, where an operator would look for it.
+func (l location) origin() string {
+	if l.variable == "" {
+		return ""
+	}
+	return " (the endpoint is from " + l.variable + ")"
 }
 
 // URL implements bucket.Store. All spellings of a location give the same.
@@ -54,8 +72,10 @@ func (o Options) locate() (l location, err error) {
 	if l.bucket, l.prefix, err = parseURL(files.Unquote(o.URL)); err != nil {
 		return l, err
 	}
-	if l.base, err = parseEndpoint(cmp.Or(files.Unquote(o.Endpoint), globalHost), l.bucket); err != nil {
-		return l, err
+	var endpoint string
+	endpoint, l.variable = o.findEndpoint()
+	if l.base, err = parseEndpoint(endpoint, l.bucket); err != nil {
+		return l, fmt.Errorf("%w%s", err, l.origin())
 	}
 	l.region = cmp.Or(files.Unquote(o.Region), s3utils.GetRegionFromURL(l.base), env("AWS_REGION"), env("AWS_DEFAULT_REGION"), "us-east-1")
 	if !regionPattern.MatchString(l.region) {
@@ -64,12 +84,70 @@ func (o Options) locate() (l location, err error) {
 	if l.base.Host == globalHost {
 		l.base.Host = amazonHost("s3", l.region)
 	}
-	if s3utils.IsVirtualHostSupported(l.base, l.bucket) {
+	l.endpoint = l.base.String()
+	isVirtual, err := isVirtualHosted(o.AddressingStyle, l.base, l.bucket)
+	if err != nil {
+		return l, err
+	}
+	if isVirtual {
 		l.base.Host, l.base.Path = l.bucket+"."+l.base.Host, "/"
 	} else {
 		l.base.Path = "/" + l.bucket + "/"
 	}
 	return l, nil
+}
+
+func (o Options) usesEndpointVariables() bool {
+	return files.Unquote(o.Endpoint) == "" && !strings.EqualFold(env("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true")
+}
+
+// findEndpoint returns the endpoint, and the variable that has set it, if any.
+func (o Options) findEndpoint() (endpoint, variable string) {
+	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
+		if o.usesEndpointVariables() && env(name) != "" {
+			return env(name), name
+		}
+	}
+	return cmp.Or(files.Unquote(o.Endpoint), globalHost), ""
+}
+
+// isVirtualHosted reports whether the bucket's name goes into the host name, instead of the path.
+func isVirtualHosted(style string, endpoint url.URL, bucket string) (bool, error) {
+	switch strings.ToLower(files.Unquote(style)) {
+	case "", "auto":
+		return s3utils.IsVirtualHostSupported(endpoint, bucket), nil
+	case "path":
+		return false, nil
+	case "virtual":
+		if net.ParseIP(endpoint.Hostname()) != nil {
+			return false, fmt.Errorf("the bucket's addressing_style virtual needs a host name, but the endpoint is %s; use path", endpoint.Host)
+		}
+		return true, nil
+	}
+	return false, fmt.Errorf("the bucket's addressing_style %q must be auto, path or virtual", style)
+}
+
+func parseKMSKey(text string) (string, error) {
+	key := files.Unquote(text)
+	if strings.ContainsFunc(key, isOddInHeader) {
+		return "", fmt.Errorf("the bucket's kms_key %q has a space, a stray quote or a character outside ASCII; copy the key's ARN or name again", key)
+	}
+	return key, nil
+}
+
+func isOddInHeader(r rune) bool { return r <= ' ' || r > '~' || r == '"' }
+
+// schemeAdvice returns the remedy for a URL of another store's tools.
+func schemeAdvice(scheme string) string {
+	switch strings.ToLower(scheme) {
+	case "gs", "gcs":
+		return "for Google Cloud Storage, also set the endpoint https://storage.googleapis.com"
+	case "b2":
+		return backblazeAdvice
+	case "az", "azure", "azblob", "abfs", "abfss", "wasb", "wasbs":
+		return azureAdvice
+	}
+	return "the store's address belongs in the endpoint"
 }
 
 func parseURL(text string) (name, prefix string, _ error) {
@@ -86,7 +164,7 @@ func parseURL(text string) (name, prefix string, _ error) {
 	}
 	switch {
 	case !strings.EqualFold(scheme, "s3"):
-		return "", "", fmt.Errorf("the bucket's url %q must be like s3://name/prefix; the store's address belongs in the endpoint", text)
+		return "", "", fmt.Errorf("the bucket's url %q must be like s3://name/prefix; %s", text, schemeAdvice(scheme))
 	case len(parts) == 0, rest[0] == '/', s3utils.CheckValidBucketName(parts[0]) != nil, strings.Contains(parts[0], ":"):
 		return "", "", fmt.Errorf("the bucket's url %q must be like s3://name/prefix, with a name of 3 to 63 letters, digits, dots and hyphens", text)
 	case slices.ContainsFunc(parts, isOdd):
@@ -109,11 +187,13 @@ func parseEndpoint(text, bucket string) (url.URL, error) {
 		return url.URL{}, fmt.Errorf("the bucket's endpoint %q must be like https://host:port or http://host:port, without a path", text)
 	}
 	host := strings.TrimSuffix(strings.ToLower(u.Host), defaultPorts[u.Scheme]) // a proxy that drops it would break the signature
-	if rest := strings.TrimPrefix(host, bucket+"."); s3utils.IsAmazonEndpoint(url.URL{Host: rest}) {
+	if rest := strings.TrimPrefix(host, bucket+"."); s3utils.IsAmazonEndpoint(url.URL{Host: rest}) || otherCloudHost.MatchString(rest) {
 		host = rest
 	}
 	return url.URL{Scheme: u.Scheme, Host: host}, nil
 }
+
+var otherCloudHost = regexp.MustCompile(`^(storage\.googleapis|\w+\.digitaloceanspaces)\.com$`)
 
 const globalHost = "s3.amazonaws.com"
 
@@ -128,8 +208,8 @@ func amazonHost(service, region string) string {
 func env(name string) string { return files.Unquote(os.Getenv(name)) }
 
 // newTransport speaks HTTP/1.1, so that a stalled connection delays only one request.
-func newTransport(caFile string) (*http.Transport, error) {
-	t := &http.Transport{
+func newTransport() *http.Transport {
+	return &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
 		DialContext:           (&net.Dialer{Timeout: stallTimeout}).DialContext, // a dial outlives its request
 		TLSClientConfig:       &tls.Config{MinVersion: tls.VersionTLS12},
@@ -139,17 +219,33 @@ func newTransport(caFile string) (*http.Transport, error) {
 		ExpectContinueTimeout: time.Second,
 		DisableCompression:    true,
 	}
-	if caFile == "" {
-		return t, nil
+}
+
+// trust adds the authorities of caFile, or else of AWS_CA_BUNDLE, to the system's.
+func (s *Store) trust(caFile string) (err error) {
+	config := s.transport.TLSClientConfig
+	if caFile != "" {
+		config.RootCAs, err = readAuthorities(caFile)
+		return err
 	}
+	if bundle := env("AWS_CA_BUNDLE"); bundle != "" {
+		config.RootCAs, err = readAuthorities(bundle)
+		if err != nil { // a variable of another program must not stop a node, and trusting fewer authorities is safe
+			s.warnf("AWS_CA_BUNDLE is ignored: %v", err)
+		}
+	}
+	return nil
+}
+
+func readAuthorities(caFile string) (*x509.CertPool, error) {
 	pem, err := files.ReadText(caFile, files.MaxText)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA file: %w", err)
 	}
 	system, _ := x509.SystemCertPool() // the file may be all that is needed
-	t.TLSClientConfig.RootCAs = cmp.Or(system, x509.NewCertPool())
-	if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+	pool := cmp.Or(system, x509.NewCertPool())
+	if !pool.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("the CA file %s has no certificate; it must be in PEM format, with a line -----BEGIN CERTIFICATE-----", caFile)
 	}
-	return t, nil
+	return pool, nil
 }

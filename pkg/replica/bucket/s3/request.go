@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -51,7 +52,11 @@ type request struct {
 	query         url.Values
 	header        http.Header
 	body          io.ReaderAt
+	version       string // the condition of opReplace; empty: the object must not exist
+	source        string // the encoded path that opCopy reads
 }
+
+func (r request) bodyHash() string { return hex.EncodeToString([]byte(cmp.Or(r.Hash, emptyHash))) }
 
 // call is open for a response that accept consumes.
 func (s *Store) call(ctx context.Context, r request, accept func(*exchange) error) error {
@@ -66,7 +71,7 @@ func (s *Store) call(ctx context.Context, r request, accept func(*exchange) erro
 func (s *Store) open(ctx context.Context, r request, accept func(*exchange) error) (*exchange, error) {
 	pauses, renewed := wait.Backoff{Min: s.pause, Max: time.Second, Jitter: true}, false
 	for attempt := 1; ; attempt++ {
-		x := &exchange{store: s, op: r.op}
+		x := &exchange{store: s, op: r.op, isGoogle: s.isGoogle.Load()}
 		err := x.send(ctx, r)
 		if err == nil {
 			if err = accept(x); err == nil {
@@ -75,14 +80,19 @@ func (s *Store) open(ctx context.Context, r request, accept func(*exchange) erro
 		}
 		x.finish(err)
 		retry := isTransient(err)
-		if refused, ok := errors.AsType[*responseError](err); ok && refused.blamesKey() && !renewed {
+		refused, isRefusal := errors.AsType[*responseError](err)
+		if isRefusal && refused.blamesKey() && !renewed {
 			x.key.refused.Store(true)
 			retry, renewed = true, true
 		}
 		if !retry || attempt == maxAttempts {
 			return nil, s.explain(r, err)
 		}
-		if ended := wait.Sleep(ctx, pauses.Next()); errors.Is(err, ended) {
+		pause := pauses.Next()
+		if isRefusal && refused.isThrottled() && x.isGoogle {
+			pause += googleWriteInterval
+		}
+		if ended := wait.Sleep(ctx, pause); errors.Is(err, ended) {
 			return nil, s.explain(r, err)
 		} else if ended != nil {
 			return nil, fmt.Errorf("%w (then: %w)", s.explain(r, err), ended)
@@ -94,6 +104,7 @@ func (s *Store) open(ctx context.Context, r request, accept func(*exchange) erro
 type exchange struct {
 	store    *Store
 	op       operation
+	isGoogle bool // the request has Google's headers
 	key      *key
 	response *http.Response
 	cancel   context.CancelCauseFunc
@@ -112,7 +123,7 @@ func (x *exchange) send(ctx context.Context, r request) (err error) {
 	x.watchdog = time.AfterFunc(stallTimeout, func() { x.cancel(fmt.Errorf("no progress for %s", stallTimeout)) })
 	defer x.watchdog.Stop()
 
-	req := s.sign(r, x.key).WithContext(ctx)
+	req := x.sign(r).WithContext(ctx)
 	if r.Size > 0 {
 		req.Body = io.NopCloser(newUpload(x, r))
 	}
@@ -125,6 +136,10 @@ func (x *exchange) send(ctx context.Context, r request) (err error) {
 	if err != nil {
 		return cmp.Or(x.cause(), err)
 	}
+	if !x.isGoogle && x.response.Header.Get(generationHeader) != "" { // as behind a proxy or a private name
+		s.isGoogle.Store(true)
+		return errFoundGoogle
+	}
 	if x.response.StatusCode < http.StatusMultipleChoices {
 		return nil
 	}
@@ -135,16 +150,42 @@ func (x *exchange) send(ctx context.Context, r request) (err error) {
 	return x.parseError(body)
 }
 
-func (s *Store) sign(r request, k *key) *http.Request {
+func (x *exchange) sign(r request) *http.Request {
+	s := x.store
 	u := s.base
 	if r.op != opList {
 		u.Path += s.prefix + r.Name
 	}
 	u.RawPath, u.RawQuery = s3utils.EncodePath(u.Path), s3utils.QueryEncode(r.query)
-	header := http.Header{"User-Agent": {"logd"}, "X-Amz-Content-Sha256": {hex.EncodeToString([]byte(cmp.Or(r.Hash, emptyHash)))}}
+	header := http.Header{"User-Agent": {"logd"}}
 	maps.Copy(header, r.header)
-	req := http.Request{Method: r.op.method, URL: &u, Host: u.Host, Header: header, ContentLength: r.Size, ProtoMajor: 1, ProtoMinor: 1}
-	return signer.SignV4(req, k.AccessKeyID, k.SecretAccessKey, k.SessionToken, s.region)
+	req := &http.Request{Method: r.op.method, URL: &u, Host: u.Host, Header: header, ContentLength: r.Size, ProtoMajor: 1, ProtoMinor: 1}
+	if x.isGoogle {
+		return s.signForGoogle(req, r, x.key)
+	}
+	return s.signForAmazon(req, r, x.key)
+}
+
+func (s *Store) signForAmazon(req *http.Request, r request, k *key) *http.Request {
+	switch {
+	case r.op == opReplace && r.version == "":
+		req.Header.Set("If-None-Match", "*")
+	case r.op == opReplace:
+		req.Header.Set("If-Match", r.version)
+	case r.op == opCopy:
+		req.Header.Set("X-Amz-Copy-Source", r.source)
+		req.Header.Set("X-Amz-Checksum-Algorithm", "SHA256")
+	}
+	if r.op == opPut || r.op == opReplace {
+		req.Header.Set("X-Amz-Sdk-Checksum-Algorithm", "SHA256")
+		req.Header.Set("X-Amz-Checksum-Sha256", checksum(r.Object))
+	}
+	if s.kmsKey != "" && r.op.method == http.MethodPut {
+		req.Header.Set("X-Amz-Server-Side-Encryption", "aws:kms")
+		req.Header.Set("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id", s.kmsKey)
+	}
+	req.Header.Set("X-Amz-Content-Sha256", r.bodyHash())
+	return signer.SignV4(*req, k.AccessKeyID, k.SecretAccessKey, k.SessionToken, s.region)
 }
 
 func (x *exchange) Read(p []byte) (int, error) {
@@ -166,12 +207,33 @@ func (x *exchange) finish(err error) {
 	x.store.metrics.requests.WithLabelValues(x.op.name, resultOf(err)).Inc()
 }
 
-// etag returns the object's version. It tells an object from a web page with the status 200.
+// etag returns the object's ETag. It tells an object from a web page with the status 200.
 func (x *exchange) etag() (string, error) {
 	if tag := x.response.Header.Get("ETag"); tag != "" {
 		return tag, nil
 	}
 	return "", notS3("has no ETag")
+}
+
+// version returns what a conditional write of the object must name.
+func (x *exchange) version() (string, error) {
+	if !x.isGoogle {
+		return x.etag()
+	}
+	if generation := x.response.Header.Get(generationHeader); generation != "" {
+		return generation, nil
+	}
+	return "", notS3("has no x-goog-generation")
+}
+
+// checkEncrypted fails a write whose KMS key the store has ignored. It compares no names, since stores resolve aliases.
+func (x *exchange) checkEncrypted() error {
+	h := x.response.Header
+	isConfirmed := strings.HasPrefix(h.Get("X-Amz-Server-Side-Encryption"), "aws:kms") || h.Get(googleKeyHeader) != ""
+	if x.store.kmsKey != "" && !isConfirmed {
+		return finalError{bucket.ErrNotEncrypted}
+	}
+	return nil
 }
 
 // decode reads an XML document with that root.

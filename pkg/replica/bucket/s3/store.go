@@ -4,7 +4,6 @@
 package s3
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -28,6 +28,11 @@ type Store struct {
 	keys      *keyring
 	metrics   metrics
 	pause     time.Duration // before the first retry
+	kmsKey    string
+	warnings  []string
+
+	// What the store's responses have shown.
+	isGoogle, wantsBareETags atomic.Bool
 }
 
 // Open checks the options and reads their files. It makes no request.
@@ -36,14 +41,29 @@ func Open(o Options) (_ *Store, err error) {
 	if s.location, err = o.locate(); err != nil {
 		return nil, err
 	}
-	if s.transport, err = newTransport(o.CAFile); err == nil {
-		s.keys, err = newKeyring(o, s.region, s.transport)
+	if s.kmsKey, err = parseKMSKey(o.KMSKey); err != nil {
+		return nil, err
+	}
+	if s.variable != "" {
+		s.warnf("the bucket's endpoint is %s, from %s; set the endpoint to confirm it, or to %s for Amazon S3", s.endpoint, s.variable, globalHost)
+	}
+	s.isGoogle.Store(strings.HasSuffix(s.base.Hostname(), ".googleapis.com"))
+	s.transport = newTransport()
+	if err = s.trust(o.CAFile); err == nil {
+		s.keys, err = s.newKeyring(o)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.URL(), err)
 	}
 	s.metrics = newMetrics(o.Registerer)
 	return s, nil
+}
+
+// Warnings returns what an operator should know about the AWS_* variables, which may be meant for another program.
+func (s *Store) Warnings() []string { return s.warnings }
+
+func (s *Store) warnf(format string, a ...any) {
+	s.warnings = append(s.warnings, fmt.Sprintf(format, a...))
 }
 
 // Close closes the connections. The caller ends its calls first.
@@ -54,17 +74,7 @@ func (s *Store) Close() error {
 
 // Put implements bucket.Store. A body that differs from o is bucket.ErrCorrupt.
 func (s *Store) Put(ctx context.Context, o bucket.Object, body io.ReaderAt) error {
-	return s.write(ctx, request{op: opPut, Object: o, body: body, header: http.Header{}})
-}
-
-// Replace implements bucket.Store.
-func (s *Store) Replace(ctx context.Context, name string, data []byte, version string) error {
-	condition := http.Header{"If-Match": {version}}
-	if version == "" {
-		condition = http.Header{"If-None-Match": {"*"}}
-	}
-	body := bytes.NewReader(bytes.Clone(data)) // a failed request may still read it
-	return s.write(ctx, request{op: opReplace, Object: bucket.Describe(name, data), body: body, header: condition})
+	return s.write(ctx, request{op: opPut, Object: o, body: body})
 }
 
 func checksum(o bucket.Object) string { return base64.StdEncoding.EncodeToString([]byte(o.Hash)) }
@@ -73,19 +83,19 @@ func (s *Store) write(ctx context.Context, r request) error {
 	if r.Size <= 0 && r.Hash != emptyHash { // no upload would verify it
 		return s.explain(r, errWrongBody)
 	}
-	r.header.Set("Content-Type", "application/octet-stream")
-	r.header.Set("X-Amz-Sdk-Checksum-Algorithm", "SHA256")
-	r.header.Set("X-Amz-Checksum-Sha256", checksum(r.Object))
+	r.header = http.Header{"Content-Type": {"application/octet-stream"}}
 	return s.call(ctx, r, func(x *exchange) error {
-		_, err := x.etag()
-		return err
+		if _, err := x.etag(); err != nil {
+			return err
+		}
+		return x.checkEncrypted()
 	})
 }
 
 // Load implements bucket.Store.
 func (s *Store) Load(ctx context.Context, name string) (data []byte, version string, _ error) {
 	err := s.call(ctx, request{op: opLoad, Object: bucket.Object{Name: name}}, func(x *exchange) (err error) {
-		if version, err = x.etag(); err != nil {
+		if version, err = x.version(); err != nil {
 			return err
 		}
 		if data, err = io.ReadAll(io.LimitReader(x, bucket.MaxLoadBytes+1)); len(data) > bucket.MaxLoadBytes {
@@ -114,26 +124,27 @@ func (s *Store) Delete(ctx context.Context, name string) error {
 }
 
 // Copy makes the store copy an object from another prefix or bucket, with the credentials of s. It verifies the copy, and deletes
-// one that is bucket.ErrCorrupt. It returns errors.ErrUnsupported unless from is another place at the same endpoint.
+// one that is corrupt or lacks the KMS key. It returns errors.ErrUnsupported unless from is another place at the same endpoint.
 func (s *Store) Copy(ctx context.Context, from bucket.Store, o bucket.Object) error {
-	host := func(s *Store) string { return strings.TrimPrefix(s.base.Host, s.bucket+".") }
 	src, ok := from.(*Store)
-	if !ok || host(src) != host(s) || src.URL() == s.URL() {
+	if !ok || src.endpoint != s.endpoint || src.URL() == s.URL() {
 		return fmt.Errorf("copy from %s to %s inside the store: %w", from.URL(), s.URL(), errors.ErrUnsupported)
 	}
 	var sum string
-	err := s.call(ctx, request{op: opCopy, Object: bucket.Object{Name: o.Name}, header: http.Header{
-		"X-Amz-Copy-Source": {s3utils.EncodePath("/" + src.bucket + "/" + src.prefix + o.Name)}, "X-Amz-Checksum-Algorithm": {"SHA256"},
-	}}, func(x *exchange) error {
+	r := request{op: opCopy, Object: bucket.Object{Name: o.Name}, source: s3utils.EncodePath("/" + src.bucket + "/" + src.prefix + o.Name)}
+	err := s.call(ctx, r, func(x *exchange) error {
 		var result struct{ ChecksumSHA256 string }
-		err := x.decode("CopyObjectResult", &result)
+		if err := x.decode("CopyObjectResult", &result); err != nil {
+			return err
+		}
 		sum = result.ChecksumSHA256
-		return err
+		return x.checkEncrypted()
 	})
 	if err == nil && sum != checksum(o) { // some stores report none
-		if err = bucket.CopyTo(ctx, s, io.Discard, o); errors.Is(err, bucket.ErrCorrupt) {
-			err = errors.Join(err, s.Delete(ctx, o.Name))
-		}
+		err = bucket.CopyTo(ctx, s, io.Discard, o)
+	}
+	if errors.Is(err, bucket.ErrCorrupt) || errors.Is(err, bucket.ErrNotEncrypted) {
+		err = errors.Join(err, s.Delete(ctx, o.Name))
 	}
 	if err != nil {
 		return fmt.Errorf("from %s: %w", src.URL(), err)

@@ -3,7 +3,6 @@ package s3_test
 import (
 	"bytes"
 	"context"
-	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -12,7 +11,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -64,6 +62,14 @@ func open(t *testing.T, o s3.Options) *s3.Store {
 	require.NoError(t, err)
 	s.Hurry()
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	return s
+}
+
+// openAt returns a store that can reach only srv, whatever its endpoint is.
+func openAt(t *testing.T, srv *s3test.Server, o s3.Options) *s3.Store {
+	t.Helper()
+	s := open(t, o)
+	s.DialOnly(strings.TrimPrefix(srv.Endpoint, "http://"))
 	return s
 }
 
@@ -164,23 +170,10 @@ func TestContract(t *testing.T) {
 // The fake store verifies nothing, so this test computes Signature Version 4 and the checksums from what arrives.
 func TestRequestsAreSigned(t *testing.T) {
 	srv, _ := start(t)
-	authorization := regexp.MustCompile(`Credential=[^/]+/(.+), ?SignedHeaders=(.+), ?Signature=(.+)`)
 	srv.SetFault(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		assert.True(t, s3test.IsSigned(r))
 		body, _ := io.ReadAll(r.Body)
-		sum, m := sha256.Sum256(body), authorization.FindStringSubmatch(r.Header.Get("Authorization"))
-		r.Header.Set("Host", r.Host)
-		canonical := fmt.Appendf(nil, "%s\n%s\n%s\n", r.Method, r.URL.EscapedPath(), strings.ReplaceAll(r.URL.Query().Encode(), "+", "%20"))
-		for name := range strings.SplitSeq(m[2], ";") {
-			canonical = fmt.Appendf(canonical, "%s:%s\n", name, r.Header.Get(name))
-		}
-		canonical = fmt.Appendf(canonical, "\n%s\n%x", m[2], sum)
-		text, key := fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", r.Header.Get("X-Amz-Date"), m[1], sha256.Sum256(canonical)), []byte("AWS4"+s3test.SecretKey)
-		for _, part := range append(strings.Split(m[1], "/"), text) {
-			mac := hmac.New(sha256.New, key)
-			mac.Write([]byte(part))
-			key = mac.Sum(nil)
-		}
-		assert.Equal(t, fmt.Sprintf("%x", key), m[3], "%s", canonical)
+		sum := sha256.Sum256(body)
 		if r.Method == http.MethodPut {
 			assert.Equal(t, base64.StdEncoding.EncodeToString(sum[:]), r.Header.Get("X-Amz-Checksum-Sha256"))
 		}

@@ -96,6 +96,8 @@ func TestCredentialsAreRenewed(t *testing.T) {
 		require.Equal(t, "new", after(renewInterval))
 		testutil.ReplaceFile(t, keys.source, "aws_access_key_id=half")
 		require.Equal(t, "new", after(time.Hour))
+		testutil.ReplaceFile(t, keys.source, "[default]\nrole_arn = r\n[admin]\n"+plainFile)
+		require.Contains(t, after(renewInterval), "has role_arn", "the old key is another identity")
 
 		issue := func(token string, delay time.Duration, err error) {
 			keys.fetch = func(context.Context) (credentials.Value, error) {

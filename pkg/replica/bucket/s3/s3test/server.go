@@ -1,4 +1,5 @@
 // Package s3test has an S3 server on loopback, with its objects in memory. It checks no signatures or checksums.
+// A Fault makes it fail, or behave like a certain store.
 //
 // Not promised to importers outside this repository.
 package s3test
@@ -104,9 +105,9 @@ func Op(r *http.Request) string {
 		return "list"
 	case r.Method == http.MethodGet && r.Header.Get("Range") == "":
 		return "load"
-	case r.Header.Get("X-Amz-Copy-Source") != "":
+	case r.Header.Get("X-Amz-Copy-Source") != "", r.Header.Get("X-Goog-Copy-Source") != "":
 		return "copy"
-	case r.Header.Get("If-Match") != "", r.Header.Get("If-None-Match") != "":
+	case r.Header.Get("If-Match") != "", r.Header.Get("If-None-Match") != "", r.Header.Get("X-Goog-If-Generation-Match") != "":
 		return "replace"
 	}
 	return strings.ToLower(r.Method)
