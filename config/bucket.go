@@ -17,17 +17,22 @@ import (
 type Bucket struct {
 	// The bucket and a prefix, like "s3://name/prefix". Use the same on all nodes, and another for each cluster. Required.
 	URL string `hcl:"url,optional"`
-	// The store's address, like "https://s3.example.net:9000". Empty: Amazon S3.
+	// The store's address, like "https://s3.example.net:9000". Empty: AWS_ENDPOINT_URL_S3, else AWS_ENDPOINT_URL, else Amazon S3.
 	Endpoint string `hcl:"endpoint,optional"`
 	// The bucket's region, like "eu-west-1". Empty: that of an Amazon endpoint, else AWS_REGION, else "us-east-1".
 	Region string `hcl:"region,optional"`
-	// The CA of the endpoint's certificate, if the system's CAs lack it.
+	// The CA of the endpoint's certificate, if the system's CAs lack it. Empty: AWS_CA_BUNDLE.
 	CAFile string `hcl:"ca_file,optional"`
 	// A file in the format of AWS's shared credentials. It is read again when it changes. Empty: AWS_ACCESS_KEY_ID and
 	// AWS_SECRET_ACCESS_KEY, else the token in AWS_WEB_IDENTITY_TOKEN_FILE.
 	CredentialsFile string `hcl:"credentials_file,optional"`
 	// Whether to ask the metadata service of the instance or container if there are no other credentials.
 	MetadataService bool `hcl:"metadata_service,optional"`
+	// Where a request names the bucket: "virtual" in the host name, or "path". Empty or "auto": in the host name at Amazon,
+	// Google and Alibaba, else in the path.
+	AddressingStyle string `hcl:"addressing_style,optional"`
+	// The KMS key with which the store encrypts new objects: its ARN, or its name in the store. Empty: the bucket's default encryption.
+	KMSKey string `hcl:"kms_key,optional"`
 
 	// How much of the uploaded records stays on this node's disk. The node reads the rest from the bucket, which is
 	// slower. Allow extra disk space for what is not uploaded yet. 0: everything stays, and the bucket is only a backup.

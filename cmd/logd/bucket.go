@@ -23,9 +23,11 @@ import (
 func bucketSettings() map[string]string {
 	return map[string]string{
 		"bucket.url":              "`URL` of the bucket and a prefix, like s3://name/prefix",
-		"bucket.endpoint":         "`URL` of the bucket's store. Default: Amazon S3",
+		"bucket.endpoint":         "`URL` of the bucket's store. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3",
+		"bucket.addressing_style": "`auto|path|virtual`: whether the path or the host name has the bucket's name. Default: auto",
+		"bucket.kms_key":          "KMS `key` with which the store encrypts new objects. Default: the bucket's default encryption",
 		"bucket.region":           "the bucket's `region`",
-		"bucket.ca_file":          "`file` with the CA of the store. Default: the system's CAs",
+		"bucket.ca_file":          "`file` with the CA of the store. Default: AWS_CA_BUNDLE and the system's CAs",
 		"bucket.credentials_file": "`file` with AWS shared credentials. Default: the AWS_* variables",
 		"bucket.metadata_service": "`true|false`: ask the metadata service of the instance or container for credentials. Default: false",
 	}
@@ -34,7 +36,8 @@ func bucketSettings() map[string]string {
 // checkBucketLocation is the part of agent.Check that needs no files or credentials.
 func checkBucketLocation(conf config.Node) error {
 	b := conf.Bucket
-	if err := (s3.Options{URL: b.URL, Endpoint: b.Endpoint, Region: b.Region}).Validate(); err != nil && b.URL != "" {
+	options := s3.Options{URL: b.URL, Endpoint: b.Endpoint, Region: b.Region, AddressingStyle: b.AddressingStyle, KMSKey: b.KMSKey}
+	if err := options.Validate(); err != nil && b.URL != "" {
 		return conf.Found(config.Findings{{Path: "bucket", Err: err}})
 	}
 	return nil
@@ -46,7 +49,7 @@ func bucketCheckCommand() cli.Command {
 		Synopsis: "Check a bucket, and show what it holds",
 		Long: `Tries everything that a cluster needs of its bucket, conditional writes included. It then shows
 which cluster uses the prefix, the time of its restore point, and a lifecycle rule that deletes
-objects. It writes and deletes up to two small objects, which is safe while a cluster runs.
+objects. It writes and deletes a few small objects, which is safe while a cluster runs.
 
 The settings come from flags, then LOGD_BUCKET_* variables, then the bucket block in -config.
 The exit code is 1 if a step fails, or if two clusters have written to the prefix.`,
@@ -93,6 +96,7 @@ type bucketCheck struct {
 	RestorePoint  time.Time `json:"restore_point,omitzero"`
 	HasConflict   bool      `json:"conflict"`
 	LifecycleRule string    `json:"lifecycle_rule,omitempty"`
+	Warnings      []string  `json:"warnings,omitempty"`
 	Error         string    `json:"error,omitempty"`
 }
 
@@ -103,7 +107,11 @@ func (c *bucketCheck) run(ctx context.Context, conf config.Bucket, w io.Writer) 
 		return err
 	}
 	defer store.Close()
-	fmt.Fprintf(w, "==> Checking %s at %s\n", store.URL(), cmp.Or(conf.Endpoint, "Amazon S3"))
+	fmt.Fprintf(w, "==> Checking %s at %s\n", store.URL(), store.Endpoint())
+	c.Warnings = store.Warnings()
+	for _, warning := range c.Warnings {
+		fmt.Fprintf(w, "==> Warning: %s\n", warning)
+	}
 	failed := bucket.Check(ctx, store, func(step string) {
 		c.Passed = append(c.Passed, step)
 		fmt.Fprintf(w, "    ok: %s\n", step)

@@ -59,6 +59,14 @@ func TestBucketCheck(t *testing.T) {
 	require.Contains(t, result.Error, "Stop all but one")
 }
 
+func TestBucketCheckTakesAKeyAndAStyle(t *testing.T) {
+	server, sh := bucketShell(t)
+	server.SetFault(s3test.KMS("alias/logs"))
+	require.Contains(t, sh.exitsWith(1, "bucket check").stderr, "set kms_key")
+	sh.ok("bucket check -bucket-kms-key alias/logs -bucket-addressing-style path")
+	require.Contains(t, sh.exitsWith(1, "bucket check -bucket-addressing-style dns").stderr, "auto, path or virtual")
+}
+
 func TestValidateChecksTheBucketWithoutARequest(t *testing.T) {
 	server, sh := bucketShell(t)
 	file := filepath.Join(t.TempDir(), "serve.hcl")

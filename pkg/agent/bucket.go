@@ -13,7 +13,7 @@ import (
 // OpenBucket returns the store that b describes. It makes no request. metrics may be nil.
 func OpenBucket(b config.Bucket, metrics prometheus.Registerer) (*s3.Store, error) {
 	return s3.Open(s3.Options{
-		URL: b.URL, Endpoint: b.Endpoint, Region: b.Region, CAFile: b.CAFile,
+		URL: b.URL, Endpoint: b.Endpoint, Region: b.Region, CAFile: b.CAFile, AddressingStyle: b.AddressingStyle, KMSKey: b.KMSKey,
 		CredentialsFile: b.CredentialsFile, MetadataService: b.MetadataService, Registerer: metrics,
 	})
 }
@@ -40,6 +40,9 @@ func (a *Agent) openBucket() error {
 	store, found := nodeBucket(&a.cfg, a.deps.Registry)
 	if b := a.cfg.Bucket; store != nil {
 		a.closers.push(store)
+		for _, warning := range store.Warnings() {
+			a.logger.Warn(warning)
+		}
 		a.bucket = bucket.Config{
 			Store: store, LocalBytes: int64(b.LocalSize), CacheBytes: int64(a.cfg.BucketCache()),
 			PointInterval: b.RestorePointInterval, DeleteDelay: b.DeleteDelay,
