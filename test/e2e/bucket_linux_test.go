@@ -22,10 +22,12 @@ func TestBucketOutlivesItsCluster(t *testing.T) {
 	server, err := s3test.Start()
 	require.NoError(t, err)
 	t.Cleanup(server.Close)
+	google := s3test.Google() // no real one can be run, and other tests have Amazon's API
+	server.SetFault(google)
 	s := bucketScenario{
 		Bucket:     harness.Bucket{Endpoint: server.Endpoint, Name: s3test.Bucket, AccessKey: s3test.AccessKey, SecretKey: s3test.SecretKey},
 		localBytes: 2 << 20, rounds: 1,
-		stopStore: func() { server.SetFault(s3test.Outage) }, startStore: func() { server.SetFault(nil) },
+		stopStore: func() { server.SetFault(s3test.Outage) }, startStore: func() { server.SetFault(google) },
 	}
 	w, want := s.fill(t)
 	s.replaceNode(w, want)
@@ -38,7 +40,8 @@ const firstPrefix = "clusters/first"
 type bucketScenario struct {
 	harness.Bucket
 	localBytes            int64
-	rounds                int // each kills a leader, a follower and the store
+	settings              string // further lines of the bucket block
+	rounds                int    // each kills a leader, a follower and the store
 	stopStore, startStore func()
 }
 
@@ -47,7 +50,8 @@ func (s bucketScenario) prepare(t *testing.T, prefix string, nodes int) *world {
 	block, err := s.Block(t.TempDir(), prefix, fmt.Sprintf(`local_size = %d
   cache_size             = "4MiB"
   restore_point_interval = "1s"
-  delete_delay           = "2s"`, s.localBytes))
+  delete_delay           = "2s"
+  %s`, s.localBytes, s.settings))
 	require.NoError(t, err)
 	return prepare(t, nil, func(o *harness.Options) {
 		o.Nodes = nodes
