@@ -166,7 +166,7 @@ test-packages: $(TOOLS)/deb.stamp ## install and run the Debian packages and the
 	$(SYSTEM_TEST) -run '^TestSystemPackaged' $(TEST_FLAGS) ./test/e2e
 	cd test/deploy && $(SYSTEM_TEST) $(TEST_FLAGS) ./deb
 
-test-bucket: $(TOOLS)/s3.stamp ## fill a real S3 server under kills, destroy every node, and restore; needs root
+test-bucket: $(TOOLS)/s3.stamp $(TOOLS)/ceph.stamp ## fill versitygw and Ceph under kills, destroy every node, and restore; needs root and Debian
 	$(SYSTEM_TEST) -run '^TestSystemBucket' $(TEST_FLAGS) ./test/e2e
 
 test-kubernetes: TEST_TIMEOUT = 110m
@@ -420,6 +420,10 @@ $(TOOLS)/gotestsum: tools/test/go.mod tools/test/go.sum
 # Builds the tools that a module pins. Newer versions of nfpm, in tools/deb, need modules that the module proxy does not serve.
 $(TOOLS)/%.stamp: tools/%/go.mod tools/%/go.sum
 	cd tools/$* && $(GO) build -buildvcs=false -o $(TOOLS)/ tool
+	@touch $@
+
+$(TOOLS)/ceph.stamp: tools/s3/unpack-ceph.sh
+	$< $(TOOLS)/ceph
 	@touch $@
 
 $(TOOLS)/supply.stamp: $(wildcard tools/supply/licenses/*.go)

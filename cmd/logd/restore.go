@@ -51,6 +51,7 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 			sourceFlag("from", "bucket.url", "`URL` of the source: the old cluster's bucket and prefix, like s3://name/prefix")
 			sourceFlag("from-endpoint", "bucket.endpoint", "`URL` of the source's store")
 			sourceFlag("from-region", "bucket.region", "the source's `region`")
+			sourceFlag("from-addressing-style", "bucket.addressing_style", "`auto|path|virtual`: the addressing style of the source's store")
 			sourceFlag("from-ca-file", "bucket.ca_file", "`file` with the CA of the source's store")
 			sourceFlag("from-credentials-file", "bucket.credentials_file", "`file` with credentials for the source")
 			r := offline.Restore{FS: vfs.OS{}, Dir: datadir.Subdir}

@@ -189,5 +189,8 @@ func (s *Store) explain(r request, err error) error {
 		remedy += "; if the store has no host name for each bucket, set addressing_style to path"
 	}
 	remedy += s.origin()
+	if isTransient(err) {
+		err = bucket.TransientError{Err: err}
+	}
 	return fmt.Errorf("%s %s/%s: %w%s", r.op.name, s.URL(), r.Name, err, remedy)
 }

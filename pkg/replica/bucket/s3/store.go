@@ -154,8 +154,9 @@ func (s *Store) Copy(ctx context.Context, from bucket.Store, o bucket.Object) er
 
 // List implements bucket.Store.
 func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[bucket.Object, error] {
+	// The request outlives a loop over the sequence, so that the next loop continues at the failed page.
+	r := request{op: opList, Object: bucket.Object{Name: prefix}, query: url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}}
 	return func(yield func(bucket.Object, error) bool) {
-		r := request{op: opList, Object: bucket.Object{Name: prefix}, query: url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}}
 		for {
 			var p page
 			if err := s.call(ctx, r, func(x *exchange) error { return p.read(x, r.query) }); err != nil {
