@@ -44,6 +44,8 @@ bucket:
   endpoint: "" # Amazon S3
   region: ""
   ca: "" # the PEM text of a private CA
+  addressingStyle: "" # path or virtual; if empty, it follows the endpoint
+  kmsKey: "" # the store encrypts new objects with it
   localSize: "" # 5GiB; well below nodes.storage.size. If empty, nothing is evicted
   # Set one of these three:
   secretName: "" # has the key "credentials", in the format of AWS's shared credentials

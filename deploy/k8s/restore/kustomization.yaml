@@ -15,7 +15,7 @@ patches:
         path: /spec/template/spec/initContainers
         value:
           - name: restore
-            command: [logd, restore, -config, /etc/logd/config, -name, logd-0]
+            command: [logd, restore, -skip-if-restored, -config, /etc/logd/config, -name, logd-0]
             args: [-from, "s3://example-logs/prod", -take-over, /var/lib/logd/data]
       - {op: copy, from: /spec/template/spec/containers/0/image, path: /spec/template/spec/initContainers/0/image}
       - {op: copy, from: /spec/template/spec/containers/0/env, path: /spec/template/spec/initContainers/0/env}

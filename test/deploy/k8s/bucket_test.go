@@ -38,6 +38,13 @@ func TestThePagesBucketValues(t *testing.T) {
 	require.Equal(t, rendered(t, "helm, default").objects, chartWith(t, "bucket: null").objects, "as with --reuse-values")
 }
 
+func TestTheChartPassesTheStoresOptions(t *testing.T) {
+	p := pods(chartWith(t, `bucket: {url: "s3://logs", secretName: a, addressingStyle: path, kmsKey: alias/logd}`))[0]
+	bucket := p.load(t, p.agent(t)).node.Bucket
+	require.Equal(t, "path", bucket.AddressingStyle)
+	require.Equal(t, "alias/logd", bucket.KMSKey)
+}
+
 func TestWrongBucketValuesAreRefused(t *testing.T) {
 	for given, want := range map[string]string{
 		`url: "s3://logs"`: "exactly one of",
@@ -86,7 +93,7 @@ func TestARestoreRunsAsTheOnlyNode(t *testing.T) {
 		node := p.load(t, agent).node
 		flags, rest, err := programs.Check(slices.Concat(c.Command, c.Args))
 		require.NoError(t, err)
-		require.Equal(t, map[string][]string{"config": agent.Command[3:], "name": {node.Name}, "from": {node.Bucket.URL}, "take-over": {""}}, flags)
+		require.Equal(t, map[string][]string{"config": agent.Command[3:], "name": {node.Name}, "from": {node.Bucket.URL}, "take-over": {""}, "skip-if-restored": {""}}, flags)
 		require.Equal(t, []string{node.DataDir}, rest)
 		agent.Name, agent.Command, agent.Args = c.Name, c.Command, c.Args
 		agent.Ports, agent.StartupProbe, agent.LivenessProbe, agent.ReadinessProbe = nil, nil, nil, nil

@@ -55,6 +55,7 @@ func TestThePodsAreRestoredFromTheBucket(t *testing.T) {
 	k.claims = t.TempDir()
 	first := pods(restoreExample(t))[0]
 	k.start(first, first.spec.InitContainers[0]).waitExit(t)
+	k.start(first, first.spec.InitContainers[0]).waitExit(t) // as when the pod is replaced
 	start(first)
 	start(all[1:]...)
 	o.run(t, "logd consume -from earliest"+client+" | grep -x kept")

@@ -88,7 +88,7 @@ name: {{ include "logd.name" $ }}-ca
 
 {{- /* .Values.bucket with all its keys, which an upgrade with --reuse-values may lack. */ -}}
 {{- define "logd.bucket" -}}
-{{- $b := dict "url" "" "endpoint" "" "region" "" "ca" "" "localSize" "" "secretName" "" "roleArn" "" "metadataService" false "egress" list "restore" (dict "from" "" "takeOver" false) }}
+{{- $b := dict "url" "" "endpoint" "" "region" "" "ca" "" "addressingStyle" "" "kmsKey" "" "localSize" "" "secretName" "" "roleArn" "" "metadataService" false "egress" list "restore" (dict "from" "" "takeOver" false) }}
 {{- $b = mergeOverwrite $b (get .Values "bucket" | default dict) }}
 {{- $sources := compact (list $b.secretName $b.roleArn $b.metadataService) }}
 {{- if and $b.url (ne (len $sources) 1) }}

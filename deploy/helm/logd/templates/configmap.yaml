@@ -47,7 +47,7 @@ data:
     {{- if $bucket.url }}
 
     bucket {
-      {{- range $setting, $value := dict "url" $bucket.url "endpoint" $bucket.endpoint "region" $bucket.region "local_size" $bucket.localSize "metadata_service" $bucket.metadataService }}
+      {{- range $setting, $value := dict "url" $bucket.url "endpoint" $bucket.endpoint "region" $bucket.region "addressing_style" $bucket.addressingStyle "kms_key" $bucket.kmsKey "local_size" $bucket.localSize "metadata_service" $bucket.metadataService }}
       {{- if $value }}
       {{ $setting }} = {{ toJson $value }}
       {{- end }}

@@ -83,7 +83,7 @@ spec:
       {{- if $bucket.restore.from }}
       initContainers:
         - name: restore
-          command: [logd, restore, -config, /etc/logd/config, -name, {{ $name }}-0]
+          command: [logd, restore, -skip-if-restored, -config, /etc/logd/config, -name, {{ $name }}-0]
           args: [-from, {{ quote $bucket.restore.from }}, {{ if $bucket.restore.takeOver }}-take-over, {{ end }}/var/lib/logd/data]
           {{- include "logd.nodeContainer" . | nindent 10 }}
       {{- end }}
