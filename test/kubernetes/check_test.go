@@ -76,6 +76,8 @@ func (o *operator) verify() error {
 
 func (o *operator) checkNodes(nodes int) {
 	o.t.Helper()
+	// rollout status alone would not wait for the pods that a new StatefulSet has adopted.
+	o.run(fmt.Sprintf("kubectl -n logd wait statefulset/logd --timeout 5m '--for=jsonpath={.status.updatedReplicas}=%d'", nodes))
 	o.run("kubectl -n logd rollout status statefulset/logd")
 	command := o.connect()
 	o.await(func() error {

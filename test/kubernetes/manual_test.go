@@ -130,12 +130,12 @@ func (o *operator) loseVolume() {
 }
 
 func (o *operator) enlargeVolumes() {
-	before := o.containers()
+	before := o.keptObjects()
 	o.edit(production+"statefulset.yaml", "100Gi", "200Gi")
 	o.play("Enlarge the volumes")
 	o.check(3)
 	require.Equal(o.t, "200Gi 200Gi 200Gi 200Gi", o.run("kubectl -n logd get pvc,statefulset -o 'jsonpath={..requests.storage}'"))
-	require.Equal(o.t, before, o.containers())
+	require.Equal(o.t, before, o.keptObjects())
 }
 
 const fiveNodes = "  - ../../components/five-nodes\n"
