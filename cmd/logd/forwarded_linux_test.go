@@ -128,6 +128,11 @@ func TestCommandsWorkThroughOneForwardedPort(t *testing.T) {
 		return fmt.Sprintf("{\naddresses = [%q]\ntls {\nca_file = %q\ncert_file = %q\nkey_file = %q\n}\n}", address, f.CA, f.Cert, f.Key)
 	}
 
+	for _, command := range []string{"produce -topic balanced a", "bench produce -topic balanced -n 2"} {
+		leader, follower := awaitRoles(t, nodes)
+		balancer := forwardPort(t, leader.Addr(), follower.Addr())
+		shell{t, []string{"LOGD_ADDR=" + balancer, "LOGD_CACERT=" + admin.CA, "LOGD_CERT=" + admin.Cert, "LOGD_KEY=" + admin.Key}}.exitsWith(0, command)
+	}
 	for _, step := range forwardedSteps {
 		t.Run(step.command, func(t *testing.T) {
 			leader, entry := awaitRoles(t, nodes)
@@ -231,7 +236,8 @@ func awaitRoles(t *testing.T, nodes []*agent.Agent) (leader, follower *agent.Age
 }
 
 // forwardPort returns an address that leads to a hidden node.
-func forwardPort(t *testing.T, to string) string {
+// With several addresses, it takes them in turn, as a load balancer does.
+func forwardPort(t *testing.T, to ...string) string {
 	lis := testutil.Listen(t)
 	var running sync.WaitGroup
 	relay := func(dst, src net.Conn) {
@@ -241,14 +247,14 @@ func forwardPort(t *testing.T, to string) string {
 		_ = dst.(*net.TCPConn).CloseWrite()
 	}
 	running.Go(func() {
-		for {
+		for i := 0; ; i++ {
 			outside, err := lis.Accept()
 			if err != nil {
 				return
 			}
 			running.Go(func() {
 				defer outside.Close()
-				inside, err := dialFromInside(t.Context(), "tcp", to)
+				inside, err := dialFromInside(t.Context(), "tcp", to[i%len(to)])
 				if err != nil {
 					return
 				}
