@@ -61,7 +61,7 @@ BEFORE_PACKS  := 32e62148
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
-	bench-bucket bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
+	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
 help: ## list the targets
@@ -291,6 +291,9 @@ lint: $(LINT) ## run golangci-lint, which includes vet, on all modules or on PKG
 	@status=0; for module in $(if $(filter ./...,$(PKG)),$(OURS),.); do \
 		echo "lint $$module"; (cd "$$module" && $(LINT) run -c $(CURDIR)/.golangci.yml $(PKG)) || status=1; \
 	done; exit $$status
+
+lint-shell: ## run shellcheck on the scripts
+	shellcheck .ci/run $$(git ls-files '*.sh')
 
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 	$(LINT) fmt

@@ -14,6 +14,7 @@ trap 'rm -rf "$tmp"' EXIT
 # Some releases sync in internal/blocking, outside the scheduler.
 if [[ -d $tree/internal/blocking ]]; then
 	file=$tree/internal/blocking/call.go how=RawSyscall6
+	# shellcheck disable=SC2016 # the dollar signs are sed's
 	edit='s/^\texitsyscall()$/if trap == syscall.SYS_FDATASYNC { slowDown(nil) }; &/
 		$a func init() { isNeeded = func() bool { return true } }'
 else
