@@ -161,6 +161,12 @@ func TestCommandsWorkThroughOneForwardedPort(t *testing.T) {
 	require.Contains(t, audited[0], "spiffe://test/admin/ops")
 }
 
+func TestAForwardToNowhereIsNamed(t *testing.T) {
+	admin := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleAdmin, "ops")
+	got := logd(t, "", "servers", "-address", forwardPort(t, "127.0.0.1:0"), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key)
+	require.Contains(t, got.stderr, "If you use kubectl port-forward")
+}
+
 // insideIP is the only source from which hidden nodes accept connections.
 var insideIP = net.IPv4(127, 0, 0, 2)
 

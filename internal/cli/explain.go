@@ -17,6 +17,9 @@ const NeedsTLS = "a node speaks mutual TLS only: -ca-cert, -cert and -key (LOGD_
 
 const useTLS = "write -address https://host:port, and give -ca-cert if the server's CA is private"
 
+const noTLS = "the server does not speak TLS: write -address http://host:port if you trust the network; " +
+	"a sidecar may speak plaintext, without certificates: then `unset LOGD_CACERT LOGD_CERT LOGD_KEY`, or leave out -ca-cert, -cert and -key"
+
 // Explain returns err in words that help the user to act, if it is the error of a call.
 func Explain(err error) error {
 	var call interface {
@@ -79,9 +82,10 @@ func explainConnection(message string) string {
 	switch {
 	case has("tls: certificate required"):
 		return "the server needs a client certificate, and accepts no token for gRPC: give -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)"
-	case inHandshake && (isClosed || has("does not look like a TLS handshake")):
-		return "the server does not speak TLS: write -address http://host:port if you trust the network; " +
-			"a sidecar may speak plaintext, without certificates: then `unset LOGD_CACERT LOGD_CERT LOGD_KEY`, or leave out -ca-cert, -cert and -key"
+	case inHandshake && isClosed:
+		return "the connection was closed before TLS began. If you use kubectl port-forward or ssh -L, start that again. Otherwise " + noTLS
+	case inHandshake && has("does not look like a TLS handshake"):
+		return noTLS
 	case inHandshake && has("x509: "):
 		return message + " (the server's certificate is not trusted: give its CA with -ca-cert, and check the host in -address)"
 	case has(preface) && has("HTTP/1.1"):
