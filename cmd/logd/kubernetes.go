@@ -41,12 +41,16 @@ kubernetes secrets -renew`,
 			fs.StringVar(&o.App, "app", "", "`namespace/name` of an application whose sidecars need a Secret")
 			fs.StringVar(&o.Secret, "secret", "", "`name` of that application's Secret. Default: logproxy")
 			fs.StringVar(&o.Discovery, "discovery", "", "`gossip|dns`: with dns, that Secret has no gossip key. Default: gossip")
+			fs.BoolVar(&o.Adopt, "adopt", false, "continue a directory of logd init, whose Secrets you have made by hand")
 			fs.BoolVar(&o.Renew, "renew", false, "issue all certificates again, with new private keys")
 			return func(context.Context, []string) error {
 				o.GatewayDNS = splitList(*gatewayDNS)
 				result, err := provision.Secrets(o)
 				if err != nil {
 					return err
+				}
+				for _, warning := range result.Warnings {
+					fmt.Fprintf(env.Stderr, "Warning: %s\n", warning)
 				}
 				if result.NewCA {
 					fmt.Fprintf(env.Stderr, "==> Wrote the credentials of a new cluster to %s. Keep that directory, and keep %s offline\n",

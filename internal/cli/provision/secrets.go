@@ -29,6 +29,7 @@ type SecretsOptions struct {
 	Discovery string // of App: gossip or dns
 
 	CreateNamespace bool // the manifest includes the nodes' Namespace
+	Adopt           bool // the Secrets replace those that the operator has made by hand from a directory of logd init
 	Renew           bool // all certificates are issued again
 }
 
@@ -37,6 +38,7 @@ type SecretsResult struct {
 	Manifest []byte   // YAML, for kubectl apply
 	Made     []string // paths in the directory
 	NewCA    bool
+	Warnings []string
 }
 
 // Secrets makes the missing credentials of a cluster on Kubernetes, and returns all its Secrets. A mistake in o is a
@@ -80,8 +82,20 @@ func Secrets(o SecretsOptions) (*SecretsResult, error) {
 			return nil, err
 		}
 	}
+	result.Warnings = p.unlistedProxies()
 	result.Manifest, err = c.manifest(o.CreateNamespace)
 	return result, err
+}
+
+// unlistedProxies returns a warning for each proxy of logd init that is no application of the deployment.
+func (p *plan) unlistedProxies() (warnings []string) {
+	for _, m := range p.Machines {
+		isListed := slices.ContainsFunc(p.Kubernetes.Apps, func(a app) bool { return a.Name == m.proxyName() })
+		if m.Proxy && !isListed {
+			warnings = append(warnings, fmt.Sprintf("the proxy %s gets no Secret, so it misses renewals and rotations: add it with -app <namespace>/%[1]s", m.proxyName()))
+		}
+	}
+	return warnings
 }
 
 // plan returns the directory's plan, or a new one. Either has a deployment.
@@ -91,8 +105,9 @@ func (o SecretsOptions) plan(dir string) (plan, error) {
 		return plan{}, err
 	}
 	if !exists {
-		if o.Renew {
-			return plan{}, fmt.Errorf("-renew: %s has no %s: name the cluster's directory with -out", dir, planFile)
+		// With a new CA, an application would get a Secret that its cluster refuses.
+		if o.Renew || o.Adopt || o.App != "" {
+			return plan{}, fmt.Errorf("%s has no %s: name the cluster's directory with -out. For a new cluster, first run the command without -app, -adopt and -renew", dir, planFile)
 		}
 		p, err = Options{Cluster: cmp.Or(o.Cluster, "k8s")}.newPlan(dir)
 		p.Kubernetes = o.newDeployment()
@@ -103,6 +118,10 @@ func (o SecretsOptions) plan(dir string) (plan, error) {
 		d, ok := deploymentOf(p)
 		if !ok {
 			return plan{}, cli.Usagef("the cluster in %s does not run on Kubernetes: choose another directory with -out", o.Dir)
+		}
+		if !o.Adopt {
+			return plan{}, cli.Usagef("logd init made %s, so the cluster's Secrets were made by hand. To replace them, add -adopt. "+
+				"The gateway gets a new certificate: if clients reach it by other names than its Service's, add those with -gateway-dns", o.Dir)
 		}
 		p.Kubernetes = d
 	}

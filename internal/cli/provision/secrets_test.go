@@ -82,7 +82,17 @@ func TestSecretsOfTwoDirectoriesDifferInType(t *testing.T) {
 func TestSecretsContinueADirectoryOfInit(t *testing.T) {
 	dir := t.TempDir()
 	addNodes(t, dir, "logd-0.logd.data.svc", "logd-1.logd.data.svc", "logd-2.logd.data.svc")
+	_, err := Run(Options{Dir: dir, Proxies: []string{"tail"}})
+	require.NoError(t, err)
 	before := readTree(t, dir)
+	_, err = Secrets(SecretsOptions{Dir: dir})
+	require.ErrorContains(t, err, "add -adopt")
+	result, err := Secrets(SecretsOptions{Dir: dir, Adopt: true})
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(result.Warnings, ""), "-app <namespace>/tail")
+	result, err = Secrets(SecretsOptions{Dir: dir, App: "default/tail"})
+	require.NoError(t, err)
+	require.Empty(t, result.Warnings)
 	secret := secretsOf(t, SecretsOptions{Dir: dir})["data/logd-tls"]
 	require.Equal(t, "Opaque", secret.Type, "as kubectl create secret generic makes it")
 	require.NoError(t, verify(t, secret.Data["ca.pem"], secret.Data["logd-2.pem"], secret.Data["logd-2-key.pem"], "logd-2.logd.data.svc"))
@@ -90,12 +100,13 @@ func TestSecretsContinueADirectoryOfInit(t *testing.T) {
 
 	dir = t.TempDir()
 	addNodes(t, dir, "a.example.net")
-	_, err := Secrets(SecretsOptions{Dir: dir})
+	_, err = Secrets(SecretsOptions{Dir: dir})
 	require.ErrorContains(t, err, "does not run on Kubernetes")
 }
 
 func TestRefusedSecretsChangeNothing(t *testing.T) {
 	dir := t.TempDir()
+	secretsOf(t, SecretsOptions{Dir: dir})
 	secretsOf(t, SecretsOptions{Dir: dir, App: "apps/tail"})
 	keepAll := func(string) bool { return false }
 	before := clitest.ReadFiles(t, dir, keepAll)
@@ -119,8 +130,11 @@ func TestRefusedSecretsChangeNothing(t *testing.T) {
 		require.ErrorContains(t, err, want)
 		require.Equal(t, before, clitest.ReadFiles(t, dir, keepAll), want)
 	}
-	_, err := Secrets(SecretsOptions{Dir: t.TempDir(), Renew: true})
-	require.ErrorContains(t, err, "name the cluster's directory")
+	for _, o := range []SecretsOptions{{Renew: true}, {Adopt: true}, {App: "apps/shop"}} {
+		o.Dir = t.TempDir()
+		_, err := Secrets(o)
+		require.ErrorContains(t, err, "name the cluster's directory")
+	}
 }
 
 // Pods get a changed Secret at different times, so each step's certificates must suit those of the step before.
@@ -161,10 +175,10 @@ func TestSecretsResumeAfterAFailure(t *testing.T) {
 	obstacle := filepath.Join(dir, "kubernetes", "proxy")
 	require.NoError(t, os.MkdirAll(filepath.Dir(obstacle), 0o700))
 	require.NoError(t, os.WriteFile(obstacle, nil, 0o600))
-	_, err := Secrets(SecretsOptions{Dir: dir, App: "apps/tail"})
+	_, err := Secrets(SecretsOptions{Dir: dir, Nodes: 5})
 	require.ErrorContains(t, err, "Run the command again")
 	require.NoError(t, os.Remove(obstacle))
 	before := readTree(t, dir)
-	require.True(t, strings.HasPrefix(secretsOf(t, SecretsOptions{Dir: dir})["apps/logproxy"].Data["tls.pem"], "-----BEGIN"))
+	require.Contains(t, secretsOf(t, SecretsOptions{Dir: dir})["logd/logd-tls"].Data, "logd-4.pem")
 	require.Subset(t, readTree(t, dir), before)
 }
