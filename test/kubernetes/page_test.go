@@ -33,7 +33,7 @@ func readPage(t *testing.T) (blocks []*block) {
 		case isFence:
 			open = nil
 		case open != nil:
-			open.lines = append(open.lines, line)
+			open.lines = append(open.lines, strings.TrimSuffix(line, " &&")) // any failure ends the test
 		case strings.HasPrefix(line, "#"):
 			heading = strings.TrimLeft(line, "# ")
 		}

@@ -79,7 +79,7 @@ func pageCommands(t *testing.T, markers ...string) (lines []string) {
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
 		if marker, ok := strings.CutPrefix(info, "sh "); ok && slices.Contains(markers, marker) {
-			lines = append(lines, strings.Split(body, "\n")...)
+			lines = append(lines, strings.Split(strings.ReplaceAll(body, " &&\n", "\n"), "\n")...)
 		}
 	}
 	return lines

@@ -3,6 +3,7 @@ package k8s_test
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -214,4 +215,16 @@ func TestPodOptionsReachOnlyTheirPods(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestThePodsOfAnyReleaseMayJoin(t *testing.T) {
+	policyOf := func(given, release, name string) string {
+		text, err := helm(t, "acl: {policy: "+strconv.Quote(given)+"}", release)
+		require.NoError(t, err)
+		return objectNamed[*corev1.ConfigMap](t, rendering{objects: decode(t, text)}, name).Data["policy.csv"]
+	}
+	example := fileText(t, manifests+"/components/acl/policy.csv")
+	require.Equal(t, example, policyOf(example, "logd", "logd"))
+	require.Contains(t, policyOf(example, "events", "events-logd"), "\ng, events-logd-2, nodes\n")
+	require.NotContains(t, policyOf("p, alice, *, produce", "events", "events-logd"), "nodes")
 }

@@ -21,7 +21,7 @@ const (
 	pausedFile = "/tmp/paused"
 )
 
-const interval = 20 * time.Millisecond
+const interval = 50 * time.Millisecond
 
 // dial connects as a program does that has only the generated stub: without retries and request ids.
 func dial() (logv1.LogClient, error) {

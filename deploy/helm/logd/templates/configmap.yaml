@@ -70,4 +70,13 @@ data:
   {{- with .Values.acl.policy }}
   policy.csv: |
     {{- . | nindent 4 }}
+    {{- /* The pods' names follow the release's. A missing rule would show only when a node has to join, as after a lost volume. */}}
+    {{- if regexMatch `(?m)^p, *nodes, *\*, *join` . }}
+    {{- range $i := until (int $.Values.nodes.replicas) }}
+    {{- $rule := printf "g, %s-%d, nodes" (include "logd.name" $) $i }}
+    {{- if not (contains $rule $.Values.acl.policy) }}
+    {{ $rule }}
+    {{- end }}
+    {{- end }}
+    {{- end }}
   {{- end }}
