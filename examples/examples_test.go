@@ -147,7 +147,7 @@ func podEnviron(t *testing.T, file, name string) []string {
 	}
 	parse(t, file, &object)
 
-	fields := map[string]string{"metadata.name": name, "metadata.namespace": "logd", "metadata.labels['topology.kubernetes.io/zone']": "a"}
+	fields := map[string]string{"metadata.name": name, "metadata.namespace": "logd", "status.podIP": "10.0.0.7", "metadata.labels['topology.kubernetes.io/zone']": "a"}
 	for _, p := range []pod{object.Spec.Pod, object.Spec.Template.Spec} {
 		for _, c := range append(p.InitContainers, p.Containers...) {
 			if len(c.Command) < 2 || c.Command[1] != "agent" {

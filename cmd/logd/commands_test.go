@@ -21,18 +21,19 @@ func TestCommandReference(t *testing.T) {
 
 func TestCommands(t *testing.T) {
 	clitest.Commands(t, commands(telemetry.ReadBuild("1.2.3")), map[string]string{
-		"serve":          "runs until stopped; log_format sets the format of its log",
-		"serve token":    "its output is the token",
-		"agent":          "runs until stopped; log_format sets the format of its log",
-		"mirror":         "runs until stopped; log_format sets the format of its log",
-		"dev":            "runs until stopped; its output is for people",
-		"work":           "its output is that of the command that it runs",
-		"wait":           "its result is its exit code",
-		"monitor":        "shows a log; -log-format sets the format",
-		"inspect export": "its output is the export",
-		"backup":         "its output is the backup",
-		"keygen":         "its output is the key, and goes into a file",
-		"completion":     "its output is for a shell",
+		"serve":              "runs until stopped; log_format sets the format of its log",
+		"serve token":        "its output is the token",
+		"agent":              "runs until stopped; log_format sets the format of its log",
+		"mirror":             "runs until stopped; log_format sets the format of its log",
+		"dev":                "runs until stopped; its output is for people",
+		"work":               "its output is that of the command that it runs",
+		"wait":               "its result is its exit code",
+		"monitor":            "shows a log; -log-format sets the format",
+		"inspect export":     "its output is the export",
+		"backup":             "its output is the backup",
+		"keygen":             "its output is the key, and goes into a file",
+		"completion":         "its output is for a shell",
+		"kubernetes secrets": "its output is for kubectl",
 	})
 }
 
