@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -368,7 +369,10 @@ func (s *Store) SetUint64(key []byte, val uint64) error {
 }
 
 // SetTerm stores Raft's term durably. It is for a store on which Raft does not run.
-func (s *Store) SetTerm(term uint64) error { return s.SetUint64([]byte(keyCurrentTerm), term) }
+func (s *Store) SetTerm(term uint64) error { return SetTerm(s, term) }
+
+// SetTerm is like [Store.SetTerm], for a wrapper of a store.
+func SetTerm(s raft.StableStore, term uint64) error { return s.SetUint64([]byte(keyCurrentTerm), term) }
 
 // GetUint64 implements raft.StableStore.
 func (s *Store) GetUint64(key []byte) (uint64, error) {

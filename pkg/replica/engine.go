@@ -151,12 +151,19 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	defer r.store.SetStarting(false)
 	p := r.probe
 	var logs raft.LogStore = r.store
-	if p == nil {
-		return raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, r.store, snaps, e.trans)
-	}
 	var stable raft.StableStore = r.store
-	if p.stores != nil {
+	if p != nil && p.stores != nil {
 		logs, stable = p.stores(r.store)
+	}
+	// In a copy that was made file by file, the term can be older than the log. Raft would then obey a deposed leader,
+	// and let it replace committed entries of a later term.
+	if newest := r.newestEntry(); newest.Term > r.store.Term() {
+		if err := raftstore.SetTerm(stable, newest.Term); err != nil {
+			return nil, err
+		}
+	}
+	if p == nil {
+		return raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, stable, snaps, e.trans)
 	}
 	if p.commitTimeout > 0 {
 		conf.CommitTimeout = p.commitTimeout

@@ -61,6 +61,30 @@ func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
 	})
 }
 
+// In an older term, the node would accept the delayed entries of that term's leader.
+func TestANodeStartsInNoTermBeforeThatOfItsLog(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const name = "data/raft-state"
+		c := boot(t, 3, nil)
+		c.produce([16]byte{1}, 0, numbered(0, 10)...)
+		c.awaitNext(10)
+		n := c.followers()[0]
+		older, err := vfs.ReadFile(n.fs, name)
+		require.NoError(t, err)
+		_ = c.leader().stop()
+		c.produce([16]byte{1}, 10, numbered(10, 20)...)
+		n.awaitNext(20)
+		term := n.r.Stats().LastTerm
+		c.close()
+
+		require.NoError(t, vfs.WriteFileAtomic(n.fs, name, older))
+		n.start()
+		time.Sleep(time.Second)
+		require.Equal(t, term, n.r.Stats().Term)
+		c.close()
+	})
+}
+
 // clusterWithKnownRollback is like clusterWithRollback, but "lagging" knows that "restored" had 40 records. It has
 // these, and lacks the ten that came later.
 func clusterWithKnownRollback(t *testing.T) (c *cluster, complete, restored, lagging *node) {
