@@ -70,8 +70,8 @@ func load(file string, environ []string) error {
 		_, err := config.LoadMirror(from, config.TLS{})
 		return err
 	}
-	if base, _, overlay := strings.Cut(filepath.ToSlash(file), "/overlays/"); overlay { // an overlay is read after the base file
-		from = config.From{Paths: []string{base + "/base/logd.hcl", file}, Environ: []string{"LOGD_TLS_CERT_FILE=a", "LOGD_TLS_KEY_FILE=b"}}
+	if root, rest, ok := strings.Cut(filepath.ToSlash(file), "/k8s/"); ok && !strings.HasPrefix(rest, "base/") { // it is read after the base file
+		from = config.From{Paths: []string{root + "/k8s/base/logd.hcl", file}, Environ: []string{"LOGD_TLS_CERT_FILE=a", "LOGD_TLS_KEY_FILE=b"}}
 	}
 	_, err := config.LoadNode(from)
 	return err

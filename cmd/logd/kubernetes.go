@@ -23,7 +23,7 @@ The first run makes a directory with the cluster's CA and the admin's certificat
 the nodes and the applications, so name only what you add. Later runs print the same Secrets,
 and need the CA's key only for new certificates.
 
-The Secrets' type is unique to the directory, so kubectl refuses to replace those of another cluster.`,
+The Secrets' type is unique to the directory, so they cannot replace those of another cluster.`,
 		Examples: `kubernetes secrets -create-namespace
 kubernetes secrets -app apps/shop -secret shop-logproxy
 kubernetes secrets -nodes 5
