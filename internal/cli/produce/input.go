@@ -329,7 +329,7 @@ func (p Parser) parseJSON(text []byte) (line recordjson.Line, err error) {
 	}
 	switch text = bytes.TrimSpace(text); {
 	case err == nil:
-		return line, err
+		return line, nil
 	case bytes.HasPrefix(text, []byte("[")):
 		return line, fmt.Errorf("%w; for a JSON array, use -input array", err)
 	case string(text) == "{" && p.Format != JSON:
