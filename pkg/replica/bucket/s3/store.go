@@ -29,7 +29,7 @@ type Store struct {
 	metrics   metrics
 	pause     time.Duration // before the first retry
 	kmsKey    string
-	warnings  []string
+	warnings  *[]string // a pointer, because the released Store is comparable
 
 	// What the store's responses have shown.
 	isGoogle, wantsBareETags atomic.Bool
@@ -37,7 +37,7 @@ type Store struct {
 
 // Open checks the options and reads their files. It makes no request.
 func Open(o Options) (_ *Store, err error) {
-	s := &Store{pause: firstPause}
+	s := &Store{pause: firstPause, warnings: new([]string)}
 	if s.location, err = o.locate(); err != nil {
 		return nil, err
 	}
@@ -60,10 +60,10 @@ func Open(o Options) (_ *Store, err error) {
 }
 
 // Warnings returns what an operator should know about the AWS_* variables, which may be meant for another program.
-func (s *Store) Warnings() []string { return s.warnings }
+func (s *Store) Warnings() []string { return *s.warnings }
 
 func (s *Store) warnf(format string, a ...any) {
-	s.warnings = append(s.warnings, fmt.Sprintf(format, a...))
+	*s.warnings = append(*s.warnings, fmt.Sprintf(format, a...))
 }
 
 // Close closes the connections. The caller ends its calls first.
