@@ -60,7 +60,8 @@ func LoadBucket(from From) (Bucket, error) {
 	c := struct {
 		Bucket Bucket `hcl:"bucket,block"`
 	}{defaultBucket()}
-	l, target := newLoader(), reflect.ValueOf(&c).Elem()
+	l := newLoader()
+	target := reflect.ValueOf(&c).Elem()
 	for _, path := range from.Paths {
 		files, _ := l.expand(path) // it records the problems
 		for _, file := range files {

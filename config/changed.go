@@ -38,7 +38,8 @@ func changed(old, next reflect.Value, path string) (live, restart []string) {
 		case !f.IsExported() || kind == "":
 		case kind == "block" && f.Type.Kind() == reflect.Struct:
 			l, r := changed(old.Field(i), next.Field(i), name)
-			live, restart = append(live, l...), append(restart, r...)
+			live = append(live, l...)
+			restart = append(restart, r...)
 		case isEqual(old.Field(i), next.Field(i)):
 		case f.Tag.Get("reload") != "":
 			live = append(live, name)

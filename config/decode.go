@@ -81,7 +81,8 @@ func fieldAt(config reflect.Value, path string) field {
 	block, blockPath := config, ""
 	if rest, ok := strings.CutPrefix(path, "discovery."); ok {
 		kind, _, _ := strings.Cut(rest, ".")
-		block, blockPath = labelled(config.FieldByName("Discovery"), kind), "discovery."+kind
+		block = labelled(config.FieldByName("Discovery"), kind)
+		blockPath = "discovery." + kind
 	}
 	for _, f := range leaves(block, blockPath) {
 		if f.path == path {
@@ -214,7 +215,8 @@ func (l *loader) applyText(f field, applyText, where string) {
 	if f.value.Kind() == reflect.Slice {
 		var items []cty.Value
 		for item := range strings.SplitSeq(applyText, ",") {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				items = append(items, cty.StringVal(item))
 			}
 		}
@@ -318,9 +320,13 @@ func setNumber(v reflect.Value, n *big.Float, written string) error {
 	if !n.IsInt() {
 		return fmt.Errorf("%s is not a whole number", written)
 	}
-	least, most, limit := int64(math.MinInt32), int64(math.MaxInt32), strconv.Itoa(math.MaxInt32)
+	least := int64(math.MinInt32)
+	most := int64(math.MaxInt32)
+	limit := strconv.Itoa(math.MaxInt32)
 	if v.Type() == sizeType {
-		least, most, limit = math.MinInt64, math.MaxInt64, maxSizeText
+		least = math.MinInt64
+		most = math.MaxInt64
+		limit = maxSizeText
 	}
 	i, accuracy := n.Int64() // the nearest integer if n is out of range
 	switch {

@@ -177,7 +177,9 @@ func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
 	} {
 		other := reflect.ValueOf(p.settings)
 		if theirs := exclusiveRanges(body, other, target); len(theirs) > max(len(exclusiveRanges(body, target, other)), len(bestRanges)) {
-			bestRanges, program, commands = theirs, p.program, p.commands
+			bestRanges = theirs
+			program = p.program
+			commands = p.commands
 		}
 	}
 	if bestRanges == nil {

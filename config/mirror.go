@@ -74,7 +74,9 @@ func LoadMirror(from From, shared TLS) (MirrorFile, error) {
 // IsMirror returns whether the files in from.Paths configure a mirror. They do if they have at least one mirror block,
 // and the top-level settings that only a node knows do not outnumber the mirror blocks.
 func IsMirror(from From) bool {
-	l, mirror, node := newLoader(), reflect.ValueOf(MirrorFile{}), reflect.ValueOf(Node{})
+	l := newLoader()
+	mirror := reflect.ValueOf(MirrorFile{})
+	node := reflect.ValueOf(Node{})
 	var blocks, others int
 	for _, path := range from.Paths {
 		files, _ := l.expand(path) // loading reports the problems
@@ -100,7 +102,8 @@ func (c *MirrorFile) Settings() []Setting { return settings(reflect.ValueOf(c).E
 
 // Validate returns all problems as an *Error, or nil. A cluster may be missing, since some commands need only one.
 func (c *MirrorFile) Validate() error {
-	v, m := &validator{origins: c.origins}, &c.Mirror
+	v := &validator{origins: c.origins}
+	m := &c.Mirror
 	v.spiffeRoles(c.SPIFFERoles)
 	v.dialAddrs("mirror.from.addresses", m.From.Addresses)
 	v.tls("mirror.from.tls", m.From.TLS, len(m.From.Addresses) > 0)

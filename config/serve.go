@@ -60,7 +60,8 @@ var serveFlags = map[string]string{
 const notForServe = "this setting is for clusters, and logd serve manages it itself: remove it, or run logd agent"
 
 func defaultServe() Serve {
-	n, p := DefaultNode(), DefaultProxy()
+	n := DefaultNode()
+	p := DefaultProxy()
 	return Serve{
 		BindAddr: "127.0.0.1", Ports: Ports{Admin: n.Ports.Admin}, Log: n.Log, Topics: n.Topics,
 		Cursors: n.Cursors, Queues: n.Queues, RequestIDs: n.RequestIDs, Bucket: n.Bucket,
@@ -72,7 +73,8 @@ func defaultServe() Serve {
 // LoadServe loads and validates the configuration of logd serve. It does not require data_dir, so that a file can be
 // checked without the command's flags. Its error is an *Error.
 func LoadServe(from From) (Serve, error) {
-	c, l := defaultServe(), newLoader()
+	c := defaultServe()
+	l := newLoader()
 	target := reflect.ValueOf(&c).Elem()
 	for _, path := range from.Paths {
 		files, _ := l.expand(path) // it records the problems
@@ -149,7 +151,8 @@ func (c *Serve) validate() error {
 		v.add("listener.address", "%q can be reached from other machines, so it needs TLS: give -tls-cert and -tls-key. "+
 			"In a container or behind a load balancer that ends TLS, give -plaintext (listener.allow_plaintext)", address)
 	}
-	node, proxy := c.Node(), c.Proxy()
+	node := c.Node()
+	proxy := c.Proxy()
 	node.DataDir = cmp.Or(node.DataDir, ".")
 	node.Limits.Memory, proxy.Limits.Memory = 0, 0 // checked above
 	if c.NeedsToken() {
@@ -177,10 +180,25 @@ func (c *Serve) IsSet(path string) bool {
 // Node returns the node's part of the configuration, without certificates.
 func (c *Serve) Node() Node {
 	n := DefaultNode()
-	n.DataDir, n.BindAddr, n.AdvertiseAddr, n.Ports, n.BootstrapExpect = c.DataDir, c.BindAddr, "127.0.0.1", c.Ports, 1
-	n.ACL, n.Log, n.Retain, n.Topics, n.Declared, n.Admin = c.ACL, c.Log, c.Retain, c.Topics, c.Declared, c.Admin
-	n.Cursors, n.Queues, n.RequestIDs, n.Bucket = c.Cursors, c.Queues, c.RequestIDs, c.Bucket
-	n.DrainTimeout, n.Telemetry, n.LogLevel, n.LogFormat = c.DrainTimeout, c.Telemetry, c.LogLevel, c.LogFormat
+	n.DataDir = c.DataDir
+	n.BindAddr = c.BindAddr
+	n.AdvertiseAddr = "127.0.0.1"
+	n.Ports = c.Ports
+	n.BootstrapExpect = 1
+	n.ACL = c.ACL
+	n.Log = c.Log
+	n.Retain = c.Retain
+	n.Topics = c.Topics
+	n.Declared = c.Declared
+	n.Admin = c.Admin
+	n.Cursors = c.Cursors
+	n.Queues = c.Queues
+	n.RequestIDs = c.RequestIDs
+	n.Bucket = c.Bucket
+	n.DrainTimeout = c.DrainTimeout
+	n.Telemetry = c.Telemetry
+	n.LogLevel = c.LogLevel
+	n.LogFormat = c.LogFormat
 	n.Limits.Memory, n.origins = c.halfOfMemory()
 	n.sources = c.sources
 	return n
@@ -189,8 +207,13 @@ func (c *Serve) Node() Node {
 // Proxy returns the proxy's part of the configuration, without its connection to the node.
 func (c *Serve) Proxy() Proxy {
 	p := DefaultProxy()
-	p.Listener, p.Produce, p.Session, p.Limits = c.Listener, c.Produce, c.Session, c.Limits
-	p.DrainDelay, p.DrainTimeout, p.LogLevel = c.DrainDelay, c.DrainTimeout, c.LogLevel
+	p.Listener = c.Listener
+	p.Produce = c.Produce
+	p.Session = c.Session
+	p.Limits = c.Limits
+	p.DrainDelay = c.DrainDelay
+	p.DrainTimeout = c.DrainTimeout
+	p.LogLevel = c.LogLevel
 	p.Limits.Memory, p.origins = c.halfOfMemory()
 	p.sources = c.sources
 	return p

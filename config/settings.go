@@ -37,7 +37,8 @@ func settings(config reflect.Value, from origins) (all []Setting) {
 func eachSetting(block reflect.Value, path string, visit func(path, name string, value reflect.Value)) {
 	for i := range block.NumField() {
 		name, kind := tag(block.Type().Field(i))
-		f, path := block.Field(i), join(path, name)
+		f := block.Field(i)
+		path := join(path, name)
 		switch {
 		case kind == "block" && f.Kind() == reflect.Slice:
 			for j := range f.Len() {

@@ -87,7 +87,8 @@ func TestAnInterruptedForgetCanBeRepeated(t *testing.T) {
 		require.NoError(t, err)
 		_, err = recovery.Forget(disk, &inspect.Node{Node: o, Dir: dataDir}, func(bootstrap.Promise) error { return nil })
 		require.NoError(t, o.Close())
-		if completed = err == nil; completed {
+		completed = err == nil
+		if completed {
 			require.Greater(t, n, int64(5), "the test has injected a fault at several steps")
 			break
 		}

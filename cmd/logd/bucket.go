@@ -56,7 +56,8 @@ The exit code is 1 if a step fails, or if two clusters have written to the prefi
 		Examples: `bucket check -config /etc/logd
 bucket check -bucket-url s3://logs/prod -bucket-endpoint http://127.0.0.1:9000`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			from, format := config.From{Environ: env.Environ}, cli.FormatFlag(fs)
+			from := config.From{Environ: env.Environ}
+			format := cli.FormatFlag(fs)
 			from.Bind(fs, bucketSettings())
 			var timeout time.Duration
 			syntax.DurationVar(fs, &timeout, "timeout", 2*time.Minute, "longest `duration` of the check. Default: 2m")
@@ -145,11 +146,13 @@ func (c *bucketCheck) checkLifecycle(ctx context.Context, store bucket.Store, w 
 
 func (c *bucketCheck) readContents(ctx context.Context, store bucket.Store) error {
 	_, _, err := store.Load(ctx, bucket.ConflictName)
-	if c.HasConflict = err == nil; err != nil && !errors.Is(err, bucket.ErrNotFound) {
+	c.HasConflict = err == nil
+	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		return err
 	}
 	head, err := bucket.ReadHead(ctx, store)
-	if c.ClusterID = head.Cluster; len(head.Points) > 0 {
+	c.ClusterID = head.Cluster
+	if len(head.Points) > 0 {
 		c.RestorePoint = head.Points[len(head.Points)-1].Time.UTC()
 	}
 	if err != nil || head.Version != "" {

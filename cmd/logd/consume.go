@@ -60,7 +60,8 @@ consume -linearizable -from 4711`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			topic := topicFlag(fs, "`topic` to read"+defaultTopicUsage)
-			getRange, getStyle := rangeFlags(fs), styleFlags(fs, env)
+			getRange := rangeFlags(fs)
+			getStyle := styleFlags(fs, env)
 			cursor := fs.String("cursor", "", "`name` of the cursor of -topic to read from and to commit. A new one begins at the lowest offset")
 			var owner client.FollowOptions
 			fs.BoolVar(&owner.Exclusive, "exclusive", false, "with -cursor: wait until no other exclusive consumer reads the cursor")
@@ -139,7 +140,8 @@ func rangeFlags(fs *flag.FlagSet) func() (consume.Options, error) {
 	fs.BoolVar(&o.Linearizable, "linearizable", false, "read only the record at the offset -from, and see everything acknowledged before")
 	return func() (_ consume.Options, err error) {
 		o.Newest = order == "newest"
-		switch o.From, err = parseFrom(*from, o.Follow); {
+		o.From, err = parseFrom(*from, o.Follow)
+		switch {
 		case err != nil:
 		case o.Linearizable && (!o.From.Exact || o.Follow || o.Limit > 1):
 			err = cli.Usagef("-linearizable reads one record: give its offset with -from, and neither -follow nor -n")

@@ -70,7 +70,8 @@ func rewind(ctx context.Context, c *consumerCall, at syntax.Start) error {
 	if err != nil {
 		return err
 	}
-	out, text := rewindResult{cursorJSON: newCursorJSON(after)}, "Created cursor "+c.title()+" at offset"
+	out := rewindResult{cursorJSON: newCursorJSON(after)}
+	text := "Created cursor " + c.title() + " at offset"
 	if before != nil {
 		out.Former, text = &before.Next, fmt.Sprintf("Moved cursor %s from offset %d to", c.title(), before.GetNext())
 	}

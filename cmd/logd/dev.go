@@ -60,7 +60,8 @@ dev -nodes 5 -data-dir ./dev`,
 				defer stop()
 				if env.Interactive {
 					// A raw terminal needs a carriage return to go to the start of the line.
-					env.Stdout, env.Stderr = crlfWriter{env.Stdout}, crlfWriter{env.Stderr}
+					env.Stdout = crlfWriter{env.Stdout}
+					env.Stderr = crlfWriter{env.Stderr}
 				}
 				logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "dev", Level: *level, Format: "text", Output: env.Stderr})
 				if err != nil {
@@ -78,7 +79,8 @@ const devReadyTimeout = time.Minute
 
 func dev(ctx context.Context, env cli.Env, opt devcluster.Options, withSample bool) (err error) {
 	if opt.Dir != "" { // users run the commands below in other terminals, from any directory
-		if opt.Dir, err = filepath.Abs(opt.Dir); err != nil {
+		opt.Dir, err = filepath.Abs(opt.Dir)
+		if err != nil {
 			return err
 		}
 		if n := countNodeDirs(opt.Dir); n > opt.Nodes {

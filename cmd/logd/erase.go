@@ -174,7 +174,8 @@ func (c *eraseCall) run(ctx context.Context) error {
 	for _, m := range mirrors {
 		target, err := c.eraseInTarget(ctx, m, source)
 		if target != nil {
-			if out.Mirrors = append(out.Mirrors, target); target.leftErr != nil {
+			out.Mirrors = append(out.Mirrors, target)
+			if target.leftErr != nil {
 				errs = append(errs, fmt.Errorf("the target of mirror %s: %w", m.file, target.leftErr))
 			}
 		}
@@ -207,7 +208,8 @@ func (c *eraseCall) delayReporter() func(reasons []string) {
 		if at.IsZero() {
 			at = time.Now()
 		} else if time.Since(at) >= 5*time.Second && !slices.Equal(reasons, shown) {
-			shown, at = reasons, time.Now()
+			shown = reasons
+			at = time.Now()
 			cli.Warn(c.env, "waiting: "+strings.Join(reasons, "\nwaiting: "))
 		}
 	}
@@ -220,7 +222,8 @@ func (c *eraseCall) find(ctx context.Context, e *erasure, s erase.Selection) (er
 	progress := cli.ShowCounter(c.env, "searching", "records")
 	defer progress.Stop()
 	e.cluster.OnSearch = func(offsets uint64) { progress.Add(offsets) }
-	if e.plan, err = e.cluster.Find(ctx, s); err == nil {
+	e.plan, err = e.cluster.Find(ctx, s)
+	if err == nil {
 		e.noteFound()
 	}
 	return err

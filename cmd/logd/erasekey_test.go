@@ -94,7 +94,8 @@ func TestErasingAKeyAmidWritersAndInterruptions(t *testing.T) {
 		user.ok("key put k secret-value -topic", topic)
 		giveUpJobs(t, api.Topic(topic).Queue("q"), 1)
 		plan, err := (&erase.Cluster{Timeout: time.Minute, Conn: hookedConn{api.Conn(), func() error {
-			if n--; n == 0 {
+			n--
+			if n == 0 {
 				return act()
 			}
 			return nil

@@ -36,7 +36,8 @@ func (list namedMirrors) close() {
 func (c *eraseCall) openMirrors() (list namedMirrors, err error) {
 	for _, file := range c.mirrorFiles {
 		m := namedMirror{file: file}
-		if m.conf, err = loadMirror(config.From{Paths: []string{file}, Environ: c.env.Environ}); err == nil {
+		m.conf, err = loadMirror(config.From{Paths: []string{file}, Environ: c.env.Environ})
+		if err == nil {
 			err = mirror.Check(m.conf, false)
 		}
 		if err == nil {
@@ -137,7 +138,8 @@ func (c *eraseCall) awaitCopies(ctx context.Context, m namedMirror, source *eras
 			}
 			return selection, err
 		}
-		if report([]string{delay}); wait.Sleep(ctx, 500*time.Millisecond) != nil {
+		report([]string{delay})
+		if wait.Sleep(ctx, 500*time.Millisecond) != nil {
 			return selection, fmt.Errorf("%w: %s", context.Cause(ctx), delay)
 		}
 	}

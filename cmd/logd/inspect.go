@@ -61,7 +61,9 @@ func inspectList(env cli.Env, o *inspect.Node, format cli.Format) error {
 // scrubFacts returns the progress of the scrub, the node's background search for corruption, when the node stopped.
 func scrubFacts(n *inspect.Scrub) []cli.Fact {
 	at := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-	passes, pass, damaged := "-", "-", "-"
+	passes := "-"
+	pass := "-"
+	damaged := "-"
 	if n != nil {
 		passes, damaged = fmt.Sprint(n.Passes), fmt.Sprintf("%d entries", n.Damaged)
 		if n.Passes > 0 {
@@ -208,7 +210,8 @@ contains, or exits with 1 if the file is incomplete. The file - is stdin.`,
 inspect verify backup.logd
 inspect verify -format json /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, settings := cli.FormatFlag(fs), bucketFlags(fs, env)
+			format := cli.FormatFlag(fs)
+			settings := bucketFlags(fs, env)
 			return func(ctx context.Context, args []string) error {
 				if len(args) == 1 && isBackup(args[0]) {
 					return verifyBackup(env, args[0], *format)
@@ -287,7 +290,8 @@ command changes nothing.`,
 inspect dump -entries 1000-1010 -records /var/lib/logd/data
 inspect dump -topic orders -offsets 42-42 -records -format json /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, settings := cli.FormatFlag(fs), bucketFlags(fs, env)
+			format := cli.FormatFlag(fs)
+			settings := bucketFlags(fs, env)
 			entries := fs.String("entries", "", "`first-last` entries to show. Default: all")
 			offsets := fs.String("offsets", "", "`first-last` offsets: show only batches that contain some of them")
 			topic := topicFlag(fs, "show only the batches, commits and acks of this `topic`. Default: all or, with -offsets, \"default\"")

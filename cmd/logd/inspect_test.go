@@ -248,7 +248,8 @@ func TestExportAndImportThroughFiles(t *testing.T) {
 // recordLines returns the lines of a dump that show records.
 func recordLines(dump string) (lines []string) {
 	for l := range strings.Lines(dump) {
-		if l = strings.TrimSpace(l); strings.HasPrefix(l, "{") {
+		l = strings.TrimSpace(l)
+		if strings.HasPrefix(l, "{") {
 			lines = append(lines, l)
 		}
 	}

@@ -57,7 +57,8 @@ queue jobs -topic orders -state dead -n 0 -format json mail`,
 }
 
 func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
-	write, left := writeJobTable, cmp.Or(f.Limit, math.MaxUint64)
+	write := writeJobTable
+	left := cmp.Or(f.Limit, math.MaxUint64)
 	if *c.format == cli.JSON {
 		write = writeJobArray
 	}
@@ -68,7 +69,8 @@ func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
 				next = j
 				return
 			}
-			if left--; !yield(j, err) {
+			left--
+			if !yield(j, err) {
 				return
 			}
 		}
@@ -92,7 +94,8 @@ func (c *consumerCall) jobs(ctx context.Context, state logv1.JobState, from uint
 					if err != nil {
 						return err
 					}
-					if page, size, from = append(page, j), size+proto.Size(j), j.GetOffset()+1; len(page) == pageJobs || size >= pageBytes {
+					page, size, from = append(page, j), size+proto.Size(j), j.GetOffset()+1
+					if len(page) == pageJobs || size >= pageBytes {
 						return nil
 					}
 				}

@@ -73,7 +73,8 @@ key history -topic accounts -from 1200 -n 50 -format json ann`,
 					if err == nil {
 						err = show(r)
 					}
-					if shown++; err != nil || shown == *limit {
+					shown++
+					if err != nil || shown == *limit {
 						return err
 					}
 				}
@@ -133,7 +134,8 @@ func readValue(ctx context.Context, env cli.Env) (string, error) {
 	done := make(chan error, 1)
 	go func() { // not joined, since the read of a terminal cannot be interrupted
 		var err error
-		if value, err = produce.ReadValue("-", env.Stdin); err == nil && len(value) == 0 {
+		value, err = produce.ReadValue("-", env.Stdin)
+		if err == nil && len(value) == 0 {
 			err = errors.New("it is empty; for an empty value, give the argument ''")
 		}
 		done <- err
@@ -203,7 +205,8 @@ type keyReader func(_ context.Context, _ client.Key, show func(*logv1.Record) er
 
 // keyReadAction adds the flags of a read. Reads are linearizable by default, since a new process knows nothing of the last one's writes.
 func keyReadAction(fs *flag.FlagSet, env cli.Env, read keyReader) cli.Action {
-	c, getStyle := keyFlags(fs, env), styleFlags(fs, env)
+	c := keyFlags(fs, env)
+	getStyle := styleFlags(fs, env)
 	isStale := fs.Bool("stale", false, "do not ask the leader. The result may lack the newest writes")
 	return func(ctx context.Context, args []string) error {
 		style, err := getStyle()
@@ -257,7 +260,8 @@ func keyWriteFlags(fs *flag.FlagSet, env cli.Env) *keyWrite {
 	fs.BoolVar(&c.ifExists, "if-exists", false, "only if the key exists")
 	fs.Func("if-offset", "only if the key's newest record has this `offset`. Default: any", func(text string) error {
 		offset, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64)
-		if c.ifOffset = &offset; err != nil {
+		c.ifOffset = &offset
+		if err != nil {
 			return errors.New("write a whole number, 0 or more")
 		}
 		return nil

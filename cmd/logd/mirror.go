@@ -145,7 +145,8 @@ func mirrorStatusCommand() cli.Command {
 topic is stopped, the source does not respond, or the target is more than -max-lag behind.`,
 		Examples: `mirror status -config mirror.hcl`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", sourceUsage)
+			format := cli.FormatFlag(fs)
+			peer := fs.String("cluster", "", sourceUsage)
 			flags := bindMirror(fs, env, map[string]string{"mirror.max_lag": maxLagUsage})
 			return flags.action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
 				s, err := m.Status(ctx, *peer)
@@ -174,7 +175,8 @@ offset copied and the last one seen in the source. It then promotes only with -f
 		Examples: `mirror promote -config mirror.hcl
 mirror promote -to b1:8400 -force`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", sourceUsage)
+			format := cli.FormatFlag(fs)
+			peer := fs.String("cluster", "", sourceUsage)
 			force := fs.Bool("force", false, "promote even if the target may lack records")
 			return bindMirror(fs, env, nil).action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
 				progress := cli.ShowElapsed(env, "copying the last records and promoting")
@@ -219,7 +221,8 @@ func mirrorUnsealCommand() cli.Command {
 promoted, both clusters accept records afterwards, and their topics differ permanently.`,
 		Examples: `mirror unseal -from a1:8400`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", "`uuid` of the target, if the source is sealed for several")
+			format := cli.FormatFlag(fs)
+			peer := fs.String("cluster", "", "`uuid` of the target, if the source is sealed for several")
 			return bindMirror(fs, env, nil).action(needsSource, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
 				patterns, err := m.Unseal(ctx, *peer)
 				if err != nil {
@@ -242,7 +245,8 @@ holes, so these copies lose their records before the gap; 'logd backup -topic' c
 first. On a terminal the command asks before it skips; elsewhere it needs -yes.`,
 		Examples: `mirror skip -config mirror.hcl orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, yes := cli.FormatFlag(fs), yesFlag(fs)
+			format := cli.FormatFlag(fs)
+			yes := yesFlag(fs)
 			return bindMirror(fs, env, nil).action(needsSource|needsTarget, func(ctx context.Context, m *mirror.Mirror, args []string) error {
 				if len(args) == 0 {
 					return cli.Usagef("name at least one topic")
@@ -298,7 +302,8 @@ func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
 	if format == cli.JSON {
 		return cli.WriteJSON(w, s)
 	}
-	source, lacks := s.Source, fmt.Sprintf("%d records, %.1fs", s.LagRecords, s.LagSeconds)
+	source := s.Source
+	lacks := fmt.Sprintf("%d records, %.1fs", s.LagRecords, s.LagSeconds)
 	if s.SourceSealed {
 		source += " (sealed)"
 	}

@@ -295,7 +295,10 @@ func (st autopilotState) rows() *cli.Rows {
 	}
 	rows := cli.NewRows("ID", "STATUS", "GOSSIP", "HEALTHY", "SINCE", "LAST CONTACT", "LAST INDEX", "DEAD FOR")
 	for _, s := range st.Servers {
-		status, contact, index, dead := "non-voter", "", any(nil), ""
+		status := "non-voter"
+		contact := ""
+		index := any(nil)
+		dead := ""
 		switch {
 		case s.Leader:
 			status = "leader"

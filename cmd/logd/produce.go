@@ -99,7 +99,8 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				case len(input.files) > 0:
 					in = input.Files(input.files, env.Stdin)
 				default:
-					if in = input.Read(env.Stdin); env.Interactive {
+					in = input.Read(env.Stdin)
+					if env.Interactive {
 						fmt.Fprintln(env.Stderr, "Each line that you type is a record. Press Ctrl-D to end.")
 						env.Terminal = false // progress would overwrite what the user types
 					}
@@ -153,7 +154,8 @@ func bindProduceInput(fs *flag.FlagSet, env cli.Env) *produceInput {
 	in := &produceInput{Parser: produce.Parser{Warnf: warnf(env)}}
 	separator := func(p *string) func(string) error {
 		return func(s string) error {
-			if *p = cli.Unescape(s); s == "" {
+			*p = cli.Unescape(s)
+			if s == "" {
 				return errors.New("write at least one character")
 			}
 			return nil
@@ -251,7 +253,8 @@ func warnOfIgnoredInput(env cli.Env, topic string, values []string) {
 }
 
 func showProduceProgress(env cli.Env, p *produce.Streamer) *cli.Progress {
-	start, stdin := time.Now(), cli.InputStream(env.Stdin)
+	start := time.Now()
+	stdin := cli.InputStream(env.Stdin)
 	return cli.ShowProgress(env, func() string {
 		at := p.Progress()
 		line := fmt.Sprintf("produced %d  acked %d  %.0f/s", at.Sent, at.Acked, float64(at.Acked)/time.Since(start).Seconds())
@@ -282,7 +285,8 @@ func writeProduceResult(w io.Writer, format cli.Format, at client.Acked) error {
 	out := produceResult{Produced: at.Sent, Acked: at.Acked}
 	text := fmt.Sprintf("produced %d  acked %d", at.Sent, at.Acked)
 	if at.Acked > 0 {
-		out.First, out.Last = &at.First, &at.Last
+		out.First = &at.First
+		out.Last = &at.Last
 		text += fmt.Sprintf("  first offset %d  last offset %d", at.First, at.Last)
 	}
 	return format.Answer(w, out, text+"\n")

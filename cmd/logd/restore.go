@@ -44,7 +44,9 @@ keeps what it has copied. Until it has finished, no node starts in the directory
 restore -from s3://logs/prod -bucket-url s3://logs/drill data
 restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			target, source, format := bucketFlags(fs, env), map[string]string{}, cli.FormatFlag(fs)
+			target := bucketFlags(fs, env)
+			source := map[string]string{}
+			format := cli.FormatFlag(fs)
 			sourceFlag := func(name, path, usage string) {
 				fs.Func(name, usage, func(value string) error { source[path] = value; return nil })
 			}
@@ -78,7 +80,8 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 }
 
 func loadRestoreBuckets(settings config.From, source map[string]string) (from, to config.Bucket, err error) {
-	if to, err = config.LoadBucket(settings); err != nil && to.URL != "" { // without a URL, the settings are only for the source
+	to, err = config.LoadBucket(settings)
+	if err != nil && to.URL != "" { // without a URL, the settings are only for the source
 		return from, to, err
 	}
 	maps.Copy(settings.Flags, source)
@@ -139,7 +142,9 @@ func restore(ctx context.Context, env cli.Env, r offline.Restore, access *bucket
 }
 
 func writeRestored(env cli.Env, r *offline.Restore, out *offline.RestoreResult) error {
-	point, place, setting := "of an unknown time", "on this disk", "no bucket, or an empty prefix"
+	point := "of an unknown time"
+	place := "on this disk"
+	setting := "no bucket, or an empty prefix"
 	if !out.Time.IsZero() {
 		point = fmt.Sprintf("%s, %s ago", out.Time.Format(time.RFC3339), syntax.Duration(max(time.Since(out.Time), 0).Round(time.Second)))
 	}

@@ -111,7 +111,9 @@ topic set -retain-size 10GiB -keep-unfinished jobs
 topic set -keys history orders
 topic set -retain-age 0 -retain-size 0 orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			c, settings, yes := topicFlags(fs, env, cli.SidecarOrNode), cli.TopicSettingsFlags(fs, false), yesFlag(fs)
+			c := topicFlags(fs, env, cli.SidecarOrNode)
+			settings := cli.TopicSettingsFlags(fs, false)
+			yes := yesFlag(fs)
 			return func(ctx context.Context, args []string) error {
 				return c.set(ctx, args, *settings, env.Interactive && !*yes)
 			}
@@ -244,7 +246,8 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	if err != nil {
 		return err
 	}
-	out, text := deleteTopicResult{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
+	out := deleteTopicResult{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}
+	text := fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
 	if holder != nil {
 		out.HoldsMost = newTopicJSON(holder)
 		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), syntax.CompactSize(holder.GetHeldBytes()))

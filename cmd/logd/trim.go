@@ -25,7 +25,8 @@ The first trim switches an upgraded cluster to format 3, which older versions ca
 		Examples: `topic trim -before 1000 orders
 topic trim -before 30d -yes orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			c, yes := topicFlags(fs, env, cli.SidecarOrNode), yesFlag(fs)
+			c := topicFlags(fs, env, cli.SidecarOrNode)
+			yes := yesFlag(fs)
 			before := fs.String("before", "", startUsage+". The records from there on stay")
 			return func(ctx context.Context, args []string) error {
 				return c.trim(ctx, args, *before, env.Interactive && !*yes)

@@ -29,12 +29,15 @@ or do not respond, and changes nothing.
 Give the address of any node and a certificate of role admin, or -data-dir.`,
 		Examples: "operator upgrade -address node1:8400 -dry-run\noperator upgrade -data-dir data",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			connect, format, yes := cli.ConnectFlags(fs, env, cli.Node), cli.FormatFlag(fs), yesFlag(fs)
+			connect := cli.ConnectFlags(fs, env, cli.Node)
+			format := cli.FormatFlag(fs)
+			yes := yesFlag(fs)
 			dryRun := fs.Bool("dry-run", false, "only check the nodes")
 			dir := fs.String("data-dir", "", "`directory` of a running logd serve or logd dev. It replaces the address and the certificates")
 			return func(ctx context.Context, _ []string) (err error) {
 				if *dir != "" {
-					if connect.Address, connect.Certs, err = standalone.FindNode(*dir); err != nil {
+					connect.Address, connect.Certs, err = standalone.FindNode(*dir)
+					if err != nil {
 						return err
 					}
 				}

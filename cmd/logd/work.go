@@ -56,7 +56,8 @@ work -topic orders -queue thumbnails -max-time 5m -give-up-code 65 -- python3 re
 			})
 			syntax.DurationVar(fs, &o.Program.MaxTime, "max-time", 0, "`duration` after which a command is killed and its attempt has failed. Default: no limit")
 			return func(ctx context.Context, args []string) error {
-				o.Queue.Topic, o.Program.Args = *topic, args
+				o.Queue.Topic = *topic
+				o.Program.Args = args
 				switch {
 				case o.Queue.Name == "":
 					return cli.Usagef("name the queue with -queue")

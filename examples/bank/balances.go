@@ -96,7 +96,8 @@ func (b *bank) check(ctx context.Context) (accounts, total int, _ error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	replayed, projected := sums{}, sums{}
+	replayed := sums{}
+	projected := sums{}
 	err = b.accounts.Scan(ctx, client.Range{}, func(r *logv1.Record) error {
 		if err := replayed.add(r); err != nil || replayed[string(r.Key)] >= 0 {
 			return err

@@ -29,7 +29,8 @@ var errUsage = errors.New(`usage: bank <command>, with the proxy's address in LO
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, cmp.Or(os.Getenv("LOGD_ADDR"), client.DefaultAddress), os.Args[1:], os.Stdout)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

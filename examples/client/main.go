@@ -226,7 +226,8 @@ func (l *loader) tail(ctx context.Context, from uint64, producers int) {
 		stream, err := l.log.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
 		for err == nil {
 			var res *logv1.ConsumeResponse
-			if res, err = stream.Recv(); err != nil {
+			res, err = stream.Recv()
+			if err != nil {
 				break
 			}
 			if got := res.GetRecord().GetOffset(); got != from {

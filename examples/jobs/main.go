@@ -30,7 +30,8 @@ var errUsage = errors.New(`usage: jobs <command>, with the proxy's address in LO
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, cmp.Or(os.Getenv("LOGD_ADDR"), client.DefaultAddress), os.Args[1:], os.Stdout)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		warn(err)
 		os.Exit(1)
 	}

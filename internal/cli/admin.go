@@ -60,7 +60,8 @@ func (c *AdminConnect) Open() (*Admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.program, a.command = c.Program, c.Command
+	a.program = c.Program
+	a.command = c.Command
 	return a, nil
 }
 

@@ -129,7 +129,8 @@ func Main(ctx context.Context, program, version string, commands []Command, env 
 	c := hcli.NewCLI(program, program+" "+version)
 	c.Args = args
 	c.AutocompleteNoDefaultFlags = true // those flags would write to the user's shell files
-	c.HelpWriter, c.ErrorWriter = env.Stdout, env.Stderr
+	c.HelpWriter = env.Stdout
+	c.ErrorWriter = env.Stderr
 	c.HelpFunc = func(map[string]hcli.CommandFactory) string { return overview(program, commands) }
 	c.Commands = map[string]hcli.CommandFactory{}
 	for _, cmd := range commands {
@@ -147,8 +148,11 @@ func Main(ctx context.Context, program, version string, commands []Command, env 
 	case isGroup(commands, strings.Join(named, " ")):
 		// The command line names only a group, so show its commands.
 		help := hcli.NewCLI(c.Name, c.Version)
-		help.Args, help.Commands, help.HelpFunc = append(slices.Clone(named), "-h"), c.Commands, c.HelpFunc
-		help.HelpWriter, help.ErrorWriter = env.Stderr, env.Stderr
+		help.Args = append(slices.Clone(named), "-h")
+		help.Commands = c.Commands
+		help.HelpFunc = c.HelpFunc
+		help.HelpWriter = env.Stderr
+		help.ErrorWriter = env.Stderr
 		_, _ = help.Run() // only the exit code counts
 		return ExitUsage
 	default:
@@ -308,7 +312,8 @@ func Parse(fs *flag.FlagSet, args []string) ([]string, error) {
 		if len(left) == 0 {
 			return rest, nil
 		}
-		rest, args = append(rest, left[0]), left[1:]
+		rest = append(rest, left[0])
+		args = left[1:]
 	}
 }
 

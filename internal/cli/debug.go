@@ -56,7 +56,8 @@ everything up to then. The command lists missing parts, and fails only if it get
 					return Usagef("-for and -every must be above 0")
 				}
 				var err error
-				if d.admin, err = admin.Open(); err != nil {
+				d.admin, err = admin.Open()
+				if err != nil {
 					return err
 				}
 				return d.run(ctx, *format)
@@ -102,7 +103,9 @@ func (d *debugRun) run(ctx context.Context, format Format) error {
 	if err := d.admin.Status(ctx, new(json.RawMessage)); err != nil {
 		return err
 	}
-	d.summary.Began, d.summary.Address, d.summary.Missing = time.Now().UTC(), d.admin.address, []missingFile{}
+	d.summary.Began = time.Now().UTC()
+	d.summary.Address = d.admin.address
+	d.summary.Missing = []missingFile{}
 	d.name = d.summary.Program + "-debug-" + d.summary.Began.Format("20060102T150405Z")
 	d.file = cmp.Or(d.file, d.name+".tar.gz")
 	if err := MakeFile(d.env, d.file, func(w io.Writer) error { return d.pack(ctx, w) }); err != nil {
@@ -124,7 +127,8 @@ func (d *debugRun) pack(ctx context.Context, w io.Writer) error {
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	d.tar, d.stop = tar.NewWriter(z), stop
+	d.tar = tar.NewWriter(z)
+	d.stop = stop
 	p := ShowProgress(d.env, func() string {
 		return fmt.Sprintf("Watching %s for %v of %v. Ctrl-C ends it early.", d.admin.address, time.Since(d.summary.Began).Round(time.Second), d.duration)
 	})
@@ -176,11 +180,13 @@ func (d *debugRun) gather(ctx context.Context) {
 // sample runs the callback at each multiple of interval that is less than length, until ctx ends. If it falls behind,
 // it skips to the newest multiple that is due. It never skips the first or the last multiple.
 func sample(ctx context.Context, duration, interval time.Duration, take func(at time.Duration)) {
-	began, last := time.Now(), (duration - 1).Truncate(interval)
+	began := time.Now()
+	last := (duration - 1).Truncate(interval)
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	for at := time.Duration(0); ; at = min(time.Since(began).Truncate(interval), last) {
-		if take(at); at == last {
+		take(at)
+		if at == last {
 			return
 		}
 		timer.Reset(at + interval - time.Since(began))

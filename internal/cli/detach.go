@@ -25,7 +25,8 @@ func detach(env Env) (Env, func()) {
 	if !same {
 		stdout = telemetry.NewOutput(env.Stdout)
 	}
-	env.Stdout, env.Stderr = stdout, stderr
+	env.Stdout = stdout
+	env.Stderr = stderr
 	return env, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 		defer cancel()

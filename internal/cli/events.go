@@ -32,7 +32,8 @@ func (a *Admin) events(ctx context.Context, query string, onEvent func(kind stri
 		field, value, _ := bytes.Cut(lines.Bytes(), []byte(": "))
 		switch string(field) {
 		case "event":
-			if kind = string(value); kind == "end" {
+			kind = string(value)
+			if kind == "end" {
 				return nil
 			}
 		case "data":

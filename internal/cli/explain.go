@@ -30,7 +30,8 @@ func Explain(err error) error {
 		return err
 	}
 	st := call.GRPCStatus()
-	code, message := st.Code().String(), st.Message()
+	code := st.Code().String()
+	message := st.Message()
 	text := code + ": " + message
 	switch {
 	case apierr.ReasonOf(err) == apierr.ReasonTombstonesMissed:
@@ -56,7 +57,8 @@ func Explain(err error) error {
 	case code == "Unauthenticated" && strings.Contains(message, "token"):
 		text = message + ": check LOGD_TOKEN or -token-file"
 	case code == "Unavailable":
-		if text = explainConnection(message); strings.Contains(err.Error(), NeedsTLS) {
+		text = explainConnection(message)
+		if strings.Contains(err.Error(), NeedsTLS) {
 			text = strings.TrimSuffix(text, "; "+NeedsTLS)
 		}
 	}
@@ -78,7 +80,8 @@ func explainConnection(message string) string {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(message, part) })
 	}
 	const preface = "error reading server preface: "
-	inHandshake, isClosed := has("authentication handshake failed"), has("EOF", "connection reset by peer", "broken pipe")
+	inHandshake := has("authentication handshake failed")
+	isClosed := has("EOF", "connection reset by peer", "broken pipe")
 	switch {
 	case has("tls: certificate required"):
 		return "the server needs a client certificate, and accepts no token for gRPC: give -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)"

@@ -48,10 +48,12 @@ func (p *gcPacer) percent(allocated, live uint64) int {
 	p.allocated = allocated
 	lower, upper := gcMinPercent, gcDefaultPercent
 	if p.busy > 0 {
-		p.busy, upper = p.busy-1, gcMaxPercent
+		p.busy = p.busy - 1
+		upper = gcMaxPercent
 	}
 	if p.heavy > 0 {
-		p.heavy, lower = p.heavy-1, gcDefaultPercent
+		p.heavy = p.heavy - 1
+		lower = gcDefaultPercent
 	}
 	percent := int(gcSlack*100/max(live, 1)) / 50 * 50
 	return min(max(percent, lower), upper)

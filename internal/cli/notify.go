@@ -104,7 +104,8 @@ func (n *notifier) extendStartTimeout(status string) (stop func()) {
 
 // runEvery calls f at intervals until the caller calls the returned function.
 func runEvery(d time.Duration, f func()) (stop func()) {
-	quit, done := make(chan struct{}), make(chan struct{})
+	quit := make(chan struct{})
+	done := make(chan struct{})
 	go func() { // stop ends it and waits for it
 		defer close(done)
 		tick := time.NewTicker(d)

@@ -38,7 +38,8 @@ type Counter struct {
 
 // ShowCounter is ShowProgress for a line like "importing: 50 records, 25/s".
 func ShowCounter(env Env, label, unit string) *Counter {
-	c, start := &Counter{}, time.Now()
+	c := &Counter{}
+	start := time.Now()
 	c.Progress = ShowProgress(env, func() string {
 		n := c.Load()
 		return fmt.Sprintf("%s: %d %s, %.0f/s", label, n, unit, float64(n)/time.Since(start).Seconds())

@@ -30,7 +30,8 @@ type destination struct{ id, address string }
 // DialLeader is Dial for a LeaderClient.
 func (c *Connect) DialLeader() (_ *LeaderClient, err error) {
 	l := &LeaderClient{connect: c, leaders: map[destination]*client.Client{}}
-	if l.Client, err = c.dial(grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open)); err != nil {
+	l.Client, err = c.dial(grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open))
+	if err != nil {
 		return nil, err
 	}
 	return l, nil
@@ -86,7 +87,8 @@ func (l *LeaderClient) updateTarget(err error) error {
 		next = l.others[0]
 		l.others = append(l.others[1:], next)
 	}
-	if l.leader = l.leaders[next]; l.leader == nil && next.address != "" && l.leaders != nil {
+	l.leader = l.leaders[next]
+	if l.leader == nil && next.address != "" && l.leaders != nil {
 		if c, err := l.connect.At(next.id, next.address).Dial(); err == nil { // otherwise the caller keeps getting NOT_LEADER
 			l.leader, l.leaders[next] = c, c
 		}

@@ -41,7 +41,8 @@ func responseTimeoutInterceptor(timeout time.Duration) grpc.StreamClientIntercep
 			return err
 		}
 		var err error
-		if s.ClientStream, err = open(ctx, desc, conn, method, opts...); err != nil {
+		s.ClientStream, err = open(ctx, desc, conn, method, opts...)
+		if err != nil {
 			return nil, s.end(err)
 		}
 		s.timer.Stop()
@@ -75,7 +76,8 @@ func (s *responseTimeoutStream) CloseSend() error {
 func (s *responseTimeoutStream) addPending() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pending++; s.pending == 1 {
+	s.pending++
+	if s.pending == 1 {
 		s.timer.Reset(s.timeout)
 	}
 }
@@ -87,7 +89,8 @@ func (s *responseTimeoutStream) RecvMsg(m any) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pending--; s.pending > 0 {
+	s.pending--
+	if s.pending > 0 {
 		s.timer.Reset(s.timeout)
 	} else {
 		s.timer.Stop()

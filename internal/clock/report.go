@@ -52,7 +52,9 @@ type report struct {
 
 func (g *Guard) logChanges(was report) report {
 	g.lock()
-	t, skew, isAlone := g.current(), g.skew(), g.goesByHistory()
+	t := g.current()
+	skew := g.skew()
+	isAlone := g.goesByHistory()
 	hasReadings := g.voters.reached != nil
 	g.mu.Unlock()
 
@@ -77,7 +79,8 @@ func (g *Guard) logChanges(was report) report {
 
 func (g *Guard) logCorrection() {
 	g.mu.Lock()
-	by, isAlone := g.setBack, g.voters.isAlone()
+	by := g.setBack
+	isAlone := g.voters.isAlone()
 	if len(g.voters.ids) > 0 {
 		g.setBack = 0
 	}

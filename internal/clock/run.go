@@ -100,7 +100,9 @@ func (g *Guard) keepHistory(stop <-chan struct{}) {
 // save stores the history, and returns when to do so again.
 func (g *Guard) save() (pause time.Duration, _ error) {
 	g.lock()
-	history, own, jumps := g.history, g.own, g.jumps
+	history := g.history
+	own := g.own
+	jumps := g.jumps
 	// Stamps that have followed the clock back need a gap when it is corrected, also if it is then no longer trusted.
 	goesBack := history.shouldGoBack(own.wall) || g.isTrusted && history.isAheadOf(own.wall)
 	g.mu.Unlock()

@@ -75,7 +75,8 @@ func (c *Cluster) retry(ctx context.Context, attempt func(ctx context.Context, e
 			err = fmt.Errorf("no response within %v: %w", c.Timeout, context.DeadlineExceeded)
 		}
 		cancel()
-		if c.hasResponded = c.hasResponded || err == nil || apierr.Answered(err); err == nil || !c.hasResponded || !isTransient(err) {
+		c.hasResponded = c.hasResponded || err == nil || apierr.Answered(err)
+		if err == nil || !c.hasResponded || !isTransient(err) {
 			return err
 		}
 		info, _ := apierr.From(err)
@@ -138,7 +139,8 @@ func (c *Cluster) read(ctx context.Context, t *logv1.Topic, r Range, each func(*
 			stream, err := c.topics().ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.GetName(), TopicId: t.GetId(), Offset: at, WithHoles: true})
 			for err == nil && at < r.Next {
 				var resp *logv1.ConsumeResponse
-				if resp, err = stream.Recv(); err == nil {
+				resp, err = stream.Recv()
+				if err == nil {
 					extend()
 					next := resp.GetHoleEnd()
 					if rec := resp.GetRecord(); rec != nil {
@@ -161,7 +163,8 @@ func (c *Cluster) read(ctx context.Context, t *logv1.Topic, r Range, each func(*
 			return fmt.Errorf("search topic %s: %w", t.GetName(), err)
 		}
 	}
-	if r.Next = min(r.Next, lowest); r.First >= r.Next || !t.GetKeepUnfinished() {
+	r.Next = min(r.Next, lowest)
+	if r.First >= r.Next || !t.GetKeepUnfinished() {
 		return nil
 	}
 	return c.readJobs(ctx, t.GetName(), r, each)
@@ -206,7 +209,8 @@ func (c *Cluster) readJobs(ctx context.Context, topic string, r Range, each func
 				return fmt.Errorf("search queue %s of topic %s: %w", queue, topic, err)
 			}
 			for _, j := range page.GetJobs() {
-				if at = j.GetOffset() + 1; at <= r.Next && j.GetRecord() != nil {
+				at = j.GetOffset() + 1
+				if at <= r.Next && j.GetRecord() != nil {
 					j.Record.Offset = j.GetOffset()
 					each(j.GetRecord())
 				}
@@ -254,7 +258,8 @@ func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pendin
 		case state.GetDone(), skipsBucket && len(state.GetPending()) == 1 && state.GetPending()[0].GetNodeId() == Bucket:
 			return state.GetPending(), wait.Sleep(ctx, shareTime-time.Since(began))
 		case err == nil:
-			pending, reasons = state.GetPending(), nil
+			pending = state.GetPending()
+			reasons = nil
 			for _, m := range pending {
 				if m.GetAwaitsBackup() && c.OnBackup != nil {
 					c.OnBackup()
@@ -270,7 +275,8 @@ func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pendin
 		case ctx.Err() == nil || reasons == nil:
 			reasons = []string{"no leader responds: " + err.Error()}
 		}
-		if c.delay(reasons...); wait.Sleep(ctx, min(pollInterval+time.Since(began)/20, 2*time.Second)) != nil {
+		c.delay(reasons...)
+		if wait.Sleep(ctx, min(pollInterval+time.Since(began)/20, 2*time.Second)) != nil {
 			return pending, fmt.Errorf("files may still hold the records: %w\n  %s", context.Cause(ctx), strings.Join(reasons, "\n  "))
 		}
 	}

@@ -164,7 +164,8 @@ func (p *Plan) erase(ctx context.Context, t *topic, offsets Offsets) error {
 func (p *Plan) trimAll(ctx context.Context) error {
 	for i := 0; i < len(p.topics); i++ {
 		t := p.topics[i]
-		if t.selectAll(); t.searched == 0 {
+		t.selectAll()
+		if t.searched == 0 {
 			continue
 		}
 		_, err := call(ctx, p.cluster, p.cluster.topics().TrimTopic, &logv1.TrimTopicRequest{Topic: t.name, TopicId: t.info.GetId(), Before: t.searched})
@@ -208,7 +209,8 @@ func (p *Plan) Found() (list []Found) {
 // ForMirror returns the selection that erases the same records in a mirror's target.
 func (p *Plan) ForMirror() Selection {
 	s := p.selection
-	s.TopicID, s.Ends = 0, make(map[string]uint64)
+	s.TopicID = 0
+	s.Ends = make(map[string]uint64)
 	if p.deadTopic() != nil {
 		s.origin = &p.letters.origin
 	}

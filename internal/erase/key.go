@@ -33,7 +33,8 @@ func (p *Plan) searchKey(ctx context.Context, level int) error {
 		if offset := r.GetOffset(); r.GetTombstone() {
 			t.key.tombstoneEnd = max(t.key.tombstoneEnd, offset+1)
 		} else if offset < t.cut || p.isCopy(level, r) {
-			t.pending, t.key.recordEnd = extend(t.pending, offset), max(t.key.recordEnd, offset+1)
+			t.pending = extend(t.pending, offset)
+			t.key.recordEnd = max(t.key.recordEnd, offset+1)
 		}
 	})
 }

@@ -56,7 +56,8 @@ func ParseOffsets(text string) (Offsets, error) {
 func (o Offsets) String() string {
 	items := make([]string, len(o))
 	for i, r := range o {
-		if items[i] = strconv.FormatUint(r.First, 10); r.Next-r.First > 1 {
+		items[i] = strconv.FormatUint(r.First, 10)
+		if r.Next-r.First > 1 {
 			items[i] += "-" + strconv.FormatUint(r.Next-1, 10)
 		}
 	}

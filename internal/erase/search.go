@@ -61,8 +61,12 @@ type originals struct {
 }
 
 func (p *Plan) readOriginals(ctx context.Context) error {
-	t, named, o := p.topics[0], p.selection.Offsets, &p.originals
-	if t.found, o.digests = named, make(map[digest]bool); len(named) == 0 || !p.hasLetters() {
+	t := p.topics[0]
+	named := p.selection.Offsets
+	o := &p.originals
+	t.found = named
+	o.digests = make(map[digest]bool)
+	if len(named) == 0 || !p.hasLetters() {
 		return nil
 	}
 	t.searched = named[0].First
@@ -127,7 +131,8 @@ func (p *Plan) matches(level int, r *logv1.Record) bool {
 	if p.selection.All {
 		return p.isCopy(level, r)
 	}
-	o, d := &p.originals, digestOf(r)
+	o := &p.originals
+	d := digestOf(r)
 	takesOriginal, isEqual := o.digests[d]
 	// An offset alone counts only if its record is gone, and the letter cannot be from an earlier topic of the same name.
 	if !isEqual && level == 1 && isLetterOf(r, p.selection.Offsets) && !isLetterOf(r, o.read) {

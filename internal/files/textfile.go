@@ -28,7 +28,8 @@ func Unquote(value string) string {
 	value = strings.TrimSpace(value)
 	for _, q := range quotes {
 		if inner, ok := strings.CutPrefix(value, q.open); ok {
-			if inner, ok = strings.CutSuffix(inner, q.end); ok {
+			inner, ok = strings.CutSuffix(inner, q.end)
+			if ok {
 				return strings.TrimSpace(inner)
 			}
 		}

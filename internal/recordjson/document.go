@@ -33,10 +33,12 @@ func (f Fields) Record(document []byte) (*logv1.Record, error) {
 	}
 	object := objectOf(value)
 	var err error
-	if r.Key, err = parseField(object, f.Key, ParseScalar); err != nil {
+	r.Key, err = parseField(object, f.Key, ParseScalar)
+	if err != nil {
 		return nil, err
 	}
-	if r.Timestamp, err = parseField(object, f.Time, parseTimeValue); err != nil {
+	r.Timestamp, err = parseField(object, f.Time, parseTimeValue)
+	if err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -67,7 +69,8 @@ func parseField[T any](o object, name string, parse func(json.RawMessage) (T, er
 	case isComposite(raw):
 		return v, fmt.Errorf("the field %.80q holds %.40s; name a field that holds a string or a number, like customer.id", path, raw)
 	default:
-		if v, err = parse(raw); err != nil {
+		v, err = parse(raw)
+		if err != nil {
 			return v, fmt.Errorf("the field %.80q: %w", path, err)
 		}
 		return v, nil

@@ -61,19 +61,23 @@ func ParseLine(line []byte) (Line, error) {
 	case in.JSON == nil && in.Value == nil && !in.Tombstone:
 		return Line{}, errors.New("the value is missing")
 	case in.JSON == nil:
-		if r.Value, err = parseBytes(in.Value); err != nil {
+		r.Value, err = parseBytes(in.Value)
+		if err != nil {
 			return Line{}, fmt.Errorf(`value: %w; to store JSON, use the field "json" in place of "value"`, err)
 		}
 	case !isNull(in.Value):
 		return Line{}, errors.New(`a record has either "value" or "json", not both`)
 	}
-	if r.Key, err = ParseScalar(in.Key); err != nil {
+	r.Key, err = ParseScalar(in.Key)
+	if err != nil {
 		return Line{}, fmt.Errorf("key: %w", err)
 	}
-	if r.Timestamp, err = parseTimeValue(in.Time); err != nil {
+	r.Timestamp, err = parseTimeValue(in.Time)
+	if err != nil {
 		return Line{}, fmt.Errorf("time: %w", err)
 	}
-	if r.Headers, err = parseHeaders(in.Headers); err != nil {
+	r.Headers, err = parseHeaders(in.Headers)
+	if err != nil {
 		return Line{}, fmt.Errorf("headers: %w", err)
 	}
 	if r.Tombstone && (len(r.Key) == 0 || len(r.Value) > 0 || len(r.Headers) > 0) {

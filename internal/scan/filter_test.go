@@ -74,7 +74,8 @@ func TestFilterAgreesWithADecoder(t *testing.T) {
 				r.Headers = append(r.Headers, &logv1.Header{Key: string(some(short, 2)), Value: some(all[:5], 1)})
 			}
 			want := naiveMatch(f, r)
-			if require.Equal(t, want, m.Match(responseOf(t, r)), "%+v in %v", f, r); want {
+			require.Equal(t, want, m.Match(responseOf(t, r)), "%+v in %v", f, r)
+			if want {
 				matches++
 			}
 		}

@@ -85,7 +85,8 @@ func (s *Scan) forward(ctx context.Context, page *Page, each func([]byte) error)
 				return err
 			}
 		}
-		if s.rest = rest; page.isFull() {
+		s.rest = rest
+		if page.isFull() {
 			return ErrStop
 		}
 		if s.matcher != nil { // a proxy streams cached records until a write fails, and a search may write none
@@ -109,7 +110,8 @@ func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error
 		if !isRecord {
 			return nil
 		}
-		if size += uint64(len(response) + recordOverhead); size > windowBytes && len(held) > 0 {
+		size += uint64(len(response) + recordOverhead)
+		if size > windowBytes && len(held) > 0 {
 			s.overflow = rest.First - 1
 			return ErrStop
 		}
@@ -142,7 +144,8 @@ func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error
 			return err
 		}
 		next, _ := offsetAfter(response)
-		if s.rest.Next = next - 1; page.Records == 0 {
+		s.rest.Next = next - 1
+		if page.Records == 0 {
 			return nil
 		}
 	}
@@ -168,7 +171,8 @@ func (s *Scan) stream(ctx context.Context, span Span, each func(response []byte,
 		next, isHole := offsetAfter(response)
 		span = span.After(response)
 		s.hasKeys = s.hasKeys || span.Clean != nil
-		if stopped = each(response, span, !isHole && next <= span.Next); span.Len() == 0 {
+		stopped = each(response, span, !isHole && next <= span.Next)
+		if span.Len() == 0 {
 			return ErrStop
 		}
 		return stopped
@@ -185,6 +189,7 @@ func (s *Scan) dropDeleted(span Span, err error) bool {
 	if !ok || outside.Lowest <= span.First {
 		return false
 	}
-	s.rest.First, s.rest.Next = outside.Lowest, max(outside.Lowest, s.rest.Next)
+	s.rest.First = outside.Lowest
+	s.rest.Next = max(outside.Lowest, s.rest.Next)
 	return true
 }

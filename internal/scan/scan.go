@@ -92,7 +92,8 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	next := until.Resolve(topic.First, topic.Next, 0)
 	if !until.Time.IsZero() {
 		var again Span
-		if again, next, err = locate(ctx, src, until); err != nil {
+		again, next, err = locate(ctx, src, until)
+		if err != nil {
 			return nil, err
 		}
 		isOtherTopic = isOtherTopic || again.TopicID != id
@@ -100,7 +101,8 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	// A node that has nothing as new as From cannot place it among the records that it lacks, so its own end applies.
 	isUnplaced := !q.From.Time.IsZero() && first == topic.Next
 	if isOtherTopic || first < topic.First || first > topic.Next || until.Exact && next > topic.Next && !isUnplaced {
-		if topic, err = askLeader(ctx, src, id); err != nil {
+		topic, err = askLeader(ctx, src, id)
+		if err != nil {
 			return nil, err
 		}
 		if isOtherTopic && (!q.From.Time.IsZero() || !until.Time.IsZero()) {
@@ -152,7 +154,8 @@ func (s *Scan) MayHaveHoles() bool { return s.hasKeys }
 // until the first record arrives, so ask in the callback of that record, and count it.
 func (s *Scan) RestAfter(n uint64) Span {
 	rest := s.rest
-	if n = min(n, rest.Len()); s.query.Newest {
+	n = min(n, rest.Len())
+	if s.query.Newest {
 		rest.Next -= n
 	} else {
 		rest.First += n

@@ -70,11 +70,13 @@ func (f *fakeTopic) Stream(ctx context.Context, s Span, each func([]byte) error)
 		r := &logv1.Record{Offset: at, Value: zeros[:f.size(at)], Timestamp: int64(at%10) * 1e9}
 		res := &logv1.ConsumeResponse{Record: r}
 		if f.holeEnd != nil {
-			if res.HoleEnd, res.CleanOffset = f.holeEnd(at), &f.clean; res.HoleEnd > 0 {
+			res.HoleEnd, res.CleanOffset = f.holeEnd(at), &f.clean
+			if res.HoleEnd > 0 {
 				res.Record, at = nil, res.HoleEnd-1
 			}
 		}
-		if buf, err = (proto.MarshalOptions{}).MarshalAppend(buf[:0], res); err != nil {
+		buf, err = (proto.MarshalOptions{}).MarshalAppend(buf[:0], res)
+		if err != nil {
 			return err
 		}
 		f.bytes += len(buf)
@@ -154,7 +156,8 @@ func TestPagesDeliverEveryMatchOnce(t *testing.T) {
 			return int(at % 50)
 		}
 		f.before = func(uint64) error {
-			if f.Next++; rng.IntN(300) == 0 {
+			f.Next++
+			if rng.IntN(300) == 0 {
 				return errBroken
 			}
 			return nil

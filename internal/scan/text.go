@@ -46,7 +46,8 @@ func appendFolded(dst, text []byte, limit int, unescape bool) (_, rest []byte) {
 			word := binary.LittleEndian.Uint64(text)
 			between := func(low, high uint64) uint64 { return (word + (0x80-low)*ones) &^ (word + (0x7f-high)*ones) & highBits }
 			if word&highBits == 0 && (!unescape || between('\\', '\\') == 0) {
-				dst, text = binary.LittleEndian.AppendUint64(dst, word|between('A', 'Z')>>2), text[8:]
+				dst = binary.LittleEndian.AppendUint64(dst, word|between('A', 'Z')>>2)
+				text = text[8:]
 				continue
 			}
 		}

@@ -22,7 +22,8 @@ const (
 
 // offsetAfter returns where a stream continues after an encoded ConsumeResponse.
 func offsetAfter(response []byte) (next uint64, isHole bool) {
-	if next, isHole = varint(response, responseHoleEnd); isHole {
+	next, isHole = varint(response, responseHoleEnd)
+	if isHole {
 		return next, true
 	}
 	offset, _ := varint(content(response, responseRecord), recordOffset)

@@ -10,9 +10,11 @@ import (
 
 // Size returns a size like "1.5 MiB".
 func Size(bytes uint64) string {
-	text, n := fmt.Sprintf("%d B", bytes), float64(bytes)
+	text := fmt.Sprintf("%d B", bytes)
+	n := float64(bytes)
 	for _, unit := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
-		if n /= 1024; n >= 1 {
+		n /= 1024
+		if n >= 1 {
 			text = fmt.Sprintf("%.1f %s", n, unit)
 		}
 	}
@@ -31,10 +33,12 @@ var sizeUnits = []struct {
 // ParseSize parses a size such as "64MiB", "512 KiB", "100B" or a plain number of bytes. For a size of 2^63 or more, the
 // error wraps strconv.ErrRange.
 func ParseSize(s string) (uint64, error) {
-	text, unit := strings.TrimSpace(s), uint64(1)
+	text := strings.TrimSpace(s)
+	unit := uint64(1)
 	for _, u := range sizeUnits {
 		if rest, ok := strings.CutSuffix(text, u.suffix); ok {
-			text, unit = rest, uint64(u.bytes)
+			text = rest
+			unit = uint64(u.bytes)
 			break
 		}
 	}

@@ -46,7 +46,9 @@ func ParseDuration(text string) (time.Duration, error) {
 		if term == nil {
 			return 0, errDuration
 		}
-		number, unit, factor := term[1], term[2], time.Duration(1)
+		number := term[1]
+		unit := term[2]
+		factor := time.Duration(1)
 		if long, ok := longUnits[unit]; ok {
 			unit, factor = "h", long/time.Hour
 		}

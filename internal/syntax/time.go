@@ -78,7 +78,8 @@ func cutZone(text string, fallback *time.Location) (string, *time.Location, erro
 		return text, fallback, nil
 	}
 	text = strings.Replace(text, m[0], m[1], 1)
-	name, offset := strings.TrimSpace(m[2]), strings.TrimSpace(m[3])
+	name := strings.TrimSpace(m[2])
+	offset := strings.TrimSpace(m[3])
 	switch {
 	case offset == "" && m[4] != "": // a second name may only explain an offset, as in +0100 CET
 		return "", nil, errNotTime
@@ -90,7 +91,9 @@ func cutZone(text string, fallback *time.Location) (string, *time.Location, erro
 		return "", nil, fmt.Errorf("the time zone %s is not supported, because names of zones can be ambiguous: write UTC or an offset like +01:00, as date -Iseconds does", name+offset)
 	}
 	hms := strings.ReplaceAll(strings.TrimLeft(offset, "+-"), ":", "") + "0000"
-	hours, minutes, seconds := digits(hms[:2]), digits(hms[2:4]), digits(hms[4:6])
+	hours := digits(hms[:2])
+	minutes := digits(hms[2:4])
+	seconds := digits(hms[4:6])
 	if hours > 23 || minutes > 59 || seconds > 59 {
 		return "", nil, fmt.Errorf("the zone offset %s is out of range: write one from -23:59 to +23:59", offset)
 	}

@@ -17,7 +17,8 @@ func Records[T string | []byte](batch []byte) (records []T, ok bool) {
 		if n < 0 {
 			return nil, false
 		}
-		records, batch = append(records, T(r)), batch[n:]
+		records = append(records, T(r))
+		batch = batch[n:]
 	}
 	return records, true
 }

@@ -33,13 +33,15 @@ type cpuLimit struct {
 func (l *cpuLimit) hold() (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.holders++; l.holders == 1 {
+	l.holders++
+	if l.holders == 1 {
 		l.before = runtime.GOMAXPROCS(1)
 	}
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.holders--; l.holders == 0 {
+		l.holders--
+		if l.holders == 0 {
 			runtime.GOMAXPROCS(l.before)
 		}
 	}

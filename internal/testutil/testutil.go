@@ -116,7 +116,8 @@ func Seed(t testing.TB, variable string, fallback uint64) uint64 {
 	seed := fallback
 	if text := os.Getenv(variable); text != "" {
 		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+		seed, err = strconv.ParseUint(text, 10, 64)
+		if err != nil {
 			t.Fatalf("%s: %v", variable, err)
 		}
 	}

@@ -16,7 +16,8 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 func TestEventuallyRetriesUntilTheCheckPasses(t *testing.T) {
 	checks := 0
 	testutil.Eventually(t, time.Minute, func() error {
-		if checks++; checks < 3 {
+		checks++
+		if checks < 3 {
 			return errors.New("not yet")
 		}
 		return nil

@@ -37,7 +37,8 @@ func (b *Backoff) Reset() { b.doublings = 0 }
 
 // Doubled returns d doubled n times, but at most limit. It treats a negative n as 0.
 func Doubled(d time.Duration, n int, limit time.Duration) time.Duration {
-	if n = max(n, 0); d > limit>>n {
+	n = max(n, 0)
+	if d > limit>>n {
 		return limit
 	}
 	return max(d, 0) << n

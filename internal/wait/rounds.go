@@ -84,7 +84,8 @@ func (g *Rounds[T]) join() (*round[T], error) {
 func (g *Rounds[T]) leave(r *round[T]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if r.calls--; r.calls > 0 {
+	r.calls--
+	if r.calls > 0 {
 		return
 	}
 	r.cancel(errAbandoned)
@@ -106,7 +107,8 @@ func (g *Rounds[T]) loop() {
 		}
 		calls := r.calls
 		g.mu.Unlock()
-		if r.err = context.Cause(r.ctx); r.err == nil {
+		r.err = context.Cause(r.ctx)
+		if r.err == nil {
 			r.answer, r.err = g.run(r.ctx, calls)
 		}
 		r.cancel(nil)

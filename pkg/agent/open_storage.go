@@ -13,7 +13,8 @@ import (
 )
 
 func (a *Agent) openDir() (err error) {
-	if a.dir, err = nodedir.Open(a.deps.FS, a.cfg.DataDir, a.logger); err != nil {
+	a.dir, err = nodedir.Open(a.deps.FS, a.cfg.DataDir, a.logger)
+	if err != nil {
 		return err
 	}
 	a.closers.push(a.dir)

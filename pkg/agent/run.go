@@ -183,7 +183,9 @@ func (a *Agent) savePoint(ctx context.Context) {
 // the context of Run instead.
 func (a *Agent) Close() error {
 	a.mu.Lock()
-	cancel, ended, closed := a.cancel, a.ended, a.closed
+	cancel := a.cancel
+	ended := a.ended
+	closed := a.closed
 	a.closed = true
 	a.mu.Unlock()
 	if cancel != nil {

@@ -36,7 +36,8 @@ var damages = map[string]func(text []byte) []byte{
 }
 
 func flipBit(b []byte, bit int) []byte {
-	if b = bytes.Clone(b); len(b) > 0 {
+	b = bytes.Clone(b)
+	if len(b) > 0 {
 		b[bit/8] ^= 1 << (bit % 8)
 	}
 	return b
@@ -86,7 +87,8 @@ func damage(t *testing.T, name string, how func([]byte) []byte) {
 	t.Helper()
 	text, err := os.ReadFile(name)
 	require.NoError(t, err)
-	if text = how(text); text == nil {
+	text = how(text)
+	if text == nil {
 		require.NoError(t, os.Remove(name))
 		return
 	}

@@ -109,7 +109,8 @@ type Addrs struct {
 }
 
 func (a *Agent) status() Status {
-	v, st := a.replica.View(), a.replica.Stats()
+	v := a.replica.View()
+	st := a.replica.Stats()
 	s := Status{
 		ID: a.id, Version: a.deps.Version, ClusterID: v.ClusterID, State: string(v.State), Term: v.Term, LeaderID: v.LeaderID, Unreached: v.Unreached,
 		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Next), Topics: Topics(a.topics.Summary()), LogBytes: st.LogBytes,

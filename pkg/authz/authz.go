@@ -145,7 +145,8 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 	if !slices.Contains(r.roles, c.Role) {
 		return deny(wrongRole, 0)
 	}
-	actions, object := r.actions, cmp.Or(topic, r.object)
+	actions := r.actions
+	object := cmp.Or(topic, r.object)
 	switch {
 	case c.Proxied && needsManage(method, r) && !v.canManage(c, object):
 		if v.policy.isManager(c.Principal, object) {

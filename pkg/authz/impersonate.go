@@ -23,7 +23,8 @@ const (
 // CheckPrincipal returns an error if the rules in force would deny every call that a proxy makes for the principal. With
 // an empty principal, it checks that the proxy may act as at least one. The metrics do not count the error as a denial.
 func (a *Authorizer) CheckPrincipal(proxyName, principal string) error {
-	v, c := a.current.Load(), Caller{Role: proxy, Name: proxyName, Principal: principal, Proxied: true}
+	v := a.current.Load()
+	c := Caller{Role: proxy, Name: proxyName, Principal: principal, Proxied: true}
 	switch {
 	case !v.canActAs(c):
 		return errors.New(mayNotActAs(c))
@@ -46,7 +47,8 @@ func (v *version) canActAs(c Caller) bool {
 	if p == nil {
 		return true
 	}
-	broad, narrow := query{c.Name, everything, Impersonate}, query{c.Name, c.Principal, ImpersonateAs}
+	broad := query{c.Name, everything, Impersonate}
+	narrow := query{c.Name, c.Principal, ImpersonateAs}
 	if !p.hasNarrowRules {
 		return p.decideCached(broad)
 	}
@@ -68,7 +70,8 @@ var narrowContext = casbin.EnforceContext{RType: "r", PType: "p", EType: "e", MT
 func addNarrowMatcher(e *casbin.Enforcer) {
 	m := e.GetModel()
 	r, p := m["r"]["r"].Tokens, m["p"]["p"].Tokens
-	object, action := p[ruleColumn(m, 1)], p[ruleColumn(m, 2)]
+	object := p[ruleColumn(m, 1)]
+	action := p[ruleColumn(m, 2)]
 	objects := regexp.MustCompile(`\b(` + regexp.QuoteMeta(r[1]) + `|` + regexp.QuoteMeta(object) + `)\b`)
 	own := objects.ReplaceAllLiteralString(m["m"]["m"].Value, `"/"`) // equal under any comparison, and no proxy's name
 	matcher := fmt.Sprintf("%s == %s && coversPrincipal(%s, %s, %s) && (%s)", action, r[2], object, r[0], r[1], own)

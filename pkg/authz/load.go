@@ -75,11 +75,13 @@ type sources struct{ model, policy, err string }
 
 func (f Files) read() (src sources, err error) {
 	if f.Model != "" {
-		if src.model, err = readFile(f.Model); err != nil {
+		src.model, err = readFile(f.Model)
+		if err != nil {
 			return sources{err: err.Error()}, err
 		}
 	}
-	if src.policy, err = readFile(f.Policy); err != nil {
+	src.policy, err = readFile(f.Policy)
+	if err != nil {
 		return sources{err: err.Error()}, err
 	}
 	return src, nil
@@ -117,7 +119,8 @@ func (f Files) compile(src sources) (p *policy, err error) {
 		errPath = f.Model
 	}
 	managers := managersModel(m)
-	if p, err = f.newPolicy(m); err == nil && managers != nil {
+	p, err = f.newPolicy(m)
+	if err == nil && managers != nil {
 		p.managers, err = f.newPolicy(managers)
 	}
 	if err != nil {
@@ -219,7 +222,8 @@ func fieldsOf(line string) ([]string, error) {
 		return nil, nil
 	}
 	r := csv.NewReader(strings.NewReader(line))
-	r.Comment, r.TrimLeadingSpace = '#', true
+	r.Comment = '#'
+	r.TrimLeadingSpace = true
 	if i := strings.IndexAny(line, ",;\t"); i > 0 {
 		r.Comma = rune(line[i])
 	}

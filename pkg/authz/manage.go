@@ -38,7 +38,8 @@ func managersModel(m model.Model) model.Model {
 		return nil
 	}
 	m = m.Copy()
-	m["p"]["p"].Policy, m["e"]["e"].Value = named, constant.AllowOverrideEffect
+	m["p"]["p"].Policy = named
+	m["e"]["e"].Value = constant.AllowOverrideEffect
 	return m
 }
 

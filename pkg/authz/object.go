@@ -54,7 +54,8 @@ func anyTopicMatcher(m model.Model) string {
 // ineffectivePattern returns a pattern, such as orders.*, that a rule uses although the model compares objects only
 // with ==. Such a rule matches no topic. ineffectivePattern returns "" if there is none.
 func ineffectivePattern(m model.Model) string {
-	matcher, column := m["m"]["m"].Value, slices.Index(m["p"]["p"].Tokens, "p_obj")
+	matcher := m["m"]["m"].Value
+	column := slices.Index(m["p"]["p"].Tokens, "p_obj")
 	if column < 0 || strings.Count(matcher, "r_obj") != 1 || !strings.Contains(matcher, "r_obj == p_obj") {
 		return ""
 	}

@@ -33,7 +33,8 @@ func Open(o Options) (*Authorizer, error) {
 		if err != nil {
 			return nil, err
 		}
-		if first.policy, err = a.compile(src); err != nil {
+		first.policy, err = a.compile(src)
+		if err != nil {
 			return nil, err
 		}
 		a.loaded, a.seen = src, src

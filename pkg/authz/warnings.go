@@ -47,7 +47,8 @@ var sameAction = regexp.MustCompile(`(^|&&)\s*(r_act\s*==\s*p_act|p_act\s*==\s*r
 // ineffectiveRule returns the first rule that the model ignores because of its action or its effect, and the reason.
 func ineffectiveRule(m model.Model) (rule []string, why string) {
 	matcher, columns := m["m"]["m"].Value, m["p"]["p"].Tokens
-	action, effect := slices.Index(columns, "p_act"), slices.Index(columns, "p_eft")
+	action := slices.Index(columns, "p_act")
+	effect := slices.Index(columns, "p_eft")
 	if strings.Count(matcher, "p_act") != 1 || !sameAction.MatchString(matcher) {
 		action = -1 // the model may have patterns or groups of actions
 	}

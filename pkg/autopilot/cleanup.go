@@ -71,7 +71,9 @@ func serversOf(peers []replica.Peer, health map[string]*lib.ServerState, isSilen
 
 // overdue returns the servers to remove now, the one that has been dead for longest first.
 func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
-	voters, healthy, configured := 0, 0, make(map[string]bool, len(servers))
+	voters := 0
+	healthy := 0
+	configured := make(map[string]bool, len(servers))
 	for _, s := range servers {
 		configured[s.id] = true
 		if s.voter {

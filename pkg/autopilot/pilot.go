@@ -97,7 +97,8 @@ func New(cfg Config) *Pilot {
 func (p *Pilot) Run(ctx context.Context) error {
 	for {
 		changed := p.cfg.Replica.Changes()
-		v, r := p.cfg.Replica.View(), p.cfg.Replica.Raft()
+		v := p.cfg.Replica.View()
+		r := p.cfg.Replica.Raft()
 		if v.IsLeader && r != nil {
 			p.lead(ctx, r, v.Term)
 		}
@@ -153,7 +154,8 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 // clean publishes the state that the library found, and removes servers that have been dead for
 // too long.
 func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, probes *prober, st *lib.State) {
-	now, peers := time.Now(), p.cfg.Replica.Peers()
+	now := time.Now()
+	peers := p.cfg.Replica.Peers()
 	dead.beginRound(now)
 	servers := serversOf(peers, healthOf(st), func(id string, suspected bool) bool {
 		if !suspected {

@@ -45,7 +45,9 @@ func stateOf(now time.Time, peers []replica.Peer, st *lib.State, d *delegate, de
 			s.Gossip = string(h.Server.NodeStatus)
 			s.Healthy, s.Stable = h.Health.Healthy, d.stable.unchangedFor(now, p.ID)
 			if h.Stats != (lib.ServerStats{}) { // the library has empty stats of a server that never answered
-				s.LastContact, s.LastIndex, s.LastTerm = h.Stats.LastContact, h.Stats.LastIndex, h.Stats.LastTerm
+				s.LastContact = h.Stats.LastContact
+				s.LastIndex = h.Stats.LastIndex
+				s.LastTerm = h.Stats.LastTerm
 			}
 		}
 		if low := d.lowDisks.Load(); low != nil && slices.Contains(*low, p.ID) {

@@ -46,7 +46,9 @@ func (p *consistentHashPicker) Pick(key string, skip func(id string) bool) (best
 	for i, seed := range p.seeds {
 		score := mix(h ^ seed)
 		if (!ok || score > top) && (skip == nil || !skip(p.candidates[i].ID())) {
-			best, top, ok = i, score, true
+			best = i
+			top = score
+			ok = true
 		}
 	}
 	return best, ok

@@ -160,7 +160,8 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 	var tooManySince time.Time // since when there have been too many candidates; zero: there are not
 	var granted []string       // the nodes that have promised since Run began
 	for {
-		peers, raft := b.cfg.Peers.Changes(), b.cfg.Replica.Changes()
+		peers := b.cfg.Peers.Changes()
+		raft := b.cfg.Replica.Changes()
 		if b.cfg.Replica.HasState() {
 			return nil
 		}

@@ -101,7 +101,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 				found := false
 				testutil.Bubble(t, func(t *testing.T) {
 					w := simulate(t, seed, 4, 3, withLosses, func(w *world) { w.bug = b })
-					if found = len(w.violations) > 0; found {
+					found = len(w.violations) > 0
+					if found {
 						t.Logf("seed %d: %s", seed, w.violations[0])
 					}
 				})

@@ -57,7 +57,8 @@ func New(cfg Config) (*Watcher, error) {
 		w.log = hclog.NewNullLogger()
 	}
 	var err error
-	if w.metrics, err = newMetrics(cfg.Setting, cfg.Registerer); err != nil {
+	w.metrics, err = newMetrics(cfg.Setting, cfg.Registerer)
+	if err != nil {
 		return nil, err
 	}
 	// The files may have changed since the source was loaded.

@@ -141,7 +141,8 @@ func TestConsumeDeliversNothingAfterItsContextHasEnded(t *testing.T) {
 	defer cancel()
 	calls := 0
 	err := dial(t, memlog.Of(make([]string, 1000)...)).Consume(ctx, 0, func(*logv1.Record) error {
-		if calls++; calls == 500 { // by then, further records have arrived
+		calls++
+		if calls == 500 { // by then, further records have arrived
 			cancel()
 		}
 		return nil
@@ -156,7 +157,8 @@ func TestFollowResumesAfterABrokenStream(t *testing.T) {
 	enough := errors.New("enough")
 	var got []string
 	require.ErrorIs(t, dial(t, s).Follow(testutil.Context(t, time.Minute), 1, func(r *logv1.Record) error {
-		if got = append(got, string(r.GetValue())); len(got) == 4 {
+		got = append(got, string(r.GetValue()))
+		if len(got) == 4 {
 			return enough
 		}
 		return nil

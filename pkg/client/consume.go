@@ -43,7 +43,8 @@ func (r *reading) isFinished() bool { return r.next >= r.end && r.end != noEnd }
 // pass moves past a record or a hole.
 func (r *reading) pass(res *logv1.ConsumeResponse) {
 	// A topic without keys sends no clean offset. It may get keys later, and 0 is right then.
-	if r.next = offsetAfter(res); r.clean == nil || res.CleanOffset != nil && res.GetCleanOffset() < *r.clean {
+	r.next = offsetAfter(res)
+	if r.clean == nil || res.CleanOffset != nil && res.GetCleanOffset() < *r.clean {
 		r.clean = new(res.GetCleanOffset())
 	}
 }
@@ -85,7 +86,8 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 		if offsetAfter(res) == 0 {
 			return errNoRecord
 		}
-		if r.pass(res); res.GetRecord() != nil && r.next <= r.end {
+		r.pass(res)
+		if res.GetRecord() != nil && r.next <= r.end {
 			if err := fn(res.GetRecord()); err != nil {
 				return err
 			}

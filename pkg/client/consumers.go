@@ -39,7 +39,8 @@ func allPages[T listItem](topic string, list func(*logv1.ListConsumersRequest) (
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, page...); !more || len(page) == 0 {
+		all = append(all, page...)
+		if !more || len(page) == 0 {
 			return all, nil
 		}
 	}

@@ -172,9 +172,11 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	for {
 		var fnErr error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
-			done, opt.TakeOver = res.GetDone(), false
+			done = res.GetDone()
+			opt.TakeOver = false
 			backoff.Reset()
-			if skipped += res.GetSkipped(); res.GetRecord() != nil {
+			skipped += res.GetSkipped()
+			if res.GetRecord() != nil {
 				res.Skipped, skipped = skipped, 0
 			}
 			fnErr = c.deliver(res, fn)
@@ -205,7 +207,8 @@ func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn 
 	})
 	for err == nil {
 		var res *logv1.ConsumeResponse
-		if res, err = stream.Recv(); errors.Is(err, io.EOF) {
+		res, err = stream.Recv()
+		if errors.Is(err, io.EOF) {
 			return io.ErrUnexpectedEOF
 		} else if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = fn(res)

@@ -33,7 +33,8 @@ func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error)
 		err := c.streamBatches(ctx, limit, func(b Batch) error {
 			answered = true
 			backoff.Reset()
-			if failed = fn(b); failed == nil || c.hasReason(failed, apierr.ReasonAlreadyDone) {
+			failed = fn(b)
+			if failed == nil || c.hasReason(failed, apierr.ReasonAlreadyDone) {
 				ctx, cancel := withGrace(ctx, finalCallTimeout)
 				defer cancel()
 				failed = c.Commit(ctx, b.Done)
@@ -73,7 +74,8 @@ func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(Batch) er
 	})
 	var b Batch
 	for res := range arrived {
-		if b.Skipped += res.GetSkipped(); res.GetRecord() != nil {
+		b.Skipped += res.GetSkipped()
+		if res.GetRecord() != nil {
 			b.Records, b.Done = append(b.Records, res.GetRecord()), res.GetDone()
 		}
 		if isReady := len(b.Records) == limit || len(b.Records) > 0 && len(arrived) == 0; isReady && ctx.Err() == nil {

@@ -77,7 +77,8 @@ func TestEachPausesBeforeItRepeatsARecordAfterARewind(t *testing.T) {
 		var handled []time.Time
 		go func() {
 			s.ended <- s.client.Topic("t").Cursor("c").Each(s.ctx, func(*logv1.ConsumeResponse) error {
-				if handled = append(handled, time.Now()); len(handled) == 1 {
+				handled = append(handled, time.Now())
+				if len(handled) == 1 {
 					return apierr.CursorMoved{Topic: "t", Cursor: "c"}
 				}
 				return io.EOF

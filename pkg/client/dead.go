@@ -107,10 +107,14 @@ func (r *redrive) run(ctx context.Context) error {
 
 // plan finds the dead jobs. It reads firstTracked after them, so that it covers any job that the list has missed.
 func (r *redrive) plan(ctx context.Context) error {
-	r.firstTracked, r.dead, r.batch, r.done = math.MaxUint64, nil, nil, ""
+	r.firstTracked = math.MaxUint64
+	r.dead = nil
+	r.batch = nil
+	r.done = ""
 	info, err := retry(ctx, canRetryCall, r.queue.Describe)
 	if count := info.GetJobs().GetDead(); count > 0 {
-		if r.dead, err = r.queue.deadJobs(ctx); isJobsRefused(err) {
+		r.dead, err = r.queue.deadJobs(ctx)
+		if isJobsRefused(err) {
 			return nil
 		} else if err == nil {
 			info, err = retry(ctx, canRetryCall, r.queue.Describe)
@@ -135,7 +139,8 @@ func (q *Queue) deadJobs(ctx context.Context) ([]deadJob, error) {
 			if err != nil {
 				return nil, err
 			}
-			if filter.From = j.GetOffset() + 1; j.DeadLetter != nil {
+			filter.From = j.GetOffset() + 1
+			if j.DeadLetter != nil {
 				dead = append(dead, deadJob{j.GetOffset(), j.GetDeadLetter()})
 			}
 		}
@@ -150,11 +155,13 @@ func (r *redrive) readLetters(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	start, end := first.GetRecord().GetOffset(), r.letters.GetNext()
+	start := first.GetRecord().GetOffset()
+	end := r.letters.GetNext()
 	if first.GetRecord() == nil {
 		start = end
 	}
-	if r.dead = slices.DeleteFunc(r.dead, func(j deadJob) bool { return r.letters.GetLowest() <= j.letter && j.letter < start }); start >= end {
+	r.dead = slices.DeleteFunc(r.dead, func(j deadJob) bool { return r.letters.GetLowest() <= j.letter && j.letter < start })
+	if start >= end {
 		return errEndOfRange
 	}
 	streamCtx, cancel := context.WithCancel(ctx)
@@ -175,7 +182,8 @@ func (r *redrive) readLetters(ctx context.Context) error {
 	if err := each(first); err != nil {
 		return err
 	}
-	if err = r.cursor.stream(streamCtx, first.GetDone(), FollowOptions{}, each); streamCtx.Err() != nil {
+	err = r.cursor.stream(streamCtx, first.GetDone(), FollowOptions{}, each)
+	if streamCtx.Err() != nil {
 		return cmp.Or(r.flush(ctx), errReplan)
 	}
 	return err
@@ -231,7 +239,8 @@ func (r *redrive) flush(ctx context.Context) error {
 }
 
 func (r *redrive) runBatch(ctx context.Context) error {
-	calls, size := 0, uint64(len(r.batch))
+	calls := 0
+	size := uint64(len(r.batch))
 	n, err := retry(ctx, canRetryCall, func(ctx context.Context) (uint64, error) {
 		calls++
 		return r.queue.RunNow(ctx, r.batch...)
@@ -240,7 +249,8 @@ func (r *redrive) runBatch(ctx context.Context) error {
 		r.mustAppend = true
 		return errReplan
 	}
-	if r.count(&r.sent.InPlace, n); err != nil || n == size {
+	r.count(&r.sent.InPlace, n)
+	if err != nil || n == size {
 		return err
 	}
 	info, err := retry(ctx, canRetryCall, r.queue.Describe)
@@ -254,7 +264,8 @@ func (r *redrive) runBatch(ctx context.Context) error {
 }
 
 func (r *redrive) count(counter *uint64, n uint64) {
-	if *counter += n; n > 0 && r.opt.Progress != nil {
+	*counter += n
+	if n > 0 && r.opt.Progress != nil {
 		r.opt.Progress(r.sent.Total())
 	}
 }

@@ -179,7 +179,8 @@ func TestRedriveDead(t *testing.T) {
 		run(fmt.Sprint("after a crash at call ", calls), 4, func(d *deadQueue) {
 			left := calls
 			d.disturb = func(_ string, invoke func() error) error {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return apierr.Invalid{}
 				}
 				return invoke()

@@ -58,7 +58,8 @@ func (t *Topic) EraseAll(ctx context.Context) (Erasure, error) {
 }
 
 func (t *Topic) erase(ctx context.Context, s erase.Selection) (e Erasure, _ error) {
-	if s.Topic, s.TopicID = t.name, t.id; !t.named {
+	s.Topic, s.TopicID = t.name, t.id
+	if !t.named {
 		s.Topic = record.DefaultTopic
 	}
 	plan, err := t.client.eraser().Find(ctx, s)

@@ -61,14 +61,17 @@ type Bookmark struct {
 // with the record's effect. FollowFrom fails with TOPIC_NOT_FOUND if the bookmark's topic is gone, and with
 // TOMBSTONES_MISSED if deletions after it have expired. Then discard the copy, and begin with the zero Bookmark.
 func (t *Topic) FollowFrom(ctx context.Context, from Bookmark, fn func(*logv1.Record, Bookmark) error) error {
-	r, id := &reading{next: from.Next, end: noEnd, clean: &from.CleanOffset}, cmp.Or(from.TopicID, t.id)
+	r := &reading{next: from.Next, end: noEnd, clean: &from.CleanOffset}
+	id := cmp.Or(from.TopicID, t.id)
 	if from.TopicID == 0 {
 		now, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.TopicOffsetsResponse, error) { return t.offsets(ctx, nil) })
 		if err != nil {
 			return err
 		}
-		if id = cmp.Or(id, now.GetTopicId()); from.Next == 0 {
-			r.next, r.clean = now.GetLowest(), nil
+		id = cmp.Or(id, now.GetTopicId())
+		if from.Next == 0 {
+			r.next = now.GetLowest()
+			r.clean = nil
 		}
 	}
 	return t.WithID(id).follow(ctx, r, func(rec *logv1.Record) error { return fn(rec, Bookmark{id, r.next, *r.clean}) })

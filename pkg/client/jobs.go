@@ -49,7 +49,9 @@ func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, err
 				return
 			}
 			for _, j := range page.GetJobs() {
-				if from, count = j.GetOffset()+1, count+1; !yield(j, nil) {
+				from = j.GetOffset() + 1
+				count = count + 1
+				if !yield(j, nil) {
 					return
 				}
 			}

@@ -85,7 +85,8 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 				return
 			}
 			for _, r := range page.GetRecords() {
-				if oldest = min(oldest, r.GetOffset()); !yield(r, nil) {
+				oldest = min(oldest, r.GetOffset())
+				if !yield(r, nil) {
 					return
 				}
 			}

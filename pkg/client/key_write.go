@@ -117,7 +117,8 @@ func (c *Client) isOvertaken(ctx context.Context, parts []*logv1.KeyRecords) boo
 		if !ok {
 			return false
 		}
-		key, isKept := c.Topic(p.GetTopic()).Key(string(p.GetKey())).Linearizable(), false
+		key := c.Topic(p.GetTopic()).Key(string(p.GetKey())).Linearizable()
+		isKept := false
 		for r, err := range key.HistoryWith(ctx, HistoryOptions{From: expected.Offset, PageSize: 2, WithDeleted: true}) {
 			if err != nil || r.GetOffset() != expected.Offset {
 				return err == nil && isKept && !mayComeFrom(r, parts)

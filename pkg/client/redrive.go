@@ -34,7 +34,8 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 	if err != nil || letters.GetLowest() == letters.GetNext() {
 		return 0, err
 	}
-	cursor, done := dead.Cursor(record.RedriveCursor(q.name)), ""
+	cursor := dead.Cursor(record.RedriveCursor(q.name))
+	done := ""
 	for limit == 0 || sent < limit {
 		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
 		if err != nil {
@@ -44,7 +45,8 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 		if letter == nil || letter.GetOffset() >= letters.GetNext() {
 			break
 		}
-		if done = res.GetDone(); !q.hasGivenUp(letter) {
+		done = res.GetDone()
+		if !q.hasGivenUp(letter) {
 			continue
 		}
 		if ok, err := q.appendAgain(ctx, res); err != nil {

@@ -13,7 +13,8 @@ import (
 // WithToken returns an option for [Dial] that sends a bearer token with every call. It ignores white space around the
 // token, and sends nothing for an empty one. If Dial has no TLS configuration, whoever can read the traffic gets the token.
 func WithToken(token string) grpc.DialOption {
-	if token = strings.TrimSpace(token); token == "" {
+	token = strings.TrimSpace(token)
+	if token == "" {
 		return grpc.EmptyDialOption{}
 	}
 	return grpc.WithPerRPCCredentials(bearer(token))

@@ -161,7 +161,8 @@ func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delive
 	})
 	got, err := retry(p.leaseCtx, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
 		ask := ReceiveOptions{Worker: opt.Worker, Process: processName(), Max: opt.Max}
-		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
+		existed = p.exists.Load()
+		if existed { // the first call does not wait, so an idle pool learns of the queue too
 			ask.Wait = opt.Wait
 		}
 		return p.queue.Receive(ctx, ask)
@@ -215,7 +216,8 @@ func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1
 	o.err = p.fn(jobCtx, d)
 	isLeaseLost := errors.Is(context.Cause(jobCtx), ErrLeaseLost)
 	cancel(nil)
-	switch o.receipt = k.end(); {
+	o.receipt = k.end()
+	switch {
 	case o.err == nil:
 		p.brake.noteSuccess()
 		return p.finish(ctx, o)

@@ -41,12 +41,14 @@ type ackBatch struct {
 func (p *pool) finish(ctx context.Context, o outcome) (next *logv1.Delivery, err error) {
 	b, i := p.joinBatch(o.receipt)
 	if i == 0 {
-		if b.next, err = p.sendBatch(ctx, b, o); err != nil {
+		b.next, err = p.sendBatch(ctx, b, o)
+		if err != nil {
 			p.stop() // before the others call Receive, which would recreate a deleted queue
 		}
 		close(b.done)
 	}
-	if <-b.done; i < len(b.next) {
+	<-b.done
+	if i < len(b.next) {
 		next = b.next[i]
 	}
 	return next, err
@@ -116,7 +118,8 @@ func (p *pool) fail(ctx context.Context, o outcome) (err error) {
 }
 
 func (p *pool) retry(ctx context.Context, o outcome) error {
-	q, delay := p.queue, longMillis(p.opt.delay(o.attempt))
+	q := p.queue
+	delay := longMillis(p.opt.delay(o.attempt))
 	req := &logv1.RetryRequest{Topic: q.topic, Queue: q.name, Receipts: []string{o.receipt}, Reason: cutReason(o.err.Error())}
 	if p.opt.Backoff != 0 {
 		req.DelayMs = &delay

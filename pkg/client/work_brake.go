@@ -78,8 +78,10 @@ func (b *brake) await(ctx context.Context) {
 	if s.began.IsZero() {
 		s.began = time.Now()
 	}
-	if s.pause /= 2; s.doOthersSucceed(ctx, b.queue) {
-		s.pause, s.succeeded = min(max(time.Since(s.began), time.Second), longBrake), time.Now()
+	s.pause /= 2
+	if s.doOthersSucceed(ctx, b.queue) {
+		s.pause = min(max(time.Since(s.began), time.Second), longBrake)
+		s.succeeded = time.Now()
 	}
 	pause := s.pause
 	switch {
@@ -104,7 +106,9 @@ func (s *streak) doOthersSucceed(ctx context.Context, q *Queue) bool {
 		return false
 	}
 	least, most, err := s.finishedJobs(ctx, q)
-	if s.compared, s.comparedFailures = time.Now(), failures; err != nil { // the next Receive reports a lasting problem
+	s.compared = time.Now()
+	s.comparedFailures = failures
+	if err != nil { // the next Receive reports a lasting problem
 		return false
 	}
 	before := s.finished

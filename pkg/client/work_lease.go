@@ -25,7 +25,8 @@ type keeper struct {
 // begin keeps the lease of d. A running record can come again, after its lease has expired or from a new leader before
 // format 3. Then the running job gets the new receipt and lease, which may be shorter, and begin returns false.
 func (k *keeper) begin(d *logv1.Delivery, cancelJob context.CancelCauseFunc) bool {
-	p, offset := k.pool, d.GetRecord().GetOffset()
+	p := k.pool
+	offset := d.GetRecord().GetOffset()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	holder := p.running[offset]
@@ -56,7 +57,8 @@ func (k *keeper) end() string {
 func (k *keeper) forget() {
 	k.timer.Stop()
 	k.endExtension()
-	if k.cancelJob = nil; k.pool.running[k.offset] == k {
+	k.cancelJob = nil
+	if k.pool.running[k.offset] == k {
 		delete(k.pool.running, k.offset)
 	}
 }
@@ -65,7 +67,8 @@ func (k *keeper) forget() {
 func (k *keeper) schedule(leaseMs uint32) {
 	// The interval is at most 10 seconds, so that the worker soon learns of a cancel, and a new leader of the worker.
 	k.interval = min(max(time.Duration(leaseMs)*time.Millisecond/3, 20*time.Millisecond), 10*time.Second)
-	if k.endExtension(); k.timer == nil {
+	k.endExtension()
+	if k.timer == nil {
 		k.timer = time.AfterFunc(k.interval, k.startExtension)
 	} else {
 		k.timer.Reset(k.interval)
@@ -88,7 +91,8 @@ func (k *keeper) startExtension() {
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(p.runCtx))
 	k.interrupt = cancel
-	interval, call := k.interval, p.ack(&logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{k.receipt}})
+	interval := k.interval
+	call := p.ack(&logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{k.receipt}})
 	p.extending.Go(func() {
 		res, err := p.send(ctx, interval, canRetryCall, call) // a new leader waits only one lease
 		if err := k.noteExtension(ctx, res, err); err != nil {
@@ -104,7 +108,8 @@ func (k *keeper) noteExtension(ctx context.Context, res *logv1.AckResponse, err 
 	if ctx.Err() != nil { // the keeper has another receipt by now
 		return nil
 	}
-	switch k.endExtension(); {
+	k.endExtension()
+	switch {
 	case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound, err == nil && res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE:
 		k.cancelJob(ErrLeaseLost)
 		k.forget()

@@ -48,7 +48,8 @@ func withModel(t *testing.T, size uint64, test func(*model)) {
 func (m *model) pool(workers int, takes time.Duration, isGood func(offset uint64) bool) {
 	m.pools.Go(func() {
 		_ = m.client.Topic("t").Queue("q").Work(m.ctx, client.WorkOptions{Workers: workers}, func(_ context.Context, d *logv1.Delivery) error {
-			if time.Sleep(takes); !isGood(d.GetRecord().GetOffset()) {
+			time.Sleep(takes)
+			if !isGood(d.GetRecord().GetOffset()) {
 				return errors.New("failed")
 			}
 			return nil
@@ -84,13 +85,15 @@ func (m *model) respond(req any) any {
 			m.finished[receipt], res.Results = true, append(res.Results, ackOK)
 		}
 		m.done = uint64(len(m.finished))
-		if m.acks++; m.loseEvery > 0 && m.acks%m.loseEvery == 0 {
+		m.acks++
+		if m.loseEvery > 0 && m.acks%m.loseEvery == 0 {
 			return errUnavailable
 		}
 		return res
 	case *logv1.RetryRequest:
 		offset, _ := strconv.ParseUint(req.GetReceipts()[0], 10, 64)
-		if m.failures[offset]++; m.failures[offset] == 5 {
+		m.failures[offset]++
+		if m.failures[offset] == 5 {
 			m.dead++
 		} else {
 			m.delayed = append(m.delayed, delayedJob{offset, time.Now().Add(time.Duration(req.GetDefaultDelayMs()) * time.Millisecond)})
@@ -109,7 +112,8 @@ func (m *model) lease(worker string, n uint32) []*logv1.Delivery {
 	}
 	for range n {
 		offset, isDue := m.fresh, len(m.delayed) > 0 && !m.delayed[0].due.After(time.Now())
-		switch m.isFreshTurn = isDue && (!m.isFreshTurn || m.fresh == m.size); {
+		m.isFreshTurn = isDue && (!m.isFreshTurn || m.fresh == m.size)
+		switch {
 		case m.isFreshTurn:
 			offset, m.delayed = m.delayed[0].offset, m.delayed[1:]
 		case m.fresh == m.size:

@@ -55,7 +55,8 @@ func (c *cache) push(e *Entry, place int64) {
 	}
 	slot := c.chunk(e.Index)
 	if *slot == nil {
-		if *slot = c.spare; *slot == nil {
+		*slot = c.spare
+		if *slot == nil {
 			*slot = new(chunk)
 		}
 		c.spare = nil

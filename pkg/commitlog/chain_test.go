@@ -142,7 +142,8 @@ func TestRetentionOvertakesAReadOfATopic(t *testing.T) {
 		l := newMixedLog(t, smallOptions(fs), 30)
 		c, reads := l.heads[2], 0
 		fs.onRead = func(bool, int) {
-			if reads++; reads != n {
+			reads++
+			if reads != n {
 				return
 			}
 			require.NoError(t, l.SetStart(l.startAt(30)))

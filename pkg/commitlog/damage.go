@@ -151,7 +151,9 @@ func (l *damageList) forget(start Start, cutIndex uint64) {
 		d = d.clippedAt(start)
 		if d.Last >= cutIndex {
 			c := *d
-			c.Last, c.After, c.Open = cutIndex-1, Anchor{}, false
+			c.Last = cutIndex - 1
+			c.After = Anchor{}
+			c.Open = false
 			d = &c
 		}
 		kept = append(kept, d)

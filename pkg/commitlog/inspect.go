@@ -171,7 +171,8 @@ func (n *Inspection) readSmallFiles() error {
 		n.report(FindStart, startCopy, 0, 0, "not the same as "+startFile)
 	}
 	if start != nil {
-		n.Start, n.Floor = Start{start[0], start[1], start[2]}, start[3]
+		n.Start = Start{start[0], start[1], start[2]}
+		n.Floor = start[3]
 	}
 	end, zero, err := n.readSmallFile(durableFile, durableMagic, FindEnd)
 	if err == nil && end != nil && !zero {
@@ -231,7 +232,8 @@ func (n *Inspection) openSegments() error {
 		s.State = SegmentActive
 		if k+1 < len(live) {
 			next := n.segments[live[k+1]]
-			s.State, s.Last = SegmentSealed, next.prevIndex
+			s.State = SegmentSealed
+			s.Last = next.prevIndex
 			if n.segments[i].isBelow(n.Start.Index, next) {
 				s.State = SegmentBelow
 			}
@@ -248,7 +250,8 @@ func (n *Inspection) readHeader(s *segment) error {
 	switch {
 	case errors.As(err, &corrupt):
 		n.report(FindSegment, s.name, 0, s.first, corrupt.Reason)
-		s.prevIndex, s.prevTerm = s.first-1, 0
+		s.prevIndex = s.first - 1
+		s.prevTerm = 0
 		return nil
 	case err != nil:
 		return err

@@ -9,7 +9,8 @@ import (
 // error. It reports corruption and continues after it.
 func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
 	// The log must begin after this entry. Its first segment may reach further back.
-	prev, known := tail{n.Start.Index, n.Start.Term}, false
+	prev := tail{n.Start.Index, n.Start.Term}
+	known := false
 	for i, s := range n.segments {
 		if s == nil || n.Segments[i].State == SegmentBelow {
 			continue
@@ -29,7 +30,8 @@ func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
 			n.report(FindSegment, s.name, 40, s.first, "older than the segment before it")
 		}
 		var err error
-		if prev, err = n.walk(s, n.Segments[i].State == SegmentActive, each); err != nil {
+		prev, err = n.walk(s, n.Segments[i].State == SegmentActive, each)
+		if err != nil {
 			return err
 		}
 		known = true

@@ -45,8 +45,11 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 		if err != nil {
 			return fmt.Errorf("open %s: %w", f.path, err)
 		}
-		f.handle, f.count, f.next = newHandle(file), len(v.recent), v.next
-		v.sealed, v.recent = append(v.sealed, f), v.recent[:0]
+		f.handle = newHandle(file)
+		f.count = len(v.recent)
+		f.next = v.next
+		v.sealed = append(v.sealed, f)
+		v.recent = v.recent[:0]
 	}
 	return nil
 }

@@ -87,7 +87,8 @@ func Open(o Options) (_ *Log, err error) {
 	if err := o.FS.MkdirAll(o.Dir); err != nil {
 		return nil, fmt.Errorf("make directory %s: %w", o.Dir, err)
 	}
-	if l.lock, err = o.FS.Lock(l.disk.path(lockFile)); err != nil {
+	l.lock, err = o.FS.Lock(l.disk.path(lockFile))
+	if err != nil {
 		return nil, fmt.Errorf("lock log: %w", err)
 	}
 	defer func() {

@@ -146,7 +146,9 @@ func (l *Log) prepareNext() error {
 func (l *Log) write(prev tail, entries []Entry, mustRoll bool) (durableEnd, error) {
 	// The commit index in a frame never exceeds the last entry that is already stored.
 	commit := min(l.committed.Load(), prev.index)
-	l.buf, l.points, l.places = l.buf[:0], l.points[:0], l.places[:0]
+	l.buf = l.buf[:0]
+	l.points = l.points[:0]
+	l.places = l.places[:0]
 	var place int64
 	if l.active != nil {
 		place = l.active.end
@@ -188,7 +190,8 @@ func (l *Log) flush(end int64) error {
 		return err
 	}
 	l.active.extend(end, l.points)
-	l.buf, l.points = l.buf[:0], l.points[:0]
+	l.buf = l.buf[:0]
+	l.points = l.points[:0]
 	return nil
 }
 
@@ -226,7 +229,8 @@ func (l *Log) seal(end int64) error {
 	}
 	s.extend(end, l.points)
 	s.setSize(end)
-	l.buf, l.points = l.buf[:0], l.points[:0]
+	l.buf = l.buf[:0]
+	l.points = l.points[:0]
 	return nil
 }
 
@@ -234,7 +238,8 @@ func (l *Log) seal(end int64) error {
 func (l *Log) roll(prev tail) error {
 	sp := l.spares.list[0]
 	first := prev.index + 1
-	free, name := l.disk.path(freeName(sp.id)), segmentName(first, sp.id)
+	free := l.disk.path(freeName(sp.id))
+	name := segmentName(first, sp.id)
 	if err := l.disk.write(sp.file, free, encodeSegmentHeader(first, prev.index, prev.term, sp.id), 0); err != nil {
 		return err
 	}

@@ -118,7 +118,9 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	out := make([]RecordBatch, 0, len(found))
 	l.mu.RLock()
 	out, _ = l.appendCached(out, found) // stops at a batch that reaches beyond its entry's data
-	segments, damage, start := l.segments, l.damage, l.start.Index
+	segments := l.segments
+	damage := l.damage
+	start := l.start.Index
 	l.mu.RUnlock()
 	if len(out) > 0 {
 		l.metrics.hits.Inc()
@@ -135,7 +137,8 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	if len(spans) == 0 {
 		return nil
 	}
-	memory, intact := room(int(size)), true
+	memory := room(int(size))
+	intact := true
 	for i := range spans {
 		s := &spans[i]
 		if intact {
@@ -164,7 +167,8 @@ func planSpans(segments []*segment, found []batch) (spans []span, size int64) {
 		for taken < len(found) && found[taken].Index < nextSegment && s.tryExtend(&found[taken]) {
 			taken++
 		}
-		s.batches, found = found[:taken], found[taken:]
+		s.batches = found[:taken]
+		found = found[taken:]
 		spans, size = append(spans, s), size+s.memory()
 	}
 	return spans, size
@@ -177,14 +181,16 @@ func (s *span) tryExtend(b *batch) bool {
 	if gap < 0 || gap > maxPartGap || !longer.isDense() && longer.end-longer.begin > windowBytes {
 		return false
 	}
-	s.end, s.records = longer.end, longer.records
+	s.end = longer.end
+	s.records = longer.records
 	return true
 }
 
 // read appends the span's batches to out, up to the first one that does not verify. It stores their records in the
 // given buffer. intact is true if all batches verify.
 func (s *span) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intact bool) {
-	buf, dense := memory, s.isDense()
+	buf := memory
+	dense := s.isDense()
 	if !dense {
 		w := newWindow(s.segment, s.end)
 		defer w.free()

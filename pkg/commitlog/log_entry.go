@@ -24,7 +24,8 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 			l.mu.RUnlock()
 			return Entry{}, d.corruptError(index)
 		}
-		s, generation := l.acquireSegment(index), l.generation
+		s := l.acquireSegment(index)
+		generation := l.generation
 		l.mu.RUnlock()
 		e, err := s.entry(index)
 		s.handle.drop()
@@ -109,7 +110,8 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 			l.mu.RUnlock()
 			return 0, d.corruptError(index)
 		}
-		s, generation := l.acquireSegment(index), l.generation
+		s := l.acquireSegment(index)
+		generation := l.generation
 		l.mu.RUnlock()
 		p, _, err := s.find(index)
 		s.handle.drop()

@@ -83,7 +83,8 @@ func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, room f
 		l.mu.RUnlock()
 		return nil, ErrClosed
 	}
-	if out, err = l.appendCached(out, found); err != nil {
+	out, err = l.appendCached(out, found)
+	if err != nil {
 		l.mu.RUnlock()
 		return nil, err
 	}
@@ -122,7 +123,8 @@ func (l *Log) appendCached(out []RecordBatch, found []batch) ([]RecordBatch, err
 		if !ok {
 			break
 		}
-		if out, ok = b.appendRecords(out, cached.entry.Data); !ok {
+		out, ok = b.appendRecords(out, cached.entry.Data)
+		if !ok {
 			return out, l.noRecordsError(b)
 		}
 	}
@@ -200,7 +202,8 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 			}
 			return nil, err
 		}
-		if out, err = l.appendFromEntry(out, found, e); err != nil {
+		out, err = l.appendFromEntry(out, found, e)
+		if err != nil {
 			return nil, err
 		}
 		for found = found[1:]; len(found) > 0 && found[0].Index == e.Index; {
@@ -218,7 +221,8 @@ func (l *Log) appendFromEntry(out []RecordBatch, found []batch, e Entry) ([]Reco
 			break
 		}
 		var ok bool
-		if out, ok = found[i].appendRecords(out, e.Data); !ok {
+		out, ok = found[i].appendRecords(out, e.Data)
+		if !ok {
 			return nil, l.noRecordsError(&found[i])
 		}
 	}

@@ -18,7 +18,8 @@ const maxParallelOpens = 16
 // when the process ended.
 func (l *Log) recover() error {
 	var err error
-	if l.start, err = l.starts.read(); err != nil {
+	l.start, err = l.starts.read()
+	if err != nil {
 		return err
 	}
 	// After a kill, the name of the start record may not be durable yet. It must be durable before the files
@@ -40,7 +41,8 @@ func (l *Log) recover() error {
 	l.spares.noteID(l.start.floor)
 	l.spares.noteID(d.id)
 	if r := l.options.Reset; r != nil && l.start.Index < r.Index {
-		if l.start, err = l.finishReset(*r, names, d); err != nil {
+		l.start, err = l.finishReset(*r, names, d)
+		if err != nil {
 			return err
 		}
 		hasEnd = hasEnd && d.id >= l.start.floor
@@ -263,7 +265,8 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
 			return v, err
 		}
 		if !ok {
-			if v.damage, err = w.tailDamage(v.next.place); err != nil {
+			v.damage, err = w.tailDamage(v.next.place)
+			if err != nil {
 				return v, err
 			}
 			if v.damage == "" || v.next.index > verifiedTo {
@@ -276,7 +279,9 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
 			if !more || at.index <= v.next.index || at.index > verifiedTo+1 {
 				break
 			}
-			v.damage, v.next, h = "", point{at.index, place}, at
+			v.damage = ""
+			v.next = point{at.index, place}
+			h = at
 		}
 		if h.index != v.next.index || h.term < v.last.term {
 			return v, s.corruptError(v.next, fmt.Sprintf("entry %d of term %d follows entry %d of term %d", h.index, h.term, v.last.index, v.last.term))

@@ -62,7 +62,8 @@ func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 	var s *segment
 	keep := n + 1
 	if n >= 0 {
-		if s = l.segments[n]; cutIndex == s.first {
+		s = l.segments[n]
+		if cutIndex == s.first {
 			keep = n
 		}
 	}
@@ -152,8 +153,11 @@ func (l *Log) reset(s Start) error {
 	}
 	l.active = nil
 	l.mu.Lock()
-	segments, files := l.segments, l.offsets.reset(r)
-	l.start, l.last, l.segments = r, tail{s.Index, s.Term}, nil
+	segments := l.segments
+	files := l.offsets.reset(r)
+	l.start = r
+	l.last = tail{s.Index, s.Term}
+	l.segments = nil
 	l.cache = cache{limit: l.options.CacheBytes}
 	l.repairs.reset()
 	l.generation++

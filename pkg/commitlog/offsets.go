@@ -144,13 +144,15 @@ func (x *offsetIndex) unseal() error {
 		return err
 	}
 	isBelowStart := f.next < x.start.Offset
-	if x.current = f; isBelowStart {
+	x.current = f
+	if isBelowStart {
 		x.current, recs = nil, nil
 	}
 	x.mu.Lock()
 	x.sealed = slices.Clone(x.sealed[:len(x.sealed)-1])
 	x.forgetDamage(sealed.first, ^uint64(0))
-	x.recent, x.next = recs, max(f.next, x.start.Offset)
+	x.recent = recs
+	x.next = max(f.next, x.start.Offset)
 	x.mu.Unlock()
 	if err := sealed.handle.release(); err != nil {
 		if isBelowStart {
@@ -291,8 +293,11 @@ func (x *offsetIndex) reset(start startRecord) []*offsetFile {
 		files = append(slices.Clone(files), x.current)
 	}
 	x.current, x.unwritten = nil, 0
-	x.start, x.sealed, x.recent = start, nil, nil
-	x.next, x.lowest = start.Offset, start.Offset
+	x.start = start
+	x.sealed = nil
+	x.recent = nil
+	x.next = start.Offset
+	x.lowest = start.Offset
 	x.setDamaged(nil)
 	x.changed.Fire()
 	return files

@@ -39,9 +39,11 @@ func (v *view) shortcutsOf(b *batch) shortcuts {
 	s := shortcuts{depth: previous.depth + 1, previousSlot: uint16(previous.slot)}
 	switch {
 	case !isLongSkip(s.depth):
-		s.skip, s.skipSlot = b.Link.Previous, s.previousSlot
+		s.skip = b.Link.Previous
+		s.skipSlot = s.previousSlot
 	case previous.skip > v.start && v.followSkip(&previous, &middle) == nil:
-		s.skip, s.skipSlot = middle.skip, middle.skipSlot
+		s.skip = middle.skip
+		s.skipSlot = middle.skipSlot
 	}
 	return s
 }
@@ -222,7 +224,8 @@ func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 	}
 	slices.Reverse(dst[1:])
 	for i := range dst {
-		if maxBytes -= int(dst[i].Len); maxBytes < 0 {
+		maxBytes -= int(dst[i].Len)
+		if maxBytes < 0 {
 			return dst[:i]
 		}
 	}

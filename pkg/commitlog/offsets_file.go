@@ -123,7 +123,8 @@ func (f *offsetFile) load() (recs []batch, err error) {
 			break
 		}
 		recs = append(recs, r)
-		f.next, f.newest = r.next(), r.newest
+		f.next = r.next()
+		f.newest = r.newest
 	}
 	return recs, nil
 }

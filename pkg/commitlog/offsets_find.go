@@ -35,7 +35,8 @@ func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []
 		n := sort.Search(len(x.recent), func(i int) bool { return x.recent[i].FirstOffset > off })
 		for i := n - 1; i < len(x.recent); i++ {
 			b := &x.recent[i]
-			if maxBytes -= int(b.Len); maxBytes < 0 && len(dst) > 0 {
+			maxBytes -= int(b.Len)
+			if maxBytes < 0 && len(dst) > 0 {
 				break
 			}
 			dst = append(dst, *b)
@@ -64,7 +65,8 @@ func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []
 		if err != nil {
 			return dst, x.noteIfDamaged(f, err)
 		}
-		if maxBytes -= int(b.Len); maxBytes < 0 && len(dst) > 0 {
+		maxBytes -= int(b.Len)
+		if maxBytes < 0 && len(dst) > 0 {
 			break
 		}
 		dst, off = append(dst, b), b.next()

@@ -138,7 +138,9 @@ func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
 	b.Pos = le.Uint32(r[36:])
 	b.Len = le.Uint32(r[40:])
 	b.place = int64(le.Uint32(r[44:])) * frameAlign
-	b.slot, b.Link, b.shortcuts = slot, Link{}, shortcuts{}
+	b.slot = slot
+	b.Link = Link{}
+	b.shortcuts = shortcuts{}
 	if f == linkedFormat {
 		b.Link.Topic = le.Uint64(r[48:])
 		b.Link.Offset = le.Uint64(r[56:])

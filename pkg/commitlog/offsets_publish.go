@@ -50,7 +50,8 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 		return &OffsetGapError{Want: v.next, Got: a.FirstOffset}
 	}
 	b := batch{Applied: *a}
-	if b.place, err = x.placeOf(b.Index); err != nil {
+	b.place, err = x.placeOf(b.Index)
+	if err != nil {
 		return fmt.Errorf("publish offset %d in entry %d: %w", b.FirstOffset, b.Index, err)
 	}
 	if n := len(v.recent); n > 0 {
@@ -85,7 +86,8 @@ func (x *offsetIndex) add(recent []batch) error {
 	if err := x.write(); !errors.As(err, &full) {
 		return err
 	}
-	if x.metrics.noSpace.Inc(); x.unwritten == added {
+	x.metrics.noSpace.Inc()
+	if x.unwritten == added {
 		x.logger.Warn("the disk is full: the offset index grows in memory only", "err", full)
 	}
 	return nil

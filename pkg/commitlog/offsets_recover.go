@@ -92,7 +92,9 @@ func (x *offsetIndex) recoverFile(name string, laterNames []string) (usable bool
 		f.handle.drop()
 		return false, x.disk.fail("truncate", f.path, err)
 	}
-	x.current, x.recent, x.next = f, recs, f.next
+	x.current = f
+	x.recent = recs
+	x.next = f.next
 	return true, nil
 }
 
@@ -126,7 +128,8 @@ func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	if err := f.mapInto(x.disk.fs); err != nil {
 		return err
 	}
-	f.next, f.newest = last.next(), last.newest
+	f.next = last.next()
+	f.newest = last.newest
 	return nil
 }
 

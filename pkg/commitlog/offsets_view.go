@@ -126,7 +126,8 @@ func (v *view) locate(position uint64, slot int, b *batch) error {
 		return v.markDamaged(position, 0, fmt.Sprintf("no record has position %d", position))
 	}
 	if f != v.held {
-		if v.release(); !f.handle.acquire() {
+		v.release()
+		if !f.handle.acquire() {
 			return errStaleView
 		}
 		v.held = f
@@ -172,7 +173,8 @@ func (s *slotSearch) isAt(b *batch) bool { return b.FirstOffset <= s.position &&
 // record is left.
 func (s *slotSearch) narrow(b *batch) bool {
 	if s.position < b.FirstOffset {
-		s.high, s.next = s.slot, b.FirstOffset
+		s.high = s.slot
+		s.next = b.FirstOffset
 	} else {
 		s.low, s.first = s.slot+1, b.next()
 	}
@@ -185,7 +187,8 @@ func (s *slotSearch) narrow(b *batch) bool {
 
 func (s *slotSearch) guess() {
 	share := 0.5
-	if s.steps++; s.steps%3 != 0 {
+	s.steps++
+	if s.steps%3 != 0 {
 		share = (float64(s.position-s.first) + 0.5) / float64(s.next-s.first)
 	}
 	s.slot = min(s.low+int(share*float64(s.high-s.low)), s.high-1)

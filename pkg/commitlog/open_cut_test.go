@@ -67,7 +67,8 @@ func TestAnUnsyncedRepairOutlivesAPowerLoss(t *testing.T) {
 	require.NoError(t, err)
 	for i := range repairing.Ops() {
 		fs := repairing.KillAt(i).Record()
-		if o.FS = fs; open(t, o).Quarantined() {
+		o.FS = fs
+		if open(t, o).Quarantined() {
 			continue
 		}
 		for every := new(memfs.Every); every.Next(); {

@@ -85,7 +85,8 @@ func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
 // the result of matchedTo, and committed is the peer's commit index. A *ProofError means that the peer's entries
 // contradict this log, or that no proof covers them.
 func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint64) (uint64, error) {
-	head, end := entries[0].Index, entries[len(entries)-1].Index
+	head := entries[0].Index
+	end := entries[len(entries)-1].Index
 	if d.First < head || d.First > end || d.Last < d.First && !d.Open {
 		return 0, nil
 	}
@@ -128,7 +129,8 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 		for n < len(part) && part[n].Index <= max(matched, committed) {
 			n++
 		}
-		if part = part[:n]; n == 0 {
+		part = part[:n]
+		if n == 0 {
 			return 0, &ProofError{Damage: d.Damage, Unproven: true, Reason: "nothing proves that they equal the corrupt entries"}
 		}
 	}
@@ -172,7 +174,8 @@ func (r *repairer) dropTail(from uint64) error {
 	switch {
 	case n < 0: // the entries are in no file
 	case l.segments[n].first == from, from == l.start.Index+1: // the frames below the start are not needed, and may be corrupt
-		end.id, end.place = l.segments[n].id, segmentHeaderBytes
+		end.id = l.segments[n].id
+		end.place = segmentHeaderBytes
 	default:
 		s := l.segments[n]
 		p, h, err := s.find(from - 1)
@@ -215,7 +218,8 @@ func (r *repairer) restoreHeaders() error {
 		if !ok && max(r.endAtOpen.index, l.committed.Load(), l.options.VerifiedTo) > s.prevIndex {
 			continue
 		}
-		term, known := uint64(0), true
+		term := uint64(0)
+		known := true
 		if s.prevIndex >= l.start.Index {
 			term, known = l.termOf(s.prevIndex)
 		} // otherwise the log starts within s, and the term before s does not matter

@@ -39,7 +39,8 @@ func (r *repairer) locateClipped(entries []Entry, committed uint64) {
 	}
 	located := *runs[0]
 	located.Place = offset
-	located.isClipped, located.NeedsWholeRun = false, false
+	located.isClipped = false
+	located.NeedsWholeRun = false
 	runs[0] = &located
 	l.damage.set(runs)
 }

@@ -42,7 +42,8 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 		if known := max(end.index, l.options.VerifiedTo, l.committed.Load()); known > last.index {
 			d := r.missingSegments(known, end.anchor(known))
 			d.Open = !d.After.Known
-			runs, last = append(runs, d), tail{known, d.After.Term}
+			runs = append(runs, d)
+			last = tail{known, d.After.Term}
 		}
 	} else if s := l.segmentAfterGap(); s != nil {
 		runs = append(runs, r.missingSegments(s.prevIndex, s.anchorBefore()))
@@ -50,7 +51,8 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 	for i, s := range l.segments {
 		var next *segment
 		if i+1 < len(l.segments) {
-			if next = l.segments[i+1]; next.prevIndex <= verifiedTo {
+			next = l.segments[i+1]
+			if next.prevIndex <= verifiedTo {
 				continue
 			}
 		}
@@ -94,14 +96,16 @@ func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, erro
 	last := v.last
 	l.SetCommitted(min(v.commit, last.index))
 	if known := max(end.index, l.options.VerifiedTo, l.committed.Load()); known > last.index {
-		after, place := end.anchor(known), int64(0)
+		after := end.anchor(known)
+		place := int64(0)
 		if after.Known && end.id == s.id {
 			place = end.place
 		}
 		d := v.remainingDamage(s, known, after, place)
 		d.Open = !after.Known
 		d.endsCleanly = d.endsCleanly && v.next.place == s.length()
-		v.damage, last = append(v.damage, d), tail{known, after.Term}
+		v.damage = append(v.damage, d)
+		last = tail{known, after.Term}
 	}
 	return v.damage, last, nil
 }

@@ -64,14 +64,16 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 		}
 	}
 	commit := min(l.committed.Load(), d.First-1)
-	buf, place := []byte(nil), d.Place
+	buf := []byte(nil)
+	place := d.Place
 	for i := range part {
 		buf = appendFrame(buf, &part[i], s.id, place+int64(len(buf)), 0, commit)
 		if len(buf) >= repairWriteBytes || i+1 == len(part) {
 			if err := r.overwrite(s, buf, place); err != nil {
 				return err
 			}
-			place, buf = place+int64(len(buf)), buf[:0]
+			place = place + int64(len(buf))
+			buf = buf[:0]
 		}
 	}
 	s.growTo(end)
@@ -125,10 +127,13 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 			kept = append(kept, o)
 		case o.Last > last.index || o.Open:
 			c := *o
-			c.First, c.Place, c.Last = last.index+1, place, max(o.Last, last.index)
+			c.First = last.index + 1
+			c.Place = place
+			c.Last = max(o.Last, last.index)
 			c.Before = Anchor{Index: last.index, Term: last.term, Known: true}
 			c.endsCleanly = d.endsCleanly && d.seg != nil
-			c.isClipped, c.NeedsWholeRun = false, false
+			c.isClipped = false
+			c.NeedsWholeRun = false
 			kept = append(kept, &c)
 		}
 	}
@@ -164,7 +169,8 @@ func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error
 		if err != nil {
 			return err
 		}
-		n, place := 0, int64(segmentHeaderBytes)
+		n := 0
+		place := int64(segmentHeaderBytes)
 		buf := encodeSegmentHeader(prev.index+1, prev.index, prev.term, id)
 		for n < len(part) {
 			need := frameBytes(len(part[n].Data))
@@ -206,7 +212,11 @@ func (r *repairer) moveDamage(first uint64, s *segment, place int64) {
 	for i, o := range runs {
 		if o.First == first {
 			c := *o
-			c.seg, c.endsCleanly, c.Path, c.Place, c.end = s, true, s.path, place, 0
+			c.seg = s
+			c.endsCleanly = true
+			c.Path = s.path
+			c.Place = place
+			c.end = 0
 			runs[i] = &c
 		}
 	}
@@ -234,7 +244,8 @@ func (r *repairer) idBetween(low, high uint64) (uint64, error) {
 // and frames.
 func (r *repairer) createSegment(prev tail, id uint64, b []byte) (*segment, error) {
 	disk := r.log.disk
-	free, name := freeName(id), segmentName(prev.index+1, id)
+	free := freeName(id)
+	name := segmentName(prev.index+1, id)
 	f, err := disk.fs.Create(disk.path(free))
 	if err != nil {
 		return nil, disk.failUnlessFull("create", disk.path(free), err)

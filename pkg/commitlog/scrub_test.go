@@ -268,7 +268,8 @@ func TestScrubIgnoresDamageRepairedMeanwhile(t *testing.T) {
 	require.Len(t, l.Damage(), 1)
 	reads := 0
 	require.NoError(t, l.Scrub(t.Context(), 0, func(context.Context, int64) error {
-		if reads++; reads == 3 { // the scrub has already read the damaged bytes
+		reads++
+		if reads == 3 { // the scrub has already read the damaged bytes
 			return m.repairLog(l, 0)
 		}
 		return nil

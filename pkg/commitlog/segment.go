@@ -112,7 +112,9 @@ func openSegment(fsys vfs.FS, dir, name string, first, id uint64, headless bool)
 	s := &segment{name: name, path: p, id: id, first: first, handle: newHandle(f)}
 	err = s.readHeader()
 	if headless && isCorrupt(err) {
-		s.headless, s.prevIndex, s.prevTerm = true, first-1, 0
+		s.headless = true
+		s.prevIndex = first - 1
+		s.prevTerm = 0
 		return s, nil
 	}
 	if err != nil {

@@ -75,7 +75,8 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 		}
 		p = point{p.index + 1, p.place + h.bytes()}
 		if p.place >= lastPoint+pointSpacing {
-			passed, lastPoint = append(passed, p), p.place
+			passed = append(passed, p)
+			lastPoint = p.place
 		}
 	}
 }

@@ -23,7 +23,9 @@ func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) 
 	prevTerm, known := s.termBefore()
 	v = surveyResult{last: tail{s.prevIndex, prevTerm}, next: point{s.first, segmentHeaderBytes}, hasPrevTerm: known}
 	add := func(d *damage) {
-		d.seg, d.Path, d.Place = s, s.path, v.next.place
+		d.seg = s
+		d.Path = s.path
+		d.Place = v.next.place
 		d.Before = Anchor{Index: v.last.index, Term: v.last.term, Known: known}
 		v.damage = append(v.damage, d)
 	}
@@ -45,7 +47,9 @@ func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) 
 			add(&damage{Damage: Damage{First: v.next.index, Last: h.index - 1, Reason: v.tail,
 				After: Anchor{Index: h.index, Term: h.term, Known: true}}, end: at})
 			v.tail = ""
-			v.last, v.next, known = tail{h.index - 1, 0}, point{h.index, at}, false
+			v.last = tail{h.index - 1, 0}
+			v.next = point{h.index, at}
+			known = false
 			continue
 		}
 		b, err := w.at(v.next.place, h.bytes())

@@ -70,7 +70,8 @@ func (s *spares) allocate(nth int, size int64) error {
 		return nil
 	}
 	err := sp.file.Allocate(size)
-	if s.wasRefused = vfs.IsFull(err); err != nil {
+	s.wasRefused = vfs.IsFull(err)
+	if err != nil {
 		if s.wasRefused {
 			_ = sp.file.Truncate(sp.size) // ext4 keeps a partial allocation, which would use up the disk's last free blocks
 		}

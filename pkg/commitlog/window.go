@@ -49,7 +49,8 @@ func (w *window) at(place, n int64) ([]byte, error) {
 		if int64(len(w.storage)) < n {
 			w.storage = make([]byte, n)
 		}
-		w.buf, w.off = w.storage[:min(int64(len(w.storage)), w.end-place)], place
+		w.buf = w.storage[:min(int64(len(w.storage)), w.end-place)]
+		w.off = place
 		if w.pace != nil {
 			if err := w.pace(int64(len(w.buf))); err != nil {
 				w.buf = nil

@@ -29,6 +29,7 @@ func (z *zerosAhead) next(s *segment, end, n, maxZeros int64) int64 {
 	if z.segment == s.id && end <= z.end {
 		return 0
 	}
-	z.segment, z.end = s.id, min(end+min(z.smallWriteBytes, maxZeros), s.size)
+	z.segment = s.id
+	z.end = min(end+min(z.smallWriteBytes, maxZeros), s.size)
 	return z.end - end
 }

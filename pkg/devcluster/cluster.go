@@ -62,7 +62,8 @@ func Start(opt Options) (_ *Cluster, err error) {
 	}
 	c := &Cluster{opt: opt, failed: make(chan error, 1)}
 	if opt.Dir == "" {
-		if c.opt.Dir, err = os.MkdirTemp("", "logd-dev-"); err != nil {
+		c.opt.Dir, err = os.MkdirTemp("", "logd-dev-")
+		if err != nil {
 			return nil, err
 		}
 		c.isTempDir = true
@@ -90,7 +91,8 @@ func (c *Cluster) prepare() (err error) {
 	if err := os.MkdirAll(c.opt.Dir, 0o700); err != nil {
 		return err
 	}
-	if c.certs, err = makeCerts(filepath.Join(c.opt.Dir, "tls"), c.opt.Nodes); err != nil {
+	c.certs, err = makeCerts(filepath.Join(c.opt.Dir, "tls"), c.opt.Nodes)
+	if err != nil {
 		return err
 	}
 	if err := makePolicy(c.policyFile()); err != nil {
@@ -114,7 +116,8 @@ func (c *Cluster) policyFile() string { return filepath.Join(c.opt.Dir, "policy.
 func (c *Cluster) newNode(i int) *Node {
 	name := nodeName(i)
 	conf := config.DefaultNode()
-	conf.Name, conf.Cluster = name, clusterName
+	conf.Name = name
+	conf.Cluster = clusterName
 	conf.DataDir = filepath.Join(c.opt.Dir, name)
 	conf.BindAddr, conf.Ports = c.opt.nodeAddr(i)
 	conf.BootstrapExpect = c.opt.Nodes
@@ -145,7 +148,8 @@ func (c *Cluster) gossipAddrs(excluded *Node) (addrs []string) {
 
 func (c *Cluster) startProxy() (err error) {
 	conf := config.DefaultProxy()
-	conf.Name, conf.Cluster = proxyName, clusterName
+	conf.Name = proxyName
+	conf.Cluster = clusterName
 	conf.DataDir = filepath.Join(c.opt.Dir, proxyName)
 	conf.Listener.Address, conf.Gossip.Address, conf.Admin.Address = c.opt.proxyAddrs()
 	conf.Gossip.Key = c.key

@@ -63,7 +63,8 @@ func start(t *testing.T, opt devcluster.Options) *devcluster.Cluster {
 func leader(t *testing.T, c *devcluster.Cluster) (n *devcluster.Node) {
 	t.Helper()
 	testutil.Eventually(t, timeout, func() error {
-		if n = c.Leader(); n == nil {
+		n = c.Leader()
+		if n == nil {
 			return errors.New("no leader")
 		}
 		return nil

@@ -51,7 +51,8 @@ func TestNodesAndProxiesReadHolesAlike(t *testing.T) {
 			s, err := topics.ConsumeStream(ctx, req)
 			for ; n > 0 && err == nil; n-- {
 				var r *logv1.ConsumeResponse
-				if r, err = s.Recv(); r.GetDone() != "" {
+				r, err = s.Recv()
+				if r.GetDone() != "" {
 					ok(topics.Commit(ctx, &logv1.CommitRequest{Topic: "k", Cursor: req.Cursor, Done: r.Done}))
 				}
 				got += fmt.Sprint([]uint64{r.GetRecord().GetOffset(), r.GetHoleEnd(), r.GetCleanOffset(), r.GetSkipped()})

@@ -57,7 +57,9 @@ func (n *Node) Revive() error {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	n.agent, n.end, n.ended = a, cancel, ended
+	n.agent = a
+	n.end = cancel
+	n.ended = ended
 	n.cluster.announceNodeChange()
 	n.cluster.wg.Go(func() {
 		defer close(ended)
@@ -96,7 +98,9 @@ func (n *Node) Kill() error {
 // finish. If the node does not run, Stop does nothing.
 func (n *Node) Stop() {
 	n.mu.Lock()
-	a, end, ended := n.agent, n.end, n.ended
+	a := n.agent
+	end := n.end
+	ended := n.ended
 	n.mu.Unlock()
 	if a == nil {
 		return

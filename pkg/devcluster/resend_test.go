@@ -42,7 +42,8 @@ func (s cutStream) SendMsg(m any) error {
 }
 
 func (s cutStream) RecvMsg(m any) error {
-	if <-s.sent; s.isDelivered {
+	<-s.sent
+	if s.isDelivered {
 		_ = s.ClientStream.RecvMsg(m)
 	}
 	s.cut()

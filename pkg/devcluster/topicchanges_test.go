@@ -23,7 +23,8 @@ func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
 	var follower *devcluster.Node
 	first, at := leader(t, c), map[*devcluster.Node]logv1.TopicsClient{}
 	for _, n := range c.Nodes() {
-		if at[n] = logv1.NewTopicsClient(dialNode(t, c, n, tlsconf.RoleAdmin)); n != first {
+		at[n] = logv1.NewTopicsClient(dialNode(t, c, n, tlsconf.RoleAdmin))
+		if n != first {
 			follower = n
 		}
 	}

@@ -263,19 +263,25 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	ml.Transport = sharedTransport{g.transport}
 	ml.Logger, ml.LogOutput = std, nil
 	ml.BindPort = port // also the port of join addresses without one
-	ml.AdvertiseAddr, ml.AdvertisePort = adv.host, adv.port
+	ml.AdvertiseAddr = adv.host
+	ml.AdvertisePort = adv.port
 	if cfg.Role == RoleProxy {
 		// A proxy learns of changes from the nodes, so it probes rarely. But it accepts a node's new address only
 		// after it has declared the old one dead, and if all nodes have moved, no member confirms its suspicions.
 		// These settings keep failed probes and missing confirmations from lengthening its timeouts.
-		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 1, 1
+		ml.SuspicionMult = 3
+		ml.SuspicionMaxTimeoutMult = 1
+		ml.AwarenessMaxMultiplier = 1
 		// Each tick wakes an idle proxy. With four to nine members, one tick is enough to send a message.
-		ml.GossipInterval, ml.RetransmitMult = 500*time.Millisecond, ml.GossipNodes
+		ml.GossipInterval = 500 * time.Millisecond
+		ml.RetransmitMult = ml.GossipNodes
 		c.LeavePropagateDelay = 600 * time.Millisecond // three rounds of the nodes' gossip
 	} else {
 		// Each probe wakes two members. A suspicion lasts 1.5 s if another member confirms it, and 4.5 s otherwise.
 		ml.ProbeInterval, ml.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
-		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 3, 4
+		ml.SuspicionMult = 3
+		ml.SuspicionMaxTimeoutMult = 3
+		ml.AwarenessMaxMultiplier = 4
 	}
 	ml.PushPullInterval = ExchangeInterval
 	// A dead member may come back at another address at once. Two processes with one id are told

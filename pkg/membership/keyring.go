@@ -146,7 +146,8 @@ func readKeyring(path string) ([][]byte, error) {
 	}
 	keys := make([][]byte, len(encoded))
 	for i, s := range encoded {
-		if keys[i], err = ParseKey(s); err != nil {
+		keys[i], err = ParseKey(s)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -289,7 +290,8 @@ type keyOp func(key string) (*serf.KeyResponse, error)
 // lost.
 func (g *Gossip) confirm(check func(Keyring) error) (ring Keyring, err error) {
 	for range keyAttempts {
-		if ring, _, err = g.listKeys(); err != nil {
+		ring, _, err = g.listKeys()
+		if err != nil {
 			continue
 		}
 		if err = check(ring); err == nil {

@@ -66,7 +66,8 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			return
 		}
 	}
-	pending, unasked := g.unanswered(), slices.Clone(g.rememberedAddrs())
+	pending := g.unanswered()
+	unasked := slices.Clone(g.rememberedAddrs())
 	hadPeers := false     // another member was alive in the last round
 	var lastLogged string // the last failure that was logged as a warning
 	rounds := 0           // since the backoff was last reset
@@ -76,7 +77,8 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		select {
 		case <-timer.C:
 		case <-g.rejoin:
-			pending, rounds = g.unanswered(), 0
+			pending = g.unanswered()
+			rounds = 0
 		case <-g.closing:
 			return
 		case <-ctx.Done():
@@ -138,7 +140,8 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		}
 		// Even if nothing is pending, keepJoined checks now and then whether other members are
 		// alive.
-		if rounds++; len(unasked) > 0 && g.hasLiveOthers() {
+		rounds++
+		if len(unasked) > 0 && g.hasLiveOthers() {
 			rounds = 0
 		}
 		timer.Reset(wait.Jitter(wait.Doubled(joinBackoffMin, rounds, joinBackoffMax)))

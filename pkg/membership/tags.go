@@ -42,7 +42,9 @@ func (e *TagsError) Error() string { return "gossip tags: " + e.Reason }
 // checkRoom fails if the tags that change later, such as Draining, will not fit beside the
 // constant ones. Otherwise a node could turn out unable to announce that it drains.
 func checkRoom(role Role, t Tags) error {
-	t.HasState, t.Draining, t.DiskLow = true, true, role == RoleStorage
+	t.HasState = true
+	t.Draining = true
+	t.DiskLow = role == RoleStorage
 	if len(t.Cluster) < uuidBytes {
 		t.Cluster = strings.Repeat("x", uuidBytes)
 	}

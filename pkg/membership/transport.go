@@ -229,7 +229,8 @@ func (t *transport) endDials() {
 	t.cancelDials()
 	t.mu.Lock()
 	open := t.open
-	t.open, t.ended = map[net.Conn]struct{}{}, true
+	t.open = map[net.Conn]struct{}{}
+	t.ended = true
 	t.mu.Unlock()
 	for c := range open {
 		_ = c.Close() // its user gets the error

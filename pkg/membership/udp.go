@@ -41,7 +41,8 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 		switch {
 		case !warnedAt.IsZero() && packetAt.After(warnedAt):
 			g.log.Info("gossip comes over UDP again", "address", g.bound)
-			silent, warnedAt = false, time.Time{}
+			silent = false
+			warnedAt = time.Time{}
 			g.metrics.udpSilent.Set(0)
 		case !hasOthers: // no packets are expected, which says nothing about UDP
 			silent = false

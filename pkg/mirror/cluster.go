@@ -64,7 +64,8 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 	if len(addresses) == 0 {
 		return fmt.Errorf("no address of the %s is given", c.role)
 	}
-	began, lastTurn := time.Now(), c.turn+len(addresses)
+	began := time.Now()
+	lastTurn := c.turn + len(addresses)
 	var hint apierr.NotLeader
 	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for {
@@ -157,7 +158,8 @@ func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d 
 	if err != nil {
 		return nil, err
 	}
-	if c.id = cmp.Or(c.id, d.GetClusterId()); c.id != d.GetClusterId() {
+	c.id = cmp.Or(c.id, d.GetClusterId())
+	if c.id != d.GetClusterId() {
 		return nil, refusedf("the %s was cluster %s, but %s belongs to cluster %s", c.role, c.id, c.address, d.GetClusterId())
 	}
 	c.learned, c.format = d.GetAddresses(), d.GetFormat()

@@ -25,7 +25,8 @@ func (s *session) copyConsumers(ctx context.Context) error {
 	if s.current.hasJobs() {
 		return s.syncConsumers(ctx)
 	}
-	due, flowing := s.awaited, s.current.flowing()
+	due := s.awaited
+	flowing := s.current.flowing()
 	switch now := s.current; {
 	case isCopied(now.source, flowing):
 		due, s.awaited = now, nil
@@ -40,7 +41,8 @@ func (s *session) copyConsumers(ctx context.Context) error {
 		return err
 	}
 	refusal, err := s.setConsumers(ctx, due.version(), all)
-	s.refusal, s.hasConsumers = cmp.Or(refusal, due.inexpressibleQueue()), err == nil
+	s.refusal = cmp.Or(refusal, due.inexpressibleQueue())
+	s.hasConsumers = err == nil
 	return err
 }
 
@@ -92,7 +94,8 @@ func (s *session) setConsumers(ctx context.Context, version uint64, all []entry.
 		if err != nil {
 			return "", err
 		}
-		refusal, all = cmp.Or(refusal, why), all[n:]
+		refusal = cmp.Or(refusal, why)
+		all = all[n:]
 	}
 	return refusal, nil
 }
@@ -163,7 +166,8 @@ func (p *pair) skippingConsumer() string {
 		return ""
 	}
 	lowest := record.Offset(p.source.GetLowest())
-	begin, lacksMuch := lowest+record.Offset(p.dropped()), p.dropped() > (p.source.GetNext()-p.source.GetLowest())/10
+	begin := lowest + record.Offset(p.dropped())
+	lacksMuch := p.dropped() > (p.source.GetNext()-p.source.GetLowest())/10
 	isDropped := func(o entry.Open) bool {
 		return uint64(o.Offset) >= oldestOf(p.source) && uint64(o.Offset) < oldestOf(p.target)
 	}
@@ -208,7 +212,8 @@ type consumer struct {
 }
 
 func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, error) {
-	all, whole := make(map[record.Consumer]*consumer, len(t.GetConsumers())), slices.Clip(t.GetConsumers())
+	all := make(map[record.Consumer]*consumer, len(t.GetConsumers()))
+	whole := slices.Clip(t.GetConsumers())
 	unreadable := func() error {
 		return fmt.Errorf("topic %q has a cursor or a queue that this version cannot read", t.GetName())
 	}
@@ -220,7 +225,8 @@ func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, erro
 		if first := record.Offset(q.GetFirstUnfinished()); first < k.Next {
 			k.Open = []entry.Open{{Offset: first}}
 		}
-		if all[k.Consumer] = (&consumer{k.Progress, true}); len(q.GetProgress()) > 0 {
+		all[k.Consumer] = (&consumer{k.Progress, true})
+		if len(q.GetProgress()) > 0 {
 			whole = append(whole, q.GetProgress())
 		}
 	}

@@ -37,7 +37,8 @@ func (p *pair) gapRule() nodev1.GapRule {
 // skipping returns the binding with which a copy skips its gap. If the source has pinned records, it begins a fill.
 func (c *comparison) skipping(p *pair) entry.Binding {
 	b := c.binding(p)
-	if b.First = record.Offset(oldestOf(p.source)); p.source.FirstPin != nil {
+	b.First = record.Offset(oldestOf(p.source))
+	if p.source.FirstPin != nil {
 		b.Lowest = record.Offset(p.source.GetLowest())
 	}
 	return b
@@ -62,9 +63,11 @@ func (s *session) followFloors(ctx context.Context) error {
 		b := s.current.skipping(p)
 		if first := uint64(b.First); first > p.next {
 			s.warnOfSkip(p.name, p.next, first)
-			p.next, p.target.Written = first, false
+			p.next = first
+			p.target.Written = false
 		}
-		bindings, p.target.Filling = append(bindings, b), b.Lowest != 0
+		bindings = append(bindings, b)
+		p.target.Filling = b.Lowest != 0
 	}
 	return s.skip(ctx, bindings)
 }

@@ -62,7 +62,8 @@ func (m *Mirror) Follow(ctx context.Context) error {
 
 // run runs one session after the other. A catch-up run gives up if its sessions copy nothing within the timeout.
 func (m *Mirror) run(ctx context.Context, t *task) error {
-	backoff, lastProgress := wait.Backoff{Min: minRetryPause, Max: 4 * maxRetryPause}, time.Now()
+	backoff := wait.Backoff{Min: minRetryPause, Max: 4 * maxRetryPause}
+	lastProgress := time.Now()
 	for {
 		before := m.records.Load()
 		err := (&session{Mirror: m, task: t}).follow(ctx)
@@ -110,7 +111,8 @@ func (s *session) follow(ctx context.Context) error {
 		defer close(messages)
 		readErr = receive(ctx, stream, messages)
 	})
-	due, resume := time.NewTimer(s.pause()), time.NewTimer(0)
+	due := time.NewTimer(s.pause())
+	resume := time.NewTimer(0)
 	defer due.Stop()
 	defer resume.Stop()
 	for err == nil && (!s.isCatchUp || !s.hasCaughtUp) {

@@ -88,7 +88,8 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 
 // compareWith is compare with the given detail of the source's queues.
 func (m *Mirror) compareWith(ctx context.Context, link *nodev1.MirrorLink, detail nodev1.QueueDetail) (*comparison, error) {
-	req, wantsPages := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), QueueDetail: detail}, detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
+	req := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), QueueDetail: detail}
+	wantsPages := detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
 	if wantsPages {
 		req.QueueDetail = nodev1.QueueDetail_QUEUE_DETAIL_SUMS
 	}
@@ -120,7 +121,8 @@ func (m *Mirror) compareWith(ctx context.Context, link *nodev1.MirrorLink, detai
 		}
 	}
 	if isPromoted { // the target's last records may be its own, so ask for the times of the last copied ones
-		if target, err = m.target.describe(ctx, &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Dated: req.GetDated()}); err != nil {
+		target, err = m.target.describe(ctx, &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Dated: req.GetDated()})
+		if err != nil {
 			return nil, err
 		}
 	}

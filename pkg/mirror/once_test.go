@@ -117,7 +117,8 @@ func (w *workload) step(ctx context.Context) {
 	default:
 		i := w.rng.IntN(len(w.held))
 		receipt, in := w.held[i].GetReceipt(), input{w.runs[len(w.runs)-1].ID, record.Offset(w.held[i].GetRecord().GetOffset())}
-		switch w.held = slices.Delete(w.held, i, i+1); n % 7 {
+		w.held = slices.Delete(w.held, i, i+1)
+		switch n % 7 {
 		case 0:
 			must(w.queue().Ack(ctx, receipt))
 			w.acked[in] = true
@@ -142,7 +143,8 @@ func (w *workload) check(target *site) (open []uint64, isPromised bool) {
 	}
 	outputs, letters := w.outputs[:topics["out"].GetNext()], w.letters[:topics["in.dead"].GetNext()]
 	isExact := slices.ContainsFunc(d.GetLinks(), func(l *nodev1.MirrorLink) bool { return stateOf(l) == entry.Follow && l.GetExact() })
-	if isPromised = isExact && !queue.MayRepeat; isPromised {
+	isPromised = isExact && !queue.MayRepeat
+	if isPromised {
 		w.checked++
 		for _, later := range w.runs[slices.Index(w.runs, queue.Run)+1:] {
 			require.False(w.t, slices.ContainsFunc(outputs, func(in input) bool { return in.run == later.ID }), "the queue is in an old run")
@@ -173,7 +175,8 @@ func (w *workload) newStepper(from, to *site) *stepper {
 		if err := invoke(ctx, method, req, resp, c, opts...); err != nil || method == nodev1.Mirror_Describe_FullMethodName {
 			return err
 		}
-		if w.check(to); w.rng.IntN(12) == 0 {
+		w.check(to)
+		if w.rng.IntN(12) == 0 {
 			return apierr.Failed{Why: "the test cuts"}
 		}
 		return nil

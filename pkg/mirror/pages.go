@@ -17,7 +17,8 @@ const numberBytes = 11
 func (c *cluster) describeAt(ctx context.Context, leader nodev1.MirrorClient, req *nodev1.DescribeRequest) (*nodev1.Description, error) {
 	if len(req.GetPatterns()) > 0 {
 		d, err := c.describePages(ctx, leader, req)
-		if c.lacksPages = status.Code(err).String() == "Unimplemented"; !c.lacksPages {
+		c.lacksPages = status.Code(err).String() == "Unimplemented"
+		if !c.lacksPages {
 			return d, err
 		}
 	}

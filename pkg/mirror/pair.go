@@ -60,7 +60,8 @@ type comparison struct {
 // compare pairs the topics of two descriptions by name, and sets the state of each pair. matchedStops maps a topic's
 // name to its pair.matchedStop.
 func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matchedStops map[string]uint64) *comparison {
-	c, byName := &comparison{source: source, target: target, link: link}, map[string]*pair{}
+	c := &comparison{source: source, target: target, link: link}
+	byName := map[string]*pair{}
 	c.queues = map[record.Consumer]entry.CopiedJobs{}
 	for _, t := range target.GetTopics() {
 		for _, q := range t.GetQueues() {
@@ -182,7 +183,8 @@ func (c *comparison) classifyPromoted(p *pair) {
 // isMirroredBack reports whether p is mirrored back: the source's topic is a promoted copy of the target's topic, and
 // the target's topic is not currently a copy itself.
 func (c *comparison) isMirroredBack(p *pair) bool {
-	back, own := p.source.GetOrigin(), p.target.GetOrigin()
+	back := p.source.GetOrigin()
+	own := p.target.GetOrigin()
 	return stateOf(c.link) != entry.Promote && (own == nil || own.GetPromoted()) &&
 		back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == p.target.GetId()
 }
@@ -191,7 +193,8 @@ func (c *comparison) isMirroredBack(p *pair) bool {
 func (c *comparison) classifyNew(p *pair) {
 	src, dst := p.source, p.target
 	// When mirroring back, the source knows how much of this same topic it once copied.
-	back, isMirroredBack := src.GetOrigin(), c.isMirroredBack(p)
+	back := src.GetOrigin()
+	isMirroredBack := c.isMirroredBack(p)
 	switch {
 	case c.source == nil:
 	case isMirroredBack && dst.GetNext() == back.GetCopied() && p.isStoppedBy(src):
@@ -219,7 +222,8 @@ func (c *comparison) classifyNew(p *pair) {
 
 // classifyCopy sets the state of a topic that the target copies from the source.
 func (c *comparison) classifyCopy(p *pair) {
-	src, origin := p.source, p.target.GetOrigin()
+	src := p.source
+	origin := p.target.GetOrigin()
 	p.state, p.next = Copying, p.target.GetNext()
 	switch {
 	case c.isTopicLost(p):
@@ -278,7 +282,8 @@ func (p *pair) hasSameAppendTime() bool {
 // their append times, since a copied record keeps the time of its original. It cannot detect a difference if the source
 // has later records and has dropped the one at that offset.
 func (p *pair) hasDifferentAppendTime() bool {
-	src, dst := p.source.GetAppendedUnixNano(), p.target.GetAppendedUnixNano()
+	src := p.source.GetAppendedUnixNano()
+	dst := p.target.GetAppendedUnixNano()
 	return src != 0 && dst != 0 && src != dst
 }
 

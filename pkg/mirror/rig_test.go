@@ -184,7 +184,8 @@ func topicOf(s Status, name string) TopicStatus {
 func awaitState(t *testing.T, m *Mirror, name string, state State) (got TopicStatus) {
 	t.Helper()
 	testutil.Eventually(t, testTimeout, func() error {
-		if got = topicOf(m.Last(), name); got.State != state {
+		got = topicOf(m.Last(), name)
+		if got.State != state {
 			return fmt.Errorf("%+v", m.Last())
 		}
 		return nil

@@ -32,7 +32,9 @@ func (s *session) syncConsumers(ctx context.Context) error {
 		if _, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Reset, Peer: s.source.id, Version: newest}); err != nil {
 			return err
 		}
-		link.Version, link.Reached, link.Exact = 0, 0, false
+		link.Version = 0
+		link.Reached = 0
+		link.Exact = false
 	}
 	if now.hasChanges {
 		s.awaited = now
@@ -45,7 +47,8 @@ func (s *session) syncConsumers(ctx context.Context) error {
 
 // copySnapshot copies the consumers of s.awaited. The target must have the records of all entries up to its version.
 func (s *session) copySnapshot(ctx context.Context) error {
-	due, link := s.awaited, linkTo(s.current.target, s.source.id)
+	due := s.awaited
+	link := linkTo(s.current.target, s.source.id)
 	s.awaited = nil
 	w := &snapshotWriter{target: &s.target, change: entry.MirrorChange{Op: entry.Sync, Peer: s.source.id, Version: due.source.GetVersion()}}
 	if link.GetReached() > due.source.GetVersion() {
@@ -144,7 +147,8 @@ func (w *snapshotWriter) add(ctx context.Context, k entry.CopiedConsumer, size i
 	} else {
 		w.change.Consumers = append(all, k)
 	}
-	w.size, w.pages = w.size+size, w.pages+len(k.Pages)
+	w.size = w.size + size
+	w.pages = w.pages + len(k.Pages)
 	if w.size < cmp.Or(w.target.pageBytes, maxChangeBytes) && w.pages < entry.MaxCopiedPages && len(w.change.Consumers) < entry.MaxCopiedConsumers {
 		return nil
 	}
@@ -163,7 +167,9 @@ func (w *snapshotWriter) settle(ctx context.Context, floors []entry.Binding) err
 
 func (w *snapshotWriter) flush(ctx context.Context) error {
 	change := w.change
-	w.change.Consumers, w.size, w.pages = nil, 0, 0
+	w.change.Consumers = nil
+	w.size = 0
+	w.pages = 0
 	return w.send(ctx, change)
 }
 
@@ -193,7 +199,9 @@ func (s *session) copyInOrder(ctx context.Context, batches []*nodev1.MirrorBatch
 		if run == nil && !isAfterSnapshot {
 			continue
 		}
-		if err, from = s.copy(ctx, batches[from:i]), i; err == nil && isAfterSnapshot {
+		err = s.copy(ctx, batches[from:i])
+		from = i
+		if err == nil && isAfterSnapshot {
 			err = s.copySnapshot(ctx)
 		}
 		if err == nil && run != nil { // after a refusal, the target notes that it has missed the done

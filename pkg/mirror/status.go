@@ -130,7 +130,8 @@ func (c *comparison) status() Status {
 			t.LagSeconds = time.Duration(p.source.GetLagNanos()).Seconds()
 		}
 		if p.problem != "" {
-			s.Stopped, s.Problems = s.Stopped+1, append(s.Problems, p.problem)
+			s.Stopped = s.Stopped + 1
+			s.Problems = append(s.Problems, p.problem)
 		}
 		if p.isIncomplete() {
 			s.Incomplete = append(s.Incomplete, p.name)
@@ -146,7 +147,9 @@ func (c *comparison) status() Status {
 		}
 		t.Dropped = p.dropped()
 		s.Dropped += t.Dropped
-		s.LagRecords, s.LagSeconds, s.Topics = s.LagRecords+t.LagRecords, max(s.LagSeconds, t.LagSeconds), append(s.Topics, t)
+		s.LagRecords = s.LagRecords + t.LagRecords
+		s.LagSeconds = max(s.LagSeconds, t.LagSeconds)
+		s.Topics = append(s.Topics, t)
 	}
 	s.Problems = truncateProblems(s.Problems)
 	return s
@@ -189,7 +192,8 @@ func (m *Mirror) withLagProblem(s Status) Status {
 
 // publish stores s as the last status, and reports the topics that have stopped since the previous status.
 func (m *Mirror) publish(s Status) {
-	s.At, s.failure = time.Now(), ""
+	s.At = time.Now()
+	s.failure = ""
 	was := m.last.Swap(&s)
 	if was.State != s.State {
 		m.log.Info("the mirror is following the source", "source", s.Source, "target", s.Target, "patterns", s.Patterns, "lag_records", s.LagRecords)

@@ -321,7 +321,8 @@ func TestASlowMirrorRepeatsAWithdrawalThatTheTargetIgnores(t *testing.T) {
 	changes := 0
 	beforeRemoval := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method == nodev1.Mirror_ChangeCopies_FullMethodName {
-			if changes++; changes > 1 { // the first change stores the stop
+			changes++
+			if changes > 1 { // the first change stores the stop
 				raiseVersion()
 			}
 		}

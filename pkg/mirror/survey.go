@@ -109,7 +109,8 @@ func (s *session) queueDetail() nodev1.QueueDetail {
 // it and returns errReplan. A link keeps clients from writing, so attach refuses a target that has records of its own
 // in those topics: the operator may have swapped source and target.
 func (s *session) attach(ctx context.Context, source, target *nodev1.Description) (*nodev1.MirrorLink, error) {
-	link, back := linkTo(target, s.source.id), linkTo(source, s.target.id)
+	link := linkTo(target, s.source.id)
+	back := linkTo(source, s.target.id)
 	patterns := slices.Compact(slices.Sorted(slices.Values(slices.Concat(link.GetPatterns(), s.patterns))))
 	switch {
 	case s.source.id == s.target.id:
@@ -199,7 +200,8 @@ func (s *session) bind(ctx context.Context, c *comparison) error {
 	for _, t := range target.GetTopics() {
 		if p, o := fresh[t.GetName()], t.GetOrigin(); p != nil && !o.GetPromoted() && o.GetClusterId() == s.source.id && o.GetTopicId() == p.source.GetId() {
 			p.target, p.state, p.next = t, Copying, t.GetNext()
-			if p.checkGap(); t.GetLowest() > 0 {
+			p.checkGap()
+			if t.GetLowest() > 0 {
 				s.log.Info("the copy of a topic does not begin at offset 0", "topic", p.name, "offset", t.GetLowest())
 			}
 			delete(fresh, p.name)

@@ -73,7 +73,8 @@ func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 
 // enter admits a call, and counts it in gate for the returned client. The caller must leave the gate.
 func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (client string, err error) {
-	if client, err = a.principalOf(ctx); err != nil {
+	client, err = a.principalOf(ctx)
+	if err != nil {
 		return "", err
 	}
 	if err := a.rates.Call(client); err != nil {

@@ -59,7 +59,10 @@ func (h callHandles) count(err error) {
 }
 
 func (s *callSeries) init(calls *prometheus.CounterVec, seconds *prometheus.HistogramVec, rateLimited *prometheus.CounterVec, holder *route.Holder) {
-	s.calls, s.seconds, s.rateLimited, s.holder = calls, seconds, rateLimited, holder
+	s.calls = calls
+	s.seconds = seconds
+	s.rateLimited = rateLimited
+	s.holder = holder
 	s.cache.Store(&map[callKey]callHandles{})
 	s.upstreams = map[string]bool{}
 }

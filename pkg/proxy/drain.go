@@ -71,7 +71,8 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 			break
 		}
 		// A client may have sent a call before it received GOAWAY.
-		if p.awaitServerDone(done); p.drainer.open.calls.Load() == 0 {
+		p.awaitServerDone(done)
+		if p.drainer.open.calls.Load() == 0 {
 			break
 		}
 	}

@@ -64,7 +64,8 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 				replay.Truncate(before)
 			}
 		case *http2.PingFrame:
-			if pings++; !f.IsAck() && pings <= maxEarlyPings {
+			pings++
+			if !f.IsAck() && pings <= maxEarlyPings {
 				replay.Truncate(before)
 				err = frames.WritePing(true, f.Data)
 			}

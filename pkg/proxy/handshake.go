@@ -70,7 +70,8 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if err != nil {
 		return nil, nil, err
 	}
-	conn, isGRPC := &replayConn{raw, prefix}, strings.HasPrefix(string(prefix), preface)
+	conn := &replayConn{raw, prefix}
+	isGRPC := strings.HasPrefix(string(prefix), preface)
 	switch isHTTP := g.http && !isGRPC && canBeginMethod(prefix); {
 	case isGRPC && g.tokens:
 		return conn, &tokenConn{lacksTLS: g.tls != nil}, nil
@@ -93,7 +94,8 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 }
 
 func (g protocolDetector) handshakeTLS(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conf, mayBeHTTP := g.tls.Clone(), false
+	conf := g.tls.Clone()
+	mayBeHTTP := false
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		mayBeHTTP = g.http && tlsconf.IsHTTPClient(hello)
 		return g.tls.GetConfigForClient(hello)
@@ -150,7 +152,8 @@ func (a *replayConn) Read(b []byte) (int, error) {
 		return a.Conn.Read(b)
 	}
 	n := copy(b, a.prefix)
-	if a.prefix = a.prefix[n:]; len(a.prefix) == 0 {
+	a.prefix = a.prefix[n:]
+	if len(a.prefix) == 0 {
 		a.prefix = nil
 	}
 	return n, nil

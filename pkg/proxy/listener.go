@@ -111,7 +111,8 @@ func (p *Proxy) reusePort(addr, before string) string {
 	if err != nil || port != "0" {
 		return addr
 	}
-	if _, port, err = net.SplitHostPort(before); err != nil {
+	_, port, err = net.SplitHostPort(before)
+	if err != nil {
 		return addr
 	}
 	reused := net.JoinHostPort(host, port)

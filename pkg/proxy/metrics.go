@@ -91,7 +91,8 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 	}
 	m.series.init(m.calls, m.seconds, m.rateLimited, holder)
 	var err error
-	if m.grpc, err = telemetry.ServerCalls(reg, knownServices()...); err != nil {
+	m.grpc, err = telemetry.ServerCalls(reg, knownServices()...)
+	if err != nil {
 		return nil, err
 	}
 	for _, d := range knownServices() {
@@ -149,10 +150,12 @@ func (m *metrics) label(method string) string {
 }
 
 func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	g, begin := m.grpc.Of(info.FullMethod), time.Now()
+	g := m.grpc.Of(info.FullMethod)
+	begin := time.Now()
 	g.BeginUnary()
 	resp, err := handler(ctx, req)
-	code, took := telemetry.CodeOf(err), time.Since(begin)
+	code := telemetry.CodeOf(err)
+	took := time.Since(begin)
 	servedBy := ""
 	if s, ok := req.(relay.NodeReporter); ok {
 		servedBy = s.ServedBy()
@@ -176,11 +179,14 @@ func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	l := m.label(info.FullMethod)
 	m.open.WithLabelValues(l).Inc()
 	defer m.open.WithLabelValues(l).Dec()
-	g, begin := m.grpc.Of(info.FullMethod), time.Now()
+	g := m.grpc.Of(info.FullMethod)
+	begin := time.Now()
 	g.Begin()
 	ss, served := relay.WatchServed(g.Stream(ss))
 	err := handler(srv, ss)
-	code, took, servedBy := telemetry.CodeOf(err), time.Since(begin), served.ServedBy()
+	code := telemetry.CodeOf(err)
+	took := time.Since(begin)
+	servedBy := served.ServedBy()
 	g.End(code, took)
 	m.series.of(l, false, code, servedBy).count(err)
 	if m.access.IsEnabled() {

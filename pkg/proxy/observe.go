@@ -81,7 +81,8 @@ type tallies struct {
 }
 
 func (o *observer) tallies() tallies {
-	p, c := o.forward.Produces.Counts(), o.forward.Reads.Counts()
+	p := o.forward.Produces.Counts()
+	c := o.forward.Reads.Counts()
 	return tallies{
 		Held: p.Held, Refused: p.Refused, Expired: p.Expired, Retries: p.Retries, Resent: p.Resent, AckTimeouts: p.AckTimeouts,
 		ReadRetries: c.ReadRetries, SessionWaits: c.SessionWaits, Resumes: c.Resumes, Stalls: c.Stalls, Slow: c.Slow,
@@ -229,7 +230,8 @@ func quantile(q float64, le []float64, cumulative []uint64) time.Duration {
 	i := slices.IndexFunc(cumulative, func(n uint64) bool { return float64(n) >= rank })
 	lower, below := 0.0, 0.0
 	if i > 0 {
-		lower, below = le[i-1], float64(cumulative[i-1])
+		lower = le[i-1]
+		below = float64(cumulative[i-1])
 	}
 	within := float64(cumulative[i]) - below
 	return time.Duration((lower + (le[i]-lower)*(rank-below)/within) * float64(time.Second))
@@ -265,7 +267,8 @@ func (m *metrics) byNode() map[string]nodeCounts {
 		n := nodes[id]
 		bs := x.GetHistogram().GetBucket()
 		if n.buckets == nil {
-			n.le, n.buckets = make([]float64, len(bs)+1), make([]uint64, len(bs)+1)
+			n.le = make([]float64, len(bs)+1)
+			n.buckets = make([]uint64, len(bs)+1)
 			for i, b := range bs {
 				n.le[i] = b.GetUpperBound()
 			}

@@ -56,7 +56,9 @@ func (p *Proxy) readForPage(ctx context.Context, offset record.Offset) (adminpag
 
 // view returns the proxy's state for the admin page.
 func (p *Proxy) view() *adminpage.View {
-	st, observed, now := p.Status(), p.observer.latest(), time.Now()
+	st := p.Status()
+	observed := p.observer.latest()
+	now := time.Now()
 	v := &adminpage.View{
 		Program: "logproxy", Name: upstream.Name(st.ID), At: now.UTC().Format("15:04:05") + " UTC",
 		Answers: []adminpage.Answer{answer("You can write", st.Write), answer("You can read", st.Read), leaderOf(st)},
@@ -75,7 +77,8 @@ func (p *Proxy) view() *adminpage.View {
 		Tables: append([]adminpage.Table{p.nodesTable(st, now), p.loadTable(st, observed)}, p.topics.Tables()...),
 	}
 	if !st.Ready {
-		v.Self.State, v.Self.Tone = strings.Join(st.Reasons, "; "), adminpage.Bad
+		v.Self.State = strings.Join(st.Reasons, "; ")
+		v.Self.Tone = adminpage.Bad
 	}
 	for i, s := range p.tlsSources {
 		leaf, _ := s.Certificates()
@@ -102,13 +105,15 @@ func leaderOf(st Status) adminpage.Answer {
 	if st.LeaderID == "" {
 		return a
 	}
-	a.Text, a.Tone = upstream.Name(st.LeaderID), ""
+	a.Text = upstream.Name(st.LeaderID)
+	a.Tone = ""
 	for _, n := range st.Nodes {
 		if n.Leader {
 			return a
 		}
 	}
-	a.Why, a.Tone = a.Why+", but it cannot be reached", adminpage.Bad
+	a.Why = a.Why + ", but it cannot be reached"
+	a.Tone = adminpage.Bad
 	return a
 }
 
@@ -146,7 +151,8 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 		if n.Lag != nil {
 			lag.Text = formatCount(float64(*n.Lag))
 			if maxLag := p.cfg.Consume.MaxLag; maxLag > 0 && *n.Lag > uint64(maxLag) {
-				lag.Text, lag.Tone = lag.Text+" (too far)", adminpage.Warn
+				lag.Text = lag.Text + " (too far)"
+				lag.Tone = adminpage.Warn
 			}
 		}
 		ejected := adminpage.Cell{Text: "no"}

@@ -20,7 +20,8 @@ func (p *Proxy) patienceFor(remote net.Addr) netlimit.Patience {
 	}
 	if netlimit.IsLocal(remote) {
 		// The pings stay, since they keep a local nginx from ending a quiet stream.
-		patience.Timeout, patience.AcceptsPings = 0, true
+		patience.Timeout = 0
+		patience.AcceptsPings = true
 	}
 	return patience
 }

@@ -142,7 +142,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	}()
 
 	p.live = cfg
-	if p.reloader, err = reload.New("logproxy", p.log, reg); err != nil {
+	p.reloader, err = reload.New("logproxy", p.log, reg)
+	if err != nil {
 		return nil, err
 	}
 	up, down, err := p.openCertificates(reg)
@@ -150,17 +151,20 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		return nil, err
 	}
 	if cfg.Listener.TokenFile != "" {
-		if p.tokens, err = tokens.Open(cfg.Listener.TokenFile); err != nil {
+		p.tokens, err = tokens.Open(cfg.Listener.TokenFile)
+		if err != nil {
 			return nil, fmt.Errorf("listener.token_file: %w", err)
 		}
 	}
 	before := readAddrs(cfg.DataDir)
 	p.cfg.Listener.Address = p.reusePort(cfg.Listener.Address, before.Listener)
-	if p.lis, err = listen(p.cfg.Listener); err != nil {
+	p.lis, err = listen(p.cfg.Listener)
+	if err != nil {
 		return nil, err
 	}
 	p.resolver.Nameserver = deps.Nameserver
-	if p.names, err = dial.New(dial.Config{Resolver: &p.resolver, Registerer: reg}); err != nil {
+	p.names, err = dial.New(dial.Config{Resolver: &p.resolver, Registerer: reg})
+	if err != nil {
 		return nil, err
 	}
 	if err := p.openRegister(reg); err != nil {
@@ -204,7 +208,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		return nil, err
 	}
 	p.topics = adminpage.NewTopics(p.topicsForPage, nil)
-	if p.page, err = p.newPage(); err != nil {
+	p.page, err = p.newPage()
+	if err != nil {
 		return nil, err
 	}
 	var adminTLS *tlsconf.Source
@@ -258,7 +263,8 @@ func (p *Proxy) openCertificates(reg prometheus.Registerer) (up, down *tlsconf.S
 		if err != nil {
 			return err
 		}
-		p.certs, p.tlsSources = append(p.certs, w), append(p.tlsSources, s)
+		p.certs = append(p.certs, w)
+		p.tlsSources = append(p.tlsSources, s)
 		return nil
 	}
 	if err := watch("upstream.tls", up); err != nil {
@@ -328,7 +334,8 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	if err != nil {
 		return err
 	}
-	if p.bounds, err = newBounds(&p.cfg, principalOf, rateLimiter, m, reg); err != nil {
+	p.bounds, err = newBounds(&p.cfg, principalOf, rateLimiter, m, reg)
+	if err != nil {
 		return err
 	}
 	holdBytes := int64(p.cfg.Produce.MaxHeldBytes)
@@ -352,7 +359,8 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	}
 	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.highestPosition, metrics: m, throttle: rateLimiter}
 	pass := &passthrough{holder: p.holder, principal: principalOf, holdTimeout: p.cfg.Produce.HoldTimeout}
-	if p.door, err = p.newDoor(down, m, reg); err != nil {
+	p.door, err = p.newDoor(down, m, reg)
+	if err != nil {
 		return err
 	}
 	p.server = p.newServer(down, m, pass)

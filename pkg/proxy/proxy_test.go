@@ -231,7 +231,8 @@ func TestStatusOfANodeThatIsDown(t *testing.T) {
 		_, text := get(t, r.AdminAddr(), "/api/status")
 		st = nil
 		require.NoError(t, json.Unmarshal([]byte(text), &st))
-		if nodes = st["nodes"].([]any); len(nodes) != 2 || nodes[0].(map[string]any)["next_offset"] == nil {
+		nodes = st["nodes"].([]any)
+		if len(nodes) != 2 || nodes[0].(map[string]any)["next_offset"] == nil {
 			return errors.New(text)
 		}
 		return nil

@@ -143,7 +143,8 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 			return name
 		}
 	}
-	detector, table := p.newProtocolDetector(tls), services.New(p.serviceConfig(m))
+	detector := p.newProtocolDetector(tls)
+	table := services.New(p.serviceConfig(m))
 	p.register(table)
 	reflection.Register(table) // v1 and v1alpha
 	return rpcserver.New(rpcserver.Config{

@@ -126,7 +126,8 @@ type Availability struct {
 
 // Status returns the proxy's state. It does not block.
 func (p *Proxy) Status() Status {
-	known, observed := p.control.Status(), p.observer.latest()
+	known := p.control.Status()
+	observed := p.observer.latest()
 	heldFor, held := p.forward.Produces.Holding()
 	st := Status{
 		ID: p.id, Version: p.version, Zone: p.cfg.Zone, Reasons: p.NotReady(),
@@ -145,7 +146,8 @@ func (p *Proxy) Status() Status {
 			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
 		}
 		if n.HasView {
-			node.Position, node.Lag = &n.Position, &n.Lag
+			node.Position = &n.Position
+			node.Lag = &n.Lag
 			if !known.Topics || n.OnlyDefault {
 				node.Next = new(record.Offset(n.Position))
 				node.Visible = (*uint64)(node.Next)
@@ -203,7 +205,8 @@ func (p *Proxy) canWrite() Availability {
 
 // canRead reports whether a read of a single record would be answered now.
 func (p *Proxy) canRead() Availability {
-	t, shrunk := p.holder.Load(), p.forward.Sessions.Shared().Shrunk()
+	t := p.holder.Load()
+	shrunk := p.forward.Sessions.Shared().Shrunk()
 	switch {
 	case p.draining.Load():
 		return Availability{Why: "the proxy is draining"}
@@ -349,7 +352,8 @@ func (p *Proxy) holdTimeLeft() time.Duration {
 // follow calls f with the newest table, at once and whenever notReadyReason may have changed, until ctx ends.
 func (p *Proxy) follow(ctx context.Context, f func(*route.Table)) {
 	for ctx.Err() == nil {
-		t, timeLeft := p.holder.Load(), p.holdTimeLeft()
+		t := p.holder.Load()
+		timeLeft := p.holdTimeLeft()
 		f(t)
 		timer := time.NewTimer(timeLeft)
 		expired := timer.C

@@ -102,7 +102,9 @@ func (u *unreadStreams) check() {
 		progress := rpcserver.Progress(s.Context())
 		waitsForMemory := progress == 0 && membudget.From(s.Context()).IsWaiting() // over HTTP, a send can do that
 		if sendSeq != s.lastSendSeq || progress != s.lastProgress || waitsForMemory {
-			s.lastSendSeq, s.lastProgress, s.stuckChecks = sendSeq, progress, 0
+			s.lastSendSeq = sendSeq
+			s.lastProgress = progress
+			s.stuckChecks = 0
 			continue
 		}
 		s.stuckChecks++

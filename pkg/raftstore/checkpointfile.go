@@ -51,7 +51,8 @@ func (c *checkpoints) openValid(h *checkpoint, name string) (*checkpointFile, er
 	if err != nil {
 		return nil, err
 	}
-	switch f.h, err = readHeader(f); {
+	f.h, err = readHeader(f)
+	switch {
 	case err != nil:
 	case f.h.index != h.index || f.h.term != h.term || f.h.bodyCRC != h.bodyCRC:
 		err = errors.New("it is another checkpoint")
@@ -93,7 +94,8 @@ func (c *checkpoint) eitherFile(try func(name string) error) error {
 // next call then finds it.
 func (c *checkpoints) open(h *checkpoint) (config raft.Configuration, state io.ReadCloser, err error) {
 	if known := h.verified.Load(); known != nil {
-		if state, err = c.openState(h, known.name); err == nil {
+		state, err = c.openState(h, known.name)
+		if err == nil {
 			return known.config.Clone(), state, nil
 		}
 		h.distrust()
@@ -103,10 +105,12 @@ func (c *checkpoints) open(h *checkpoint) (config raft.Configuration, state io.R
 		if err != nil {
 			return err
 		}
-		if config, err = f.verifyBody(); err != nil {
+		config, err = f.verifyBody()
+		if err != nil {
 			return errors.Join(err, f.Close())
 		}
-		if state, err = f.state(); err == nil && c.isLarge(h) {
+		state, err = f.state()
+		if err == nil && c.isLarge(h) {
 			h.verified.Store(&verifiedFile{name, config.Clone()})
 		}
 		return err
@@ -133,7 +137,8 @@ func (c *checkpoints) openState(h *checkpoint, name string) (io.ReadCloser, erro
 
 // verifyBody reads all that follows the header, and returns the configuration.
 func (f *checkpointFile) verifyBody() (raft.Configuration, error) {
-	body, config := f.body(), make([]byte, f.h.configLen)
+	body := f.body()
+	config := make([]byte, f.h.configLen)
 	_, err := io.ReadFull(body, config)
 	if err == nil {
 		_, err = io.Copy(io.Discard, body)
@@ -180,7 +185,8 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	case int64(n) == left && crc != r.h.bodyCRC:
 		err = errors.New("body does not verify")
 	default:
-		r.at, r.crc = r.at+int64(n), crc
+		r.at = r.at + int64(n)
+		r.crc = crc
 		return n, nil
 	}
 	r.h.distrust()
@@ -227,7 +233,9 @@ func (d *draft) Write(p []byte) (done int, err error) {
 			if err := d.flush(nil); err != nil {
 				return done, err
 			}
-			d.flushed, d.buf, d.room = d.flushed+int64(len(d.buf)), d.buf[:0], d.c.pieceBytes
+			d.flushed = d.flushed + int64(len(d.buf))
+			d.buf = d.buf[:0]
+			d.room = d.c.pieceBytes
 		}
 		n := min(d.room, len(p)-done)
 		d.buf = append(d.buf, p[done:done+n]...)

@@ -305,7 +305,8 @@ func (c *checkpoints) thin() error {
 		step := (list[len(list)-1].bytes - list[0].bytes) / keepSteps
 		kept := list[:1:1]
 		for i, h := range list[1:] {
-			prev, newest := kept[len(kept)-1], keepNewest
+			prev := kept[len(kept)-1]
+			newest := keepNewest
 			isStep := h.bytes-prev.bytes >= max(step, 1)
 			if c.isLarge(h) {
 				newest = keepNewestLarge
@@ -328,7 +329,8 @@ func (c *checkpoints) thin() error {
 // the log.
 func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint) error {
 	c.mu.Lock()
-	c.list, c.base = choose(c.list), base
+	c.list = choose(c.list)
+	c.base = base
 	keepFiles := make(map[string]bool, 2*len(c.list))
 	for _, n := range c.misnamed {
 		keepFiles[n] = true

@@ -69,5 +69,8 @@ func (c *coldCache) clear() {
 	if c.idle != nil {
 		c.idle.Stop()
 	}
-	c.byIndex, c.order, c.bytes, c.idle = nil, nil, 0, nil
+	c.byIndex = nil
+	c.order = nil
+	c.bytes = 0
+	c.idle = nil
 }

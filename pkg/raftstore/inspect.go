@@ -76,7 +76,8 @@ func inspect(fsys vfs.FS, dir string, onlyNewest bool, found func(commitlog.Find
 	if err := n.readCheckpoints(onlyNewest, found); err != nil {
 		return nil, err
 	}
-	if n.Log, err = commitlog.Inspect(fsys, path.Join(dir, logDir), found); err != nil {
+	n.Log, err = commitlog.Inspect(fsys, path.Join(dir, logDir), found)
+	if err != nil {
 		return nil, err
 	}
 	return n, nil
@@ -193,7 +194,12 @@ func (n *Inspection) readCheckpoint(name string) (CheckpointInfo, error) {
 		return c, err
 	}
 	c.header = h
-	c.Index, c.Term, c.Next, c.LogBytes, c.ConfigIndex, c.Reset = h.index, h.term, h.next, h.bytes, h.configIndex, h.reset
+	c.Index = h.index
+	c.Term = h.term
+	c.Next = h.next
+	c.LogBytes = h.bytes
+	c.ConfigIndex = h.configIndex
+	c.Reset = h.reset
 	if !h.hasName(name) {
 		return c, fmt.Errorf("the file's name does not match its header, which names checkpoint %s", h.id())
 	}

@@ -164,7 +164,8 @@ func (s *Store) PutCheckpoint(in *Sink) error {
 	if e, err := s.log.Entry(in.Index); err == nil && e.Term != in.Term {
 		return fmt.Errorf("checkpoint at entry %d has term %d, but the log has term %d there", in.Index, in.Term, e.Term)
 	}
-	h, isFirst := in.header(), c.newest() == nil
+	h := in.header()
+	isFirst := c.newest() == nil
 	c.isReplacing.Store(isFirst)
 	var err error
 	if !in.isPublished() { // else this call repeats one that a full disk has interrupted

@@ -111,7 +111,8 @@ func openStable(fsys vfs.FS, dir string, allowDamage bool) (_ *stable, err error
 	if err != nil {
 		return nil, fmt.Errorf("find or create %s: %w", name, err)
 	}
-	if s.file, err = fsys.OpenReadWrite(name); err != nil {
+	s.file, err = fsys.OpenReadWrite(name)
+	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
 	defer func() {
@@ -197,7 +198,8 @@ func decodeSlot(b []byte) (seq uint64, vals map[string][]byte, err error) {
 		return f
 	}
 	for range b[16] {
-		k, v := field(), field()
+		k := field()
+		v := field()
 		vals[string(k)] = bytes.Clone(v)
 	}
 	return seq, vals, err
@@ -317,7 +319,10 @@ func (s *stable) replace(fsys vfs.FS, term uint64) error {
 			return errors.Join(fmt.Errorf("close %s: %w", s.path, err), f.Close())
 		}
 	}
-	s.file, s.seq, s.vals, s.bad = f, 2, vals, nil
+	s.file = f
+	s.seq = 2
+	s.vals = vals
+	s.bad = nil
 	s.publishView()
 	return nil
 }

@@ -139,7 +139,8 @@ func Open(o Options) (_ *Store, err error) {
 			return nil, fmt.Errorf("sync directory %s: %w", dir, err)
 		}
 	}
-	if s.stable, err = openStable(o.FS, o.Dir, o.AllowDamage); err != nil {
+	s.stable, err = openStable(o.FS, o.Dir, o.AllowDamage)
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -150,7 +151,8 @@ func Open(o Options) (_ *Store, err error) {
 	if _, err := o.FS.Stat(path.Join(o.Dir, logDir)); errors.Is(err, fs.ErrNotExist) && s.stable.hasValues() {
 		return nil, &CorruptError{Path: path.Join(o.Dir, logDir), Reason: "missing, but this node has a term or a vote"}
 	}
-	if s.checkpoints, err = openCheckpoints(o.FS, dir, cmp.Or(o.CheckpointPieceBytes, SmallBytes), s.logger); err != nil {
+	s.checkpoints, err = openCheckpoints(o.FS, dir, cmp.Or(o.CheckpointPieceBytes, SmallBytes), s.logger)
+	if err != nil {
 		return nil, err
 	}
 	s.checkpoints.onLoss = o.OnDamage
@@ -165,12 +167,14 @@ func Open(o Options) (_ *Store, err error) {
 	}
 	newest := s.checkpoints.newest()
 	if newest != nil {
-		lo.VerifiedTo, lo.KnownCommit = newest.index, newest.index
+		lo.VerifiedTo = newest.index
+		lo.KnownCommit = newest.index
 		if newest.reset {
 			lo.Reset = newest.start()
 		}
 	}
-	if s.log, err = s.openLog(lo); err != nil {
+	s.log, err = s.openLog(lo)
+	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
 	defer func() {
@@ -203,7 +207,8 @@ func (s *Store) openLog(o commitlog.Options) (*commitlog.Log, error) {
 	if err := log.Close(); err != nil {
 		return nil, err
 	}
-	o.VerifiedTo, o.Reset = restored, nil
+	o.VerifiedTo = restored
+	o.Reset = nil
 	return commitlog.Open(o)
 }
 

@@ -105,7 +105,8 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 		case appendParts:
 			err = r.addPart(value)
 		case appendTraceparent:
-			if r.Traceparent, _ = protowire.ConsumeBytes(value); len(r.Traceparent) > maxTraceparent {
+			r.Traceparent, _ = protowire.ConsumeBytes(value)
+			if len(r.Traceparent) > maxTraceparent {
 				r.Traceparent = nil // a batch is not refused for its trace
 			}
 		}

@@ -39,7 +39,8 @@ func CheckBatch(records []byte, count uint32) error {
 	rest := records
 	for i := range count {
 		var err error
-		if _, rest, err = Cut(rest); err != nil {
+		_, rest, err = Cut(rest)
+		if err != nil {
 			return &InvalidError{"records", fmt.Sprintf("record %d of %d is truncated", i, count)}
 		}
 	}

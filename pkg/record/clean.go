@@ -27,8 +27,11 @@ func CleanSince(lowest *uint64) CleanOffset {
 // Admit notes a read at an offset. It returns false if the reader may have missed a tombstone for a record that it has read.
 // Reads of a topic without keys count too, since it may get keys later.
 func (c *CleanOffset) Admit(at Offset, read CleanState) bool {
-	if c.hasKeys = c.hasKeys || read.HasKeys; !c.isSet || read.Clean < c.lowest {
-		c.lowest, c.isSet, c.isSent = read.Clean, true, false
+	c.hasKeys = c.hasKeys || read.HasKeys
+	if !c.isSet || read.Clean < c.lowest {
+		c.lowest = read.Clean
+		c.isSet = true
+		c.isSent = false
 	}
 	return read.Horizon <= max(at, c.lowest)
 }

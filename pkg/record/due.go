@@ -71,7 +71,8 @@ func ParseDelay(req []byte, now time.Time) (delay time.Duration, err error) {
 		switch num {
 		case scheduleAt:
 			at := time.Unix(0, int64(n)).UTC()
-			if delay = max(at.Sub(now), 0); delay > MaxDelay {
+			delay = max(at.Sub(now), 0)
+			if delay > MaxDelay {
 				err = &InvalidError{"at", at.Format(time.RFC3339) + " is more than 366 days ahead"}
 			}
 		case scheduleDelay:

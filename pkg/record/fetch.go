@@ -81,7 +81,8 @@ func EachBatch(resp []byte, fn func(Batch) error) error {
 		}
 		resp = resp[n:]
 		if num != fetchBatches || typ != protowire.BytesType {
-			if n = protowire.ConsumeFieldValue(num, typ, resp); n < 0 {
+			n = protowire.ConsumeFieldValue(num, typ, resp)
+			if n < 0 {
 				return ErrMalformedFetch
 			}
 			resp = resp[n:]
@@ -118,7 +119,8 @@ func lastVarint(message []byte, field protowire.Number) (value uint64, ok bool) 
 			break
 		}
 		message = message[n:]
-		if n = protowire.ConsumeFieldValue(num, typ, message); n < 0 {
+		n = protowire.ConsumeFieldValue(num, typ, message)
+		if n < 0 {
 			break
 		}
 		if num == field && typ == protowire.VarintType {
@@ -153,7 +155,8 @@ func parseBatch(v []byte) (b Batch, err error) {
 			b.Timestamp = int64(number)
 		case num == batchPosition && typ == protowire.VarintType:
 			number, n = protowire.ConsumeVarint(v)
-			b.Position, hasPosition = Position(number), true
+			b.Position = Position(number)
+			hasPosition = true
 		case num == batchRecords && typ == protowire.BytesType:
 			b.Records, n = protowire.ConsumeBytes(v)
 		default:
@@ -184,7 +187,8 @@ func At(resp []byte, offset Offset) (found []byte, in Batch, err error) {
 		ok, in = true, b
 		for at, rest := b.First, b.Records; at <= offset && !b.IsHole(); at++ {
 			var err error
-			if found, rest, err = Cut(rest); err != nil {
+			found, rest, err = Cut(rest)
+			if err != nil {
 				return ErrMalformedFetch
 			}
 		}

@@ -98,7 +98,8 @@ type schema []protowire.Type
 func (s schema) each(b []byte, fn func(num protowire.Number, data []byte, n uint64) error) error {
 	for len(b) > 0 {
 		f := firstField(b)
-		want, known := f.typ, f.num >= 1 && int(f.num) <= len(s)
+		want := f.typ
+		known := f.num >= 1 && int(f.num) <= len(s)
 		if known {
 			want = s[f.num-1]
 		}

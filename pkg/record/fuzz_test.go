@@ -141,7 +141,8 @@ func FuzzFetchResponse(f *testing.F) {
 				rest := w.Records
 				for range w.Count {
 					var err error
-					if _, rest, err = record.Cut(rest); err != nil {
+					_, rest, err = record.Cut(rest)
+					if err != nil {
 						break
 					}
 				}

@@ -76,7 +76,8 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 		}
 		return nil
 	})
-	if p.Delete = p.Delete || isDeletion; err == nil && p.AsksForKeys() {
+	p.Delete = p.Delete || isDeletion
+	if err == nil && p.AsksForKeys() {
 		err = CheckKey(key)
 	}
 	if err != nil {
@@ -149,7 +150,8 @@ func (p *Part) mergeCondition(msg []byte) error {
 		case n == 0:
 			c.Expect, c.Offset = ExpectAbsent, 0
 		default:
-			c.Expect, c.Offset = ExpectPresent, 0
+			c.Expect = ExpectPresent
+			c.Offset = 0
 		}
 		return nil
 	})

@@ -66,7 +66,8 @@ func IsTombstone(rec []byte) bool { return bytes.HasPrefix(rec, []byte(tombstone
 func TombstoneEnd(records []byte) (end uint32) {
 	for n := uint32(1); len(records) > 0; n++ {
 		var rec []byte
-		if rec, records, _ = Cut(records); IsTombstone(rec) {
+		rec, records, _ = Cut(records)
+		if IsTombstone(rec) {
 			end = n
 		}
 	}

@@ -79,7 +79,8 @@ func checkAppendKeys(t *testing.T, req []byte) (isAccepted bool) {
 			}
 		}
 		require.Equal(t, condition, p.If)
-		if require.Equal(t, w.Delete, p.Delete); w.Delete {
+		require.Equal(t, w.Delete, p.Delete)
+		if w.Delete {
 			w.Records = append(w.Records, new(logv1.Record))
 		}
 		require.Len(t, w.Records, int(p.Count))

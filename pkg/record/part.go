@@ -85,13 +85,15 @@ func (r *AppendRequest) addPart(value []byte) error {
 		case partTopic:
 			err = setTopic(&p.Topic, data)
 		case partCount:
-			if p.Count = uint32(n); n > math.MaxUint32 {
+			p.Count = uint32(n)
+			if n > math.MaxUint32 {
 				err = &InvalidError{"count", fmt.Sprintf("%d does not fit 32 bits", n)}
 			}
 		case partRecords:
 			p.Records = data
 		case partExpected:
-			p.Expected, p.Conditional = Offset(n), true
+			p.Expected = Offset(n)
+			p.Conditional = true
 		case partKey:
 			p.Key, err = asID(data, "request_key")
 		case partJoined:

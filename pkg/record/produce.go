@@ -22,7 +22,8 @@ func OfRequest(req []byte) ([]byte, error) {
 		}
 		if f.num == FieldRecord {
 			part, _ := protowire.ConsumeBytes(req[f.start:f.end])
-			switch parts++; parts {
+			parts++
+			switch parts {
 			case 1:
 				rec = part
 			case 2: // without spare capacity, so that append copies and req stays as it is

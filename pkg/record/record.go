@@ -52,7 +52,8 @@ func inspect(rec []byte) (recordInfo, error) {
 		case fieldValue, fieldKey, fieldHeaders:
 			want = protowire.BytesType
 		case fieldOffset, fieldTerm, fieldType:
-			want, info.hasReserved = protowire.VarintType, true
+			want = protowire.VarintType
+			info.hasReserved = true
 		case fieldTombstone:
 			info.hasReserved = info.hasReserved || f.typ == protowire.VarintType
 		case fieldTimestamp:

@@ -46,7 +46,8 @@ type TopicRequest struct {
 // earlier result, or empty. If the request names the same topic, that string is reused, which saves an allocation.
 // The error is a *StructureError or an *InvalidError.
 func ParseTopicProduce(req []byte, lastTopic string) (r TopicRequest, err error) {
-	if r.Record, err = OfRequest(req); err != nil {
+	r.Record, err = OfRequest(req)
+	if err != nil {
 		return r, err
 	}
 	err = topicRequestSchema.each(req, func(num protowire.Number, data []byte, n uint64) (err error) {
@@ -55,7 +56,8 @@ func ParseTopicProduce(req []byte, lastTopic string) (r TopicRequest, err error)
 			r.Topic = lastTopic
 			return setTopic(&r.Topic, data)
 		case requestExpected:
-			r.Expected, r.Conditional = Offset(n), true
+			r.Expected = Offset(n)
+			r.Conditional = true
 		case requestDone:
 			r.Done, err = parseDone(data)
 		}
@@ -130,7 +132,8 @@ func (b *batchParser) part(msg []byte) (p Part, err error) {
 			}
 			p.Count++
 		case recordsExpected:
-			p.Expected, p.Conditional = Offset(n), true
+			p.Expected = Offset(n)
+			p.Conditional = true
 		}
 		return nil
 	})
@@ -146,7 +149,8 @@ func (b *batchParser) add(rec []byte) error {
 	if _, err := checkSized(rec, b.limit); err != nil {
 		return err
 	}
-	if b.counted += len(rec) + b.overhead; b.counted > MaxProduceBatch {
+	b.counted += len(rec) + b.overhead
+	if b.counted > MaxProduceBatch {
 		return fmt.Errorf("with this record the batch exceeds the limit of %d bytes, including %d bytes of overhead per record; split the batch", MaxProduceBatch, b.overhead)
 	}
 	b.records = AppendToBatch(b.records, rec)

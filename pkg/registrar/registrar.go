@@ -203,7 +203,8 @@ func (r *Registrar) onCreated(member string) {
 func (r *Registrar) onSteady(member string) {
 	r.backoff.Reset()
 	if r.failing {
-		r.failing, r.causes = false, errline.Causes{}
+		r.failing = false
+		r.causes = errline.Causes{}
 		r.logMember(member)
 	}
 }

@@ -44,7 +44,8 @@ func BenchmarkSubmit(b *testing.B) {
 		for b.Loop() {
 			p, err := l.r.Submit(batchOf("a record of a hundred bytes ........................................................................"))
 			require.NoError(b, err)
-			if window = append(window, p); len(window) == cap(window) {
+			window = append(window, p)
+			if len(window) == cap(window) {
 				for _, p := range window {
 					_, err := p.Result()
 					require.NoError(b, err)

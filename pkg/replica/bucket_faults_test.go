@@ -250,7 +250,8 @@ func TestBucketKeepsItsPointIfANewFileIsLost(t *testing.T) {
 
 func TestBucketHeadIsWrittenAgain(t *testing.T) {
 	withDamage(t, 1, nil, func(_ *testing.T, b *bucketCluster, damage func(string)) {
-		if damage(bucket.HeadName); b.has(bucket.HeadName) {
+		damage(bucket.HeadName)
+		if b.has(bucket.HeadName) {
 			b.awaitFailure("delete it, and the leader writes another")
 			b.store.Set(bucket.HeadName, nil)
 		}

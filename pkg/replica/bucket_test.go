@@ -57,7 +57,8 @@ func hasInBucket(t *testing.T, store *buckettest.Memory, text string) bool {
 	require.NoError(t, err)
 	defer decoder.Close()
 	for _, data := range store.Objects() {
-		if data, _ = decoder.DecodeAll(data, nil); bytes.Contains(data, []byte(text)) {
+		data, _ = decoder.DecodeAll(data, nil)
+		if bytes.Contains(data, []byte(text)) {
 			return true
 		}
 	}
@@ -87,7 +88,8 @@ func newBucketCluster(t *testing.T, store *buckettest.Memory, adjust func(*repli
 		require.NoError(t, err)
 		b.quota[c.ID], b.clients[c.ID], c.FS, c.Reserve = q, b.store.Client(), q, fullReserve
 		c.FirstFormat, c.SegmentBytes, c.FlushAge, c.Logger = replica.Format, diskSegment, 5*time.Second, hclog.New(&hclog.LoggerOptions{Output: &b.log})
-		if withBucket(b.clients[c.ID])(c); b.adjust != nil {
+		withBucket(b.clients[c.ID])(c)
+		if b.adjust != nil {
 			b.adjust(c)
 		}
 	})
@@ -150,7 +152,8 @@ func (b *bucketCluster) awaitSaved() {
 	b.t.Helper()
 	calm := 0
 	b.until("saved", func() bool {
-		if calm++; slices.ContainsFunc(b.up(), func(n *node) bool {
+		calm++
+		if slices.ContainsFunc(b.up(), func(n *node) bool {
 			r := n.bucketReport()
 			return r.PointAt.IsZero() || r.PointAge > 0 || r.Pending > 0 || r.BadObjects > 0 || r.Failure != ""
 		}) {

@@ -224,7 +224,8 @@ func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
 						f.takeLastBytes()
 						require.NoError(t, f.leader().r.DeleteTopic(t.Context(), "k", 0))
 					}
-					if f.requireResumed(); remedy != "delete" {
+					f.requireResumed()
+					if remedy != "delete" {
 						require.Equal(t, step, c.liveKeys("k", step))
 						require.Empty(t, f.leader().r.Packer().Report().Failure)
 						return

@@ -198,7 +198,8 @@ func (s *sim) tryProduceFor(d time.Duration) (accepted, refused int) {
 			x, err := n.r.Submit(replica.LegacyBatch(1, replica.Framed("offered"), 0))
 			if err == nil {
 				var res replica.Result
-				if res, err = x.Wait(s.t.Context()); err == nil {
+				res, err = x.Wait(s.t.Context())
+				if err == nil {
 					s.acked[uint64(res.FirstOffset)] = "offered"
 					accepted++
 				}

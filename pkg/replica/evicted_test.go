@@ -191,7 +191,8 @@ func TestACorruptRangeGivesNoRecords(t *testing.T) {
 		e.evict()
 		e.restart(0)
 		for name, data := range e.store.Objects() {
-			if data = slices.Clone(data); strings.HasSuffix(name, ".pack") {
+			data = slices.Clone(data)
+			if strings.HasSuffix(name, ".pack") {
 				data[100]++
 				e.store.Set(name, data)
 			}

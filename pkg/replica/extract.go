@@ -32,7 +32,8 @@ func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, err
 		case err != nil:
 			return x, err
 		}
-		if size += len(e.Data); size > maxBytes && len(x.Entries) > 0 {
+		size += len(e.Data)
+		if size > maxBytes && len(x.Entries) > 0 {
 			break
 		}
 		x.Entries = append(x.Entries, e)

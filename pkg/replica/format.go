@@ -104,10 +104,12 @@ func (r *Replica) checkFormats(ctx context.Context, peers []Peer, format int) er
 	}
 	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
 	defer cancel()
-	formats, errs := make([]uint32, len(peers)), make([]error, len(peers))
+	formats := make([]uint32, len(peers))
+	errs := make([]error, len(peers))
 	var asked sync.WaitGroup
 	for i, p := range peers {
-		if formats[i] = Format; p.ID != r.cfg.ID {
+		formats[i] = Format
+		if p.ID != r.cfg.ID {
 			asked.Go(func() { formats[i], errs[i] = r.cfg.FormatOf(ctx, p.ID) })
 		}
 	}

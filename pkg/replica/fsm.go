@@ -78,7 +78,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	var d dueWork
 	var update catalog.Update
 	f.result.Accepted = f.result.Accepted[:0]
-	floor, head := f.m.LogFloor(), f.m.Manifest().Head
+	floor := f.m.LogFloor()
+	head := f.m.Manifest().Head
 	for i, l := range logs {
 		f.result.Outcomes = nil // not reused: the answers refer to the previous slice
 		published := len(f.result.Accepted)
@@ -204,7 +205,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.log.SetCommitted(m.Applied)
 	f.log.SetLowest(max(uint64(m.LogFloor()), f.log.Start().Offset))
 	f.topics.Load(m)
-	f.m, f.notes = m, divergence.Notes{}
+	f.m = m
+	f.notes = divergence.Notes{}
 	f.isSaved.Store(!m.HasChanged())
 	f.applied.Store(m.Applied)
 	f.ckpt = progress{index: m.Applied, bytes: m.Bytes, next: m.Next, stateBytes: uint64(raftstore.MaxStateBytes - counted.N)}

@@ -119,7 +119,8 @@ func TestDeletingFreesAFullDisk(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
 					f := bootFull(t, nodes, data.format)
 					low := f.fill(data.topics...)
-					if require.Equal(t, data.format < replica.Format, low.NeedsUpgrade); isLastByte {
+					require.Equal(t, data.format < replica.Format, low.NeedsUpgrade)
+					if isLastByte {
 						f.takeLastBytes()
 					}
 					l, lowest := f.leader().r, record.Offset(len(f.written[data.topics[0]])-2)
@@ -134,7 +135,8 @@ func TestDeletingFreesAFullDisk(t *testing.T) {
 						require.ErrorContains(t, f.put(1, "keep"), "run logd operator upgrade")
 						require.NoError(t, l.Upgrade(t.Context()))
 					}
-					if f.requireResumed(); isTrim {
+					f.requireResumed()
+					if isTrim {
 						f.written.requireOn(f.cluster, data.topics[0], lowest)
 					}
 					for _, n := range f.up() {

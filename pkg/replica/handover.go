@@ -88,7 +88,8 @@ func (e *engine) transferIfUnreachable() {
 		successors, complaints = e.followers.BetterConnected(votersOf(v.Peers))
 	}
 	if names := strings.Join(complaints, ", "); names != e.loggedUnreached {
-		if e.loggedUnreached = names; names != "" {
+		e.loggedUnreached = names
+		if names != "" {
 			e.r.logger.Warn("this node is the leader, but other nodes cannot connect to it; clients may not be able to either",
 				"node", e.r.cfg.ID, "others", names, "better", strings.Join(successors, ", "))
 		}

@@ -350,7 +350,8 @@ func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result
 		pending, err := l.r.Submit(b)
 		if err == nil {
 			var res replica.Result
-			if res, err = pending.Wait(ctx); err == nil {
+			res, err = pending.Wait(ctx)
+			if err == nil {
 				return res
 			}
 		}

@@ -31,7 +31,8 @@ func (e *engine) paceHeartbeats() {
 		isQuiet := false
 		select {
 		case <-tick.C:
-			before, v := last, e.r.View()
+			before := last
+			v := e.r.View()
 			last = e.raft.LastIndex()
 			isQuiet = last == before && v.IsLeader && e.r.transfers.Load() == 0 && e.hasAllFollowers(v)
 		case <-changed:
@@ -61,7 +62,8 @@ func (e *engine) hasAllFollowers(v View) bool {
 // timeout takes effect at once.
 func (e *engine) setHeartbeatTimeout(d time.Duration) {
 	c := e.raft.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = d, d
+	c.HeartbeatTimeout = d
+	c.ElectionTimeout = d
 	if err := e.raft.ReloadConfig(c); err != nil {
 		e.r.logger.Error("cannot change the rate of heartbeats", "node", e.r.cfg.ID, "err", err)
 	}

@@ -66,12 +66,14 @@ func (e *engine) keepUnfinished() {
 		if v.IsLeader && !v.Draining && !e.detector.IsInDoubt() {
 			ids = e.r.topics.Keeping()
 		}
-		if e.updateKeepers(keepers, ids, v.Term); len(keepers) == 0 {
+		e.updateKeepers(keepers, ids, v.Term)
+		if len(keepers) == 0 {
 			continue
 		}
 		var g errgroup.Group
 		g.SetLimit(keepParallel)
-		now, outdated := e.r.clock.Read(), e.r.outdatedTopics()
+		now := e.r.clock.Read()
+		outdated := e.r.outdatedTopics()
 		for _, k := range keepers {
 			limits := Retain{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
 			if _, isOutdated := outdated[k.topic.Name]; isOutdated {
@@ -141,7 +143,8 @@ type keepSurvey struct {
 
 // check applies the limits in force, unless nothing can have changed.
 func (k *keeper) check(limits Retain, now clock.Time) error {
-	t, queues := &k.topic, k.e.r.topics.QueuesOf(k.topic.Name)
+	t := &k.topic
+	queues := k.e.r.topics.QueuesOf(k.topic.Name)
 	in := keepInputs{topic: t.Topic, limits: limits}
 	for _, q := range queues {
 		s := q.Jobs.Summary()
@@ -158,7 +161,8 @@ func (k *keeper) check(limits Retain, now clock.Time) error {
 		limits.Age = 0
 	}
 	s, err := k.survey(queues)
-	if k.restUntil = began.Add(keepRest * time.Since(began)); err != nil {
+	k.restUntil = began.Add(keepRest * time.Since(began))
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), retainTimeout)
@@ -175,10 +179,12 @@ func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
 	for _, q := range queues {
 		s.queues = append(s.queues, q.Jobs.Clone())
 	}
-	if s.floor.Offset, err = c.Lowest(t); err != nil {
+	s.floor.Offset, err = c.Lowest(t)
+	if err != nil {
 		return nil, err
 	}
-	if s.limit, err = k.boundaryAt(t.FloorLimit(s.queues, s.floor.Offset)); err != nil {
+	s.limit, err = k.boundaryAt(t.FloorLimit(s.queues, s.floor.Offset))
+	if err != nil {
 		return nil, err
 	}
 	var errs [5]error
@@ -196,7 +202,8 @@ func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
 }
 
 func (k *keeper) boundaryAt(offset record.Offset) (b entry.Boundary, err error) {
-	if b = (entry.Boundary{Position: k.topic.PositionAfter, Offset: offset}); offset < k.topic.Next {
+	b = (entry.Boundary{Position: k.topic.PositionAfter, Offset: offset})
+	if offset < k.topic.Next {
 		b.Position, _, err = k.e.r.topics.Locate(k.topic, offset)
 	}
 	return b, err
@@ -307,7 +314,8 @@ func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, que
 	if size == 0 || s.dead == 0 || s.held+s.dead <= size || k.topic.IsCopy() {
 		return nil
 	}
-	r, share := k.e.r, min(float64(s.held+s.dead-size)/float64(s.dead), 1)
+	r := k.e.r
+	share := min(float64(s.held+s.dead-size)/float64(s.dead), 1)
 	for i, q := range queues {
 		var dead float64
 		for j := range s.queues[i].Rows(jobs.Dead, 0) {
@@ -345,7 +353,9 @@ func (k *keeper) forgetOldest(ctx context.Context, q *machine.Consumer, n int) (
 }
 
 func (k *keeper) commit(ctx context.Context, change entry.Keep) error {
-	change.Topic, change.ID, change.Config = k.topic.Name, k.topic.ID, k.topic.Config
+	change.Topic = k.topic.Name
+	change.ID = k.topic.ID
+	change.Config = k.topic.Config
 	_, err := k.e.control(ctx, entry.ChangeKeep(change), change.String()) // a refusal means that the inputs have changed
 	return err
 }

@@ -67,7 +67,8 @@ func (c keepCluster) work(n int, a dispatch.Action) (offsets []record.Offset, re
 	c.t.Helper()
 	for len(offsets) < n {
 		got, _, err := c.queues().Receive(c.t.Context(), dispatch.Caller{}, keptQueue, dispatch.ReceiveRequest{Max: min(n-len(offsets), 100)})
-		if require.NoError(c.t, err); len(got) == 0 {
+		require.NoError(c.t, err)
+		if len(got) == 0 {
 			break
 		}
 		for _, d := range got {

@@ -28,7 +28,8 @@ type keyBrake struct {
 func (k *keyBrake) admits(records, rows int64, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	rate, debt := slowKeyRate*(2*catalog.MaxUnpackedKeys-rows)/catalog.MaxUnpackedKeys, max(k.paidAt.Sub(now), 0)
+	rate := slowKeyRate * (2*catalog.MaxUnpackedKeys - rows) / catalog.MaxUnpackedKeys
+	debt := max(k.paidAt.Sub(now), 0)
 	if rate <= 0 || debt > keysRetryAfter {
 		return false
 	}

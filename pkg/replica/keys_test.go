@@ -176,7 +176,8 @@ func TestATopicGetsKeysLateAndSurvivesTheLossOfEveryKeyFile(t *testing.T) {
 			key := fmt.Sprint(i % 7)
 			offset, err := c.appendGroup(keyedPart("k", key, "v", nil))
 			require.NoError(t, err)
-			if h[key] = append(h[key], offset); i%20 == 19 {
+			h[key] = append(h[key], offset)
+			if i%20 == 19 {
 				c.leader().packAll()
 			}
 		}

@@ -72,7 +72,8 @@ type tamperedConn struct {
 }
 
 func (c *tamperedConn) Write(b []byte) (int, error) {
-	if c.sent += len(b); c.sent > 17<<18 && c.tamper != nil {
+	c.sent += len(b)
+	if c.sent > 17<<18 && c.tamper != nil {
 		b = slices.Clone(b)
 		c.tamper(c.Conn, b)
 		c.tamper = nil

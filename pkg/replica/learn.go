@@ -43,7 +43,9 @@ func (e *engine) electionCluster() election.Cluster {
 		Witnesses: r.cfg.Witnesses, Ask: e.trans.Ask, HasCaughtUp: e.ready.Load, IsStopping: func() bool { return r.engine.Load() != e },
 	}
 	if r.cfg.Source != nil {
-		if c.Known, c.AskRepairing = c.Witnesses, r.askRepairing; c.Known == nil {
+		c.Known = c.Witnesses
+		c.AskRepairing = r.askRepairing
+		if c.Known == nil {
 			c.Known = r.cfg.Source.Known
 		}
 	}

@@ -17,9 +17,12 @@ type TopicLimits = entry.Limits
 
 // SetTopicLimits changes the limits that this node puts in force when it leads, within a second.
 func (r *Replica) SetTopicLimits(l TopicLimits) {
-	l.Max, l.PerMinute = cmp.Or(l.Max, defaults.MaxTopics), cmp.Or(l.PerMinute, defaults.TopicsPerMinute)
-	l.Cursors, l.Queues = cmp.Or(l.Cursors, defaults.MaxCursors), cmp.Or(l.Queues, defaults.MaxQueues)
-	l.RequestIDs, l.RequestIDAge = cmp.Or(l.RequestIDs, defaults.MaxRequestIDs), cmp.Or(l.RequestIDAge, defaults.RequestIDAge)
+	l.Max = cmp.Or(l.Max, defaults.MaxTopics)
+	l.PerMinute = cmp.Or(l.PerMinute, defaults.TopicsPerMinute)
+	l.Cursors = cmp.Or(l.Cursors, defaults.MaxCursors)
+	l.Queues = cmp.Or(l.Queues, defaults.MaxQueues)
+	l.RequestIDs = cmp.Or(l.RequestIDs, defaults.MaxRequestIDs)
+	l.RequestIDAge = cmp.Or(l.RequestIDAge, defaults.RequestIDAge)
 	l.Jobs = cmp.Or(l.Jobs, defaults.MaxJobs)
 	l.Share = entry.Counts{
 		Topics:  cmp.Or(l.Share.Topics, max(defaultShare(l.Max), min(l.Max, minTopicShare))),

@@ -51,7 +51,8 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 // oldestRecordAge returns the age of the oldest readable batch in seconds, by this node's clock, or 0 if there is
 // none.
 func (r *Replica) oldestRecordAge() float64 {
-	log, v := r.store.Log(), r.topics.View()
+	log := r.store.Log()
+	v := r.topics.View()
 	stamp, ok := r.topics.Packs.TimeAt(v.Runs, v.Lowest)
 	if !ok {
 		stamp, ok = log.TimeAt(log.Lowest())

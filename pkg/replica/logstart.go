@@ -47,9 +47,11 @@ func (e *engine) isPurging() bool { return e.r.topics.View().Purged > e.start.pu
 func (e *engine) moveStart() error {
 	r := e.r
 	v, holds := r.topics.Holds()
-	isLow, isPurging := r.reserve.IsLow(), e.isPurging()
+	isLow := r.reserve.IsLow()
+	isPurging := e.isPurging()
 	isErasing := isPurging && v.Urgent > e.start.purged.Load()
-	deleted, packed := v.Lowest, v.LogFloor()
+	deleted := v.Lowest
+	packed := v.LogFloor()
 	for _, h := range holds {
 		switch {
 		case h.LogFloor() >= v.LogFloor():
@@ -73,7 +75,8 @@ func (e *engine) moveStart() error {
 	if !isLow {
 		packed = min(packed, e.firstUnfetched(v))
 	}
-	last, isTight := e.lastEntryBelow(packed), r.reserve.IsTight()
+	last := e.lastEntryBelow(packed)
+	isTight := r.reserve.IsTight()
 	if !isTight {
 		forFollowers := e.beforeFollowers(last)
 		if !isPurging {
@@ -108,7 +111,8 @@ func (e *engine) stateSegments() int {
 
 // lastEntryBelow returns the last applied entry before the record at a position, or 0 if that is unknown.
 func (e *engine) lastEntryBelow(position record.Position) uint64 {
-	log, applied := e.r.store.Log(), e.fsm.applied.Load()
+	log := e.r.store.Log()
+	applied := e.fsm.applied.Load()
 	if uint64(position) >= log.Visible() {
 		return applied
 	}
@@ -137,7 +141,8 @@ func (e *engine) beforeFollowers(last uint64) uint64 {
 
 // firstUnfetched returns the position from which the log has records whose packs this node has yet to fetch (S1).
 func (e *engine) firstUnfetched(v *catalog.View) record.Position {
-	packs, runs := e.r.topics.Packs, v.Runs.Between(record.Position(e.r.store.Log().Start().Offset), v.Packed)
+	packs := e.r.topics.Packs
+	runs := v.Runs.Between(record.Position(e.r.store.Log().Start().Offset), v.Packed)
 	for i := range runs {
 		if slices.ContainsFunc(packs.Missing(runs[i:i+1]), func(f manifest.File) bool { return !packs.IsCorrupt(f) }) {
 			return runs[i].From
@@ -150,10 +155,13 @@ func (e *engine) firstUnfetched(v *catalog.View) record.Position {
 func (e *engine) beforeSlack(last uint64) uint64 {
 	s := &e.start
 	if time.Since(s.sampledAt) >= slackPeriod {
-		s.older, s.newer, s.sampledAt = s.newer, last, time.Now()
+		s.older = s.newer
+		s.newer = last
+		s.sampledAt = time.Now()
 	}
 	starts := e.startsUpTo(last)
-	if last = s.older; len(starts) > slackSegments {
+	last = s.older
+	if len(starts) > slackSegments {
 		last = max(last, starts[len(starts)-slackSegments]-1)
 	}
 	if len(starts) < 2 || last+1 < starts[1] {
@@ -165,14 +173,18 @@ func (e *engine) beforeSlack(last uint64) uint64 {
 // advancePurge works towards the removal of the segments with purged records (S10). The last of them must be ended, and
 // followed by a checkpoint whose records are all packed. The result says whether that checkpoint is due.
 func (e *engine) advancePurge() (needsCheckpoint bool) {
-	log, s, v := e.r.store.Log(), &e.start, e.r.topics.View()
+	log := e.r.store.Log()
+	s := &e.start
+	v := e.r.topics.View()
 	s.goalFloor = 0
 	if s.goal == s.purged.Load() {
-		if s.goal = v.Purged; s.goal == s.purged.Load() {
+		s.goal = v.Purged
+		if s.goal == s.purged.Load() {
 			return false
 		}
 	}
-	starts, needsFlush := log.SegmentStarts(), false
+	starts := log.SegmentStarts()
+	needsFlush := false
 	later := log.Start().Index + 1 // only a move of the start removes a segment, even if the start is already at its end
 	switch n, _ := slices.BinarySearch(starts, s.goal+1); {
 	case n == 0:

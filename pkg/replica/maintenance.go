@@ -45,7 +45,8 @@ func (e *engine) maintenance() {
 			for range n {
 				e.r.store.Sweep()
 			}
-			if isIdle = st.GoingBytes == 0 && retryAt.IsZero(); !isIdle {
+			isIdle = st.GoingBytes == 0 && retryAt.IsZero()
+			if !isIdle {
 				tick.Reset(retention.SweepPeriod)
 			} else {
 				tick.Reset(idlePeriod)
@@ -63,13 +64,15 @@ func (e *engine) maintenance() {
 			tick.Reset(retention.SweepPeriod)
 		}
 		if err == nil || errors.Is(err, raft.ErrRaftShutdown) || e.stopping.Load() {
-			retryAt, failures = time.Time{}, 0
+			retryAt = time.Time{}
+			failures = 0
 			continue
 		}
 		// A large checkpoint that does not fit must not keep the disk busy and full.
 		retryAt = time.Now().Add(max(maintenanceRetry, 4*time.Since(began)))
 		// A single failure may only mean that a configuration is committed but not applied yet.
-		if failures++; failures == 2 {
+		failures++
+		if failures == 2 {
 			e.r.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
 	}

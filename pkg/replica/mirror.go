@@ -46,7 +46,8 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	}
 	for i := range c.Bindings {
 		if b := &c.Bindings[i]; c.Op == entry.SkipGap && b.Lowest != 0 {
-			if b.Floor, err = r.floorOfCopy(b.Name); err != nil {
+			b.Floor, err = r.floorOfCopy(b.Name)
+			if err != nil {
 				return 0, err
 			}
 		}

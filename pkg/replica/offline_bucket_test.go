@@ -33,7 +33,8 @@ var errBucketAway = errors.New("the bucket is away")
 // startEvicting starts a node that keeps no uploaded pack. The store may be nil.
 func startEvicting(t *testing.T, fs *memfs.FS, id string, store bucket.Store) *node {
 	c := newCluster(t, func(c *replica.Config) {
-		if c.Dir, c.SegmentBytes = "/data", 256<<10; store != nil {
+		c.Dir, c.SegmentBytes = "/data", 256<<10
+		if store != nil {
 			withBucket(store)(c)
 			c.Bucket.LocalBytes = 1
 		}
@@ -273,14 +274,16 @@ func TestRestoreSavesWhatADamagedBucketHas(t *testing.T) {
 			p, source := evictedNode(t)
 			name := map[string]string{"head": bucket.HeadName, "index": pack.ObjectOf(p.runs[1].Index).Name, "pack": pack.ObjectOf(p.runs[1].Packs[0]).Name}[tc.object]
 			data, target := slices.Clone(source.Objects()[name]), buckettest.New("s3://b/new")
-			if data[min(200, len(data)/2)] ^= 1; !tc.isCorrupt {
+			data[min(200, len(data)/2)] ^= 1
+			if !tc.isCorrupt {
 				data, target = nil, source
 			}
 			source.Set(name, data)
 			source.Set(bucket.PointsDir+"77-900-manifest-0-00", []byte("of an unfinished point"))
 			r, fs := restoreOf(source, target)
 			out, err := r.Run(t.Context())
-			if require.Len(t, out.Lost, tc.lost); tc.lost > 0 {
+			require.Len(t, out.Lost, tc.lost)
+			if tc.lost > 0 {
 				require.ErrorIs(t, err, offline.ErrLostRecords)
 				r.AcceptDamage = true
 				out, err = r.Run(t.Context())
@@ -419,7 +422,8 @@ func TestRebuildTakesTheBucketOver(t *testing.T) {
 			fs, store := p.fs.Kill(), snapshotOfBucket(original)
 			failFrom(store, n)
 			err := rebuildWithBucket(t, fs, store)
-			if store.SetFault(nil); err == nil {
+			store.SetFault(nil)
+			if err == nil {
 				p.w.requireContinued(t, fs, p.id, store, nil)
 				return
 			}

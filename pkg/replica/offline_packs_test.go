@@ -89,7 +89,8 @@ func TestOfflineToolsFindEveryRecordWhileItMoves(t *testing.T) {
 		require.NoError(t, p.stop())
 		for op := acknowledged; op <= p.fs.Ops(); op++ {
 			v, got := verifyAndExport(t, p.fs.CrashAt(op, uint64(op)))
-			if require.Empty(t, v.RebuildRisk, op); got["only"] == nil && got != nil {
+			require.Empty(t, v.RebuildRisk, op)
+			if got["only"] == nil && got != nil {
 				got["only"] = p.w["only"]
 			}
 			require.Equal(t, p.w, got, op)
@@ -117,7 +118,8 @@ func TestOfflineToolsNoticeWhatAJoiningNodeLacks(t *testing.T) {
 		for op := range n.fs.Ops() + 1 {
 			fs := n.fs.CrashAt(op, uint64(op))
 			o := inspect(t, fs)
-			if require.NoError(t, o.Close()); o.Store.Base() == nil {
+			require.NoError(t, o.Close())
+			if o.Store.Base() == nil {
 				continue
 			}
 			if v, got := verifyAndExport(t, fs); got == nil {
@@ -186,7 +188,8 @@ func TestRebuildReplacesDamagedRuns(t *testing.T) {
 				require.Equal(t, tc.lost != nil, got == nil)
 				lowest := map[string]record.Offset{}
 				for i, l := range v.Lost {
-					if require.Equal(t, tc.lost[i], loss{l.Topic, l.First, l.Next}); l.First == 0 {
+					require.Equal(t, tc.lost[i], loss{l.Topic, l.First, l.Next})
+					if l.First == 0 {
 						lowest[l.Topic] = l.Next
 					}
 					for at := l.First; at < l.Next; at++ {
@@ -198,7 +201,8 @@ func TestRebuildReplacesDamagedRuns(t *testing.T) {
 				for op := p.fs.Ops(); op >= 0; op -= 4 { // I20
 					fs := p.fs.CrashAt(op, uint64(op))
 					o := inspect(t, fs)
-					if require.NoError(t, o.Close()); o.Task != nil || o.Cluster != otherCluster {
+					require.NoError(t, o.Close())
+					if o.Task != nil || o.Cluster != otherCluster {
 						rebuildNode(t, fs)
 					}
 					v, _ = verifyAndExport(t, fs)

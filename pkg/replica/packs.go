@@ -24,7 +24,8 @@ func (r *Replica) Packer() *packer.Packer {
 }
 
 func (r *Replica) openPacks() (err error) {
-	if r.topics.Packs, err = pack.Open(r.reserve.PackFS(), r.cfg.Dir); err != nil {
+	r.topics.Packs, err = pack.Open(r.reserve.PackFS(), r.cfg.Dir)
+	if err != nil {
 		return err
 	}
 	r.packMetrics = packer.NewMetrics(r.cfg.Registerer)
@@ -97,7 +98,8 @@ func (n packerNode) Rule(topic uint64) manifest.Rule {
 }
 
 func (n packerNode) Cluster() packer.Cluster {
-	v, peers := n.r.View(), n.peers()
+	v := n.r.View()
+	peers := n.peers()
 	c := packer.Cluster{
 		Term: v.Term, Leader: v.LeaderID, Voters: votersOf(peers), IsReady: v.Ready,
 		IsLeader: v.IsLeader && !v.Draining && !n.detector.IsInDoubt(),

@@ -85,7 +85,8 @@ func (n *node) hasOnDisk(text string) bool {
 			if strings.HasSuffix(name, ".pack") {
 				data, err = decoder.DecodeAll(data, nil)
 			}
-			if require.NoError(n.c.t, err); bytes.Contains(data, []byte(text)) {
+			require.NoError(n.c.t, err)
+			if bytes.Contains(data, []byte(text)) {
 				return true
 			}
 		}

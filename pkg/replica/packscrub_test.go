@@ -43,7 +43,8 @@ func (n *node) packContents(f manifest.File) []byte {
 // replacePack changes a file as another program would. Without data, it deletes the file.
 func (n *node) replacePack(f manifest.File, data []byte) {
 	name := n.r.Topics().Packs.Path(f)
-	if _ = n.fs.Remove(name); data != nil {
+	_ = n.fs.Remove(name)
+	if data != nil {
 		file, err := n.fs.Create(name)
 		require.NoError(n.c.t, err)
 		_, err = file.WriteAt(data, 0)

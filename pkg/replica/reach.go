@@ -87,7 +87,8 @@ func (e *engine) probeLeader() {
 				}
 			}
 		}
-		if pause = connectPeriod; failed > 0 {
+		pause = connectPeriod
+		if failed > 0 {
 			pause = reconnectPeriod
 		}
 		if !slices.Equal(unreached, e.outbox.unreached()) {
@@ -122,7 +123,8 @@ func (e *engine) unreachableVoters(leader string) (unreached []string) {
 // the next leader. A follower calls it when it cannot connect to the leader: the request travels in the follower's
 // answers to AppendEntries. A leader of an older version ignores the request.
 func (r *Replica) PassTransfer(ctx context.Context, target string) (leader string, err error) {
-	e, v := r.engine.Load(), r.View()
+	e := r.engine.Load()
+	v := r.View()
 	if e == nil {
 		return "", ErrNotRunning
 	}

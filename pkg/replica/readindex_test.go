@@ -103,7 +103,8 @@ func (c *gatedConn) Read(b []byte) (int, error) {
 		}
 		if hold != counted {
 			counted = hold
-			if g.held[c.peer]--; hold {
+			g.held[c.peer]--
+			if hold {
 				g.held[c.peer] += 2
 			}
 		}

@@ -47,7 +47,8 @@ func (e *engine) catchUp() {
 	defer cancel()
 	for !near && err == nil {
 		var next record.Position
-		if next, near, err = e.catchUpOnce(ctx); err == nil {
+		next, near, err = e.catchUpOnce(ctx)
+		if err == nil {
 			position = next
 		}
 	}
@@ -81,7 +82,8 @@ const (
 func (e *engine) fetchReadIndex(ctx context.Context) (position record.Position, err error) {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
-	backoff, asked := wait.Backoff{Min: minReadIndexPause, Max: maxReadIndexPause}, ""
+	backoff := wait.Backoff{Min: minReadIndexPause, Max: maxReadIndexPause}
+	asked := ""
 	for !e.ready.Load() {
 		changed := e.r.Changes()
 		leader := e.r.View().LeaderID

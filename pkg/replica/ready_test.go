@@ -141,7 +141,8 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 			ask, answers := cfg.ReadIndex, uint64(0)
 			cfg.ReadIndex = func(ctx context.Context, to string) (record.Position, error) {
 				position, err := ask(ctx, to)
-				if answers++; answers == 1 {
+				answers++
+				if answers == 1 {
 					time.Sleep(1500 * time.Millisecond) // catching up is slow
 					return position, err
 				}

@@ -58,7 +58,8 @@ func (n *node) awaitRepair() {
 	n.c.t.Helper()
 	var s replica.Stats
 	for end := time.Now().Add(2 * testTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if s = n.r.Stats(); s.State != replica.StateIdle && s.Damaged == 0 && n.r.WaitsFor() == "" && !n.r.Store().Damage().Blocked {
+		s = n.r.Stats()
+		if s.State != replica.StateIdle && s.Damaged == 0 && n.r.WaitsFor() == "" && !n.r.Store().Damage().Blocked {
 			return
 		}
 	}

@@ -109,7 +109,8 @@ func Open(cfg Config) (_ *Replica, err error) {
 	if err := cfg.FS.MkdirAll(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("create %s: %w", cfg.Dir, err)
 	}
-	if r.lock, err = datadir.Lock(cfg.FS, cfg.Dir); err != nil {
+	r.lock, err = datadir.Lock(cfg.FS, cfg.Dir)
+	if err != nil {
 		return nil, fmt.Errorf("lock %s: %w", cfg.Dir, err)
 	}
 	defer func() {

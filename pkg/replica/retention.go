@@ -41,7 +41,8 @@ func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 // low. The figures are those of the whole log: they include deleted topics, and topics with an age of their own.
 // In format 3 they lack the effect of the size; see TopicFloors.
 func (r *Replica) Loss(to Retain) (Loss, error) {
-	log, now := flooredLog{r.store.Log(), r.topics, r.topics.Floors()[0]}, r.clock.Now()
+	log := flooredLog{r.store.Log(), r.topics, r.topics.Floors()[0]}
+	now := r.clock.Now()
 	to = r.changedLimits(to)
 	from := record.Position(log.Lowest()) // a follower's current limits may never have been in force
 	below, err := (&retention.Policy{Limits: to}).Decide(log, now, true)
@@ -59,7 +60,8 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 // get a retention of their own at the same time.
 func (r *Replica) TopicFloors(ctx context.Context, to Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error) {
 	whole, err := r.Loss(to)
-	cuts, hasCuts := make(map[uint64]record.Position), r.topics.Format() >= entry.FormatTables
+	cuts := make(map[uint64]record.Position)
+	hasCuts := r.topics.Format() >= entry.FormatTables
 	if hasCuts {
 		plan := r.planner(r.changedLimits(to), clock.Time{Now: r.clock.Now()}, isExempt).Decide(ctx)
 		for _, c := range plan.Cuts {
@@ -114,7 +116,9 @@ func (e *engine) retain() {
 		due := tick.C
 		var enabled <-chan struct{}
 		if next := r.topics.Changed(); limits == (Retain{}) && !r.topics.IsEnabled() {
-			due, p, enabled = nil, nil, next
+			due = nil
+			p = nil
+			enabled = next
 			r.retentionMetrics.paused.Set(0)
 		}
 		select {
@@ -135,7 +139,10 @@ func (e *engine) retain() {
 		limits = r.agreedLimits()
 		basis := planBasis{term: v.Term, limits: limits}
 		if p == nil || term != v.Term || p.Limits != limits {
-			p, term, since, paused = &retention.Policy{Limits: limits}, v.Term, time.Now(), false
+			p = &retention.Policy{Limits: limits}
+			term = v.Term
+			since = time.Now()
+			paused = false
 			clear(byAge)
 		}
 		now := r.clock.Read()
@@ -146,7 +153,8 @@ func (e *engine) retain() {
 			if paused {
 				r.logger.Info("retention by age resumes", "node", r.cfg.ID)
 			}
-			since, paused = time.Now(), false
+			since = time.Now()
+			paused = false
 			r.retentionMetrics.paused.Set(0)
 		case !paused && time.Since(since) >= clockGrace:
 			paused = true
@@ -256,7 +264,8 @@ func (r *Replica) RaiseTopic(ctx context.Context, name string, wanted record.Top
 			return err
 		}
 		t, err := r.topics.Find(name)
-		switch c.Fields = t.Config.RaisedBy(wanted); {
+		c.Fields = t.Config.RaisedBy(wanted)
+		switch {
 		case errors.Is(err, catalog.ErrNotFound):
 			return nil
 		case err != nil || c.Fields == 0:

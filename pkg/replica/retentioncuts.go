@@ -67,7 +67,8 @@ func (e *engine) cutTopics(c *cutter, basis planBasis, limits Retain, now clock.
 			r.logger.Debug("the leader could not raise the floors of topics", "node", r.cfg.ID, "err", err)
 			return
 		}
-		if r.retentionMetrics.moves.Inc(); time.Since(c.loggedAt) >= time.Minute {
+		r.retentionMetrics.moves.Inc()
+		if time.Since(c.loggedAt) >= time.Minute {
 			c.loggedAt = time.Now()
 			t, _ := r.topics.FindID(cuts[0].Topic)
 			r.logger.Info("lowest position moved", "node", r.cfg.ID, "topic", t.Name, "position", cuts[0].Floor, "topics", len(plan.Cuts))

@@ -100,7 +100,8 @@ func TestATopicKeepsItsOwnSize(t *testing.T) {
 		c.create("a", record.TopicConfig{RetainSize: 205 << 10})
 		for round := range 6 {
 			c.fill("a", 70)
-			if c.fill("other", 10); round%3 == 2 {
+			c.fill("other", 10)
+			if round%3 == 2 {
 				c.pack()
 			}
 			require.Equal(t, min(70*(round+1), 200), c.kept("a"))
@@ -155,7 +156,8 @@ func TestIdleTopicsLeaveABusyOneHalfOfTheSize(t *testing.T) {
 			c.ensureQueue("idle0", "q", 0)
 			c.fill("idle0.dead", 200)
 			c.pack()
-			if c.fill("busy", 1000); isPacked {
+			c.fill("busy", 1000)
+			if isPacked {
 				c.pack()
 			}
 			c.leader().r.Retain(replica.Retain{Bytes: 1000 << 10})
@@ -244,7 +246,8 @@ func TestRecordsExpireAlikeInPacksAndInTheLog(t *testing.T) {
 			began := time.Now()
 			for i, skew := range skews {
 				time.Sleep(time.Until(began.Add(time.Duration(i) * step)))
-				if c.fillAt(time.Now().Add(skew), "a", 10); i+1 == packed {
+				c.fillAt(time.Now().Add(skew), "a", 10)
+				if i+1 == packed {
 					c.pack()
 				}
 			}

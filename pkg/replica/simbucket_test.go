@@ -113,7 +113,8 @@ func (w *world) checkPoint() error {
 	found := map[string]bool{}
 	for _, name := range namesOf(m.Runs) {
 		data, _, err := w.bucket.Load(ctx, bucket.PacksDir+name)
-		if o.packs.point = append(o.packs.point, bucket.PacksDir+name); err != nil {
+		o.packs.point = append(o.packs.point, bucket.PacksDir+name)
+		if err != nil {
 			return err
 		}
 		data, _ = decoder.DecodeAll(data, nil) // only packs matter

@@ -82,7 +82,8 @@ func (o *oracle) checkRestored(n *simNode, m *machine.Machine, next uint64) {
 	if !n.alive.Load() {
 		return
 	}
-	if o.packs.noteMove(n); m.Applied == 0 {
+	o.packs.noteMove(n)
+	if m.Applied == 0 {
 		return
 	}
 	switch at, ok := o.appliedStates[m.Applied]; {
@@ -109,7 +110,8 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		o.violateLocked("applied once", "%s applies entry %d after %d", id, l.Index, s.applied)
 		return
 	}
-	if s.applied = l.Index; m.Manifest().Head != n.r.Topics().View().Head {
+	s.applied = l.Index
+	if m.Manifest().Head != n.r.Topics().View().Head {
 		o.packs.noteMove(n)
 	}
 	p, ok := s.at(l.Index)

@@ -170,7 +170,8 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 			return
 		}
 		_, rec := record.CutDue([]byte(texts(batches[0].Records)[at.Offset-batches[0].First]))
-		if at.Offset++; !c.o.checkDelivery(n, c.id, at, rec, since) || !c.handle(at) {
+		at.Offset++
+		if !c.o.checkDelivery(n, c.id, at, rec, since) || !c.handle(at) {
 			return
 		}
 	}
@@ -179,7 +180,8 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 // handle spends some time on a record of a cursor, and may commit it. It reports false if the client dies
 // first.
 func (c *simClient) handle(done record.Mark) bool {
-	if c.done = ""; !c.pauseRandomly(200*time.Millisecond) || c.oneIn(10) {
+	c.done = ""
+	if !c.pauseRandomly(200*time.Millisecond) || c.oneIn(10) {
 		return false
 	}
 	c.o.noteReported(c.o.consumed.handled, done)

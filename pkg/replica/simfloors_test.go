@@ -148,7 +148,8 @@ func (o *oracle) followPins(t *simTopic, actual machine.Topic, m *machine.Machin
 	t.unpin(o.applied, func(offset record.Offset) bool {
 		return !t.config.KeepUnfinished || !slices.ContainsFunc(queues, func(q *simConsumer) bool { return !q.job(offset).is(jobs.Finished) })
 	})
-	if t.pins = actual.Pins; len(t.pinned) == 0 {
+	t.pins = actual.Pins
+	if len(t.pinned) == 0 {
 		return
 	}
 	rule := m.Rule(t.id)

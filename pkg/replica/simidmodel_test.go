@@ -54,7 +54,8 @@ func (m *simModel) remember(index uint64, k simKey) {
 		return
 	}
 	k.offset, k.applied = record.Offset(len(k.topic.records)), time.Now()
-	if m.keys = append(m.keys, k); len(m.keys) > m.maxKeys {
+	m.keys = append(m.keys, k)
+	if len(m.keys) > m.maxKeys {
 		m.evictedKeys[m.keys[0].key] = index
 		m.keys = m.keys[1:]
 	}
@@ -88,7 +89,8 @@ func (m *simModel) tick(t entry.Tick) {
 		if k.isDated {
 			k.age += t.Elapsed
 		}
-		if k.isDated = true; k.age < m.limits.RequestIDAge {
+		k.isDated = true
+		if k.age < m.limits.RequestIDAge {
 			kept = append(kept, k)
 		} else if m.onExpiry != nil {
 			m.onExpiry(k)

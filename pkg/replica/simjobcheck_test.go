@@ -66,7 +66,8 @@ func (o *oracle) checkJobChange(in simInput, mark *record.Mark) {
 	o.logEventLocked(in.name.Name, fmt.Sprintf("action %d on the %s job %d, lease %x", mark.Action, j.state, in.offset, mark.Term))
 	switch mark.Action {
 	case record.Lease:
-		if o.counts.Leases++; time.Now().Before(j.due.Time()) {
+		o.counts.Leases++
+		if time.Now().Before(j.due.Time()) {
 			o.violateLocked(ruleNotEarly, "%s is leased %v early", in, time.Until(j.due.Time()))
 		}
 		for _, offset := range in.inState(jobs.Leased) {
@@ -81,7 +82,8 @@ func (o *oracle) checkJobChange(in simInput, mark *record.Mark) {
 			o.checkPromise(in, l)
 		}
 	case record.Redrive:
-		if o.counts.Redriven++; j.is(jobs.Dead) {
+		o.counts.Redriven++
+		if j.is(jobs.Dead) {
 			o.consumed.revived[in] = true
 			delete(o.consumed.confirmed, in)
 		}

@@ -191,7 +191,8 @@ func (m *simModel) changeJob(in simInput, mark *record.Mark, output *record.Part
 	if j.is(jobs.Dead) {
 		j.letter = record.Offset(len(m.topic(output.Topic).records))
 	}
-	if in.jobs[in.offset] = j; j.is(jobs.Finished) {
+	in.jobs[in.offset] = j
+	if j.is(jobs.Finished) {
 		delete(in.jobs, in.offset)
 	}
 	if !j.is(jobs.Dead, jobs.Finished) {
@@ -202,7 +203,8 @@ func (m *simModel) changeJob(in simInput, mark *record.Mark, output *record.Part
 	if old.is(jobs.Leased, jobs.Ready, jobs.Delayed) && j.is(jobs.Blocked, jobs.Dead, jobs.Finished) && len(in.withKey(old.key, jobs.Leased)) == 0 {
 		if line := in.withKey(old.key, jobs.Ready, jobs.Delayed, jobs.Blocked); len(line) > 0 && in.jobs[line[0]].is(jobs.Blocked) {
 			next := in.jobs[line[0]]
-			if next.state = jobs.Ready; next.due != 0 {
+			next.state = jobs.Ready
+			if next.due != 0 {
 				next.state = jobs.Delayed
 			}
 			in.jobs[line[0]] = next
@@ -215,9 +217,12 @@ func (j simJob) after(mark *record.Mark, isKeyTaken bool) simJob {
 	if isAction(mark, record.Release, record.Retry, record.Fail, record.GiveUp, record.Bury) {
 		return j.afterAttempt(mark)
 	}
-	if j.due = 0; isAction(mark, record.Lease, record.Adopt, record.Block, record.Delay) {
-		if j.key = mark.Key; isKeyTaken && mark.Action != record.Adopt {
-			if j.state = jobs.Blocked; mark.Action == record.Delay {
+	j.due = 0
+	if isAction(mark, record.Lease, record.Adopt, record.Block, record.Delay) {
+		j.key = mark.Key
+		if isKeyTaken && mark.Action != record.Adopt {
+			j.state = jobs.Blocked
+			if mark.Action == record.Delay {
 				j.due = mark.Time
 			}
 			return j
@@ -231,7 +236,8 @@ func (j simJob) after(mark *record.Mark, isKeyTaken bool) simJob {
 	case record.Block:
 		j.state = jobs.Ready
 	case record.Delay:
-		if j.state, j.due = jobs.Delayed, mark.Time; j.key == 0 && j.failures == 0 {
+		j.state, j.due = jobs.Delayed, mark.Time
+		if j.key == 0 && j.failures == 0 {
 			j.state = jobs.Scheduled
 		}
 	case record.Redrive:
@@ -247,8 +253,10 @@ func (j simJob) after(mark *record.Mark, isKeyTaken bool) simJob {
 }
 
 func (j simJob) afterAttempt(mark *record.Mark) simJob {
-	if j.worker, j.duration = 0, 0; mark.Action != record.Release {
-		if j.failures, j.lastError = j.failures+1, mark.Reason; mark.Expired {
+	j.worker, j.duration = 0, 0
+	if mark.Action != record.Release {
+		j.failures, j.lastError = j.failures+1, mark.Reason
+		if mark.Expired {
 			j.expiries++
 		}
 	}
@@ -279,7 +287,8 @@ func (c *simConsumer) compareJobs(actual *machine.Consumer) (rule string, _ erro
 		if got.is(jobs.Fresh, jobs.Scheduled, jobs.Delayed, jobs.Blocked) {
 			got.due = r.Time
 		}
-		if got.letter = want.letter; got.is(jobs.Dead) {
+		got.letter = want.letter
+		if got.is(jobs.Dead) {
 			got.letter = r.Link
 		}
 		switch {

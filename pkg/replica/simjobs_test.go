@@ -25,7 +25,8 @@ func TestQueuesThroughFailovers(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			res := simulate(t, simOptions{seed: seed, formats: formats, length: 30 * time.Second, consumers: true, failovers: true})
-			if t.Log(res.counts); res.found != nil {
+			t.Log(res.counts)
+			if res.found != nil {
 				t.Fatal(res.report(seed))
 			}
 		})
@@ -180,7 +181,8 @@ func (c *simClient) extend(ctx context.Context, n *simNode, receipt record.Mark)
 		return
 	}
 	awaitOracle()
-	if c.o.checkExtension(n, receipt, verdicts[0]); verdicts[0] == machine.Accepted {
+	c.o.checkExtension(n, receipt, verdicts[0])
+	if verdicts[0] == machine.Accepted {
 		c.o.notePromise(n, receipt, began.Add(lease))
 	}
 }
@@ -192,7 +194,8 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 	switch {
 	case c.oneIn(5):
 		view, _ := n.r.Topics().Consumer(c.consumer)
-		if a.Action = dispatch.Retry; view.Consumer != nil && view.Consumer.Backoff > 0 && c.oneIn(2) {
+		a.Action = dispatch.Retry
+		if view.Consumer != nil && view.Consumer.Backoff > 0 && c.oneIn(2) {
 			a.UseBackoff, due = true, time.Now().Add(simBackoff*time.Duration(min(receipt.Attempt, 2)))
 		}
 	case c.oneIn(10):
@@ -201,7 +204,8 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 		a.Action = dispatch.GiveUp
 		c.o.noteReported(c.o.consumed.givenUp, receipt)
 	default:
-		if c.o.noteReported(c.o.consumed.handled, receipt); c.oneIn(3) {
+		c.o.noteReported(c.o.consumed.handled, receipt)
+		if c.oneIn(3) {
 			c.output(ctx, n, receipt)
 		} else {
 			c.finish(ctx, n, receipt)
@@ -223,7 +227,8 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 func (c *simClient) finish(ctx context.Context, n *simNode, receipt record.Mark) {
 	f := dispatch.Finish{Queue: c.consumer, Receipts: []string{receipt.Token()}, Next: c.rng.IntN(3), Worker: c.nameOrNone(), Process: c.nameOrNone()}
 	since, began := c.o.confirmations(), time.Now()
-	if n.r.Consumers().Finish(ctx, "", &f); !c.succeeded(n, f.Err) {
+	n.r.Consumers().Finish(ctx, "", &f)
+	if !c.succeeded(n, f.Err) {
 		return
 	}
 	for _, d := range f.Deliveries {

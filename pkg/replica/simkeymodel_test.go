@@ -38,7 +38,8 @@ type simKeyRow struct {
 func (t *simTopic) configure(to record.TopicConfig) {
 	to.Keys = cmp.Or(to.Keys, t.config.Keys)
 	getsKeys := to.Keys != record.NoKeys && t.byKey == nil
-	if t.config = to; getsKeys {
+	t.config = to
+	if getsKeys {
 		t.byKey = map[string][]record.Offset{}
 	}
 	for offset := range t.records {
@@ -63,7 +64,8 @@ func (t *simTopic) index(offset record.Offset) {
 	r.isIndexed, r.isTombstone, r.indexedAt = true, record.IsTombstone([]byte(r.text)), time.Now()
 	for _, at := range t.byKey[key] {
 		earlier := &t.records[at]
-		if earlier.successor = cmp.Or(earlier.successor, offset); r.isTombstone {
+		earlier.successor = cmp.Or(earlier.successor, offset)
+		if r.isTombstone {
 			earlier.tombstone = cmp.Or(earlier.tombstone, offset)
 		}
 	}
@@ -157,12 +159,14 @@ func (o *oracle) followCompaction(c *manifest.Compacted) {
 	}
 	for offset := t.compaction.Horizon; offset < c.Horizon; offset++ {
 		if r := &t.records[offset]; r.isTombstone {
-			if o.counts.ExpiredTombstones++; time.Since(r.indexedAt) < simTombstoneAge || offset >= t.compaction.Clean {
+			o.counts.ExpiredTombstones++
+			if time.Since(r.indexedAt) < simTombstoneAge || offset >= t.compaction.Clean {
 				o.violateLocked(ruleTombstones, "entry %d lets tombstone %d of %s go after %v, with %+v", o.applied, offset, t.name, time.Since(r.indexedAt), t.compaction)
 			}
 		}
 	}
-	if t.compaction = c.Compaction; t.config.Keys == record.KeysNewest {
+	t.compaction = c.Compaction
+	if t.config.Keys == record.KeysNewest {
 		t.replacedBelow = c.Through
 	}
 }

@@ -149,7 +149,8 @@ func (r *simReader) readKey(q catalog.KeyQuery) bool {
 	var page catalog.KeyPage
 	var err error
 	return r.try(func() error {
-		if page, err = r.c.ReadKey(r.t.ID, q); errors.Is(err, catalog.ErrNotIndexed) || errors.Is(err, catalog.ErrNotFound) {
+		page, err = r.c.ReadKey(r.t.ID, q)
+		if errors.Is(err, catalog.ErrNotIndexed) || errors.Is(err, catalog.ErrNotFound) {
 			return nil // readAllKeys insists on a result
 		}
 		return err

@@ -68,7 +68,8 @@ func (m *simModel) setLimits(format int, limits entry.Limits) {
 	if format < m.format {
 		return
 	}
-	if m.limits = limits; format > m.format && format == entry.FormatTables {
+	m.limits = limits
+	if format > m.format && format == entry.FormatTables {
 		m.ids, m.switchedAt = slices.Clone(m.keys), m.next
 		m.evict(len(m.ids))
 		for name, c := range m.consumers {
@@ -86,7 +87,8 @@ func (m *simModel) admitTopics(n uint32, creator uint64) machine.Verdict {
 	all, own := n, n
 	for _, t := range m.topics[1:] {
 		if t.deleted == nil {
-			if all++; t.creator == creator {
+			all++
+			if t.creator == creator {
 				own++
 			}
 		}
@@ -105,7 +107,8 @@ func (m *simModel) admitsConsumer(isQueue bool, creator uint64) bool {
 	var all, own uint32
 	for name, c := range m.consumers {
 		if name.Queue == isQueue {
-			if all++; c.creator == creator {
+			all++
+			if c.creator == creator {
 				own++
 			}
 		}

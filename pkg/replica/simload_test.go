@@ -71,7 +71,8 @@ type simKeys struct {
 func (k *simKeys) add(b openBatch) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.recent = append(k.recent, b); len(k.recent) > 32 {
+	k.recent = append(k.recent, b)
+	if len(k.recent) > 32 {
 		k.recent = k.recent[1:]
 	}
 }
@@ -230,7 +231,8 @@ func (p *simProxy) run() {
 		}
 		n := p.target
 		if n == nil || !n.alive.Load() || n.r.View().State != StateLeader {
-			if n = w.leader(); n == nil {
+			n = w.leader()
+			if n == nil {
 				continue
 			}
 		}

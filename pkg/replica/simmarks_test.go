@@ -114,10 +114,12 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 		return entry.ChangeTopic(entry.TopicChange{Op: op, Creator: rng.Uint64N(2), Name: []string{"a", "a.dead", "default.dead"}[rng.IntN(3)]})
 	case k < 15:
 		c := entry.ConsumerChange{Op: entry.Ensure + entry.ConsumerOp(rng.IntN(5)), Progress: entry.Progress{Consumer: mark.Consumer, Next: mark.Offset}}
-		if c.Creator = rng.Uint64N(3); c.Queue {
+		c.Creator = rng.Uint64N(3)
+		if c.Queue {
 			c.QueueConfig, c.Fields = record.QueueConfig{Lease: time.Second, MaxAttempts: 3, MaxOpen: 1 + rng.Uint32N(6)}, record.QueueFields(rng.IntN(32))
 		}
-		if c.ByKey = c.Queue && rng.IntN(3) > 0; c.Check() != nil || c.NeedsTables() && m.format < entry.FormatTables {
+		c.ByKey = c.Queue && rng.IntN(3) > 0
+		if c.Check() != nil || c.NeedsTables() && m.format < entry.FormatTables {
 			c.Op = entry.Ensure
 		}
 		return entry.ChangeConsumer(c)
@@ -131,7 +133,8 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 		{Topic: simNames[rng.IntN(2)], Count: 1, Records: Framed("y"), Joined: true, Conditional: rng.IntN(10) == 0},
 	}
 	if rng.IntN(2) == 0 {
-		if parts[0].Done = &mark; mark.Action >= record.Lease {
+		parts[0].Done = &mark
+		if mark.Action >= record.Lease {
 			mark.Action = []record.Action{record.Done, record.GiveUp, record.Bury, record.Bury}[rng.IntN(4)]
 			parts[0].Key = record.Key{} // a dead letter has no request id
 		}

@@ -200,7 +200,8 @@ func (o *oracle) checkRemoval(n *simNode, file string) {
 	if !n.alive.Load() {
 		return
 	}
-	if o.packs.noteMove(n); isNeeded && n.host.w.mayEvict(name) {
+	o.packs.noteMove(n)
+	if isNeeded && n.host.w.mayEvict(name) {
 		o.counts.Evictions++
 	} else if isNeeded {
 		o.violateLocked(ruleOnlyObsolete, "%s removes %s, and the last committed number is %v", n.id, name, o.packs.Last)

@@ -25,7 +25,8 @@ func TestPacksThroughFaults(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			res := simulate(t, simOptions{seed: seed, formats: formats, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2})
-			if t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts); res.found != nil {
+			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
+			if res.found != nil {
 				t.Fatal(res.report(seed))
 			}
 		})
@@ -78,7 +79,8 @@ func (w *world) insist(call func(*Replica, context.Context) error) {
 func (w *world) await(problem string, hasHappened func(*counts) bool) {
 	for deadline, isDone := time.Now().Add(2*simLength), false; !isDone && w.pause(100*time.Millisecond); {
 		w.o.count(func(c *counts) {
-			if isDone = hasHappened(c); !isDone && time.Now().After(deadline) {
+			isDone = hasHappened(c)
+			if !isDone && time.Now().After(deadline) {
 				w.o.violateLocked("tasks happen", "%s: %s", problem, c)
 			}
 		})
@@ -154,7 +156,8 @@ func (w *world) injectPackFaults(rng *rand.Rand) {
 func (w *world) fillDisk(rng *rand.Rand, n *simNode) {
 	w.o.logEvent(n.id, "has a low disk")
 	w.o.count(func(c *counts) { c.LowDisks++ })
-	if n.disk.low.Store(true); rng.IntN(2) == 0 {
+	n.disk.low.Store(true)
+	if rng.IntN(2) == 0 {
 		n.faulty.Store(true)
 		n.disk.full.Store(true)
 		w.o.logEvent(n.id, "has a full disk")
@@ -219,7 +222,8 @@ func (w *world) damageFile(rng *rand.Rand, id, name string) {
 		_ = disk.Remove(simPackDir + name)
 	case 1, 2:
 		if f, err := disk.OpenReadWrite(simPackDir + name); err == nil {
-			if _ = f.Truncate(info.Size / 2); k == 2 {
+			_ = f.Truncate(info.Size / 2)
+			if k == 2 {
 				_, _ = f.WriteAt(make([]byte, info.Size-info.Size/2), info.Size/2)
 			}
 			_ = f.Close()

@@ -45,7 +45,8 @@ func (w *world) newReader(n *simNode, topic string) *simReader {
 	if err != nil || !n.alive.Load() || r.found != nil {
 		return nil
 	}
-	if r.t, r.want = t, r.model.topics[t.ID-1]; r.want.offsetFrom(t.Position) != t.Next {
+	r.t, r.want = t, r.model.topics[t.ID-1]
+	if r.want.offsetFrom(t.Position) != t.Next {
 		r.violateLocked("next", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, r.want.offsetFrom(t.Position))
 		return nil
 	}
@@ -128,7 +129,8 @@ func anyRecord(*simRecord) bool { return true }
 func (r *simReader) lowest() bool {
 	var got record.Offset
 	return r.try(func() (err error) { got, err = r.c.Lowest(r.t); return err }, func() {
-		if r.checkFound("the lowest offset", got, anyRecord); got > 0 && r.want.lowest == 0 && r.t.HasKeys() {
+		r.checkFound("the lowest offset", got, anyRecord)
+		if got > 0 && r.want.lowest == 0 && r.t.HasKeys() {
 			r.fail(ruleReadable, "compaction has raised the lowest offset to %d", got)
 		}
 	})
@@ -176,7 +178,8 @@ func (r *simReader) read(offset *record.Offset, maxBytes int) bool {
 			r.checkFound("the start of the range", *offset, anyRecord)
 			return
 		}
-		if r.counts.TopicReads++; len(batches) == 0 || r.isBelowFloor(*offset) {
+		r.counts.TopicReads++
+		if len(batches) == 0 || r.isBelowFloor(*offset) {
 			r.fail(ruleReadable, "offset %d has %d batches after entry %d", *offset, len(batches), r.since)
 		}
 		for _, b := range batches {
@@ -257,7 +260,8 @@ func (r *simReader) scan(from, to record.Position, between func()) bool {
 				r.checkBatch(r.model.topics[topic-1], &b)
 			}
 		})
-		if from = b.PositionAfter(); !ok {
+		from = b.PositionAfter()
+		if !ok {
 			return false
 		}
 	}
@@ -301,7 +305,8 @@ func (w *world) readRandomly(rng *rand.Rand, n *simNode, between func()) {
 		r.readKey(randomQuery(rng, r.t.Next))
 	}
 	r.read(new(record.Offset(nearEnd(uint64(r.t.Next)))), 1<<rng.IntN(12))
-	switch between(); rng.IntN(3) {
+	between()
+	switch rng.IntN(3) {
 	case 0:
 		r.lowest()
 	case 1:

@@ -237,7 +237,8 @@ func replaceFiles(dst, src *memfs.FS, prefix string) error {
 				err = dst.Remove(name)
 			} else {
 				var b []byte
-				if b, err = vfs.ReadFile(src, name); err == nil {
+				b, err = vfs.ReadFile(src, name)
+				if err == nil {
 					err = vfs.WriteFileAtomic(dst, name, b)
 				}
 			}

@@ -36,7 +36,8 @@ func (w *world) settle() {
 				h.start()
 			}
 		}
-		if problem = w.recoveryProblem(); problem == "" {
+		problem = w.recoveryProblem()
+		if problem == "" {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -46,7 +47,8 @@ func (w *world) settle() {
 	}
 	w.checkAllRecords()
 	w.awaitOnMembers(func(n *simNode) string {
-		if n.scrub(); w.readAllTopics(n) || !w.opt.reachesFormat3() && n.isBehind() { // after a crafted checkpoint
+		n.scrub()
+		if w.readAllTopics(n) || !w.opt.reachesFormat3() && n.isBehind() { // after a crafted checkpoint
 			return ""
 		}
 		return n.id + " does not serve all records"

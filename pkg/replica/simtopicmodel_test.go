@@ -124,7 +124,8 @@ func (m *simModel) control(index uint64, c entry.Control) {
 		t.raiseFloor(index, c.Topic.Floor)
 		t.unpin(index, func(offset record.Offset) bool { return offset < c.Topic.First })
 	case t != nil && c.Topic.Op == entry.Delete:
-		if m.deleteTopic(t, c.Topic.Time); t.deleted != nil {
+		m.deleteTopic(t, c.Topic.Time)
+		if t.deleted != nil {
 			t.raiseFloor(index, m.next)
 			t.unpin(index, func(record.Offset) bool { return true })
 		}
@@ -193,7 +194,8 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		if v, end := m.judgeKey(&p); v != machine.Accepted {
 			return refusal(v, i, end)
 		}
-		if rows += len(m.scheduledIn(&p)) * int(p.Count+1); rows > 0 && !m.canWait(rows) {
+		rows += len(m.scheduledIn(&p)) * int(p.Count+1)
+		if rows > 0 && !m.canWait(rows) {
 			return refusal(machine.TooManyJobs, i, next[p.Topic])
 		}
 		out = append(out, machine.PartOutcome{Offset: next[p.Topic]})

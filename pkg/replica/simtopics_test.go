@@ -98,7 +98,8 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 			part.Records = append(part.Records, Framed(p.recordOf(tag("%d.%d/%d", p.number, p.epoch, seq)))...)
 			seq++
 		}
-		if p.useKey(part, seq); p.rng.IntN(6) == 0 {
+		p.useKey(part, seq)
+		if p.rng.IntN(6) == 0 {
 			t, _ := n.r.Topics().Find(part.Topic) // a topic that the node does not know begins at 0
 			part.Conditional, part.Expected = true, t.Next+record.Offset(p.rng.IntN(3)/2)
 		}

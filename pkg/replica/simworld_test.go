@@ -126,7 +126,8 @@ func (w *world) add(id string) *simHost {
 		skew:     time.Duration(rng.IntN(7200)-3600) * time.Second,
 		limits:   tinyLimits(rng, uint32(3+len(w.ids)%2)),
 	}
-	if h.flushAge = 2 * time.Second << rng.IntN(3); w.opt.packs { // many small runs, which merges join
+	h.flushAge = 2 * time.Second << rng.IntN(3)
+	if w.opt.packs { // many small runs, which merges join
 		h.flushAge, h.segment, h.skew = time.Millisecond, 1024<<rng.IntN(2), 0
 		if w.opt.keys { // a merge limits its key file to a few segments
 			h.segment *= 4

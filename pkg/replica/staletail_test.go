@@ -63,7 +63,8 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 	require.NoError(t, store.Install(sink))
 	require.NoError(t, store.Close())
 	for op := 0; ; op++ {
-		if n.fs = fs.KillAt(op); len(files(t, n.fs, "checkpoint")) > 0 {
+		n.fs = fs.KillAt(op)
+		if len(files(t, n.fs, "checkpoint")) > 0 {
 			return c, nodes
 		}
 	}

@@ -42,7 +42,8 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 			return err
 		}
 		if r.topics.Format() < entry.FormatTables {
-			if fields &= record.SetsRetainAge | c.NonZero(); fields == 0 {
+			fields &= record.SetsRetainAge | c.NonZero()
+			if fields == 0 {
 				return nil
 			}
 		}

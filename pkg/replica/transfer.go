@@ -108,7 +108,8 @@ func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.T
 	defer timer.Stop()
 	e.raft.VerifyLeader() // makes every follower answer at once
 	for {
-		answered, changed := e.followers.NextAnswer(), e.r.Changes()
+		answered := e.followers.NextAnswer()
+		changed := e.r.Changes()
 		if e.raft.State() != raft.Leader {
 			return "", e.notLeader()
 		}

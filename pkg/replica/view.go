@@ -97,7 +97,8 @@ func (e *engine) currentView() View {
 		v.Term = e.term()
 		_, id := e.raft.LeaderWithID()
 		state := e.raft.State()
-		if v.LeaderID = string(id); v.Term != e.term() {
+		v.LeaderID = string(id)
+		if v.Term != e.term() {
 			continue
 		}
 		v.State = State(strings.ToLower(state.String()))

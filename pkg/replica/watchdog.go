@@ -48,7 +48,8 @@ func (w *watchdog) check(op vfs.Op) error {
 		w.op, w.seen = op.ID, 0
 		return nil
 	}
-	if w.seen += watchdogPeriod; w.seen > w.limit {
+	w.seen += watchdogPeriod
+	if w.seen > w.limit {
 		return fmt.Errorf("%s has not returned for %v", op, w.seen)
 	}
 	return nil

@@ -41,13 +41,15 @@ func (g *gate) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServ
 	if g.access.IsEnabled() {
 		defer g.logAccess(ctx, &by, info.FullMethod, time.Now(), &err)
 	}
-	if by, err = g.admit(ctx, info.FullMethod); err != nil {
+	by, err = g.admit(ctx, info.FullMethod)
+	if err != nil {
 		return nil, err
 	}
 	if g.readers.begin(info.FullMethod) {
 		defer g.readers.endUnary()
 	}
-	if resp, err = next(by.WrapContext(ctx), req); err != nil {
+	resp, err = next(by.WrapContext(ctx), req)
+	if err != nil {
 		return nil, g.errors.StatusFor(by, info.FullMethod, err)
 	}
 	return resp, nil
@@ -58,7 +60,8 @@ func (g *gate) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	if g.access.IsEnabled() {
 		defer g.logAccess(ss.Context(), &by, info.FullMethod, time.Now(), &err)
 	}
-	if by, err = g.admit(ss.Context(), info.FullMethod); err != nil {
+	by, err = g.admit(ss.Context(), info.FullMethod)
+	if err != nil {
 		return err
 	}
 	if g.readers.begin(info.FullMethod) {

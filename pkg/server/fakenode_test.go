@@ -376,7 +376,8 @@ func (n *node) ReadInto(off uint64, maxBytes int, room func(int) []byte) ([]comm
 		if b.FirstOffset+uint64(b.Count) <= off {
 			continue
 		}
-		if size += len(b.Records); len(got) > 0 && size > maxBytes {
+		size += len(b.Records)
+		if len(got) > 0 && size > maxBytes {
 			break
 		}
 		got = append(got, b)

@@ -43,7 +43,8 @@ func TestRequestRate(t *testing.T) {
 	accepted := 0
 	var refusal error
 	for range 1000 {
-		if _, refusal = app.Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{}}); refusal != nil {
+		_, refusal = app.Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{}})
+		if refusal != nil {
 			break
 		}
 		accepted++
@@ -196,7 +197,8 @@ func TestConsumeRate(t *testing.T) {
 		resp, err := fetch.Recv()
 		require.NoError(t, err)
 		if len(resp.GetBatches()) == 0 {
-			if beats++; beats == 3 {
+			beats++
+			if beats == 3 {
 				for range 3 { // unary reads have a burst of 2 MiB
 					_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 1})
 					require.NoError(t, err)

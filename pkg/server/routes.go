@@ -25,7 +25,8 @@ import (
 
 // routes creates the services, and returns the handler of each RPC.
 func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, errs call.Errors, draining <-chan struct{}) handlers {
-	rep, catalog := cfg.Replica, cfg.Replica.Topics()
+	rep := cfg.Replica
+	catalog := cfg.Replica.Topics()
 	now := func() time.Time { return cfg.Guarded.Read().Now }
 	writes := &produce.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
@@ -189,7 +190,8 @@ type handler struct {
 func unary[Req any, Resp proto.Message](handle func(context.Context, *Req) (Resp, error)) handler {
 	return handler{
 		request: func(receive func(any) error) (any, error) {
-			in, req := &call.Frame{UsePool: true}, any(new(Req))
+			in := &call.Frame{UsePool: true}
+			req := any(new(Req))
 			if err := receive(in); err != nil {
 				return nil, err
 			}
@@ -250,7 +252,8 @@ func (all handlers) register(to grpc.ServiceRegistrar, desc grpc.ServiceDesc) er
 	prefix := "/" + desc.ServiceName + "/"
 	desc.Methods, desc.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
 	for i, m := range desc.Methods {
-		h, info := all[prefix+m.MethodName], &grpc.UnaryServerInfo{FullMethod: prefix + m.MethodName}
+		h := all[prefix+m.MethodName]
+		info := &grpc.UnaryServerInfo{FullMethod: prefix + m.MethodName}
 		if h.unary == nil {
 			return fmt.Errorf("server: %s has no route to a unary handler", info.FullMethod)
 		}
@@ -263,7 +266,8 @@ func (all handlers) register(to grpc.ServiceRegistrar, desc grpc.ServiceDesc) er
 		}
 	}
 	for i, m := range desc.Streams {
-		if desc.Streams[i].Handler = all[prefix+m.StreamName].stream; desc.Streams[i].Handler == nil {
+		desc.Streams[i].Handler = all[prefix+m.StreamName].stream
+		if desc.Streams[i].Handler == nil {
 			return fmt.Errorf("server: %s has no route to a stream handler", prefix+m.StreamName)
 		}
 	}

@@ -186,7 +186,8 @@ func (s *countedServer) RecvMsg(v any) error {
 
 // UnaryServer and the methods after it are interceptors.
 func (c *Calls) UnaryServer(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	m, begin := c.Of(info.FullMethod), time.Now()
+	m := c.Of(info.FullMethod)
+	begin := time.Now()
 	m.BeginUnary()
 	resp, err := next(ctx, req)
 	// Package server has the only such request type, and this package cannot import it.
@@ -199,7 +200,8 @@ func (c *Calls) UnaryServer(ctx context.Context, req any, info *grpc.UnaryServer
 }
 
 func (c *Calls) StreamServer(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	m, begin := c.Of(info.FullMethod), time.Now()
+	m := c.Of(info.FullMethod)
+	begin := time.Now()
 	m.Begin()
 	err := next(srv, m.Stream(ss))
 	m.End(CodeOf(err), time.Since(begin))
@@ -207,7 +209,8 @@ func (c *Calls) StreamServer(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 }
 
 func (c *Calls) UnaryClient(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	m, begin := c.Of(method), time.Now()
+	m := c.Of(method)
+	begin := time.Now()
 	m.started.Inc()
 	m.sent.Inc()
 	err := invoke(ctx, method, req, reply, cc, opts...)
@@ -219,7 +222,8 @@ func (c *Calls) UnaryClient(ctx context.Context, method string, req, reply any, 
 }
 
 func (c *Calls) StreamClient(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	m, begin := c.Of(method), time.Now()
+	m := c.Of(method)
+	begin := time.Now()
 	m.started.Inc()
 	cs, err := open(ctx, desc, cc, method, opts...)
 	if err != nil {

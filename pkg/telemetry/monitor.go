@@ -114,7 +114,8 @@ func (l *Logger) stringifyArgs(args []any) []any {
 			continue
 		}
 		if !copied {
-			args, copied = slices.Clone(args), true
+			args = slices.Clone(args)
+			copied = true
 		}
 		args[i] = fmt.Sprint(arg) // Sprint accepts a nil pointer
 	}
@@ -201,7 +202,9 @@ func (w *watcher) takeLines() (lines [][]byte, dropped uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	lines, dropped = w.lines, w.dropped
-	w.lines, w.bytes, w.dropped = nil, 0, 0
+	w.lines = nil
+	w.bytes = 0
+	w.dropped = 0
 	return lines, dropped
 }
 
@@ -245,7 +248,9 @@ func (w *watcherSet) updateLevel() {
 func (a *Admin) monitor(l *Logger) http.HandlerFunc {
 	return func(rw http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
-		level, format, name := hclog.Info, q.Get("format"), q.Get("name")
+		level := hclog.Info
+		format := q.Get("format")
+		name := q.Get("name")
 		if s := q.Get("log_level"); s != "" {
 			level = hclog.LevelFromString(s)
 		}

@@ -102,7 +102,8 @@ func (o *Output) writeLoop() {
 	for {
 		var overflow uint64
 		var more bool
-		if lines, overflow, more = o.take(lines); !more {
+		lines, overflow, more = o.take(lines)
+		if !more {
 			return
 		}
 		reportMissing()
@@ -127,7 +128,8 @@ func (o *Output) take(previous []byte) (lines []byte, overflow uint64, more bool
 		o.wake.Wait()
 	}
 	lines, overflow = o.queued, o.overflow
-	o.queued, o.overflow = previous[:0], 0
+	o.queued = previous[:0]
+	o.overflow = 0
 	return lines, overflow, len(lines) > 0 || overflow > 0
 }
 
@@ -141,7 +143,8 @@ func (o *Output) missingLine(lines uint64) []byte {
 // options.
 func (o *Output) formatMissing(opts hclog.LoggerOptions) {
 	var line bytes.Buffer
-	opts.Level, opts.Output = hclog.Warn, &line
+	opts.Level = hclog.Warn
+	opts.Output = &line
 	log := hclog.New(&opts)
 	o.mu.Lock()
 	defer o.mu.Unlock()

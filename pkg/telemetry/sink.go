@@ -37,7 +37,8 @@ func NewSink(program string, reg prometheus.Registerer) (*Sink, error) {
 		if program != "logd" && strings.HasPrefix(b.key, "raft.") {
 			continue // only a node runs Raft
 		}
-		name, ours := program+"_"+b.name, ownLabelNames(b.labels)
+		name := program + "_" + b.name
+		ours := ownLabelNames(b.labels)
 		var c prometheus.Collector
 		switch b.kind {
 		case counter:

@@ -37,7 +37,8 @@ func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
 				(len(protos) == 0 || slices.Contains(protos, "http/1.1")) { // crypto/tls refuses all others
 				return nil, &ALPNError{Want: alpn}
 			}
-			m, c := s.current.Load(), last.Load()
+			m := s.current.Load()
+			c := last.Load()
 			if c == nil || c.of != m {
 				c = &serverConfig{m, m.server(alpn, allow)}
 				last.Store(c)

@@ -50,8 +50,10 @@ func handshake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState
 		_, clientErr = raw.Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"))
 	} else {
 		conn := tls.Client(raw, client)
-		if clientErr = conn.Handshake(); clientErr == nil {
-			if _, clientErr = conn.Write([]byte{'x'}); clientErr == nil {
+		clientErr = conn.Handshake()
+		if clientErr == nil {
+			_, clientErr = conn.Write([]byte{'x'})
+			if clientErr == nil {
 				_, clientErr = io.ReadFull(conn, make([]byte, 1))
 			}
 		}

@@ -18,7 +18,8 @@ func LoadExternal(files Files) (roots *x509.CertPool, cert tls.Certificate, err 
 			pairErrs = FilesError{{files.Cert, err}}
 		}
 	}
-	if errs = append(errs, pairErrs...); len(errs) > 0 {
+	errs = append(errs, pairErrs...)
+	if len(errs) > 0 {
 		return nil, tls.Certificate{}, errs
 	}
 	return poolOf(cas), cert, nil

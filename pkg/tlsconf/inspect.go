@@ -32,7 +32,8 @@ func (m Mapping) Inspect(file, caFile string, now time.Time) ([]Report, error) {
 	}
 	var roots []*x509.Certificate
 	if caFile != "" {
-		if roots, err = parseFile("CA file", caFile); err != nil {
+		roots, err = parseFile("CA file", caFile)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -65,7 +65,8 @@ func poolOf(certs []*x509.Certificate) *x509.CertPool {
 func isEncrypted(key []byte) bool {
 	for {
 		var block *pem.Block
-		if block, key = pem.Decode(key); block == nil {
+		block, key = pem.Decode(key)
+		if block == nil {
 			return false
 		}
 		if block.Type == "ENCRYPTED PRIVATE KEY" || strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED") {
@@ -95,7 +96,8 @@ func matchingCertNumber(key, certs []byte) int {
 func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
+		block, text = pem.Decode(text)
+		if block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {

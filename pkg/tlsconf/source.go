@@ -187,7 +187,8 @@ func loadPair(files Files) (cert tls.Certificate, chain []*x509.Certificate, err
 		}
 		return cert, nil, FilesError{{files.Cert, fmt.Errorf("with key file %s: %w", files.Key, err)}}
 	}
-	if chain, err = parseCertificates(certPEM); err != nil {
+	chain, err = parseCertificates(certPEM)
+	if err != nil {
 		return cert, nil, FilesError{{files.Cert, err}}
 	}
 	return cert, chain, nil

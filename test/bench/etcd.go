@@ -37,7 +37,8 @@ func (b *bench) etcd(ctx context.Context, c *cluster) target {
 			"--quota-backend-bytes", fmt.Sprint(8<<30), // enough for all records of a run
 		))
 	}
-	first, leader := connect(0), 0
+	first := connect(0)
+	leader := 0
 	await(ctx, "etcd's leader", func(ctx context.Context) error {
 		leader = (leader + 1) % len(nodes)
 		s, err := first.Status(ctx, url(leader, 2379))

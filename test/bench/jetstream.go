@@ -107,7 +107,8 @@ func (b *bench) jetStream(ctx context.Context, c *cluster) target {
 
 // subjectKeys gives each key a subject, and reads with direct gets, as JetStream's key-value store does.
 func subjectKeys(ctx context.Context, clients []jetstream.JetStream, config jetstream.StreamConfig) keyStore {
-	config.Subjects, config.AllowDirect = []string{subject + ".*"}, true
+	config.Subjects = []string{subject + ".*"}
+	config.AllowDirect = true
 	must(clients[0].UpdateStream(ctx, config))
 	var streams []jetstream.Stream
 	for _, js := range clients {
@@ -180,9 +181,12 @@ func readOrdered(ctx context.Context, js jetstream.JetStream, from uint64, more 
 	if err != nil {
 		return err
 	}
-	sequence, ended, done := from, false, make(chan error, 1)
+	sequence := from
+	ended := false
+	done := make(chan error, 1)
 	reading, err := consumer.Consume(func(msg jetstream.Msg) {
-		if sequence++; ended || more(msg.Data()) {
+		sequence++
+		if ended || more(msg.Data()) {
 			return
 		}
 		meta, err := msg.Metadata()
@@ -249,7 +253,8 @@ func (q *pullQueue) ensureLocalLeader(ctx context.Context) error {
 }
 
 func (q *pullQueue) work(ctx context.Context, worker, batch int, more func() bool) (finished int, _ error) {
-	conn, inbox := q.conn(worker), q.inboxes[worker]
+	conn := q.conn(worker)
+	inbox := q.inboxes[worker]
 	var held []*nats.Msg
 	for pulls := true; ; pulls = more() {
 		for _, msg := range held {
@@ -258,7 +263,8 @@ func (q *pullQueue) work(ctx context.Context, worker, batch int, more func() boo
 			}
 		}
 		awaited := len(held)
-		if held = held[:0]; pulls {
+		held = held[:0]
+		if pulls {
 			if err := conn.PublishRequest("$JS.API.CONSUMER.MSG.NEXT."+subject+"."+q.name, inbox.Subject, []byte(strconv.Itoa(batch))); err != nil {
 				return finished, err
 			}

@@ -67,7 +67,8 @@ func (t target) cpu() figures {
 		}
 		return total
 	}
-	nodes, proxy := sum(t.nodes...), sum(t.proxy)
+	nodes := sum(t.nodes...)
+	proxy := sum(t.proxy)
 	clients := float64(must(harness.CPU(os.Getpid())).Microseconds())
 	used := figures{{"CPU: clients", clients}, {"all servers", nodes + proxy}, {"leader", sum(t.nodes[0])}}
 	if t.proxy != nil {
@@ -112,7 +113,9 @@ type load func(ctx context.Context, t target, d time.Duration) result
 // the acknowledged records. That check is not charged to the target.
 func (l load) run(ctx context.Context, t target, d time.Duration) result {
 	start := must(t.next(ctx))
-	before, r, after := t.cpu(), l(ctx, t, d), t.cpu()
+	before := t.cpu()
+	r := l(ctx, t, d)
+	after := t.cpu()
 	for i, f := range after {
 		f.value = (f.value - before[i].value) / float64(r.records)
 		r.extra = append(r.extra, f)
@@ -143,7 +146,8 @@ func (b *bench) compare(ctx context.Context, title string, targets []target, l l
 
 // newRecords returns n different records, which no disk can compress.
 func newRecords(n, size int) [][]byte {
-	random, records := rand.NewChaCha8([32]byte{}), make([][]byte, n)
+	random := rand.NewChaCha8([32]byte{})
+	records := make([][]byte, n)
 	for i := range records {
 		records[i] = make([]byte, size)
 		_, _ = random.Read(records[i]) // never fails
@@ -153,7 +157,8 @@ func newRecords(n, size int) [][]byte {
 
 // closedLoop lets each client make one call at a time for d, and waits for the last response.
 func closedLoop(ctx context.Context, clients int, d time.Duration, call func(ctx context.Context, client int) error) (result, error) {
-	took, begun := make([][]time.Duration, clients), time.Now()
+	took := make([][]time.Duration, clients)
+	begun := time.Now()
 	err := parallel(ctx, clients, func(ctx context.Context, i int) error {
 		for t := time.Now(); t.Sub(begun) < d; {
 			if err := call(ctx, i); err != nil {
@@ -164,14 +169,16 @@ func closedLoop(ctx context.Context, clients int, d time.Duration, call func(ctx
 		}
 		return nil
 	})
-	elapsed, all := time.Since(begun), slices.Concat(took...)
+	elapsed := time.Since(begun)
+	all := slices.Concat(took...)
 	return result{records: len(all), elapsed: elapsed, latencies: all}, err
 }
 
 // calls is the load of clients that write one record at a time.
 func calls(clients, size int) load {
 	return func(ctx context.Context, t target, d time.Duration) result {
-		records, last := newRecords(clients, size), make([]lastWrite, clients)
+		records := newRecords(clients, size)
+		last := make([]lastWrite, clients)
 		r := must(closedLoop(ctx, clients, d, func(ctx context.Context, i int) error {
 			binary.LittleEndian.PutUint64(records[i], rand.Uint64())
 			offset, err := t.write(ctx, i, records[i])
@@ -197,7 +204,9 @@ func randomCalls(perSecond float64, size int) load {
 			plan = append(plan, at)
 		}
 		var g errgroup.Group
-		records, took, begun := newRecords(len(plan), size), make([]time.Duration, len(plan)), time.Now()
+		records := newRecords(len(plan), size)
+		took := make([]time.Duration, len(plan))
+		begun := time.Now()
 		for i, at := range plan {
 			time.Sleep(at - time.Since(begun))
 			g.Go(func() error {
@@ -276,7 +285,8 @@ func (a arrivals) report(ctx context.Context, at time.Time) {
 // target with a lower rate is not charged for a backlog too.
 func (a arrivals) delays(ctx context.Context, t target, pause, d time.Duration) result {
 	var acked, arrived []time.Duration
-	record, begun := newRecords(1, small)[0], time.Now()
+	record := newRecords(1, small)[0]
+	begun := time.Now()
 	for len(arrived) == 0 || time.Since(begun) < d {
 		time.Sleep(pause)
 		sent := time.Now()
@@ -298,7 +308,8 @@ func (a arrivals) delays(ctx context.Context, t target, pause, d time.Duration) 
 // tail measures how long a record takes to reach a reader at the end of the log.
 func (b *bench) tail(ctx context.Context, targets []target, pause time.Duration) {
 	b.compare(ctx, "from produce to a reader", targets, func(ctx context.Context, t target, d time.Duration) result {
-		end, a := must(t.next(ctx)), make(arrivals, 1)
+		end := must(t.next(ctx))
+		a := make(arrivals, 1)
 		ctx = b.background(ctx, 1, func(ctx context.Context, _ int) error {
 			return t.read(ctx, end, func([]byte) bool { a.report(ctx, time.Now()); return true })
 		})

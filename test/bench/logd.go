@@ -178,7 +178,8 @@ func (a *acker) ack(ctx context.Context, req *logv1.AckRequest) (_ *logv1.AckRes
 		if a.unary || req.GetNextRecords() == 0 {
 			return a.client.Ack(ctx, req)
 		}
-		if a.stream, err = a.client.AckStream(ctx); err != nil {
+		a.stream, err = a.client.AckStream(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -91,7 +91,8 @@ func (s suite) parse(args []string) (*bench, error) {
 	for _, sc := range all {
 		names = append(names, sc.name)
 	}
-	b, f := new(bench), flag.NewFlagSet("bench "+s.name, flag.ExitOnError)
+	b := new(bench)
+	f := flag.NewFlagSet("bench "+s.name, flag.ExitOnError)
 	only := f.String("only", strings.Join(names[:len(s.scenarios)], ","), "scenarios to run, of "+strings.Join(names, ", "))
 	targets := f.String("targets", strings.Join(selectable, ","), "proxy, cluster, keys: what to measure; direct is always measured")
 	f.IntVar(&b.rounds, "rounds", s.rounds, "how often each figure is measured")

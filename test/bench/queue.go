@@ -120,7 +120,8 @@ func awaitReceivers(ctx context.Context, q queue, n int) {
 // waiting measures the cost of receivers that wait through one proxy with default limits, and their failover.
 func waiting(ctx context.Context, b *bench) {
 	const perConn = 500
-	c, n := b.up(ctx, harness.Options{}), b.scaled(maxReceivers)
+	c := b.up(ctx, harness.Options{})
+	n := b.scaled(maxReceivers)
 	t := b.logd(ctx, c, c.proxied().withConns((n+perConn-1)/perConn), logproxy)
 	servers := []*harness.Process{c.leader.Process, c.proxy.Process}
 	printUsage(ctx, "no receivers", servers, b.time, "leader", "proxy")

@@ -42,7 +42,8 @@ const segmentBytes = commitlog.DefaultSegmentBytes
 func (b *bench) openRaw(dir string) store {
 	var f vfs.File
 	var buf []byte
-	files, offset := 0, int64(0)
+	files := 0
+	offset := int64(0)
 	return store{name: "raw file", append: func(records [][]byte) (err error) {
 		data := records[0]
 		if len(records) > 1 {
@@ -54,7 +55,8 @@ func (b *bench) openRaw(dir string) store {
 		}
 		if f == nil || offset+int64(len(data)) > segmentBytes {
 			files, offset = files+1, 0
-			if f, err = (vfs.OS{}).Create(filepath.Join(dir, fmt.Sprint(files))); err != nil {
+			f, err = (vfs.OS{}).Create(filepath.Join(dir, fmt.Sprint(files)))
+			if err != nil {
 				return err
 			}
 			b.cleanup(f.Close)

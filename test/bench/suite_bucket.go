@@ -109,7 +109,8 @@ func (b *bench) history(ctx context.Context, size, segmentBytes, localBytes int)
 
 // readEvicted reads the older half of a history, of which one cluster has evicted every pack.
 func readEvicted(ctx context.Context, b *bench) {
-	size, segmentBytes := b.scaled(1<<30), b.scaled(64<<20)
+	size := b.scaled(1 << 30)
+	segmentBytes := b.scaled(64 << 20)
 	evicted, evictedCost := b.history(ctx, size, segmentBytes, minSize)
 	local, localCost := b.history(ctx, size, segmentBytes, 0)
 	if sumOf(ctx, "logd_bucket_evicted_bytes", evicted.followers[0]) == 0 {
@@ -132,14 +133,16 @@ func readEvicted(ctx context.Context, b *bench) {
 
 // requestsOf returns how long f takes, and the requests that it makes n send.
 func requestsOf(ctx context.Context, n *harness.Node, f func()) (time.Duration, float64) {
-	before, took := sumOf(ctx, bucketRequests, n), timed(f)
+	before := sumOf(ctx, bucketRequests, n)
+	took := timed(f)
 	harness.Sleep(ctx, 10*storeLatency) // reading ahead counts too
 	return took, sumOf(ctx, bucketRequests, n) - before
 }
 
 func (b *bench) readInOrder(ctx context.Context, c *cluster, n *harness.Node) figures {
 	conn := harness.InTopic(b.connect(ctx, c.mutualTLS(n)), "busy")
-	count, size := must(harness.NextOffset(ctx, conn))/2, int64(0)
+	count := must(harness.NextOffset(ctx, conn)) / 2
+	size := int64(0)
 	took, requests := requestsOf(ctx, n, func() {
 		check(harness.Tail(ctx, conn, 0, func(rec *logv1.Record) bool {
 			size += int64(len(rec.GetValue()))

@@ -21,7 +21,8 @@ var commitSuite = suite{
 // slowDisk measures produces while each sync takes longer by the delay.
 func slowDisk(delay time.Duration) scenario {
 	return scenario{"sync+" + delay.String(), func(ctx context.Context, b *bench) {
-		dir, size := b.dir, cmp.Or(b.size, small)
+		dir := b.dir
+		size := cmp.Or(b.size, small)
 		if delay > 0 {
 			dir = b.memoryDir
 		}
@@ -47,7 +48,8 @@ func slowDisk(delay time.Duration) scenario {
 // between nodes, which it estimates as another such call.
 func (b *bench) lowerBound(ctx context.Context, leader target, dir string, delay time.Duration) contender {
 	return contender{name: "lower bound", measure: func(d time.Duration) figures {
-		file, block := b.openRaw(b.tempDir(dir)), newRecords(1, 256)
+		file := b.openRaw(b.tempDir(dir))
+		block := newRecords(1, 256)
 		check(file.append(block)) // allocates the file
 		syncs := must(closedLoop(ctx, 1, d/2, func(context.Context, int) error {
 			err := file.append(block)

@@ -65,8 +65,11 @@ func randomReads(clients int, byTarget map[string]*accounts) load {
 
 // keysBeside gives each writer keys of its own, so no condition may fail.
 func keysBeside(ctx context.Context, b *bench) {
-	c, clients := b.up(ctx, harness.Options{}), cmp.Or(b.calls, 64)
-	targets, byTarget, each := b.besideCluster(ctx, c, jetStream, etcd), make(map[string]*accounts), b.scaled(32_000/clients)
+	c := b.up(ctx, harness.Options{})
+	clients := cmp.Or(b.calls, 64)
+	targets := b.besideCluster(ctx, c, jetStream, etcd)
+	byTarget := make(map[string]*accounts)
+	each := b.scaled(32_000 / clients)
 	for _, t := range targets {
 		a := &accounts{t.keys(ctx), t.name, make([]uint64, each*clients)}
 		check(parallel(ctx, clients, func(ctx context.Context, client int) (err error) {
@@ -128,7 +131,8 @@ func manyKeys(ctx context.Context, b *bench) {
 	var targets []target
 	var clusters []*cluster
 	var memory []row
-	byTarget, few := make(map[string]*accounts), b.scaled(200_000)
+	byTarget := make(map[string]*accounts)
+	few := b.scaled(200_000)
 	for _, n := range []int{few, 10 * few} {
 		c := b.up(ctx, harness.Options{NodeConfig: "log { scrub_rate = 0 }"})
 		t := b.logd(ctx, c, c.proxied(), fmt.Sprint(n, " keys"), fmt.Sprint(n/10, " keys"))
@@ -149,7 +153,8 @@ func manyKeys(ctx context.Context, b *bench) {
 
 // bulkKeys loads the same records into a new cluster, with and without an index.
 func bulkKeys(ctx context.Context, b *bench) {
-	n, rows := b.scaled(1_500_000), []row{{name: "with keys"}, {name: "without"}}
+	n := b.scaled(1_500_000)
+	rows := []row{{name: "with keys"}, {name: "without"}}
 	for turn := range 2 * b.rounds {
 		r := &rows[turn%2]
 		r.rounds = append(r.rounds, b.measure(ctx, r.name, func() figures {
@@ -157,7 +162,8 @@ func bulkKeys(ctx context.Context, b *bench) {
 			if r == &rows[0] {
 				c.keysOver(ctx, nil)
 			}
-			writing, packing := timed(func() { b.loadKeys(ctx, c, n) }), timed(func() { check(c.packAll(ctx)) })
+			writing := timed(func() { b.loadKeys(ctx, c, n) })
+			packing := timed(func() { check(c.packAll(ctx)) })
 			return figures{
 				{"records/s", float64(n) / writing.Seconds()}, {"until packed", float64(n) / (writing + packing).Seconds()},
 				{"bytes a record", must(harness.Metrics(ctx, c.leader.Admin))["logd_packs_bytes"] / float64(n)},

@@ -37,7 +37,8 @@ func appends(ctx context.Context, b *bench) {
 		records := newRecords(c.n, c.size)
 		rows = append(rows, b.repeat(ctx, fmt.Sprintf("%d of %d B a call", c.n, c.size), func() (fs figures) {
 			stores := append(b.openStores(), b.openRaw(b.tempDir(b.dir)))
-			count, took := make([]float64, len(stores)), make([]float64, len(stores))
+			count := make([]float64, len(stores))
+			took := make([]float64, len(stores))
 			for begun := time.Now(); time.Since(begun) < b.time; {
 				for i, s := range stores {
 					r := must(closedLoop(ctx, 1, turn, func(context.Context, int) error { return s.append(records) }))
@@ -58,7 +59,8 @@ func appends(ctx context.Context, b *bench) {
 
 // warmReads reads 256 MiB from the page cache: by entry, as all stores can, and by offset, as consumers do.
 func warmReads(ctx context.Context, b *bench) {
-	records, batches := newRecords(256, large), b.scaled(1024)
+	records := newRecords(256, large)
+	batches := b.scaled(1024)
 	n := batches * len(records)
 	var contenders []contender
 	add := func(name string, read func() int) {
@@ -83,7 +85,8 @@ func warmReads(ctx context.Context, b *bench) {
 // coldReads compares fetches from the disk with plain reads of the same files.
 func coldReads(ctx context.Context, b *bench) {
 	dir := b.tempDir(b.dir)
-	l, buf := b.filledLog(dir, b.scaled(1<<30)), make([]byte, fetchBytes)
+	l := b.filledLog(dir, b.scaled(1<<30))
+	buf := make([]byte, fetchBytes)
 	printTable("MB/s from the disk", b.repeat(ctx, "1 MiB at a time", func() figures {
 		evict(dir)
 		files := rate(func() (total int) {
@@ -125,7 +128,8 @@ func (b *bench) filledLog(dir string, size int) *commitlog.Log {
 
 // fetchAll reads a whole log by offset, and counts its records. It reuses one buffer, as a node does.
 func fetchAll(l *commitlog.Log) int {
-	buf, offset := make([]byte, 2*fetchBytes), l.Lowest()
+	buf := make([]byte, 2*fetchBytes)
+	offset := l.Lowest()
 	alloc := func(n int) []byte { return buf[:n] }
 	for offset < l.Visible() {
 		for _, batch := range must(l.ReadInto(offset, fetchBytes, alloc)) {
@@ -153,14 +157,18 @@ func amplification(ctx context.Context, b *bench) {
 
 // allocations tells the allocations of a record from those of its batch, by comparing small batches with large ones.
 func allocations(ctx context.Context, b *bench) {
-	r, batches := b.leadAlone(ctx, vfs.OS{}, b.tempDir(b.dir)), b.scaled(5000)
+	r := b.leadAlone(ctx, vfs.OS{}, b.tempDir(b.dir))
+	batches := b.scaled(5000)
 	perBatch := func(n int) float64 {
 		before := memStats().Mallocs
 		submit(ctx, r, batches, n, small, 1) // one at a time, so that each batch is an entry
 		return float64(memStats().Mallocs-before) / float64(batches)
 	}
-	few, many := perBatch(64), perBatch(512)
-	before, fetched, after := memStats().Mallocs, fetchAll(r.Log()), memStats().Mallocs
+	few := perBatch(64)
+	many := perBatch(512)
+	before := memStats().Mallocs
+	fetched := fetchAll(r.Log())
+	after := memStats().Mallocs
 	printTable("allocations",
 		once("append", figures{{"a record", (many - few) / (512 - 64)}, {"a batch of 64", few}}),
 		once("fetch", figures{{"a record", float64(after-before) / float64(fetched)}}))
@@ -177,7 +185,8 @@ func openTime(ctx context.Context, b *bench) {
 	big := min(int64(float64(b.big)*b.scale), int64(must(vfs.OS{}.Free(b.dir)))/2)
 	var rows []row
 	for _, checkpoints := range []int64{1, big / replica.CheckpointBytes} {
-		dir, size := b.tempDir(b.dir), checkpoints*replica.CheckpointBytes+36<<20
+		dir := b.tempDir(b.dir)
+		size := checkpoints*replica.CheckpointBytes + 36<<20
 		batches := int(size) / len(framed(perEntry, large))
 		check(b.scope("fill", func() { submit(ctx, b.leadAlone(ctx, vfs.OS{}, dir), batches, perEntry, large, 16) }))
 		rows = append(rows, b.repeat(ctx, fmt.Sprint(size>>20, " MiB"), func() figures {

@@ -37,7 +37,8 @@ func (b *bench) site(ctx context.Context) site {
 
 // mirror starts a mirror of the pattern, and returns it with the time until the given record has arrived.
 func (b *bench) mirror(ctx context.Context, from, to site, pattern, topic string, offset int) (*harness.Process, time.Duration) {
-	p, begun := harness.NewMirror(from.Cluster, to.Cluster, pattern), time.Now()
+	p := harness.NewMirror(from.Cluster, to.Cluster, pattern)
+	begun := time.Now()
 	check(p.Start())
 	b.cleanup(p.Kill)
 	await(ctx, "the mirror's last record", func(ctx context.Context) error {
@@ -49,7 +50,9 @@ func (b *bench) mirror(ctx context.Context, from, to site, pattern, topic string
 
 // mirrorRate fills a new topic in each round, and has a client and a mirror copy it.
 func (b *bench) mirrorRate(ctx context.Context, n, size int) {
-	from, to, round := b.site(ctx), b.site(ctx), 0
+	from := b.site(ctx)
+	to := b.site(ctx)
+	round := 0
 	source := b.connect(ctx, from.mutualTLS(from.leader))
 	printTable("records/s", b.repeat(ctx, fmt.Sprint(size, " B"), func() figures {
 		round++
@@ -70,7 +73,9 @@ func (b *bench) mirrorRate(ctx context.Context, n, size int) {
 // mirrorTopics measures the start, the idle cost and the promotion of a mirror of 10,000 topics.
 func mirrorTopics(ctx context.Context, b *bench) {
 	const perBatch = 50
-	from, to, n := b.site(ctx), b.site(ctx), b.scaled(10_000)
+	from := b.site(ctx)
+	to := b.site(ctx)
+	n := b.scaled(10_000)
 	for first := 0; first < n; first += perBatch {
 		parts := make([]*logv1.TopicRecords, min(perBatch, n-first))
 		for i := range parts {
@@ -80,7 +85,8 @@ func mirrorTopics(ctx context.Context, b *bench) {
 	}
 	p, copied := b.mirror(ctx, from, to, "*", fmt.Sprint("t", n-1), 0)
 	harness.Sleep(ctx, b.time) // lets the clusters settle
-	idle, peak := must(harness.MeasureUsage(ctx, []*harness.Process{p}, b.time))[0], must(p.PeakMemory())
+	idle := must(harness.MeasureUsage(ctx, []*harness.Process{p}, b.time))[0]
+	peak := must(p.PeakMemory())
 	promoted := timed(func() {
 		args := append([]string{"mirror", "promote"}, harness.MirrorFlags(from.Cluster, to.Cluster)...)
 		if out, err := exec.CommandContext(ctx, p.Path, args...).CombinedOutput(); err != nil {

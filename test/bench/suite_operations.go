@@ -100,7 +100,8 @@ type ackGaps struct {
 func (a *ackGaps) note() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.longest, a.last = max(a.longest, time.Since(a.last)), time.Now()
+	a.longest = max(a.longest, time.Since(a.last))
+	a.last = time.Now()
 	a.count.Add(1)
 }
 
@@ -185,7 +186,8 @@ func sidecars(ctx context.Context, b *bench) {
 	}
 	// During the handshakes, members would respond to probes so late that the nodes take them for failed.
 	harness.Sleep(ctx, b.time)
-	span, members := b.time, min(b.members, b.proxies)
+	span := b.time
+	members := min(b.members, b.proxies)
 	if members > 0 {
 		b.joinGossip(ctx, c, members)
 		harness.Sleep(ctx, b.time)
@@ -225,12 +227,14 @@ func catchUp(ctx context.Context, b *bench) {
 	const size = 4 << 10
 	c := b.up(ctx, harness.Options{})
 	t := b.logd(ctx, c, c.proxied(), logproxy)
-	follower, n := c.followers[0], b.scaled(1<<30/size)
+	follower := c.followers[0]
+	n := b.scaled(1 << 30 / size)
 	r := row{name: fmt.Sprint(n*size>>20, " MiB behind")}
 	for range min(b.rounds, 3) { // each adds 3 GiB
 		check(follower.Kill())
 		fill(ctx, n, size, t)
-		end, disk := must(c.Stats(ctx, c.leader)).GetVisible(), b.diskSpeed(c.Dir())
+		end := must(c.Stats(ctx, c.leader)).GetVisible()
+		disk := b.diskSpeed(c.Dir())
 		check(follower.Start())
 		await(ctx, "the follower's start", func(ctx context.Context) error { _, err := c.Stats(ctx, follower); return err })
 		speed := rate(func() int {
@@ -254,7 +258,9 @@ func catchUp(ctx context.Context, b *bench) {
 // diskSpeed writes preallocated files with a sync after each MiB, and returns the bytes per second.
 func (b *bench) diskSpeed(dir string) (speed float64) {
 	check(b.scope("disk", func() {
-		file, block, n := b.openRaw(b.tempDir(dir)), newRecords(1, 1<<20), b.scaled(512)
+		file := b.openRaw(b.tempDir(dir))
+		block := newRecords(1, 1<<20)
+		n := b.scaled(512)
 		speed = rate(func() int {
 			for range n {
 				check(file.append(block))

@@ -46,9 +46,12 @@ func orders() (events [][]byte) {
 
 // command runs logd as an administrator of one node.
 func (c *cluster) command(ctx context.Context, n *harness.Node, args ...string) error {
-	cmd, cert := exec.CommandContext(ctx, n.Path, args...), c.Cert("admin")
+	cmd := exec.CommandContext(ctx, n.Path, args...)
+	cert := c.Cert("admin")
 	var said bytes.Buffer
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"LOGD_ADDR=" + n.RPC, "LOGD_CACERT=" + cert.CA, "LOGD_CERT=" + cert.Cert, "LOGD_KEY=" + cert.Key}, io.Discard, &said
+	cmd.Env = []string{"LOGD_ADDR=" + n.RPC, "LOGD_CACERT=" + cert.CA, "LOGD_CERT=" + cert.Cert, "LOGD_KEY=" + cert.Key}
+	cmd.Stdout = io.Discard
+	cmd.Stderr = &said
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("logd %v: %w: %s", args, err, &said)
 	}
@@ -70,7 +73,9 @@ func space(ctx context.Context, b *bench) {
 }
 
 func (b *bench) spaceOf(ctx context.Context, bin string) (result figures) {
-	c, size, hasPacks := b.up(ctx, harness.Options{Bin: bin, NodeConfig: "log { scrub_rate = 0 }"}), float64(b.scaled(1<<30)), bin == b.bin
+	c := b.up(ctx, harness.Options{Bin: bin, NodeConfig: "log { scrub_rate = 0 }"})
+	size := float64(b.scaled(1 << 30))
+	hasPacks := bin == b.bin
 	add := func(name string, value float64) { result = append(result, figures{{name, value}}...) }
 	step := func(name string, f func()) { add(name+" s", timed(f).Seconds()) }
 	var peak int64
@@ -84,7 +89,8 @@ func (b *bench) spaceOf(ctx context.Context, bin string) (result figures) {
 			}
 			return nil
 		})
-		if step("write", func() { b.writeOrders(ctx, c, int64(size)) }); hasPacks {
+		step("write", func() { b.writeOrders(ctx, c, int64(size)) })
+		if hasPacks {
 			step("pack the rest", func() { check(c.packAll(ctx)) })
 			add("built ÷ JSON", c.awaitMerges(ctx)/size)
 		}
@@ -105,7 +111,8 @@ func (b *bench) spaceOf(ctx context.Context, bin string) (result figures) {
 }
 
 func (b *bench) writeOrders(ctx context.Context, c *cluster, size int64) {
-	client, events := logv1.NewTopicsClient(b.connect(ctx, func() (*grpc.ClientConn, error) { return c.Dial("admin", c.leader) })), orders()
+	client := logv1.NewTopicsClient(b.connect(ctx, func() (*grpc.ClientConn, error) { return c.Dial("admin", c.leader) }))
+	events := orders()
 	var written, count atomic.Int64
 	part := func(topic string, n int) *logv1.TopicRecords {
 		p := &logv1.TopicRecords{Topic: topic}
@@ -118,7 +125,8 @@ func (b *bench) writeOrders(ctx context.Context, c *cluster, size int64) {
 	}
 	check(parallel(ctx, 8, func(ctx context.Context, _ int) (err error) {
 		for written.Load() < size && err == nil {
-			req, first := &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part("busy", 100)}}, rand.IntN(999)
+			req := &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part("busy", 100)}}
+			first := rand.IntN(999)
 			for i := range 50 {
 				req.Parts = append(req.Parts, part(fmt.Sprint("rare", (first+i)%999), 2))
 			}
@@ -155,7 +163,8 @@ func (b *bench) coldRead(ctx context.Context, c *cluster, n *harness.Node, topic
 	}
 	next := must(harness.NextOffset(ctx, harness.InTopic(b.connect(ctx, c.mutualTLS(c.leader)), topic)))
 	evict(n.DataDir)
-	before, size := diskBytes(), 0
+	before := diskBytes()
+	size := 0
 	for _, rec := range must(c.ReadTopic(ctx, n, topic, next)) {
 		size += len(rec.GetValue())
 	}
@@ -176,7 +185,9 @@ func (b *bench) besideOld(ctx context.Context, title, config string, l load) {
 
 // withOrders returns a target whose streams write JSON.
 func (b *bench) withOrders(ctx context.Context, c *cluster, name string, versus ...string) target {
-	t, conn, events := b.logd(ctx, c, c.proxied(), name, versus...), b.connect(ctx, plaintext(c.proxy.Addr)), orders()
+	t := b.logd(ctx, c, c.proxied(), name, versus...)
+	conn := b.connect(ctx, plaintext(c.proxy.Addr))
+	events := orders()
 	t.stream = func(ctx context.Context, _ int, more func(int) bool) (int, error) {
 		return harness.ProduceValues(ctx, conn, events, more)
 	}

@@ -160,7 +160,9 @@ func httpCalls(ctx context.Context, b *bench) {
 	defer web.CloseIdleConnections()
 	for _, r := range []struct{ name, path string }{{"raw", rawPath}, {"base64", "/"}, {"Connect", "/log.v1.Log/Produce"}} {
 		t := targets[0]
-		t.name, t.versus, t.get = r.name, []string{"gRPC"}, nil
+		t.name = r.name
+		t.versus = []string{"gRPC"}
+		t.get = nil
 		t.write = func(_ context.Context, _ int, body []byte) (uint64, error) {
 			if r.path != rawPath {
 				body = fmt.Appendf(nil, `{"record":{"value":"%s"}}`, base64.StdEncoding.EncodeToString(body))

@@ -18,7 +18,8 @@ var topicsSuite = suite{
 
 // topicTargets starts a cluster without topics, one with topics, and one of the other version.
 func (b *bench) topicTargets(ctx context.Context, withMany bool) []target {
-	unnamed, named := b.up(ctx, harness.Options{}), b.up(ctx, harness.Options{})
+	unnamed := b.up(ctx, harness.Options{})
+	named := b.up(ctx, harness.Options{})
 	targets := []target{
 		b.logd(ctx, unnamed, unnamed.proxied(), "unnamed", old),
 		b.logd(ctx, named, named.proxied().inTopics(1), "1 topic", "unnamed", old),

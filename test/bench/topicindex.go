@@ -52,10 +52,12 @@ type topicLog struct {
 // fill writes the log, and returns the times per batch. Appending includes publishing.
 func (t *topicLog) fill(entries int) figures {
 	t.open()
-	data, table := newRecords(1, topicBatches*topicBatchBytes)[0], crc32.MakeTable(crc32.Castagnoli)
+	data := newRecords(1, topicBatches*topicBatchBytes)[0]
+	table := crc32.MakeTable(crc32.Castagnoli)
 	var batches [topicBatches]commitlog.Applied
 	var publishing time.Duration
-	position, begun := uint64(0), time.Now()
+	position := uint64(0)
+	begun := time.Now()
 	for range entries {
 		t.last++
 		for i := range batches {
@@ -66,7 +68,9 @@ func (t *topicLog) fill(entries int) figures {
 				batches[i].Link = commitlog.Link{Topic: c.Topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: sum}
 			}
 			position++
-			c.End, c.Next, c.Bytes = position, c.Next+1, c.Bytes+topicBatchBytes
+			c.End = position
+			c.Next = c.Next + 1
+			c.Bytes = c.Bytes + topicBatchBytes
 		}
 		check(t.log.Append([]commitlog.Entry{{Index: t.last, Term: 1, Data: data}}))
 		publishing += timed(func() { check(t.log.Publish(batches[:])) })
@@ -100,9 +104,12 @@ func (t *topicLog) measureReads(lookups int) figures {
 	for _, name := range must(filepath.Glob(filepath.Join(t.dir, "0*.[so]??"))) { // segments and offset files
 		must(os.ReadFile(name)) // the last round has evicted it
 	}
-	before, opening := heap(), timed(t.open)
+	before := heap()
+	opening := timed(t.open)
 	micros(len(t.heads), t.lookup)
-	used, newest, lookup := heap()-before, micros(lookups, t.readNewest), micros(lookups, t.lookup)
+	used := heap() - before
+	newest := micros(lookups, t.readNewest)
+	lookup := micros(lookups, t.lookup)
 	t.readTopic()
 	read := rate(t.readTopic)
 	cold()
@@ -121,7 +128,8 @@ func (t *topicLog) open() {
 
 func (t *topicLog) close() (err error) {
 	if t.log != nil {
-		err, t.log = t.log.Close(), nil
+		err = t.log.Close()
+		t.log = nil
 	}
 	return err
 }

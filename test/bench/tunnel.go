@@ -20,13 +20,16 @@ const (
 // startTunnel starts a process that does the least that any proxy has to do: it decrypts a node's bytes and passes them
 // on. Its rate shows how close a proxy can come to a direct connection on this machine.
 func (b *bench) startTunnel(c *cluster, node *harness.Node) route {
-	addr, files := c.Host(tunnelHost)+":8410", c.Cert("client")
+	addr := c.Host(tunnelHost) + ":8410"
+	files := c.Cert("client")
 	return through(b.start(c, tunnel, must(os.Executable()), tunnelCommand, addr, node.RPC, node.Name, files.CA, files.Cert, files.Key), addr)
 }
 
 // serveTunnel takes the arguments that startTunnel puts after tunnelCommand, and serves clients until it fails.
 func serveTunnel(ctx context.Context, args []string) error {
-	listen, nodeAddr, nodeName := args[0], args[1], args[2]
+	listen := args[0]
+	nodeAddr := args[1]
+	nodeName := args[2]
 	certs, err := tlsconf.Load(tlsconf.Files{CA: args[3], Cert: args[4], Key: args[5]})
 	if err != nil {
 		return err

@@ -47,7 +47,8 @@ func (s *session) randomCall() error {
 	}
 	n := s.rng.IntN(total)
 	for _, c := range choices {
-		if n -= c.weight; n < 0 {
+		n -= c.weight
+		if n < 0 {
 			return c.call()
 		}
 	}

@@ -28,7 +28,8 @@ func (e *enumeration) damage(s *session) *violation {
 		fs := w.mem.Kill()
 		d := newSession(e.cfg, fs, e.rng)
 		var what string
-		if what, err = d.flip(); err != nil {
+		what, err = d.flip()
+		if err != nil {
 			break
 		}
 		mayLose := uint64(0)

@@ -115,7 +115,8 @@ func (d *disk) SyncDir(dir string) error {
 
 func (f *file) WriteAt(b []byte, off int64) (int, error) {
 	if f.d.failWrite > 0 {
-		if f.d.failWrite--; f.d.failWrite == 0 {
+		f.d.failWrite--
+		if f.d.failWrite == 0 {
 			n, _ := f.File.WriteAt(b[:len(b)/2], off) // it fails anyway
 			return n, syscall.EIO
 		}
@@ -149,7 +150,8 @@ func (f *file) Allocate(size int64) error {
 // writes it.
 func (f *file) Sync() error {
 	if f.d.failSync > 0 {
-		if f.d.failSync--; f.d.failSync == 0 {
+		f.d.failSync--
+		if f.d.failSync == 0 {
 			f.File.(interface{ MarkClean() }).MarkClean()
 			return syscall.EIO
 		}

@@ -57,7 +57,8 @@ func (s *session) badDisk() error {
 		switch {
 		case err == nil:
 		case errors.Is(err, syscall.EIO):
-			s.disk.failSync, s.disk.failWrite = 0, 0
+			s.disk.failSync = 0
+			s.disk.failWrite = 0
 			return s.restart()
 		default:
 			return err

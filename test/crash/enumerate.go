@@ -160,7 +160,8 @@ func (e *enumeration) crash(s *session, where string, isRecrash bool) *violation
 		var every memfs.Every
 		more := true
 		for i := 0; i < ordered && more; i++ {
-			if more = every.Next(); more {
+			more = every.Next()
+			if more {
 				if v := checkState(s.mem.CrashWith(op, &every), fmt.Sprintf("power loss %d", i)); v != nil {
 					return v
 				}

@@ -148,7 +148,8 @@ func (e *expectation) match(start commitlog.Start, last uint64) (*model, error) 
 		}
 		return side, nil
 	}
-	low, high := min(e.before.last(), e.after.last()), max(e.before.last(), e.after.last())
+	low := min(e.before.last(), e.after.last())
+	high := max(e.before.last(), e.after.last())
 	if last < low {
 		return nil, fmt.Errorf("the log ends at entry %d: acknowledged entries up to %d are lost", last, low)
 	}

@@ -105,17 +105,20 @@ func TestPacksSurviveEveryFailure(t *testing.T) {
 					var failed atomic.Pointer[faultfs.Op]
 					p, left := &pair{t: t}, mem.KillAt(s.returned[role])
 					p.resume(role, &s, faultfs.Wrap(left, faultfs.When(faultfs.All(changes, faultfs.Nth(int64(n))), func(op faultfs.Op) (int, error) {
-						if failed.Store(&op); op.Kind == faultfs.Sync {
+						failed.Store(&op)
+						if op.Kind == faultfs.Sync {
 							_ = left.MarkClean(op.Path) // as a kernel does; the file may have a new name
 						}
 						return op.Bytes / 2, cause
 					})))
 					<-time.After(settleTime)
 					op, hasOpened := failed.Load(), p.nodes[role].Load() != nil
-					if p.what = fmt.Sprintf("%v at %v, in %q", cause, op, s.name); op != nil && hasOpened && strings.Contains(op.Path, pack.Dir) {
+					p.what = fmt.Sprintf("%v at %v, in %q", cause, op, s.name)
+					if op != nil && hasOpened && strings.Contains(op.Path, pack.Dir) {
 						p.requireSettled(role, left, s.records)
 					}
-					if p.stop(); op == nil {
+					p.stop()
+					if op == nil {
 						break
 					}
 					failures++

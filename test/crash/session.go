@@ -136,7 +136,8 @@ func (s *session) verify(e expectation) (*model, error) {
 	}
 	next := m.synced
 	if s.store != nil {
-		if m, err = s.verifyStore(e, m); err != nil {
+		m, err = s.verifyStore(e, m)
+		if err != nil {
 			return nil, err
 		}
 		next = max(m.newest().next, m.start.Offset)
@@ -235,7 +236,8 @@ func (s *session) verifyStore(e expectation, m *model) (*model, error) {
 		m.checkpoints = e.before.checkpoints
 	}
 	view.EndStartup()
-	if metas, err = view.List(); err != nil {
+	metas, err = view.List()
+	if err != nil {
 		return nil, fmt.Errorf("list checkpoints: %w", err)
 	}
 	if start := m.start.Index; start > 0 && (len(metas) != 1 || metas[0].Index != start) {

@@ -139,7 +139,8 @@ func (w *world) describeState() (lines []string) {
 	topics, err := c.Topics(w.ctx, "")
 	require.NoError(w.t, err)
 	for _, topic := range topics {
-		if topic.HeldBytes, topic.StoredBytes = 0, 0; topic.Name != "default" {
+		topic.HeldBytes, topic.StoredBytes = 0, 0
+		if topic.Name != "default" {
 			add(topic)
 		}
 	}
@@ -154,7 +155,8 @@ func (w *world) describeState() (lines []string) {
 	add(queue)
 	for job, err := range q.Jobs(w.ctx, client.JobFilter{}) {
 		require.NoError(w.t, err)
-		if add(job); job.DeadLetter != nil {
+		add(job)
+		if job.DeadLetter != nil {
 			letter, err := c.Topic("mails.dead").ReadLinearizable(w.ctx, job.GetDeadLetter())
 			require.NoError(w.t, err)
 			add(letter)

@@ -76,7 +76,8 @@ func (c *workload) startConsumers() (drain func()) {
 
 func (k *chaosConsumer) next() error {
 	resp, err := k.Consume(k.c.stopCtx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done, WaitMs: 1000})
-	switch k.done = resp.GetDone(); {
+	k.done = resp.GetDone()
+	switch {
 	case resp.GetRecord() == nil:
 	case rand.IntN(5) == 0:
 		k.done = ""
@@ -96,7 +97,8 @@ func (k *chaosConsumer) stream() error {
 	s, err := k.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Exclusive: true})
 	for err == nil && rand.IntN(40) > 0 {
 		var resp *logv1.ConsumeResponse
-		if resp, err = s.Recv(); err == nil {
+		resp, err = s.Recv()
+		if err == nil {
 			_, err = k.Commit(ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: resp.GetDone()})
 		}
 	}

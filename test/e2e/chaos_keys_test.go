@@ -125,7 +125,8 @@ func (k *keyLoad) read(ctx context.Context, group int, key linear.Key, wantsAll 
 		if err != nil {
 			return err
 		}
-		if records = resp.GetRecords(); key.Topic == historyTopic { // deletions keep it far below a page
+		records = resp.GetRecords()
+		if key.Topic == historyTopic { // deletions keep it far below a page
 			c.Result = linear.GotHistory
 		}
 	} else if resp, err := k.anyProxy().Get(ctx, &logv1.GetKeyRequest{Topic: key.Topic, Key: []byte(key.Name), Linearizable: true}); err == nil {
@@ -179,7 +180,8 @@ func (k *keyLoad) write(ctx context.Context, group int) {
 			mayBeInFlight = mayBeInFlight || retry != apierr.RetryLater && retry != apierr.RetryElsewhere
 			return err
 		case !mayBeInFlight:
-			if c.Result, c.Key = linear.Conflict, (linear.Key{Topic: conflict.Topic, Name: conflict.Key}); conflict.Exists {
+			c.Result, c.Key = linear.Conflict, (linear.Key{Topic: conflict.Topic, Name: conflict.Key})
+			if conflict.Exists {
 				c.Found = []linear.Version{{Offset: conflict.Offset}}
 			}
 		}

@@ -160,7 +160,8 @@ func (o consumerWorld) prepareRun(p *harness.Process) (run func() []string) {
 		kill := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 		require.NoError(o.t, in.Close())
 		for s := bufio.NewScanner(out); s.Scan(); {
-			if lines = append(lines, s.Text()); len(lines) == 1 {
+			lines = append(lines, s.Text())
+			if len(lines) == 1 {
 				kill.Reset(rand.N(8 * time.Millisecond))
 			}
 		}

@@ -47,7 +47,8 @@ func TestMain(m *testing.M) {
 	if testing.Short() {
 		setDefault("test.run", smokeTests)
 	}
-	if bin = os.Getenv(binVariable); bin != "" {
+	bin = os.Getenv(binVariable)
+	if bin != "" {
 		os.Exit(m.Run())
 	}
 	os.Exit(gobuild.Suite{M: m, Build: func(dir string) error {

@@ -106,7 +106,8 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 	total := 0
 	for _, topic := range topics {
 		got := requireCopy(t, a, b, topic)
-		if total += len(got); topic.GetName() != "default" {
+		total += len(got)
+		if topic.GetName() != "default" {
 			continue
 		}
 		for _, ids := range acknowledged {

@@ -22,7 +22,8 @@ func TestSystemKeysThroughPartitions(t *testing.T) {
 				}
 			}
 		}
-		if setLinks(h.blockOneWay); round == 1 {
+		setLinks(h.blockOneWay)
+		if round == 1 {
 			k.damageKeyFiles(w.Nodes...)
 		}
 		w.leaderOtherThan(old)

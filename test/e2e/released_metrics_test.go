@@ -75,7 +75,8 @@ func TestLibraryMetricsMove(t *testing.T) {
 		w.kill(n)
 	}
 	w.until("all metrics have moved", func() error {
-		if scrape(leader.Admin); len(still) > 0 {
+		scrape(leader.Admin)
+		if len(still) > 0 {
 			return fmt.Errorf("still zero: %v", slices.Sorted(maps.Keys(still)))
 		}
 		return nil

@@ -140,7 +140,8 @@ func (s *site) runChapter(chapter string) {
 		case "until":
 			require.Equal(s.t, "text", blocks[i+1].info, "%s:%d: a text block must follow an `until` block", s.doc, b.line)
 			s.until(fmt.Sprintf("%s:%d", s.doc, b.line), func() error {
-				if output, err = runBlock(); err != nil {
+				output, err = runBlock()
+				if err != nil {
 					return err
 				}
 				return matchOutput(blocks[i+1].body, output)

@@ -32,7 +32,8 @@ func TestUpgradeOlderToKeys(t *testing.T) {
 		w.until("a write is refused with "+want, func() error {
 			_, deleteErr := keys.Delete(w.ctx, &logv1.DeleteKeyRequest{Topic: "t", Key: []byte("k")})
 			for _, err := range []error{deleteErr, write("t", "k", absent)} {
-				if require.Error(t, err); !strings.Contains(err.Error(), want) {
+				require.Error(t, err)
+				if !strings.Contains(err.Error(), want) {
 					return err
 				}
 			}

@@ -132,7 +132,8 @@ func (z *zkWorld) members() (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if found[name], err = m.Addr(); err != nil {
+		found[name], err = m.Addr()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -290,7 +291,8 @@ func TestSystemZooKeeperHasAGateway(t *testing.T) {
 	require.NoError(t, z.Start())
 	var found map[string]string
 	z.until("the proxy is registered", func() (err error) {
-		if found, err = z.members(); err == nil && len(found) != 1 {
+		found, err = z.members()
+		if err == nil && len(found) != 1 {
 			err = fmt.Errorf("the registered members are %v", found)
 		}
 		return err

@@ -87,13 +87,15 @@ func New(opt Options) (_ *Cluster, err error) {
 	}
 	c.key = base64.StdEncoding.EncodeToString(raw[:])
 	if opt.Dir == "" {
-		if c.temp, err = os.MkdirTemp("", "logd-cluster-"); err != nil {
+		c.temp, err = os.MkdirTemp("", "logd-cluster-")
+		if err != nil {
 			return nil, err
 		}
 		c.opt.Dir = c.temp
 	}
 	if opt.Hosts == nil {
-		if c.subnet, err = ReserveSubnet(); err != nil {
+		c.subnet, err = ReserveSubnet()
+		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
@@ -124,7 +126,8 @@ func (c *Cluster) Host(i int) string {
 // joins an existing cluster.
 func (c *Cluster) AddNode(expect int) (*Node, error) {
 	i := len(c.Nodes) + 1
-	name, host := fmt.Sprintf("node%d", i), c.Host(i)
+	name := fmt.Sprintf("node%d", i)
+	host := c.Host(i)
 	n := &Node{
 		Name:    name,
 		RPC:     net.JoinHostPort(host, fmt.Sprint(rpcPort)),
@@ -175,7 +178,8 @@ tls {
 func (c *Cluster) process(i int, name string, argv ...string) (*Process, error) {
 	if c.opt.Hosts != nil {
 		var err error
-		if argv, err = c.opt.Hosts.Command(i, argv); err != nil {
+		argv, err = c.opt.Hosts.Command(i, argv)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -192,7 +196,8 @@ const defaultHold = 10 * time.Second
 // AddProxy adds a proxy without starting it. extra is appended to its configuration.
 func (c *Cluster) AddProxy(extra string) (*Proxy, error) {
 	i := len(c.Proxy) + 1
-	name, host := fmt.Sprintf("proxy%d", i), c.Host(100+i)
+	name := fmt.Sprintf("proxy%d", i)
+	host := c.Host(100 + i)
 	p := &Proxy{
 		Name:   name,
 		Addr:   c.listener(name, host),
@@ -277,10 +282,12 @@ const readyTimeout = 30 * time.Second
 // Up makes and starts a cluster with one proxy, and waits until everything can serve and a node
 // leads. The caller has to close the returned cluster. After an error, Up closes it and returns nil.
 func Up(ctx context.Context, opt Options) (c *Cluster, proxy *Proxy, leader *Node, err error) {
-	if c, err = New(opt); err != nil {
+	c, err = New(opt)
+	if err != nil {
 		return nil, nil, nil, err
 	}
-	if proxy, err = c.AddProxy(""); err != nil {
+	proxy, err = c.AddProxy("")
+	if err != nil {
 		return nil, nil, nil, errors.Join(err, c.Close())
 	}
 	if err = c.Start(); err != nil {
@@ -291,7 +298,8 @@ func Up(ctx context.Context, opt Options) (c *Cluster, proxy *Proxy, leader *Nod
 	if err = c.Ready(ctx); err != nil {
 		return nil, nil, nil, errors.Join(err, c.Close())
 	}
-	if leader, err = c.Leader(ctx); err != nil {
+	leader, err = c.Leader(ctx)
+	if err != nil {
 		return nil, nil, nil, errors.Join(err, c.Close())
 	}
 	return c, proxy, leader, nil

@@ -18,7 +18,8 @@ func (*Hosts) Address(i int) string { return "10.77.0." + strconv.Itoa(i) }
 
 // Command makes host i and returns the command line that starts argv on it.
 func (h *Hosts) Command(i int, argv []string) ([]string, error) {
-	ns, outside := fmt.Sprintf("h%d", i), fmt.Sprintf("v%d", i)
+	ns := fmt.Sprintf("h%d", i)
+	outside := fmt.Sprintf("v%d", i)
 	err := errors.Join(
 		IP("netns add "+ns),
 		IP("link add "+outside+" type veth peer name eth0 netns "+ns),

@@ -70,7 +70,8 @@ func isLeader(stats *nodev1.StatsResponse, answers []answer, complete bool) bool
 	if stats.GetState() != "leader" || !stats.GetReady() {
 		return false
 	}
-	notLater, hasLaterTerm := map[string]bool{}, false
+	notLater := map[string]bool{}
+	hasLaterTerm := false
 	for _, a := range answers {
 		switch {
 		case a.stats == nil || a.stats.GetClusterId() != stats.GetClusterId():

@@ -19,7 +19,8 @@ func ReserveSubnet() (_ *Subnet, err error) {
 	const lockPort, tries = "8499", 100
 	for range tries {
 		s := &Subnet{a: byte(1 + rand.N(254)), b: byte(rand.N(256))}
-		if s.lock, err = net.Listen("tcp", net.JoinHostPort(s.Host(254), lockPort)); err == nil {
+		s.lock, err = net.Listen("tcp", net.JoinHostPort(s.Host(254), lockPort))
+		if err == nil {
 			return s, nil
 		}
 		if !errors.Is(err, syscall.EADDRINUSE) {

@@ -31,7 +31,9 @@ func (c topicConn) Invoke(ctx context.Context, method string, args, reply any, o
 	}
 	var resp logv1.TopicOffsetsResponse
 	err := c.conn.Invoke(ctx, topicMethod(method), toTopicRequest(args, c.topic), &resp, opts...)
-	offsets.Lowest, offsets.Next, offsets.AtTime = resp.Lowest, resp.Next, resp.AtTime
+	offsets.Lowest = resp.Lowest
+	offsets.Next = resp.Next
+	offsets.AtTime = resp.AtTime
 	return err
 }
 

@@ -19,7 +19,8 @@ type Usage struct {
 func MeasureUsage(ctx context.Context, processes []*Process, d time.Duration) (used []Usage, err error) {
 	before := make([]time.Duration, len(processes))
 	for i, p := range processes {
-		if before[i], err = p.CPU(); err != nil {
+		before[i], err = p.CPU()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -187,7 +187,8 @@ func (r *Report) check(h *History) *checker {
 	if len(h.Logs) > 0 {
 		c.log = &h.Logs[0]
 	}
-	c.next, r.Records = c.log.Next(), r.Records+len(c.log.Records)
+	c.next = c.log.Next()
+	r.Records = r.Records + len(c.log.Records)
 	c.count()
 	c.checkNodes()
 	c.matchRecords()

@@ -74,7 +74,8 @@ func (a *crossTopicChecker) note(in *input, i int, hasOutput bool) {
 		a.Taken++
 		in.takes = append(in.takes, i)
 	case Finish:
-		if a.noteFinish(in, i); in.firstFinish == i {
+		a.noteFinish(in, i)
+		if in.firstFinish == i {
 			in.needsOutput = e.Batch != 0
 		}
 		if hasOutput {
@@ -99,7 +100,8 @@ func (a *crossTopicChecker) note(in *input, i int, hasOutput bool) {
 // appendedBatches returns the numbers of the batches whose first record is in the log. Of the tries with one
 // request id, only one counts.
 func (a *crossTopicChecker) appendedBatches() map[int32]bool {
-	first, appended := map[int32]string{}, map[int32]bool{}
+	first := map[int32]string{}
+	appended := map[int32]bool{}
 	for i := len(a.h.Events) - 1; i >= 0; i-- {
 		if e := &a.h.Events[i]; e.Op == Produce && e.Batch != 0 {
 			first[e.Batch] = e.Topic

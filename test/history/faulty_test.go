@@ -131,7 +131,8 @@ func (l *faultyServer) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceReq
 		l.mu.Lock()
 		if l.isFaultDue(reordersStream) { // append this record after the next one
 			l.mu.Unlock()
-			if req, err = s.Recv(); err == nil {
+			req, err = s.Recv()
+			if err == nil {
 				recs = append(recs, req.GetRecord())
 			}
 			l.mu.Lock()
@@ -150,7 +151,8 @@ func (l *faultyServer) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceReq
 		if l.isFaultDue(dropsFromStream) {
 			// The next record is appended, and the stream breaks before any answer.
 			l.mu.Unlock()
-			if req, err = s.Recv(); err != nil {
+			req, err = s.Recv()
+			if err != nil {
 				return nil
 			}
 			l.mu.Lock()

@@ -107,7 +107,8 @@ func (h *History) add(l line) error {
 		log := &h.Logs[len(h.Logs)-1]
 		log.Records = append(log.Records, Record{Sum: l.Sum, Time: l.Time})
 	default:
-		op, outcome := slices.Index(opNames[:], l.Op), slices.Index(outcomeNames[:], l.Outcome)
+		op := slices.Index(opNames[:], l.Op)
+		outcome := slices.Index(outcomeNames[:], l.Outcome)
 		if op <= 0 || outcome < 0 {
 			return fmt.Errorf("unknown op %q or outcome %q", l.Op, l.Outcome)
 		}

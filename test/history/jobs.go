@@ -34,7 +34,8 @@ func (a *crossTopicChecker) checkQueue(topic *checker, events []int, inputs []in
 	q := queueChecker{Report: a.Report, events: a.h.Events, format3: Forever}
 	for _, i := range events {
 		if e := &q.events[i]; e.Op == Settings && e.Job.Format3 {
-			q.settings, q.format3 = *e.Job, min(q.format3, e.End)
+			q.settings = *e.Job
+			q.format3 = min(q.format3, e.End)
 		} else if e.Op == Settings && q.format3 == Forever {
 			q.settings = *e.Job
 		}
@@ -60,7 +61,8 @@ func (a *crossTopicChecker) checkQueue(topic *checker, events []int, inputs []in
 		if in.letters == 0 { // it keeps its key between its attempts, too
 			held = []span{{first.End, q.unfinishedUntil(in), in.takes[0]}}
 		}
-		if holders[key] = append(holders[key], held...); produce.Job != nil {
+		holders[key] = append(holders[key], held...)
+		if produce.Job != nil {
 			continue
 		}
 		if p := predecessor[key]; first.End < p.to {
@@ -79,7 +81,8 @@ func (q *queueChecker) checkOverlap(rule Rule, spans []span, limit int, what str
 	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	var open []span
 	for _, s := range spans {
-		if open = slices.DeleteFunc(append(open, s), func(o span) bool { return o.to <= s.from }); len(open) > limit {
+		open = slices.DeleteFunc(append(open, s), func(o span) bool { return o.to <= s.from })
+		if len(open) > limit {
 			q.addViolation(rule, []int{open[0].take, s.take}, "%d jobs %s at a time", len(open), what)
 		}
 	}
@@ -142,8 +145,11 @@ func (q *queueChecker) applyAcks(in *input, l *lease) {
 	for _, i := range acks {
 		switch e := &q.events[i]; {
 		case e.Op != Extend:
-			if ended, l.mayGiveUp = min(ended, e.Start), l.mayGiveUp || e.Op == GiveUp; e.Outcome == OK {
-				l.ending, l.to = i, max(l.to, e.Start)
+			ended = min(ended, e.Start)
+			l.mayGiveUp = l.mayGiveUp || e.Op == GiveUp
+			if e.Outcome == OK {
+				l.ending = i
+				l.to = max(l.to, e.Start)
 			}
 		case e.Outcome == OK:
 			l.to = max(l.to, e.due())
@@ -179,10 +185,12 @@ func (q *queueChecker) isFatal(l *lease) bool {
 
 // checkSuccessor checks the time and the attempt of the lease that follows l.
 func (q *queueChecker) checkSuccessor(in *input, l, next *lease) {
-	events, due := []int{l.take, next.take}, l.to
+	events := []int{l.take, next.take}
+	due := l.to
 	if l.ending != noEvent {
 		e := &q.events[l.ending]
-		if events, due = slices.Insert(events, 1, l.ending), e.due(); e.Job.UsesBackoff {
+		events, due = slices.Insert(events, 1, l.ending), e.due()
+		if e.Job.UsesBackoff {
 			due += int64(q.settings.Backoff)
 		}
 	}
@@ -191,7 +199,9 @@ func (q *queueChecker) checkSuccessor(in *input, l, next *lease) {
 	least, most := l.attempt, l.attempt+1+unseen
 	switch {
 	case q.isFatal(l):
-		least, most, due = 1, 1+unseen, l.to
+		least = 1
+		most = 1 + unseen
+		due = l.to
 	case q.endedBy(l, Retry):
 		least++
 	case q.endedBy(l, Release):
@@ -201,7 +211,8 @@ func (q *queueChecker) checkSuccessor(in *input, l, next *lease) {
 	if mayRevive && in.letters > 0 && (l.mayGiveUp || most > q.settings.MaxAttempts) {
 		least = 1
 	}
-	switch most = min(most, q.settings.MaxAttempts); {
+	most = min(most, q.settings.MaxAttempts)
+	switch {
 	case next.from < l.to:
 		q.addViolation(Leased, events, "the job was leased again, but its lease lasts until %s", time.Duration(l.to))
 	case q.isFatal(l) && !mayRevive:
@@ -215,7 +226,8 @@ func (q *queueChecker) checkSuccessor(in *input, l, next *lease) {
 
 // checkDeaths checks that each death has a letter, and that a job with letters is finished or dead at the end.
 func (q *queueChecker) checkDeaths(in *input, leases []lease) {
-	deaths, last := 0, &leases[len(leases)-1]
+	deaths := 0
+	last := &leases[len(leases)-1]
 	for n := range leases {
 		if l := &leases[n]; q.isFatal(l) || l != last && leases[n+1].attempt < l.attempt && in.letters > 0 {
 			deaths++

@@ -322,7 +322,8 @@ var jobFaults = map[history.Rule]map[string]func(*queueScript){
 	history.Stranger: {
 		"a redrive appends the job again": func(q *queueScript) {
 			q.bury(q.take(0, 1))
-			if q.redrive(); q.isFaulty {
+			q.redrive()
+			if q.isFaulty {
 				q.grow("a")
 			}
 			q.run(either(q, 0, 1), 1)

@@ -8,7 +8,8 @@ import "math"
 // linearizable exactly when no event that proves an append ended before that append's earliest moment.
 func (c *checker) checkOrder() {
 	// By level: the latest start of a linearizable answer that the log ends there.
-	ended, by := make([]int64, len(c.sent)+2), make([]int32, len(c.sent)+2)
+	ended := make([]int64, len(c.sent)+2)
+	by := make([]int32, len(c.sent)+2)
 	for i := range ended {
 		ended[i], by[i] = math.MinInt64, noEvent
 	}
@@ -22,7 +23,8 @@ func (c *checker) checkOrder() {
 	}
 	// For each record: its earliest moment, and the event that starts then. The variable sent ignores the answers and
 	// covers only the sends, because a violation is blamed on a send where possible.
-	all, sent := newLatestStarts(len(c.sent)), newLatestStarts(len(c.sent))
+	all := newLatestStarts(len(c.sent))
+	sent := newLatestStarts(len(c.sent))
 	for idx := range c.sent {
 		all.note(idx, ended[idx], by[idx])
 		all.note(idx, c.sent[idx], c.owner[idx])

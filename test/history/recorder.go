@@ -131,7 +131,8 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 	}
 	i := c.begin(e)
 	err := call()
-	if ended(err); err != nil {
+	ended(err)
+	if err != nil {
 		c.fail(i, c.r.now(), err)
 		return err
 	}

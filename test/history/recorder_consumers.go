@@ -45,7 +45,8 @@ func (c *Conn) beginFinish(batch int32, token string) func(error) {
 func (c *Conn) recordTake(start int64, stream int32, token string, rec *logv1.Record, job *Job) {
 	if e, ok := c.r.tokenEvent(Take, token); ok && rec != nil {
 		e.Outcome, e.Stream, e.Start, e.End, e.Asked = OK, stream, start, c.r.now(), e.Offset
-		if e.setRecord(rec); e.Queue && job != nil {
+		e.setRecord(rec)
+		if e.Queue && job != nil {
 			job.Lease, e.Job = e.Job.Lease, job
 		}
 		c.add(e)
@@ -54,7 +55,8 @@ func (c *Conn) recordTake(start int64, stream int32, token string, rec *logv1.Re
 
 // invokeConsumer makes a unary call, and records it if it is about a cursor or a queue.
 func (c *Conn) invokeConsumer(args, reply any, call func() error) error {
-	start, ended := c.r.now(), func(error) {}
+	start := c.r.now()
+	ended := func(error) {}
 	switch req := args.(type) {
 	case *logv1.TopicConsumeRequest:
 		c.beginFinish(0, req.GetDone()) // the answer does not confirm that the record is done

@@ -87,7 +87,9 @@ func (c *Conn) invokeQueue(req queueRequest, reply any, call func() error) error
 // beginQueue begins the events of a request, and returns those that its response ends. e names the queue.
 func (c *Conn) beginQueue(request queueRequest, e Event) (events []int) {
 	begin := func(op Op, from, next uint64) int {
-		e.Op, e.Offset, e.Next = op, from, next
+		e.Op = op
+		e.Offset = from
+		e.Next = next
 		return c.begin(e)
 	}
 	switch req := request.(type) {
@@ -109,7 +111,8 @@ func (c *Conn) beginQueue(request queueRequest, e Event) (events []int) {
 			events = append(events, begin(Redrive, offset, offset+1))
 		}
 	case *logv1.PurgeQueueRequest:
-		if e.Job.SparesDead = true; req.Before == nil {
+		e.Job.SparesDead = true
+		if req.Before == nil {
 			begin(Cancel, 0, math.MaxUint64) // the response does not say where the topic ended
 		} else if req.GetBefore() > 0 {
 			return []int{begin(Cancel, 0, req.GetBefore())}
@@ -121,7 +124,8 @@ func (c *Conn) beginQueue(request queueRequest, e Event) (events []int) {
 func (c *Conn) beginAcks(op Op, receipts []string, delay time.Duration, usesBackoff bool) (events []int) {
 	for _, receipt := range receipts {
 		if e, ok := c.r.tokenEvent(op, receipt); ok && e.Queue {
-			e.Job.Duration, e.Job.UsesBackoff = delay, usesBackoff && op == Retry
+			e.Job.Duration = delay
+			e.Job.UsesBackoff = usesBackoff && op == Retry
 			events = append(events, c.begin(e))
 		}
 	}
@@ -138,7 +142,8 @@ func (c *Conn) endAck(i int, result logv1.AckResult, lease time.Duration) {
 		}
 		if e.Queue {
 			e.Job = new(*e.Job)
-			if e.Job.SparesDead = result == logv1.AckResult_ACK_RESULT_ALREADY_DONE; e.Op == Extend {
+			e.Job.SparesDead = result == logv1.AckResult_ACK_RESULT_ALREADY_DONE
+			if e.Op == Extend {
 				e.Job.Duration = lease
 			}
 		}

@@ -76,6 +76,8 @@ func (c *checker) checkProducers() {
 		if s.hasLast && at <= s.at {
 			c.addViolation(Producer, []int{int(s.last), i}, "a record of a stream is at %d, but its predecessor is at %d", at, s.at)
 		}
-		s.last, s.at, s.hasLast = int32(i), at, true
+		s.last = int32(i)
+		s.at = at
+		s.hasLast = true
 	}
 }

@@ -25,7 +25,8 @@ func (h *History) Of(topic string) (part *History, index []int) {
 	part = &History{Conns: h.Conns}
 	for i := range h.Events {
 		if e := &h.Events[i]; e.Topic == topic {
-			part.Events, index = append(part.Events, *e), append(index, i)
+			part.Events = append(part.Events, *e)
+			index = append(index, i)
 		}
 	}
 	for _, l := range h.Logs {
@@ -88,7 +89,8 @@ func (a *crossTopicChecker) checkBatches() {
 			calls[n] = append(calls[n], i)
 		}
 	}
-	if a.Batches = len(calls); a.Batches == 0 {
+	a.Batches = len(calls)
+	if a.Batches == 0 {
 		return
 	}
 	offsets := map[string]map[uint64]uint64{} // by topic and sum
@@ -110,7 +112,8 @@ func (a *crossTopicChecker) checkBatches() {
 			if expected, ok := next[e.Topic]; ok && at != expected {
 				a.addViolation(Atomic, events, "a record of the batch is at %d instead of %d", at, expected)
 			}
-			found, next[e.Topic] = append(found, location{e.Topic, at}), at+1
+			found = append(found, location{e.Topic, at})
+			next[e.Topic] = at + 1
 		}
 		if len(found) != 0 && len(found) != len(events) {
 			a.addViolation(Atomic, events, "the logs have %d of the batch's %d records", len(found), len(events))

@@ -179,7 +179,8 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 	used := 0 // rounds of sends on the current stream
 	return s.paced(load, streamers, inFlight, func() (err error) {
 		if stream == nil {
-			if stream, err = logv1.NewLogClient(conn).ProduceStream(ctx); err != nil {
+			stream, err = logv1.NewLogClient(conn).ProduceStream(ctx)
+			if err != nil {
 				return err
 			}
 		}
@@ -200,7 +201,8 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 			s.ack(n, resp.GetOffset())
 			s.counts.streamed.Add(1)
 		}
-		if used++; used == roundsPerStream {
+		used++
+		if used == roundsPerStream {
 			used = 0
 			if err := stream.CloseSend(); err != nil {
 				return err
@@ -347,7 +349,8 @@ func (s *soak) abandonCalls(ctx, load context.Context) error {
 			_, err = client.Consume(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.nextOffset() + 1)})
 		case 1:
 			var stream grpc.ServerStreamingClient[logv1.ConsumeResponse]
-			if stream, err = client.ConsumeStream(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.nextOffset() + 1)}); err == nil {
+			stream, err = client.ConsumeStream(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.nextOffset() + 1)})
+			if err == nil {
 				for err == nil {
 					_, err = stream.Recv()
 				}

@@ -32,10 +32,12 @@ func (s *soak) restartNodes(ctx, load context.Context) error {
 			}
 		}
 		if round%2 == 0 {
-			err, what = victim.Kill(), "killed the "+what
+			err = victim.Kill()
+			what = "killed the " + what
 		} else {
 			stopping, cancel := context.WithTimeout(ctx, time.Minute)
-			err, what = victim.Stop(stopping), "drained the "+what
+			err = victim.Stop(stopping)
+			what = "drained the " + what
 			cancel()
 		}
 		if err != nil {

@@ -32,7 +32,8 @@ func (s *soak) proxyUsage(ctx context.Context) (v usage, err error) {
 		"logproxy_connections": &v.connections, "logproxy_calls": &v.calls,
 	} {
 		var ok bool
-		if *to, ok = values[name]; !ok {
+		*to, ok = values[name]
+		if !ok {
 			return v, fmt.Errorf("the proxy does not report %s", name)
 		}
 	}

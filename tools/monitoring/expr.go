@@ -47,7 +47,8 @@ func (s Selector) Labels() (all []string) {
 func Groupings(expr string) (all []string) {
 	for _, m := range grouping.FindAllStringSubmatch(expr, -1) {
 		for l := range strings.SplitSeq(m[1], ",") {
-			if l = strings.TrimSpace(l); l != "" {
+			l = strings.TrimSpace(l)
+			if l != "" {
 				all = append(all, l)
 			}
 		}

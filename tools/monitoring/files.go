@@ -4,13 +4,16 @@ package monitoring
 func Files() (map[string][]byte, error) {
 	files := map[string][]byte{}
 	var err error
-	if files["deploy/prometheus/rules.yaml"], err = RulesYAML(Rules()); err != nil {
+	files["deploy/prometheus/rules.yaml"], err = RulesYAML(Rules())
+	if err != nil {
 		return nil, err
 	}
-	if files["deploy/grafana/logd.json"], err = Node().JSON(); err != nil {
+	files["deploy/grafana/logd.json"], err = Node().JSON()
+	if err != nil {
 		return nil, err
 	}
-	if files["deploy/grafana/logproxy.json"], err = Proxy().JSON(); err != nil {
+	files["deploy/grafana/logproxy.json"], err = Proxy().JSON()
+	if err != nil {
 		return nil, err
 	}
 	return files, nil

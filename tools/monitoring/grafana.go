@@ -164,10 +164,13 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 		x, height := 0, 0
 		for _, p := range r.panels {
 			if x+p.GridPos.W > width {
-				x, y, height = 0, y+height, 0
+				x = 0
+				y = y + height
+				height = 0
 			}
 			place(p, x)
-			x, height = x+p.GridPos.W, max(height, p.GridPos.H)
+			x = x + p.GridPos.W
+			height = max(height, p.GridPos.H)
 		}
 		y += height
 	}

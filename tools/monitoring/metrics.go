@@ -62,10 +62,13 @@ func WriteMetrics(all map[string]Metric) string {
 			continue
 		}
 		m := all[name]
-		line, chapter := "- "+m.series(name), m.chapter(name)
+		line := "- " + m.series(name)
+		chapter := m.chapter(name)
 		twin := strings.Replace(name, "logd_", "logproxy_", 1)
 		if p := all[twin]; chapter == nodeChapter && twin != name && p.Kind == m.Kind && p.Help == m.Help {
-			line, chapter, shared[twin] = line+", "+p.series(twin), sharedChapter, true
+			line = line + ", " + p.series(twin)
+			chapter = sharedChapter
+			shared[twin] = true
 		}
 		if m.Kind != impliedKind(name) {
 			line += " (" + m.Kind + ")"

@@ -180,7 +180,8 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 func newHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header, err error) {
 	var consumers []export.Consumer
 	for _, item := range plan.GetConsumers() {
-		if consumers, err = export.AddItem(consumers, item); err != nil {
+		consumers, err = export.AddItem(consumers, item)
+		if err != nil {
 			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
 		}
 	}
@@ -195,7 +196,8 @@ func (b *job) remaining() *nodev1.BackupPlan {
 	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.sentPosition))
 	for i, t := range b.plan.GetTopics() {
 		first, next := b.topics[i].Span(b.header.Consumers)
-		t.First, t.Next = uint64(first), uint64(next)
+		t.First = uint64(first)
+		t.Next = uint64(next)
 		if b.out != nil {
 			t.First = uint64(b.out.Next(t.GetName()))
 		}
@@ -256,7 +258,8 @@ func deletedError(cause error) error {
 func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
 	if b.out == nil {
 		b.header.Cluster = b.plan.GetClusterId() // a legacySource learns it only from its stream
-		if b.out, err = export.NewWriter(w, b.header); err != nil {
+		b.out, err = export.NewWriter(w, b.header)
+		if err != nil {
 			return err
 		}
 	}

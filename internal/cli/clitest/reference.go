@@ -47,7 +47,8 @@ func reference(program string, commands []cli.Command) string {
 			task = c.Task
 			fmt.Fprintf(&index, "\n| %s | |\n|---|---|\n", task)
 		}
-		name, m := program+" "+c.Name, c.Manual(program)
+		name := program + " " + c.Name
+		m := c.Manual(program)
 		link := fmt.Sprintf("[`%s`](#%s)", name, strings.ReplaceAll(name, " ", "-"))
 		fmt.Fprintf(&index, "| %s | %s |\n", link, c.Synopsis)
 		fmt.Fprintf(&body, "\n### %s\n\n`%s`\n\n", name, m.Usage)

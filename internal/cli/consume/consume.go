@@ -93,7 +93,8 @@ func follow(ctx context.Context, topic *client.Topic, o Options, show func(*logv
 	if o.From.Exact && from < log.Lowest {
 		return apierr.OutOfRange{Offset: from, Lowest: log.Lowest, Next: log.Next}
 	}
-	until, shown := uint64(math.MaxUint64), uint64(0)
+	until := uint64(math.MaxUint64)
+	shown := uint64(0)
 	if o.Until != nil {
 		until = o.Until.Offset
 	}
@@ -104,7 +105,8 @@ func follow(ctx context.Context, topic *client.Topic, o Options, show func(*logv
 				return err
 			}
 		}
-		if shown++; shown == o.Limit {
+		shown++
+		if shown == o.Limit {
 			return cmp.Or(show(r), errEnd)
 		}
 		return show(r)
@@ -135,7 +137,8 @@ func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (
 // Rewind moves a cursor, or creates it. before is nil for a new one. The topic's client must reach a proxy or the leader.
 func Rewind(ctx context.Context, topic *client.Topic, name string, to syntax.Start) (before, after *logv1.Cursor, err error) {
 	cursor := topic.Cursor(name)
-	if before, err = cursor.Describe(ctx); err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
+	before, err = cursor.Describe(ctx)
+	if err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
 		return nil, nil, err
 	}
 	offset, err := ResolveAtLeader(ctx, topic, to)

@@ -76,7 +76,9 @@ func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err e
 		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.Follow {
 			p.Warnf("retention has deleted all %d unread records", first.GetSkipped())
 		}
-		if hasWork, p.stopOffset = p.Follow || first.GetRecord() != nil, math.MaxUint64; err != nil || p.Follow {
+		hasWork = p.Follow || first.GetRecord() != nil
+		p.stopOffset = math.MaxUint64
+		if err != nil || p.Follow {
 			return err
 		}
 		described, err := topic.Describe(ctx)
@@ -148,7 +150,8 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	if err != nil {
 		return err
 	}
-	if p.printed++; p.printed != p.Limit && offset+1 != p.stopOffset {
+	p.printed++
+	if p.printed != p.Limit && offset+1 != p.stopOffset {
 		return p.out.write(text, offset, res.GetDone())
 	}
 	// The last line goes into an empty pipe. A reader with a buffer comes back for it only after it has processed the
@@ -169,7 +172,8 @@ func (p *cursorPrinter) awaitReader(ctx context.Context) error {
 		return nil
 	}
 	err := p.out.drain(ctx, p.connect.Timeout)
-	if p.isStalled = errors.Is(err, context.DeadlineExceeded); p.isStalled {
+	p.isStalled = errors.Is(err, context.DeadlineExceeded)
+	if p.isStalled {
 		return nil
 	}
 	return err
@@ -276,6 +280,7 @@ func (p *cursorPrinter) commit(ctx context.Context, done string) error {
 	if isMoved && !p.isMoved {
 		p.Warnf("the last records are not committed: %s was rewound, deleted or taken over", p.Consumer)
 	}
-	p.committed, p.isMoved = done, isMoved
+	p.committed = done
+	p.isMoved = isMoved
 	return nil
 }

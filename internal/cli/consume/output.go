@@ -57,7 +57,8 @@ func (o *output) write(text []byte, offset uint64, done string) error {
 		removePartialLine(o.w, n)
 		return err
 	}
-	if o.pending = append(o.pending, line{offset, done, o.size}); len(o.pending)%trimEvery == 0 {
+	o.pending = append(o.pending, line{offset, done, o.size})
+	if len(o.pending)%trimEvery == 0 {
 		o.trim()
 	}
 	return nil
@@ -77,7 +78,8 @@ func (o *output) trim() {
 func (o *output) progress() (delivered, waiting span) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.trim(); len(o.pending) > 0 {
+	o.trim()
+	if len(o.pending) > 0 {
 		waiting.add(o.pending[0])
 		waiting.add(o.pending[len(o.pending)-1])
 	}
@@ -100,7 +102,8 @@ func (o *output) drain(ctx context.Context, patience time.Duration) error {
 		case closed:
 			return syscall.EPIPE
 		case waiting != before:
-			before, since = waiting, time.Now()
+			before = waiting
+			since = time.Now()
 		case time.Since(since) > patience:
 			return context.DeadlineExceeded
 		}

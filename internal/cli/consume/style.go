@@ -35,13 +35,16 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 		line, err = s.object(r)
 		return append(line, s.Delimiter...), err
 	}
-	text, harmless := r.GetValue(), "\t"
+	text := r.GetValue()
+	harmless := "\t"
 	if s.Template != nil {
 		var b bytes.Buffer
 		if err := s.Template.Execute(&b, newFields(r)); err != nil && !client.IsErased(r) && !r.GetTombstone() { // they have no value, which must not stop a cursor
 			return nil, fmt.Errorf("offset %d: %w; 'logd consume -h' lists the fields", r.GetOffset(), err)
 		}
-		if text, harmless = b.Bytes(), "\t\n"; endsWith(s.Template, s.Delimiter) {
+		text = b.Bytes()
+		harmless = "\t\n"
+		if endsWith(s.Template, s.Delimiter) {
 			text = bytes.TrimSuffix(text, []byte(s.Delimiter))
 		}
 	} else if s.Terminal && client.IsErased(r) {

@@ -73,7 +73,8 @@ var errRangeEnd = errors.New("enough")
 // Dump calls show for each selected entry. A retained batch whose entry has left the log comes as an entry of type
 // TypePacked. If Dump has met corruption, it fails after the last entry.
 func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error) (err error) {
-	if d.stored, err = o.Records(); err != nil {
+	d.stored, err = o.Records()
+	if err != nil {
 		return err
 	}
 	before := len(o.Findings())
@@ -138,7 +139,8 @@ func (d *DumpOptions) dumpPacked(ctx context.Context, show func(*Entry) error) e
 			return errRangeEnd
 		}
 		batch := offline.Batch{Records: b.Records, Verdict: offline.VerdictAccepted, FirstOffset: b.First, Topic: topic, Part: new(record.Part), Position: b.Position}
-		batch.Count, batch.Timestamp = b.Count, b.Timestamp
+		batch.Count = b.Count
+		batch.Timestamp = b.Timestamp
 		return show(&Entry{Index: b.Index, Type: TypePacked, Time: cli.Timestamp(b.Timestamp), Segment: file, Bytes: len(b.Records), Batches: []Batch{d.convertBatch(&batch)}})
 	})
 }
@@ -190,7 +192,8 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	if b.Verdict == offline.VerdictAccepted {
 		s.Position = &b.Position
 	}
-	if s.Joined = b.Part.Joined; b.Part.Conditional {
+	s.Joined = b.Part.Joined
+	if b.Part.Conditional {
 		s.Expected = &b.Part.Expected
 	}
 	s.If, s.Hole, s.Deletes = conditionText(b.Part.If), len(b.Records) == 0 && !b.Part.Refused, record.TombstoneEnd(b.Records) > 0

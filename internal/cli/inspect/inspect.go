@@ -88,7 +88,10 @@ func (o *Node) Check(meter Meter) (Verification, error) {
 	}
 	v.Findings = append(v.Findings, verifyAgentFiles(o.Dir)...)
 	out := Verification{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.RebuildRisk, Damage: findings(v)}
-	out.Packs, out.PackBytes, out.Lost, out.UncheckedBytes = v.Packs, v.PackBytes, v.Lost, v.UncheckedBytes
+	out.Packs = v.Packs
+	out.PackBytes = v.PackBytes
+	out.Lost = v.Lost
+	out.UncheckedBytes = v.UncheckedBytes
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
 	}
@@ -280,8 +283,10 @@ func (o *Node) listing(next offline.NextStart) Listing {
 		d.Checkpoints = append(d.Checkpoints, Checkpoint{c.File, c.Index, c.Term, uint64(c.Next), peerNames(raftstore.PeersOf(c.Config)), c.Bytes, c.Damage == ""})
 	}
 	state, err := o.State(next.Commit)
-	d.Format, d.Tables = state.Format, state.Tables
-	if d.Packs = o.packs(&state.Manifest); state.Manifest.Packed > 0 {
+	d.Format = state.Format
+	d.Tables = state.Tables
+	d.Packs = o.packs(&state.Manifest)
+	if state.Manifest.Packed > 0 {
 		d.NextStart.LowestPosition = state.Lowest
 	}
 	o.CheckSizes(state.Manifest.Runs)
@@ -289,7 +294,8 @@ func (o *Node) listing(next offline.NextStart) Listing {
 		d.Topics = append(d.Topics, Topic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), cli.NewTopicConfig(t.Config), t.Keys.Clean, t.Keys.Horizon})
 		d.Consumers = append(d.Consumers, backup.NewConsumers(t.Consumers)...)
 		if t.ID == record.DefaultTopicID {
-			d.NextStart.Lowest, d.NextStart.Next = uint64(t.Lowest), uint64(t.Next)
+			d.NextStart.Lowest = uint64(t.Lowest)
+			d.NextStart.Next = uint64(t.Next)
 		}
 	}
 	if err != nil { // the rest of the listing is needed most when something is wrong

@@ -135,7 +135,8 @@ func microsToSeconds(micros int64) float64 { return float64(micros) / 1e6 }
 // buckets returns one bucket for each power of two in microseconds, from the first to the last that is
 // not empty.
 func (m *stats) buckets() []Bucket {
-	low, high := bits.Len64(uint64(m.latencies.Min())), bits.Len64(uint64(m.latencies.Max()))
+	low := bits.Len64(uint64(m.latencies.Min()))
+	high := bits.Len64(uint64(m.latencies.Max()))
 	out := make([]Bucket, high-low+1)
 	for i := range out {
 		out[i].Below = microsToSeconds(1 << (low + i))

@@ -51,7 +51,8 @@ func checkInConfiguration(view *nodev1.ClusterView, id string) error {
 func Autopilot(ctx context.Context, connect *cli.Connect) (state *nodev1.Autopilot, err error) {
 	err = onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
 		resp, err := leader.Stats(ctx, &nodev1.StatsRequest{})
-		if state = resp.GetAutopilot(); err == nil && state == nil { // the node may also have lost leadership
+		state = resp.GetAutopilot()
+		if err == nil && state == nil { // the node may also have lost leadership
 			return fmt.Errorf("the leader has not checked the servers yet: %w", apierr.NotLeader{Term: view.GetTerm()})
 		}
 		return err

@@ -132,7 +132,8 @@ func (p *Peer) fetchState(ctx context.Context, entry *cli.Connect) error {
 		}
 		return errors.New("another node responds there: " + stats.GetNodeId())
 	}
-	lowest, next := stats.GetLowest(), stats.GetVisible()
+	lowest := stats.GetLowest()
+	next := stats.GetVisible()
 	if p.HasTopics { // then Stats reports positions; the offsets of "default" are in the peer's cluster view
 		view, err := firstView(ctx, connect)
 		if err != nil {

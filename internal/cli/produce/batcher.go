@@ -35,7 +35,8 @@ func NewBatcher(ctx context.Context, window int, send AppendFunc) *Batcher {
 	}
 	b.sender.Go(func() {
 		for first := range b.next {
-			batch, size := []*logv1.Record{first}, weight(first)
+			batch := []*logv1.Record{first}
+			size := weight(first)
 			for range len(b.next) {
 				r := <-b.next
 				batch, size = append(batch, r), size+weight(r)
@@ -65,13 +66,15 @@ func (b *Batcher) flush(ctx context.Context, batch []*logv1.Record, send AppendF
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := uint64(len(batch))
-	if b.at.Sent, b.err = b.at.Sent+n, err; err != nil {
+	b.at.Sent, b.err = b.at.Sent+n, err
+	if err != nil {
 		return
 	}
 	if b.at.Acked == 0 {
 		b.at.First = first
 	}
-	b.at.Acked, b.at.Last = b.at.Sent, first+n-1
+	b.at.Acked = b.at.Sent
+	b.at.Last = first + n - 1
 }
 
 func (b *Batcher) failure() error {

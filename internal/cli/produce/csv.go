@@ -112,11 +112,13 @@ func (t *tableReader) checkForHeader(row []byte, cells []string) (bool, error) {
 func (t *tableReader) begin(row []byte) (cells []string, err error) {
 	t.header = t.parser.Table.Columns
 	if t.rows.separator == "" {
-		if t.rows.separator, err = findSeparator(row, len(t.header)); err != nil {
+		t.rows.separator, err = findSeparator(row, len(t.header))
+		if err != nil {
 			return nil, err
 		}
 	}
-	if cells, err = splitRow(row, t.rows.separators()); err != nil {
+	cells, err = splitRow(row, t.rows.separators())
+	if err != nil {
 		return nil, err
 	}
 	if t.header == nil {
@@ -126,7 +128,8 @@ func (t *tableReader) begin(row []byte) (cells []string, err error) {
 		}
 	}
 	t.names = fieldNames(t.header)
-	if t.key, err = t.column(t.parser.Fields.Key); err != nil {
+	t.key, err = t.column(t.parser.Fields.Key)
+	if err != nil {
 		return nil, err
 	}
 	t.time, err = t.column(t.parser.Fields.Time)
@@ -225,14 +228,16 @@ func (t *tableReader) parse(cells []string) (line recordjson.Line, err error) {
 			"a separator or a line break, or name the right -csv-separator; %s", len(cells), len(t.names), titleAdvice)
 	}
 	r := &logv1.Record{}
-	if r.Value, err = t.object(cells); err != nil {
+	r.Value, err = t.object(cells)
+	if err != nil {
 		return line, err
 	}
 	if t.key >= 0 {
 		r.Key = []byte(cells[t.key])
 	}
 	if t.time >= 0 && hasText(cells[t.time]) {
-		if r.Timestamp, err = recordjson.ParseTime(strings.TrimSpace(cells[t.time])); err != nil {
+		r.Timestamp, err = recordjson.ParseTime(strings.TrimSpace(cells[t.time]))
+		if err != nil {
 			return line, fmt.Errorf("the column %.80q: %w", t.names[t.time], err)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 // documents yields a piece for each JSON document of r, or for each element of its arrays.
 func (p Parser) documents(r io.Reader) pieces {
 	stream := recordjson.NewStream(r)
-	unit, values := "document", stream.Documents()
+	unit := "document"
+	values := stream.Documents()
 	if p.Format == Array {
 		unit, values = "element", stream.Elements(p.ArrayField)
 	}

@@ -288,7 +288,8 @@ func (p Parser) isFiller(line []byte) bool {
 func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 	switch {
 	case p.isJSON():
-		if line, err = p.parseJSON(bytes.TrimPrefix(text, []byte(byteOrderMark))); err != nil { // cat leaves the mark of each file
+		line, err = p.parseJSON(bytes.TrimPrefix(text, []byte(byteOrderMark)))
+		if err != nil { // cat leaves the mark of each file
 			return line, err
 		}
 	case p.KeySeparator != "":
@@ -327,7 +328,8 @@ func (p Parser) parseJSON(text []byte) (line recordjson.Line, err error) {
 	} else {
 		line, err = p.Fields.Line(text)
 	}
-	switch text = bytes.TrimSpace(text); {
+	text = bytes.TrimSpace(text)
+	switch {
 	case err == nil:
 		return line, nil
 	case bytes.HasPrefix(text, []byte("[")):

@@ -69,14 +69,16 @@ func Stream(ctx context.Context, p *Streamer, in Input, grace time.Duration) err
 		sendErr = p.Send(ctx, item.Line)
 		return sendErr
 	})
-	closeCtx, cancel := ctx, context.CancelFunc(func() {})
+	closeCtx := ctx
+	cancel := context.CancelFunc(func() {})
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
 		closeCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), grace)
 	}
 	defer cancel()
 	closeErr := p.Close(closeCtx)
-	if dropAcked(); closeErr != nil && len(unacked) > 0 {
+	dropAcked()
+	if closeErr != nil && len(unacked) > 0 {
 		closeErr = fmt.Errorf("%s was not acknowledged: %w", unacked[0], closeErr)
 	}
 	if closeErr != nil && sendErr != nil && ctx.Err() == nil {
@@ -138,7 +140,8 @@ func Batch(ctx context.Context, c *client.Client, t Target, in Input) (client.Ac
 	var records []*logv1.Record
 	size := 0
 	err := in.each(ctx, func(_ context.Context, item Item) error {
-		if size += proto.Size(item.Record) + record.Overhead; size > record.MaxProduceBatch {
+		size += proto.Size(item.Record) + record.Overhead
+		if size > record.MaxProduceBatch {
 			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(records)+1, syntax.CompactSize(record.MaxProduceBatch))
 		}
 		if len(records) > 0 && item.Due != due {

@@ -94,7 +94,9 @@ func (s *Streamer) reopen(ctx context.Context, due recordjson.Due) error {
 func (s *Streamer) set(current producer, before client.Acked, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.current, s.before, s.err = current, before, err
+	s.current = current
+	s.before = before
+	s.err = err
 	return err
 }
 
@@ -105,7 +107,8 @@ func sum(a, b client.Acked) client.Acked {
 	if b.Acked > 0 {
 		a.Last = b.Last
 	}
-	a.Sent, a.Acked = a.Sent+b.Sent, a.Acked+b.Acked
+	a.Sent = a.Sent + b.Sent
+	a.Acked = a.Acked + b.Acked
 	return a
 }
 

@@ -182,7 +182,8 @@ func (c *clusterFiles) writeProxyCertificate(m machine, dir string) error {
 
 // settings returns the settings that nodes and proxies share, with the paths for the program.
 func (c *clusterFiles) settings(m machine, program string) settings {
-	etc, data := filepath.Join("/etc", program), filepath.Join("/var/lib", program)
+	etc := filepath.Join("/etc", program)
+	data := filepath.Join("/var/lib", program)
 	if c.InPlace {
 		etc, data = filepath.Join(c.dir, m.Name, program), filepath.Join(c.dir, m.Name, program+"-data")
 	} else if program == "logd" {
@@ -216,7 +217,8 @@ func (c *clusterFiles) retryJoin(m machine, program string) string {
 func (c *clusterFiles) nodeSettings(m machine) settings {
 	s := c.settings(m, "logd")
 	s.Data = cmp.Or(m.Data, s.Data)
-	if s.Expect = c.bootstrapExpect(m); s.Expect == 1 {
+	s.Expect = c.bootstrapExpect(m)
+	if s.Expect == 1 {
 		s.Join = "" // otherwise it would wait for itself
 	}
 	if m.Port != firstPort {

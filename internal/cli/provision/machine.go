@@ -114,7 +114,8 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 	m := machine{Host: strings.Trim(word, "[]"), Port: firstPort}
 	if host, port, err := net.SplitHostPort(word); err == nil {
 		const maxPort = 65535 - proxyPort - 2
-		if m.Port, err = strconv.Atoi(port); err != nil || m.Port < 1 || m.Port > maxPort {
+		m.Port, err = strconv.Atoi(port)
+		if err != nil || m.Port < 1 || m.Port > maxPort {
 			return m, fmt.Errorf("%q: the first port of a machine must be from 1 to %d", word, maxPort)
 		}
 		m.Host = host

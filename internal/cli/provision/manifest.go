@@ -53,7 +53,8 @@ func (c *clusterFiles) manifest(withNamespace bool) ([]byte, error) {
 	}
 	pairs := map[string]keyPair{}
 	for _, h := range d.holders() {
-		if pairs[h.dir()], err = c.readKeyPair(h); err != nil {
+		pairs[h.dir()], err = c.readKeyPair(h)
+		if err != nil {
 			return nil, fmt.Errorf("%w\nTo issue all certificates again, add -renew", err)
 		}
 	}
@@ -158,7 +159,8 @@ func (c *clusterFiles) readKeyPair(h holder) (pair keyPair, err error) {
 	if err != nil {
 		return keyPair{}, err
 	}
-	if pair.cert, err = files.ReadText(paths.Cert, files.MaxText); err != nil {
+	pair.cert, err = files.ReadText(paths.Cert, files.MaxText)
+	if err != nil {
 		return keyPair{}, err
 	}
 	pair.key, err = files.ReadText(paths.Key, files.MaxText)

@@ -87,7 +87,8 @@ func (p *plan) lock(dir string) (unlock func() error, _ error) {
 	err = syscall.Flock(int(dirLock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		var current []byte
-		if current, err = files.ReadText(filepath.Join(dir, planFile), files.MaxText); errors.Is(err, fs.ErrNotExist) {
+		current, err = files.ReadText(filepath.Join(dir, planFile), files.MaxText)
+		if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
 		if err == nil && !bytes.Equal(current, p.original) {
@@ -206,7 +207,8 @@ func sharedName(nodes []machine) string {
 // adopt adds the first of nodes with the name and the data of a stopped logd serve. That node is a cluster already,
 // so no node of the plan bootstraps one.
 func (p *plan) adopt(dataDir string, nodes []machine) (err error) {
-	if dataDir, err = filepath.Abs(dataDir); err != nil {
+	dataDir, err = filepath.Abs(dataDir)
+	if err != nil {
 		return err
 	}
 	if len(nodes) < 2 {
@@ -219,7 +221,8 @@ func (p *plan) adopt(dataDir string, nodes []machine) (err error) {
 		}
 		return nil
 	}
-	if m.Name, err = standalone.NodeName(dataDir); err != nil {
+	m.Name, err = standalone.NodeName(dataDir)
+	if err != nil {
 		return fmt.Errorf("-grow: %w", err)
 	}
 	if slices.Contains(sharedFiles, m.Name) {
@@ -254,7 +257,8 @@ func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested 
 				return nil, cli.Usagef("-app %s: the proxy of %s has a certificate for %s; to replace it, delete %s first", app, m.Host, m.proxyName(), files)
 			}
 		}
-		m.Proxy, m.App = true, cmp.Or(app, m.App)
+		m.Proxy = true
+		m.App = cmp.Or(app, m.App)
 		requested = append(requested, m.Name)
 	}
 	if len(p.nodes()) == 0 {

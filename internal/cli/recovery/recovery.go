@@ -63,7 +63,8 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if others[i], err = readSurvivor(path, info.IsDir(), opt); err != nil {
+		others[i], err = readSurvivor(path, info.IsDir(), opt)
+		if err != nil {
 			return nil, fmt.Errorf("-compare %s: %w", path, err)
 		}
 	}
@@ -93,10 +94,12 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 func (p *Plan) planSalvage(o *inspect.Node, meter inspect.Meter) (err error) {
 	update, stop := meter()
 	defer stop()
-	if p.Salvage, err = o.Salvage(update); err != nil {
+	p.Salvage, err = o.Salvage(update)
+	if err != nil {
 		return err
 	}
-	if p.Task, err = o.PlanRebuildFrom(p.Salvage, uuid.NewString()); err != nil {
+	p.Task, err = o.PlanRebuildFrom(p.Salvage, uuid.NewString())
+	if err != nil {
 		return err
 	}
 	p.Lost = p.Salvage.Lost

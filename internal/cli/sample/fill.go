@@ -93,7 +93,8 @@ func (t topic) fill(ctx context.Context, c *client.Client, s *shop) error {
 	if _, err := c.Topic(t.name).Ensure(ctx, t.settings); err != nil {
 		return err
 	}
-	records, start := make([]*logv1.Record, t.records), time.Now().Add(-t.span)
+	records := make([]*logv1.Record, t.records)
+	start := time.Now().Add(-t.span)
 	for i := range records {
 		s.now = start.Add(time.Duration(float64(t.span) * (float64(i) + s.Float64()) / float64(t.records)))
 		records[i] = t.invent(s, uint64(i))

@@ -66,7 +66,8 @@ func (s *shop) uuid() string {
 func (s *shop) order(offset uint64) *logv1.Record {
 	o := &s.orders[s.IntN(len(s.orders))]
 	if o.stage == 0 {
-		c, quantity := pick(s, customers...), 1+s.IntN(3)
+		c := pick(s, customers...)
+		quantity := 1 + s.IntN(3)
 		o.id = s.uuid()
 		o.details = fmt.Sprintf(`"number":%d,"customer":{"name":%q,"email":%q,"city":%q},"items":[{"sku":%q,"quantity":%d}],"total_cents":%d,"currency":"EUR","gift":%t`,
 			10000+offset, c.name, c.email, c.city, pick(s, products...), quantity, quantity*(490+100*s.IntN(40)), s.IntN(8) == 0)

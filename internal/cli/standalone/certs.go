@@ -34,7 +34,8 @@ func (d dir) renewCertificates(nodeName string) error {
 		return err
 	}
 	for role, name := range map[tlsconf.Role]string{tlsconf.RoleStorage: nodeName, tlsconf.RoleProxy: proxyName, tlsconf.RoleAdmin: "admin"} {
-		f, holder := d.certificate(role), tlsconf.Identity{Cluster: clusterName, Role: role, Name: name}
+		f := d.certificate(role)
+		holder := tlsconf.Identity{Cluster: clusterName, Role: role, Name: name}
 		if src, err := tlsconf.Load(tlsconf.Files{CA: f.CAFile, Cert: f.CertFile, Key: f.KeyFile}); err == nil && src.Identity() == holder {
 			if leaf, _ := src.Certificates(); time.Until(leaf.NotAfter) > renewBefore {
 				continue
@@ -59,7 +60,8 @@ func renewCA(certFile, keyFile string) error {
 	if err != nil || pair.Leaf.CheckSignatureFrom(pair.Leaf) != nil || !isPrivate(keyFile) {
 		return tlsconf.CreateCA(tlsconf.CAParams{Cluster: clusterName, CertFile: certFile, KeyFile: keyFile, Force: true})
 	}
-	ca, now := pair.Leaf, time.Now()
+	ca := pair.Leaf
+	now := time.Now()
 	if now.After(ca.NotBefore) && ca.NotAfter.Sub(now) > tlsconf.DefaultCertValidity {
 		return nil
 	}

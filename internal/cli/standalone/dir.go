@@ -39,7 +39,8 @@ func (d dir) claim() (name string, lock io.Closer, err error) {
 	if err := (vfs.OS{}).MkdirAll(string(d)); err != nil {
 		return "", nil, err
 	}
-	if name, err = d.nodeName(); err != nil {
+	name, err = d.nodeName()
+	if err != nil {
 		return "", nil, err
 	}
 	if err := (vfs.OS{}).MkdirAll(d.generated("")); err != nil {

@@ -32,7 +32,8 @@ func (s *Server) listenRPC(network, address string) (net.Listener, error) {
 // openAdmin opens the node's admin server for the whole process.
 func (s *Server) openAdmin(o telemetry.AdminOptions) (*telemetry.Admin, error) {
 	s.reloadNode = o.Reload
-	o.Ready, o.Reload = s.NotReady, s.Reload
+	o.Ready = s.NotReady
+	o.Reload = s.Reload
 	o.Logger = s.deps.Logger.Named("admin") // logd monitor needs the process's own type of logger
 	o.Gatherer = prometheus.Gatherers{o.Gatherer, prometheus.GathererFunc(s.gatherProxy)}
 	admin, err := telemetry.OpenAdmin(o)

@@ -60,7 +60,8 @@ type Server struct {
 // Open prepares the data directory and binds the ports. conf and deps.Token must have passed Check.
 func Open(conf config.Serve, deps Deps) (_ *Server, err error) {
 	s := &Server{conf: conf, live: conf, deps: deps, dir: dir(conf.DataDir), tokens: tokenSourceOf(conf, deps.Token), proxyMetrics: newProxyRegistry(deps.Build)}
-	if s.nodeName, s.lock, err = s.dir.claim(); err != nil {
+	s.nodeName, s.lock, err = s.dir.claim()
+	if err != nil {
 		return nil, err
 	}
 	defer func() {

@@ -48,7 +48,8 @@ func tokenSourceOf(c config.Serve, variable string) tokenSource {
 }
 
 func nodeConfig(c config.Serve) config.Node {
-	d, n := dir(c.DataDir), c.Node()
+	d := dir(c.DataDir)
+	n := c.Node()
 	n.TLS = d.certificate(tlsconf.RoleStorage)
 	if n.ACL.Policy == "" {
 		n.ACL = config.ACL{Model: d.generated(modelFile), Policy: d.generated(policyFile)}
@@ -57,8 +58,10 @@ func nodeConfig(c config.Serve) config.Node {
 }
 
 func proxyConfig(c config.Serve, source tokenSource, nodeAddr string) config.Proxy {
-	d, p := dir(c.DataDir), c.Proxy()
-	p.Upstream.TLS, p.Principal = d.certificate(tlsconf.RoleProxy), principal
+	d := dir(c.DataDir)
+	p := c.Proxy()
+	p.Upstream.TLS = d.certificate(tlsconf.RoleProxy)
+	p.Principal = principal
 	p.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{nodeAddr}}}
 	if source == fromFile || source == fromVariable {
 		p.Listener.TokenFile, p.Listener.AllowPlaintext = d.generated(hashesFile), p.Listener.TLS.IsZero()

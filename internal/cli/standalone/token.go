@@ -55,7 +55,8 @@ func checkToken(token string) error {
 // parseTokens returns the tokens of a token file. There is at least one.
 func parseTokens(text []byte) (tokens []string, err error) {
 	for i, line := range strings.Split(string(text), "\n") {
-		if line = files.Unquote(line); line == "" {
+		line = files.Unquote(line)
+		if line == "" {
 			continue
 		}
 		if err := checkToken(line); err != nil {
@@ -96,7 +97,8 @@ func (d dir) publishTokens(source tokenSource, variable string) (err error) {
 	case fromVariable:
 		tokens = []string{variable}
 	case fromFile:
-		if tokens, err = d.readTokens(); err != nil {
+		tokens, err = d.readTokens()
+		if err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,8 @@ func (w *worker) judge(ctx context.Context, d *logv1.Delivery, err error) error 
 	note := ""
 	switch code, hasExited := failed.exitCode(); {
 	case hasExited && slices.Contains(w.GiveUpCodes, code):
-		err, note = fmt.Errorf("%w: %w", client.ErrGiveUp, err), "; it is not retried (-give-up-code)"
+		err = fmt.Errorf("%w: %w", client.ErrGiveUp, err)
+		note = "; it is not retried (-give-up-code)"
 	case errors.Is(failed.cause, errKilled), hasExited && wait.Sleep(ctx, shutdownLag(code)) != nil:
 		err, note = client.ErrRelease, "; released, since the worker is stopping"
 	default:

@@ -35,7 +35,8 @@ func RecordEnviron(inherited []string, queue record.Consumer, d *logv1.Delivery)
 			environ = append(environ, recordPrefix+name+"="+value)
 		}
 	}
-	r, key := consume.NewRecordJSON(d.GetRecord()), d.GetRecord().GetKey()
+	r := consume.NewRecordJSON(d.GetRecord())
+	key := d.GetRecord().GetKey()
 	headers, _ := json.Marshal(append([]consume.HeaderJSON{}, r.Headers...)) // strings and bytes always encode
 	set("TOPIC", queue.Topic)
 	set("QUEUE", queue.Name)

@@ -123,7 +123,10 @@ func (p *Program) run(ctx context.Context, environ []string, value []byte) error
 	}
 	stderr := &tailWriter{to: p.Stderr}
 	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...)
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environ, stdin, p.Stdout, stderr
+	cmd.Env = environ
+	cmd.Stdin = stdin
+	cmd.Stdout = p.Stdout
+	cmd.Stderr = stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a group of its own does not get the terminal's Ctrl-C
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 2 * time.Second // a child in the background may keep the pipes open

@@ -171,7 +171,8 @@ func (w *worker) report(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if problem != w.lastProblem || time.Since(w.lastProblemAt) >= reportInterval {
-		w.lastProblem, w.lastProblemAt = problem, time.Now()
+		w.lastProblem = problem
+		w.lastProblemAt = time.Now()
 		w.Warnf("%s", problem)
 	}
 }

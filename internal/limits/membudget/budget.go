@@ -135,7 +135,8 @@ func (b *Budget) add(use Use, owner string, n int) {
 	p.used += n
 	b.total += n
 	if owner != "" && use >= Requests { // the limits on calls share out the other uses
-		if p.held[owner] += n; p.held[owner] == 0 {
+		p.held[owner] += n
+		if p.held[owner] == 0 {
 			delete(p.held, owner)
 		}
 	}
@@ -168,7 +169,8 @@ func (p *pool) enqueue(w *waiter) *list.Element {
 func (p *pool) dequeue(e *list.Element) {
 	owner := e.Value.(*waiter).owner
 	queue := p.queues[owner].Value.(*list.List)
-	if queue.Remove(e); queue.Len() == 0 {
+	queue.Remove(e)
+	if queue.Len() == 0 {
 		p.turns.Remove(p.queues[owner])
 		delete(p.queues, owner)
 	}

@@ -80,7 +80,8 @@ func (r *Reservation) Wait(ctx context.Context, n int) error {
 	r.Release()
 	r.account.waiting.Add(1)
 	defer r.account.waiting.Add(-1)
-	b, w := r.account.budget, &waiter{r.account.owner, n, make(chan struct{})}
+	b := r.account.budget
+	w := &waiter{r.account.owner, n, make(chan struct{})}
 	b.mu.Lock()
 	queued := b.pools[r.use].enqueue(w)
 	b.grant()

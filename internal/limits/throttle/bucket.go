@@ -28,7 +28,8 @@ func bucketFor[T int | int64](perSecond, oldRate T, old *bucket, minBurst T) *bu
 	case oldRate:
 		return old
 	}
-	limit, burst := rate.Limit(perSecond), int(max(perSecond, minBurst))
+	limit := rate.Limit(perSecond)
+	burst := int(max(perSecond, minBurst))
 	return &bucket{all: rate.NewLimiter(limit, burst), ahead: rate.NewLimiter(limit/2, (burst+1)/2)}
 }
 
@@ -52,7 +53,8 @@ func (b *bucket) take(n int) time.Duration {
 	d := r.DelayFrom(now)
 	if d > 0 && b.hasWaitingStreams(now) {
 		ahead := reserve(b.ahead, now, n)
-		if d = min(d, ahead.DelayFrom(now)); d > 0 {
+		d = min(d, ahead.DelayFrom(now))
+		if d > 0 {
 			ahead.CancelAt(now)
 		}
 	}

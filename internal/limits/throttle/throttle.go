@@ -301,7 +301,8 @@ func (t *Throttle) sleep(ctx context.Context, principal string, a *account, sett
 		case <-timer.C:
 			return false, nil
 		case <-a.superseded:
-			if a = t.accountOf(principal); a.bucket(setting) != b {
+			a = t.accountOf(principal)
+			if a.bucket(setting) != b {
 				return true, nil
 			}
 		case <-ctx.Done():
@@ -371,7 +372,8 @@ func (t *Throttle) len() int {
 // Both arguments are nil for a new principal.
 func (r *rateSet) account(oldRates *rateSet, oldAccount *account) *account {
 	if oldAccount == nil {
-		oldRates, oldAccount = &rateSet{}, &account{}
+		oldRates = &rateSet{}
+		oldAccount = &account{}
 	}
 	return &account{
 		superseded: r.superseded, lastUsed: oldAccount.lastUsed, lastLogged: oldAccount.lastLogged,

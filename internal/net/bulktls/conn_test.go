@@ -32,7 +32,8 @@ type socket struct {
 }
 
 func (s *socket) Write(p []byte) (int, error) {
-	if s.writes = append(s.writes, len(p)); len(s.writes) == s.failAt {
+	s.writes = append(s.writes, len(p))
+	if len(s.writes) == s.failAt {
 		return 0, syscall.ECONNRESET
 	}
 	return s.Conn.Write(p)

@@ -114,7 +114,8 @@ func (r *race) hasTried(a netip.Addr) bool { return slices.Contains(r.tried, a) 
 // try starts an attempt to connect to the next address.
 func (r *race) try(ctx context.Context) {
 	addr := r.queue[0]
-	r.queue, r.tried = r.queue[1:], append(r.tried, addr)
+	r.queue = r.queue[1:]
+	r.tried = append(r.tried, addr)
 	started := r.names.spawn(func() {
 		conn, err := r.names.cfg.Connect(ctx, "tcp", net.JoinHostPort(addr.String(), r.port))
 		select {

@@ -119,7 +119,8 @@ func (n *Names) Hint(name string, addr netip.Addr) {
 	if h := n.host(name); h.hint != addr.Unmap() {
 		h.formerHint = h.hint
 		h.hintedAt = time.Now()
-		h.hint, h.hintIsNewer = addr.Unmap(), true
+		h.hint = addr.Unmap()
+		h.hintIsNewer = true
 	}
 }
 
@@ -241,7 +242,8 @@ func (n *Names) startLookup(name string, h *host) *pendingLookup {
 		if err == nil && len(addrs) == 0 {
 			err = fmt.Errorf("lookup %s: the response is empty", name)
 		}
-		if l.err = err; err != nil && n.ctx.Err() == nil {
+		l.err = err
+		if err != nil && n.ctx.Err() == nil {
 			n.metrics.failures.Inc()
 		}
 		for _, a := range addrs[:min(len(addrs), maxAddresses)] {

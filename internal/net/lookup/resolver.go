@@ -58,7 +58,8 @@ func (r *Resolver) LookupSRV(ctx context.Context, service, proto, name string) (
 // found" may result from an unanswered query, such as the one in the right search domain. So retry
 // confirms it with StrictErrors. A successful lookup needs no confirmation.
 func (r *Resolver) retry(ctx context.Context, lookup func(*net.Resolver) error) error {
-	timeout, strict := cmp.Or(r.timeout, minTimeout), false
+	timeout := cmp.Or(r.timeout, minTimeout)
+	strict := false
 	for {
 		var timedOut atomic.Bool
 		err := lookup(&net.Resolver{PreferGo: r.Nameserver != nil, StrictErrors: strict, Dial: r.dial(timeout, &timedOut)})

@@ -63,7 +63,8 @@ func (g *Gate) Leave(client string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.open--
-	if g.openByClient[client]--; g.openByClient[client] <= 0 {
+	g.openByClient[client]--
+	if g.openByClient[client] <= 0 {
 		delete(g.openByClient, client)
 	}
 }

@@ -53,7 +53,8 @@ func (t *HandshakeLimiter) acquire() {
 	<-t.free
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.waiting--; t.waiting == maxWaiting {
+	t.waiting--
+	if t.waiting == maxWaiting {
 		t.hasRoom.Broadcast()
 	}
 }

@@ -65,7 +65,8 @@ func Parse(texts []string) (rules []Rule, _ error) {
 
 func parseRule(text string) (Rule, error) {
 	role, pattern, _ := strings.Cut(text, "=")
-	if role = strings.TrimSpace(role); !roleSyntax.MatchString(role) {
+	role = strings.TrimSpace(role)
+	if !roleSyntax.MatchString(role) {
 		return Rule{}, errors.New("write client=<id>, proxy=<id>, admin=<id> or storage/<node name>=<id>")
 	}
 	r := Rule{pattern: strings.TrimSpace(pattern)}

@@ -62,7 +62,8 @@ func (t *Topics) listConsumers(ctx context.Context) rows {
 }
 
 func (c *Consumer) row() Row {
-	kind, age := Cell{Text: "cursor"}, Cell{Text: c.Age.Truncate(time.Second).String()}
+	kind := Cell{Text: "cursor"}
+	age := Cell{Text: c.Age.Truncate(time.Second).String()}
 	if c.Queue {
 		kind.Text = "queue"
 	}
@@ -79,7 +80,9 @@ func (c *Consumer) row() Row {
 		}
 		return Cell{Text: strconv.FormatUint(n, 10)}
 	}
-	jobs, hasJobs, lost := cmp.Or(c.Jobs, new(Jobs)), c.Jobs != nil, count(c.Skipped, true)
+	jobs := cmp.Or(c.Jobs, new(Jobs))
+	hasJobs := c.Jobs != nil
+	lost := count(c.Skipped, true)
 	if c.Queue && c.Skipped > 0 {
 		lost.Tone = Warn
 	}

@@ -72,7 +72,8 @@ func New(cfg Config) (*Page, error) {
 		p.log = hclog.NewNullLogger()
 	}
 	var err error
-	if p.template, err = template.New("page").Funcs(template.FuncMap{"clock": formatClock, "word": severityName}).Parse(pageHTML); err != nil {
+	p.template, err = template.New("page").Funcs(template.FuncMap{"clock": formatClock, "word": severityName}).Parse(pageHTML)
+	if err != nil {
 		return nil, fmt.Errorf("admin page: %w", err)
 	}
 	files, err := fs.Sub(Assets, "assets")
@@ -134,7 +135,8 @@ type templateData struct {
 func (p *Page) page(w http.ResponseWriter, _ *http.Request) {
 	s := templateData{View: p.cfg.View(), Tail: p.cfg.Tail != nil, NoTail: p.cfg.NoTail}
 	first := min(1, len(s.Tables))
-	s.Main, s.More = s.Tables[:first], s.Tables[first:]
+	s.Main = s.Tables[:first]
+	s.More = s.Tables[first:]
 	for _, e := range p.cfg.Events.Last(eventsShown) {
 		s.Events = append([]events.Event{e}, s.Events...)
 		s.Last = e.ID
@@ -226,7 +228,8 @@ func appendEvent(b []byte, kind string, id uint64, v any) ([]byte, error) {
 //	after=N  begin with the events above that id, instead of the newest few.
 //	         A Last-Event-ID header takes precedence.
 func (p *Page) events(w http.ResponseWriter, r *http.Request) {
-	kind, snapshot := "status", func() any { return p.cfg.Status() }
+	kind := "status"
+	snapshot := func() any { return p.cfg.Status() }
 	if r.URL.Query().Get("page") != "" {
 		kind, snapshot = "page", func() any { return p.cfg.View() }
 	}
@@ -247,7 +250,8 @@ func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 	statusDue := true // the status is due
 	for {
 		changed := p.cfg.Events.Changes()
-		b, err := []byte(nil), error(nil)
+		b := []byte(nil)
+		err := error(nil)
 		if statusDue {
 			b, err = appendEvent(b, kind, 0, snapshot())
 		}

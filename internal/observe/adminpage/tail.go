@@ -166,14 +166,17 @@ func (t *tailer) next(ctx context.Context) (b []byte, err error) {
 		if t.id != 0 {
 			b = append(b, "event: recreated\ndata: {}\n\n"...)
 		}
-		t.started, t.id, t.cursor = true, id, max(lowest, next-min(next, tailInitialRecords))
+		t.started = true
+		t.id = id
+		t.cursor = max(lowest, next-min(next, tailInitialRecords))
 	}
 	from := max(t.cursor, lowest)
 	if n := record.Offset(t.tokens); next > from && next-from > n {
 		from = next - n
 	}
 	if skipped := uint64(from - t.cursor); skipped > 0 {
-		if b, err = appendEvent(b, "skipped", 0, map[string]uint64{"count": skipped}); err != nil {
+		b, err = appendEvent(b, "skipped", 0, map[string]uint64{"count": skipped})
+		if err != nil {
 			return nil, err
 		}
 		t.cursor = from

@@ -80,7 +80,8 @@ func (t *Topics) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		previous, began := t.last.Load(), time.Now()
+		previous := t.last.Load()
+		began := time.Now()
 		t.last.Store(t.newListing(ctx, previous))
 		close(previous.replaced)
 		wait.SleepUnless(min(max(minListingPause, listingPauseFactor*time.Since(began)), maxListingAge/4), ctx.Done())
@@ -112,7 +113,11 @@ func (t *Topics) newListing(ctx context.Context, previous *listing) *listing {
 }
 
 func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
-	written, rate, lowest, size, held := "never", "–", "–", "–", "–"
+	written := "never"
+	rate := "–"
+	lowest := "–"
+	size := "–"
+	held := "–"
 	if topic.LastWrite != 0 {
 		written = max(now.Sub(time.Unix(0, topic.LastWrite)), 0).Round(time.Second).String() + " ago"
 	}

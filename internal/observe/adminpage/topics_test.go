@@ -85,7 +85,8 @@ func TestConsumersAreShownByTheAgeOfTheirLag(t *testing.T) {
 		var listed int
 		topics := adminpage.NewTopics(func(context.Context) ([]adminpage.Topic, error) { return nil, nil }, nil)
 		topics.ShowConsumers(func(context.Context) ([]adminpage.Consumer, error) {
-			if listed++; listed > 1 {
+			listed++
+			if listed > 1 {
 				return nil, errors.New("no leader")
 			}
 			return append(make([]adminpage.Consumer, 30),

@@ -55,7 +55,9 @@ func (l *Limiter[Kind]) AllowFrom(rule Rule, kind Kind, source string) (dropped 
 	defer l.mu.Unlock()
 	w := l.window(rule, kind, now)
 	if !now.Before(w.until) {
-		w.until, w.left, w.sources = now.Add(rule.Period), rule.Burst, map[string]int{}
+		w.until = now.Add(rule.Period)
+		w.left = rule.Burst
+		w.sources = map[string]int{}
 		if rule.Sustained > 0 && w.dropped > 0 {
 			w.left = rule.Sustained
 		}
@@ -73,7 +75,8 @@ func (w *window) admit(rule Rule, source string) bool {
 	if rule.PerSource > 0 && w.sources[source] >= rule.PerSource {
 		return false
 	}
-	if w.left--; w.left < 0 && (rule.OneIn == 0 || w.left%rule.OneIn != 0) {
+	w.left--
+	if w.left < 0 && (rule.OneIn == 0 || w.left%rule.OneIn != 0) {
 		return false
 	}
 	w.sources[source]++

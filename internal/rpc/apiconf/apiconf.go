@@ -77,29 +77,40 @@ func FromNode(m NodeMessage) record.TopicConfig {
 // Topic puts c into m, and returns m.
 func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
 	m.RetainSeconds = uint64((c.RetainAge + time.Second - 1) / time.Second)
-	m.RetainBytes, m.KeepUnfinished = uint64(c.RetainSize), c.KeepUnfinished
-	m.Keys, m.TombstoneSeconds = logv1.KeyMode(c.Keys), uint64((c.TombstoneAge+time.Second-1)/time.Second)
+	m.RetainBytes = uint64(c.RetainSize)
+	m.KeepUnfinished = c.KeepUnfinished
+	m.Keys = logv1.KeyMode(c.Keys)
+	m.TombstoneSeconds = uint64((c.TombstoneAge + time.Second - 1) / time.Second)
 	return m
 }
 
 // BackupTopic puts c into m, and returns m.
 func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopic {
-	m.RetainNanos, m.RetainBytes, m.KeepUnfinished = int64(c.RetainAge), c.RetainSize, c.KeepUnfinished
-	m.Keys, m.TombstoneNanos = uint32(c.Keys), int64(c.TombstoneAge)
+	m.RetainNanos = int64(c.RetainAge)
+	m.RetainBytes = c.RetainSize
+	m.KeepUnfinished = c.KeepUnfinished
+	m.Keys = uint32(c.Keys)
+	m.TombstoneNanos = int64(c.TombstoneAge)
 	return m
 }
 
 // MirrorTopic puts c into m, and returns m.
 func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopic {
-	m.RetainNanos, m.RetainBytes, m.KeepUnfinished = int64(c.RetainAge), c.RetainSize, c.KeepUnfinished
-	m.Keys, m.TombstoneNanos = uint32(c.Keys), int64(c.TombstoneAge)
+	m.RetainNanos = int64(c.RetainAge)
+	m.RetainBytes = c.RetainSize
+	m.KeepUnfinished = c.KeepUnfinished
+	m.Keys = uint32(c.Keys)
+	m.TombstoneNanos = int64(c.TombstoneAge)
 	return m
 }
 
 // MirrorOrigin puts c into m, and returns m.
 func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOrigin {
-	m.RetainNanos, m.RetainBytes, m.KeepUnfinished = int64(c.RetainAge), c.RetainSize, c.KeepUnfinished
-	m.Keys, m.TombstoneNanos = uint32(c.Keys), int64(c.TombstoneAge)
+	m.RetainNanos = int64(c.RetainAge)
+	m.RetainBytes = c.RetainSize
+	m.KeepUnfinished = c.KeepUnfinished
+	m.Keys = uint32(c.Keys)
+	m.TombstoneNanos = int64(c.TombstoneAge)
 	return m
 }
 

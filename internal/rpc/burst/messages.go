@@ -51,7 +51,8 @@ func (m Messages) Free() { m.data.Free() }
 
 // From returns m without its first n messages. The caller frees the result too.
 func (m Messages) From(n int) Messages {
-	data, at := m.data.ReadOnlyData(), 0
+	data := m.data.ReadOnlyData()
+	at := 0
 	for range n {
 		at = endOf(data, at)
 	}

@@ -15,7 +15,8 @@ import (
 //
 // spawn has to run its argument in a new goroutine. That goroutine ends once the stream's handler has returned.
 func Serve[Req any](stop context.Context, stream grpc.ServerStream, spawn func(func()), answer func(*Req) error) error {
-	wanted, received := make(chan *Req, 1), make(chan error, 1)
+	wanted := make(chan *Req, 1)
+	received := make(chan error, 1)
 	defer close(wanted)
 	spawn(func() { // only the end of the stream interrupts RecvMsg
 		for req := range wanted {

@@ -27,7 +27,8 @@ func TestNoRequestIsReadDuringAnAnswer(t *testing.T) {
 		defer end(nil)
 		stream, answered := new(flood), 0
 		err := lockstep.Serve(stop, stream, func(f func()) { go f() }, func(*int) error {
-			if answered++; answered == 3 {
+			answered++
+			if answered == 3 {
 				end(io.ErrClosedPipe)
 			}
 			synctest.Wait()

@@ -32,7 +32,8 @@ func NewWriter[M any](first *M, limit int, send func(*M) error) *Writer[M] {
 func (w *Writer[M]) Page(rowBytes int) *M {
 	if w.size >= w.limit {
 		w.err = w.Close()
-		w.page, w.size = new(M), 0
+		w.page = new(M)
+		w.size = 0
 	}
 	w.size += rowBytes + rowOverhead
 	return w.page

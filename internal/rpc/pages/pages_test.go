@@ -17,7 +17,8 @@ var errBroken = errors.New("broken")
 func TestNoPageFollowsAFailedOne(t *testing.T) {
 	var sent []list
 	w := pages.NewWriter(new(list), 20, func(page *list) error {
-		if sent = append(sent, *page); len(sent) == 2 {
+		sent = append(sent, *page)
+		if len(sent) == 2 {
 			return errBroken
 		}
 		return nil
@@ -34,7 +35,8 @@ func TestJoinNeedsTheRegularEnd(t *testing.T) {
 	join := func(end error) (*list, error) {
 		n := 0
 		return pages.Join(func() (*list, error) {
-			if n++; n > 2 {
+			n++
+			if n > 2 {
 				return nil, end
 			}
 			return &list{n}, nil

@@ -91,7 +91,8 @@ func newConn(ctx context.Context, s *Server, raw, secure net.Conn) *Conn {
 		server: s, cfg: &s.cfg, ctx: ctx, raw: raw, streams: map[uint32]*stream{},
 		linger: longLinger, earlyPings: -1, sendWindow: initialWindow, streamWindow: initialWindow, maxHeaderBytes: math.MaxInt32,
 	}
-	c.in.conn, c.in.opened = secure, time.Now()
+	c.in.conn = secure
+	c.in.opened = time.Now()
 	if c.cfg.Account != nil {
 		c.account = c.cfg.Account(c.AuthInfo())
 		c.ctx = membudget.NewContext(c.ctx, c.account)

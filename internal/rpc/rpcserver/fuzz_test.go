@@ -71,7 +71,8 @@ type fuzzedClient struct {
 func (c *fuzzedClient) push(i, n int) int {
 	call, id := c.calls[i], uint32(2*i+1)
 	a := c.answer(id)
-	if n = min(n, len(call.unsent), window+a.credit-len(call.sent)); call.isGone || a.isOver() {
+	n = min(n, len(call.unsent), window+a.credit-len(call.sent))
+	if call.isGone || a.isOver() {
 		return 0
 	}
 	c.send(id, call.unsent[:n])
@@ -129,7 +130,8 @@ func FuzzCalls(f *testing.F) {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := &fuzzedClient{peer: connect(t, config())}
 			for steps = steps[:min(len(steps), 3*100)]; len(steps) >= 3; steps = steps[3:] {
-				if c.act(steps[0], steps[1], steps[2]); steps[0] < 128 { // otherwise the next step may overtake the handlers
+				c.act(steps[0], steps[1], steps[2])
+				if steps[0] < 128 { // otherwise the next step may overtake the handlers
 					requireBounded(t, c.usage())
 				}
 			}

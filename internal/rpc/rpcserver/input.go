@@ -40,7 +40,9 @@ func (in *input) next(n int) ([]byte, error) {
 		if !in.isWaiting || size < len(buf) {
 			in.lastSize = 0
 		}
-		in.unread, in.lastSize, in.isWaiting = buf[:size], in.lastSize+size, size < len(buf)
+		in.unread = buf[:size]
+		in.lastSize = in.lastSize + size
+		in.isWaiting = size < len(buf)
 		in.lastRead.Store(int64(in.now()))
 	}
 	n = min(n, len(in.unread))

@@ -85,9 +85,11 @@ func (c *Conn) AddWatches(n int) {
 // checkAlive pings a silent client, and closes its connection if it stays silent.
 func (c *Conn) checkAlive() {
 	c.mu.Lock()
-	k, isPatient := &c.keepalive, c.isPatient()
+	k := &c.keepalive
+	isPatient := c.isPatient()
 	interval, timeout := c.pingLimits()
-	now, lastSign := c.in.now(), time.Duration(c.in.lastRead.Load())
+	now := c.in.now()
+	lastSign := time.Duration(c.in.lastRead.Load())
 	if isPatient {
 		lastSign = max(lastSign, k.wroteAt) // a ping can wait for hours behind the records of a slow reader
 	}
@@ -174,7 +176,8 @@ func (c *Conn) drainForStop() {
 	c.Drain("the server is shutting down")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.linger = shortLinger; c.phase == phaseLingering {
+	c.linger = shortLinger
+	if c.phase == phaseLingering {
 		c.after(c.linger, c.Close)
 	}
 }

@@ -57,7 +57,8 @@ func (st *stream) window() int {
 // reserveReceived accounts for the bytes that wait for the handler, or returns OVERLOADED. A stream that sends much gets
 // the wide window if memory is plentiful.
 func (st *stream) reserveReceived() error {
-	m, size := &st.memory, st.received.capacity()
+	m := &st.memory
+	size := st.received.capacity()
 	if !m.isWide && st.method.IsClientStream && st.received.len() >= maxFrameBytes/2 {
 		m.isWide = m.window.TrySpare(2 * st.conn.cfg.StreamWindow)
 	}
@@ -98,7 +99,8 @@ func (st *stream) isRequestReserved() bool { return st.memory.request.Size() >= 
 // reserveRequest reserves the memory of the first message. It unlocks mu while it waits. A stream waits as long as its
 // client does.
 func (st *stream) reserveRequest() (err error) {
-	c, cost := st.conn, st.requestCost()
+	c := st.conn
+	cost := st.requestCost()
 	if st.memory.request.Try(cost) {
 		return nil
 	}

@@ -33,7 +33,8 @@ func (m *message) copyTo(b []byte) int {
 	for ; m.piece < len(m.data); m.piece, m.at = m.piece+1, 0 {
 		rest := m.data[m.piece].ReadOnlyData()[m.at:]
 		copied := copy(b[n:], rest)
-		if n += copied; copied < len(rest) {
+		n += copied
+		if copied < len(rest) {
 			m.at += copied
 			break
 		}
@@ -66,7 +67,8 @@ func (o *outbox) moveTo(b []byte) {
 	o.size -= len(b)
 	for len(b) > 0 {
 		first := &o.messages[0]
-		if b = b[first.copyTo(b):]; first.isCopied() {
+		b = b[first.copyTo(b):]
+		if first.isCopied() {
 			first.free()
 			*first, o.messages = message{}, o.messages[1:]
 		}

@@ -30,7 +30,8 @@ func (q *queue) capacity() int {
 // shrink moves the content into a buffer that just fits, and forgets how large the queue was.
 func (q *queue) shrink() {
 	old := q.take()
-	if q.peak = 0; old.len() > 0 {
+	q.peak = 0
+	if old.len() > 0 {
 		copy(q.extend(old.len()), old.bytes())
 	}
 	old.release()
@@ -64,7 +65,8 @@ const maxGuessBytes = 128 << 10
 
 // consume removes the first n bytes.
 func (q *queue) consume(n int) {
-	if q.start += n; q.len() == 0 {
+	q.start += n
+	if q.len() == 0 {
 		q.release()
 	}
 }

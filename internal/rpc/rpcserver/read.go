@@ -178,7 +178,8 @@ func (c *Conn) readData(header http2.FrameHeader) error {
 	if header.StreamID == 0 {
 		return violation{http2.ErrCodeProtocol, "a DATA frame needs a stream id"}
 	}
-	size, overhead := int(header.Length), 0
+	size := int(header.Length)
+	overhead := 0
 	if header.Flags.Has(http2.FlagDataPadded) {
 		if size == 0 {
 			return violation{http2.ErrCodeFrameSize, "the length of the padding is missing"}
@@ -187,7 +188,8 @@ func (c *Conn) readData(header http2.FrameHeader) error {
 		if err != nil {
 			return err
 		}
-		if overhead = 1 + int(padding[0]); overhead > size {
+		overhead = 1 + int(padding[0])
+		if overhead > size {
 			return violation{http2.ErrCodeProtocol, "the padding is longer than its frame"}
 		}
 	}
@@ -195,7 +197,8 @@ func (c *Conn) readData(header http2.FrameHeader) error {
 		var piece []byte
 		var err error
 		if left > 0 {
-			if piece, err = c.in.next(left); err != nil {
+			piece, err = c.in.next(left)
+			if err != nil {
 				return err
 			}
 		}
@@ -223,7 +226,8 @@ func (c *Conn) deliver(header http2.FrameHeader, charge int, piece []byte, left 
 	}
 	// The windows of the calls bound the memory. The connection's window is renewed at once, so that a call whose
 	// handler does not read holds up no other.
-	if c.uncredited += charge; c.uncredited >= c.cfg.ConnWindow/4 {
+	c.uncredited += charge
+	if c.uncredited >= c.cfg.ConnWindow/4 {
 		c.putNumber(http2.FrameWindowUpdate, 0, uint32(c.uncredited))
 		c.uncredited = 0
 	}

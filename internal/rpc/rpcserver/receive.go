@@ -44,7 +44,8 @@ func (st *stream) missing() (int, error) {
 	if len(have) < prefixBytes {
 		return prefixBytes - len(have), nil
 	}
-	size, limit := binary.BigEndian.Uint32(have[1:]), st.conn.cfg.MaxMessageBytes
+	size := binary.BigEndian.Uint32(have[1:])
+	limit := st.conn.cfg.MaxMessageBytes
 	if uint64(size) > uint64(limit) {
 		return 0, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
 	}
@@ -78,7 +79,8 @@ func (st *stream) RecvMsg(m any) error {
 		return err
 	}
 	if format != 0 {
-		if data, err = st.decompress(data, format); err != nil {
+		data, err = st.decompress(data, format)
+		if err != nil {
 			return st.refuse(err)
 		}
 		st.conn.mu.Lock()

@@ -128,7 +128,8 @@ func (r *request) parse(fields []hpack.HeaderField) {
 		case "connection":
 			r.isMalformed = true
 		case "grpc-timeout":
-			if r.timeout, r.hasTimeout = parseTimeout(f.Value); !r.hasTimeout {
+			r.timeout, r.hasTimeout = parseTimeout(f.Value)
+			if !r.hasTimeout {
 				r.invalid = status.Errorf(codes.Internal, "malformed grpc-timeout %q", f.Value)
 			}
 		}
@@ -152,7 +153,8 @@ func (c *Conn) incomingOf(fields []hpack.HeaderField) (in incoming) {
 	}
 	in.parseMetadata(fields)
 	if in.binaryValues == 0 && sizeOf(fields) <= maxKeptBytes {
-		c.lastFields, c.lastIncoming = slices.Replace(c.lastFields, 0, len(c.lastFields), fields...), in
+		c.lastFields = slices.Replace(c.lastFields, 0, len(c.lastFields), fields...)
+		c.lastIncoming = in
 	}
 	return in
 }
@@ -181,7 +183,8 @@ func (r *incoming) parseMetadata(fields []hpack.HeaderField) {
 		}
 	}
 	if host, ok := r.metadata["host"]; ok {
-		if delete(r.metadata, "host"); r.metadata[":authority"] == nil {
+		delete(r.metadata, "host")
+		if r.metadata[":authority"] == nil {
 			r.metadata[":authority"] = host
 		}
 	}
@@ -195,7 +198,8 @@ func (r *incoming) parseBinary(f hpack.HeaderField) {
 			r.invalid = status.Errorf(codes.Internal, "malformed binary metadata in header %q: %v", f.Name, err)
 			return
 		}
-		if r.binaryValues++; r.binaryValues > maxBinaryValues {
+		r.binaryValues++
+		if r.binaryValues > maxBinaryValues {
 			r.invalid = status.Errorf(codes.Internal, "the call exceeds the limit of %d binary metadata values", maxBinaryValues)
 			return
 		}
@@ -270,11 +274,13 @@ func (st *stream) prepare(r *request) (httpStatus int, refusal error) {
 		return http.StatusOK, status.FromContextError(context.DeadlineExceeded).Err()
 	}
 	st.name = r.path
-	if st.method, refusal = st.conn.server.find(r.path); refusal != nil {
+	st.method, refusal = st.conn.server.find(r.path)
+	if refusal != nil {
 		return http.StatusOK, refusal
 	}
 	if r.encoding != "" && r.encoding != encoding.Identity {
-		if st.decompressor = encoding.GetCompressor(r.encoding); st.decompressor == nil {
+		st.decompressor = encoding.GetCompressor(r.encoding)
+		if st.decompressor == nil {
 			st.trailer = append(st.trailer, field(acceptEncodingHeader, knownEncodings()))
 			return http.StatusOK, status.Errorf(codes.Unimplemented, "unknown grpc-encoding %q: use one of %s", r.encoding, knownEncodings())
 		}

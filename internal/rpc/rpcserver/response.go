@@ -44,7 +44,8 @@ func (st *stream) putHeader() {
 	}
 	c.encode(st.header...)
 	c.putBlock(st.id, 0)
-	st.isHeaderSent, st.header = true, nil
+	st.isHeaderSent = true
+	st.header = nil
 }
 
 // putTrailer adds the last frames of a call. A call without header metadata and messages gets only a trailer.
@@ -80,7 +81,8 @@ func fitError(p *spb.Status, limit int) []hpack.HeaderField {
 	if fields := errorFields(p); sizeOf(fields) <= limit {
 		return fields
 	}
-	if p.Message = ellipsis; sizeOf(errorFields(p)) > limit {
+	p.Message = ellipsis
+	if sizeOf(errorFields(p)) > limit {
 		p.Details = nil
 	}
 	for p.Message = text; ; p.Message = text + ellipsis {

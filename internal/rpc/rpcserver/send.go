@@ -42,7 +42,8 @@ func (st *stream) encode(m any) (message, error) {
 	}
 	var encoded message
 	var err error
-	if encoded.data, err = st.conn.cfg.Services.Codec().Marshal(m); err != nil {
+	encoded.data, err = st.conn.cfg.Services.Codec().Marshal(m)
+	if err != nil {
 		return message{}, status.Errorf(codes.Internal, "the response cannot be encoded: %v", err)
 	}
 	// Each message says whether it is compressed, so it can go plain while memory is short.
@@ -50,7 +51,8 @@ func (st *stream) encode(m any) (message, error) {
 	defer scratch.Release()
 	if size := encoded.data.Len(); st.compressor != nil && size > 0 && !st.memory.account.IsShort(st.responseUse()) && scratch.Try(compressorBytes+size) {
 		encoded.prefix[0] = 1
-		if encoded.data, err = st.compress(encoded.data); err != nil {
+		encoded.data, err = st.compress(encoded.data)
+		if err != nil {
 			return message{}, status.Errorf(codes.Internal, "the response cannot be compressed: %v", err)
 		}
 	}

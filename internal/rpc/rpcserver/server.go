@@ -146,10 +146,12 @@ func (s *Server) handshake(raw net.Conn) (*Conn, error) {
 	if err := raw.SetDeadline(time.Now().Add(s.cfg.HandshakeTimeout)); err != nil {
 		return nil, err
 	}
-	secure, client := raw, &peer.Peer{Addr: raw.RemoteAddr(), LocalAddr: raw.LocalAddr()}
+	secure := raw
+	client := &peer.Peer{Addr: raw.RemoteAddr(), LocalAddr: raw.LocalAddr()}
 	if s.cfg.Handshake != nil {
 		var err error
-		if secure, client.AuthInfo, err = s.cfg.Handshake(raw); err != nil {
+		secure, client.AuthInfo, err = s.cfg.Handshake(raw)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -62,7 +62,8 @@ func (textCodec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (textCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	if *v.(*string) = string(data.Materialize()); *v.(*string) == "undecodable" {
+	*v.(*string) = string(data.Materialize())
+	if *v.(*string) == "undecodable" {
 		return errors.New("no")
 	}
 	return nil

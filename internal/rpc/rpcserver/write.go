@@ -89,7 +89,8 @@ func (c *Conn) write() {
 		c.pump()
 		c.progress.Signal()
 		c.mu.Unlock()
-		size, memory := frames.len(), c.account.Reserve(membudget.Streams)
+		size := frames.len()
+		memory := c.account.Reserve(membudget.Streams)
 		if size > maxFrameBytes {
 			memory.Set(2 * frames.capacity()) // if the write blocks, out fills again
 		}

@@ -117,7 +117,8 @@ func (t *Table) Observe(ctx context.Context, name string, run func(context.Conte
 }
 
 func (t *Table) observe(ctx context.Context, name string, run func(context.Context) error) error {
-	h, begin := t.cfg.Stats, time.Now()
+	h := t.cfg.Stats
+	begin := time.Now()
 	ctx = h.TagRPC(ctx, &stats.RPCTagInfo{FullMethodName: name})
 	if p, ok := peer.FromContext(ctx); ok { // spans get the server's address from this event
 		h.HandleRPC(ctx, &stats.InHeader{FullMethod: name, RemoteAddr: p.Addr, LocalAddr: p.LocalAddr})

@@ -71,7 +71,8 @@ func (r Route) connect(ctx context.Context, _ string) (net.Conn, error) {
 	)
 	attempt.Go(func() {
 		defer endDirect()
-		if direct, directErr = r.connectDirectly(ctx); directErr == nil {
+		direct, directErr = r.connectDirectly(ctx)
+		if directErr == nil {
 			cancel()
 		}
 	})

@@ -83,7 +83,8 @@ func (r *Reloader) All(parts ...Part) error {
 	var errs []error
 	for _, p := range parts {
 		apply, err := p.Prepare()
-		applies, errs = append(applies, apply), append(errs, err)
+		applies = append(applies, apply)
+		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
 		r.successful.Set(0)

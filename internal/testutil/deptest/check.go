@@ -45,7 +45,8 @@ func (n NeverBoth) Check(g Graph) []string {
 		if MatchAny(n.Except, rel) {
 			continue
 		}
-		a, b := g.pathTo(rel, n.A), g.pathTo(rel, n.B)
+		a := g.pathTo(rel, n.A)
+		b := g.pathTo(rel, n.B)
 		if a != nil && b != nil {
 			violations = append(violations, fmt.Sprintf("%s must not see both %s and %s (%s), but does: %s; %s",
 				rel, n.A, n.B, n.Why, strings.Join(a, " → "), strings.Join(b, " → ")))

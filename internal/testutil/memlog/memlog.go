@@ -71,7 +71,8 @@ func (s *Log) Records() []*logv1.Record {
 func (s *Log) Await(n int) {
 	for {
 		s.mu.Lock()
-		have, grew := len(s.records), s.grew.Next()
+		have := len(s.records)
+		grew := s.grew.Next()
 		s.mu.Unlock()
 		if have >= n {
 			return
@@ -92,7 +93,8 @@ func (s *Log) Clear() {
 func (s *Log) BreakAt(offset uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.breakOffset, s.breakErr = offset, err
+	s.breakOffset = offset
+	s.breakErr = err
 }
 
 // IsBreakPending reports whether the failure that BreakAt has scheduled is still pending.
@@ -169,10 +171,12 @@ func (s *Log) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_ConsumeS
 	}
 	for off := req.GetOffset(); ; {
 		s.mu.Lock()
-		records, grew := s.records, s.grew.Next()
+		records := s.records
+		grew := s.grew.Next()
 		broken, err := s.breakOffset > 0 && off == s.breakOffset, s.breakErr
 		if broken {
-			s.breakOffset, s.cluster = 0, cmp.Or(s.nextCluster, s.cluster)
+			s.breakOffset = 0
+			s.cluster = cmp.Or(s.nextCluster, s.cluster)
 		}
 		s.mu.Unlock()
 		if broken && err != nil {

@@ -148,7 +148,8 @@ func (s Suite) checkChoosesAll(t *testing.T) {
 }
 
 func (s Suite) checkOwnList(t *testing.T) {
-	pol, all := s.New(), Candidates(6)
+	pol := s.New()
+	all := Candidates(6)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	type built struct {
 		p          balance.Picker
@@ -176,7 +177,8 @@ func (s Suite) checkOwnList(t *testing.T) {
 }
 
 func (s Suite) checkConcurrent(t *testing.T) {
-	pol, cs := s.New(), Candidates(3)
+	pol := s.New()
+	cs := Candidates(3)
 	p := pol.Build(cs)
 	var wg sync.WaitGroup
 	for g := range 4 {
@@ -208,7 +210,9 @@ func (c blockingCandidate) InFlight() int64 { c.onCall(); return 0 }
 func (s Suite) checkNonBlocking(t *testing.T) {
 	for _, where := range []string{"skip", "load"} {
 		for _, key := range keys {
-			entered, release, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
+			entered := make(chan struct{})
+			release := make(chan struct{})
+			done := make(chan struct{})
 			hold := sync.OnceFunc(func() { close(entered); <-release })
 			onCall := func(at string) {
 				if at == where {

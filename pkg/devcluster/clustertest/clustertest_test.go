@@ -33,7 +33,8 @@ func TestALeaderDies(t *testing.T) {
 	enough := errors.New("enough")
 	var values []string
 	err := log.Follow(t.Context(), 0, func(r *logv1.Record) error {
-		if values = append(values, string(r.GetValue())); len(values) == 20 {
+		values = append(values, string(r.GetValue()))
+		if len(values) == 20 {
 			return enough
 		}
 		return nil

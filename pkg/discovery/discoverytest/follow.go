@@ -14,7 +14,8 @@ import (
 // waits for the next set of nodes, and returns nil if the source sends none within the given duration.
 func Follow(t testing.TB, src discovery.Source, quiet time.Duration) (next func() []discovery.Node) {
 	ctx, cancel := context.WithCancel(t.Context())
-	up, done := make(chan []discovery.Node), make(chan error, 1)
+	up := make(chan []discovery.Node)
+	done := make(chan error, 1)
 	go func() { done <- src.Run(ctx, up) }()
 	t.Cleanup(func() {
 		cancel()

@@ -111,9 +111,11 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 
 // logState logs a state. If the state has not changed, it logs at debug level.
 func (s *Source) logState(state, last string, err error) {
-	level, args := hclog.Info, []any{"name", s.cfg.Name}
+	level := hclog.Info
+	args := []any{"name", s.cfg.Name}
 	if err != nil {
-		level, args = hclog.Warn, append(args, "err", err)
+		level = hclog.Warn
+		args = append(args, "err", err)
 	}
 	if state == last {
 		level = hclog.Debug

@@ -167,7 +167,8 @@ func openSession(raw net.Conn, timeout time.Duration) (time.Duration, error) {
 	}
 	d := decoder{rest: body}
 	d.int32()
-	granted, session := d.int32(), d.int64()
+	granted := d.int32()
+	session := d.int64()
 	switch {
 	case d.err != nil:
 		return 0, d.err

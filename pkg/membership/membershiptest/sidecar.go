@@ -40,11 +40,17 @@ func Join(cfg Config) (*Sidecar, error) {
 		return nil, err
 	}
 	c := memberlist.DefaultLANConfig()
-	c.Name, c.Label, c.SecretKey = cfg.ID, cfg.Label, cfg.Key
+	c.Name = cfg.ID
+	c.Label = cfg.Label
+	c.SecretKey = cfg.Key
 	c.BindAddr, c.BindPort = cfg.Host, 0
-	c.Delegate, c.LogOutput = tags, io.Discard
-	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = serf.ProtocolVersionMin, serf.ProtocolVersionMax, serf.ProtocolVersionMax
-	c.Alive, c.EnableCompression = ignoreSidecars{ownID: cfg.ID, tags: tags}, false
+	c.Delegate = tags
+	c.LogOutput = io.Discard
+	c.DelegateProtocolMin = serf.ProtocolVersionMin
+	c.DelegateProtocolMax = serf.ProtocolVersionMax
+	c.DelegateProtocolVersion = serf.ProtocolVersionMax
+	c.Alive = ignoreSidecars{ownID: cfg.ID, tags: tags}
+	c.EnableCompression = false
 	slowdown := time.Duration(max(1, cfg.Sidecars/max(1, len(cfg.Nodes))))
 	c.ProbeInterval, c.PushPullInterval = slowdown*c.ProbeInterval, slowdown*ExchangeInterval(cfg.Sidecars)
 	list, err := memberlist.Create(c)

@@ -50,7 +50,8 @@ func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeReq
 
 // consume returns the answer to a client's read of one record.
 func (svc *Service) consume(ctx context.Context, t topic, req request, clean record.CleanOffset, servedBy *string) (any, error) {
-	offset, linearizable := record.Offset(req.GetOffset()), req.GetLinearizable()
+	offset := record.Offset(req.GetOffset())
+	linearizable := req.GetLinearizable()
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	principal, err := svc.relay.AdmitRead(ctx)
@@ -65,7 +66,8 @@ func (svc *Service) consume(ctx context.Context, t topic, req request, clean rec
 		svc.metrics.linearReads.Inc()
 	}
 	r := svc.reader(t, routingKey(ctx))
-	r.linearizable, r.servedBy = linearizable, servedBy
+	r.linearizable = linearizable
+	r.servedBy = servedBy
 	r.withTimes = req.GetWithTimes()
 	got, err := r.readOne(relay.ForPrincipal(ctx, principal), offset, position)
 	switch {

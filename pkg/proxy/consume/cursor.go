@@ -36,7 +36,8 @@ func (t *tail) beginAtHold(ctx context.Context, cancel context.CancelCauseFunc, 
 	t.cursor, t.skipped = record.Offset(h.start.GetOffset()), h.start.GetSkipped()
 	t.startPosition = max(t.startPosition, record.Position(h.start.GetPosition()))
 	clean := h.start.GetCleanOffset()
-	if t.clean = record.CleanSince(&clean); uint64(t.cursor) < clean {
+	t.clean = record.CleanSince(&clean)
+	if uint64(t.cursor) < clean {
 		key.minClean = record.Offset(clean)
 	}
 	if key.topic.isNamed() {

@@ -161,8 +161,10 @@ func (g *feed) publish(c *chunk) {
 		c.release()
 		return
 	}
-	g.ring, c.fetched = append(g.ring, c), time.Now()
-	g.next, g.wanted = c.offsetAfter(), false
+	g.ring = append(g.ring, c)
+	c.fetched = time.Now()
+	g.next = c.offsetAfter()
+	g.wanted = false
 	g.bytes += c.size
 	total := g.hub.fan.bytes.Add(c.size)
 	limit := g.hub.fan.svc.cfg.ShareBytes
@@ -193,7 +195,8 @@ func (g *feed) isWanted() bool {
 func (g *feed) end(err error, lastMinPosition record.Position) {
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()
-	g.err, g.lastMinPosition = err, lastMinPosition
+	g.err = err
+	g.lastMinPosition = lastMinPosition
 	g.hub.remove(g)
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated, codes.NotFound:

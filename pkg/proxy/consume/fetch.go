@@ -42,7 +42,8 @@ type fetch struct {
 // run fetches until ctx ends or an error is final, and returns the error for the clients.
 func (p *fetch) run(ctx context.Context) error {
 	svc := p.hub.fan.svc
-	log, name := svc.relay.Logger, p.hub.key.topic.String()
+	log := svc.relay.Logger
+	name := p.hub.key.topic.String()
 	r := svc.reader(p.hub.key.topic, p.hub.key.routing)
 	for opened := false; ; {
 		up, isLeader, err := r.next()
@@ -59,10 +60,14 @@ func (p *fetch) run(ctx context.Context) error {
 		before := p.nextOffset
 		err = p.fetchFrom(ctx, r, up)
 		if p.nextOffset != before {
-			r.tried, r.leaderOnly, r.rounds, r.failingSince = r.tried[:0], false, 0, nil
+			r.tried = r.tried[:0]
+			r.leaderOnly = false
+			r.rounds = 0
+			r.failingSince = nil
 		}
 		if p.reserveAfter(ctx, err) {
-			if opened = false; !r.hasToLeave(up) { // the node has not failed
+			opened = false
+			if !r.hasToLeave(up) { // the node has not failed
 				r.chosen = up
 			}
 			continue
@@ -127,7 +132,8 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 	var m relay.ReceivedMessage
 	defer func() { m.Free() }()
 	for first := true; ; {
-		if stall.restart(); context.Cause(ctx) != nil {
+		stall.restart()
+		if context.Cause(ctx) != nil {
 			return causeOf(context.Cause(ctx))
 		}
 		if err := cs.RecvMsg(&m); err != nil {
@@ -136,13 +142,15 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if r.hasToLeave(up) { // whether the node sent records or a heartbeat
 			return errClosed
 		}
-		if r.chosen = p.home.moveTarget(r, up); r.chosen != nil {
+		r.chosen = p.home.moveTarget(r, up)
+		if r.chosen != nil {
 			return errRebalance
 		}
 		// The fetch does not receive while it waits for slow readers, so that time must not count as a stall of the
 		// node.
 		stall.stop()
-		before, state := p.nextOffset, record.CleanStateOf(m.Bytes())
+		before := p.nextOffset
+		state := record.CleanStateOf(m.Bytes())
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
 			if max(p.nextOffset, state.Clean) < p.hub.key.minClean {
 				return apierr.Behind{}
@@ -181,7 +189,8 @@ func (p *fetch) publishBatch(ctx context.Context, b record.Batch, state record.C
 	rest := b.Records
 	for at := b.First; at < p.nextOffset && !b.IsHole(); at++ {
 		var err error
-		if _, rest, err = record.Cut(rest); err != nil {
+		_, rest, err = record.Cut(rest)
+		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, record.ErrMalformedFetch)
 		}
 	}

@@ -57,7 +57,8 @@ func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInte
 	}
 	if h.start != nil {
 		at := h.mark(record.Offset(h.start.GetOffset())) // only the mark's epoch matters: the tail tracks its own offset
-		req.Done, req.TakeOver = at.Token(), false
+		req.Done = at.Token()
+		req.TakeOver = false
 	}
 	stream, err := nodev1.NewNodeClient(conn).HoldCursor(ctx, req)
 	if err != nil {
@@ -85,7 +86,8 @@ func (h *hold) mark(next record.Offset) record.Mark {
 // routing table has as leader. For any other tail the first grant is enough.
 func (h *hold) await(ctx context.Context) error {
 	for ctx.Err() == nil {
-		g, table := h.granted.Load(), h.relay.Tables.Load()
+		g := h.granted.Load()
+		table := h.relay.Tables.Load()
 		if g != nil && (!h.asked.GetExclusive() || g.callCtx.Err() == nil && table.Leader != nil && table.Leader.ID() == g.node) {
 			return nil
 		}

@@ -45,7 +45,8 @@ func (s *script) send(clean, horizon uint64, counts ...uint32) *script {
 	resp := &nodev1.FetchResponse{CleanOffset: &clean, Horizon: horizon}
 	for _, count := range counts {
 		b := &nodev1.Batch{FirstOffset: s.at, Count: count}
-		if s.at += uint64(count); count == 1 {
+		s.at += uint64(count)
+		if count == 1 {
 			b.Records = testutil.Batch([]byte{})
 		}
 		resp.Batches = append(resp.Batches, b)

@@ -48,7 +48,8 @@ func (o *fanout) enter(key hubKey) *hub {
 func (o *fanout) leave(h *hub) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if h.tails--; h.tails == 0 {
+	h.tails--
+	if h.tails == 0 {
 		delete(o.hubs, h.key)
 	}
 }
@@ -208,7 +209,8 @@ func (h *hub) leave(t *tail) {
 	g := t.feed
 	t.feed = nil
 	delete(g.spans, t.span)
-	if g.readers--; g.readers == 0 {
+	g.readers--
+	if g.readers == 0 {
 		h.remove(g)
 		g.clearRing()
 		g.cancel()

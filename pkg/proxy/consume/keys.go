@@ -51,7 +51,9 @@ func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, s
 		return nil, err
 	}
 	r := svc.reader(t, routingKey(ctx))
-	if r.linearizable, r.servedBy = req.GetLinearizable(), servedBy; r.linearizable {
+	r.linearizable = req.GetLinearizable()
+	r.servedBy = servedBy
+	if r.linearizable {
 		svc.metrics.linearReads.Inc()
 	}
 	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), &nodev1.FetchKeyRequest{Request: encoded, History: history, MinPosition: uint64(position)})
@@ -72,7 +74,8 @@ func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, s
 
 // fetchKey returns the response of the first node that can give one.
 func (r *reader) fetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	got, size := new(nodev1.FetchKeyResponse), readBytes
+	got := new(nodev1.FetchKeyResponse)
+	size := readBytes
 	if req.GetHistory() {
 		size *= 2 // the largest record may end a page
 	}

@@ -194,7 +194,8 @@ func TestIdleTailHasHeaders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a", "b")
-				if prepare(c); c.Leader == "" {
+				prepare(c)
+				if c.Leader == "" {
 					c.Order = nil
 					c.Publish()
 				}

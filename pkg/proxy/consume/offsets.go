@@ -52,7 +52,8 @@ func (svc *Service) getOffsets(ctx context.Context, t topic, unixNano *int64, se
 	case err == nil:
 		s.Confirm(next, named, position)
 	case t.isEmptyLog(err):
-		if got = new(logv1.TopicOffsetsResponse); unixNano != nil {
+		got = new(logv1.TopicOffsetsResponse)
+		if unixNano != nil {
 			got.AtTime = new(uint64)
 		}
 	default:

@@ -47,7 +47,8 @@ func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (interval time
 		p.open.Add(-1)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if w.fetches--; w.fetches == 0 {
+		w.fetches--
+		if w.fetches == 0 {
 			w.cancel()
 			if p.watches[up.ID()] == w {
 				delete(p.watches, up.ID())

@@ -153,7 +153,8 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 			}
 			continue
 		}
-		if tries++; tries > 1 {
+		tries++
+		if tries > 1 {
 			r.svc.metrics.readRetries.Inc()
 		}
 		deadline, _ := ctx.Deadline() // there is one: ctx is bounded

@@ -68,7 +68,8 @@ func (h *homeNode) moveTarget(r *reader, up route.Upstream) route.Upstream {
 }
 
 func (h *homeNode) choose(t *route.Table, up route.Upstream) {
-	h.id, h.candidates = up.ID(), nil
+	h.id = up.ID()
+	h.candidates = nil
 	for _, f := range t.Followers {
 		h.candidates = append(h.candidates, f.ID())
 	}

@@ -132,7 +132,8 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			c.release()
 			return apierr.TombstonesMissed{Topic: key.topic.String(), Offset: uint64(t.cursor)}
 		}
-		switch t.noteSource(c); {
+		t.noteSource(c)
+		switch {
 		case c.holeEnd == 0:
 		case t.withHoles:
 			t.cursor = c.holeEnd - 1 // its response takes the last step
@@ -159,7 +160,8 @@ func (t *tail) noteSource(c *chunk) {
 	// The session advances before the records are sent: as soon as the client has one, it may
 	// read through any connection.
 	t.session.Advance(c.endPosition)
-	t.seenPosition, t.appended = c.endPosition, c.appended
+	t.seenPosition = c.endPosition
+	t.appended = c.appended
 }
 
 // deliver sends msgs, which begin at the cursor, and frees them.

@@ -101,7 +101,8 @@ func (svc *Service) resolveTopicID(ctx context.Context, t *tail, key *hubKey) er
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
 	for {
-		if retry, err = svc.lookUpTopicID(ctx, t, key); !retry {
+		retry, err = svc.lookUpTopicID(ctx, t, key)
+		if !retry {
 			return err
 		}
 		select {

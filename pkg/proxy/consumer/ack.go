@@ -47,9 +47,11 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 		if err := relay.RateLimitError(svc.relay.Rates.Call(principal)); err != nil {
 			return relay.WithPushback(ctx, err)
 		}
-		reads, servedBy := svc.prepareNext(principal, req), ""
+		reads := svc.prepareNext(principal, req)
+		servedBy := ""
 		a, err := svc.ack(ctx, principal, req, &servedBy)
-		if relay.NoteServed(ctx, servedBy); err != nil {
+		relay.NoteServed(ctx, servedBy)
+		if err != nil {
 			return err
 		}
 		if reads {
@@ -99,7 +101,8 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 	call := svc.call(leader.Repeatable, servedBy)
 	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if canGroup {
-			if a, err = svc.acks.submit(ctx, queueKey{principal, conn}, request, wantsRecords); status.Code(err) != codes.Unimplemented {
+			a, err = svc.acks.submit(ctx, queueKey{principal, conn}, request, wantsRecords)
+			if status.Code(err) != codes.Unimplemented {
 				return err
 			}
 		}

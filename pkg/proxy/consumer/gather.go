@@ -91,7 +91,8 @@ func (g *gatherer) join(key queueKey, a *ack) bool {
 		}
 		g.queues[key] = q
 	}
-	if q.waiting = append(q.waiting, a); len(q.waiting) == q.target {
+	q.waiting = append(q.waiting, a)
+	if len(q.waiting) == q.target {
 		wait.Wake(q.full)
 	}
 	return true
@@ -112,11 +113,13 @@ func (g *gatherer) leave(key queueKey, a *ack) {
 
 // serve sends one group after the other, until no ack waits.
 func (g *gatherer) serve(key queueKey, q *ackQueue) {
-	base, node := relay.ForPrincipal(context.Background(), key.principal), nodev1.NewNodeClient(key.node)
+	base := relay.ForPrincipal(context.Background(), key.principal)
+	node := nodev1.NewNodeClient(key.node)
 	for {
 		ctx, cancel := context.WithCancel(g.relay.ForCluster(base))
 		gr := &group{cancel: cancel}
-		req, began := g.fill(key, q, gr), time.Now()
+		req := g.fill(key, q, gr)
+		began := time.Now()
 		if req == nil {
 			cancel()
 			return
@@ -138,13 +141,16 @@ func (g *gatherer) fill(key queueKey, q *ackQueue, gr *group) *nodev1.FinishRequ
 		delete(g.queues, key)
 		return nil
 	}
-	req, size := new(nodev1.FinishRequest), 0
+	req := new(nodev1.FinishRequest)
+	size := 0
 	for i, a := range q.waiting {
-		if size += len(a.request); size > maxGroupBytes || i == record.MaxFinishes {
+		size += len(a.request)
+		if size > maxGroupBytes || i == record.MaxFinishes {
 			break
 		}
 		a.group, a.index = gr, i
-		gr.acks, req.Acks = append(gr.acks, a), append(req.Acks, a.request)
+		gr.acks = append(gr.acks, a)
+		req.Acks = append(req.Acks, a.request)
 	}
 	gr.callers, q.target, q.waiting = len(gr.acks), 0, slices.Delete(q.waiting, 0, len(gr.acks))
 	select {

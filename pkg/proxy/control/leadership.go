@@ -27,11 +27,14 @@ func (l *leadership) observe(from string, term uint64, leader string) (contradic
 		l.leader, l.selfReported = leader, from == leader
 	case leader != l.leader:
 		if from == leader && !l.selfReported {
-			l.leader, l.selfReported, l.resigned = leader, true, false
+			l.leader = leader
+			l.selfReported = true
+			l.resigned = false
 		}
 		return true
 	case from == leader:
-		l.selfReported, l.resigned = true, false
+		l.selfReported = true
+		l.resigned = false
 	}
 	return false
 }

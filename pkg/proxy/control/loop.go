@@ -144,7 +144,8 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 		return
 	}
 	l.correctPin(v)
-	k.identified, k.otherCluster = false, ""
+	k.identified = false
+	k.otherCluster = ""
 	if l.isForeign(v) {
 		k.otherCluster, k.otherName = v.ClusterId, upstream.Name(v.NodeId)
 	}
@@ -159,7 +160,8 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 			m.setView(nil, time.Time{})
 			return
 		}
-		m.mismatch, k.identified = "", v.ClusterId != ""
+		m.mismatch = ""
+		k.identified = v.ClusterId != ""
 		m.zone = v.Zone
 		m.setView(v, time.Now())
 		l.detectRewind(m, v)
@@ -200,7 +202,9 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and records written after those copies are lost",
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
-		l.lead, l.peers, l.hinted = leadership{}, peers{}, discovery.Node{}
+		l.lead = leadership{}
+		l.peers = peers{}
+		l.hinted = discovery.Node{}
 		for _, other := range l.members {
 			other.term = 0
 		}

@@ -27,9 +27,13 @@ func (l *loop) correctPin(v *nodev1.ClusterView) {
 	}
 	l.log.Warn("the first node that responded has a corrupt cluster id; the proxy uses the leader's", "cluster", v.ClusterId, "corrupt", l.cluster)
 	l.cluster = v.ClusterId
-	l.lead, l.peers, l.hinted = leadership{}, peers{}, discovery.Node{}
+	l.lead = leadership{}
+	l.peers = peers{}
+	l.hinted = discovery.Node{}
 	for _, m := range l.members {
-		m.mismatch, m.otherCluster, m.identified = "", "", false
+		m.mismatch = ""
+		m.otherCluster = ""
+		m.identified = false
 		m.setView(nil, time.Time{})
 	}
 	for _, s := range l.seeds {

@@ -40,10 +40,12 @@ func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 		return false // the request was sent before the ejection
 	}
 	if now.Sub(t.failedAt) > forgetFailuresAfter {
-		t.consecutiveFailures, t.ejections = 0, 0
+		t.consecutiveFailures = 0
+		t.ejections = 0
 	}
 	t.failedAt = now
-	if t.consecutiveFailures++; t.consecutiveFailures < maxConsecutiveFailures {
+	t.consecutiveFailures++
+	if t.consecutiveFailures < maxConsecutiveFailures {
 		return false
 	}
 	t.ejectedUntil = now.Add(wait.Doubled(base, t.ejections, max(base, maxEjection)))

@@ -62,7 +62,8 @@ func (c *Control) postViewsAt(ctx context.Context, k *link, p *pace) error {
 	stream, err := nodev1.NewNodeClient(k.node.Conn()).WatchCluster(ctx, p.watchRequest(c.cfg.MaxLag, c.cfg.Principal))
 	for err == nil {
 		var v *nodev1.ClusterView
-		if v, err = stream.Recv(); err == nil {
+		v, err = stream.Recv()
+		if err == nil {
 			stall.Reset(p.stall)
 			c.post(k.ctx, func(l *loop) { l.onView(k, v) })
 		}

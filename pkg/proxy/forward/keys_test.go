@@ -53,7 +53,8 @@ func (l *indexingLeader) AppendKeys(s grpc.BidiStreamingServer[nodev1.AppendRequ
 }
 
 func (l *indexingLeader) FetchKey(_ context.Context, r *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	if l.minPosition.Store(r.MinPosition); l.refusals.Add(-1) >= 0 {
+	l.minPosition.Store(r.MinPosition)
+	if l.refusals.Add(-1) >= 0 {
 		return nil, apierr.NotRead{Why: "indexing"}
 	}
 	return &nodev1.FetchKeyResponse{Position: 30}, nil

@@ -46,7 +46,8 @@ func (x *exchange) doneToken() string {
 }
 
 func (x *exchange) appendRecords(ctx context.Context) error {
-	expected, done := x.params.number("expected_offset"), x.doneToken()
+	expected := x.params.number("expected_offset")
+	done := x.doneToken()
 	if x.r.Header["Logd-Expected-Offset"] != nil {
 		x.params.refuse("expected_offset", "belongs in the query, not in a header")
 	}
@@ -64,7 +65,8 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 		return x.appendMany(ctx, body, expected, done)
 	}
 	x.reportIgnored(func(name string) bool { return describesRecord(name) || name == delayHeader })
-	if rec.Value, err = x.readBody(record.MaxProduceBatch); err != nil {
+	rec.Value, err = x.readBody(record.MaxProduceBatch)
+	if err != nil {
 		return withHintFor(http.StatusRequestEntityTooLarge, err, "it is one record unless you add ?split=text, ?split=lines or ?split=array")
 	}
 	offset, err := x.produceOne(ctx, &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done})
@@ -76,7 +78,8 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 
 // appendMany reads the body and appends its records, batch after batch. It parses all before it appends any.
 func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uint64, done string) (err error) {
-	if body.text, err = x.readText(maxLinesBytes); err != nil {
+	body.text, err = x.readText(maxLinesBytes)
+	if err != nil {
 		return withHintFor(http.StatusRequestEntityTooLarge, err, "nothing was appended: "+body.ifTooLarge)
 	}
 	batches, err := body.check(ctx)
@@ -93,7 +96,8 @@ func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uin
 		return invalidAs(http.StatusRequestEntityTooLarge, "with done, the records must fit into one batch: %d records (%d with tombstones), %d bytes",
 			batchRecords, record.MaxParts, record.MaxProduceBatch)
 	}
-	result, i := appendResult{Topic: x.topic}, 0
+	result := appendResult{Topic: x.topic}
+	i := 0
 	err = body.eachBatch(func(b batch) error {
 		var at *uint64
 		if expected != nil {

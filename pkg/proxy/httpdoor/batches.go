@@ -142,8 +142,10 @@ func (b batch) keyParts(topic string) []*logv1.KeyRecords {
 	parts := make([]*logv1.KeyRecords, b.count)
 	for i := range parts {
 		_, rec, rest, _ := nextField(b.records)
-		if parts[i] = (&logv1.KeyRecords{Topic: topic}); b.tombstones>>i&1 == 1 {
-			parts[i].Key, parts[i].Delete = record.KeyField(rec), true
+		parts[i] = (&logv1.KeyRecords{Topic: topic})
+		if b.tombstones>>i&1 == 1 {
+			parts[i].Key = record.KeyField(rec)
+			parts[i].Delete = true
 		} else {
 			parts[i].ProtoReflect().SetUnknown(b.records[:len(b.records)-len(rest)])
 		}
@@ -172,9 +174,12 @@ func (b *bulkBody) check(ctx context.Context) (batches int, _ error) {
 	err := b.parseBatches(func(next batch) error {
 		b.hasSeveralDues = b.hasSeveralDues || batches > 0 && next.due != lastDue
 		lastDue = next.due
-		batches, count, size = batches+1, count+next.count, size+len(next.records)+batchOverhead
+		batches = batches + 1
+		count = count + next.count
+		size = size + len(next.records) + batchOverhead
 		b.hasTombstone = b.hasTombstone || next.tombstones != 0
-		if b.kept = append(b.kept, next); batches > 1 && size > len(b.text) {
+		b.kept = append(b.kept, next)
+		if batches > 1 && size > len(b.text) {
 			b.kept = nil
 		}
 		return context.Cause(ctx)
@@ -207,7 +212,8 @@ func (b *bulkBody) parseBatches(use func(batch) error) error {
 	var next batch
 	number := 0
 	for item, err := range b.split(b.text) {
-		if number++; err != nil {
+		number++
+		if err != nil {
 			return b.refusal(number, err)
 		}
 		if len(item) == 0 && !b.keepsEmpty {

@@ -59,7 +59,8 @@ func (x *exchange) readReserved(r io.Reader, length int64, limit int) (body []by
 		}
 		for body = append(make([]byte, 0, size), body...); len(body) < size; {
 			n, err := r.Read(body[len(body):size])
-			if body = body[:len(body)+n]; errors.Is(err, io.EOF) {
+			body = body[:len(body)+n]
+			if errors.Is(err, io.EOF) {
 				return body, nil
 			} else if err != nil {
 				return nil, err
@@ -84,7 +85,8 @@ func (x *exchange) readText(limit int) ([]byte, error) {
 	if bytes.HasPrefix(body, []byte("\x1f\x8b")) {
 		return nil, apierr.Invalid{Field: "body", Why: "is compressed: send it with Content-Encoding: gzip"}
 	}
-	if body, err = files.UTF8(body); err != nil {
+	body, err = files.UTF8(body)
+	if err != nil {
 		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
 	}
 	return body, nil

@@ -36,7 +36,8 @@ func attributeField(h *logv1.Header) (name, value string) {
 	if !isAttribute(h.GetKey()) {
 		return "", ""
 	}
-	if value = string(h.GetValue()); !httpguts.ValidHeaderFieldValue(value) || strings.Trim(value, " \t") != value {
+	value = string(h.GetValue())
+	if !httpguts.ValidHeaderFieldValue(value) || strings.Trim(value, " \t") != value {
 		value = escapeValue(h.GetValue()) // it did not come from an HTTP header
 	}
 	return strings.ToLower(h.GetKey()), value

@@ -237,7 +237,8 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 
 // sendMessage passes a copy of a stream's message to connect-go, which takes over its memory.
 func (x *exchange) sendMessage(ctx context.Context, message mem.BufferSlice, send func(*wireMessage) error) error {
-	memory, cost := x.memory.account.Reserve(membudget.Copies), 0
+	memory := x.memory.account.Reserve(membudget.Copies)
+	cost := 0
 	defer memory.Release()
 	for _, piece := range message { // each has whole fields
 		cost += x.connectCost(piece.ReadOnlyData())
@@ -315,7 +316,8 @@ func (c codec) Unmarshal(data []byte, v any) (err error) {
 // fromJSON converts a JSON request to protobuf's encoding. It refuses an unknown field, which may be a misspelt
 // condition such as the expected offset.
 func (c codec) fromJSON(text []byte) (message wireMessage, err error) {
-	if text, err = files.UTF8(text); err != nil {
+	text, err = files.UTF8(text)
+	if err != nil {
 		return nil, err
 	}
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(c.method.Input().FullName()) // a dynamic message takes more memory

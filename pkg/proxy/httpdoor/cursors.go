@@ -37,9 +37,11 @@ func (x *exchange) listRequest() *logv1.ListConsumersRequest {
 	switch after := x.params.Get("after"); {
 	case after == "":
 	case x.topic != "":
-		req.AfterTopic, req.AfterName = x.topic, after
+		req.AfterTopic = x.topic
+		req.AfterName = after
 	default:
-		if req.AfterTopic, req.AfterName, _ = strings.Cut(after, "/"); req.GetAfterTopic() == "" || req.GetAfterName() == "" {
+		req.AfterTopic, req.AfterName, _ = strings.Cut(after, "/")
+		if req.GetAfterTopic() == "" || req.GetAfterName() == "" {
 			x.params.refuse("after", "%.40q: write the last topic and name of the previous page, like orders/billing", after)
 		}
 	}
@@ -68,7 +70,8 @@ func answerConsumers[T any](x *exchange, key string, page []T, more bool, notFou
 
 func (x *exchange) nextRecord(ctx context.Context) error {
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done"), WaitMs: valueOr(x.params.millis("wait"), 0), WithTimes: true}
-	n, form := x.params.number("n"), x.params.lineForm()
+	n := x.params.number("n")
+	form := x.params.lineForm()
 	switch count := valueOr(n, 1); {
 	case count == 0:
 		x.params.refuse("n", "must be at least 1")
@@ -97,7 +100,8 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 // sendBatch responds with up to n records of a cursor, and with the done token of the last one. first is the response of
 // the Consume that has committed the previous batch and waited for a record.
 func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, n uint64, form valueForm) error {
-	page, done := recordPage{x: x, form: form}, first.GetDone()
+	page := recordPage{x: x, form: form}
+	done := first.GetDone()
 	page.text.WriteString(`{"records":[`)
 	if first.GetRecord() != nil {
 		if err := page.add(ctx, first.GetRecord()); err != nil {
@@ -119,7 +123,8 @@ func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, 
 // extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also
 // with an error. It uses a stream, since another Consume would commit records that the client has not seen.
 func (x *exchange) extendBatch(ctx context.Context, page *recordPage, first *logv1.ConsumeResponse, n uint64) (string, error) {
-	next, done := first.GetRecord().GetOffset()+1, first.GetDone()
+	next := first.GetRecord().GetOffset() + 1
+	done := first.GetDone()
 	topic, err := topicSource{x}.Offsets(ctx, nil)
 	if err != nil || topic.GetNext() <= next {
 		return first.GetDone(), err
@@ -137,7 +142,8 @@ func (x *exchange) extendBatch(ctx context.Context, page *recordPage, first *log
 				return err
 			}
 		}
-		if rest, done = rest.After(response), own.GetDone(); rest.Len() == 0 || page.count > n {
+		rest, done = rest.After(response), own.GetDone()
+		if rest.Len() == 0 || page.count > n {
 			return scan.ErrStop
 		}
 		return nil

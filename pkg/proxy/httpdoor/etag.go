@@ -68,13 +68,15 @@ func parseTags(name string, values []string) (*tagList, error) {
 	if values == nil {
 		return nil, nil
 	}
-	text, list := strings.Trim(strings.Join(values, ","), ", \t"), new(tagList)
+	text := strings.Trim(strings.Join(values, ","), ", \t")
+	list := new(tagList)
 	if strings.Count(text, ",") >= maxTags {
 		return nil, apierr.Invalid{Field: name, Why: fmt.Sprintf("exceeds the limit of %d tags", maxTags)}
 	}
 	const wrapping = "\"'\\ \t"
 	for item := range strings.SplitSeq(strings.ToLower(text), ",") {
-		if item = strings.Trim(strings.TrimPrefix(strings.Trim(item, wrapping), "w/"), wrapping); item == "*" {
+		item = strings.Trim(strings.TrimPrefix(strings.Trim(item, wrapping), "w/"), wrapping)
+		if item == "*" {
 			list.isAny = true
 		} else {
 			list.tags = append(list.tags, parseTag(item))

@@ -102,7 +102,8 @@ func (x *exchange) call(ctx context.Context, method string, req, resp proto.Mess
 // step runs one of the many calls of a long append or list. If a limit refuses a call after the first, it waits and
 // retries, as a stream does. Otherwise a request larger than a rate limit's burst could never succeed.
 func (x *exchange) step(ctx context.Context, call func() error) error {
-	if x.steps++; x.steps == 1 {
+	x.steps++
+	if x.steps == 1 {
 		return call()
 	}
 	ctx, cancel := x.untilDrain(ctx)

@@ -177,7 +177,8 @@ func (s proxyClient) send(method, path, body string, headers ...string) (answer,
 	require.NoError(s.t, err)
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
-		if req.Header.Add(name, value); name == "Host" {
+		req.Header.Add(name, value)
+		if name == "Host" {
 			req.Host = value
 		}
 	}

@@ -60,7 +60,8 @@ func (f valueForm) jobToJSON(j *logv1.Job) jobJSON {
 
 func (x *exchange) getJob(ctx context.Context) error {
 	x.params.Set("offset", x.r.PathValue("offset"))
-	req, form := &logv1.GetJobRequest{Topic: x.topic, Queue: x.name(), Offset: *x.params.number("offset")}, x.params.valueForm()
+	req := &logv1.GetJobRequest{Topic: x.topic, Queue: x.name(), Offset: *x.params.number("offset")}
+	form := x.params.valueForm()
 	var resp logv1.Job
 	if err := x.call(ctx, logv1.Jobs_Get_FullMethodName, req, &resp); err != nil {
 		return err
@@ -69,7 +70,8 @@ func (x *exchange) getJob(ctx context.Context) error {
 }
 
 func (x *exchange) listJobs(ctx context.Context) error {
-	p, form := &x.params, x.params.valueForm()
+	p := &x.params
+	form := x.params.valueForm()
 	state := p.choice("state", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
 	req := &logv1.ListJobsRequest{
 		Topic: x.topic, Queue: x.name(), State: logv1.JobState(logv1.JobState_value[statePrefix+strings.ToUpper(state)]), Limit: valueOr(p.count("n"), 100),
@@ -77,16 +79,19 @@ func (x *exchange) listJobs(ctx context.Context) error {
 	if after := p.number("after"); after != nil {
 		req.Offset = min(*after, math.MaxUint64-1) + 1
 	}
-	jobs, n := []jobJSON{}, min(cmp.Or(req.GetLimit(), maxListItems), maxListItems)
+	jobs := []jobJSON{}
+	n := min(cmp.Or(req.GetLimit(), maxListItems), maxListItems)
 	for read, kept := 0, 0; ; {
 		var resp logv1.ListJobsResponse
 		if err := x.step(ctx, func() error { return x.call(ctx, logv1.Jobs_List_FullMethodName, req, &resp) }); err != nil {
 			return err
 		}
-		size, omitted := proto.Size(&resp), 0
+		size := proto.Size(&resp)
+		omitted := 0
 		for _, j := range resp.GetJobs() {
 			jobs, omitted = append(jobs, form.jobToJSON(j)), omitted+form.omitted(j.GetRecord())
-			req.Offset, req.Limit = j.GetOffset()+1, n-uint32(len(jobs))
+			req.Offset = j.GetOffset() + 1
+			req.Limit = n - uint32(len(jobs))
 			kept += keptHeaderBytes * len(j.GetRecord().GetHeaders())
 		}
 		// A node ends its page by the size of whole values, so cut ones leave space for more.

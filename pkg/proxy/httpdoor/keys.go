@@ -94,7 +94,9 @@ func (x *exchange) getHistory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	h, next, id := x.w.Header(), strconv.FormatUint(resp.GetNext(), 10), strconv.FormatUint(resp.GetTopicId(), 10)
+	h := x.w.Header()
+	next := strconv.FormatUint(resp.GetNext(), 10)
+	id := strconv.FormatUint(resp.GetTopicId(), 10)
 	h.Set("Logd-Topic-Id", id)
 	h.Set("Logd-Next", next)
 	h.Set("Logd-Deleted-Before", strconv.FormatUint(resp.GetDeletedBefore(), 10))

@@ -30,7 +30,8 @@ func (x *exchange) putKey(ctx context.Context) error {
 	if err := cmp.Or(x.params.err, err); err != nil {
 		return err
 	}
-	if rec.Value, err = x.readBody(record.MaxProduceBatch); err != nil {
+	rec.Value, err = x.readBody(record.MaxProduceBatch)
+	if err != nil {
 		return err
 	}
 	rec.Key = nil // so that a retry is the same, wherever it has the key
@@ -48,7 +49,8 @@ func (x *exchange) writeKey(ctx context.Context, part *logv1.KeyRecords) error {
 	if err != nil {
 		return err
 	}
-	if part.Condition, err = conditions.condition(x.servedCluster()); err != nil {
+	part.Condition, err = conditions.condition(x.servedCluster())
+	if err != nil {
 		return err
 	}
 	req := &logv1.AppendKeysRequest{Parts: []*logv1.KeyRecords{part}, Done: x.doneToken()}
@@ -161,7 +163,8 @@ func parseParts(text []byte, cluster string) (parts []*logv1.KeyRecords, _ error
 		if err != nil {
 			return nil, apierr.Invalid{Field: fmt.Sprintf("part %d", i+1), Why: err.Error()}
 		}
-		if part.Condition, err = conditions.condition(cluster); err != nil {
+		part.Condition, err = conditions.condition(cluster)
+		if err != nil {
 			return nil, err
 		}
 		parts = append(parts, part)
@@ -179,7 +182,8 @@ func (in partJSON) parse() (_ *logv1.KeyRecords, p preconditions, _ error) {
 	if err := cmp.Or(err, noneErr, record.CheckTopic(in.Topic)); err != nil {
 		return nil, p, err
 	}
-	if p = (preconditions{match, noneMatch}); !p.isSimple() {
+	p = (preconditions{match, noneMatch})
+	if !p.isSimple() {
 		return nil, p, errors.New(`give either one tag in if_match, or "if_none_match":"*"`)
 	}
 	var records []byte // as in a batch

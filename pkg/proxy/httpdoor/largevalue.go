@@ -65,7 +65,8 @@ func (x *exchange) withRecord(ctx context.Context, message []byte, use func(*log
 	if err := memory.Wait(ctx, decodedCost(encoded, recordKind)+jsonCost(before)+jsonCost(after)); err != nil {
 		return err
 	}
-	r, merge := &logv1.Record{Value: value}, proto.UnmarshalOptions{Merge: true}
+	r := &logv1.Record{Value: value}
+	merge := proto.UnmarshalOptions{Merge: true}
 	if encoded == nil || merge.Unmarshal(before, r) != nil || merge.Unmarshal(after, r) != nil {
 		return apierr.Corrupt{}
 	}
@@ -74,7 +75,8 @@ func (x *exchange) withRecord(ctx context.Context, message []byte, use func(*log
 
 // writeRecord writes r as one line of JSON.
 func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
-	value, isEmbedded := f.shown(r.GetValue()), f.embeds(r.GetValue())
+	value := f.shown(r.GetValue())
+	isEmbedded := f.embeds(r.GetValue())
 	if !isEmbedded && len(value) <= pieceBytes {
 		f.asJSON = false // saves a second check of the value
 		return writeJSON(w, f.recordToJSON(r))
@@ -83,7 +85,9 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 	rest := asStrings.recordToJSON(&logv1.Record{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), Headers: r.GetHeaders()})
 	f.addTimes(rest, r)
 	if f.cuts(r.GetValue()) {
-		rest.Size, rest.Preview, rest.Value = len(r.GetValue()), "", nil
+		rest.Size = len(r.GetValue())
+		rest.Preview = ""
+		rest.Value = nil
 	}
 	if err := writeJSON(&text, rest); err != nil {
 		return err
@@ -93,12 +97,17 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 		text.Truncate(text.Len() - len(`"value":`))
 		return writeEmbedded(w, text.Bytes(), value)
 	}
-	opening, closing, addPiece := `{"base64":"`, "\"}}\n", addBase64Piece
+	opening := `{"base64":"`
+	closing := "\"}}\n"
+	addPiece := addBase64Piece
 	if utf8.Valid(value) {
-		opening, closing, addPiece = `"`, "\"}\n", addStringPiece
+		opening = `"`
+		closing = "\"}\n"
+		addPiece = addStringPiece
 	}
 	for text.WriteString(opening); len(value) > 0; {
-		if value = addPiece(&text, value); len(value) == 0 {
+		value = addPiece(&text, value)
+		if len(value) == 0 {
 			text.WriteString(closing)
 		} else if text.Len() < 3*pieceBytes {
 			continue
@@ -134,7 +143,8 @@ func addBase64Piece(text *bytes.Buffer, value []byte) []byte {
 
 // addStringPiece adds the start of value, which is UTF-8, to a JSON string in text. It returns the rest.
 func addStringPiece(text *bytes.Buffer, value []byte) []byte {
-	n, at := min(len(value), pieceBytes), text.Len()
+	n := min(len(value), pieceBytes)
+	at := text.Len()
 	for n < len(value) && !utf8.RuneStart(value[n]) {
 		n--
 	}

@@ -73,8 +73,10 @@ func (x *exchange) streamList(ctx context.Context, s *scan.Scan, sel selection) 
 	begin := sync.OnceFunc(func() {
 		announced = s.RestAfter(sel.n)
 		x.setListHeaders(sel, announced)
-		if w = x.w; s.Rest().Len() > 0 {
-			if z = x.compressor(); z != nil {
+		w = x.w
+		if s.Rest().Len() > 0 {
+			z = x.compressor()
+			if z != nil {
 				w = z
 			}
 		}
@@ -96,7 +98,8 @@ func (x *exchange) streamList(ctx context.Context, s *scan.Scan, sel selection) 
 	}
 	switch {
 	case err == nil:
-		if begin(); z != nil {
+		begin()
+		if z != nil {
 			closeCompressor(z)
 		}
 	case w == nil:
@@ -109,7 +112,9 @@ func (x *exchange) streamList(ctx context.Context, s *scan.Scan, sel selection) 
 
 // setListHeaders sets the headers of a page after which rest is unread.
 func (x *exchange) setListHeaders(sel selection, rest scan.Span) {
-	h, first, id := x.w.Header(), strconv.FormatUint(rest.First, 10), strconv.FormatUint(rest.TopicID, 10)
+	h := x.w.Header()
+	first := strconv.FormatUint(rest.First, 10)
+	id := strconv.FormatUint(rest.TopicID, 10)
 	h.Set("Logd-Topic-Id", id)
 	clean := strconv.FormatUint(valueOr(rest.Clean, 0), 10) // 0 protects a reader of a topic that gets keys later
 	if !sel.Newest {

@@ -60,7 +60,8 @@ func bodyCost(size int) int {
 
 // reserveBody waits for the memory of a body of size bytes, of which held have been read, or returns OVERLOADED.
 func (x *exchange) reserveBody(size, held int) error {
-	m, cost := &x.memory, bodyCost(size)
+	m := &x.memory
+	cost := bodyCost(size)
 	if m.body.Try(cost) {
 		return nil
 	}
@@ -94,7 +95,8 @@ type streamedBody struct {
 
 func (s streamedBody) Read(b []byte) (int, error) {
 	n, err := s.ReadCloser.Read(b)
-	if s.x.memory.streamed += n; s.x.memory.streamed > membudget.SmallBytes {
+	s.x.memory.streamed += n
+	if s.x.memory.streamed > membudget.SmallBytes {
 		if err := s.x.reserveBody(s.x.door.cfg.MaxMessageBytes, 0); err != nil {
 			return 0, err
 		}
@@ -105,7 +107,8 @@ func (s streamedBody) Read(b []byte) (int, error) {
 // holdResponse counts the result of a unary call, encoded and decoded, in place of the last one.
 func (m *exchangeMemory) holdResponse(message []byte) {
 	m.encoding.Release()
-	if m.jsonCost = 0; len(message) <= membudget.SmallBytes {
+	m.jsonCost = 0
+	if len(message) <= membudget.SmallBytes {
 		message = nil
 	}
 	m.response.Set(2 * len(message))
@@ -116,7 +119,8 @@ func (m *exchangeMemory) holdResponse(message []byte) {
 func (m *exchangeMemory) decodeResponse(ctx context.Context, message []byte, into proto.Message) error {
 	m.holdResponse(message)
 	decoded := decodedCost(message, into.ProtoReflect().Descriptor())
-	if m.jsonCost = decoded + jsonCost(message); decoded > 0 {
+	m.jsonCost = decoded + jsonCost(message)
+	if decoded > 0 {
 		if err := m.encoding.Wait(ctx, m.jsonCost); err != nil {
 			return err
 		}

@@ -29,7 +29,8 @@ func (p *recordPage) add(ctx context.Context, r *logv1.Record) error {
 		return scan.ErrStop
 	}
 	if size := p.text.Len() + proto.Size(r) - p.form.omitted(r); size > membudget.SmallBytes {
-		memory, cost := &p.x.memory.body, 2*size+jsonCost(p.form.shown(r.GetValue()))
+		memory := &p.x.memory.body
+		cost := 2*size + jsonCost(p.form.shown(r.GetValue()))
 		if p.count > 0 && !memory.Try(cost) {
 			return scan.ErrStop
 		}

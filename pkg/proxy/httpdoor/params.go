@@ -182,7 +182,8 @@ func withBody(h handler) handler {
 			case string(raw) == "null":
 			case name == "key":
 				key, err := recordjson.ParseScalar(raw)
-				if x.params.add(name, string(key)); err != nil {
+				x.params.add(name, string(key))
+				if err != nil {
 					x.params.refuse(name, "%v", err)
 				}
 			case json.Unmarshal(raw, &text) == nil:

@@ -68,7 +68,8 @@ func (x *exchange) getQueues(ctx context.Context) error {
 }
 
 func (x *exchange) receive(ctx context.Context) error {
-	p, form := &x.params, x.params.valueForm()
+	p := &x.params
+	form := x.params.valueForm()
 	req := &logv1.ReceiveRequest{
 		Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), Process: p.Get("process"), MaxRecords: valueOr(p.count("n"), 1), WaitMs: valueOr(p.millis("wait"), 0),
 	}
@@ -93,7 +94,8 @@ func (x *exchange) receive(ctx context.Context) error {
 }
 
 func (x *exchange) ack(ctx context.Context) error {
-	p, form := &x.params, x.params.valueForm()
+	p := &x.params
+	form := x.params.valueForm()
 	action := logv1.AckAction(logv1.AckAction_value["ACK_ACTION_"+strings.ToUpper(p.Get("action"))])
 	isRelease := strings.EqualFold(p.Get("action"), "release")
 	if action == 0 && !isRelease && p.Has("action") { // also refuse an empty action: a script's unset variable must not finish a record
@@ -122,7 +124,8 @@ func (x *exchange) ack(ctx context.Context) error {
 
 // sendAck uses the service Jobs only for what Topics.Ack cannot express, since an older leader lacks it.
 func (x *exchange) sendAck(ctx context.Context, req *logv1.AckRequest, isRelease bool, resp *logv1.AckResponse) error {
-	delay, isRetry := x.params.longMillis("delay"), req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY
+	delay := x.params.longMillis("delay")
+	isRetry := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY
 	switch {
 	case (isRelease || isRetry) && req.GetNextRecords() > 0:
 		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}

@@ -63,7 +63,8 @@ func recordOfHeaders(h http.Header) (*logv1.Record, error) {
 	}
 	r := &logv1.Record{Key: []byte(key), Headers: attributesOf(h)}
 	if text := strings.Join(h[timeHeader], "; "); text != "" {
-		if r.Timestamp, err = recordjson.ParseTime(text); err != nil {
+		r.Timestamp, err = recordjson.ParseTime(text)
+		if err != nil {
 			return nil, apierr.Invalid{Field: timeHeader, Why: err.Error()}
 		}
 	}
@@ -72,11 +73,13 @@ func recordOfHeaders(h http.Header) (*logv1.Record, error) {
 		if !ok {
 			continue
 		}
-		if name, err = url.PathUnescape(strings.ToLower(name)); err != nil || !utf8.ValidString(name) {
+		name, err = url.PathUnescape(strings.ToLower(name))
+		if err != nil || !utf8.ValidString(name) {
 			return nil, apierr.Invalid{Field: field, Why: "the name is not percent-encoded UTF-8"}
 		}
 		for _, value := range values {
-			if value, err = url.PathUnescape(value); err != nil {
+			value, err = url.PathUnescape(value)
+			if err != nil {
 				return nil, apierr.Invalid{Field: field, Why: notEncoded}
 			}
 			r.Headers = append(r.Headers, &logv1.Header{Key: name, Value: []byte(value)})
@@ -126,7 +129,9 @@ type headerSpace struct {
 
 // addAll adds each header of r for which field returns a name. If they do not all fit, it adds none and returns false.
 func (s *headerSpace) addAll(r *logv1.Record, field func(*logv1.Header) (name, value string)) bool {
-	added, left, isExposed := http.Header{}, *s, s.header.Get(exposeHeaders) != ""
+	added := http.Header{}
+	left := *s
+	isExposed := s.header.Get(exposeHeaders) != ""
 	for _, header := range r.GetHeaders() {
 		name, value := field(header)
 		if name == "" {
@@ -139,7 +144,8 @@ func (s *headerSpace) addAll(r *logv1.Record, field func(*logv1.Header) (name, v
 			}
 		}
 		left.bytes -= len(name) + len(value)
-		if left.count--; left.bytes < 0 || left.count < 0 {
+		left.count--
+		if left.bytes < 0 || left.count < 0 {
 			return false
 		}
 		added[name] = append(added[name], value)

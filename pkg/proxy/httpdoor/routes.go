@@ -124,7 +124,8 @@ func (x *exchange) dispatch(ctx context.Context, pathRoutes []route) error {
 			}
 			return r.handle(x, ctx)
 		}
-		if allowed = append(allowed, r.method); r.method == http.MethodGet {
+		allowed = append(allowed, r.method)
+		if r.method == http.MethodGet {
 			allowed = append(allowed, http.MethodHead)
 		}
 	}
@@ -138,7 +139,8 @@ func (x *exchange) parse(r route) error {
 	if err := x.parseContentEncoding(); err != nil {
 		return err
 	}
-	if x.topic = x.r.PathValue("topic"); x.topic != "" {
+	x.topic = x.r.PathValue("topic")
+	if x.topic != "" {
 		if err := record.CheckTopic(x.topic); err != nil {
 			return recorderr.ToAPI(err)
 		}

@@ -41,7 +41,8 @@ func scheduleRequest(parts []*logv1.TopicRecords, done string, due recordjson.Du
 // producePart appends or schedules records, and returns their first offset.
 func (x *exchange) producePart(ctx context.Context, part *logv1.TopicRecords, done string, due recordjson.Due) (record.Offset, error) {
 	parts := []*logv1.TopicRecords{part}
-	method, req := logv1.Topics_ProduceBatch_FullMethodName, proto.Message(&logv1.ProduceBatchRequest{Parts: parts, Done: done})
+	method := logv1.Topics_ProduceBatch_FullMethodName
+	req := proto.Message(&logv1.ProduceBatchRequest{Parts: parts, Done: done})
 	if due.IsSet {
 		method, req = logv1.Jobs_Schedule_FullMethodName, scheduleRequest(parts, done, due)
 	}
@@ -58,7 +59,8 @@ func (x *exchange) produceOne(ctx context.Context, req *logv1.TopicProduceReques
 		part := &logv1.TopicRecords{Topic: cmp.Or(req.GetTopic(), x.door.cfg.Topic), Records: []*logv1.Record{req.GetRecord()}, ExpectedOffset: req.ExpectedOffset}
 		return x.producePart(ctx, part, req.GetDone(), x.due)
 	}
-	method, message := logv1.Topics_Produce_FullMethodName, proto.Message(req)
+	method := logv1.Topics_Produce_FullMethodName
+	message := proto.Message(req)
 	if req.GetTopic() == "" {
 		method, message = logv1.Log_Produce_FullMethodName, &logv1.ProduceRequest{Record: req.GetRecord()}
 	}

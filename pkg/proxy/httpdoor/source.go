@@ -33,7 +33,8 @@ func (x topicSource) Probe(ctx context.Context, topicID, offset uint64) error {
 func (x topicSource) Stream(ctx context.Context, s scan.Span, each func(response []byte) error) error {
 	var stopped error
 	pass := func(response []byte) error {
-		if stopped = each(response); stopped != nil {
+		stopped = each(response)
+		if stopped != nil {
 			return scan.ErrStop // so that it is not retried
 		}
 		s = s.After(response)

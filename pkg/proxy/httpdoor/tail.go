@@ -47,7 +47,8 @@ func (x *exchange) servedCluster() string {
 // resume makes the tail begin after the event with that id. It also accepts a bare offset as an id.
 func (t *liveTail) resume(id string) error {
 	sel := &t.sel
-	if t.fromEventID = true; id == earliestID {
+	t.fromEventID = true
+	if id == earliestID {
 		sel.restart()
 		return nil
 	}
@@ -143,7 +144,8 @@ func (t *liveTail) deliver(ctx context.Context) error {
 	if served := t.servedCluster(); served != "" {
 		former := t.cluster
 		// A restored cluster keeps the ids of topics, and may have other records at their offsets.
-		if t.cluster = served; former != "" && former != served {
+		t.cluster = served
+		if former != "" && former != served {
 			return apierr.TopicNotFound{Topic: t.topic, Why: "the last event is from another cluster"}
 		}
 	}
@@ -157,7 +159,9 @@ func (t *liveTail) deliver(ctx context.Context) error {
 		return err
 	}
 	// A browser that connects again before its first record must not begin at a later "latest".
-	t.sel.From, t.sel.TopicID, t.fromEventID = syntax.Start{Offset: s.First, Exact: true}, s.TopicID, true
+	t.sel.From = syntax.Start{Offset: s.First, Exact: true}
+	t.sel.TopicID = s.TopicID
+	t.fromEventID = true
 	if err := t.out.send("", t.eventID(s.First), nil); err != nil {
 		return err
 	}
@@ -192,14 +196,17 @@ func (t *liveTail) sendRecords(ctx context.Context) error {
 func (t *liveTail) sendRecord(ctx context.Context, response []byte) error {
 	if !t.matcher.Match(response) {
 		const idInterval = 1000 // bounds what a client that reconnects makes the proxy read again
-		before, rest := t.sel.From.Offset, scan.Span{Next: math.MaxUint64}.After(response)
-		if t.sel.From.Offset = rest.First; before/idInterval == rest.First/idInterval {
+		before := t.sel.From.Offset
+		rest := scan.Span{Next: math.MaxUint64}.After(response)
+		t.sel.From.Offset = rest.First
+		if before/idInterval == rest.First/idInterval {
 			return ctx.Err() // no write would notice that the client has gone
 		}
 		return t.out.add("", t.eventID(t.sel.From.Offset), nil)
 	}
 	err := t.withRecord(ctx, response, func(r *logv1.Record) error {
-		t.sel.From.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
+		t.sel.From.Offset = r.GetOffset() + 1
+		t.sel.n = t.sel.n - 1
 		return t.out.add("", t.eventID(t.sel.From.Offset), r)
 	})
 	if err == nil && t.sel.n == 0 {

@@ -42,7 +42,10 @@ type Source struct {
 func Single(request []byte) Source {
 	var end error
 	return Source{Stop: func() {}, Next: func() (next []byte, err error) {
-		next, err, request, end = request, end, nil, io.EOF
+		next = request
+		err = end
+		request = nil
+		end = io.EOF
 		return next, err
 	}}
 }

@@ -109,11 +109,13 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			if err := c.refusal(table.Leader, err); err != nil && !c.canAwaitRepair(err, began) {
 				return err
 			}
-			if c.outcomeUnknown = c.outcomeUnknown || c.Kind != Read && isUnknown(err); c.outcomeUnknown && c.Kind == Once {
+			c.outcomeUnknown = c.outcomeUnknown || c.Kind != Read && isUnknown(err)
+			if c.outcomeUnknown && c.Kind == Once {
 				break
 			}
 			if time.Since(began) > relay.MaxBackoff {
-				since, round = time.Now(), 1
+				since = time.Now()
+				round = 1
 			}
 		}
 		if !c.backOff(ctx, table, round, since) {

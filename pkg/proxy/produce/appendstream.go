@@ -46,7 +46,9 @@ func (a *appender) open(up route.Upstream) *appendStream {
 	ctx, cancel := context.WithCancelCause(a.svc.relay.ForCluster(relay.ForPrincipal(context.Background(), a.principal)))
 	s := &appendStream{a: a, up: up, ctx: ctx, cancel: cancel, began: a.svc.now(), done: make(chan struct{})}
 	a.mu.Lock()
-	a.acks, a.senderIdle, a.paused = 0, false, false
+	a.acks = 0
+	a.senderIdle = false
+	a.paused = false
 	if len(a.inflight) == 0 && a.seq != 0 {
 		// No batch depends on the old sequence numbers, and the log may have forgotten them.
 		a.renumber()
@@ -66,7 +68,8 @@ func (s *appendStream) send() {
 	defer s.cancel(errBroken)
 	release := s.up.Acquire()
 	defer release()
-	if s.err = s.enableTopics(); s.err != nil {
+	s.err = s.enableTopics()
+	if s.err != nil {
 		return
 	}
 	method := nodev1.Node_Append_FullMethodName

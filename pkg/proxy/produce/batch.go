@@ -168,10 +168,12 @@ func (b *batch) encodeHead(producer [16]byte, epoch uint32) {
 func (b *batch) restoreOp(o *op) {
 	b.records.Ref()
 	o.buf = b.records
-	data, parts := b.records.ReadOnlyData(), b.parts[o.location.part:]
+	data := b.records.ReadOnlyData()
+	parts := b.parts[o.location.part:]
 	if o.group == nil {
 		var err error
-		if o.rec, _, err = record.Cut(data[parts[0].start+o.location.bytesBefore:]); err != nil {
+		o.rec, _, err = record.Cut(data[parts[0].start+o.location.bytesBefore:])
+		if err != nil {
 			panic("produce: the proxy built a malformed batch")
 		}
 	}

@@ -44,7 +44,8 @@ func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, 
 		defer close(reqs)
 		for {
 			var r *nodev1.AppendRequest
-			if r, err = s.Recv(); err != nil {
+			r, err = s.Recv()
+			if err != nil {
 				return
 			}
 			l.batches.Add(1)

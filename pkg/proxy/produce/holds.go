@@ -36,7 +36,8 @@ func (a *appender) setStalled(at int64) {
 func (h *holdTracker) begin(svc *Service, at int64, records int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.stalled++; h.stalled == 1 {
+	h.stalled++
+	if h.stalled == 1 {
 		h.began, h.waiting, h.heldAtStart = at, 0, relay.Value(svc.metrics.held)
 	}
 	h.waiting += records
@@ -45,7 +46,8 @@ func (h *holdTracker) begin(svc *Service, at int64, records int) {
 func (h *holdTracker) end(svc *Service) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.stalled--; h.stalled > 0 {
+	h.stalled--
+	if h.stalled > 0 {
 		return
 	}
 	held := h.records(svc)
@@ -74,7 +76,8 @@ func (svc *Service) Holding() (since time.Duration, records uint64) {
 	if h.began == 0 {
 		return 0, 0
 	}
-	if records = h.records(svc); records == 0 {
+	records = h.records(svc)
+	if records == 0 {
 		return 0, 0
 	}
 	return time.Duration(svc.now() - h.began), records

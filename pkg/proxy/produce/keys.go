@@ -43,16 +43,21 @@ func (svc *Service) DeleteKey(ctx context.Context, req *relay.ReceivedMessage, s
 func (svc *Service) writeKeys(ctx context.Context, req *relay.ReceivedMessage, parse func([]byte, int) ([]record.Part, error), servedBy *string) (*op, error) {
 	o := svc.ops.get()
 	principal, s, err := svc.admit(ctx, func(svc *Service, o *op) (err error) {
-		if o.group, err = parse(req.Bytes(), svc.cfg.MaxRecordBytes); err != nil {
+		o.group, err = parse(req.Bytes(), svc.cfg.MaxRecordBytes)
+		if err != nil {
 			return recorderr.Refusal("", err)
 		}
 		o.size = max(len(req.Bytes()), o.bytes()) + len(o.group)*partCost + opCost // each record has a copy of its key
 		return nil
 	}, o)
-	if req.Free(); err != nil {
+	req.Free()
+	if err != nil {
 		return nil, err
 	}
-	group, size, key, keyed := o.group, o.size, o.key, o.keyed
+	group := o.group
+	size := o.size
+	key := o.key
+	keyed := o.keyed
 	until := svc.now() + int64(svc.relay.HoldTimeout)
 	if due := svc.dueOf(ctx); due != 0 {
 		until = min(until, due)

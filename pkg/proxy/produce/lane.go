@@ -90,7 +90,9 @@ func (l *lane) finish(o outcome, servedBy string, err error) {
 	switch {
 	case l.err != nil:
 	case err != nil:
-		l.err, l.failedAt, wake = err, o.position, true
+		l.err = err
+		l.failedAt = o.position
+		wake = true
 	default:
 		wake = len(l.outcomes) == 0
 		l.outcomes = append(l.outcomes, o)

@@ -105,7 +105,8 @@ func TestAFalseLeaderHintIsDropped(t *testing.T) {
 		c.Lead("a")
 		lies := 1
 		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error {
-			if lies--; lies < 0 {
+			lies--
+			if lies < 0 {
 				return nil
 			}
 			return apierr.NotLeader{Leader: "b", Term: 99}

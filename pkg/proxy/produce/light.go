@@ -121,5 +121,6 @@ func (a *appender) forgetLightClients() {
 	for _, c := range a.protected {
 		c.protectedUntil = 0
 	}
-	a.lightClients, a.protected = nil, nil
+	a.lightClients = nil
+	a.protected = nil
 }

@@ -56,7 +56,9 @@ func (a *appender) noteAnswered(b *batch, calls int) {
 	}
 	now := a.svc.now()
 	wait := min(lingerTrips*time.Duration(now-b.sentAt), maxLinger)
-	l.want, l.start, l.deadline = a.queue.n+l.answered, now, now+int64(wait)
+	l.want = a.queue.n + l.answered
+	l.start = now
+	l.deadline = now + int64(wait)
 	if l.timer == nil {
 		l.timer = time.AfterFunc(wait, a.expireLinger)
 	} else {
@@ -78,7 +80,8 @@ func (a *appender) expireLinger() {
 		l.want = 0
 		return
 	case a.queue.n < l.want && l.arrival-l.start < (l.deadline-l.start)/2:
-		l.want, l.loss = 0, min(l.loss+lingerTrips, maxLingerLoss)
+		l.want = 0
+		l.loss = min(l.loss+lingerTrips, maxLingerLoss)
 		if l.loss == maxLingerLoss {
 			l.skipsLeft = lingerSkips
 		}

@@ -105,7 +105,9 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 		res.refuse(o, err)
 	}
 	for _, o := range slices.Backward(retry) {
-		o.state, o.alone, o.position = opWaiting, true, 0
+		o.state = opWaiting
+		o.alone = true
+		o.position = 0
 		a.queue.pushFront(o)
 	}
 }
@@ -145,7 +147,9 @@ func (a *appender) renumber() {
 func (a *appender) settle(err error, servedBy string) verdict {
 	res := results{servedBy: servedBy}
 	a.mu.Lock()
-	a.senderIdle, a.hasHeader, a.maxRecord = false, false, 0
+	a.senderIdle = false
+	a.hasHeader = false
+	a.maxRecord = 0
 	v := verdictOf(err)
 	if a.kind == withKeys && status.Code(err) == codes.Unimplemented {
 		v, err = refusedPrincipal, relay.NoKeys(servedBy)

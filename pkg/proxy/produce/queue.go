@@ -35,7 +35,8 @@ func (q *fairQueue) serve(c *client, cost int) *op {
 	if c == q.heap[0] {
 		q.virtualTime = c.startTag
 	}
-	if c.uncharged += cost; c.uncharged >= chargeStep {
+	c.uncharged += cost
+	if c.uncharged >= chargeStep {
 		c.startTag += uint64(c.uncharged)
 		c.uncharged = 0
 		q.maxTag = max(q.maxTag, c.startTag)
@@ -57,7 +58,8 @@ func (q *fairQueue) pushBack(o *op) {
 // client would otherwise lose its turn.
 func (q *fairQueue) pushFront(o *op) {
 	c := o.client
-	if c.uncharged -= o.cost; c.uncharged < 0 {
+	c.uncharged -= o.cost
+	if c.uncharged < 0 {
 		c.startTag -= min(c.startTag, uint64(-c.uncharged))
 		c.uncharged = 0
 	}

@@ -34,7 +34,10 @@ func parseTopicProduce(svc *Service, o *op) error {
 	}
 	o.size = len(o.msg.Bytes()) + opCost
 	o.rec, o.buf = r.Record, o.msg.Take()
-	o.topic, o.expected, o.conditional, o.input = r.Topic, r.Expected, r.Conditional, r.Done
+	o.topic = r.Topic
+	o.expected = r.Expected
+	o.conditional = r.Conditional
+	o.input = r.Done
 	return nil
 }
 

@@ -20,7 +20,11 @@ type results struct {
 
 // add gives o its outcome. The appender's mu is held, and o is in no queue or batch any more.
 func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) {
-	o.state, o.offset, o.duplicate, o.err, o.servedBy = opDone, offset, duplicate, err, res.servedBy
+	o.state = opDone
+	o.offset = offset
+	o.duplicate = duplicate
+	o.err = err
+	o.servedBy = res.servedBy
 	all, streams := o.load()
 	res.all.add(all)
 	res.streams.add(streams)
@@ -67,7 +71,8 @@ func (o *op) finishInLane() {
 		if c.held.count > c.waiting.n {
 			return
 		}
-		if err = r.err; r.overtaken {
+		err = r.err
+		if r.overtaken {
 			err = fmt.Errorf("%w: this record was refused (%s), but later ones may be appended", apierr.OutcomeUnknown{}, r.err.Error())
 		}
 	}

@@ -87,7 +87,9 @@ func (a *appender) run() {
 			failures = 0
 		}
 		failures++
-		tried, redirected, retryAfter = t, false, 0
+		tried = t
+		redirected = false
+		retryAfter = 0
 		switch {
 		case errors.Is(err, errIdle):
 			failures = 0
@@ -186,7 +188,8 @@ func (a *appender) watch(s *appendStream, t *route.Table, h *leaderHint, timer *
 func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 	now := a.svc.now()
 	due := a.expire(now)
-	ack, idle := int64(a.svc.cfg.AckTimeout), int64(a.svc.cfg.IdleTimeout)
+	ack := int64(a.svc.cfg.AckTimeout)
+	idle := int64(a.svc.cfg.IdleTimeout)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	next := now + min(ack, idle, int64(a.svc.relay.HoldTimeout))
@@ -203,7 +206,8 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 		} else if a.kind == inParts && !a.svc.hasTopics.Load() {
 			ack += int64(extraEnableTimeout)
 		}
-		if deadline += ack; deadline <= now {
+		deadline += ack
+		if deadline <= now {
 			a.setStalled(deadline - ack)
 			return 0, errAckTimeout
 		}

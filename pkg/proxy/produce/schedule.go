@@ -51,7 +51,8 @@ func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, se
 
 // admitSchedule checks an encoded ScheduleRequest, and returns its principal and the request id for all its attempts.
 func (svc *Service) admitSchedule(ctx context.Context, req []byte) (principal, id string, err error) {
-	if principal, err = svc.relay.Principal(ctx); err != nil {
+	principal, err = svc.relay.Principal(ctx)
+	if err != nil {
 		return "", "", err
 	}
 	if _, err := record.ParseSchedule(req, svc.cfg.MaxRecordBytes); err != nil {

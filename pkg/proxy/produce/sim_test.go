@@ -228,7 +228,8 @@ func injectFaults(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) 
 			return func(*nodev1.AppendRequest) error {
 				mu.Lock()
 				defer mu.Unlock()
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return nil
 				}
 				return err

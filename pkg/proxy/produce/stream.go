@@ -73,7 +73,8 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 // reason. It is nil if the client has sent everything.
 func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string, l *lane, current *atomic.Pointer[appender]) error {
 	ctx := ss.Context()
-	due, span := svc.dueOf(ctx), svc.relay.Span(ctx)
+	due := svc.dueOf(ctx)
+	span := svc.relay.Span(ctx)
 	var g gate
 	for {
 		o := svc.ops.get()
@@ -94,7 +95,9 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 			svc.ops.put(o)
 			return apierr.NotSent{}
 		}
-		o.lane, o.due, o.span = l, due, span
+		o.lane = l
+		o.due = due
+		o.span = span
 		maxRecords := svc.cfg.StreamRecords
 		if g.pass(o) {
 			maxRecords = 1
@@ -123,7 +126,8 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 		if err != nil {
 			return err
 		}
-		if current.Store(a); o.lane.hasEnded() {
+		current.Store(a)
+		if o.lane.hasEnded() {
 			return apierr.NotSent{}
 		}
 		err = a.enqueue(o, nil)
@@ -156,7 +160,8 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 // answer sends the lane's outcomes to the client until there are no more.
 func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, current *atomic.Pointer[appender]) error {
 	ctx := ss.Context()
-	draining, ending := svc.relay.Draining().Done(), svc.relay.Ending().Done()
+	draining := svc.relay.Draining().Done()
+	ending := svc.relay.Ending().Done()
 	grace := time.NewTimer(time.Hour)
 	defer grace.Stop()
 	grace.Stop()

@@ -75,7 +75,8 @@ func TestRecalledRecordsKeepTheirOrder(t *testing.T) {
 	n.Freeze()
 	refusals := 0
 	n.OnAppend = func(*nodev1.AppendRequest) error {
-		if refusals++; refusals <= 5 {
+		refusals++
+		if refusals <= 5 {
 			return apierr.Draining{}
 		}
 		return nil

@@ -34,7 +34,8 @@ func (a *appender) nextAdmission() admission {
 	case n < maxPartialBatches && !a.isGathering():
 		return admitAll
 	}
-	now, solo := a.svc.now(), a.isSolo(a.queue.first().waiting.head)
+	now := a.svc.now()
+	solo := a.isSolo(a.queue.first().waiting.head)
 	if a.hasMixedLoad(now) {
 		switch {
 		case a.nextLight(now) != nil:
@@ -88,7 +89,8 @@ func (a *appender) recordsInFlight() (n int) {
 // With admitAll, up to half of the batch is for light clients. The rest is for all clients in fair order, so that many
 // light clients cannot starve the heavy ones. mu is held.
 func (a *appender) takeBatch(admitted admission, res *results) *batch {
-	now, limit := a.svc.now(), a.svc.cfg.BatchBytes
+	now := a.svc.now()
+	limit := a.svc.cfg.BatchBytes
 	if a.hasMixedLoad(now) {
 		limit = min(limit, mixedBatchBytes)
 	}
@@ -125,8 +127,10 @@ func (a *appender) takeBatch(admitted admission, res *results) *batch {
 // one. The number of parts is limited too, so a new part costs at least its share of a full batch. mu is held.
 func (a *appender) addToBatch(b *batch, c *client, room, full int) bool {
 	o := c.waiting.head
-	n, count := o.bytes(), o.count()
-	cost, solo := n, a.isSolo(o)
+	n := o.bytes()
+	count := o.count()
+	cost := n
+	solo := a.isSolo(o)
 	if solo {
 		cost = max(n, full)
 	}

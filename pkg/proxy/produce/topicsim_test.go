@@ -128,7 +128,8 @@ func (c *simClient) stream(t *testing.T) {
 		if s.Send(single(p)) != nil {
 			break
 		}
-		if sent = append(sent, p); c.rng.IntN(8) == 0 {
+		sent = append(sent, p)
+		if c.rng.IntN(8) == 0 {
 			c.pause()
 		}
 	}
@@ -140,7 +141,8 @@ func (c *simClient) stream(t *testing.T) {
 		a := attempt{parts: []*logv1.TopicRecords{p}, err: errUnanswered}
 		if err == nil {
 			var resp *logv1.ProduceResponse
-			if resp, err = s.Recv(); errors.Is(err, io.EOF) {
+			resp, err = s.Recv()
+			if errors.Is(err, io.EOF) {
 				t.Errorf("the stream of client %d ended early", c.id)
 			}
 			a.offsets, a.err = []uint64{resp.GetOffset()}, err

@@ -23,7 +23,8 @@ func (b *batch) startSpan(tracer trace.Tracer) {
 		if o.span == nil || o.span == last { // the records of a stream are adjacent
 			continue
 		}
-		if last = o.span; first == nil {
+		last = o.span
+		if first == nil {
 			first = last
 		}
 		links = append(links, trace.Link{SpanContext: last.SpanContext()})

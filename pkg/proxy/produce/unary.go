@@ -86,7 +86,8 @@ func (svc *Service) produce(ctx context.Context, parse parser, o *op, servedBy *
 
 // admit fills o from its request, and returns the caller. After an error, o is recycled.
 func (svc *Service) admit(ctx context.Context, parse parser, o *op) (principal string, s *session.Session, err error) {
-	if principal, err = svc.relay.Principal(ctx); err == nil {
+	principal, err = svc.relay.Principal(ctx)
+	if err == nil {
 		err = parse(svc, o)
 	}
 	if err == nil {

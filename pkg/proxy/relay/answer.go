@@ -58,7 +58,8 @@ func (r *Relay) ReportNotLeader(from string, info apierr.Info) apierr.NotLeader 
 // AdmitRead returns the principal of a unary read. It returns an error if the client has no identity or has exceeded
 // its read rate.
 func (r *Relay) AdmitRead(ctx context.Context) (principal string, err error) {
-	if principal, err = r.Principal(ctx); err != nil {
+	principal, err = r.Principal(ctx)
+	if err != nil {
 		return "", err
 	}
 	if err := RateLimitError(r.Rates.CheckRead(principal)); err != nil {

@@ -45,7 +45,8 @@ func (h *Holder) Publish(t *Table) {
 	if old == t {
 		return
 	}
-	if t.tenure = old.tenure; t.Leader != nil && (old.tenure == nil || old.tenure.leader != t.Leader.ID()) {
+	t.tenure = old.tenure
+	if t.Leader != nil && (old.tenure == nil || old.tenure.leader != t.Leader.ID()) {
 		t.tenure = &tenure{leader: t.Leader.ID()}
 		t.tenure.ctx, t.tenure.end = context.WithCancel(context.Background())
 	}

@@ -29,7 +29,8 @@ func (f *failureTracker) record(err error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.last = err; err == nil {
+	f.last = err
+	if err == nil {
 		f.causes = errline.Causes{}
 	} else if f.causes.Add(err) && f.report != nil {
 		f.report(err)
@@ -83,7 +84,8 @@ type recordingConn struct {
 func (c *recordingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if f := c.failures; f != nil {
-		if c.failures = nil; n == 0 && err != nil {
+		c.failures = nil
+		if n == 0 && err != nil {
 			f.record(fmt.Errorf("the node refuses the proxy, and its log may say why: %w", err))
 		} else {
 			f.record(nil)

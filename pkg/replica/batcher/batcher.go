@@ -208,7 +208,8 @@ func (b *Batcher) isDue() (ok bool, after time.Duration) {
 func (b *Batcher) finishEntry() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.entriesInFlight--; b.entriesInFlight > 0 {
+	b.entriesInFlight--
+	if b.entriesInFlight > 0 {
 		return
 	}
 	switch g, batches := &b.gather, b.roundBatches; {
@@ -377,15 +378,18 @@ func (b *Batcher) takeRound() (round []*proposal) {
 	b.roundBatches = 0
 	for len(b.queue) > 0 && len(round) < MaxEntriesInFlight && (len(round) == 0 || !b.queue[0].hasConditions) {
 		pr := b.queue[0]
-		b.queue, b.queued = slices.Delete(b.queue, 0, 1), b.queued-len(pr.waiting)
-		if b.dropStale(pr); len(pr.waiting) == 0 {
+		b.queue = slices.Delete(b.queue, 0, 1)
+		b.queued = b.queued - len(pr.waiting)
+		b.dropStale(pr)
+		if len(pr.waiting) == 0 {
 			close(pr.done)
 			continue
 		}
 		round = append(round, pr)
 		b.roundBatches += len(pr.waiting)
 	}
-	b.entriesInFlight, b.lastProposed = len(round), time.Now()
+	b.entriesInFlight = len(round)
+	b.lastProposed = time.Now()
 	if b.gather.minBatches > b.roundBatches {
 		b.gather = gatherState{skipsLeft: gatherSkips}
 	}

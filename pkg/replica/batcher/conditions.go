@@ -30,7 +30,8 @@ func (p *PendingBatch) lookUp() {
 	parts, isFirst := p.batch.Parts, p.lookups == nil
 	if isFirst {
 		parts = slices.Clone(parts) // they are the caller's
-		p.batch.Parts, p.lookups = parts, make([]lookup, len(parts))
+		p.batch.Parts = parts
+		p.lookups = make([]lookup, len(parts))
 	}
 	for i := range parts {
 		part, l := &parts[i], &p.lookups[i]

@@ -169,7 +169,8 @@ func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, reques
 		return nil
 	}
 	m := b.cfg.State.LockMachine()
-	known, err := m.FindDuplicates(new(p.batch.stored()), at, at+len(group)), b.bindToTerm(p, m)
+	known := m.FindDuplicates(new(p.batch.stored()), at, at+len(group))
+	err := b.bindToTerm(p, m)
 	b.cfg.State.UnlockMachine()
 	for i, o := range known {
 		if err == nil && o.Verdict != machine.Accepted {
@@ -270,7 +271,8 @@ func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end rec
 func hasPlaceholder(records []byte) bool {
 	for len(records) > 0 {
 		var rec []byte
-		if rec, records, _ = record.Cut(records); record.IsPlaceholder(rec) {
+		rec, records, _ = record.Cut(records)
+		if record.IsPlaceholder(rec) {
 			return true
 		}
 	}

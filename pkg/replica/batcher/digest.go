@@ -16,7 +16,8 @@ import (
 // addDigests adds what the state machine of format 3 stores with the batch's request ids.
 func (b *Batch) addDigests() {
 	name := sha256.Sum256([]byte(b.Principal))
-	b.principal, b.digests = binary.LittleEndian.Uint64(name[:]), make([]uint32, len(b.Parts))
+	b.principal = binary.LittleEndian.Uint64(name[:])
+	b.digests = make([]uint32, len(b.Parts))
 	for at, group := range record.Groups(b.Parts) {
 		for i := 0; i < len(group) && hasKey(group[0]); i++ {
 			b.digests[at+i] = max(uint32(hashRecords(group[i].Records)), 1)

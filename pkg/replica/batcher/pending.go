@@ -118,7 +118,8 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 			}
 		}
 		for i := from; i < to; i++ {
-			if results[i].Err = err; err == nil {
+			results[i].Err = err
+			if err == nil {
 				results[i] = PartResult{Offset: outcomes[i].Offset + base, Duplicate: outcomes[i].Verdict == machine.Duplicate, Resent: outcomes[i].Resent}
 			}
 		}

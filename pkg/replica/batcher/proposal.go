@@ -72,7 +72,8 @@ func (pr *proposal) encode() []byte {
 
 // appendRun appends the batches of a run as one batch.
 func appendRun(out []byte, run []*PendingBatch) []byte {
-	h, extra := run[0].batch.stored(), 0
+	h := run[0].batch.stored()
+	extra := 0
 	if h.Marks != nil {
 		return entry.AppendMarks(out, h.Marks...)
 	}
@@ -105,7 +106,10 @@ func (pr *proposal) traceProposal() {
 func (pr *proposal) traceCommit(index, term uint64) {
 	for _, p := range pr.waiting {
 		if c := p.batch.Commit; c != nil {
-			c.AppliedAt, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
+			c.AppliedAt = time.Now()
+			c.Index = index
+			c.Term = term
+			c.Batches = len(pr.waiting)
 		}
 	}
 }

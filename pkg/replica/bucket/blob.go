@@ -101,7 +101,8 @@ func (b Blob) Read(ctx context.Context, s Store, read func(io.Reader) error) err
 	var failed error
 	z, err := zstd.NewReader(readerFunc(func(p []byte) (int, error) {
 		if failed == nil && part.Len() == 0 && len(b) > 0 {
-			failed, b = CopyTo(ctx, s, &part, b[0].Object()), b[1:]
+			failed = CopyTo(ctx, s, &part, b[0].Object())
+			b = b[1:]
 		}
 		if failed != nil {
 			return 0, failed

@@ -22,14 +22,16 @@ var (
 // Check tries all that a cluster needs of a store, on an object of its own. It names each step that has passed to passed,
 // and returns the error of the first that fails.
 func Check(ctx context.Context, s Store, passed func(step string)) (err error) {
-	name, data := ProbesDir+rand.Text(), []byte("logd checks this bucket")
+	name := ProbesDir + rand.Text()
+	data := []byte("logd checks this bucket")
 	var version string
 	refuses := func(version string) error {
 		return expect(s.Replace(ctx, name, []byte("wrong"), version), ErrChanged, ErrIgnoresConditions)
 	}
 	load := func(want []byte) error {
 		got, v, err := s.Load(ctx, name)
-		if version = v; err == nil && !bytes.Equal(got, want) {
+		version = v
+		if err == nil && !bytes.Equal(got, want) {
 			return fmt.Errorf("the store returned %.40q after %q was written; it must be strongly consistent", got, want)
 		}
 		return err

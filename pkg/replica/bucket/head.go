@@ -52,7 +52,8 @@ func ReadHead(ctx context.Context, s Store) (Head, error) {
 		return Head{}, err
 	}
 	h, err := parseHead(data)
-	if h.Version = version; err != nil {
+	h.Version = version
+	if err != nil {
 		return Head{}, fmt.Errorf("%s/%s: %w", s.URL(), HeadName, err)
 	}
 	return h, nil
@@ -93,12 +94,14 @@ func (h Head) Write(ctx context.Context, s Store) error {
 func (h Head) With(p Point, swept uint64) Head {
 	older := slices.DeleteFunc(slices.Clone(h.Points), func(p Point) bool { return p.Index <= swept })
 	for i := range older {
-		if older[i].State = nil; older[i].Published.After(p.Published) { // a clock was ahead
+		older[i].State = nil
+		if older[i].Published.After(p.Published) { // a clock was ahead
 			older[i].Published = p.Published
 		}
 	}
 	if len(older) >= maxPoints { // forgetting one delays deletions until its successor is old enough, so close the smallest gap
-		gap, least := func(i int) time.Duration { return older[i+1].Published.Sub(older[i-1].Published) }, 1
+		gap := func(i int) time.Duration { return older[i+1].Published.Sub(older[i-1].Published) }
+		least := 1
 		for i := 2; i < len(older)-1; i++ {
 			if gap(i) < gap(least) {
 				least = i
@@ -130,7 +133,8 @@ func (p *Point) Upload(ctx context.Context, s Store, m *manifest.Manifest, write
 			}},
 		})
 	})
-	if p.Purged = m.Purged; err == nil {
+	p.Purged = m.Purged
+	if err == nil {
 		p.State, err = writeBlob(ctx, s, prefix+"state", writeState)
 	}
 	return err

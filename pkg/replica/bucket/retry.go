@@ -67,7 +67,8 @@ func (r *Retrying) noteFailure(elapsed time.Duration, err error) (left time.Dura
 	if !r.wasReached {
 		limit = min(limit, firstContactLimit)
 	}
-	switch left = limit - elapsed; {
+	left = limit - elapsed
+	switch {
 	case limit == 0:
 		return 0, err
 	case left <= 0 || r.hasGivenUp:
@@ -208,7 +209,8 @@ func (d *download) Read(p []byte) (n int, _ error) {
 		if err := d.open(); err != nil {
 			return err
 		}
-		if n, err = d.body.Read(p); err != nil {
+		n, err = d.body.Read(p)
+		if err != nil {
 			_ = d.Close() // it was only read
 		}
 		if n == 0 {

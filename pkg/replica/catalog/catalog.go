@@ -193,7 +193,8 @@ func (c *Catalog) nextPosition() (record.Position, error) {
 func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) {
 	t := Topic{Position: position}
 	if s := c.slots[name]; s != nil {
-		if t.Topic = s.staged; t.PositionAfter > position && s.write > 0 {
+		t.Topic = s.staged
+		if t.PositionAfter > position && s.write > 0 {
 			t.Topic = c.written[s.write-1].published
 		}
 		if t.Floor < c.View().Packed {
@@ -202,13 +203,15 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 	}
 	switch {
 	case t.ID == record.DefaultTopicID:
-		t.split, t.splitBytes = c.summary.Split, c.summary.SplitBytes
+		t.split = c.summary.Split
+		t.splitBytes = c.summary.SplitBytes
 	case name == record.DefaultTopic: // it is the whole log
 		t.Topic = machine.Topic{
 			ID: record.DefaultTopicID, Name: name, Next: record.Offset(position), PositionAfter: position,
 			Floor: c.View().Lowest, Bytes: c.bytes,
 		}
-		t.split, t.splitBytes = position, c.bytes
+		t.split = position
+		t.splitBytes = c.bytes
 	case t.ID == 0:
 		return Topic{}, ErrNotFound
 	}

@@ -70,7 +70,8 @@ func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 	case !exists:
 		c.countConsumer(name, 1)
 		s = namedConsumer{state.Consumer, &consumerSlot{state: state}}
-		if c.consumers.ReplaceOrInsert(s); name.Queue {
+		c.consumers.ReplaceOrInsert(s)
+		if name.Queue {
 			c.queues.ReplaceOrInsert(s)
 		}
 	default:
@@ -130,7 +131,8 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, err := c.find(name.Topic)
-	if t = t.SeenBy(name); t.IsCopy() {
+	t = t.SeenBy(name)
+	if t.IsCopy() {
 		err = refuseCopy(name)
 	}
 	s, exists := c.consumers.Get(namedConsumer{name: name})

@@ -83,7 +83,8 @@ func (c *Catalog) keysOf(id uint64) (k topicKeys, err error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	k.c, k.view = c, c.View()
-	switch k.Topic, err = c.findID(id); {
+	k.Topic, err = c.findID(id)
+	switch {
 	case err != nil:
 	case !k.HasKeys():
 		err = ErrNoKeys
@@ -111,8 +112,10 @@ func (c *Catalog) withKeys(id uint64, read func(*topicKeys) error) error {
 		if err != nil {
 			return err
 		}
-		k.keyBuffers, buffers.file.Err = buffers, nil
-		if err = read(&k); k.file.Err != nil { // the index is derived, so its loss is never final
+		k.keyBuffers = buffers
+		buffers.file.Err = nil
+		err = read(&k)
+		if k.file.Err != nil { // the index is derived, so its loss is never final
 			err = fmt.Errorf("%w: %w", ErrKeyFile, k.file.Err)
 		}
 		if err == nil {
@@ -174,7 +177,8 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 		return err
 	}
 	return c.withKeys(t.ID, func(k *topicKeys) error {
-		now, runs := record.KeyLookup{}, k.runs()
+		now := record.KeyLookup{}
+		runs := k.runs()
 		if l.TopicID == k.ID && k.view.Packed <= l.seen && l.seen <= k.Position {
 			now, runs = l.KeyLookup, nil
 		}
@@ -187,7 +191,8 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 			now = record.KeyLookup{Exists: true, Offset: r.Offset, Position: r.Position}
 		}
 		now.TopicID, now.Next = k.ID, k.Next
-		l.KeyLookup, l.seen = now, k.Position
+		l.KeyLookup = now
+		l.seen = k.Position
 		return nil
 	})
 }
@@ -228,11 +233,13 @@ func (c *Catalog) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 		var batch record.Batch
 		for size := 0; len(rows) > 0 && err == nil && !page.More; rows = rows[1:] {
 			var one record.Batch
-			if one, err = k.load(&rows[0], &batch, q.Key); err == nil {
+			one, err = k.load(&rows[0], &batch, q.Key)
+			if err == nil {
 				page.Records, size = append(page.Records, one), size+len(one.Records)
 				page.More = len(rows) > 1 && (len(page.Records) >= q.MaxRecords || size >= q.MaxBytes)
 			} else if pack.IsPending(err) {
-				if k.request(rows[1:]); len(page.Records) > 0 {
+				k.request(rows[1:])
+				if len(page.Records) > 0 {
 					page.More, err = true, nil
 				}
 			}
@@ -247,7 +254,9 @@ func (c *Catalog) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 
 // find returns the rows of a page, and at least one more if there is one.
 func (k *topicKeys) find(q *KeyQuery, since *record.Offset) (rows []pack.KeyRow, _ error) {
-	hash, runs, limit := record.HashKey(q.Key), k.runs(), max(q.MaxRecords, 1)+1
+	hash := record.HashKey(q.Key)
+	runs := k.runs()
+	limit := max(q.MaxRecords, 1) + 1
 	if onlyNewest := q.OnlyNewest || k.Config.Keys == record.KeysNewest; !q.WithDeleted && (onlyNewest || k.Keys.TombstoneEnd > 0) {
 		r, ok, err := k.last(hash, runs, !onlyNewest)
 		if ok && r.IsTombstone {
@@ -264,7 +273,8 @@ func (k *topicKeys) find(q *KeyQuery, since *record.Offset) (rows []pack.KeyRow,
 		if err := k.open(&runs[i]); err != nil {
 			return nil, err
 		}
-		if rows = k.appendRows(rows, pack.KeyID{Topic: k.ID, Hash: hash}, from, limit); q.WithDeleted {
+		rows = k.appendRows(rows, pack.KeyID{Topic: k.ID, Hash: hash}, from, limit)
+		if q.WithDeleted {
 			rows = k.appendRows(rows, pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: true}, from, limit)
 		}
 	}
@@ -291,7 +301,8 @@ func (k *topicKeys) appendRows(rows []pack.KeyRow, id pack.KeyID, from record.Of
 	}
 	for r := k.file.Seek(id, from); r != nil && r.KeyID == id && n > 0; r = k.file.Next() {
 		if r.Position >= k.Floor {
-			rows, n = append(rows, *r), n-1
+			rows = append(rows, *r)
+			n = n - 1
 		}
 	}
 	return rows

@@ -29,7 +29,8 @@ func (c *Catalog) ReadOrScanKey(id uint64, q KeyQuery) (KeyPage, error) {
 		return page, err
 	}
 	s := keyScan{c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
-	if s.Topic, err = c.FindID(id); err != nil {
+	s.Topic, err = c.FindID(id)
+	if err != nil {
 		return page, err
 	}
 	s.Topic.patience = q.Patience
@@ -79,20 +80,23 @@ func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 func (s *keyScan) newest(lowest, end record.Offset) (err error) {
 	var found record.Batch
 	for width, isFirst := record.Offset(firstWindow), true; end > lowest && found.Count == 0; isFirst = false {
-		begin, before := end-min(width, end-lowest), s.Scanned
+		begin := end - min(width, end-lowest)
+		before := s.Scanned
 		for at := begin; at < end; {
 			if !isFirst && s.isSpent() {
 				s.ScanBefore = end
 				return nil
 			}
-			if at, err = s.step(at, end, func(one record.Batch) bool { found = one; return true }); pack.IsPending(err) && !isFirst {
+			at, err = s.step(at, end, func(one record.Batch) bool { found = one; return true })
+			if pack.IsPending(err) && !isFirst {
 				s.ScanBefore = end
 				return nil
 			} else if err != nil {
 				return err
 			}
 		}
-		if end = begin; s.Scanned-before < keyScanBytes/8 {
+		end = begin
+		if s.Scanned-before < keyScanBytes/8 {
 			width = min(2*width, end)
 		}
 	}
@@ -115,7 +119,8 @@ func (s *keyScan) step(at, end record.Offset, take func(record.Batch) bool) (rec
 		s.Scanned += len(b.Records)
 		for offset, rest := b.First, b.Records; len(rest) > 0 && offset < end; offset++ {
 			var rec []byte
-			if rec, rest, _ = record.Cut(rest); offset >= at && bytes.Equal(record.KeyField(rec), s.key) &&
+			rec, rest, _ = record.Cut(rest)
+			if offset >= at && bytes.Equal(record.KeyField(rec), s.key) &&
 				!take(record.Batch{First: offset, Position: b.PositionOf(offset), Count: 1, Timestamp: b.Timestamp, Records: record.AppendToBatch(nil, rec)}) {
 				return offset + 1, nil
 			}

@@ -62,7 +62,8 @@ func (x *keyTails) note(t *machine.Topic, added record.Offset, v *View) {
 	if x.byTopic[t.ID] == nil {
 		x.byTopic[t.ID] = &keyTail{reading: make(chan struct{}, 1), newest: make(map[record.KeyHash]uint32)}
 	}
-	if x.waiting += added; x.waiting >= record.Offset(max(indexStep, len(x.byTopic))) {
+	x.waiting += added
+	if x.waiting >= record.Offset(max(indexStep, len(x.byTopic))) {
 		x.waiting = 0
 		wait.Wake(x.work)
 	}
@@ -112,7 +113,8 @@ func (x *keyTail) trim(position record.Position) int64 {
 	if n == 0 {
 		return int64(len(x.rows))
 	}
-	rows, newest := slices.Clone(x.rows[n:]), make(map[record.KeyHash]uint32)
+	rows := slices.Clone(x.rows[n:])
+	newest := make(map[record.KeyHash]uint32)
 	for i := range rows {
 		rows[i].previous -= min(rows[i].previous, n)
 	}
@@ -124,7 +126,9 @@ func (x *keyTail) trim(position record.Position) int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	// next may lie below position. from then does too, so extend skips the gap.
-	x.from, x.rows, x.newest = max(x.from, x.rows[n-1].position+1), rows, newest
+	x.from = max(x.from, x.rows[n-1].position+1)
+	x.rows = rows
+	x.newest = newest
 	return int64(len(rows))
 }
 
@@ -136,7 +140,8 @@ func (k *topicKeys) extend() error {
 	}
 	x.mu.RLock()
 	isDone := x.next >= t.Next
-	if x.mu.RUnlock(); isDone {
+	x.mu.RUnlock()
+	if isDone {
 		return nil
 	}
 	x.reading <- struct{}{}
@@ -147,11 +152,13 @@ func (k *topicKeys) extend() error {
 			return err
 		}
 		x.mu.Lock()
-		x.from, x.next = max(x.from, k.logFloor()), max(x.next, p.offset)
+		x.from = max(x.from, k.logFloor())
+		x.next = max(x.next, p.offset)
 		x.mu.Unlock()
 	}
 	backlog := int64(t.Next - x.next)
-	if x.isShort.Store(backlog > max(largeBacklog, 2*MaxUnpackedKeys-k.c.tails.rows.Load())); x.isShort.Load() {
+	x.isShort.Store(backlog > max(largeBacklog, 2*MaxUnpackedKeys-k.c.tails.rows.Load()))
+	if x.isShort.Load() {
 		return ErrNotIndexed
 	}
 	for x.next < t.Next {
@@ -172,7 +179,8 @@ func (x *keyTail) add(b *record.Batch) (added int64) {
 	defer x.mu.Unlock()
 	for r := range pack.KeyRows(0, b) {
 		if r.Offset >= x.next {
-			x.rows, added = append(x.rows, tailRow{r.Offset, r.Position, x.newest[r.Hash], r.IsTombstone}), added+1
+			x.rows = append(x.rows, tailRow{r.Offset, r.Position, x.newest[r.Hash], r.IsTombstone})
+			added = added + 1
 			x.newest[r.Hash] = uint32(len(x.rows))
 		}
 	}

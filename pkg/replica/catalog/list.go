@@ -56,7 +56,8 @@ func (c *Catalog) TopicsAfter(prefix, after string, n int, filter func(name stri
 
 // selectNames returns the first n names for TopicsAfter.
 func (c *Catalog) selectNames(prefix, after string, n int, filter func(string) bool) []string {
-	selected, step := make([]string, 0, n), make([]string, listStep)
+	selected := make([]string, 0, n)
+	step := make([]string, listStep)
 	for from := max(prefix, after+"\x00"); ; from = step[listStep-1] + "\x00" {
 		c.mu.RLock()
 		names := c.copyNames(step, from)

@@ -43,7 +43,8 @@ func TestIndexesAgreeWithTheMachine(t *testing.T) {
 	}
 	n.apply(enable)
 	for round := range 300 {
-		switch n.apply(next(), next(), next(), next()); round {
+		n.apply(next(), next(), next(), next())
+		switch round {
 		case 20:
 			n.apply(entry.SetLowest(n.m.Next), enableTables)
 		case 200:
@@ -97,7 +98,8 @@ func (n *node) checkFloors() {
 	var holder, aged machine.Topic
 	for _, t := range all {
 		if t.HasRecords() {
-			if floors[t.Config.RetainAge], holder = t.Floor, t; t.Config.RetainAge != 0 {
+			floors[t.Config.RetainAge], holder = t.Floor, t
+			if t.Config.RetainAge != 0 {
 				aged = t
 			}
 		}
@@ -122,7 +124,8 @@ func (n *node) checkLargest() {
 		e, err := n.Extent(t)
 		require.NoError(n.t, err)
 		require.Equal(n.t, e.Bytes, e.Stored, "nothing is packed")
-		if most, total = max(most, e.Stored), total+e.Stored; t.ID == holder.ID {
+		most, total = max(most, e.Stored), total+e.Stored
+		if t.ID == holder.ID {
 			held = e.Held
 		}
 	}

@@ -15,7 +15,8 @@ import (
 // Ask only for pinned offsets below the floor: another one may give ErrRestoring. A read may also return unpinned records,
 // and holes, which are batches without Records.
 func (t Topic) WithPins() Topic {
-	if t.seesPins = true; t.HasPins() {
+	t.seesPins = true
+	if t.HasPins() {
 		t.Floor = t.Pins.Floor
 	}
 	return t
@@ -50,7 +51,8 @@ func (c *Catalog) Keeping() []uint64 {
 func (c *Catalog) QueuesOf(topic string) (queues []*machine.Consumer) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	from, to := namedConsumer{name: record.Consumer{Topic: topic}}, namedConsumer{name: record.Consumer{Topic: topic + "\x00"}}
+	from := namedConsumer{name: record.Consumer{Topic: topic}}
+	to := namedConsumer{name: record.Consumer{Topic: topic + "\x00"}}
 	c.queues.AscendRange(from, to, func(q namedConsumer) bool {
 		queues = append(queues, q.state)
 		return true
@@ -84,7 +86,8 @@ func (z *JobSizer) BytesBelow(c *Catalog, t Topic, queues jobs.Tables, end recor
 		if err != nil {
 			return err
 		}
-		if bytes, err = z.inPacks(c.packsOf(&t), v, &t, queues, lowest, min(unpacked.offset, end)); err != nil {
+		bytes, err = z.inPacks(c.packsOf(&t), v, &t, queues, lowest, min(unpacked.offset, end))
+		if err != nil {
 			return err
 		}
 		for from, to := range queues.Ranges(max(lowest, unpacked.offset), end, z.Before) {
@@ -92,7 +95,8 @@ func (z *JobSizer) BytesBelow(c *Catalog, t Topic, queues jobs.Tables, end recor
 			if err == nil && to > from+1 {
 				_, after, err = c.bytesAround(v, &t, to-1)
 			}
-			if bytes += after - begin; err != nil {
+			bytes += after - begin
+			if err != nil {
 				return err
 			}
 		}
@@ -123,11 +127,13 @@ func (z *JobSizer) inPacks(packs *pack.Store, v *View, t *Topic, queues jobs.Tab
 	count := func(k *pack.Chunk) (n uint64) {
 		ranges = ranges[:0]
 		for begin, end := range queues.Ranges(max(from, k.First), min(to, k.Next), z.Before) {
-			ranges, n = append(ranges, manifest.Range{From: begin, To: end}), n+uint64(end-begin)
+			ranges = append(ranges, manifest.Range{From: begin, To: end})
+			n = n + uint64(end-begin)
 		}
 		return n
 	}
-	known, runs := make(map[chunkShare]uint64), v.Runs.Between(t.Floor, t.PositionAfter)
+	known := make(map[chunkShare]uint64)
+	runs := v.Runs.Between(t.Floor, t.PositionAfter)
 	for i := range runs {
 		for k, err := range packs.Chunks(&runs[i], t.ID, t.Floor, func(k *pack.Chunk) bool { n := count(k); return n == 0 || n >= k.Count }) {
 			if err != nil {
@@ -139,7 +145,8 @@ func (z *JobSizer) inPacks(packs *pack.Store, v *View, t *Topic, queues jobs.Tab
 			case share.jobs > 0:
 				size, ok := z.known[share]
 				if !ok {
-					if size, err = sizeInPacks(packs, runs[i:i+1], t.ID, ranges); pack.InBucket(err) != nil {
+					size, err = sizeInPacks(packs, runs[i:i+1], t.ID, ranges)
+					if pack.InBucket(err) != nil {
 						unread = err
 						continue // so the requests run in parallel, and the next call knows the other sizes
 					} else if err != nil {
@@ -173,7 +180,9 @@ func sizeInPacks(packs *pack.Store, runs manifest.Runs, topic uint64, ranges []m
 			if b.First >= r.From {
 				bytes += uint64(len(b.Records) - len(rest))
 			}
-			b.First, b.Count, b.Records = b.First+1, b.Count-1, rest
+			b.First = b.First + 1
+			b.Count = b.Count - 1
+			b.Records = rest
 		}
 	}
 	return bytes, nil

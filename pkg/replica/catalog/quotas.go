@@ -52,7 +52,9 @@ func (c *Catalog) Quotas() (all Quotas) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	l, s := &c.summary.Limits, &c.shares
-	used, limits, shares := byKind(c.summary.Counts), [kinds]uint32{l.Max, l.Cursors, l.Queues}, byKind(l.Share)
+	used := byKind(c.summary.Counts)
+	limits := [kinds]uint32{l.Max, l.Cursors, l.Queues}
+	shares := byKind(l.Share)
 	for k := range kinds {
 		all[k] = Quota{
 			Kind: k, Used: used[k], Max: limits[k], MaxPerPrincipal: shares[k],
@@ -93,8 +95,11 @@ func (c *Catalog) JobUsage() JobUsage {
 		}
 		s := q.Jobs.Summary()
 		dead := int(s.Counts[jobs.Dead])
-		if u.Rows, u.Dead = u.Rows+s.Rows, u.Dead+dead; s.Rows-dead > u.ByLargest {
-			u.Largest, u.ByLargest = q.Consumer, s.Rows-dead
+		u.Rows = u.Rows + s.Rows
+		u.Dead = u.Dead + dead
+		if s.Rows-dead > u.ByLargest {
+			u.Largest = q.Consumer
+			u.ByLargest = s.Rows - dead
 		}
 	}
 	return u

@@ -75,7 +75,8 @@ func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 	}
 	read()
 	after := c.KeysOf(t.ID)
-	s.HasKeys, s.Horizon = t.HasKeys() || after.Since > 0, after.Horizon
+	s.HasKeys = t.HasKeys() || after.Since > 0
+	s.Horizon = after.Horizon
 	return s
 }
 
@@ -135,7 +136,8 @@ func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int,
 
 // readPacks reads an offset that the log lacks. It is out of range only if it lies below the topic's floor (S3).
 func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int) ([]record.Batch, error) {
-	read, isSparse := c.packsOf(t).Read, c.KeysOf(t.ID).Through > 0
+	read := c.packsOf(t).Read
+	isSparse := c.KeysOf(t.ID).Through > 0
 	if isSparse {
 		read = c.packsOf(t).ReadSparse
 	}
@@ -151,7 +153,8 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 	current := *t
 	now, findErr := c.FindID(t.ID)
 	if findErr == nil {
-		current.Floor, current.Pins = max(t.Floor, now.Floor), now.Pins
+		current.Floor = max(t.Floor, now.Floor)
+		current.Pins = now.Pins
 	}
 	lowest, lowestErr := c.ReadableFrom(current, offset)
 	if isFound && cmp.Or(findErr, lowestErr) == nil && offset >= lowest { // so retention has made none of the holes

@@ -39,7 +39,9 @@ func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 	for {
 		if v := s.currentView(); v != s.view {
 			if s.view != nil && v.Purged != s.view.Purged { // the erasures of pending batches may be gone
-				s.pending, s.packs, s.after = nil, nil, s.position
+				s.pending = nil
+				s.packs = nil
+				s.after = s.position
 			}
 			s.view = v
 		}
@@ -54,7 +56,8 @@ func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 			s.hold.hidePurged(b) // after the current view, from which erasures move to the hold
 			return b, nil
 		}
-		if s.position = max(s.position, s.after, s.view.Lowest); s.position >= end {
+		s.position = max(s.position, s.after, s.view.Lowest)
+		if s.position >= end {
 			return nil, nil
 		}
 		switch err := s.fill(end); {
@@ -80,7 +83,9 @@ func (s *Scanner) currentView() *View {
 func (s *Scanner) fill(end record.Position) (err error) {
 	runs := s.view.Runs.Between(s.position, math.MaxUint64)
 	if len(runs) == 0 {
-		if s.packs, s.after = nil, max(s.position, s.view.Packed); s.after < end {
+		s.packs = nil
+		s.after = max(s.position, s.view.Packed)
+		if s.after < end {
 			s.pending, s.after, err = s.log.read(s.after, end, func(b *pack.Batch) bool { return s.wants(b.Topic) }, func(n int) []byte { return make([]byte, n) })
 		}
 		return err

@@ -22,7 +22,8 @@ func BatchOf(a *commitlog.Applied) pack.Batch {
 		Topic: a.Link.Topic, Index: a.Index, BytesBefore: a.Link.Bytes,
 	}
 	if b.Topic == 0 { // from before topics were enabled
-		b.Topic, b.First = record.DefaultTopicID, record.Offset(a.FirstOffset)
+		b.Topic = record.DefaultTopicID
+		b.First = record.Offset(a.FirstOffset)
 	}
 	return b
 }
@@ -78,17 +79,22 @@ type logReader struct {
 // read returns some wanted batches at the positions [from, to), possibly none, and the position at which to continue. The
 // slice is valid until the next call. wants sees no records, so unwanted stretches of the log are not read.
 func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool, room func(int) []byte) (_ []pack.Batch, next record.Position, err error) {
-	if r.found, err = r.log.Batches(r.found[:0], uint64(from), scanStep); err != nil {
+	r.found, err = r.log.Batches(r.found[:0], uint64(from), scanStep)
+	if err != nil {
 		return nil, from, err
 	}
 	var entries []commitlog.RecordBatch
-	r.batches, next = r.batches[:0], from
+	r.batches = r.batches[:0]
+	next = from
 	for i := 0; i < len(r.found) && next < to && (len(r.batches) == 0 || len(entries) > 0); i++ {
-		a, n := &r.found[i], len(r.batches)
+		a := &r.found[i]
+		n := len(r.batches)
 		r.batches = append(r.batches, BatchOf(a))
 		b := &r.batches[n]
-		if next = b.PositionAfter(); !wants(b) {
-			r.batches, entries = r.batches[:n], entries[min(1, len(entries)):]
+		next = b.PositionAfter()
+		if !wants(b) {
+			r.batches = r.batches[:n]
+			entries = entries[min(1, len(entries)):]
 			continue
 		}
 		if n == 0 {
@@ -116,7 +122,8 @@ func (r *logReader) complete(b *pack.Batch, a *commitlog.Applied, e *commitlog.R
 		}
 		r.index = a.Index
 	}
-	b.Records, b.Done = e.Records[a.Pos:][:a.Len:a.Len], r.dones[a.Pos]
+	b.Records = e.Records[a.Pos:][:a.Len:a.Len]
+	b.Done = r.dones[a.Pos]
 	return nil
 }
 
@@ -125,9 +132,11 @@ func (r *logReader) noteDones(b *entry.Batch) {
 		if parts[0].Done == nil || !entry.IsOutcome(parts[0].Done) {
 			continue
 		}
-		g, done := storedGroup{at: b.PartPos[from]}, *parts[0].Done
+		g := storedGroup{at: b.PartPos[from]}
+		done := *parts[0].Done
 		if !done.Expired {
-			g.reasonBytes, done.Reason = uint32(len(done.Reason)), ""
+			g.reasonBytes = uint32(len(done.Reason))
+			done.Reason = ""
 		}
 		g.done = string(entry.EncodeDone(&done))
 		if b.Copied {
@@ -156,7 +165,8 @@ func (c *Catalog) Unpacked(from, to record.Position, rules manifest.Rules) iter.
 		}
 		for r, at := (logReader{log: c.log}), from; at < to; memory = memory[:0] {
 			batches, next, err := r.read(at, to, wants, room)
-			if at = next; err != nil {
+			at = next
+			if err != nil {
 				yield(nil, err)
 				return
 			}

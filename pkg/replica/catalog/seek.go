@@ -61,7 +61,8 @@ func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int6
 func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int64) (place, error) {
 	if since != anyTime {
 		found, err := c.log.FindTime(since)
-		if position = max(position, record.Position(found)); err != nil || position >= t.PositionAfter {
+		position = max(position, record.Position(found))
+		if err != nil || position >= t.PositionAfter {
 			return place{t.Next, t.Bytes}, err
 		}
 	}
@@ -126,7 +127,8 @@ func (c *Catalog) PackedOffset(topic string, position record.Position) (offset r
 	}
 	err = c.withView(&t, func(v *View) error {
 		b, err := c.Packs.With(pack.NoWait).Find(v.Runs.Between(position, position+1), t.ID, position, anyTime)
-		if ok = b != nil && b.Position <= position; ok {
+		ok = b != nil && b.Position <= position
+		if ok {
 			offset = b.First + record.Offset(position-b.Position)
 		}
 		return err

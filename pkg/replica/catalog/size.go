@@ -10,7 +10,8 @@ import (
 
 // BytesFrom returns the size of t's readable records from a position on, before compression. It counts whole batches.
 func (c *Catalog) BytesFrom(t Topic, position record.Position) (_ uint64, err error) {
-	if position = max(position, t.Floor); t.HasKeys() && position < c.View().Packed && c.KeysOf(t.ID).Through > 0 {
+	position = max(position, t.Floor)
+	if t.HasKeys() && position < c.View().Packed && c.KeysOf(t.ID).Through > 0 {
 		return c.compactedBytesFrom(&t, position)
 	}
 	var p place

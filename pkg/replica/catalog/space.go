@@ -88,7 +88,8 @@ func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
 func (c *Catalog) largest() (largest Topic, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	s, most := c.space.Load(), uint64(0)
+	s := c.space.Load()
+	most := uint64(0)
 	compare := func(id uint64) {
 		if t, err := c.findID(id); err == nil && s.storedOf(&t) > most && (t.HasRecords() || t.HasPins()) {
 			largest, most = t, s.storedOf(&t)

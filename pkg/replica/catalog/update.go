@@ -48,7 +48,8 @@ func (u *Update) Add(c entry.Control) {
 	for i := 0; c.Swap != nil && i < len(c.Swap.Compacted); i++ {
 		u.IDs = append(u.IDs, c.Swap.Compacted[i].Topic)
 	}
-	if u.Floors = append(u.Floors, c.Floors...); c.Lowest > 0 {
+	u.Floors = append(u.Floors, c.Floors...)
+	if c.Lowest > 0 {
 		u.Floors = append(u.Floors, entry.Floor{Position: c.Lowest})
 	}
 }
@@ -182,7 +183,8 @@ func (c *Catalog) Wake() {
 }
 
 func (c *Catalog) wake() {
-	c.published, c.nextID = c.staged, c.summary.NextID
+	c.published = c.staged
+	c.nextID = c.summary.NextID
 	for i := range c.written {
 		s := c.written[i].slot
 		s.write = 0

@@ -76,7 +76,8 @@ func readJSON(fsys vfs.FS, name string, into any) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
-	if text, err = files.UTF8(text); err == nil {
+	text, err = files.UTF8(text)
+	if err == nil {
 		err = json.Unmarshal(text, into)
 	}
 	if err != nil {

@@ -90,7 +90,8 @@ func (t *term) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (ve
 	r, err := t.commit(ctx, marks[0].Consumer, marks[0].Epoch, func(r *round) {
 		readErr = r.resolve(marks)
 		for i := 0; i < len(marks) && readErr == nil; i++ {
-			if verdicts = append(verdicts, r.renew(&marks[i], a)); verdicts[i] == machine.Accepted {
+			verdicts = append(verdicts, r.renew(&marks[i], a))
+			if verdicts[i] == machine.Accepted {
 				current = append(current, r.ending(marks[i], a))
 			}
 		}
@@ -139,7 +140,8 @@ func (r *round) renew(m *record.Mark, a *Ack) machine.Verdict {
 		return machine.Stale
 	}
 	r.hold(l, r.now)
-	l.isEnding, l.isHeld = a.Action != Extend, a.Action != Release
+	l.isEnding = a.Action != Extend
+	l.isHeld = a.Action != Release
 	if a.Action == Extend && j.Duration < m.Duration {
 		r.add(*m) // the next leader must grant as much time
 	}
@@ -179,7 +181,8 @@ func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reas
 	if err != nil {
 		return nil, err
 	}
-	letters, until := make([]Proposal, len(marks)), time.Now()
+	letters := make([]Proposal, len(marks))
+	until := time.Now()
 	if cause != causeLease { // a later review finds an ended lease again
 		until = until.Add(pack.MaxWait)
 	}
@@ -216,7 +219,9 @@ func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 				r.add(m)
 				drop := r.mark(record.Skip, lowest)
 				if !gone {
-					drop.Action, drop.Offset, drop.Expired = record.Cancel, m.Offset, !rec.isHole
+					drop.Action = record.Cancel
+					drop.Offset = m.Offset
+					drop.Expired = !rec.isHole
 				}
 				r.add(drop)
 			})

@@ -61,7 +61,8 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	}
 	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
 	if name.Queue {
-		change.QueueConfig, change.Fields = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields), c.Fields
+		change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
+		change.Fields = c.Fields
 		if t.topics.Format() < entry.FormatTables {
 			dropDefaults(&change)
 		}
@@ -88,7 +89,8 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 		return catalog.ConsumerView{}, refusal(name, v)
 	}
 	// The change has taken effect, so it is reported as a success even if the term has ended.
-	if r, _ = t.topics.Consumer(name); r.Consumer == nil {
+	r, _ = t.topics.Consumer(name)
+	if r.Consumer == nil {
 		return r, refusal(name, machine.Moved)
 	}
 	return r, nil

@@ -50,7 +50,8 @@ func (t *term) dropCompacted(ctx context.Context, c *machine.Consumer, rounds in
 
 // searchHoles looks up some more rows, and returns how many.
 func (r *round) searchHoles() (looked int, _ error) {
-	s, keys := &r.holes, r.t.topics.KeysOf(r.Topic.ID)
+	s := &r.holes
+	keys := r.t.topics.KeysOf(r.Topic.ID)
 	if s.through != keys.Through || s.clean != keys.Clean {
 		*s = holeSearch{through: keys.Through, clean: keys.Clean}
 	}
@@ -64,7 +65,8 @@ func (r *round) searchHoles() (looked int, _ error) {
 		if _, gone := lostToRetention(err); err != nil && !gone {
 			return looked, err
 		}
-		if s.next = offset + 1; holeEnd > 0 {
+		s.next = offset + 1
+		if holeEnd > 0 {
 			s.found = append(s.found, offset)
 		}
 	}
@@ -75,7 +77,8 @@ func (r *round) searchHoles() (looked int, _ error) {
 func (r *round) firstTouched(from, end record.Offset) record.Offset {
 	for s := range jobs.Finished {
 		j, ok := r.table.First(s, from)
-		if j.Offset = j.End() - 1; ok { // a range of fresh jobs has no history, and only its last job is looked up
+		j.Offset = j.End() - 1
+		if ok { // a range of fresh jobs has no history, and only its last job is looked up
 			end = min(end, j.Offset)
 		}
 	}

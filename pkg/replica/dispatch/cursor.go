@@ -65,7 +65,8 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 			if err := memory.WaitBriefly(ctx, readBytes); err != nil {
 				return r, err
 			}
-			if r, err = t.lookupInEpoch(name, at.Epoch); err != nil {
+			r, err = t.lookupInEpoch(name, at.Epoch)
+			if err != nil {
 				return r, err
 			}
 			return r, t.step(r, &s)
@@ -78,7 +79,8 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 			return s, err
 		}
 		err = t.await(ctx, deadline, r.Grew, r.Moved)
-		if leave(); err != nil {
+		leave()
+		if err != nil {
 			return s, err
 		}
 	}
@@ -126,7 +128,8 @@ func (t *term) cursorState(c *machine.Consumer) (*cursor, record.Offset) {
 // step reads the next readable record into s, if there is one, and advances s.Done past it.
 func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	cur, next := t.cursorState(r.Consumer)
-	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Position
+	s.Done.Offset = max(s.Done.Offset, next)
+	s.Position = r.Topic.Position
 	for s.Done.Offset < r.Topic.Next {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
 		if lowest, gone := lostToRetention(err); gone {
@@ -140,7 +143,8 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		if keys := t.topics.KeysOf(r.Topic.ID); keys.HasPassed(s.Done.Offset, cleanOf(r.Consumer, &keys)) {
 			return &MissedError{s.Done.Offset}
 		}
-		if s.Done.Offset = rec.next; !rec.isHole {
+		s.Done.Offset = rec.next
+		if !rec.isHole {
 			s.Found, s.Record, s.Done.Epoch = true, bytes.Clone(rec.data), tokenEpoch(&r, rec.appended)
 			s.Times = record.Times{Appended: rec.appended, Due: rec.due}
 			return nil

@@ -106,7 +106,8 @@ func (d *Dispatcher) Lead(number uint64) {
 			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[record.Consumer]record.Mark),
 		}
 	}
-	if d.current.Store(t); old != nil {
+	d.current.Store(t)
+	if old != nil {
 		close(old.ended)
 	}
 }
@@ -159,7 +160,8 @@ func (t *term) addWaiter(caller Caller) (leave func(), err error) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.waiting--
-		if t.waitingByPrincipal[caller.Principal]--; t.waitingByPrincipal[caller.Principal] == 0 {
+		t.waitingByPrincipal[caller.Principal]--
+		if t.waitingByPrincipal[caller.Principal] == 0 {
 			delete(t.waitingByPrincipal, caller.Principal)
 		}
 	}, nil
@@ -216,7 +218,8 @@ func (tb *table[T]) get(name record.Consumer, topics *catalog.Catalog) *T {
 				kept[name] = v
 			}
 		}
-		tb.byName, tb.sweepAt = kept, len(kept)+len(kept)/8+8
+		tb.byName = kept
+		tb.sweepAt = len(kept) + len(kept)/8 + 8
 	}
 	v := new(T)
 	tb.byName[name] = v

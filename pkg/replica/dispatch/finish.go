@@ -37,7 +37,8 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	var valid []*Finish
 	for _, f := range all {
 		if f.Err == nil {
-			if f.Err = g.prepare(ctx, d, principal, f); f.Err == nil {
+			f.Err = g.prepare(ctx, d, principal, f)
+			if f.Err == nil {
 				valid = append(valid, f)
 			}
 		}
@@ -57,7 +58,8 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 		if f.round != nil && (i == 0 || f.round != valid[i-1].round) {
 			err = f.round.await(ctx)
 		}
-		if f.Err = cmp.Or(f.Err, err); f.Err == nil {
+		f.Err = cmp.Or(f.Err, err)
+		if f.Err == nil {
 			f.Verdicts, f.Err = checkVerdicts(f.Queue, f.round.verdicts[f.first:][:len(f.marks)])
 		}
 	}
@@ -67,7 +69,8 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	}
 	for _, f := range valid {
 		if f.Err == nil && f.pick != nil && f.pick.handOut(ctx) == nil {
-			f.Deliveries, position = f.pick.deliveries, max(position, f.pick.Topic.Position)
+			f.Deliveries = f.pick.deliveries
+			position = max(position, f.pick.Topic.Position)
 		}
 	}
 	for _, marks := range g.expired {
@@ -88,11 +91,14 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 	if err := ask.check("next_records"); err != nil {
 		return err
 	}
-	if f.marks, err = d.parse(ctx, f.Queue, "receipts", f.Receipts...); err != nil {
+	f.marks, err = d.parse(ctx, f.Queue, "receipts", f.Receipts...)
+	if err != nil {
 		return err
 	}
-	if g.t = cmp.Or(g.t, d.current.Load()); g.t == nil {
-		if g.t, err = d.confirmLeadership(ctx, f.Queue); err != nil {
+	g.t = cmp.Or(g.t, d.current.Load())
+	if g.t == nil {
+		g.t, err = d.confirmLeadership(ctx, f.Queue)
+		if err != nil {
 			return err
 		}
 	}
@@ -117,7 +123,8 @@ func (g *finishGroup) propose(all []*Finish) (rest []*Finish) {
 		err = r.submit()
 	}
 	for _, f := range all[:n] {
-		if f.Err = cmp.Or(f.Err, err); err == nil {
+		f.Err = cmp.Or(f.Err, err)
+		if err == nil {
 			f.round = r
 		}
 	}
@@ -125,7 +132,8 @@ func (g *finishGroup) propose(all []*Finish) (rest []*Finish) {
 }
 
 func (g *finishGroup) add(r *round, f *Finish) {
-	if f.Err = r.resolve(f.marks); f.Err != nil {
+	f.Err = r.resolve(f.marks)
+	if f.Err != nil {
 		return
 	}
 	f.first = len(r.marks)
@@ -156,7 +164,8 @@ func (g *finishGroup) pick(r *round, f *Finish) {
 	f.rc.maxBytes = g.bytesLeft
 	marks := len(r.marks)
 	f.pick = r.pick(f.rc)
-	if g.bytesLeft -= f.pick.bytes; len(f.pick.deliveries) == 0 && len(r.marks) > marks {
+	g.bytesLeft -= f.pick.bytes
+	if len(f.pick.deliveries) == 0 && len(r.marks) > marks {
 		f.pick, f.rc.successors = nil, nil // the jobs that it has put aside may be free after the commit
 	}
 }
@@ -166,7 +175,8 @@ func (g *finishGroup) pick(r *round, f *Finish) {
 func (g *finishGroup) pickAfterCommit(ctx context.Context, all []*Finish) {
 	for _, f := range all {
 		var err error
-		if f.round, err = g.t.propose(f.Queue, f.rc.epoch, func(r *round) { g.pick(r, f) }); err != nil {
+		f.round, err = g.t.propose(f.Queue, f.rc.epoch, func(r *round) { g.pick(r, f) })
+		if err != nil {
 			f.round = nil
 		}
 	}

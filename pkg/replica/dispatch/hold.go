@@ -60,10 +60,12 @@ func (d *Dispatcher) hold(ctx context.Context, caller Caller, name record.Consum
 		return nil, err
 	}
 	h := &Hold{term: t, lost: make(chan struct{})}
-	if h.leave, err = t.addWaiter(caller); err != nil {
+	h.leave, err = t.addWaiter(caller)
+	if err != nil {
 		return nil, err
 	}
-	if h.At, err = t.resume(ctx, caller, name, done); err == nil && s != nil {
+	h.At, err = t.resume(ctx, caller, name, done)
+	if err == nil && s != nil {
 		err = h.acquire(ctx, caller, s, done != "")
 	}
 	if err == nil {
@@ -99,7 +101,9 @@ func (s *standby) watch(t *term, r *catalog.ConsumerView) (deadline time.Time, c
 		return time.Time{}, r.Changed, r.Grew
 	}
 	if s.since.IsZero() || s.epoch != c.Epoch || s.next != c.Next {
-		s.epoch, s.next, s.since = c.Epoch, c.Next, time.Now()
+		s.epoch = c.Epoch
+		s.next = c.Next
+		s.since = time.Now()
 		if back := t.began.Add(termGrace); c.Term < t.number && s.since.Before(back) {
 			s.since = back
 		}
@@ -127,7 +131,8 @@ func (h *Hold) acquire(ctx context.Context, caller Caller, s *standby, isResumin
 			continue
 		}
 		if !isReturningOwner {
-			if r, err = t.change(ctx, caller, name, Change{Op: entry.TakeOver}); err != nil {
+			r, err = t.change(ctx, caller, name, Change{Op: entry.TakeOver})
+			if err != nil {
 				return err
 			}
 			h.At.Epoch, h.At.Offset = r.Consumer.Epoch, 0 // a rewind may have come just before
@@ -146,7 +151,8 @@ func (h *Hold) claim(c *machine.Consumer, isReturningOwner bool, deadline time.T
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	cur := t.cursors.get(c.Consumer, t.topics)
-	if at = cur.releasedAt.Add(ownerGrace); cur.releasedAt.IsZero() && c.Term < t.number {
+	at = cur.releasedAt.Add(ownerGrace)
+	if cur.releasedAt.IsZero() && c.Term < t.number {
 		at = t.began.Add(termGrace)
 	}
 	isDue := !deadline.IsZero() && !time.Now().Before(deadline)
@@ -219,7 +225,8 @@ func (h *Hold) Release() {
 	h.term.mu.Lock()
 	defer h.term.mu.Unlock()
 	if cur := h.cursor; cur != nil && cur.owner == h {
-		cur.owner, cur.releasedAt = nil, time.Now()
+		cur.owner = nil
+		cur.releasedAt = time.Now()
 		close(h.lost)
 	}
 }

@@ -59,7 +59,8 @@ func (d *Dispatcher) tableOf(c *machine.Consumer) *jobs.Table {
 
 // Counts returns a queue's jobs by the states that users see: every fresh or due job is Ready. lag is catalog.Lag.Records.
 func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
-	table, now := d.tableOf(c), d.millis()
+	table := d.tableOf(c)
+	now := d.millis()
 	n := table.Summary().Counts
 	n[jobs.Fresh], n[jobs.Scheduled], n[jobs.Delayed] = 0, table.Waiting(jobs.Scheduled, now), table.Waiting(jobs.Delayed, now)
 	if !c.ByKey {
@@ -135,7 +136,8 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 	}
 	rec, err := in.records.read(in.t.topics, in.Topic, offset)
 	_, gone := lostToRetention(err)
-	if j.State = in.stateOf(&row); err == nil && !rec.isNoJob() {
+	j.State = in.stateOf(&row)
+	if err == nil && !rec.isNoJob() {
 		j.Record = rec.forWorker()
 	}
 	switch {
@@ -150,7 +152,8 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 	case gone || rec.isNoJob():
 		j.Job = jobs.Job{Offset: offset, State: jobs.Finished}
 	case isStillScheduled(&row, rec, in.now):
-		j.State, j.Time = jobs.Scheduled, rec.due
+		j.State = jobs.Scheduled
+		j.Time = rec.due
 	case j.State == jobs.Ready:
 		j.Time = 0
 	}
@@ -203,8 +206,10 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit int, s
 	for size := 0; ctx.Err() == nil; {
 		from = max(from, lowest)
 		i, _ := slices.BinarySearch(offsets, from)
-		if offsets = offsets[i:]; len(offsets) == 0 {
-			if offsets = in.find(from, limit+1, states); len(offsets) == 0 {
+		offsets = offsets[i:]
+		if len(offsets) == 0 {
+			offsets = in.find(from, limit+1, states)
+			if len(offsets) == 0 {
 				return list, false, nil
 			}
 		}
@@ -222,7 +227,8 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit int, s
 		} else if err != nil {
 			return nil, false, err
 		}
-		list, size = append(list, j), size+len(j.Record)
+		list = append(list, j)
+		size = size + len(j.Record)
 	}
 	return nil, false, context.Cause(ctx)
 }

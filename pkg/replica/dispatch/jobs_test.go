@@ -272,7 +272,8 @@ func TestAReceiptFinishesOnlyItsRecord(t *testing.T) {
 		require.NoError(t, err)
 		for offset, want := range []machine.Verdict{machine.Accepted, machine.AlreadyDone, machine.AlreadyDone} {
 			done := m
-			if done.Offset = record.Offset(offset); offset > 0 {
+			done.Offset = record.Offset(offset)
+			if offset > 0 {
 				l.ack(dispatch.Done, done.Token(), machine.Stale)
 				l.ack(dispatch.GiveUp, done.Token(), machine.Stale)
 			}

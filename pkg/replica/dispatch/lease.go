@@ -60,7 +60,8 @@ func (s *epochState) setLease(offset record.Offset, l *lease) {
 
 // setDeadline sets when a lease expires. A review visits all leases, so many leases allow it to be a little late.
 func (r *round) setDeadline(l *lease, until time.Time) {
-	if l.until = until; until.Before(r.reviewAt) {
+	l.until = until
+	if until.Before(r.reviewAt) {
 		if at := until.Add(time.Duration(len(r.leases)/100) * time.Millisecond); at.Before(r.reviewAt) {
 			r.reviewAt = at
 		}
@@ -86,7 +87,8 @@ func (r *round) review() (expired []record.Mark) {
 			continue
 		}
 		l := r.leaseOf(j)
-		if kept[j.Offset] = l; j.Process != 0 && r.needsIsolation(j) {
+		kept[j.Offset] = l
+		if j.Process != 0 && r.needsIsolation(j) {
 			r.isolated[j.Process] = j.Offset
 		}
 		if !r.now.Before(l.until) && len(expired) < entry.MaxMarks {
@@ -101,7 +103,9 @@ func (r *round) review() (expired []record.Mark) {
 
 func (r *round) expiry(j *jobs.Job, l *lease) record.Mark {
 	m := r.mark(record.Release, j.Offset)
-	if m.Attempt, m.Term = j.Attempt(), j.Lease; l.isHeld {
+	m.Attempt = j.Attempt()
+	m.Term = j.Lease
+	if l.isHeld {
 		m.Action, m.Expired, m.Reason, m.Time = record.Fail, true, "the lease expired", r.dueIn(r.backoff(m.Attempt))
 	}
 	return m
@@ -149,7 +153,8 @@ func (r *round) abandon() {
 
 // hold gives a worker the queue's full lease, unless it has more time left.
 func (r *round) hold(l *lease, now time.Time) {
-	if l.isHeld = true; now.Add(r.Consumer.Lease).After(l.until) {
+	l.isHeld = true
+	if now.Add(r.Consumer.Lease).After(l.until) {
 		r.setDeadline(l, now.Add(r.Consumer.Lease))
 	}
 }

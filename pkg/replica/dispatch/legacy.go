@@ -40,7 +40,8 @@ func legacyMark(m record.Mark) record.Mark {
 	case record.Bury:
 		m.Action = record.GiveUp
 	case record.Fail:
-		if m.Action = record.Retry; m.Time != 0 {
+		m.Action = record.Retry
+		if m.Time != 0 {
 			m.Due = uint32(m.Time/1000 + 1)
 		}
 	default:
@@ -61,7 +62,8 @@ func (r *round) submitLegacy() (_ Proposal, err error) {
 		}
 	}
 	if logged != nil {
-		if applied, err = r.t.raft.Mark(logged...); err != nil {
+		applied, err = r.t.raft.Mark(logged...)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -107,7 +109,8 @@ func (r *round) followLegacy() {
 			case !isOpen:
 				m = r.mark(record.Cancel, offset)
 			case o.Failures > j.Failures:
-				if m = r.legacy.failures[offset]; m.Attempt != j.Attempt() || legacyMark(m).Due != o.Due { // another mark has won
+				m = r.legacy.failures[offset]
+				if m.Attempt != j.Attempt() || legacyMark(m).Due != o.Due { // another mark has won
 					m = record.Mark{Offset: offset, Attempt: j.Attempt(), Due: o.Due}
 				}
 				m.Action = record.Retry
@@ -127,12 +130,15 @@ func (r *round) followLegacy() {
 // like those of a former leader.
 func (r *round) leaveLegacy() {
 	leased := slices.Collect(r.table.Rows(jobs.Leased, 0))
-	r.table, r.legacy, r.nextFresh = r.Consumer.Jobs, nil, 0
+	r.table = r.Consumer.Jobs
+	r.legacy = nil
+	r.nextFresh = 0
 	for chunk := range slices.Chunk(leased, entry.MaxJobMarks) {
 		adoption := *r
 		for _, j := range chunk {
 			m := r.mark(record.Adopt, j.Offset)
-			m.Attempt, m.Term = j.Attempt(), j.Lease
+			m.Attempt = j.Attempt()
+			m.Term = j.Lease
 			m.JobChange = record.JobChange{Time: j.Time, Key: j.Key, Worker: j.Worker, Process: j.Process, Duration: j.Duration}
 			adoption.add(m)
 		}
@@ -153,7 +159,8 @@ func (r *round) adopt(m record.Mark) *lease {
 	if r.legacy == nil && m.Offset >= r.Consumer.WindowEnd {
 		return nil // a receipt from before a rewind gets here if its record is deleted
 	}
-	if m.Action = record.Adopt; m.Term == 0 || r.table.Judge(&m, r.rules()) != jobs.Accepted {
+	m.Action = record.Adopt
+	if m.Term == 0 || r.table.Judge(&m, r.rules()) != jobs.Accepted {
 		return nil
 	}
 	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
@@ -179,6 +186,7 @@ func (r *round) formerLeasesEnd() record.Millis {
 // settings back does not switch the format.
 func dropDefaults(c *entry.ConsumerChange) {
 	if old := (record.QueueConfig{}).With(c.QueueConfig, entry.LegacyQueueFields); old.Effective() == c.Effective() {
-		c.QueueConfig, c.Fields = old, c.Fields&entry.LegacyQueueFields
+		c.QueueConfig = old
+		c.Fields = c.Fields & entry.LegacyQueueFields
 	}
 }

@@ -146,7 +146,8 @@ func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *re
 	}
 	end := *cmp.Or(before, &in.Topic.Next)
 	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(end, record.Purge); { // a rewind ends it
-		if accepted, err = in.commit(ctx, record.Purge, []record.Offset{end}); err != nil {
+		accepted, err = in.commit(ctx, record.Purge, []record.Offset{end})
+		if err != nil {
 			return 0, err
 		}
 	}

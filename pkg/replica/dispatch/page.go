@@ -70,7 +70,8 @@ func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Of
 	version := pageVersion{floor: t.FloorVersion(), erasure: topics.View().Urgent} // before the read, so that it is never too new
 	if t.HasKeys() {
 		keys := topics.KeysOf(t.ID)
-		version.through, version.clean = keys.Through, keys.Clean
+		version.through = keys.Through
+		version.clean = keys.Clean
 	}
 	for i, cached := range r.pages {
 		if p := cached.Value(); p != nil && p.version == version {
@@ -116,7 +117,8 @@ func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*
 		p.records = slices.Grow(p.records, int(b.Count))
 		for at, rest := b.First, b.Records; at < b.Next(); at++ {
 			var rec []byte
-			if rec, rest, err = record.Cut(rest); err != nil {
+			rec, rest, err = record.Cut(rest)
+			if err != nil {
 				return nil, err
 			}
 			if due, data := record.CutDue(rec); at >= p.first {

@@ -53,7 +53,8 @@ func (r *round) pick(rc *receiver) *pick {
 	// Either number may be too high: the first if a produce has finished a job, the second while a round is being applied.
 	p.free = int(r.Consumer.MaxOpen) - min(len(r.leases)-r.finishing, int(p.summary.Counts[jobs.Leased])+r.pendingLeases)
 	marks := len(r.marks)
-	if p.redeliver(); len(p.deliveries) == 0 {
+	p.redeliver()
+	if len(p.deliveries) == 0 {
 		p.alternate()
 	}
 	if lowest, gone := lostToRetention(p.err); gone {
@@ -75,7 +76,8 @@ func (p *pick) alternate() {
 	}
 	fresh := len(p.deliveries)
 	p.pickDue()
-	if p.isFreshTurn = fresh == 0 && len(p.deliveries) > 0; fresh == 0 {
+	p.isFreshTurn = fresh == 0 && len(p.deliveries) > 0
+	if fresh == 0 {
 		p.pickFresh()
 	}
 	slices.SortFunc(p.deliveries, func(a, b Delivery) int { return cmp.Compare(a.Receipt.Offset, b.Receipt.Offset) })
@@ -115,7 +117,8 @@ func (p *pick) redeliver() {
 			if rec, ok := p.read(j.Offset); ok && !p.isErased(rec) && !rec.isHole {
 				p.deliver(j, l, rec)
 				m := p.mark(record.Extend, j.Offset)
-				if m.Attempt, m.Term, m.Duration = j.Attempt(), j.Lease, uint32(p.Consumer.Lease.Milliseconds()); m.Duration > j.Duration {
+				m.Attempt, m.Term, m.Duration = j.Attempt(), j.Lease, uint32(p.Consumer.Lease.Milliseconds())
+				if m.Duration > j.Duration {
 					p.add(m) // as in round.renew
 				}
 			} else if _, gone := lostToRetention(p.err); gone && p.legacy == nil {
@@ -152,14 +155,16 @@ func (p *pick) pickDue() {
 
 // appendDue appends enough of the due jobs to fill the response.
 func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
-	hasIsolated, suspects := p.hasIsolated(p.rc.process), 0
+	hasIsolated := p.hasIsolated(p.rc.process)
+	suspects := 0
 	limit := len(due) + max(p.rc.max, p.rc.lookAhead)
 	for j := range oldest {
 		switch {
 		case len(due) == limit || suspects == maxSuspects:
 			return due
 		case j.State != jobs.Ready && j.Time > p.millis():
-			if p.scheduleRescan(p.monotonic(j.Time)); j.State != jobs.Blocked { // those come by offset
+			p.scheduleRescan(p.monotonic(j.Time))
+			if j.State != jobs.Blocked { // those come by offset
 				return due
 			}
 		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog
@@ -225,7 +230,9 @@ func (p *pick) take(j *jobs.Job) bool {
 	}
 	rec, ok := p.read(j.Offset)
 	if pack.InBucket(p.err) != nil && p.Consumer.MaxOpen > 1 {
-		p.evicted, p.err, p.unread[j.State] = p.err, nil, true
+		p.evicted = p.err
+		p.err = nil
+		p.unread[j.State] = true
 		p.hasEvicted = p.hasEvicted || j.State != jobs.Fresh
 	}
 	if !ok {
@@ -249,7 +256,8 @@ func (p *pick) take(j *jobs.Job) bool {
 		p.free--
 		p.isAlone = j.Expiries > 0
 	}
-	if p.add(m); j.State == jobs.Fresh {
+	p.add(m)
+	if j.State == jobs.Fresh {
 		p.nextFresh = max(p.nextFresh, m.End)
 	}
 	return true
@@ -263,13 +271,16 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	isRetryAhead := j.State == jobs.Fresh && j.Time > m.Time // a Block would lose that time
 	switch {
 	case p.isErased(rec):
-		m.Action, m.JobChange = record.Cancel, record.JobChange{Expired: true}
+		m.Action = record.Cancel
+		m.JobChange = record.JobChange{Expired: true}
 	case rec.isNoJob():
 		m.Action, m.JobChange = record.Cancel, record.JobChange{End: min(rec.next, j.End())}
 	case isForeign(rec.data, p.rc.name):
-		m.Action, m.JobChange = record.Cancel, record.JobChange{}
+		m.Action = record.Cancel
+		m.JobChange = record.JobChange{}
 	case isStillScheduled(j, rec, m.Time):
-		m.Action, m.JobChange = record.Delay, record.JobChange{Time: rec.due}
+		m.Action = record.Delay
+		m.JobChange = record.JobChange{Time: rec.due}
 	case j.State == jobs.Blocked: // by_key is off, or the holder's Done precedes this mark
 	case isOrdered && !isRetryAhead && (p.table.IsKeyTaken(m.Key, j.Offset) || p.pendingKeys[m.Key] > 0 && j.State < jobs.Leased):
 		m.Action = record.Block
@@ -316,7 +327,9 @@ func (p *pick) read(offset record.Offset) (rec stored, ok bool) {
 
 func (p *pick) deliver(j *jobs.Job, l *lease, rec stored) {
 	d := Delivery{Record: rec.forWorker(), Receipt: p.mark(record.Done, j.Offset), lease: l}
-	if d.Receipt.Attempt, d.Receipt.Term = j.Attempt(), l.number; p.legacy == nil {
+	d.Receipt.Attempt = j.Attempt()
+	d.Receipt.Term = l.number
+	if p.legacy == nil {
 		l.check = record.CheckOf(rec.appended)
 		d.Receipt.Epoch ^= l.check
 	}

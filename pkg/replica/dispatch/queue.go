@@ -150,20 +150,23 @@ func (r *round) add(m record.Mark) {
 	if !isLocal(m.Action) {
 		r.legacyMarks++
 	}
-	if r.marks = append(r.marks, m); isPick(&m) {
+	r.marks = append(r.marks, m)
+	if isPick(&m) {
 		r.countPending(&m, +1)
 	}
 }
 
 func (r *round) countPending(m *record.Mark, delta int) {
-	if r.pending[m.Offset] += delta; r.pending[m.Offset] == 0 {
+	r.pending[m.Offset] += delta
+	if r.pending[m.Offset] == 0 {
 		delete(r.pending, m.Offset)
 	}
 	if isLease(m) {
 		r.pendingLeases += delta
 	}
 	if m.Key != 0 {
-		if r.pendingKeys[m.Key] += delta; r.pendingKeys[m.Key] == 0 {
+		r.pendingKeys[m.Key] += delta
+		if r.pendingKeys[m.Key] == 0 {
 			delete(r.pendingKeys, m.Key)
 		}
 	}
@@ -211,7 +214,8 @@ func (r *round) settle() {
 		m := &r.marks[i]
 		isAccepted := r.verdicts != nil && r.verdicts[i] == machine.Accepted
 		if isPick(m) {
-			if r.countPending(m, -1); !isAccepted || r.Consumer.Jobs == nil && r.legacy == nil { // the switch makes jobs fresh again
+			r.countPending(m, -1)
+			if !isAccepted || r.Consumer.Jobs == nil && r.legacy == nil { // the switch makes jobs fresh again
 				r.nextFresh = 0
 			}
 		}
@@ -224,7 +228,8 @@ func (r *round) settle() {
 		}
 		if m.Action == record.Done && l.isFinishing {
 			l.isFinishing = false
-			if r.finishing--; !isAccepted {
+			r.finishing--
+			if !isAccepted {
 				r.setDeadline(l, l.until) // reviews have passed over it
 			}
 		}

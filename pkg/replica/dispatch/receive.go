@@ -75,7 +75,8 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	view, _ := d.topics.Consumer(name)
 	canCommit := t != nil && view.Consumer != nil && view.Consumer.Jobs != nil // a committed lease confirms the leader
 	if !canCommit {
-		if t, err = d.confirmLeadership(ctx, name); err == nil {
+		t, err = d.confirmLeadership(ctx, name)
+		if err == nil {
 			view, err = t.ensure(ctx, caller, name)
 		}
 		if err != nil {
@@ -83,7 +84,8 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 		}
 	}
 	rc := t.newReceiver(caller.Principal, name, view.Consumer.Epoch, &ask)
-	if rc.isConfirmed = !canCommit; rc.worker != 0 {
+	rc.isConfirmed = !canCommit
+	if rc.worker != 0 {
 		ctx, rc.stop = context.WithCancelCause(ctx)
 		defer rc.register()()
 	}
@@ -137,7 +139,8 @@ func (rc *receiver) register() func() {
 	q := rc.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.dismiss(rc.worker); q.receivers == nil {
+	q.dismiss(rc.worker)
+	if q.receivers == nil {
 		q.receivers = make(map[uint64]*receiver)
 	}
 	q.receivers[rc.worker] = rc
@@ -197,7 +200,8 @@ func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 		_, _ = rc.t.endAttempts(ctx, expired, causeLease, "")
 		return nil, nil
 	}
-	if memory.Set(p.bytes); len(p.deliveries) > 0 {
+	memory.Set(p.bytes)
+	if len(p.deliveries) > 0 {
 		rc.passTurn() // so that the leases of many waiting receivers share an entry
 	}
 	if err := rc.confirm(ctx, r); err != nil {
@@ -221,7 +225,8 @@ func (rc *receiver) confirm(ctx context.Context, r *round) (err error) {
 	}
 	if !rc.isConfirmed && len(r.marks) == 0 {
 		var t *term
-		if t, err = rc.t.confirmLeadership(ctx, rc.name); err == nil && t != rc.t {
+		t, err = rc.t.confirmLeadership(ctx, rc.name)
+		if err == nil && t != rc.t {
 			err = rc.t.raft.Refusal()
 		}
 	}
@@ -242,7 +247,8 @@ func (p *pick) handOut(ctx context.Context) error {
 	}
 	p.q.mu.Lock()
 	defer p.q.mu.Unlock()
-	now, all := time.Now(), p.deliveries
+	now := time.Now()
+	all := p.deliveries
 	p.deliveries = all[:0]
 	for _, d := range all {
 		l := d.lease
@@ -252,7 +258,8 @@ func (p *pick) handOut(ctx context.Context) error {
 		if !l.isHeld {
 			p.hold(l, now)
 		}
-		d.Lease, d.lease = l.until.Sub(now), nil
+		d.Lease = l.until.Sub(now)
+		d.lease = nil
 		p.deliveries = append(p.deliveries, d)
 	}
 	return nil
@@ -284,7 +291,8 @@ func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time)
 		if err != nil || len(p.deliveries) > 0 || !p.now.Before(deadline) {
 			return p, err
 		}
-		if p.scheduleRescan(deadline); p.Consumer.Paused || p.limit != nil {
+		p.scheduleRescan(deadline)
+		if p.Consumer.Paused || p.limit != nil {
 			p.Grew = nil
 		}
 		if p.leavesJobs {
@@ -307,7 +315,8 @@ func (rc *receiver) passTurn() {
 func (q *queue) addWaiting(delta int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.waiting += delta; q.turn == nil {
+	q.waiting += delta
+	if q.turn == nil {
 		q.turn = make(chan struct{}, 1)
 	}
 }

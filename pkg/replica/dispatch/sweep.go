@@ -50,7 +50,8 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 			continue
 		}
 		dead := int(c.Jobs.Summary().Counts[jobs.Dead])
-		if allDead += dead; dead > mostDead {
+		allDead += dead
+		if dead > mostDead {
 			largest, mostDead = c, dead
 		}
 		if len(r.marks) > 0 {
@@ -145,9 +146,11 @@ func (r *round) findScheduled() (read int) {
 		} else if err != nil {
 			break
 		}
-		if r.searched, read = rec.next, read+record.SizeInBatch(len(rec.data)); r.pending[j.Offset] == 0 && isStillScheduled(&j, rec, r.millis()) {
+		r.searched, read = rec.next, read+record.SizeInBatch(len(rec.data))
+		if r.pending[j.Offset] == 0 && isStillScheduled(&j, rec, r.millis()) {
 			m := r.mark(record.Delay, j.Offset)
-			m.Attempt, m.Time = j.Attempt(), rec.due
+			m.Attempt = j.Attempt()
+			m.Time = rec.due
 			r.add(m)
 			quota.Rows += 2 // it may split a fresh row
 		}
@@ -162,7 +165,8 @@ func (r *round) skipDeleted() {
 	}
 	lowest, err := r.t.topics.Lowest(r.Topic)
 	leased, isLeased := r.table.First(jobs.Leased, 0)
-	if isLeased = isLeased && leased.Offset < lowest; isLeased && r.legacy != nil {
+	isLeased = isLeased && leased.Offset < lowest
+	if isLeased && r.legacy != nil {
 		lowest = leased.Offset // format 2 would finish it
 	}
 	if r.table.HasBelow(lowest, record.Skip) {

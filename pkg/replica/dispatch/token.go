@@ -23,7 +23,8 @@ func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field stri
 	}
 	marks = make([]record.Mark, len(tokens))
 	for i := range marks {
-		if marks[i], err = name.ParseToken(field, tokens[i]); err != nil {
+		marks[i], err = name.ParseToken(field, tokens[i])
+		if err != nil {
 			return nil, err
 		}
 	}

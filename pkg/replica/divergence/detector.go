@@ -235,7 +235,8 @@ func (d *Detector) ask(ctx context.Context, q question) {
 			}
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			if known = known && machine.IsComparable(digest); d.doubt == nil || d.doubt.index != q.at.Index {
+			known = known && machine.IsComparable(digest)
+			if d.doubt == nil || d.doubt.index != q.at.Index {
 				return
 			}
 			if known || !d.doubt.answers[id].known { // an earlier digest from this voter still counts

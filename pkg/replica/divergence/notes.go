@@ -44,7 +44,8 @@ func (s *Notes) Find(index uint64) (digest uint64, ok bool) {
 func (s *Notes) add(n Note) {
 	s.ring[s.n%keptNotes] = n
 	s.n++
-	s.hasUnannouncedNote, s.hasNewEntries = s.hasNewEntries, false
+	s.hasUnannouncedNote = s.hasNewEntries
+	s.hasNewEntries = false
 	s.wanted = max(s.wanted-1, 0)
 }
 

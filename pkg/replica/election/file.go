@@ -68,7 +68,9 @@ func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, 
 	err = fmt.Errorf("%s: no slot verifies", fileName)
 	for slot := range slots(b) {
 		if m, s, ok := decodeSlot(slot); ok && s >= seq {
-			frontiers, seq, err = m, s, nil
+			frontiers = m
+			seq = s
+			err = nil
 		}
 	}
 	return frontiers, seq, err
@@ -123,7 +125,8 @@ func (w *file) write(frontiers func() []byte) (first bool, err error) {
 func (w *file) put(frontiers []byte) (err error) {
 	w.synced = false
 	if w.file == nil {
-		if w.file, err = w.open(); err != nil {
+		w.file, err = w.open()
+		if err != nil {
 			return err
 		}
 	}
@@ -137,7 +140,8 @@ func (w *file) put(frontiers []byte) (err error) {
 		return fmt.Errorf("write %s: %d bytes exceed the limit of %d", w.path, len(b), slotBytes)
 	}
 	_, err = w.file.WriteAt(b, int64((w.seq+1)%2)*slotBytes)
-	if w.torn = err != nil; w.torn {
+	w.torn = err != nil
+	if w.torn {
 		return fmt.Errorf("write %s: %w", w.path, err)
 	}
 	w.dirty = true

@@ -48,7 +48,8 @@ func (e *ForceError) Error() string { return "this node's vote was not forced: "
 func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
 	q := &inquiry{v, c}
 	answers := q.askAll(ctx)
-	voters, silent := q.newestVoters(answers), q.noteSilent(answers)
+	voters := q.newestVoters(answers)
+	silent := q.noteSilent(answers)
 	up := len(voters) - len(q.unanswered(voters, answers))
 	switch {
 	case ctx.Err() != nil: // a short poll would take slow voters for silent ones

@@ -51,7 +51,8 @@ func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Frontiers {
 		logger.Warn("this node cannot read its file of acknowledged entries; it starts without the file, because the other nodes have the same information", "err", err)
 	}
 	a := newFrontiers(self)
-	a.file, a.logger = newFile(fsys, dir, seq), logger
+	a.file = newFile(fsys, dir, seq)
+	a.logger = logger
 	for id, m := range frontiers {
 		a.Raise(id, m) // makes Persist write them again, since a killed process may not have synced them
 	}
@@ -150,7 +151,9 @@ func (a *Frontiers) lower(frontiers map[string]raftstore.EntryID, newestSurvivin
 		}
 	}
 	if newest.Term > 0 {
-		a.newestSurviving, a.lostTerm, a.encoded = newestSurviving, max(a.lostTerm, newest.Term), nil
+		a.newestSurviving = newestSurviving
+		a.lostTerm = max(a.lostTerm, newest.Term)
+		a.encoded = nil
 		wait.Wake(a.changed)
 	}
 	return newest

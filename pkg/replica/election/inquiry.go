@@ -88,7 +88,8 @@ func (q *inquiry) askAtStart(ctx context.Context) {
 	for {
 		maps.Copy(answers, q.askAll(ctx))
 		repairing = q.askRepairing(ctx, answers, repairing)
-		silent, leaderless := q.noteSilent(answers), q.IsLeaderless()
+		silent := q.noteSilent(answers)
+		leaderless := q.IsLeaderless()
 		if !q.isRunning(ctx) {
 			return
 		}
@@ -132,7 +133,8 @@ func (q *inquiry) isRunning(ctx context.Context) bool { return ctx.Err() == nil 
 
 // newestVoters returns the voters of the newest log among this node's and those that have responded.
 func (q *inquiry) newestVoters(answers map[string]Answer) []string {
-	newest, voters := q.Newest(), q.Voters()
+	newest := q.Newest()
+	voters := q.Voters()
 	for id, a := range answers {
 		if last := a.Frontiers[id]; IsOlder(newest, last) {
 			newest, voters = last, a.voters()

@@ -163,7 +163,9 @@ func (v *Votes) Answer(asker string, voters []string) []byte {
 func (v *Votes) Suspend(term uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.suspended, v.uninformed, v.startTerm = true, true, term
+	v.suspended = true
+	v.uninformed = true
+	v.startTerm = term
 }
 
 func (v *Votes) isUninformed() bool {
@@ -202,7 +204,8 @@ func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Du
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.suspended = false
-	if v.bestUntil = time.Now().Add(bestHeartbeats * heartbeat); IsOlder(v.best, best) {
+	v.bestUntil = time.Now().Add(bestHeartbeats * heartbeat)
+	if IsOlder(v.best, best) {
 		v.best = best
 	}
 	v.maybeVotedTerm = max(v.maybeVotedTerm, newest, v.startTerm) // restored data may have a term, but not yet the vote in it

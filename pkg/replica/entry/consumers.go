@@ -79,7 +79,8 @@ func (p *Progress) MaxSize() int {
 
 // Append appends p in the encoding that entries, checkpoints and backups use.
 func (p *Progress) Append(b []byte) []byte {
-	if b = AppendU64(appendConsumer(b, p.Consumer), uint64(p.Next)); !p.Queue {
+	b = AppendU64(appendConsumer(b, p.Consumer), uint64(p.Next))
+	if !p.Queue {
 		return b
 	}
 	le := binary.LittleEndian

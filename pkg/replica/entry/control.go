@@ -123,7 +123,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		if len(body) != 2*n {
 			return Control{}, fmt.Errorf("%w: succession of %d bytes", ErrMalformed, len(body))
 		}
-		former, uuid := string(body[:n]), string(body[n:])
+		former := string(body[:n])
+		uuid := string(body[n:])
 		if err := errors.Join(identity.CheckCluster(former), identity.CheckCluster(uuid)); err != nil {
 			return Control{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}

@@ -151,7 +151,8 @@ func appendHeader(dst []byte, h *Batch, flags byte, n int) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, h.Epoch)
 	dst = binary.LittleEndian.AppendUint64(dst, h.FirstSeq)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Count)
-	if dst = append(dst, flags|flagIf(h.Digests != nil, flagDigests)); flags&flagKeyed != 0 {
+	dst = append(dst, flags|flagIf(h.Digests != nil, flagDigests))
+	if flags&flagKeyed != 0 {
 		dst = append(dst, h.Parts[0].Key[:]...)
 	}
 	if h.Digests != nil {
@@ -184,7 +185,10 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		partPos [1]uint32
 		digest  [1]uint32
 	}
-	h, parts, partPos, digests := &memory.batch, memory.part[:], memory.partPos[:], memory.digest[:]
+	h := &memory.batch
+	parts := memory.part[:]
+	partPos := memory.partPos[:]
+	digests := memory.digest[:]
 	for range n {
 		p := payload[pos:]
 		if len(p) < batchFixedBytes {
@@ -197,7 +201,8 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			Count:         binary.LittleEndian.Uint32(p[36:]),
 		}
 		copy(h.Producer[:], p)
-		flags, f := p[batchFlagsAt], Fields{Rest: p[batchFlagsAt+1:]}
+		flags := p[batchFlagsAt]
+		f := Fields{Rest: p[batchFlagsAt+1:]}
 		if flags&^(flagKeyed|flagParts|flagDigests) != 0 && flags != flagMarks && flags != flagParts|flagCopied {
 			return &unknownKindError{fmt.Sprintf("batch with flags %#x", flags)}
 		}
@@ -219,7 +224,9 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		}
 		h.Pos = uint32(pos + at)
 		if flags != flagMarks {
-			h.Parts, h.PartPos, h.Copied = parts[:0], partPos[:0], flags&flagCopied != 0
+			h.Parts = parts[:0]
+			h.PartPos = partPos[:0]
+			h.Copied = flags&flagCopied != 0
 		}
 		var err error
 		switch body := p[at : at+int(h.Len)]; {

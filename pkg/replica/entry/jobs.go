@@ -46,7 +46,8 @@ func isSameQueue(m, previous *record.Mark) bool {
 
 func appendJobMark(dst []byte, m record.Mark, previous *record.Mark) []byte {
 	if isSameQueue(&m, previous) {
-		m.Consumer, m.Epoch = record.Consumer{}, 0
+		m.Consumer = record.Consumer{}
+		m.Epoch = 0
 	}
 	at := len(dst)
 	c := row.Writer(append(dst, jobMark, 0, 0))
@@ -59,11 +60,13 @@ func appendJobMark(dst []byte, m record.Mark, previous *record.Mark) []byte {
 func (f *Fields) jobMark(previous *record.Mark) record.Mark {
 	m := record.Mark{Consumer: record.Consumer{Queue: true}}
 	c := row.Reader(f.Take(int(binary.LittleEndian.Uint16(f.Take(3)[1:]))))
-	if markFields(&m, &c); c.Close() != nil || !isJobMark(&m) {
+	markFields(&m, &c)
+	if c.Close() != nil || !isJobMark(&m) {
 		f.Short = true
 	}
 	if m.Topic == "" && previous != nil {
-		m.Consumer, m.Epoch = previous.Consumer, previous.Epoch
+		m.Consumer = previous.Consumer
+		m.Epoch = previous.Epoch
 	}
 	return m
 }

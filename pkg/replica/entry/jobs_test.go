@@ -34,7 +34,8 @@ func TestEntriesAboutJobs(t *testing.T) {
 	var got []record.Mark
 	require.NoError(t, entry.Batches(data, func(b *entry.Batch) {
 		require.True(t, b.NeedsTables())
-		if got = append(got, b.Marks...); b.Parts != nil {
+		got = append(got, b.Marks...)
+		if b.Parts != nil {
 			got = append(got, *b.Parts[0].Done)
 			require.EqualValues(t, 7, b.Parts[0].Due)
 		}

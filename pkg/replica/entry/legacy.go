@@ -38,6 +38,8 @@ func (h *Batch) decodeLegacy(key, body []byte) error {
 	if copy(p.Key[:], key) > 0 && (p.Key == record.Key{} || p.Count != 1) {
 		return fmt.Errorf("%w: keyed batch at %d", ErrMalformed, h.Pos)
 	}
-	h.Legacy, h.Parts, h.PartPos = true, append(h.Parts, p), append(h.PartPos, h.Pos)
+	h.Legacy = true
+	h.Parts = append(h.Parts, p)
+	h.PartPos = append(h.PartPos, h.Pos)
 	return nil
 }

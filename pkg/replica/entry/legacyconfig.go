@@ -45,6 +45,7 @@ func appendQueueConfig(b []byte, c record.QueueConfig) []byte {
 func (f *Fields) queueConfig() record.QueueConfig {
 	c := record.QueueConfig{Lease: time.Duration(f.U64()), MaxAttempts: f.U8(), MaxOpen: f.U32()}
 	flags := f.U8()
-	c.ByKey, c.Paused = flags&1 != 0, flags&2 != 0
+	c.ByKey = flags&1 != 0
+	c.Paused = flags&2 != 0
 	return c
 }

@@ -68,7 +68,8 @@ func AppendMarks(dst []byte, marks ...record.Mark) []byte {
 	begin := len(dst)
 	var previous *record.Mark
 	for i := range marks {
-		dst, previous = appendMark(dst, &marks[i], previous), &marks[i]
+		dst = appendMark(dst, &marks[i], previous)
+		previous = &marks[i]
 	}
 	binary.LittleEndian.PutUint32(dst[begin-4:], uint32(len(dst)-begin))
 	return dst

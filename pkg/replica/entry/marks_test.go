@@ -26,7 +26,8 @@ func TestEntriesAboutConsumers(t *testing.T) {
 
 	var got []record.Mark
 	require.NoError(t, entry.Batches(mixed, func(b *entry.Batch) {
-		if got = append(got, b.Marks...); b.Parts != nil {
+		got = append(got, b.Marks...)
+		if b.Parts != nil {
 			got = append(got, *b.Parts[0].Done)
 		}
 	}))

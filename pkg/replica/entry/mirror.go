@@ -251,8 +251,11 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	data := BeginData(make([]byte, 0, size), len(batches))
 	h := Batch{Producer: PackUUID(source), Copied: true, Parts: make([]record.Part, 1)}
 	for _, b := range batches {
-		h.PrincipalHash, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
-		h.FirstSeq, h.Creator = b.SourceIndex, b.InputID
+		h.PrincipalHash = b.SourceID
+		h.Count = b.Count
+		h.Timestamp = b.Timestamp
+		h.FirstSeq = b.SourceIndex
+		h.Creator = b.InputID
 		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First, Done: b.Done}
 		data = AppendParts(data, &h)
 	}

@@ -75,7 +75,10 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 	dst = AppendU64(dst, h.Creator)
 	for i, p := range h.Parts {
 		if p.Refused {
-			p.Topic, p.Records, p.Done, p.If = "", nil, nil, nil
+			p.Topic = ""
+			p.Records = nil
+			p.Done = nil
+			p.If = nil
 		}
 		keyed := p.Key != record.Key{}
 		dst = append(dst, flagIf(keyed, partKeyed)|flagIf(p.Conditional, partConditional)|flagIf(p.Joined, partJoined)|
@@ -94,7 +97,8 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 			dst = AppendU64(dst, uint64(p.Due))
 		}
 		if p.If != nil {
-			at, c := len(dst), row.Writer(append(dst, 0))
+			at := len(dst)
+			c := row.Writer(append(dst, 0))
 			conditionFields(p.If, &c)
 			dst = c.Bytes()
 			dst[at] = byte(len(dst) - at - 1)

@@ -39,7 +39,8 @@ func (h *Batch) appendDigests(dst []byte) []byte {
 
 // decodeDigests reads the output of appendDigests. It reuses the given memory, which is not nil.
 func (h *Batch) decodeDigests(f *Fields, memory []uint32) {
-	h.Principal, h.Digests = f.U64(), memory[:0]
+	h.Principal = f.U64()
+	h.Digests = memory[:0]
 	for range f.U8() {
 		h.Digests = append(h.Digests, f.U32())
 	}

@@ -124,7 +124,8 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 	f := Fields{Rest: body}
 	switch typ {
 	case controlLimits:
-		c.Limits, c.Format = new(f.Limits()), FormatTopics
+		c.Limits = new(f.Limits())
+		c.Format = FormatTopics
 	case controlTopicRow:
 		c.Topic = new(TopicChange)
 		err = cmp.Or(row.Read(f.Take(len(body)), c.Topic, (*TopicChange).fields), c.Topic.Check())

@@ -90,7 +90,8 @@ func fitConsumers(topics []Topic, consumers []Consumer) (fitted []Consumer) {
 		if t == nil || p.Queue && (!holdsJobs(t) || !holdsJobs(findTopic(topics, p.Topic+record.DeadSuffix))) {
 			continue
 		}
-		if p.Clean = min(p.Clean, t.Clean, t.Next); p.Next > t.Next {
+		p.Clean = min(p.Clean, t.Clean, t.Next)
+		if p.Next > t.Next {
 			p.cut(t.Next)
 		}
 		fitted = append(fitted, p)

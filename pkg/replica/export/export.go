@@ -127,7 +127,8 @@ func (e *Batch) Cut(to record.Offset) {
 	if e.FirstOffset+record.Offset(e.Count) <= to {
 		return
 	}
-	if e.Count = uint32(to - e.FirstOffset); len(e.Records) > 0 {
+	e.Count = uint32(to - e.FirstOffset)
+	if len(e.Records) > 0 {
 		e.Records = record.Slice(e.Records, 0, uint64(e.Count))
 	}
 }
@@ -152,7 +153,8 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	for i, t := range c.remaining {
 		x.topicNumbers[t.Name] = uint32(i)
 	}
-	v, first := h.version(), uint64(h.First)
+	v := h.version()
+	first := uint64(h.First)
 	if c.hasTopics {
 		first = uint64(len(h.Topics))
 	}
@@ -201,7 +203,8 @@ func (x *Writer) Batch(e *Batch) error {
 		head, rest := *e, *e
 		rest.FirstOffset += record.Offset(e.Count / 2)
 		head.Cut(rest.FirstOffset)
-		rest.Count, rest.Records = e.Count-head.Count, e.Records[len(head.Records):]
+		rest.Count = e.Count - head.Count
+		rest.Records = e.Records[len(head.Records):]
 		return cmp.Or(x.Batch(&head), x.Batch(&rest))
 	case len(e.Records) > entry.MaxBatchBytes:
 		return fmt.Errorf("write export: a batch of %d bytes exceeds the limit of %d", len(e.Records), entry.MaxBatchBytes)
@@ -275,10 +278,12 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, &Error{Reason: fmt.Sprintf("cluster %q", h.Cluster)}
 	}
 	if v >= versionTopics {
-		if h.Topics, err = x.readTopics(uint64(h.First), v); err != nil {
+		h.Topics, err = x.readTopics(uint64(h.First), v)
+		if err != nil {
 			return nil, err
 		}
-		if h.Consumers, err = x.readConsumers(); err != nil {
+		h.Consumers, err = x.readConsumers()
+		if err != nil {
 			return nil, err
 		}
 		h.First = 0
@@ -286,7 +291,8 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if v < h.version() {
 		return nil, x.errorf("version %d cannot have jobs", v)
 	}
-	if x.tally, err = newTally(h); err != nil {
+	x.tally, err = newTally(h)
+	if err != nil {
 		return nil, x.errorf("%v", err)
 	}
 	x.Header = h
@@ -332,7 +338,8 @@ func (x *Reader) takeFrame(kind byte, what string) ([]byte, error) {
 	case n > maxFrameBytes:
 		return nil, x.errorf("%s of %d bytes exceeds the limit of %d", what, n, maxFrameBytes)
 	}
-	if b, err = x.take(int(n) + 4); err != nil {
+	b, err = x.take(int(n) + 4)
+	if err != nil {
 		return nil, err
 	}
 	if !hasValidChecksum(b) {
@@ -395,7 +402,8 @@ func (x *Reader) Next() (*Batch, error) {
 		return nil, x.errorf("%v", err)
 	}
 	e.Topic = x.remaining[number].Name
-	if b, err = x.take(int(n) + 4); err != nil {
+	b, err = x.take(int(n) + 4)
+	if err != nil {
 		return nil, err
 	}
 	if !hasValidChecksum(b) {

@@ -44,13 +44,15 @@ func FuzzReader(f *testing.F) {
 		var err error
 		used := testutil.Allocated(func() {
 			var x *Reader
-			if x, err = NewReader(bytes.NewReader(b)); err != nil {
+			x, err = NewReader(bytes.NewReader(b))
+			if err != nil {
 				return
 			}
 			h = x.Header
 			for {
 				var e *Batch
-				if e, err = x.Next(); err != nil {
+				e, err = x.Next()
+				if err != nil {
 					return
 				}
 				e.Records = bytes.Clone(e.Records)
@@ -114,7 +116,8 @@ func fixChecksums(b []byte) {
 		case (b[at] == kindConsumer || b[at] == kindTopic) && len(b)-at >= frameBytes:
 			sum(at, at+frameBytes-4)
 			body, n := at+frameBytes, int(binary.LittleEndian.Uint32(b[at+1:]))
-			if at = body + n + 4; at > len(b) {
+			at = body + n + 4
+			if at > len(b) {
 				return
 			}
 			sum(body, body+n)

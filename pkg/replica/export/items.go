@@ -91,7 +91,8 @@ func (x *Reader) readConsumers() (all []Consumer, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if all, err = AddItem(all, item); err != nil {
+		all, err = AddItem(all, item)
+		if err != nil {
 			return nil, x.errorf("%v", err)
 		}
 	}

@@ -44,7 +44,8 @@ func withJobs(t testing.TB) []byte {
 
 func addItems(items [][]byte) (all []Consumer, err error) {
 	for _, item := range items {
-		if all, err = AddItem(all, item); err != nil {
+		all, err = AddItem(all, item)
+		if err != nil {
 			return nil, err
 		}
 	}

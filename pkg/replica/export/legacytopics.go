@@ -30,7 +30,8 @@ func (x *Reader) readLegacyTopic() (t Topic, _ error) {
 	f := entry.Fields{Rest: b}
 	t = Topic{First: record.Offset(f.U64()), Next: record.Offset(f.U64()), Config: f.TopicConfig(), ID: f.U64()}
 	length := int(f.U8())
-	if b, err = x.take(length + 4); err != nil {
+	b, err = x.take(length + 4)
+	if err != nil {
 		return t, err
 	}
 	if !hasValidChecksum(b) {

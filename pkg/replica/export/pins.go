@@ -69,7 +69,8 @@ func (p *pendingTopic) consecutive(n record.Offset) record.Offset {
 }
 
 func (p *pendingTopic) advance(n record.Offset) {
-	if p.First += n; len(p.pins) > 0 && p.First == p.pins[0].to {
+	p.First += n
+	if len(p.pins) > 0 && p.First == p.pins[0].to {
 		p.pins = p.pins[1:]
 	}
 	if len(p.pins) > 0 {
@@ -88,7 +89,8 @@ func (x *Writer) Select(e Batch) (written uint64, _ error) {
 	if !known {
 		return 0, x.Batch(&e)
 	}
-	p, end := &x.remaining[number], e.FirstOffset+record.Offset(e.Count)
+	p := &x.remaining[number]
+	end := e.FirstOffset + record.Offset(e.Count)
 	for at, rest := e.FirstOffset, e.Records; p.First < min(end, p.Next); {
 		if p.First < at {
 			return written, fmt.Errorf("%w: offset %d where %d must come next in topic %q", ErrGap, at, p.First, p.Name)

@@ -44,7 +44,9 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 		return fmt.Errorf("offsets need one topic, but there are %d topics: name one with -topic", len(topics))
 	}
 	t := &topics[0]
-	first, next, requested := from, to, fmt.Sprintf("[%d, %d)", from, to)
+	first := from
+	next := to
+	requested := fmt.Sprintf("[%d, %d)", from, to)
 	if from == 0 {
 		first = t.First
 	}
@@ -54,7 +56,9 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 	if first < t.First || first > next || next > t.Next {
 		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", requested, t.First, t.Next)
 	}
-	t.First, t.Next, t.Floor = first, next, min(t.Floor, next)
+	t.First = first
+	t.Next = next
+	t.Floor = min(t.Floor, next)
 	return nil
 }
 
@@ -63,7 +67,8 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics, Consumers: fitConsumers(topics, consumers)}
 	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Config.NonZero() == 0 && topics[0].Floor == 0 && h.Consumers == nil {
-		h.First, h.Topics = topics[0].First, nil
+		h.First = topics[0].First
+		h.Topics = nil
 	}
 	return h
 }
@@ -169,7 +174,8 @@ func newTally(h Header) (tally, error) {
 		case t.Clean > 0 && t.Config.Keys == record.NoKeys:
 			return c, fmt.Errorf("topic %q has a clean offset, but no keys", t.Name)
 		}
-		c.remaining, prevName = append(c.remaining, newPendingTopic(t, h.Consumers)), t.Name
+		c.remaining = append(c.remaining, newPendingTopic(t, h.Consumers))
+		prevName = t.Name
 	}
 	return c, h.checkConsumers()
 }
@@ -179,7 +185,8 @@ func (c *tally) add(number uint32, e *Batch, isHole bool) error {
 	if uint64(number) >= uint64(len(c.remaining)) {
 		return fmt.Errorf("topic number %d, of %d topics", number, len(c.remaining))
 	}
-	t, count := &c.remaining[number], record.Offset(e.Count)
+	t := &c.remaining[number]
+	count := record.Offset(e.Count)
 	switch {
 	case e.FirstOffset != t.First:
 		return fmt.Errorf("offset %d where %d must come next in topic %q", e.FirstOffset, t.First, t.Name)
@@ -189,8 +196,10 @@ func (c *tally) add(number uint32, e *Batch, isHole bool) error {
 		return fmt.Errorf("%d records at offset %d, but the jobs of topic %q pin fewer", count, t.First, t.Name)
 	}
 	t.advance(count)
-	if c.batches++; !isHole {
-		c.next, c.records = c.next+uint64(count), c.records+uint64(count)
+	c.batches++
+	if !isHole {
+		c.next = c.next + uint64(count)
+		c.records = c.records + uint64(count)
 	}
 	return nil
 }

@@ -29,7 +29,9 @@ func (t *Table) Successor(voters []string, target string, last uint64, since tim
 				err = fmt.Errorf("%s is behind by %d entries", id, last-r.log.end())
 			}
 		case successor == "" || low && !r.low:
-			successor, low, err = id, r.low, nil
+			successor = id
+			low = r.low
+			err = nil
 		}
 	}
 	return successor, err
@@ -41,7 +43,8 @@ func (t *Table) BetterConnected(voters []string) (successors, complaints []strin
 	unreached := map[string][]string{t.leader: nil}
 	for _, id := range voters {
 		if r := t.reportOf(id); id != t.leader && t.isCurrent(r) {
-			if unreached[id] = r.unreached; slices.Contains(r.unreached, t.leader) {
+			unreached[id] = r.unreached
+			if slices.Contains(r.unreached, t.leader) {
 				complaints = append(complaints, id)
 			}
 		}

@@ -64,16 +64,20 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	defer t.mu.Unlock()
 	prev := t.reports[id]
 	next := prev
-	if next.low, next.answeredAt = low, time.Now(); !t.isCurrent(prev) || low != prev.low {
+	next.low = low
+	next.answeredAt = time.Now()
+	if !t.isCurrent(prev) || low != prev.low {
 		next.movedAt = next.answeredAt
 	}
 	if err == nil {
 		if resp.LastLog != prev.lastIndex {
-			next.lastIndex, next.movedAt = resp.LastLog, next.answeredAt
+			next.lastIndex = resp.LastLog
+			next.movedAt = next.answeredAt
 		}
 		next.log = prev.log.after(req, resp)
 		remarks := raftnet.ReadRemarks(resp.Addr)
-		next.unreached, next.exhausted = remarks.Unreached, remarks.IsExhausted
+		next.unreached = remarks.Unreached
+		next.exhausted = remarks.IsExhausted
 		if transfer := remarks.Transfer; transfer != nil && transfer.Number != prev.lastTransfer {
 			select {
 			case t.transfers <- Transfer{id, *transfer}:
@@ -120,7 +124,8 @@ func (p peerLog) after(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesR
 		p.length = resp.LastLog
 	default:
 		lastIndex := req.PrevLogEntry + uint64(len(req.Entries))
-		p.accepted, p.length = max(p.accepted, lastIndex), max(p.length, lastIndex)
+		p.accepted = max(p.accepted, lastIndex)
+		p.length = max(p.length, lastIndex)
 	}
 	return p
 }

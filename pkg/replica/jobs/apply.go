@@ -164,7 +164,8 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 		end = max(end, min(m.End, j.End(), r.End))
 	}
 	j.change(m, r.Letter, r.ByKey && m.Key != 0 && t.isKeyTaken(m.Key, j.Offset))
-	if t.pass(j.Offset, end); own != nil {
+	t.pass(j.Offset, end)
+	if own != nil {
 		t.cut(own, j.Offset, end)
 	}
 	if j.State != Finished {
@@ -186,16 +187,29 @@ func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
 	case a == record.Done, a == record.Cancel:
 		j.State = Finished
 	case isKeyTaken && a == record.Delay:
-		j.State, j.Key, j.Time = Blocked, m.Key, m.Time
+		j.State = Blocked
+		j.Key = m.Key
+		j.Time = m.Time
 	case isKeyTaken && (a == record.Lease || a == record.Block):
-		j.State, j.Key, j.Time = Blocked, m.Key, 0
+		j.State = Blocked
+		j.Key = m.Key
+		j.Time = 0
 	case a == record.Lease, a == record.Adopt:
-		j.State, j.Key, j.Time = Leased, m.Key, m.Time
-		j.Lease, j.Worker, j.Process, j.Duration = m.Term, m.Worker, m.Process, m.Duration
+		j.State = Leased
+		j.Key = m.Key
+		j.Time = m.Time
+		j.Lease = m.Term
+		j.Worker = m.Worker
+		j.Process = m.Process
+		j.Duration = m.Duration
 	case a == record.Block: // the holder has finished since the leader looked
-		j.State, j.Key, j.Time = Ready, m.Key, m.Time
+		j.State = Ready
+		j.Key = m.Key
+		j.Time = m.Time
 	case a == record.Delay && (m.Key != 0 || j.Failures > 0):
-		j.State, j.Key, j.Time = Delayed, m.Key, m.Time
+		j.State = Delayed
+		j.Key = m.Key
+		j.Time = m.Time
 	case a == record.Redrive && j.State == Delayed:
 		j.State, j.Time = Ready, m.Time
 	case a == record.Redrive && j.State == Fresh && j.Failures > 0: // a retry from format 2 stays ahead of the later jobs
@@ -210,16 +224,22 @@ func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
 }
 
 func (j *Job) endAttempt(m *record.Mark, letter record.Offset) {
-	j.Worker, j.Process, j.Duration = 0, 0, 0
+	j.Worker = 0
+	j.Process = 0
+	j.Duration = 0
 	if m.Action != record.Release {
 		j.Failures = min(m.Attempt, math.MaxUint8-1)
-		if j.setLastError(m.Reason); m.Expired && j.Expiries < math.MaxUint8 {
+		j.setLastError(m.Reason)
+		if m.Expired && j.Expiries < math.MaxUint8 {
 			j.Expiries++
 		}
 	}
 	switch due := max(m.Time, 1000*record.Millis(m.Due)); {
 	case m.Action == record.Bury, m.Action == record.GiveUp:
-		j.State, j.Time, j.Link, j.Failures = Dead, m.Time, letter, m.Attempt
+		j.State = Dead
+		j.Time = m.Time
+		j.Link = letter
+		j.Failures = m.Attempt
 	case j.State == Fresh: // a Retry of format 2 does not bring the key
 		j.Link, j.Time = j.Offset+1, due
 	case j.State == Blocked, j.State == Scheduled: // nor does it take the key
@@ -242,7 +262,8 @@ func (t *contents) passKeyOn(from *Job) {
 	}
 	if holder := t.firstWithKey(from.Key, Leased); holder.State != Leased && holder.Offset >= next.Offset {
 		j := *next
-		if j.State = Ready; j.Time != 0 {
+		j.State = Ready
+		if j.Time != 0 {
 			j.State = Delayed
 		} else if from.State != Delayed {
 			j.Time = from.Time // so a busy key lines up behind the other due jobs

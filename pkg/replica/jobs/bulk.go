@@ -47,7 +47,8 @@ func (t *contents) dropBelow(offset record.Offset, isSkip bool, budget int) (e E
 		for j := t.firstFrom(s, 0); j != nil && j.Offset < offset && e.Dropped < budget; j = t.firstFrom(s, 0) {
 			t.cut(j, 0, offset)
 			t.passKeyOn(j)
-			if e.Dropped++; s == Dead {
+			e.Dropped++
+			if s == Dead {
 				e.Letters = max(e.Letters, j.Link+1)
 			} else {
 				unfinished += min(j.End(), offset) - j.Offset
@@ -118,12 +119,17 @@ func (p *Page) Check() error {
 
 func (j *Job) portable() Job {
 	p := *j
-	p.Lease, p.Worker, p.Process, p.Duration = 0, 0, 0, 0
+	p.Lease = 0
+	p.Worker = 0
+	p.Process = 0
+	p.Duration = 0
 	switch j.State {
 	case Leased, Ready:
 		p.State, p.Time = Ready, 0
 	case Blocked:
-		p.State, p.Key, p.Link = Fresh, 0, j.Offset+1
+		p.State = Fresh
+		p.Key = 0
+		p.Link = j.Offset + 1
 	default:
 	}
 	return p
@@ -138,7 +144,8 @@ func (t *Table) Page(from, to record.Offset) Page {
 		limit := len(p.Rows) + PageRows
 		t.byOffset[s].ascend(t.firstFrom(s, from), func(r *Job) bool {
 			j := r.portable()
-			if j.Offset = max(j.Offset, from); j.State == Fresh {
+			j.Offset = max(j.Offset, from)
+			if j.State == Fresh {
 				j.Link = min(j.Link, to)
 			}
 			if j.Offset < to {
@@ -147,8 +154,10 @@ func (t *Table) Page(from, to record.Offset) Page {
 			return j.Offset < to && len(p.Rows) <= limit
 		})
 	}
-	if slices.SortFunc(p.Rows, func(a, b Job) int { return cmp.Compare(a.Offset, b.Offset) }); len(p.Rows) > PageRows {
-		p.To, p.Rows = p.Rows[PageRows].Offset, p.Rows[:PageRows]
+	slices.SortFunc(p.Rows, func(a, b Job) int { return cmp.Compare(a.Offset, b.Offset) })
+	if len(p.Rows) > PageRows {
+		p.To = p.Rows[PageRows].Offset
+		p.Rows = p.Rows[:PageRows]
 	}
 	return p
 }

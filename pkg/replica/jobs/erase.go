@@ -13,7 +13,8 @@ func (t *Table) Erase(from, to record.Offset, isCopy bool, budget int) (e Effect
 				continue
 			}
 			t.remove(j)
-			if e.Dropped++; isCopy {
+			e.Dropped++
+			if isCopy {
 				kept := *j
 				kept.setLastError("")
 				t.insert(kept)

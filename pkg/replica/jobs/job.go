@@ -69,7 +69,8 @@ func (j *Job) LastError() string {
 }
 
 func (j *Job) setLastError(text string) {
-	if j.lastError = (unique.Handle[string]{}); text != "" {
+	j.lastError = (unique.Handle[string]{})
+	if text != "" {
 		j.lastError = unique.Make(text)
 	}
 }
@@ -97,7 +98,8 @@ func (j *Job) Fields(c *row.Codec) {
 	row.Int(c, 11, &j.Failures)
 	row.Int(c, 12, &j.Expiries)
 	text := j.LastError()
-	if c.String(13, &text); text != j.LastError() {
+	c.String(13, &text)
+	if text != j.LastError() {
 		j.setLastError(text)
 	}
 }

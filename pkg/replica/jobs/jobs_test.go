@@ -44,7 +44,8 @@ func requireSound(t *testing.T, table *jobs.Table, from, to record.Offset) {
 	var open []record.Offset
 	for offset := range record.Offset(end) {
 		if j := table.Get(offset); j.State < jobs.Dead {
-			if byKey[j.Key][j.State]++; offset >= from && offset < to {
+			byKey[j.Key][j.State]++
+			if offset >= from && offset < to {
 				open = append(open, offset)
 			}
 		}
@@ -69,7 +70,8 @@ func TestRandomMarksLeaveASoundTable(t *testing.T) {
 			rules.Rows = before.Rows
 			rules.Letter++
 			v := table.Judge(&m, &rules)
-			if require.Equal(t, v, table.Apply(&m, &rules).Verdict); v > jobs.KeyTaken {
+			require.Equal(t, v, table.Apply(&m, &rules).Verdict)
+			if v > jobs.KeyTaken {
 				require.Equal(t, before, table.Summary())
 			}
 			requireSound(t, clone, record.Offset(rng.IntN(end)), record.Offset(rng.IntN(end)))

@@ -48,7 +48,8 @@ func (t *blockTree) add(j *Job, sign int64) {
 	}
 	b := sumOf(j)
 	old, _ := t.Get(b)
-	if b.sum = old.sum + uint64(sign)*b.sum; b.sum == 0 {
+	b.sum = old.sum + uint64(sign)*b.sum
+	if b.sum == 0 {
 		t.Delete(b)
 	} else {
 		t.ReplaceOrInsert(b)
@@ -85,7 +86,8 @@ func (t *Table) Sums() Sums {
 // table may reach into them.
 func (t *Table) Diff(other Sums) iter.Seq[Page] {
 	return func(yield func(Page) bool) {
-		own, next := t.Sums(), t.Summary().Next
+		own := t.Sums()
+		next := t.Summary().Next
 		blocks := slices.AppendSeq(slices.Collect(maps.Keys(own)), maps.Keys(other))
 		slices.Sort(blocks)
 		var from record.Offset
@@ -94,7 +96,8 @@ func (t *Table) Diff(other Sums) iter.Seq[Page] {
 			if b > uint64(next/blockOffsets) {
 				break
 			}
-			begin, isEqual := record.Offset(b)*blockOffsets, own[b] == other[b]
+			begin := record.Offset(b) * blockOffsets
+			isEqual := own[b] == other[b]
 			if isChanged {
 				to := max(begin, t.endOfRows(begin))
 				if isEqual {
@@ -105,7 +108,8 @@ func (t *Table) Diff(other Sums) iter.Seq[Page] {
 				}
 				from = max(from, to)
 			}
-			if isChanged = !isEqual; isEqual {
+			isChanged = !isEqual
+			if isEqual {
 				from = t.endOfRows(begin + blockOffsets)
 			}
 		}

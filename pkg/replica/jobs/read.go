@@ -133,7 +133,8 @@ func (t *contents) count(s State, from, to record.Offset) (n uint64) {
 // Waiting returns how many Scheduled or Delayed jobs are not due yet. It visits the others, without the lock.
 func (t *Table) Waiting(s State, now record.Millis) uint64 {
 	t.mu.Lock()
-	n, due := t.counts[s], tree{}
+	n := t.counts[s]
+	due := tree{}
 	if first := t.byRank[s].first(t.at(Job{State: s})); first != nil && first.Time <= now {
 		due = t.byRank[s].clone()
 	}

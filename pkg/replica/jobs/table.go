@@ -129,7 +129,8 @@ func (t *contents) remove(j *Job) {
 
 // cut removes a row's jobs within [from, to).
 func (t *contents) cut(j *Job, from, to record.Offset) {
-	if t.remove(j); j.State == Fresh {
+	t.remove(j)
+	if j.State == Fresh {
 		t.insertFresh(j.Offset, from)
 		t.insertFresh(to, j.Link)
 	}

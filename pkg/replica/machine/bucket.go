@@ -10,7 +10,8 @@ import (
 )
 
 func (m *Machine) setBucket(b manifest.Bucket) Verdict {
-	if b.Index = m.Applied; b.Term != m.term {
+	b.Index = m.Applied
+	if b.Term != m.term {
 		return Stale
 	}
 	m.topics.packs.Bucket = b
@@ -42,7 +43,8 @@ type Frozen struct {
 
 // Freeze needs format 3. It copies no table.
 func (m *Machine) Freeze() *Frozen {
-	rules, floor := make(map[uint64]manifest.Rule), m.LogFloor()
+	rules := make(map[uint64]manifest.Rule)
+	floor := m.LogFloor()
 	for t := range m.topics.byID.All {
 		if t.PositionAfter > floor {
 			rules[t.ID] = m.Rule(t.ID)
@@ -67,6 +69,7 @@ func Thaw(state io.Reader, packs *manifest.Manifest) (*Machine, error) {
 	if m.topics == nil || max(m.Lowest, packs.Packed) != m.Next {
 		return nil, ErrMalformed
 	}
-	m.topics.packs.Head, m.topics.packs.Runs = packs.Head, packs.Runs
+	m.topics.packs.Head = packs.Head
+	m.topics.packs.Runs = packs.Runs
 	return m, nil
 }

@@ -21,7 +21,8 @@ func ReadCluster(r io.Reader) (string, error) {
 		return m.Cluster, nil
 	}
 	_, _ = state.Discard(1)
-	m, errFound := New(), errors.New("found")
+	m := New()
+	errFound := errors.New("found")
 	err := table.Read(state, func(_ uint8, head []byte) error {
 		f := &entry.Fields{Rest: head}
 		f.U64() // the fingerprint

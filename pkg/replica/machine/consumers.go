@@ -93,7 +93,8 @@ func (s *topics) insertConsumer(c *Consumer) *Consumer {
 }
 
 func (s *topics) indexConsumer(c *Consumer) {
-	if s.charge(c.Creator, c.usage()); c.Queue {
+	s.charge(c.Creator, c.usage())
+	if c.Queue {
 		s.queues.add(c.Consumer)
 		s.JobRows += c.JobRows
 	}
@@ -119,7 +120,8 @@ func (m *Machine) renewEpochs(result *Result) {
 	}
 	for _, c := range slices.Collect(m.topics.consumers.All) {
 		c = m.topics.consumers.Edit(c.Consumer)
-		if c.Epoch = mix(m.Hash, c.Epoch); c.Jobs != nil {
+		c.Epoch = mix(m.Hash, c.Epoch)
+		if c.Jobs != nil {
 			m.releaseLeases(c)
 		}
 		result.touch(c)
@@ -137,7 +139,8 @@ func (m *Machine) releaseLeases(c *Consumer) {
 // changeConsumer returns the verdict on a change of a cursor or a queue, and carries it out.
 func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) Verdict {
 	s := m.topics
-	t, c := s.byName(change.Topic), s.consumers.Get(change.Consumer)
+	t := s.byName(change.Topic)
+	c := s.consumers.Get(change.Consumer)
 	switch {
 	case t == nil || change.TopicID != 0 && change.TopicID != t.ID:
 		return NotFound
@@ -152,12 +155,15 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	result.touch(c)
 	switch change.Op {
 	case entry.Rewind:
-		if c.Next = change.Next; c.Queue {
+		c.Next = change.Next
+		if c.Queue {
 			c.Epoch, c.WindowEnd = c.Epoch^max(m.Hash>>32, 1), 0 // its workers go on; see record.IsSameConsumer
 			c.Run = entry.Run{ID: c.Epoch, First: c.Next}
 			s.startJobs(c)
 		} else {
-			c.Epoch, c.Term, c.Clean = m.Hash, 0, change.Clean
+			c.Epoch = m.Hash
+			c.Term = 0
+			c.Clean = change.Clean
 		}
 	case entry.Restore:
 		s.restoreJobs(c, change)
@@ -190,7 +196,8 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	if c.Queue {
 		c.Term = m.term
 	}
-	if c = s.insertConsumer(c); c.Queue && s.Format >= entry.FormatTables {
+	c = s.insertConsumer(c)
+	if c.Queue && s.Format >= entry.FormatTables {
 		c.Run = entry.Run{ID: c.Epoch, First: c.Progress.FirstOpen()}
 		s.startJobs(c)
 	}

@@ -12,7 +12,8 @@ import (
 func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	s := m.topics
 	t := s.byID.Get(e.Topic)
-	switch e.KeepsKeys = t.HasKeys(); {
+	e.KeepsKeys = t.HasKeys()
+	switch {
 	case t == nil && e.Ranges != nil:
 		return NotFound
 	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
@@ -23,7 +24,8 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	if t.HasKeys() {
 		s.byID.Edit(t.ID).Keys.Due = t.Next
 	}
-	if s.Changes++; e.Ranges == nil {
+	s.Changes++
+	if e.Ranges == nil {
 		return Accepted
 	}
 	for _, name := range s.queues.of(t.Name) {

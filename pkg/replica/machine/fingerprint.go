@@ -49,7 +49,8 @@ func (m *Machine) Fingerprint() uint64 {
 	for i := part * n / parts; i < (part+1)*n/parts; i++ {
 		key := m.keys.ring[(m.keys.head+i)%n]
 		o := m.keys.byKey[key]
-		if h = mix(mixID(h, key), uint64(o.Offset)); o.Digest != 0 {
+		h = mix(mixID(h, key), uint64(o.Offset))
+		if o.Digest != 0 {
 			h = mix(h, uint64(o.Digest))
 		}
 	}
@@ -77,7 +78,8 @@ func (m *Machine) mixTables(h uint64) uint64 {
 func mixID(h uint64, id [16]byte) uint64 {
 	var a, b uint64
 	for i := range 8 {
-		a, b = a<<8|uint64(id[i]), b<<8|uint64(id[8+i])
+		a = a<<8 | uint64(id[i])
+		b = b<<8 | uint64(id[8+i])
 	}
 	return mix(mix(h, a), b)
 }

@@ -56,7 +56,8 @@ func (x FloorIndex) Move(from, to FloorKey) {
 	if from == to {
 		return
 	}
-	if x.tree.Delete(from); to.ID != 0 {
+	x.tree.Delete(from)
+	if to.ID != 0 {
 		x.tree.ReplaceOrInsert(to)
 	}
 }
@@ -87,8 +88,10 @@ func (s *topics) reindex(t *Topic, was FloorKey) { s.floors.Move(was, t.FloorKey
 func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	defer m.topics.reindex(t, t.FloorKey())
 	m.setKeyMode(t, &c)
-	if t.Config = c; !c.KeepUnfinished {
-		if t.IsFull = false; !t.Pins.IsFilling {
+	t.Config = c
+	if !c.KeepUnfinished {
+		t.IsFull = false
+		if !t.Pins.IsFilling {
 			t.Pins = Pins{}
 		}
 	}

@@ -36,7 +36,8 @@ func (t *Topic) HasKeys() bool { return t != nil && t.Config.Keys != record.NoKe
 // noteFloor precedes a rise of the floor to a known offset. That may lie in a hole, where no pack tells it.
 func (t *Topic) noteFloor(to entry.Boundary) {
 	if floor := min(to.Position, t.PositionAfter); t.HasKeys() && floor > t.Floor {
-		t.Keys.Floor, t.Keys.Lowest = floor, max(t.Keys.Lowest, to.Offset)
+		t.Keys.Floor = floor
+		t.Keys.Lowest = max(t.Keys.Lowest, to.Offset)
 	}
 }
 
@@ -71,7 +72,8 @@ func (m *Machine) noteKeys(t *Topic, p *record.Part) {
 
 func (w *entryKeys) update() {
 	if w.newest == nil && w.pending != nil {
-		w.begins, w.newest = make(map[uint64]record.Offset), make(map[topicKey]record.KeyLookup)
+		w.begins = make(map[uint64]record.Offset)
+		w.newest = make(map[topicKey]record.KeyLookup)
 	}
 	for _, a := range w.pending {
 		if _, ok := w.begins[a.topic]; !ok {
@@ -101,11 +103,13 @@ func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
 		if !ok {
 			begin = t.Next
 		}
-		if now = p.If.Found; now.TopicID != t.ID || now.Next != begin {
+		now = p.If.Found
+		if now.TopicID != t.ID || now.Next != begin {
 			return LookupOutdated, 0
 		}
 	}
-	switch now.Exists = now.Exists && now.Position >= t.Floor; {
+	now.Exists = now.Exists && now.Position >= t.Floor
+	switch {
 	case p.If.Holds(now):
 		return Accepted, 0
 	case now.Exists:
@@ -116,8 +120,10 @@ func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
 
 // setKeyMode prepares t for a configuration. A topic never loses its keys, since its tombstones and holes remain.
 func (m *Machine) setKeyMode(t *Topic, c *record.TopicConfig) {
-	if c.Keys = cmp.Or(c.Keys, t.Config.Keys); c.Keys != t.Config.Keys {
-		t.Keys.Since, t.Keys.PassedAt = cmp.Or(t.Keys.Since, m.Applied), 0
+	c.Keys = cmp.Or(c.Keys, t.Config.Keys)
+	if c.Keys != t.Config.Keys {
+		t.Keys.Since = cmp.Or(t.Keys.Since, m.Applied)
+		t.Keys.PassedAt = 0
 	}
 }
 

@@ -25,10 +25,13 @@ func (m *Machine) decideLegacy(b *entry.Batch, index uint64, result *Result) Out
 		return o
 	}
 	var t *Topic
-	v, offset := Accepted, record.Offset(m.Next)
+	v := Accepted
+	offset := record.Offset(m.Next)
 	if m.topics != nil {
 		t = m.topics.byID.Get(record.DefaultTopicID)
-		if v, offset = m.topics.checkWritable(t.Name), t.Next; v == Accepted && t.IsFull {
+		v = m.topics.checkWritable(t.Name)
+		offset = t.Next
+		if v == Accepted && t.IsFull {
 			v = TopicFull
 		}
 	}
@@ -40,7 +43,9 @@ func (m *Machine) decideLegacy(b *entry.Batch, index uint64, result *Result) Out
 		// would be a gap.
 		v = Duplicate
 	default:
-		if v, part = Accepted, (PartOutcome{Offset: offset}); key != (record.Key{}) {
+		v = Accepted
+		part = (PartOutcome{Offset: offset})
+		if key != (record.Key{}) {
 			m.rememberKey(key, offset, b, 0)
 		}
 		m.accept(t, b, 0, index, result)

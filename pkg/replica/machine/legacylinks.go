@@ -46,13 +46,15 @@ func (s *topics) encodeLinks(b []byte) []byte {
 		b = s.links[i].append(b)
 	}
 	b = entry.AppendU64(b, 0)
-	begin, origins := len(b), uint64(0)
+	begin := len(b)
+	origins := uint64(0)
 	for t := range s.byID.All {
 		if o := &t.Origin; o.ID != 0 {
 			origins++
 			b = entry.AppendU64(b, t.ID, o.ID, uint64(o.Seen), uint64(o.Until))
 			b = entry.AppendTopicConfig(b, o.Config)
-			if b = append(binary.LittleEndian.AppendUint32(b, o.Link), 0); o.Promoted {
+			b = append(binary.LittleEndian.AppendUint32(b, o.Link), 0)
+			if o.Promoted {
 				b[len(b)-1] = 1
 			}
 		}

@@ -55,7 +55,8 @@ func (c *Consumer) applyInWindow(mark *record.Mark) {
 		c.skip(mark.Offset)
 	case record.Retry:
 		i := c.advancePast(mark.Offset)
-		c.Open[i].Failures, c.Open[i].Due = min(mark.Attempt, math.MaxUint8-1), mark.Due
+		c.Open[i].Failures = min(mark.Attempt, math.MaxUint8-1)
+		c.Open[i].Due = mark.Due
 	default:
 		i := c.advancePast(mark.Offset)
 		c.Open = slices.Delete(c.Open, i, i+1)
@@ -79,5 +80,6 @@ func (c *Consumer) skip(lowest record.Offset) {
 	i, _ := c.search(lowest)
 	next := max(c.Next, lowest)
 	c.Skipped += uint64(i) + uint64(next-c.Next)
-	c.Open, c.Next = slices.Delete(c.Open, 0, i), next
+	c.Open = slices.Delete(c.Open, 0, i)
+	c.Next = next
 }

@@ -71,7 +71,8 @@ func readLegacy(r io.Reader, hasTopics bool) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, f := New(), &entry.Fields{Rest: b}
+	m := New()
+	f := &entry.Fields{Rest: b}
 	if err = m.decodeHead(f, hasTopics); err == nil && hasTopics {
 		m.topics, err = decodeTopics(f, m.Next)
 	}
@@ -112,7 +113,8 @@ func (m *Machine) decodeHead(c *entry.Fields, hasTopics bool) error {
 		return fmt.Errorf("%d request keys", n)
 	}
 	for range n {
-		key, o := c.ID(), requestid.Original{Offset: record.Offset(c.U64())}
+		key := c.ID()
+		o := requestid.Original{Offset: record.Offset(c.U64())}
 		if m.Format() >= entry.FormatTables {
 			o.Digest = c.U32()
 		}

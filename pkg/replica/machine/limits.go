@@ -63,7 +63,8 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 func (s *topics) charge(creator uint64, u usage) {
 	s.total = s.total.plus(u)
 	s.StateBytes, s.Counts = s.total.bytes, s.total.counts()
-	if s.shares[creator] = s.shares[creator].plus(u); s.shares[creator] == (usage{}) {
+	s.shares[creator] = s.shares[creator].plus(u)
+	if s.shares[creator] == (usage{}) {
 		delete(s.shares, creator)
 	}
 }

@@ -52,7 +52,11 @@ func New() *Machine {
 // position.
 func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 	m := New()
-	m.Cluster, m.Applied, m.term, m.Next, m.Lowest = cluster, index, term, first, first
+	m.Cluster = cluster
+	m.Applied = index
+	m.term = term
+	m.Next = first
+	m.Lowest = first
 	return m
 }
 
@@ -101,7 +105,9 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Re
 	if index <= m.Applied {
 		return false, nil
 	}
-	m.Applied, m.term, m.rowsChanged = index, term, 0
+	m.Applied = index
+	m.term = term
+	m.rowsChanged = 0
 	m.Bytes += uint64(len(data))
 	m.Hash = mix(mix(mix(m.Hash, index), term), uint64(crc32.Checksum(data, castagnoli)))
 	switch {

@@ -75,7 +75,8 @@ func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 		for n < len(marks) && marks[n].Consumer == marks[0].Consumer {
 			n++
 		}
-		o.Marks, marks = m.applyMarks(o.Marks, marks[:n], 0, result), marks[n:]
+		o.Marks = m.applyMarks(o.Marks, marks[:n], 0, result)
+		marks = marks[n:]
 	}
 	return o
 }
@@ -116,7 +117,8 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 		default:
 			c.Next = mark.Offset
 		}
-		verdicts, isChanged = append(verdicts, v), isChanged || v == Accepted || v == KeyTaken
+		verdicts = append(verdicts, v)
+		isChanged = isChanged || v == Accepted || v == KeyTaken
 	}
 	if isChanged {
 		result.touch(c)

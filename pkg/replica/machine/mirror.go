@@ -91,7 +91,8 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 	s, p := m.topics, &b.Parts[0]
 	l, link := s.linkTo(b.Producer)
 	o := PartOutcome{Offset: p.Expected}
-	isBelowFloor, isCompacted := b.IsHole() && b.SourceIndex() == 0, b.IsHole() && b.SourceIndex() != 0
+	isBelowFloor := b.IsHole() && b.SourceIndex() == 0
+	isCompacted := b.IsHole() && b.SourceIndex() != 0
 	switch t := s.byName(p.Topic); {
 	case l.State != entry.Follow:
 		o.Verdict = NotFollowing
@@ -100,7 +101,8 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
 		o.Verdict = Duplicate
 	case p.Expected != t.Next, isBelowFloor && !t.Pins.IsFilling, !t.HasKeys() && (isCompacted || record.TombstoneEnd(p.Records) > 0):
-		o.Verdict, o.Offset = Conflict, t.Next
+		o.Verdict = Conflict
+		o.Offset = t.Next
 	case s.checkWritable(t.Name) == Sealed:
 		o.Verdict = Sealed
 	default:
@@ -134,7 +136,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 	if len(c.Consumers) == 0 || c.Version < l.Version { // a slower mirror must not move the consumers back
 		return v
 	}
-	l.Version, l.IsExact = c.Version, false
+	l.Version = c.Version
+	l.IsExact = false
 	s.setLink(link, l)
 	s.Changes++
 	for i := range c.Consumers {
@@ -162,14 +165,18 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 	case len(l.Patterns) > entry.MaxPatterns || !s.canGrowLinks(addedBytes):
 		return StateFull
 	case c.Op == entry.Follow && old.State != entry.Follow:
-		l.NextID, l.Version, l.Reached, l.IsExact = c.NextID, 0, 0, false
+		l.NextID = c.NextID
+		l.Version = 0
+		l.Reached = 0
+		l.IsExact = false
 	case c.Op == entry.Follow: // the added topics catch up separately
 		l.IsExact = false
 	case c.Op == entry.Promote:
 		for _, t := range slices.Collect(s.byID.All) {
 			if t.isCopyOf(link, t.Origin.ID) {
 				t = s.byID.Edit(t.ID)
-				t.Origin.Promoted, t.Origin.Until = true, t.Next
+				t.Origin.Promoted = true
+				t.Origin.Until = t.Next
 				m.endFill(t)
 				s.promoteKeys(t, result)
 			}
@@ -243,7 +250,8 @@ func (t *Topic) inheritKeys(source entry.SourceKeys) {
 // copied ones that it has yet to compact.
 func (s *topics) promoteKeys(t *Topic, result *Result) {
 	k := &t.Keys
-	k.Clean, k.Horizon = min(k.Clean, t.Next), min(k.Horizon, t.Next)
+	k.Clean = min(k.Clean, t.Next)
+	k.Horizon = min(k.Horizon, t.Next)
 	for _, c := range slices.Collect(s.consumersOf(t.Name)) {
 		if c.Clean > k.Clean {
 			c = s.consumers.Edit(c.Consumer)
@@ -260,10 +268,12 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 		return
 	}
 	t = m.topics.byID.Edit(t.ID)
-	hadRecords, was := t.HasRecords() || t.HasPins(), t.FloorKey()
+	hadRecords := t.HasRecords() || t.HasPins()
+	was := t.FloorKey()
 	t.Next, t.PositionAfter, t.Floor, t.Pins = first, 0, m.Next, Pins{}
 	if t.HasKeys() {
-		t.Keys.Floor, t.Keys.Lowest = t.Floor, first
+		t.Keys.Floor = t.Floor
+		t.Keys.Lowest = first
 	}
 	m.topics.reindex(t, was)
 	m.topics.Changes++

@@ -37,7 +37,8 @@ func (m *target) requireVerdict(v machine.Verdict, data []byte) {
 	require.NoError(m.t, err)
 	got := result.Change
 	for _, o := range result.Outcomes {
-		if got = o.Verdict; o.Parts != nil {
+		got = o.Verdict
+		if o.Parts != nil {
 			got = o.Parts[0].Verdict
 		}
 	}

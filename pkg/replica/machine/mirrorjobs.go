@@ -15,7 +15,9 @@ import (
 func (m *Machine) syncConsumers(l Link, link int, c *entry.MirrorChange, result *Result) (v Verdict) {
 	switch {
 	case c.Op == entry.Reset && c.Version == max(l.Version, l.Reached):
-		l.Version, l.Reached, l.IsExact = 0, 0, false
+		l.Version = 0
+		l.Reached = 0
+		l.IsExact = false
 	case c.Op == entry.Reset, c.Op == entry.BeginRun && l.isLate(c.Version):
 		return Stale
 	case c.Op == entry.BeginRun:
@@ -39,7 +41,8 @@ func (m *Machine) syncConsumers(l Link, link int, c *entry.MirrorChange, result 
 			m.settle(link, &c.Bindings[i])
 		}
 	default:
-		l.Version, l.IsExact = c.Version, c.Op == entry.Vouch
+		l.Version = c.Version
+		l.IsExact = c.Op == entry.Vouch
 	}
 	m.topics.setLink(link, l)
 	m.topics.Changes++
@@ -90,7 +93,8 @@ func (m *Machine) ensureCopy(link int, k *entry.CopiedConsumer, result *Result) 
 		c.Run, c.Next = k.Run, k.Run.First
 		s.startJobs(c)
 	}
-	if c.Epoch, c.WindowEnd = m.Hash, 0; !c.Queue { // a former source's tokens and owners count no more
+	c.Epoch, c.WindowEnd = m.Hash, 0
+	if !c.Queue { // a former source's tokens and owners count no more
 		c.Term = 0
 	}
 	result.touch(c)
@@ -111,7 +115,8 @@ func (m *Machine) syncConsumer(link int, k *entry.CopiedConsumer, result *Result
 	}
 	s.charge(c.Creator, c.usage().negated())
 	c.Progress = k.Progress
-	if s.charge(c.Creator, c.usage()); !c.Queue {
+	s.charge(c.Creator, c.usage())
+	if !c.Queue {
 		return Accepted
 	}
 	s.replaceJobs(c, k.Next, math.MaxUint64, func() { c.Jobs.Truncate(k.Next) })

@@ -170,7 +170,8 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 				return
 			}
 		}
-		if jobRows += s.scheduledRows(p); v == Accepted && jobRows > 0 && !s.JobQuota().CanWait(jobRows) {
+		jobRows += s.scheduledRows(p)
+		if v == Accepted && jobRows > 0 && !s.JobQuota().CanWait(jobRows) {
 			v = TooManyJobs
 		}
 		if v != Accepted {

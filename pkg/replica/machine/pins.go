@@ -112,7 +112,8 @@ func (m *Machine) keep(k *entry.Keep) Verdict {
 	case (k.Op == entry.RaiseFloor || k.Op == entry.SetFull) && (k.Config != t.Config || !t.Config.KeepUnfinished):
 		return Stale
 	}
-	switch t = s.byID.Edit(t.ID); k.Op {
+	t = s.byID.Edit(t.ID)
+	switch k.Op {
 	case entry.RaiseFloor:
 		return m.raiseOverJobs(t, k.From, k.To)
 	case entry.BeginFill:
@@ -131,7 +132,8 @@ func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary) Verdict {
 	if !ok || p.IsFilling || to.Offset < p.To || to.Offset > t.FloorLimit(m.topics.frozenQueues(t), p.To) {
 		return Stale
 	}
-	p.Filled, p.To = to.Offset, to.Offset
+	p.Filled = to.Offset
+	p.To = to.Offset
 	t.noteFloor(to)
 	m.setPins(t, min(to.Position, t.PositionAfter), p)
 	return Accepted
@@ -148,7 +150,8 @@ func (m *Machine) beginFill(t *Topic, from entry.Boundary, until record.Offset) 
 	case !ok:
 		return Stale
 	case until > t.Next:
-		floor, p.To = m.Next, max(p.To, until)
+		floor = m.Next
+		p.To = max(p.To, until)
 	}
 	p.IsFilling = true
 	m.setPins(t, floor, p)
@@ -167,7 +170,8 @@ func (m *Machine) endFill(t *Topic) {
 func (m *Machine) trim(t *Topic, to entry.Boundary) {
 	p := t.Pins
 	p.From = max(p.From, min(to.Offset, p.To))
-	if p.Filled = max(p.Filled, p.From); to.Position > t.Floor {
+	p.Filled = max(p.Filled, p.From)
+	if to.Position > t.Floor {
 		p = Pins{}
 	}
 	m.setPins(t, to.Position, p)
@@ -179,7 +183,8 @@ func (m *Machine) setPins(t *Topic, floor record.Position, p Pins) {
 		p = Pins{}
 	}
 	was := t.FloorKey()
-	t.Floor, t.Pins = max(t.Floor, floor), p
+	t.Floor = max(t.Floor, floor)
+	t.Pins = p
 	m.topics.reindex(t, was)
 	m.raiseFloors()
 }
@@ -199,7 +204,9 @@ func (t *Topic) refusesGroup(done *record.Mark) bool {
 func (s *topics) replaceJobs(c *Consumer, from, to record.Offset, change func()) (refused uint64) {
 	defer s.noteJobs(c)
 	p := s.byName(c.Topic).Pins
-	if from, to = max(from, p.From), min(to, p.Filled); from >= to {
+	from = max(from, p.From)
+	to = min(to, p.Filled)
+	if from >= to {
 		change()
 		return 0
 	}

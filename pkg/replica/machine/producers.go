@@ -115,9 +115,12 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch, positionAfter reco
 		t.insert(p)
 	}
 	if h.Epoch > p.epoch {
-		p.epoch, p.nextSeq, p.kept = h.Epoch, 0, 0
+		p.epoch = h.Epoch
+		p.nextSeq = 0
+		p.kept = 0
 	}
-	r.firstSeq, r.count = h.FirstSeq, h.Count
+	r.firstSeq = h.FirstSeq
+	r.count = h.Count
 	p.remember(r)
 	p.positionAfter = positionAfter
 	t.order.MoveToBack(p.element)

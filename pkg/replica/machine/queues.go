@@ -38,7 +38,8 @@ func (m *Machine) rules(c *Consumer, t *Topic) jobs.Rules {
 }
 
 func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules) Verdict {
-	rules.Rows, rules.Budget = m.topics.JobRows, rowBudget-m.rowsChanged
+	rules.Rows = m.topics.JobRows
+	rules.Budget = rowBudget - m.rowsChanged
 	e := c.Jobs.Apply(mark, rules)
 	m.topics.noteJobs(c)
 	m.rowsChanged += e.Dropped
@@ -54,7 +55,8 @@ func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules)
 func (s *topics) noteJobs(c *Consumer) {
 	now := c.Jobs.Summary()
 	s.JobRows += now.Rows - c.JobRows
-	c.Next, c.JobRows = now.Next, now.Rows
+	c.Next = now.Next
+	c.JobRows = now.Rows
 }
 
 // startJobs gives a queue a new table, with the jobs of c.Open. Letters that exist by then have no rows.
@@ -84,7 +86,8 @@ func (s *topics) restoreJobs(c *Consumer, change *entry.ConsumerChange) {
 	for _, p := range change.Pages {
 		s.replacePage(c, p)
 	}
-	c.FirstLetter, c.Run.First = change.FirstLetter, 0
+	c.FirstLetter = change.FirstLetter
+	c.Run.First = 0
 }
 
 // scheduledRows returns the most rows that a part adds to the queues of its topic.
@@ -187,7 +190,8 @@ func (x jobSection) Snapshot() table.Rows {
 	return func(each func([]byte) error) error {
 		var b []byte
 		for _, c := range frozen {
-			r, sum := jobRow{topic: c.Topic, queue: c.Name}, uint64(0)
+			r := jobRow{topic: c.Topic, queue: c.Name}
+			sum := uint64(0)
 			for j := range c.Jobs.All {
 				r.Job, sum = *j, sum+j.Hash()
 				b = row.Append(b[:0], &r, (*jobRow).fields)

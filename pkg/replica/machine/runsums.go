@@ -32,8 +32,11 @@ func (s *topics) runSection(number uint8) section {
 }
 
 func (x runRows) Sum() (sum uint64) {
-	runs, old, at := *x.list, *x.known, 0
-	sums, turn := make([]uint64, len(runs)), (old.turn+1)%(len(runs)/rehashedRuns+1)
+	runs := *x.list
+	old := *x.known
+	at := 0
+	sums := make([]uint64, len(runs))
+	turn := (old.turn + 1) % (len(runs)/rehashedRuns + 1)
 	var b []byte
 	for i := range runs {
 		for at < len(old.runs) && old.runs[at].From < runs[i].From {

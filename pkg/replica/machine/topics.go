@@ -186,7 +186,8 @@ func (s *topics) create(name string, creator uint64, now int64) *Topic {
 	s.index(t)
 	s.deleted = slices.DeleteFunc(s.deleted, func(d deletion) bool { return d.name == name })
 	if creator != 0 {
-		if s.created = s.createdInMinute(now) + 1; s.created == 1 {
+		s.created = s.createdInMinute(now) + 1
+		if s.created == 1 {
 			s.minute = now / int64(time.Minute)
 		}
 	}
@@ -200,7 +201,8 @@ func (s *topics) remove(t *Topic, now int64) {
 	s.floors.Move(t.FloorKey(), FloorKey{})
 	s.charge(t.Creator, topicUsage(t.Name).negated())
 	s.charge(0, usage{bytes: -t.Origin.size()})
-	if s.deleted = append(s.deleted, deletion{t.Name, now}); len(s.deleted) > maxDeleted {
+	s.deleted = append(s.deleted, deletion{t.Name, now})
+	if len(s.deleted) > maxDeleted {
 		s.deleted = s.deleted[1:]
 	}
 	s.Changes++

@@ -48,7 +48,8 @@ const maxTokens = 64
 // AddToken prepares a write of the head, which now has the token current. Attempts from before that one can no longer succeed.
 func (b *Bucket) AddToken(current, next string) {
 	tokens := strings.Fields(b.Tokens)
-	if tokens = append(tokens[max(slices.Index(tokens, current), 0):], next); len(tokens) > maxTokens {
+	tokens = append(tokens[max(slices.Index(tokens, current), 0):], next)
+	if len(tokens) > maxTokens {
 		tokens = slices.Delete(tokens, 1, 2)
 	}
 	b.Tokens = strings.Join(tokens, " ")

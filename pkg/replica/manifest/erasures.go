@@ -64,7 +64,8 @@ func (x Erasures) In(topic uint64, from, to record.Offset) Erasures {
 
 // Hide replaces b.Records by a copy with placeholders, if any of them is erased.
 func (x Erasures) Hide(topic uint64, b *record.Batch) {
-	if x = x.In(topic, b.First, b.Next()); len(x) == 0 {
+	x = x.In(topic, b.First, b.Next())
+	if len(x) == 0 {
 		return
 	}
 	out := make([]byte, 0, len(b.Records))
@@ -83,7 +84,8 @@ func (x Erasures) Hide(topic uint64, b *record.Batch) {
 
 // RequestPurge notes that the entry at index, in a log that ends at next, has deleted records which must leave the disks.
 func (m *Manifest) RequestPurge(index uint64, next record.Position) {
-	m.Requested, m.RequestedAt = index, next
+	m.Requested = index
+	m.RequestedAt = next
 }
 
 // Erase carries out the entry at index. It returns false, and changes nothing, if it must wait for a purge: beyond MaxErasures,
@@ -103,7 +105,8 @@ func (m *Manifest) Erase(e *Erase, index uint64, next record.Position) bool {
 			if joined[n].KeepsKeys != x.KeepsKeys {
 				return false
 			}
-			joined[n].To, joined[n].Index = max(joined[n].To, x.To), max(joined[n].Index, x.Index)
+			joined[n].To = max(joined[n].To, x.To)
+			joined[n].Index = max(joined[n].Index, x.Index)
 		} else {
 			joined = append(joined, x)
 		}

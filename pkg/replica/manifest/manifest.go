@@ -199,7 +199,8 @@ func (m *Manifest) Inputs(s *Swap) (inputs Runs, at int, ok bool) {
 			return nil, 0, false
 		}
 		inputs = m.Runs[at:][:len(s.Inputs)]
-		from, to = inputs[0].From, inputs[len(inputs)-1].To
+		from = inputs[0].From
+		to = inputs[len(inputs)-1].To
 	}
 	ok = slices.EqualFunc(inputs, s.Inputs, func(r Run, n Number) bool { return r.Index.Number == n })
 	for i := range s.Output {
@@ -220,7 +221,8 @@ func (m *Manifest) Apply(s *Swap, term uint64, next record.Position) bool {
 		return false
 	}
 	m.Runs = slices.Concat(m.Runs[:at], s.Output, m.Runs[at+len(inputs):])
-	m.Packed, m.Last = max(m.Packed, s.To), s.Last
+	m.Packed = max(m.Packed, s.To)
+	m.Last = s.Last
 	if s.Purged > m.Purged {
 		m.Purged = s.Purged
 		m.Erasures = slices.DeleteFunc(slices.Clone(m.Erasures), func(e Erasure) bool { return e.Index <= s.Purged })

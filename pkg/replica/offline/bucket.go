@@ -92,10 +92,12 @@ func (o *Node) openPacks(s bucket.Store, uploaded manifest.Number) (err error) {
 	if o.Packs != nil {
 		o.Packs.CloseBucket()
 	}
-	if o.Packs, err = pack.Open(overlay.New(o.fs), o.dir); err != nil {
+	o.Packs, err = pack.Open(overlay.New(o.fs), o.dir)
+	if err != nil {
 		return err
 	}
-	if o.packFiles = o.Packs.Files(); s == nil {
+	o.packFiles = o.Packs.Files()
+	if s == nil {
 		return nil
 	}
 	err = o.Packs.UseBucket(bucket.Config{Store: s, CacheBytes: cacheBytes, HasNoReadTimeout: true}, func() manifest.Number { return uploaded })
@@ -125,7 +127,8 @@ func (o *Node) trustBucket() error {
 // UseBucket lets the node read evicted packs until ctx ends, and makes Rebuild take the bucket over. With verifies, Verify reads
 // each such object. Otherwise it checks only their sizes.
 func (o *Node) UseBucket(ctx context.Context, s bucket.Store, verifies bool) (err error) {
-	if o.bucket, err = listBucket(ctx, s); err != nil {
+	o.bucket, err = listBucket(ctx, s)
+	if err != nil {
 		return err
 	}
 	o.bucket.verifies = verifies
@@ -134,7 +137,8 @@ func (o *Node) UseBucket(ctx context.Context, s bucket.Store, verifies bool) (er
 
 // AbandonBucket makes evicted packs count as lost, and lets Rebuild go on without the bucket.
 func (o *Node) AbandonBucket() error {
-	o.bucket, o.abandonsBucket = nil, true
+	o.bucket = nil
+	o.abandonsBucket = true
 	return o.openPacks(nil, manifest.Number{})
 }
 

@@ -104,7 +104,8 @@ func (o *Node) replayerBefore(from uint64, byPosition bool) (*replayer, error) {
 		r.m = machine.New()
 	} else if c := o.Store.Base(); c != nil {
 		var err error
-		if r.m, err = o.machineAt(c); err != nil {
+		r.m, err = o.machineAt(c)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -142,8 +143,10 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	case entry.IsControl(f.Data):
 		e.What = "control"
 		var c entry.Control
-		if c, e.Err = entry.DecodeControl(f.Data); e.Err == nil {
-			e.Control, e.control = c.String(), c
+		c, e.Err = entry.DecodeControl(f.Data)
+		if e.Err == nil {
+			e.Control = c.String()
+			e.control = c
 		}
 	default:
 		e.What = "data"
@@ -164,7 +167,11 @@ func (e *Entry) add(h *entry.Batch) {
 	b := Batch{Batch: *h, Verdict: VerdictUnknown}
 	b.Parts, b.PartPos = slices.Clone(h.Parts), nil // the decoder may use them again
 	for i, p := range b.Parts {
-		b.Part, b.Topic, b.Count, b.Key, b.Records = &b.Parts[i], p.Topic, p.Count, p.Key, p.Records
+		b.Part = &b.Parts[i]
+		b.Topic = p.Topic
+		b.Count = p.Count
+		b.Key = p.Key
+		b.Records = p.Records
 		e.Batches = append(e.Batches, b)
 		b.FirstSeq += uint64(p.Count)
 		if p.Done != nil {
@@ -180,33 +187,41 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	}
 	var result machine.Result
 	_, e.Err = r.m.Apply(e.Index, e.Term, typ == raft.LogConfiguration, e.Data, &result)
-	if r.failed = e.Err != nil; r.failed {
+	r.failed = e.Err != nil
+	if r.failed {
 		return
 	}
-	e.accepted, e.isRefused = result.Accepted, result.Change != machine.Accepted && result.Change != machine.TooManyJobs
-	batches, marks, accepted := e.Batches, e.Marks, result.Accepted
+	e.accepted = result.Accepted
+	e.isRefused = result.Change != machine.Accepted && result.Change != machine.TooManyJobs
+	batches := e.Batches
+	marks := e.Marks
+	accepted := result.Accepted
 	for _, outcome := range result.Outcomes {
 		for _, v := range outcome.Marks {
-			marks[0].Verdict, marks = v.String(), marks[1:]
+			marks[0].Verdict = v.String()
+			marks = marks[1:]
 		}
 		if outcome.Marks != nil {
 			continue
 		}
 		n := len(batches[0].Parts)
 		for i := range n {
-			b, out := &batches[i], machine.PartOutcome{Verdict: outcome.Verdict}
+			b := &batches[i]
+			out := machine.PartOutcome{Verdict: outcome.Verdict}
 			if outcome.Parts != nil {
 				out = outcome.Parts[i]
 			}
 			b.Verdict = out.Verdict.String()
 			if b.Part.Done != nil {
-				marks[0].Verdict, marks = b.Verdict, marks[1:]
+				marks[0].Verdict = b.Verdict
+				marks = marks[1:]
 			}
 			if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {
 				b.FirstOffset = out.Offset
 			}
 			if out.Verdict == machine.Accepted {
-				b.TopicID, b.Position = cmp.Or(accepted[0].Link.Topic, record.DefaultTopicID), record.Position(accepted[0].FirstOffset)
+				b.TopicID = cmp.Or(accepted[0].Link.Topic, record.DefaultTopicID)
+				b.Position = record.Position(accepted[0].FirstOffset)
 				accepted = accepted[1:]
 			}
 		}

@@ -62,7 +62,8 @@ func joinErasures(all manifest.Erasures) (joined manifest.Erasures) {
 	slices.SortFunc(edges, func(a, b edge) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.at, b.at)) })
 	open := map[bool]int{} // by KeepsKeys
 	for i, e := range edges {
-		if open[e.keepsKeys] += e.step; open[true]+open[false] > 0 && e.at < edges[i+1].at {
+		open[e.keepsKeys] += e.step
+		if open[true]+open[false] > 0 && e.at < edges[i+1].at {
 			joined = append(joined, manifest.Erasure{Range: manifest.Range{From: e.at, To: edges[i+1].at}, Topic: e.topic, KeepsKeys: open[false] == 0})
 		}
 	}

@@ -94,7 +94,8 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	for _, t := range x.topics {
 		saved := export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID, Clean: t.Keys.Clean, Horizon: t.Keys.Horizon}
 		if t.HasPins() {
-			saved.First, saved.Floor = min(t.Pins.From, t.Next), min(t.Pins.To, t.Next)
+			saved.First = min(t.Pins.From, t.Next)
+			saved.Floor = min(t.Pins.To, t.Next)
 		}
 		x.Topics = append(x.Topics, saved)
 		x.Consumers = append(x.Consumers, t.Consumers...)
@@ -117,7 +118,8 @@ func (x *exporter) openRecords() error {
 	}
 	m, through, damage := x.node.committedState(x.Through)
 	if through > x.Through {
-		x.Commit, x.Through = through, through
+		x.Commit = through
+		x.Through = through
 	}
 	if m != nil {
 		x.records = x.node.recordsOf(m, through, x.progress)
@@ -154,7 +156,8 @@ func (x *exporter) findFirst(from record.Offset) error {
 		return nil
 	}
 	err := x.records.walk(x.begin, func(id uint64) bool { return search[id] != nil }, func(b *pack.Batch) error {
-		if search.observe(b.Topic, b.Position, b.First, b.Count); len(search) == 0 {
+		search.observe(b.Topic, b.Position, b.First, b.Count)
+		if len(search) == 0 {
 			return errStopWalk
 		}
 		return nil
@@ -250,7 +253,8 @@ func (x *exporter) findEnd(uncommitted bool) error {
 	if err != nil {
 		return err
 	}
-	if x.Commit, x.Last, err = x.node.commitAndLast(next); err != nil {
+	x.Commit, x.Last, err = x.node.commitAndLast(next)
+	if err != nil {
 		return err
 	}
 	x.Damaged = x.Last > x.Commit && x.node.hasDamagedEntries()

@@ -39,7 +39,8 @@ func ReadIdentity(fsys vfs.FS, dir string) (r StoredIdentity, err error) {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	r.State, r.Vote = r.State || store.Term > 1 || store.VoteTerm > 0, store.Vote
+	r.State = r.State || store.Term > 1 || store.VoteTerm > 0
+	r.Vote = store.Vote
 	from := uint64(0)
 	if c := store.AtOrBefore(math.MaxUint64); c != nil {
 		r.State, from = true, c.Index+1

@@ -97,7 +97,8 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	if err := t.Begin(im.FS, dir); err != nil {
 		return out, err
 	}
-	if out.NodeID, err = datadir.LoadNodeID(im.FS, im.Home, im.Name); err != nil {
+	out.NodeID, err = datadir.LoadNodeID(im.FS, im.Home, im.Name)
+	if err != nil {
 		return out, err
 	}
 	err = runGuarded(func(fail func(error)) error {
@@ -219,7 +220,8 @@ func (i *importer) createConsumers() error {
 			return err
 		}
 		for page := range slices.Chunk(c.Pages, 1) {
-			change.Op, change.Pages = entry.Restore, page
+			change.Op = entry.Restore
+			change.Pages = page
 			if err := i.append(entry.ChangeConsumer(change)); err != nil {
 				return err
 			}
@@ -232,7 +234,8 @@ func (i *importer) createConsumers() error {
 // and the first offset of "default".
 func (i *importer) begin() error {
 	first := export.Default(i.x.Header.Contents(0)).First
-	i.m, i.index = machine.NewAt(i.im.Cluster, importIndex, importTerm, record.Position(first)), importIndex
+	i.m = machine.NewAt(i.im.Cluster, importIndex, importTerm, record.Position(first))
+	i.index = importIndex
 	return installState(i.store, i.m, i.config)
 }
 
@@ -252,7 +255,8 @@ func installState(s *raftstore.Store, m *machine.Machine, config raft.Configurat
 // importLimits returns limits that admit the whole export. The first leader replaces them with its own. They are
 // doubled so that, until then, the node does not warn that one is nearly reached.
 func importLimits(h *export.Header) entry.Limits {
-	topics, consumers := uint32(2*len(h.Topics)), uint32(2*len(h.Consumers))
+	topics := uint32(2 * len(h.Topics))
+	consumers := uint32(2 * len(h.Consumers))
 	n := entry.Counts{Topics: max(topics, defaults.MaxTopics), Cursors: max(consumers, defaults.MaxCursors), Queues: max(consumers, defaults.MaxQueues)}
 	var rows uint32
 	for _, c := range h.Consumers {
@@ -275,7 +279,10 @@ func (i *importer) createTopics() error {
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
 		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, First: t.First, Time: i.x.Header.MadeAt}
 		if t.Name == record.DefaultTopic {
-			c.Op, c.Fields, c.ID, c.First = entry.Update, record.AllTopicFields, 0, 0
+			c.Op = entry.Update
+			c.Fields = record.AllTopicFields
+			c.ID = 0
+			c.First = 0
 		}
 		if err := i.append(entry.ChangeTopic(c)); err != nil {
 			return err
@@ -294,7 +301,9 @@ func (i *importer) createTopics() error {
 func (i *importer) add(b *export.Batch) error {
 	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records}
 	if len(b.Records) == 0 { // a hole, which has no time if no record follows it
-		part.Conditional, part.Expected, b.Timestamp = true, b.FirstOffset, cmp.Or(b.Timestamp, i.x.Header.MadeAt)
+		part.Conditional = true
+		part.Expected = b.FirstOffset
+		b.Timestamp = cmp.Or(b.Timestamp, i.x.Header.MadeAt)
 	} else if age := i.ages[b.Topic]; age > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > age {
 		i.expired[b.Topic] += uint64(b.Count)
 	}

@@ -40,13 +40,15 @@ func (r *records) uncompacted(l Loss) Loss {
 		}
 		for _, k := range s.unreadable {
 			if k.Topic == 0 {
-				k.Topic, k.Next = l.after.Topic, math.MaxUint64
+				k.Topic = l.after.Topic
+				k.Next = math.MaxUint64
 			}
 			if !s.isLogDamaged {
 				k.End = min(k.End, r.o.logStart())
 			}
 			if k.Topic == l.after.Topic && max(k.Position, l.after.PositionAfter()) < k.End && max(k.First, l.First) < min(k.Next, l.Next) {
-				first, next = min(first, max(k.First, l.First)), max(next, min(k.Next, l.Next))
+				first = min(first, max(k.First, l.First))
+				next = max(next, min(k.Next, l.Next))
 			}
 		}
 	}

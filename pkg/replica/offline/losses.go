@@ -112,7 +112,9 @@ func (s *lossSearch) observeRun(run *storedRun) error {
 		}
 		b := pack.Batch{Topic: k.Topic, Batch: record.Batch{First: k.First, Position: k.Position, Count: 1, Timestamp: k.Newest}}
 		_ = s.observe(&b)
-		b.First, b.Position, b.BytesBefore = k.Next-1, k.End-1, k.BytesBefore+uint64(k.Raw-k.Headers)
+		b.First = k.Next - 1
+		b.Position = k.End - 1
+		b.BytesBefore = k.BytesBefore + uint64(k.Raw-k.Headers)
 		s.last[k.Topic] = b
 	}
 	return s.progress(run.Index.Planned, s.through)
@@ -126,12 +128,16 @@ func (s *lossSearch) observe(b *pack.Batch) error {
 	if b.PositionAfter() <= last.PositionAfter() {
 		return nil
 	}
-	if last.Topic = b.Topic; last.Next() < b.First {
+	last.Topic = b.Topic
+	if last.Next() < b.First {
 		if t, ok := s.m.TopicByID(b.Topic); ok {
 			isOldest := !isKnown || last.Position < t.Floor && last.PositionAfter() <= t.Floor
 			if isOldest && t.HasPins() && t.Pins.To < b.First { // the state has the offset at the floor, which must stay readable
 				s.addGap(Loss{t.Name, last.Next(), t.Pins.To, true, t.HasKeys(), last, t.Floor, false})
-				last.First, last.Position, last.Count, isOldest = t.Pins.To, t.Floor, 0, false
+				last.First = t.Pins.To
+				last.Position = t.Floor
+				last.Count = 0
+				isOldest = false
 			}
 			s.addGap(Loss{t.Name, last.Next(), b.First, isOldest, t.HasKeys(), last, b.Position, false})
 		}
@@ -144,7 +150,8 @@ func (s *lossSearch) observe(b *pack.Batch) error {
 
 // addGap drops the gaps of compaction at once, since there can be one for each record.
 func (s *lossSearch) addGap(l Loss) {
-	if l = s.uncompacted(l); l.First < l.Next {
+	l = s.uncompacted(l)
+	if l.First < l.Next {
 		s.gaps = append(s.gaps, l)
 	}
 }

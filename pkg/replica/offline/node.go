@@ -102,20 +102,23 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Task, err = datadir.ReadTask(view, o.dir); err != nil {
+	o.Task, err = datadir.ReadTask(view, o.dir)
+	if err != nil {
 		o.report(FindTask, path.Join(o.dir, datadir.TaskFile), 0, err.Error())
 	}
 	if err := o.readIDs(view); err != nil {
 		return nil, err
 	}
-	if o.Scrub, err = datadir.ReadScrubNote(view, o.dir); err != nil {
+	o.Scrub, err = datadir.ReadScrubNote(view, o.dir)
+	if err != nil {
 		o.report(FindScrub, path.Join(o.dir, datadir.ScrubFile), 0, err.Error())
 	}
 	if _, err := datadir.ReadClock(view, o.dir); err != nil {
 		o.report(FindClock, path.Join(o.dir, datadir.ClockFile), 0, err.Error())
 	}
 	o.Diverged = datadir.CheckDiverged(view, o.dir)
-	if o.Store, err = raftstore.Inspect(view, o.storeDir(), o.addFinding); err != nil {
+	o.Store, err = raftstore.Inspect(view, o.storeDir(), o.addFinding)
+	if err != nil {
 		return nil, err
 	}
 	if err := o.trustBucket(); err != nil {
@@ -207,7 +210,8 @@ func (o *Node) readIDs(view vfs.FS) error {
 		case s.check(line) != nil:
 			o.report(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", line))
 		default:
-			if *s.value = identity.Correct(line, s.trusted...); *s.value != line {
+			*s.value = identity.Correct(line, s.trusted...)
+			if *s.value != line {
 				o.report(s.kind, s.path, 0, fmt.Sprintf("it says %s, but the log says %s", line, *s.value))
 			}
 		}

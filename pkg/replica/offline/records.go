@@ -91,14 +91,16 @@ func (r *records) walkRun(run *storedRun, from record.Position, wants func(topic
 			return err
 		}
 		filtered, err := r.withoutDeleted(visit)
-		if at = split; err != nil {
+		at = split
+		if err != nil {
 			return err
 		}
 		err = r.walkLog(split, run.To, func(b *pack.Batch) error {
 			at = b.PositionAfter()
 			return filtered(b)
 		})
-		if run.isLogDamaged = errors.As(err, new(damageError)); !run.isLogDamaged {
+		run.isLogDamaged = errors.As(err, new(damageError))
+		if !run.isLogDamaged {
 			return err
 		}
 	}
@@ -118,7 +120,8 @@ func (r *records) walkChunks(runs manifest.Runs, from, to record.Position, wants
 	})
 	for end := record.Position(0); err == nil; {
 		var b *pack.Batch
-		if b, err = scanner.Next(); b == nil || b.Position >= to {
+		b, err = scanner.Next()
+		if b == nil || b.Position >= to {
 			break
 		}
 		if b.Position < end { // salvaged chunks overlap
@@ -127,7 +130,9 @@ func (r *records) walkChunks(runs manifest.Runs, from, to record.Position, wants
 			if len(b.Records) > 0 {
 				b.Records = record.Slice(b.Records, uint64(n), uint64(b.Count))
 			}
-			b.First, b.Position, b.Count = b.First+record.Offset(n), end, b.Count-n
+			b.First = b.First + record.Offset(n)
+			b.Position = end
+			b.Count = b.Count - n
 		}
 		end, err = b.PositionAfter(), cmp.Or(r.progress(b.Index, r.through), visit(b))
 	}
@@ -166,13 +171,15 @@ func (o *Node) committedState(commit uint64) (*machine.Machine, uint64, error) {
 	if err != nil || !o.startsLate(m) && o.Packs.Missing(m.Manifest().Runs) == nil {
 		return m, commit, err
 	}
-	floor, before := m.LogFloor(), m.Manifest().Runs
+	floor := m.LogFloor()
+	before := m.Manifest().Runs
 	err = o.replayCommitted(&replayer{m: m, lastIndex: commit}, math.MaxUint64, func(e *Entry) error {
 		after := m.Manifest().Runs
 		if floor < min(m.LogFloor(), o.logStart()) || e.control.Swap != nil && o.hasRemoved(before, after) {
 			commit = e.Index
 		}
-		floor, before = m.LogFloor(), after
+		floor = m.LogFloor()
+		before = after
 		return nil
 	})
 	if errors.As(err, new(damageError)) { // the log's end, at the latest

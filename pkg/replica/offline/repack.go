@@ -34,7 +34,8 @@ func (o *Node) repack(term uint64, approve func([]Loss) error) (entries [][]byte
 	if isDamaged, err := p.hasDamagedRun(0); !isDamaged {
 		return nil, err
 	}
-	if entries, err = p.prepare(approve); err != nil {
+	entries, err = p.prepare(approve)
+	if err != nil {
 		return nil, err
 	}
 	for _, run := range p.runs {
@@ -100,7 +101,8 @@ func (p *repacker) prepare(approve func([]Loss) error) (entries [][]byte, _ erro
 				if _, err := p.m.Apply(p.m.Applied+1, p.last.Term, false, data, &result); err != nil {
 					return nil, err
 				}
-				entries, hasJobs = append(entries, data), result.Change == machine.TooManyJobs
+				entries = append(entries, data)
+				hasJobs = result.Change == machine.TooManyJobs
 			}
 		}
 	}
@@ -134,12 +136,15 @@ func (p *repacker) replace(run *storedRun) (swap manifest.Swap, _ error) {
 	}
 	if pieces != nil {
 		joined, err := p.disk.Merge(&p.task, pieces, func(manifest.File) bool { return true })
-		if swap.Output = joined.Output; err != nil {
+		swap.Output = joined.Output
+		if err != nil {
 			return swap, err
 		}
 	}
-	if swap.Last = p.nextNumber(); run.isUnnamed {
-		swap.From, swap.To = run.From, run.To
+	swap.Last = p.nextNumber()
+	if run.isUnnamed {
+		swap.From = run.From
+		swap.To = run.To
 	} else {
 		swap.Inputs = []manifest.Number{run.Index.Number}
 	}
@@ -201,11 +206,13 @@ func (f *filler) fill(from, to record.Position, yield func(*pack.Batch, error) b
 			First: l.First, Position: from, Count: uint32(count), Timestamp: l.after.Timestamp,
 			Records: placeholders,
 		}}
-		if from = b.PositionAfter(); from > l.before {
+		from = b.PositionAfter()
+		if from > l.before {
 			yield(nil, fmt.Errorf("the other records leave no positions for %s", l))
 			return false
 		}
-		if l.First = b.Next(); l.First == l.Next {
+		l.First = b.Next()
+		if l.First == l.Next {
 			f.open = f.open[1:]
 		}
 		if !yield(&b, nil) {

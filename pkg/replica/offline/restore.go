@@ -114,7 +114,8 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	if err := r.storeTask(); err != nil {
 		return err
 	}
-	if r.out.NodeID, err = datadir.LoadNodeID(r.FS, r.Home, r.Name); err != nil {
+	r.out.NodeID, err = datadir.LoadNodeID(r.FS, r.Home, r.Name)
+	if err != nil {
 		return err
 	}
 	for _, step := range []func(context.Context) error{r.transfer, r.repair, r.beginCluster} {
@@ -167,10 +168,12 @@ func (r *restorer) checkHome() error {
 
 // readBuckets loads the restore point, and checks the target.
 func (r *restorer) readBuckets(ctx context.Context) (err error) {
-	if r.sourceHead, err = readHead(ctx, r.From); err != nil {
+	r.sourceHead, err = readHead(ctx, r.From)
+	if err != nil {
 		return err
 	}
-	if r.source, err = listBucket(ctx, r.From); err != nil { // after the head, so that it has the point's files
+	r.source, err = listBucket(ctx, r.From)
+	if err != nil { // after the head, so that it has the point's files
 		return err
 	}
 	if err := r.readPoint(); err != nil {
@@ -180,14 +183,19 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 	if r.m.Cluster == r.Cluster { // an interrupted run has published this point
 		r.out.Former = r.task.Former
 	}
-	if r.term = max(r.m.Term(), r.m.Manifest().Last.Term, r.source.lastTerm) + 1; r.To == nil {
+	r.term = max(r.m.Term(), r.m.Manifest().Last.Term, r.source.lastTerm) + 1
+	if r.To == nil {
 		return nil
 	}
-	if r.target, r.targetHead = r.source, r.sourceHead; r.To != r.From {
-		if r.targetHead, err = readHead(ctx, r.To); err != nil {
+	r.target = r.source
+	r.targetHead = r.sourceHead
+	if r.To != r.From {
+		r.targetHead, err = readHead(ctx, r.To)
+		if err != nil {
 			return err
 		}
-		if r.target, err = listBucket(ctx, r.To); err != nil {
+		r.target, err = listBucket(ctx, r.To)
+		if err != nil {
 			return err
 		}
 		if !r.canFillTarget() {
@@ -212,8 +220,10 @@ func (r *restorer) canFillTarget() bool {
 func (r *restorer) readPoint() (err error) {
 	if n := len(r.sourceHead.Points); n > 0 {
 		point := &r.sourceHead.Points[n-1]
-		r.out.Time, r.out.IsHeadless = point.Time, false
-		if r.m, err = r.source.thaw(point); !bucket.IsBad(err) {
+		r.out.Time = point.Time
+		r.out.IsHeadless = false
+		r.m, err = r.source.thaw(point)
+		if !bucket.IsBad(err) {
 			return err
 		} else if !r.AcceptDamage {
 			return fmt.Errorf("the restore point of %s is damaged: %w. Bring the object back, or use an earlier point with -accept-damage", point.Time.Format(time.RFC3339), err)
@@ -234,14 +244,16 @@ func (r *restorer) repair(context.Context) (err error) {
 	}
 	o := &Node{fs: r.FS, home: r.Home, dir: r.dir, bucket: r.source}
 	defer func() { err = errors.Join(err, o.Close()) }()
-	if o.Store, err = raftstore.Inspect(overlay.New(r.FS), r.dir, o.addFinding); err != nil {
+	o.Store, err = raftstore.Inspect(overlay.New(r.FS), r.dir, o.addFinding)
+	if err != nil {
 		return err
 	}
 	if err := o.openPacks(r.From, r.m.Manifest().Last); err != nil {
 		return err
 	}
 	entries, err := o.repack(r.term, func(lost []Loss) error {
-		if r.out.Lost = lost; lost != nil && !r.AcceptDamage {
+		r.out.Lost = lost
+		if lost != nil && !r.AcceptDamage {
 			return ErrLostRecords
 		}
 		return nil
@@ -249,7 +261,8 @@ func (r *restorer) repair(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.disk, err = pack.Open(r.FS, r.dir); err != nil {
+	r.disk, err = pack.Open(r.FS, r.dir)
+	if err != nil {
 		return err
 	}
 	return r.apply(entries...)
@@ -277,7 +290,8 @@ func (r *restorer) beginCluster(ctx context.Context) error {
 	}
 	state := manifest.Bucket{Term: r.term}
 	if r.To != nil { // it names no point, so the first leader makes one with a current time
-		state.Tokens, state.Uploaded = rand.Text(), last
+		state.Tokens = rand.Text()
+		state.Uploaded = last
 	}
 	if err := r.apply(append(entries, entry.SetBucket(&state))...); err != nil {
 		return err

@@ -43,7 +43,8 @@ func (r *records) examine(run *storedRun) (err error) {
 		return nil
 	}
 	packs := r.o.Packs
-	if run.isExamined = true; !run.isUnnamed {
+	run.isExamined = true
+	if !run.isUnnamed {
 		run.readable = manifest.Runs{run.Run}
 	}
 	for f := range run.readable.Files {
@@ -72,10 +73,12 @@ func (r *records) examine(run *storedRun) (err error) {
 func (r *records) salvage(run *storedRun) (err error) {
 	packs := r.o.Packs
 	var found, spares []pack.Found
-	if found, run.unreadable, err = packs.Survey(&run.Run); pack.Outage(err) != nil {
+	found, run.unreadable, err = packs.Survey(&run.Run)
+	if pack.Outage(err) != nil {
 		return err
 	} else if err != nil {
-		if found, err = r.o.carve(found, run.Packs); err != nil {
+		found, err = r.o.carve(found, run.Packs)
+		if err != nil {
 			return err
 		}
 		if run.isUnnamed || slices.ContainsFunc(run.faults, func(f fault) bool { return !f.file.IsIndex }) {
@@ -87,7 +90,8 @@ func (r *records) salvage(run *storedRun) (err error) {
 		if err != nil {
 			return err
 		}
-		if spares, err = r.o.carve(slices.Clip(r.spares()), inputs); err != nil {
+		spares, err = r.o.carve(slices.Clip(r.spares()), inputs)
+		if err != nil {
 			return err
 		}
 	}
@@ -107,7 +111,8 @@ func (r *records) salvage(run *storedRun) (err error) {
 func (o *Node) carve(found []pack.Found, packs []manifest.File) ([]pack.Found, error) {
 	for _, f := range packs {
 		chunks, err := o.Packs.Carve(f)
-		if found = append(found, chunks...); err != nil {
+		found = append(found, chunks...)
+		if err != nil {
 			return nil, err
 		}
 	}

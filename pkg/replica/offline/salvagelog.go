@@ -149,7 +149,8 @@ func hasChecksum(records []byte, r *commitlog.OffsetRecord) bool {
 // isPlausible reports whether a corrected payload decodes, and agrees with the offset index.
 func isPlausible(f *commitlog.Frame, guess []byte, indexed []commitlog.OffsetRecord) bool {
 	corrected := *f
-	corrected.Data, corrected.Damaged = guess, false
+	corrected.Data = guess
+	corrected.Damaged = false
 	return new(replayer).entry(&corrected).Err == nil && !slices.ContainsFunc(indexed, func(r commitlog.OffsetRecord) bool {
 		return int(r.Pos)+int(r.Len) > len(guess) || r.Link.Topic != 0 && !hasChecksum(guess[r.Pos:][:r.Len], &r)
 	})
@@ -204,7 +205,8 @@ func (p *logPass) salvageParts(indexed []commitlog.OffsetRecord) (err error) {
 	p.isEndUnknown = !p.hasNext
 	records := make([][]byte, len(indexed))
 	for i := range indexed {
-		if records[i], err = p.o.Store.Log.IntactRecords(&indexed[i]); err != nil {
+		records[i], err = p.o.Store.Log.IntactRecords(&indexed[i])
+		if err != nil {
 			return err
 		}
 	}

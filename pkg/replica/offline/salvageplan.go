@@ -76,7 +76,8 @@ func (o *Node) Salvage(progress func(index, last uint64) error) (*Salvage, error
 	s.Unnamed = s.state.Finish(p.last, p.term)
 	s.Entries = p.lost
 	s.IsEndUnknown = p.isEndUnknown
-	s.Unproven, s.UnprovenFrom = p.unproven, p.unprovenFrom
+	s.Unproven = p.unproven
+	s.UnprovenFrom = p.unprovenFrom
 	s.Recreated = s.state.Recreated
 	if s.state.HasLostChanges {
 		s.suspendRetention(p.m)
@@ -111,7 +112,8 @@ func (s *Salvage) suspendRetention(m *machine.Machine) {
 			all.RetainSize = suspendedSize
 		}
 		if t.HasKeys() {
-			all.Keys, all.TombstoneAge = record.KeysHistory, SuspendedAge
+			all.Keys = record.KeysHistory
+			all.TombstoneAge = SuspendedAge
 		}
 		s.state.Configure(t.ID, all)
 	}

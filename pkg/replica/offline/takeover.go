@@ -74,14 +74,18 @@ func (o *Node) planHandoverOf(m *machine.Machine, damage error, t *datadir.Task,
 		return nil, errors.New("this node knows of no bucket. Omit -take-over or, if its cluster had one, use logd restore")
 	}
 	h := &handover{store: o.bucket.Store, state: m.Manifest().Bucket, runs: m.Manifest().Runs}
-	if h.head, err = readHead(o.bucket.ctx, h.store); err != nil {
+	h.head, err = readHead(o.bucket.ctx, h.store)
+	if err != nil {
 		return nil, err
 	}
 	if err := o.bucket.checkSuccessor(&h.head, m, t, hasLostChanges); err != nil {
 		return nil, err
 	}
 	h.head.Cluster, h.head.Token = t.Cluster, rand.Text()
-	h.state.Term, h.state.Tokens, h.state.PointIndex, h.state.PointAt = t.Term, h.head.Token, 0, 0
+	h.state.Term = t.Term
+	h.state.Tokens = h.head.Token
+	h.state.PointIndex = 0
+	h.state.PointAt = 0
 	for f := range h.runs.Files {
 		if !o.Packs.Has(f) && o.bucket.has(f) {
 			h.state.Uploaded = later(h.state.Uploaded, f.Number)

@@ -86,7 +86,8 @@ func (o *Node) searchPacks(m *machine.Machine, search lowestSearch) (isComplete 
 		if needsBucket(err) {
 			b, err = o.startOfChunk(runs, t)
 		}
-		if isComplete = isComplete && err == nil; b != nil {
+		isComplete = isComplete && err == nil
+		if b != nil {
 			search.observe(id, b.Position, b.First, b.Count)
 		}
 	}
@@ -159,7 +160,8 @@ func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
 		consumers[c.Topic] = append(consumers[c.Topic], export.NewConsumer(c.Progress, c.Jobs))
 	}
 	for t := range m.Topics() {
-		if t.Floor = max(t.Floor, m.Lowest); m.Format() < entry.FormatTables {
+		t.Floor = max(t.Floor, m.Lowest)
+		if m.Format() < entry.FormatTables {
 			t.Floor = max(t.Floor, o.logStart())
 		}
 		lowest := t.Next

@@ -28,7 +28,8 @@ func (r *restorer) transfer(ctx context.Context) (err error) {
 			return err
 		}
 		if r.isCopy() && r.targetHead.Version == "" { // this reserves the prefix, and lets a further run recognize it
-			if r.targetHead, err = claim(ctx, r.To, bucket.Head{Cluster: r.Cluster, Token: rand.Text()}); err != nil {
+			r.targetHead, err = claim(ctx, r.To, bucket.Head{Cluster: r.Cluster, Token: rand.Text()})
+			if err != nil {
 				return err
 			}
 		}
@@ -47,7 +48,8 @@ func (r *restorer) transfer(ctx context.Context) (err error) {
 			}
 			return nil
 		}
-		if *r = newer; r.To == r.From {
+		*r = newer
+		if r.To == r.From {
 			return activeWriterError(r.From)
 		}
 	}
@@ -62,7 +64,8 @@ func (r *restorer) prepareDisk() (err error) {
 	if err := r.removeState(r.dir); err != nil {
 		return err
 	}
-	if r.disk, err = pack.Open(r.FS, r.dir); err != nil {
+	r.disk, err = pack.Open(r.FS, r.dir)
+	if err != nil {
 		return err
 	}
 	runs := r.m.Manifest().Runs
@@ -122,10 +125,12 @@ func (r *restorer) transferFiles(ctx context.Context) (bad []manifest.File, _ er
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if r.transferred[f] = err == nil; bucket.IsBad(err) {
+			r.transferred[f] = err == nil
+			if bucket.IsBad(err) {
 				bad, r.out.BadObjects, err = append(bad, f), append(r.out.BadObjects, err.Error()), nil
 			}
-			if done += cost(f); r.Progress != nil {
+			done += cost(f)
+			if r.Progress != nil {
 				r.Progress(done, total)
 			}
 			return err

@@ -159,7 +159,8 @@ func (a *audit) apply(f *commitlog.Frame) {
 	if a.m == nil || !raftstore.IsForMachine(typ) {
 		return
 	}
-	a.result.Outcomes, a.result.Accepted = a.result.Outcomes[:0], a.result.Accepted[:0]
+	a.result.Outcomes = a.result.Outcomes[:0]
+	a.result.Accepted = a.result.Accepted[:0]
 	_, err := a.m.Apply(f.Index, f.Term, typ == raft.LogConfiguration, f.Data, &a.result)
 	for i := range a.result.Accepted {
 		if b := &a.result.Accepted[i]; b.Len > 0 { // not a hole
@@ -227,7 +228,8 @@ func (a *audit) compareCheckpoints() {
 
 // compareState compares hashes, so it needs neither a second machine nor an encoded state in memory.
 func (a *audit) compareState(c *raftstore.CheckpointInfo) error {
-	stored, replayed := sha256.New(), sha256.New()
+	stored := sha256.New()
+	replayed := sha256.New()
 	err := a.o.Store.ReadState(c, func(state io.Reader) error { _, err := io.Copy(stored, state); return err })
 	if err = errors.Join(err, a.m.Snapshot().Write(replayed)); err == nil && !bytes.Equal(stored.Sum(nil), replayed.Sum(nil)) {
 		return errors.New("its state differs from the result of replaying the entries up to it")
@@ -262,12 +264,14 @@ func (a *audit) checkBeyondEnd() {
 func (a *audit) checkPacks() (err error) {
 	m := a.m
 	if m == nil {
-		if m, _ = a.o.stateAt(a.replayed); m == nil { // the findings say why
+		m, _ = a.o.stateAt(a.replayed)
+		if m == nil { // the findings say why
 			return nil
 		}
 	}
 	for f := range m.Manifest().Runs.Files {
-		a.v.Packs, a.v.PackBytes = a.v.Packs+1, a.v.PackBytes+f.Size
+		a.v.Packs = a.v.Packs + 1
+		a.v.PackBytes = a.v.PackBytes + f.Size
 	}
 	r := a.o.recordsOf(m, m.Applied, a.progress)
 	a.v.Lost, err = r.losses()
@@ -278,14 +282,16 @@ func (a *audit) checkPacks() (err error) {
 		}
 	}
 	if needsBucket(err) {
-		a.v.RebuildRisk, err = "the check of the packs has ended at a run with a missing or corrupt file: "+err.Error(), nil
+		a.v.RebuildRisk = "the check of the packs has ended at a run with a missing or corrupt file: " + err.Error()
+		err = nil
 	}
 	for i := 0; i < len(r.runs) && a.v.Lost == nil; i++ {
 		a.v.RebuildRisk = cmp.Or(a.v.RebuildRisk, r.runs[i].risk)
 	}
 	if corrupt, ok := errors.AsType[*commitlog.CorruptError](err); ok { // despite the right hash
 		a.o.addFinding(commitlog.Finding{Kind: FindPack, Path: corrupt.Path, Place: corrupt.Place, What: corrupt.Reason})
-		a.v.RebuildRisk, err = err.Error(), nil
+		a.v.RebuildRisk = err.Error()
+		err = nil
 	}
 	return err
 }

@@ -46,7 +46,8 @@ func (c *cache[T]) get(f manifest.File, at Frame, load func() ([]T, error)) (_ [
 	if ok {
 		return v.rows, nil
 	}
-	if v.rows, err = load(); err != nil {
+	v.rows, err = load()
+	if err != nil {
 		return nil, err
 	}
 	v.bytes = at.Raw + int64(cap(v.rows)+2)*rowBytes

@@ -55,7 +55,9 @@ type filter struct {
 
 // each passes the retained pieces of b on, with placeholders for erased records.
 func (f *filter) each(b *Batch, take func(*Batch)) {
-	rule, rest, at := f.rules(b.Topic), b.Records, b.First
+	rule := f.rules(b.Topic)
+	rest := b.Records
+	at := b.First
 	if rule.Compacted != nil && b.IsHole() { // a gap serves as well from now on
 		return
 	}
@@ -111,7 +113,10 @@ func (b *Batch) span() Span {
 // extend adds the records that follow those of s.
 func (s *Span) extend(next Span) {
 	if s.Count > 0 {
-		next.First, next.Position, next.Count, next.Newest = s.First, s.Position, s.Count+next.Count, max(s.Newest, next.Newest)
+		next.First = s.First
+		next.Position = s.Position
+		next.Count = s.Count + next.Count
+		next.Newest = max(s.Newest, next.Newest)
 		next.BytesBefore = s.BytesBefore
 	}
 	*s = next
@@ -158,7 +163,8 @@ func (d *draft) add(b *Batch) {
 	for _, delta := range [...]uint64{uint64(b.Timestamp) - d.last.time, b.Index - d.last.index, b.BytesBefore - d.last.bytes} {
 		h = binary.AppendVarint(h, int64(delta))
 	}
-	d.headers, d.records = append(binary.AppendUvarint(h, uint64(len(b.Done))), b.Done...), append(d.records, b.Records...)
+	d.headers = append(binary.AppendUvarint(h, uint64(len(b.Done))), b.Done...)
+	d.records = append(d.records, b.Records...)
 	d.last = b.deltas()
 	d.extend(b.span())
 }

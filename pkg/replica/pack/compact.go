@@ -45,7 +45,8 @@ func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compac
 			c.removeDeleted()
 		}
 		c.Horizon = c.removeTombstones()
-		if c.removed.Seal(); c.removed.Words() > 0 {
+		c.removed.Seal()
+		if c.removed.Words() > 0 {
 			removal.Topics, removal.offsets[c.Topic], c.words = append(removal.Topics, c.Compacted), c.removed, c.words-c.removed.Words()
 		}
 	}
@@ -90,7 +91,8 @@ func (c *compactor) rowsOf(file *KeyReader, tombstones bool) iter.Seq[*KeyRow] {
 }
 
 func (c *compactor) canGoOn() bool {
-	if c.steps++; c.steps%blockRows == 0 && c.err == nil {
+	c.steps++
+	if c.steps%blockRows == 0 && c.err == nil {
 		c.err = c.pace()
 	}
 	return c.err == nil && c.removed.Words() < c.words
@@ -108,7 +110,8 @@ func (c *compactor) removeReplaced() {
 			for i, ok := len(c.runs)-1, later.KeyID == id; i >= c.at && !ok; i-- {
 				later, ok = c.reader(i).Last(id, c.Through)
 			}
-			if later.KeyID = id; r.Offset < later.Offset {
+			later.KeyID = id
+			if r.Offset < later.Offset {
 				c.removed.Add(r.Offset)
 			}
 		}
@@ -119,10 +122,12 @@ func (c *compactor) removeReplaced() {
 func (c *compactor) removeDeleted() {
 	for i := c.at; i < len(c.runs); i++ {
 		for tombstone := range c.rowsOf(c.reader(i), true) {
-			id, below := KeyID{Topic: c.Topic, Hash: tombstone.Hash}, tombstone.Offset
+			id := KeyID{Topic: c.Topic, Hash: tombstone.Hash}
+			below := tombstone.Offset
 			for tombstone.Offset < c.Through && c.canGoOn() {
 				r, ok := c.own.Last(id, below)
-				if below = r.Offset; !ok || c.removed.Has(below) { // an earlier tombstone has removed the rest
+				below = r.Offset
+				if !ok || c.removed.Has(below) { // an earlier tombstone has removed the rest
 					break
 				}
 				c.removed.Add(below)
@@ -166,10 +171,12 @@ func (s *Store) eachChunk(run *manifest.Run, r *Removal, take func(k *Chunk, rem
 // Gains maps the packs that hold the records of a run's removal to about how many bytes those take. It also returns the topics
 // that have such records in a missing or corrupt pack.
 func (s *Store) Gains(run *manifest.Run, r *Removal) (gains map[manifest.Number]int64, unreadable map[uint64]bool, _ error) {
-	gains, unreadable = make(map[manifest.Number]int64), make(map[uint64]bool)
+	gains = make(map[manifest.Number]int64)
+	unreadable = make(map[uint64]bool)
 	return gains, unreadable, s.eachChunk(run, r, func(k *Chunk, removed uint64) {
 		f := run.Packs[k.Pack]
-		if gains[f.Number] += k.share(removed); !s.Has(f) && !s.IsEvicted(f) {
+		gains[f.Number] += k.share(removed)
+		if !s.Has(f) && !s.IsEvicted(f) {
 			unreadable[k.Topic] = true
 		}
 	})

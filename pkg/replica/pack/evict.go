@@ -39,7 +39,8 @@ func FileOf(o bucket.Object) (_ manifest.File, ok bool) {
 // refuses another bucket than the one to which packs are evicted. Call it before any other use, and CloseBucket in the end.
 func (s *Store) UseBucket(c bucket.Config, uploaded func() manifest.Number) error {
 	url, err := vfs.ReadFile(s.fs, s.evictedPath())
-	if s.hasEvicted = err == nil; s.hasEvicted && (c.Store == nil || c.Store.URL() != string(url)) {
+	s.hasEvicted = err == nil
+	if s.hasEvicted && (c.Store == nil || c.Store.URL() != string(url)) {
 		return fmt.Errorf("this node has evicted records to %.300s, so its bucket block must keep that url. To leave the bucket, first run "+
 			"without local_size until logd_bucket_evicted_bytes is 0. If you have copied its objects to the new url, delete %s. "+
 			"Without that copy, deleting the file leaves the evicted records unreadable", url, s.evictedPath())
@@ -47,9 +48,11 @@ func (s *Store) UseBucket(c bucket.Config, uploaded func() manifest.Number) erro
 		return err
 	}
 	if c.Store != nil {
-		s.remote, s.uploaded = newRanges(c.Store, c.CacheBytes), uploaded
+		s.remote = newRanges(c.Store, c.CacheBytes)
+		s.uploaded = uploaded
 		s.remote.hasNoTimeout = c.HasNoReadTimeout
-		s.suspects, s.borrowed = make(map[manifest.File]bool), make(map[manifest.File]time.Time)
+		s.suspects = make(map[manifest.File]bool)
+		s.borrowed = make(map[manifest.File]time.Time)
 	}
 	return nil
 }
@@ -155,7 +158,8 @@ func (s *Store) readRemote(buf []byte, f manifest.File, at int64) error {
 }
 
 func (s *Store) reportBadObject(f manifest.File, cause error) error {
-	if s.Suspect(f); s.IsLost(f) {
+	s.Suspect(f)
+	if s.IsLost(f) {
 		return &commitlog.CorruptError{Path: s.Path(f), Reason: "no node has this file, and " + cause.Error()}
 	}
 	return &BucketError{Cause: cause}

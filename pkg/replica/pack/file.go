@@ -57,7 +57,9 @@ func (s *Store) create(f manifest.File) (_ *newFile, err error) {
 }
 
 func (w *newFile) Write(p []byte) (int, error) {
-	if w.buf, w.Size = append(w.buf, p...), w.Size+int64(len(p)); len(w.buf) < writeBytes {
+	w.buf = append(w.buf, p...)
+	w.Size = w.Size + int64(len(p))
+	if len(w.buf) < writeBytes {
 		return len(p), nil
 	}
 	return len(p), w.flush(w.Size-w.synced >= syncBytes)
@@ -66,7 +68,8 @@ func (w *newFile) Write(p []byte) (int, error) {
 func (w *newFile) flush(mustSync bool) error {
 	w.sum.Write(w.buf)
 	_, err := w.file.WriteAt(w.buf, w.Size-int64(len(w.buf)))
-	if w.buf = w.buf[:0]; err != nil || !mustSync {
+	w.buf = w.buf[:0]
+	if err != nil || !mustSync {
 		return err
 	}
 	w.synced = w.Size
@@ -79,7 +82,8 @@ func (w *newFile) publish() error {
 	err := errors.Join(w.flush(true), w.file.Close())
 	w.file, w.buf = nil, nil
 	sum := string(w.sum.Sum(nil))
-	if w.Hash = cmp.Or(w.Hash, sum); err != nil || w.Hash != sum {
+	w.Hash = cmp.Or(w.Hash, sum)
+	if err != nil || w.Hash != sum {
 		return cmp.Or(err, errWrongHash)
 	}
 	l := &localFile{name: Name(w.File), size: w.Size}

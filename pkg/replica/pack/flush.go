@@ -35,7 +35,8 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 		return swap, err
 	}
 	defer w.discard()
-	topics, retained := make(map[uint64]*pendingTopic), filter{rules: t.Rules}
+	topics := make(map[uint64]*pendingTopic)
+	retained := filter{rules: t.Rules}
 	var memory int64
 	var falls int
 	collect := func(b *Batch) {
@@ -46,7 +47,8 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 		} else {
 			memory -= p.memory()
 		}
-		if p.add(b); p.size() >= p.limit {
+		p.add(b)
+		if p.size() >= p.limit {
 			k, frame := w.seal(&p.draft)
 			p.chunks, p.frames, p.stored = append(p.chunks, k), append(p.frames, bytes.Clone(frame)), p.stored+k.Stored
 		}
@@ -59,7 +61,8 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 			return swap, err
 		}
 		if b.Index != index {
-			if index = b.Index; memory > 0 && memory >= min(maxBytes, FlushBytes) {
+			index = b.Index
+			if memory > 0 && memory >= min(maxBytes, FlushBytes) {
 				swap.To = b.Position
 				break
 			}

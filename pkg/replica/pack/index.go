@@ -70,7 +70,9 @@ func summarize(at Frame, chunks []Chunk) block {
 			return block{at, chunks[len(chunks)-1], true}
 		}
 		b.total.extend(k.Span)
-		b.total.Stored, b.total.Raw, b.total.Headers = b.total.Stored+k.Stored, b.total.Raw+k.Raw, b.total.Headers+k.Headers
+		b.total.Stored = b.total.Stored + k.Stored
+		b.total.Raw = b.total.Raw + k.Raw
+		b.total.Headers = b.total.Headers + k.Headers
 	}
 	return b
 }

@@ -87,7 +87,8 @@ func (s *Store) scanKeys(t *Task, f *manifest.File, take func(*KeyRow)) (isWhole
 		if last.compare(r) >= 0 || !reader.table(reader.section).filter.mayHave(&r.KeyID) {
 			return false, ErrMismatch
 		}
-		if last = *r; retained.keeps(r) {
+		last = *r
+		if retained.keeps(r) {
 			take(r)
 		} else {
 			isWhole = false
@@ -111,17 +112,21 @@ func (w *writer) addKeys(inputs manifest.Runs) {
 		for i := range rows {
 			out.addRow(&rows[i])
 		}
-		sorted, rows = append(sorted, out.close()), rows[:0]
+		sorted = append(sorted, out.close())
+		rows = rows[:0]
 	}
 	files, err := w.s.collectKeys(w.Task, inputs, &w.run, func(r *KeyRow) {
-		if rows = append(rows, *r); len(rows) == sortRows {
+		rows = append(rows, *r)
+		if len(rows) == sortRows {
 			spill()
 		}
 	})
-	if w.err = cmp.Or(w.err, err); len(rows) > 0 {
+	w.err = cmp.Or(w.err, err)
+	if len(rows) > 0 {
 		spill()
 	}
-	if files = append(files, sorted...); len(files) == 1 && w.err == nil {
+	files = append(files, sorted...)
+	if len(files) == 1 && w.err == nil {
 		isWhole := sorted != nil
 		if !isWhole {
 			isWhole, w.err = w.s.scanKeys(w.Task, &files[0], func(*KeyRow) {})
@@ -139,7 +144,8 @@ func (w *writer) mergeKeys(files []manifest.File) manifest.File {
 	var readers []*KeyReader // sorted by their current rows
 	current := func(r *KeyReader) *KeyRow { return &r.rows[r.at-1] }
 	insert := func(r *KeyReader, next *KeyRow) {
-		if w.err = cmp.Or(w.err, r.Err); next != nil {
+		w.err = cmp.Or(w.err, r.Err)
+		if next != nil {
 			readers = slices.Insert(readers, sort.Search(len(readers), func(i int) bool { return current(readers[i]).compare(next) < 0 }), r)
 		}
 	}
@@ -147,10 +153,12 @@ func (w *writer) mergeKeys(files []manifest.File) manifest.File {
 		r := new(KeyReader).Open(w.s, &files[i])
 		insert(r, r.first())
 	}
-	out, retained := keyWriter{writer: w}, rowFilter{rules: w.Rules}
+	out := keyWriter{writer: w}
+	retained := rowFilter{rules: w.Rules}
 	for len(readers) > 0 && w.err == nil {
 		r := readers[len(readers)-1]
-		if readers = readers[:len(readers)-1]; retained.keeps(current(r)) {
+		readers = readers[:len(readers)-1]
+		if retained.keeps(current(r)) {
 			out.addRow(current(r))
 		}
 		insert(r, r.Next())
@@ -170,7 +178,8 @@ func (s *Store) verifyKeys(t *Task, inputs manifest.Runs, output *manifest.Run) 
 	for i := 0; i < len(files) && err == nil; i++ {
 		_, err = s.scanKeys(t, &files[i], add)
 	}
-	if sum = -sum; err == nil {
+	sum = -sum
+	if err == nil {
 		_, err = s.scanKeys(t, &output.Keys, add)
 	}
 	if err == nil && sum != 0 {

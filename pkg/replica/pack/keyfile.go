@@ -166,13 +166,15 @@ func (w *keyWriter) addRow(r *KeyRow) {
 		w.sectionFirst = *r
 	}
 	if len(w.pending) == 0 {
-		w.blockFirst, w.last = *r, KeyRow{}
+		w.blockFirst = *r
+		w.last = KeyRow{}
 	}
 	if r.KeyID != w.last.KeyID {
 		w.ids = append(w.ids, r.KeyID)
 	}
 	w.pending = appendKeyRow(w.pending, r, &w.last)
-	if w.last, w.rows = *r, w.rows+1; w.rows == blockRows*sectionBlocks {
+	w.last, w.rows = *r, w.rows+1
+	if w.rows == blockRows*sectionBlocks {
 		w.endSection()
 	} else if w.rows%blockRows == 0 {
 		w.endRows()
@@ -185,12 +187,14 @@ func (w *keyWriter) put(first KeyRow, p []byte) fence {
 
 func (w *keyWriter) endRows() {
 	if len(w.pending) > 0 {
-		w.blocks, w.pending = appendFence(w.blocks, w.put(w.blockFirst, w.pending)), w.pending[:0]
+		w.blocks = appendFence(w.blocks, w.put(w.blockFirst, w.pending))
+		w.pending = w.pending[:0]
 	}
 }
 
 func (w *keyWriter) endSection() {
-	if w.endRows(); w.rows == 0 {
+	w.endRows()
+	if w.rows == 0 {
 		return
 	}
 	filter := make(bloom, (len(w.ids)*filterBits/8/lineBytes+1)*lineBytes)
@@ -198,16 +202,20 @@ func (w *keyWriter) endSection() {
 		filter.add(&w.ids[i])
 	}
 	w.tables = appendFence(w.tables, w.put(w.sectionFirst, slices.Concat(binary.AppendUvarint(nil, uint64(len(filter))), []byte(filter), w.blocks)))
-	w.rows, w.ids, w.blocks = 0, w.ids[:0], w.blocks[:0]
+	w.rows = 0
+	w.ids = w.ids[:0]
+	w.blocks = w.blocks[:0]
 }
 
 // close returns the durable file. That is zero without rows, and after an error.
 func (w *keyWriter) close() (f manifest.File) {
-	if w.endSection(); w.keys == nil {
+	w.endSection()
+	if w.keys == nil {
 		return f
 	}
 	crc := crc32.Update(seedOf(&w.keys.File), castagnoli, w.tables)
-	if w.put(KeyRow{}, binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(w.tables, uint32(len(w.tables))), crc)); w.err == nil {
+	w.put(KeyRow{}, binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(w.tables, uint32(len(w.tables))), crc))
+	if w.err == nil {
 		w.err = w.keys.publish()
 	}
 	if w.err == nil {

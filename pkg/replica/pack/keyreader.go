@@ -54,20 +54,28 @@ type KeyReader struct {
 
 // Open turns to a file, which is zero for a run without keys. It keeps the reader's memory and error.
 func (r *KeyReader) Open(s *Store, f *manifest.File) *KeyReader {
-	if r.s, r.file, r.index, r.rows = s, f, nil, r.rows[:0]; !f.IsKeys || r.Err != nil {
+	r.s = s
+	r.file = f
+	r.index = nil
+	r.rows = r.rows[:0]
+	if !f.IsKeys || r.Err != nil {
 		return r
 	}
 	var l *localFile
-	if l, r.Err = s.find(*f); r.Err != nil {
+	l, r.Err = s.find(*f)
+	if r.Err != nil {
 		return r
 	}
-	if r.index = l.keys.Load(); r.index != nil {
+	r.index = l.keys.Load()
+	if r.index != nil {
 		return r
 	}
-	if r.buf, r.Err = s.readStored(r.buf, *f, Frame{At: f.Size - trailerBytes, Stored: trailerBytes}); r.Err != nil {
+	r.buf, r.Err = s.readStored(r.buf, *f, Frame{At: f.Size - trailerBytes, Stored: trailerBytes})
+	if r.Err != nil {
 		return r
 	}
-	at, x := fence{size: binary.LittleEndian.Uint32(r.buf), crc: binary.LittleEndian.Uint32(r.buf[4:])}, new(keyIndex)
+	at := fence{size: binary.LittleEndian.Uint32(r.buf), crc: binary.LittleEndian.Uint32(r.buf[4:])}
+	x := new(keyIndex)
 	at.at = f.Size - trailerBytes - int64(at.size)
 	if r.read(&at, seedOf(f), func(p *parser) { x.sections = p.fences() }) {
 		x.tables, r.index = make([]atomic.Pointer[keyTable], len(x.sections)), x
@@ -78,7 +86,8 @@ func (r *KeyReader) Open(s *Store, f *manifest.File) *KeyReader {
 
 // read passes verified bytes to parse.
 func (r *KeyReader) read(at *fence, seed uint32, parse func(*parser)) (ok bool) {
-	if r.buf, r.Err = r.s.readStored(r.buf, *r.file, Frame{At: at.at, Stored: int64(at.size)}); r.Err == nil {
+	r.buf, r.Err = r.s.readStored(r.buf, *r.file, Frame{At: at.at, Stored: int64(at.size)})
+	if r.Err == nil {
 		p := parser{r.buf, crc32.Update(seed, castagnoli, r.buf) != at.crc}
 		if !p.hasFailed {
 			parse(&p)
@@ -114,7 +123,8 @@ func (r *KeyReader) table(section int) *keyTable {
 
 // load puts the reader before the first row of a block.
 func (r *KeyReader) load(section, block int) (ok bool) {
-	if r.at = 0; len(r.rows) > 0 && r.section == section && r.block == block {
+	r.at = 0
+	if len(r.rows) > 0 && r.section == section && r.block == block {
 		return true
 	}
 	r.section, r.block, r.rows = section, block, slices.Grow(r.rows[:0], blockRows)

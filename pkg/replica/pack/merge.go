@@ -34,7 +34,8 @@ func (s *Store) Merge(t *Task, runs manifest.Runs, reuse func(manifest.File) boo
 				ahead[i] = m.copyTopic(&runs[i], topic)
 			}
 		}
-		if m.endChunk(); w.err != nil {
+		m.endChunk()
+		if w.err != nil {
 			return swap, w.err
 		}
 	}
@@ -76,7 +77,8 @@ func (m *merger) measure(run *manifest.Run) error {
 // copyTopic returns the next topic of the run.
 func (m *merger) copyTopic(run *manifest.Run, topic uint64) uint64 {
 	for k, err := range m.s.walk(run, key{topic: topic}, nil) {
-		if m.err = cmp.Or(m.err, err); m.err != nil {
+		m.err = cmp.Or(m.err, err)
+		if m.err != nil {
 			break
 		}
 		if k.Topic != topic {
@@ -96,7 +98,8 @@ func (m *merger) copyChunk(run *manifest.Run, k *Chunk) (err error) {
 	case count == 0:
 	case isWhole && k.Raw >= int64(m.chunkBytes/4):
 		m.endChunk()
-		if m.buf.stored, err = m.s.readStored(m.buf.stored, run.Packs[k.Pack], k.Frame); err == nil { // Verify decodes it
+		m.buf.stored, err = m.s.readStored(m.buf.stored, run.Packs[k.Pack], k.Frame)
+		if err == nil { // Verify decodes it
 			m.add(*k, m.buf.stored, m.copied[k.Topic])
 		}
 	default:
@@ -104,7 +107,8 @@ func (m *merger) copyChunk(run *manifest.Run, k *Chunk) (err error) {
 		batches, err = m.s.readChunk(&m.buf, run, k)
 		for i := range batches {
 			m.retained.each(&batches[i], func(b *Batch) {
-				if m.draft.add(b); m.draft.size() >= m.chunkBytes {
+				m.draft.add(b)
+				if m.draft.size() >= m.chunkBytes {
 					m.endChunk()
 				}
 			})

@@ -27,7 +27,8 @@ func TestRandomTasksKeepExactlyTheRetainedRecords(t *testing.T) {
 		deleteSome := func() {
 			id := topic()
 			r.floors[id], r.pins[id] = max(r.floors[id], record.Position(r.random.Uint64N(uint64(r.end())))), 2*r.pins[id]
-			if id = topic(); r.next[id] > 0 {
+			id = topic()
+			if r.next[id] > 0 {
 				at := record.Offset(r.random.Uint64N(uint64(r.next[id])))
 				r.m.Erase(&manifest.Erase{Topic: id, Ranges: []manifest.Range{{From: at, To: min(at+3, r.next[id])}}}, 1, r.end())
 			}
@@ -181,7 +182,8 @@ func TestThinnedTimesDelayExpiryLittle(t *testing.T) {
 	var all, thin times
 	for second := range int64(200_000) {
 		step := timeStep{record.Position(second + 1), second * 1e9}
-		if all, thin = append(all, step), append(thin, step); second%10_000 == 9999 {
+		all, thin = append(all, step), append(thin, step)
+		if second%10_000 == 9999 {
 			thin = thin.thinned()
 		}
 	}
@@ -231,7 +233,8 @@ func FuzzIndex(f *testing.F) {
 		r, run := setUp(t)
 		w, err := r.newWriter(r.task())
 		require.NoError(t, err)
-		if w.run.Packs = run.Packs; row.Read(raw, &w.block, blockFields) != nil {
+		w.run.Packs = run.Packs
+		if row.Read(raw, &w.block, blockFields) != nil {
 			return
 		}
 		r.m.Runs, err = w.finish(run.From, run.To)

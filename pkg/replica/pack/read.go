@@ -28,7 +28,8 @@ func (s *Store) findRun(runs manifest.Runs, topic uint64, offset record.Offset) 
 			if k == nil && err == nil {
 				k, err = s.seek(&runs[i], key{topic: topic})
 			}
-			if skipped = cmp.Or(skipped, err); k == nil {
+			skipped = cmp.Or(skipped, err)
+			if k == nil {
 				continue
 			}
 			if k.Next <= offset {
@@ -58,7 +59,8 @@ func (s *Store) Read(runs manifest.Runs, topic uint64, offset record.Offset, max
 // ReadSparse is Read for a compacted topic. It returns holes for missing offsets, and nothing if the runs have no later record.
 func (s *Store) ReadSparse(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int) ([]record.Batch, error) {
 	run, after, err := s.findRun(runs, topic, offset)
-	if run = cmp.Or(run, after); run == nil || err != nil { // an unreadable run is no hole
+	run = cmp.Or(run, after)
+	if run == nil || err != nil { // an unreadable run is no hole
 		return nil, err
 	}
 	return s.readRun(run, topic, offset, maxBytes, true)
@@ -87,7 +89,8 @@ func (s *Store) readRun(run *manifest.Run, topic uint64, offset record.Offset, m
 				hole := Hole(offset, b.First, b.Position, b.Timestamp)
 				out, offset, maxBytes = append(out, hole), hole.Next(), maxBytes-holeBytes
 			}
-			if maxBytes -= len(b.Records); !b.Has(offset) || maxBytes < 0 && out != nil {
+			maxBytes -= len(b.Records)
+			if !b.Has(offset) || maxBytes < 0 && out != nil {
 				return out, nil
 			}
 			out, offset = append(out, *b), b.Next()

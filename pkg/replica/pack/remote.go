@@ -70,7 +70,8 @@ func newRanges(store bucket.Store, cacheBytes int64) *ranges {
 
 func (r *ranges) markRead(c *cachedRange) {
 	if c.isUnread {
-		c.isUnread, r.unread = false, r.unread-1
+		c.isUnread = false
+		r.unread = r.unread - 1
 	}
 }
 
@@ -92,7 +93,8 @@ func (r *ranges) read(buf []byte, f manifest.File, at int64, mayWait bool) error
 		<-err.Done
 	}
 	for _, c := range parts {
-		buf, at = buf[copy(buf, c.data[at%rangeBytes:]):], 0
+		buf = buf[copy(buf, c.data[at%rangeBytes:]):]
+		at = 0
 	}
 	return nil
 }
@@ -108,7 +110,8 @@ func (r *ranges) request(f manifest.File, from, to int64) (parts []*cachedRange,
 	first, missing := from-from%rangeBytes, 0
 	for at := first; at < to; at += rangeBytes {
 		c := r.find(f, at)
-		if parts = append(parts, c); c == nil {
+		parts = append(parts, c)
+		if c == nil {
 			missing++
 		}
 	}
@@ -158,7 +161,8 @@ func (r *ranges) readAhead(files []manifest.File, from, to int64) {
 	if !r.streaks.Contains(next) {
 		r.streaks.Add(next, streak+to-from)
 	}
-	at, left := (to+rangeBytes-1)/rangeBytes*rangeBytes, min(streak/streakBytes, maxAhead)
+	at := (to + rangeBytes - 1) / rangeBytes * rangeBytes
+	left := min(streak/streakBytes, maxAhead)
 	for _, f := range files {
 		for ; at < f.Size && left > 0; at, left = at+rangeBytes, left-1 {
 			if r.find(f, at) != nil {
@@ -200,7 +204,8 @@ func (r *ranges) shrinkTo(n int, spared []*cachedRange) bool {
 func (r *ranges) start(f manifest.File, at int64) *cachedRange {
 	c := &cachedRange{done: make(chan struct{})}
 	r.cached.Add(frameID{f.Number, at}, c)
-	if r.inFlight++; r.inFlight == 1 {
+	r.inFlight++
+	if r.inFlight == 1 {
 		r.silentSince = time.Now()
 	}
 	r.wg.Go(func() {
@@ -221,7 +226,8 @@ func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {
 		defer cancel()
 		ctx = limited
 	}
-	began, size := time.Now(), min(rangeBytes, f.Size-at)
+	began := time.Now()
+	size := min(rangeBytes, f.Size-at)
 	body, err := r.store.Get(ctx, ObjectOf(f).Name, at, size)
 	if err == nil {
 		c.data = make([]byte, size)
@@ -233,11 +239,14 @@ func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {
 	if errors.Is(err, context.DeadlineExceeded) && !r.hasNoTimeout {
 		err = fmt.Errorf("%s has not sent %d bytes within %v", r.store.URL(), size, rangeTimeout)
 	}
-	c.err, c.endedAt = err, time.Now()
+	c.err = err
+	c.endedAt = time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.inFlight, r.silentSince = r.inFlight-1, c.endedAt
-	if r.lastSlow = nil; err != nil && time.Since(began) >= failurePause && !bucket.IsBad(err) {
+	r.inFlight = r.inFlight - 1
+	r.silentSince = c.endedAt
+	r.lastSlow = nil
+	if err != nil && time.Since(began) >= failurePause && !bucket.IsBad(err) {
 		r.lastSlow = c
 	}
 }

@@ -115,7 +115,8 @@ func (r *rig) scan() (all []Batch, _ error) {
 	for i := range r.m.Runs {
 		sc, err := r.Scan(&r.m.Runs[i], func(uint64) record.Position { return 0 })
 		for b := new(Batch); err == nil && b != nil; {
-			if b, err = sc.Next(); b != nil {
+			b, err = sc.Next()
+			if b != nil {
 				all = append(all, *b)
 			}
 		}

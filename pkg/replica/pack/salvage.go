@@ -67,7 +67,8 @@ func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
 		if err == nil {
 			buf.batches, k.Span, err = decodeChunk(buf.batches[:0], buf.raw)
 		}
-		if k.Raw = int64(len(buf.raw)); err == nil {
+		k.Raw = int64(len(buf.raw))
+		if err == nil {
 			found = append(found, Found{k, f})
 		} else if Outage(err) != nil {
 			return nil, err

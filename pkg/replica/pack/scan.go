@@ -45,7 +45,8 @@ func (s *Store) Scan(run *manifest.Run, from func(topic uint64) record.Position)
 			if t.share == 0 {
 				sc.topics = append(sc.topics, t)
 			}
-			t.share, total = t.share+k.Raw, total+k.Raw
+			t.share = t.share + k.Raw
+			total = total + k.Raw
 		}
 	}
 	for _, t := range sc.topics {
@@ -68,14 +69,16 @@ func (sc *Scanner) Next() (*Batch, error) {
 		}
 		var b *Batch
 		if len(t.batches) > 0 && t.batches[0].Position <= t.position {
-			b, t.batches = &t.batches[0], t.batches[1:]
+			b = &t.batches[0]
+			t.batches = t.batches[1:]
 		}
 		if len(t.batches) > 0 {
 			t.position = t.batches[0].Position
 		} else {
 			t.position, t.batches = t.after, nil
 		}
-		if sc.topics.sink(0); b != nil {
+		sc.topics.sink(0)
+		if b != nil {
 			return b, nil
 		}
 	}
@@ -85,10 +88,12 @@ func (sc *Scanner) Next() (*Batch, error) {
 // load copies the topic's next batches: the one at its position, and more within its share.
 func (sc *Scanner) load(t *scannedTopic) error {
 	k, err := sc.s.seek(sc.run, key{topic: t.id, position: t.position})
-	if t.after = math.MaxUint64; k == nil {
+	t.after = math.MaxUint64
+	if k == nil {
 		return err
 	}
-	if t.after = k.Position; k.Position > t.position {
+	t.after = k.Position
+	if k.Position > t.position {
 		return nil
 	}
 	if f := sc.run.Packs[k.Pack]; len(sc.topics) > maxAhead {
@@ -98,7 +103,8 @@ func (sc *Scanner) load(t *scannedTopic) error {
 	if err != nil {
 		return err
 	}
-	all, t.after = all[sort.Search(len(all), func(i int) bool { return all[i].PositionAfter() > t.position }):], k.End
+	all = all[sort.Search(len(all), func(i int) bool { return all[i].PositionAfter() > t.position }):]
+	t.after = k.End
 	size := 0
 	for i := range all {
 		if int64(size+len(all[i].Records)+i*rowBytes) > t.share && all[i].Position > t.position {
@@ -111,7 +117,8 @@ func (sc *Scanner) load(t *scannedTopic) error {
 	memory := make([]byte, size)
 	for i := range t.batches {
 		n := copy(memory, all[i].Records)
-		t.batches[i].Records, memory = memory[:n:n], memory[n:]
+		t.batches[i].Records = memory[:n:n]
+		memory = memory[n:]
 	}
 	return nil
 }

@@ -251,8 +251,10 @@ func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(ra
 		return err
 	}
 	const slack = 16 // lets the decoder copy in whole words
-	if buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+slack)); err == nil {
-		if err = errMalformed; int64(len(buf.raw)) == at.Raw {
+	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+slack))
+	if err == nil {
+		err = errMalformed
+		if int64(len(buf.raw)) == at.Raw {
 			err = parse(buf.raw)
 		}
 	}
@@ -268,7 +270,8 @@ func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(ra
 func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, error) {
 	err := s.readFrame(buf, run.Packs[k.Pack], k.Frame, func(raw []byte) (err error) {
 		var span Span
-		if buf.batches, span, err = decodeChunk(slices.Grow(buf.batches[:0], int(min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(len(raw))/rowBytes))), raw); span != k.Span {
+		buf.batches, span, err = decodeChunk(slices.Grow(buf.batches[:0], int(min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(len(raw))/rowBytes))), raw)
+		if span != k.Span {
 			return errMalformed
 		}
 		return err
@@ -286,7 +289,8 @@ func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, e
 // CopyTo writes a whole local file to w, and returns a *commitlog.CorruptError unless it had the right hash.
 func (s *Store) CopyTo(w io.Writer, f manifest.File) error {
 	buf := make([]byte, min(f.Size, writeBytes))
-	sum, l := sha256.New(), s.local(f)
+	sum := sha256.New()
+	l := s.local(f)
 	for at := int64(0); at < f.Size; at += int64(len(buf)) {
 		buf = buf[:min(f.Size-at, writeBytes)]
 		if err := s.readLocal(buf, f, at); err != nil {
@@ -311,7 +315,9 @@ func (s *Store) CopyTo(w io.Writer, f manifest.File) error {
 // accepts. It returns how many such files are left. One goroutine at a time may call it.
 func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(manifest.Number) bool) (left int, _ error) {
 	s.mu.Lock()
-	obsolete, temps, known := maps.Clone(s.files), maps.Clone(s.temps), s.known()
+	obsolete := maps.Clone(s.files)
+	temps := maps.Clone(s.temps)
+	known := s.known()
 	s.mu.Unlock()
 	for f := range named.Files {
 		if known.mayHave(f.Number) {

@@ -66,7 +66,8 @@ func (t times) covers(step timeStep) bool {
 
 // Expired is commitlog.Log.Expired for the records of runs from a position on. isFinal reports that it has found one that stays.
 func (s *Store) Expired(runs manifest.Runs, from record.Position, cutoff, future int64) (below record.Position, isFinal bool, _ error) {
-	runs, below = runs.Between(from, math.MaxUint64), from
+	runs = runs.Between(from, math.MaxUint64)
+	below = from
 	for i := range runs {
 		f, err := s.footer(&runs[i])
 		if err != nil {

@@ -36,8 +36,10 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 		return isWhole || count == 0
 	}
 	for i := range runs {
-		run, factor := &runs[i], withIndex(&runs[i])
-		keptRows, allRows := make(map[uint64]int64), int64(0)
+		run := &runs[i]
+		factor := withIndex(&runs[i])
+		keptRows := make(map[uint64]int64)
+		allRows := int64(0)
 		for k, err := range s.walk(run, key{}, isUniform) {
 			if err != nil {
 				u.Unknown = err
@@ -84,7 +86,8 @@ func NewKeysCost(rows int64) int64 {
 // KeysCost returns the space that a task on a run may need for key files, if it covers the topics that had keys at an entry.
 func (s *Store) KeysCost(run *manifest.Run, rules manifest.Rules, asOf uint64) int64 {
 	var kept, added int64
-	file, hasChanged := new(KeyReader).Open(s, &run.Keys), false
+	file := new(KeyReader).Open(s, &run.Keys)
+	hasChanged := false
 	for k, err := range s.walk(run, key{}, func(k *Chunk) bool { floor := rules(k.Topic).Floor; return k.End <= floor || floor <= k.Position }) {
 		if err != nil {
 			return 0 // the task reports it

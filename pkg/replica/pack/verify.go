@@ -87,7 +87,8 @@ func (v *verifier) addHash(b *Batch) {
 	for _, n := range [...]uint64{b.Topic, uint64(b.First), uint64(b.Position), uint64(b.Count), uint64(b.Timestamp), b.Index, b.BytesBefore, xxhash.Sum64(b.Records)} {
 		h = binary.LittleEndian.AppendUint64(h, n)
 	}
-	v.sum, v.scratch = v.sum+xxhash.Sum64(h), h
+	v.sum = v.sum + xxhash.Sum64(h)
+	v.scratch = h
 }
 
 func (v *verifier) addRuns(runs manifest.Runs, checkTimes bool) error {
@@ -105,7 +106,8 @@ func (v *verifier) addRuns(runs manifest.Runs, checkTimes bool) error {
 			if err != nil {
 				return err
 			}
-			v.isWrong, last = v.isWrong || !last.precedes(k.Span), k.Span
+			v.isWrong = v.isWrong || !last.precedes(k.Span)
+			last = k.Span
 		}
 	}
 	return nil

@@ -77,7 +77,8 @@ func (w *writer) write(f **newFile, template manifest.File, p []byte) (at int64)
 		w.err = w.Pace()
 	}
 	if *f == nil && w.err == nil {
-		template.Number, template.Planned = w.NextNumber(), cmp.Or(template.Planned, w.Planned)
+		template.Number = w.NextNumber()
+		template.Planned = cmp.Or(template.Planned, w.Planned)
 		*f, w.err = w.s.create(template)
 	}
 	if w.err == nil {
@@ -89,7 +90,8 @@ func (w *writer) write(f **newFile, template manifest.File, p []byte) (at int64)
 
 // add writes a chunk of a topic that adds about topicBytes to the run.
 func (w *writer) add(k Chunk, frame []byte, topicBytes int64) {
-	f, template := &w.shared, manifest.File{}
+	f := &w.shared
+	template := manifest.File{}
 	if topicBytes >= OwnPackBytes(w.PackBytes) {
 		f, template.Topic = &w.own, k.Topic
 	} else if w.Rules(k.Topic).Keys == record.KeysNewest {
@@ -98,7 +100,8 @@ func (w *writer) add(k Chunk, frame []byte, topicBytes int64) {
 	if *f != nil && ((*f).Topic != template.Topic || (*f).Size >= w.PackBytes) {
 		w.publish(f)
 	}
-	if k.At = w.write(f, template, frame); w.err == nil {
+	k.At = w.write(f, template, frame)
+	if w.err == nil {
 		w.refer(k, (*f).File)
 	}
 }
@@ -109,7 +112,8 @@ func (w *writer) refer(k Chunk, f manifest.File) {
 		w.places[f.Number], w.run.Packs = uint32(len(w.run.Packs)), append(w.run.Packs, f)
 	}
 	k.Pack = w.places[f.Number]
-	if w.block = append(w.block, k); len(w.block) == blockChunks {
+	w.block = append(w.block, k)
+	if len(w.block) == blockChunks {
 		w.endBlock()
 	}
 }
@@ -119,7 +123,8 @@ func (w *writer) endBlock() {
 		w.raw = row.Append(w.raw[:0], &w.block, blockFields)
 		frame, at := w.compress()
 		at.At = w.write(&w.index, manifest.File{IsIndex: true, Planned: w.KeysAsOf}, frame)
-		w.footer.blocks, w.block = append(w.footer.blocks, summarize(at, w.block)), w.block[:0]
+		w.footer.blocks = append(w.footer.blocks, summarize(at, w.block))
+		w.block = w.block[:0]
 	}
 }
 
@@ -127,10 +132,12 @@ func (w *writer) publish(f **newFile) {
 	if *f == nil || w.err != nil {
 		return
 	}
-	switch w.err = (*f).publish(); {
+	w.err = (*f).publish()
+	switch {
 	case w.err != nil:
 	case (*f).IsIndex:
-		w.run.Index, *f = (*f).File, nil
+		w.run.Index = (*f).File
+		*f = nil
 	default:
 		w.run.Packs[w.places[(*f).Number]], *f = (*f).File, nil
 	}
@@ -138,7 +145,8 @@ func (w *writer) publish(f **newFile) {
 
 // finish returns the run, or none if it has no chunks.
 func (w *writer) finish(from, to record.Position) (manifest.Runs, error) {
-	if w.endBlock(); w.index == nil {
+	w.endBlock()
+	if w.index == nil {
 		return nil, w.err
 	}
 	if n := len(w.run.Packs); n > manifest.MaxPacks {

@@ -38,7 +38,8 @@ type health struct {
 // note logs a failure that a retry has not cured, at most once a minute, and its end.
 func (h *health) note(logger hclog.Logger, work string, err error) {
 	if err == nil {
-		if h.failure.Store(nil); !h.loggedAt.IsZero() {
+		h.failure.Store(nil)
+		if !h.loggedAt.IsZero() {
 			h.loggedAt = time.Time{}
 			logger.Info("the bucket works again", "work", work)
 		}
@@ -88,7 +89,8 @@ func (p *Packer) reportBucket(v *catalog.View) (r BucketReport) {
 		return r
 	}
 	r.URL, r.Failure = p.Bucket.Store.URL(), *cmp.Or(p.uploads.failure.Load(), p.evictions.failure.Load(), new(string))
-	if r.IsConflict = p.uploads.isConflict.Load(); r.IsConflict && r.Failure == "" {
+	r.IsConflict = p.uploads.isConflict.Load()
+	if r.IsConflict && r.Failure == "" {
 		r.Failure = p.conflictError().Error()
 	}
 	if lifecycle := p.lifecycleReport.Load(); lifecycle != nil {

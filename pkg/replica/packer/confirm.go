@@ -27,7 +27,8 @@ func (p *Packer) confirm(ctx context.Context, leader string, req *request) error
 	if err := wait.Poll(bounded, 10*time.Millisecond, func() (bool, error) { return p.Node.Applied() >= req.applied, nil }); err != nil {
 		return fmt.Errorf("this node has yet to apply entry %d: %w", req.applied, err)
 	}
-	s, hold := &req.swap, p.Catalog.Hold()
+	s := &req.swap
+	hold := p.Catalog.Hold()
 	defer hold.Release()
 	inputs, at, ok := hold.Inputs(s)
 	if !ok {
@@ -73,7 +74,8 @@ const (
 
 // newTask returns a task that ends with ctx, or when another has changed the manifest of v.
 func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *pack.Task {
-	applied, since := p.Node.Applied(), time.Now()
+	applied := p.Node.Applied()
+	since := time.Now()
 	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), Pace: func() error {
 		if !isUrgent && time.Since(since) >= workSlice {
 			_, delaysFlush := p.Catalog.UnpackedKeys() // and thereby produces
@@ -96,7 +98,8 @@ func (p *Packer) gather(ctx context.Context, req *request) (confirmed []string, 
 		id  string
 		err error
 	}
-	c, began := p.Node.Cluster(), time.Now()
+	c := p.Node.Cluster()
+	began := time.Now()
 	results := make(chan result, len(c.Members))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

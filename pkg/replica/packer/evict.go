@@ -55,7 +55,8 @@ func (e *evictor) step(ctx context.Context) (again bool) {
 	if ctx.Err() != nil {
 		return false
 	}
-	if e.evictions.note(e.Logger, "evict or download", err); err != nil {
+	e.evictions.note(e.Logger, "evict or download", err)
+	if err != nil {
 		wait.SleepUnless(e.retries.Next(), ctx.Done())
 		return true
 	}
@@ -64,23 +65,31 @@ func (e *evictor) step(ctx context.Context) (again bool) {
 }
 
 func (e *evictor) place() (plan placement) {
-	v, disk, uploaded := e.Catalog.View(), e.Node.Disk(), e.BucketState().Uploaded
-	suspects, borrowed := e.packs.Suspects(), e.packs.Borrowed(2*runPacks)
+	v := e.Catalog.View()
+	disk := e.Node.Disk()
+	uploaded := e.BucketState().Uploaded
+	suspects := e.packs.Suspects()
+	borrowed := e.packs.Borrowed(2 * runPacks)
 	maps.DeleteFunc(e.checkedAt, func(_ manifest.File, at time.Time) bool { return time.Since(at) >= recheckPause })
 	spare := disk.Surplus - (flushSegments+2)*e.SegmentBytes // the log and the next flush come first
-	free, budget, local := disk.Free, spare, make(map[manifest.Number]bool)
+	free := disk.Free
+	budget := spare
+	local := make(map[manifest.Number]bool)
 	for f := range e.packs.Unevicted(v.Runs) {
-		isLocal, isPack := e.packs.Has(f), !f.IsIndex && !f.IsKeys
+		isLocal := e.packs.Has(f)
+		isPack := !f.IsIndex && !f.IsKeys
 		_, isSuspect := suspects[f]
 		_, isChecked := e.checkedAt[f]
 		switch {
 		case isSuspect && (isLocal || !isChecked):
 			plan.suspect = append(plan.suspect, f)
 		case !isLocal && !isSuspect && e.packs.IsInBucket(f) && !e.packs.IsEvicted(f) && f.Size <= free: // no peer may have it
-			plan.download, free = append(plan.download, f), free-f.Size
+			plan.download = append(plan.download, f)
+			free = free - f.Size
 		}
 		if isLocal && isPack {
-			budget, local[f.Number] = budget+f.Size, true
+			budget = budget + f.Size
+			local[f.Number] = true
 		}
 	}
 	slices.Reverse(plan.download) // the keeper begins at the other end
@@ -109,15 +118,18 @@ func (e *evictor) place() (plan placement) {
 			case f.Compare(uploaded) > 0:
 			case !local[f.Number]:
 				// The gap between the two limits keeps a pack from going back and forth.
-				if plan.lacksAny = true; !isSuspect && f.Size < spare/2 && (total <= budget/4*3 || isBorrowed) && len(plan.download) < transfers && !slices.Contains(plan.download, f) {
-					plan.download, spare = append(plan.download, f), spare-f.Size
+				plan.lacksAny = true
+				if !isSuspect && f.Size < spare/2 && (total <= budget/4*3 || isBorrowed) && len(plan.download) < transfers && !slices.Contains(plan.download, f) {
+					plan.download = append(plan.download, f)
+					spare = spare - f.Size
 				}
 			case total > budget && !isBorrowed && !isSuspect:
 				plan.evict = append(plan.evict, f)
 			}
 		}
 	}
-	plan.evict, plan.suspect = plan.evict[max(len(plan.evict)-batchFiles, 0):], plan.suspect[:min(len(plan.suspect), batchFiles)]
+	plan.evict = plan.evict[max(len(plan.evict)-batchFiles, 0):]
+	plan.suspect = plan.suspect[:min(len(plan.suspect), batchFiles)]
 	plan.download = plan.download[:min(len(plan.download), transfers)]
 	return plan
 }

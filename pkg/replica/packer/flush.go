@@ -34,7 +34,8 @@ type flushPolicy struct {
 // isBurst reports whether the log grows fast, and has done so for less than limit.
 func (f *flushPolicy) isBurst(bytes uint64, limit time.Duration) bool {
 	if elapsed := time.Since(f.measuredAt); elapsed >= tickInterval/2 {
-		if f.measuredAt = time.Now(); float64(bytes-f.bytes)/elapsed.Seconds() < burstRate {
+		f.measuredAt = time.Now()
+		if float64(bytes-f.bytes)/elapsed.Seconds() < burstRate {
 			f.calmAt = f.measuredAt
 		}
 		f.bytes = bytes
@@ -53,7 +54,9 @@ func (l *leader) unpackedStarts(v *catalog.View) []uint64 {
 
 // planFlush returns the next flush, or nil. During a burst of produces, merges wait too.
 func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
-	f, from, to := &l.flushes, v.LogFloor(), l.Catalog.NextPosition()
+	f := &l.flushes
+	from := v.LogFloor()
+	to := l.Catalog.NextPosition()
 	starts := l.unpackedStarts(v)
 	backlog := int64(len(starts)) * l.SegmentBytes
 	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && backlog < disk.Surplus/4
@@ -75,19 +78,22 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	if from >= f.dueTo && (len(starts) >= flushSegments || time.Since(f.waitingSince) >= l.FlushAge) {
 		switch o := l.outlook(from, to, backlog); {
 		case o.deleted >= o.doomed+o.staying && o.doomed > o.staying:
-			f.urgentTo, t.to = o.deletedTo, o.deletedTo
+			f.urgentTo = o.deletedTo
+			t.to = o.deletedTo
 			return t, false
 		case o.deleted >= o.doomed+o.staying:
 			f.urgentTo = to
 			return t, false
 		case o.doomed <= o.staying && !isBurst:
-			f.dueTo, f.waitingSince = to, time.Time{}
+			f.dueTo = to
+			f.waitingSince = time.Time{}
 		}
 	}
 	if from >= f.dueTo || isBurst {
 		return nil, isBurst
 	}
-	t.to, t.isUrgent = min(to, f.dueTo), len(starts) >= urgentSegments
+	t.to = min(to, f.dueTo)
+	t.isUrgent = len(starts) >= urgentSegments
 	return t, false
 }
 
@@ -99,24 +105,29 @@ type outlook struct {
 
 // outlook samples the offset index. backlog is the size of the log from the range on.
 func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
-	cluster, now := l.Node.Retention(), l.Clock()
+	cluster := l.Node.Retention()
+	now := l.Clock()
 	var deletedIndex uint64
 	for at := from; at < to; at += max((to-from)/samples, 1) {
 		a, err := l.Log.BatchAt(uint64(at))
 		if err != nil {
 			return outlook{staying: 1} // the flush reports it
 		}
-		b, weight := catalog.BatchOf(&a), float64(a.Len)/float64(a.Count)
+		b := catalog.BatchOf(&a)
+		weight := float64(a.Len) / float64(a.Count)
 		t, err := l.Catalog.FindID(b.Topic)
-		limits, since := retention.Limits{Age: t.Config.RetainAge, Bytes: t.Config.RetainSize}, float64(t.Bytes-b.BytesBefore)
+		limits := retention.Limits{Age: t.Config.RetainAge, Bytes: t.Config.RetainSize}
+		since := float64(t.Bytes - b.BytesBefore)
 		if !t.Config.HasOwnRetention() {
-			limits, since = cluster, float64(backlog)
+			limits = cluster
+			since = float64(backlog)
 		} else if t.Config.Keys == record.KeysNewest {
 			limits.Bytes = 0 // it applies only after compaction
 		}
 		switch age := max(now.Sub(time.Unix(0, b.Timestamp)), time.Second); {
 		case err != nil || at < t.Floor:
-			o.deleted, deletedIndex = o.deleted+weight, b.Index
+			o.deleted = o.deleted + weight
+			deletedIndex = b.Index
 		case t.Config.KeepUnfinished && age > l.FlushAge, age > min(limits.Age, doomHorizon)+doomHorizon:
 			// Retention spares it, has stalled, or follows a long log whose migration would otherwise never begin.
 			o.staying += weight

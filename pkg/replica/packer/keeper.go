@@ -44,7 +44,8 @@ func (m *laterManifest) isObsolete(n manifest.Number) bool {
 
 // lookAhead asks for the leader's manifest while the disk is low.
 func (k *keeper) lookAhead(ctx context.Context, c Cluster) {
-	m, known := &k.ahead, k.Catalog.View().Last
+	m := &k.ahead
+	known := k.Catalog.View().Last
 	if m.last.Compare(known) > 0 {
 		known = m.last
 	} else {
@@ -60,7 +61,8 @@ func (k *keeper) lookAhead(ctx context.Context, c Cluster) {
 	if err == nil {
 		k.leaders.Store(&s.bucket)
 	}
-	if m.askedAt = time.Now(); s.isShort {
+	m.askedAt = time.Now()
+	if s.isShort {
 		k.shortAt = m.askedAt
 	}
 }
@@ -180,7 +182,8 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 	}
 	var errs []error
 	for began := time.Now(); len(missing) > 0 && len(errs) < maxFailedFetches && time.Since(began) < tickInterval; missing = missing[1:] {
-		f, disk := missing[0], k.Node.Disk()
+		f := missing[0]
+		disk := k.Node.Disk()
 		if hasFetched && f.Size > disk.Surplus {
 			break // obsolete files go first
 		}
@@ -233,7 +236,8 @@ func (p *Packer) fetch(ctx context.Context, from string, f manifest.File) error 
 		if _, err := p.call(ctx, from, &request{op: opFetch, file: f}); err != nil {
 			return err
 		}
-		if p.Metrics.fetched.Add(float64(f.Size)); wasCorrupt {
+		p.Metrics.fetched.Add(float64(f.Size))
+		if wasCorrupt {
 			p.Logger.Info("pack repaired", "file", pack.Name(f), "from", from)
 		}
 		return nil

@@ -63,12 +63,14 @@ type passTopic struct {
 
 // survey finds the runs to index, and the topics of the next pass.
 func (l *leader) survey(v *catalog.View, disk Disk) {
-	w, began := &l.keys, time.Now()
+	w := &l.keys
+	began := time.Now()
 	if began.Before(w.surveyAt) {
 		return
 	}
 	w.unindexed = make(map[manifest.Number]bool)
-	ids, next := l.Catalog.KeyedTopics(), pass{from: v.Packed, to: v.Packed, began: began, lastID: w.pass.lastID}
+	ids := l.Catalog.KeyedTopics()
+	next := pass{from: v.Packed, to: v.Packed, began: began, lastID: w.pass.lastID}
 	outdated := sync.OnceValue(l.Outdated)
 	at, _ := slices.BinarySearch(ids, next.lastID+1) // topics take turns if too many are due
 	for _, id := range slices.Concat(ids[at:], ids[:at]) {
@@ -81,14 +83,17 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 			continue
 		}
 		if due, ok := l.planPass(v, &t, outdated(), disk); ok {
-			next.topics, next.from, next.lastID = append(next.topics, due), min(next.from, t.Floor), id
+			next.topics = append(next.topics, due)
+			next.from = min(next.from, t.Floor)
+			next.lastID = id
 		} else {
 			delete(w.stuck, id)
 		}
 	}
 	if w.pass.topics == nil {
 		maps.DeleteFunc(w.stuck, func(id uint64, _ time.Time) bool { return l.Catalog.KeysOf(id).Since == 0 })
-		if w.pass = next; len(w.stuck) == 0 {
+		w.pass = next
+		if len(w.stuck) == 0 {
 			w.failure = nil
 		}
 	}
@@ -98,7 +103,8 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 
 // planPass returns how far to compact t, if that is due.
 func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string]record.TopicConfig, disk Disk) (p passTopic, isDue bool) {
-	k, age := &t.Keys, t.Config.EffectiveTombstoneAge()
+	k := &t.Keys
+	age := t.Config.EffectiveTombstoneAge()
 	now := l.Guarded.Read().Stamp // as in endPass, or a pass could find its own time in the future
 	since := func(unixNano int64) time.Duration { return now.Sub(time.Unix(0, unixNano)) }
 	p = passTopic{id: t.ID, mode: t.Config.Keys, horizon: k.Horizon}
@@ -140,7 +146,8 @@ func (l *leader) offerIndexing(v *catalog.View, space func() Space, offer func(*
 			continue
 		}
 		t := &task{kind: kindIndex, runs: v.Runs[i : i+1], reuse: func(manifest.File) bool { return true }, isUrgent: true}
-		if t.cost = run.Index.Size + l.packs.KeysCost(&run, l.rules(), l.Node.Applied()); !isLost {
+		t.cost = run.Index.Size + l.packs.KeysCost(&run, l.rules(), l.Node.Applied())
+		if !isLost {
 			t.cost += space().Free - space().Surplus // it would never give the reserve back
 		}
 		if !offer(t) {
@@ -196,7 +203,8 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 		return s, err
 	}
 	t.done = func() {
-		if p.failures = 0; !removal.IsPartial {
+		p.failures = 0
+		if !removal.IsPartial {
 			p.from = run.To
 		}
 	}
@@ -204,7 +212,8 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 		return s, errNoSwap
 	}
 	var gains map[manifest.Number]int64
-	if gains, p.suspects, err = l.packs.Gains(run, removal); len(p.suspects) == 0 {
+	gains, p.suspects, err = l.packs.Gains(run, removal)
+	if len(p.suspects) == 0 {
 		for i := range removal.Topics {
 			p.suspects[removal.Topics[i].Topic] = true
 		}
@@ -215,7 +224,8 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 		return s, err
 	}
 	work.Rules = removal.Apply(work.Rules)
-	if cost += run.Index.Size + l.packs.KeysCost(run, work.Rules, work.KeysAsOf); cost > t.space().Free {
+	cost += run.Index.Size + l.packs.KeysCost(run, work.Rules, work.KeysAsOf)
+	if cost > t.space().Free {
 		return s, lackError(cost - t.space().Free)
 	}
 	s, err = l.packs.Merge(work, t.runs, reuse)
@@ -229,20 +239,26 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 // findRemoval returns what the pass removes from a run.
 func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task) (_ *pack.Removal, failed error) {
 	var topics []manifest.Compacted
-	visitors, unreadable := make(map[uint64]bool), make(map[uint64]bool)
+	visitors := make(map[uint64]bool)
+	unreadable := make(map[uint64]bool)
 	for due, t := range l.passTopics {
 		if run.To <= max(due.skipsTo, t.Floor) || t.PositionAfter <= run.From {
 			continue
 		}
 		lowest, err := l.Catalog.Lowest(*t)
-		if visitors[t.ID] = true; err != nil {
+		visitors[t.ID] = true
+		if err != nil {
 			unreadable[t.ID], failed = true, err
 		}
 		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode}
-		c.Through, c.Horizon, c.Floor, c.Lowest = due.through, max(c.Horizon, due.horizon), max(c.Floor, t.Floor), max(c.Lowest, lowest)
+		c.Through = due.through
+		c.Horizon = max(c.Horizon, due.horizon)
+		c.Floor = max(c.Floor, t.Floor)
+		c.Lowest = max(c.Lowest, lowest)
 		topics = append(topics, c)
 	}
-	if l.keys.pass.suspects = unreadable; failed != nil || topics == nil {
+	l.keys.pass.suspects = unreadable
+	if failed != nil || topics == nil {
 		return new(pack.Removal), failed
 	}
 	l.keys.pass.suspects = visitors
@@ -252,7 +268,8 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 // skipAfter notes a failure of the pass, and reports whether its suspects now skip the run. Later runs may free the space that it lacks.
 func (w *keyWork) skipAfter(run *manifest.Run, err error) bool {
 	p := &w.pass
-	if p.failures++; p.failures < passAttempts && !errors.As(err, new(lackError)) {
+	p.failures++
+	if p.failures < passAttempts && !errors.As(err, new(lackError)) {
 		return false
 	}
 	for i := range p.topics {
@@ -267,7 +284,8 @@ func (w *keyWork) skipAfter(run *manifest.Run, err error) bool {
 // forgetPass makes way for the next one.
 func (w *keyWork) forgetPass() {
 	for _, t := range w.pass.topics {
-		if delete(w.stuck, t.id); t.skipsTo > 0 {
+		delete(w.stuck, t.id)
+		if t.skipsTo > 0 {
 			w.stuck[t.id] = time.Now().Add(max(stuckPauses*time.Since(w.pass.began), minStuckPause))
 		}
 	}
@@ -281,14 +299,18 @@ func (w *keyWork) forgetPass() {
 // endPass returns the swap that raises the clean offsets. The sizes leave out what was packed during the pass, or each pass would
 // wait longer than the last.
 func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
-	sizes, now := l.packs.Measure(v.Runs.Between(0, l.keys.pass.to), l.rules()).Topics, l.Guarded.Await().Stamp.UnixNano()
+	sizes := l.packs.Measure(v.Runs.Between(0, l.keys.pass.to), l.rules()).Topics
+	now := l.Guarded.Await().Stamp.UnixNano()
 	for due, t := range l.passTopics {
 		if due.skipsTo > 0 {
 			continue
 		}
 		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode}
 		c.AgingSince = min(c.AgingSince, now)
-		if c.Clean, c.PassedAt, c.Size = due.through, now, sizes[due.id]; due.horizon >= c.Aging {
+		c.Clean = due.through
+		c.PassedAt = now
+		c.Size = sizes[due.id]
+		if due.horizon >= c.Aging {
 			c.Aging, c.AgingSince = 0, 0
 			if min(t.Keys.TombstoneEnd, c.Clean) > due.horizon {
 				c.Aging, c.AgingSince = c.Clean, now

@@ -82,13 +82,16 @@ func (l *leader) step(ctx context.Context) (again bool) {
 		*l = leader{Packer: l.Packer, last: manifest.Number{Term: c.Term}, retries: make(map[manifest.Number]retry), turns: make(map[string]time.Time), fitAt: time.Now()}
 		l.keys.stuck = make(map[uint64]time.Time)
 	}
-	hold, disk := l.Catalog.Hold(), l.Node.Disk()
+	hold := l.Catalog.Hold()
+	disk := l.Node.Disk()
 	defer hold.Release()
 	l.flushes.urgentTo = max(l.flushes.urgentTo, record.Position(l.flushTo.Swap(0)))
 	if l.isFlushDue.Swap(false) {
-		l.flushes.urgentTo, l.needsSwap = l.Catalog.NextPosition(), true
+		l.flushes.urgentTo = l.Catalog.NextPosition()
+		l.needsSwap = true
 	}
-	if _, l.keys.needsFlush = l.Catalog.UnpackedKeys(); l.keys.needsFlush && hold.Packed >= l.flushes.urgentTo {
+	_, l.keys.needsFlush = l.Catalog.UnpackedKeys()
+	if l.keys.needsFlush && hold.Packed >= l.flushes.urgentTo {
 		l.flushes.urgentTo = l.Catalog.NextPosition()
 	}
 	purged := l.advancePurge(hold.View)
@@ -105,19 +108,23 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	var least Shortage
 	defer func() { l.noteShortage(least) }()
 	for t, lacking := range l.tasks(ctx, hold.View, disk, c.Voters) {
-		switch isIdle = false; {
+		isIdle = false
+		switch {
 		case t.kind == kindFlush && time.Now().Before(l.flushAt):
 			least = Shortage{}
 			return false
 		case l.readsBucket(t) && (l.isBrakeNear() && !disk.IsShort || !l.hasTurn(BucketMember) && l.isFlushWaiting(hold.View)):
 		case lacking == 0 && !time.Now().Before(l.retries[t.key()].at):
 			least = Shortage{}
-			began, readsBucket := time.Now(), l.readsBucket(t)
+			began := time.Now()
+			readsBucket := l.readsBucket(t)
 			err := l.run(ctx, hold.View, t)
-			if l.note(ctx, t, err); err == nil {
+			l.note(ctx, t, err)
+			if err == nil {
 				l.purge.worked += time.Since(began)
 			}
-			if l.turns[t.kind] = time.Now().Add(2 * time.Since(began)); readsBucket {
+			l.turns[t.kind] = time.Now().Add(2 * time.Since(began))
+			if readsBucket {
 				l.turns[BucketMember] = l.turns[t.kind]
 			}
 			return true
@@ -187,7 +194,8 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 		go l.giveWay(work, end)
 	}
 	s, err := l.build(work, v, t)
-	if l.needsSwap = l.last != before; err != nil {
+	l.needsSwap = l.last != before
+	if err != nil {
 		return cmp.Or(context.Cause(work), err)
 	}
 	s.Last = l.nextNumber()
@@ -215,12 +223,14 @@ func (l *leader) build(ctx context.Context, v *catalog.View, t *task) (manifest.
 	l.isBuilding.Store(true)
 	defer l.isBuilding.Store(false)
 	work := l.newTask(ctx, v, t.isUrgent)
-	if work.NextNumber = l.nextNumber; len(t.runs) == 1 && t.kind != kindIndex {
+	work.NextNumber = l.nextNumber
+	if len(t.runs) == 1 && t.kind != kindIndex {
 		work.KeysAsOf = t.runs[0].Index.Planned
 	}
 	switch {
 	case t.frozen != nil:
-		work.Rules, work.Planned = t.frozen.Rules, t.frozen.Index
+		work.Rules = t.frozen.Rules
+		work.Planned = t.frozen.Index
 		return l.packs.Flush(work, l.Catalog.Unpacked(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.kind == kindFlush:
 		return l.packs.Flush(work, l.Catalog.Unpacked(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
@@ -241,7 +251,8 @@ func (l *leader) note(ctx context.Context, t *task, err error) {
 		if err == nil {
 			l.Metrics.tasks.WithLabelValues(t.kind).Inc()
 		}
-		if delete(l.retries, t.key()); len(l.retries) == 0 {
+		delete(l.retries, t.key())
+		if len(l.retries) == 0 {
 			l.lastFailure.Store(l.keys.failure)
 		}
 		return
@@ -251,10 +262,12 @@ func (l *leader) note(ctx context.Context, t *task, err error) {
 	if ctx.Err() != nil || !l.Node.Cluster().IsLeader {
 		return
 	}
-	if l.Metrics.failures.Inc(); t.kind == kindCompact && t.runs != nil && l.keys.skipAfter(&t.runs[0], err) {
+	l.Metrics.failures.Inc()
+	if t.kind == kindCompact && t.runs != nil && l.keys.skipAfter(&t.runs[0], err) {
 		delete(l.retries, t.key())
 	}
-	if l.lastFailure.Store(new(t.kind + ": " + err.Error())); r.failures%10 == 2 { // a restart of a peer may cost one or two
+	l.lastFailure.Store(new(t.kind + ": " + err.Error()))
+	if r.failures%10 == 2 { // a restart of a peer may cost one or two
 		l.Logger.Warn("packing fails; the leader keeps trying", "task", t.kind, "err", err)
 	}
 }

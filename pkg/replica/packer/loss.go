@@ -30,7 +30,8 @@ type Loss struct {
 
 // rescan notices files that were removed or put back, and those that no peer can repair. It takes at most a fiftieth of the time.
 func (p *Packer) rescan(ctx context.Context) bool {
-	began, v := time.Now(), p.Catalog.View()
+	began := time.Now()
+	v := p.Catalog.View()
 	if len(v.Runs) == 0 {
 		p.packs.SetLost(nil)
 		p.loss.Store(new(Loss))
@@ -46,7 +47,8 @@ func (p *Packer) rescan(ctx context.Context) bool {
 	pause := min(max(rescanPause, 50*time.Since(began)), 5*time.Minute)
 	var loss Loss
 	lost := p.lostFiles(ctx, v)
-	if p.packs.SetLost(lost); len(lost) > 0 {
+	p.packs.SetLost(lost)
+	if len(lost) > 0 {
 		loss = Loss{len(lost), p.advise(v, lost)}
 	}
 	if was := p.loss.Swap(&loss); loss.Files > 0 && loss != *was {
@@ -109,7 +111,8 @@ func firstOf(list []string) string {
 
 // trimsFor returns the offsets before which topics must be trimmed for the leader to drop lost files unread.
 func (p *Packer) trimsFor(v *catalog.View, lost []manifest.File) map[string]record.Offset {
-	trims, rules := make(map[string]record.Offset), p.rules()
+	trims := make(map[string]record.Offset)
+	rules := p.rules()
 	for i, run := range slices.Backward(v.Runs) {
 		if slices.Contains(lost, run.Index) { // the run goes only when all records up to its end are deleted
 			topics, _ := p.Catalog.List() // after an error, the next round tries again

@@ -50,7 +50,8 @@ func (u *uploader) own(ctx context.Context) error {
 	u.noteHead(head)
 	isConflict, err := u.hasConflict(ctx)
 	if err == nil {
-		if u.readAt = time.Now(); u.uploads.isConflict.Swap(isConflict) != isConflict && isConflict {
+		u.readAt = time.Now()
+		if u.uploads.isConflict.Swap(isConflict) != isConflict && isConflict {
 			u.Logger.Error(u.conflictError().Error())
 		}
 	}

@@ -126,7 +126,8 @@ func New(c Config) *Packer {
 // Run works until ctx ends.
 func (p *Packer) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	l, k := &leader{Packer: p}, newKeeper(p)
+	l := &leader{Packer: p}
+	k := newKeeper(p)
 	wg.Go(func() { repeat(ctx, p.plan, l.step) })
 	wg.Go(func() { repeat(ctx, p.tend, k.step) })
 	wg.Go(func() { repeat(ctx, nil, p.rescan) })

@@ -47,7 +47,8 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 					if run := &v.Runs[i]; run.Keys.IsKeys && t.cost > 0 && t.cost+run.Keys.Size > space().Free {
 						t.cost += l.packs.KeysCost(run, l.rules(), run.Index.Planned)
 					}
-					if t.isUrgent = t.isUrgent || disk.IsShort; !offer(t) {
+					t.isUrgent = t.isUrgent || disk.IsShort
+					if !offer(t) {
 						return false
 					}
 				}
@@ -115,7 +116,8 @@ func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters [
 // rewrite returns the task that replaces the packs of a run which are deleted enough, or await a purge.
 // A divisor of 0 selects only the packs of the purge.
 func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget func() int64) *task {
-	run, gains := &v.Runs[i], make(map[manifest.Number]int64)
+	run := &v.Runs[i]
+	gains := make(map[manifest.Number]int64)
 	for _, f := range run.Packs {
 		if _, isDirty := l.purge.dirty[f.Number]; isDirty || u.Deleted[f.Number]*divisor >= f.Size {
 			gains[f.Number] = u.Deleted[f.Number]
@@ -128,7 +130,8 @@ func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget
 	t := &task{kind: kindRewrite, runs: v.Runs[i : i+1], cost: cost, reuse: func(f manifest.File) bool { return !slices.Contains(replaced, f) }}
 	for _, f := range replaced {
 		_, isDirty := l.purge.dirty[f.Number]
-		t.topic, t.isUrgent = f.Topic, t.isUrgent || isDirty && v.Urgent > v.Purged
+		t.topic = f.Topic
+		t.isUrgent = t.isUrgent || isDirty && v.Urgent > v.Purged
 	}
 	switch {
 	case run.To <= v.Lowest:
@@ -174,7 +177,9 @@ func mergeable(runs manifest.Runs, maxBytes int64) iter.Seq[manifest.Runs] {
 		for from := range runs {
 			var sum, largest int64
 			for to := from + 1; to <= len(runs); to++ {
-				if sum, largest = sum+sizes[to-1], max(largest, sizes[to-1]); sum > maxBytes || to-from > manifest.MaxInputs {
+				sum = sum + sizes[to-1]
+				largest = max(largest, sizes[to-1])
+				if sum > maxBytes || to-from > manifest.MaxInputs {
 					break
 				}
 				isFull := to-from == manifest.MaxInputs || to < len(runs) && sum+sizes[to] > maxBytes

@@ -49,7 +49,8 @@ func (u *uploader) requestPoint() {
 		u.backlog = v.Last
 	}
 	if v.Bucket.Uploaded.Compare(u.backlog) >= 0 {
-		u.request, u.backlog = &pointRequest{term: u.term, end: u.Catalog.NextPosition(), ready: make(chan struct{})}, manifest.Number{}
+		u.request = &pointRequest{term: u.term, end: u.Catalog.NextPosition(), ready: make(chan struct{})}
+		u.backlog = manifest.Number{}
 		u.point.Store(u.request)
 		wait.Wake(u.plan)
 	}
@@ -87,9 +88,13 @@ func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []str
 		return false
 	}
 	r.time, r.frozen = l.Clock(), l.Node.Freeze()
-	if r.err = l.flushFrozen(ctx, r.frozen, voters); r.err == nil {
-		now, m := l.Catalog.View(), &r.frozen.Manifest
-		m.Runs, m.Packed, m.Last = now.Runs, now.Packed, now.Last
+	r.err = l.flushFrozen(ctx, r.frozen, voters)
+	if r.err == nil {
+		now := l.Catalog.View()
+		m := &r.frozen.Manifest
+		m.Runs = now.Runs
+		m.Packed = now.Packed
+		m.Last = now.Last
 	}
 	close(r.ready)
 	wait.Wake(l.upload)
@@ -100,12 +105,15 @@ func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []str
 // has held a view since before that state.
 func (l *leader) flushFrozen(ctx context.Context, f *machine.Frozen, voters []string) error {
 	for v := l.Catalog.View(); max(v.Packed, f.LogFloor) < f.Next; v = l.Catalog.View() {
-		t, space := &task{kind: kindFlush, to: f.Next, frozen: f, isUrgent: true}, l.commonSpace(ctx, voters, l.Node.Disk().Space)
-		if l.sizeFlush(ctx, v, t, space); t.cost > space.Free {
+		t := &task{kind: kindFlush, to: f.Next, frozen: f, isUrgent: true}
+		space := l.commonSpace(ctx, voters, l.Node.Disk().Space)
+		l.sizeFlush(ctx, v, t, space)
+		if t.cost > space.Free {
 			return lackError(t.cost - space.Free)
 		}
 		err := l.run(ctx, v, t)
-		if l.note(ctx, t, err); err != nil {
+		l.note(ctx, t, err)
+		if err != nil {
 			return err
 		}
 	}
@@ -114,7 +122,8 @@ func (l *leader) flushFrozen(ctx context.Context, f *machine.Frozen, voters []st
 
 // checkObjects refuses a point with a bad object that this node is about to repair, or that the head's point does without (B2).
 func (u *uploader) checkObjects(ctx context.Context, m *manifest.Manifest) error {
-	suspects, shared := u.packs.Suspects(), m.Last
+	suspects := u.packs.Suspects()
+	shared := m.Last
 	if n := len(u.head.Points); n > 0 && len(suspects) > 0 {
 		if old, err := u.head.Points[n-1].ReadManifest(ctx, u.Bucket.Store); err == nil {
 			shared = old.Last
@@ -133,7 +142,8 @@ func (u *uploader) checkObjects(ctx context.Context, m *manifest.Manifest) error
 // publish uploads a prepared restore point, and names it in the head.
 func (u *uploader) publish(ctx context.Context) error {
 	defer u.endRequest()
-	r, began := u.request, time.Now()
+	r := u.request
+	began := time.Now()
 	if r.err != nil {
 		return fmt.Errorf("pack the log for a restore point: %w", r.err)
 	}

@@ -90,7 +90,8 @@ func (p *Packer) AwaitHidden(ctx context.Context, erasure uint64) {
 	for ids := p.Node.Cluster().Members; ; {
 		behind := p.Statuses(ctx, ids)
 		maps.DeleteFunc(behind, func(_ string, s Status) bool { return s.Erased >= erasure })
-		if ids = slices.Collect(maps.Keys(behind)); len(ids) == 0 || wait.Sleep(ctx, 20*time.Millisecond) != nil {
+		ids = slices.Collect(maps.Keys(behind))
+		if len(ids) == 0 || wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return
 		}
 	}
@@ -111,7 +112,8 @@ func (p *Packer) awaitedBackups(ctx context.Context, statuses map[string]Status,
 // Unpurged maps each member that does not confirm a purge to the reason. The caller leads.
 func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
 	v, members := p.Catalog.View(), append(p.Node.Cluster().Members, p.ID) // a Raft that has stopped lists none
-	statuses, reasons := p.Statuses(ctx, members), make(map[string]string)
+	statuses := p.Statuses(ctx, members)
+	reasons := make(map[string]string)
 	backups := p.awaitedBackups(ctx, statuses, purge)
 	for _, id := range members {
 		if statuses[id].hasBucket && v.Bucket.Tokens != "" && v.Bucket.Purged < purge {

@@ -62,7 +62,8 @@ func (p *Packer) report() Report {
 		r.Unpacked, r.UnpackedAge = int64(bytes), max(p.Clock().Sub(since), 0)
 	}
 	for _, f := range p.packs.Missing(v.Runs) {
-		if r.MissingBytes += f.Size; p.packs.IsCorrupt(f) {
+		r.MissingBytes += f.Size
+		if p.packs.IsCorrupt(f) {
 			r.Corrupt++
 		} else {
 			r.Missing++

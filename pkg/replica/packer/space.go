@@ -69,7 +69,9 @@ func (p *Packer) commonSpace(ctx context.Context, voters []string, own Space) Sp
 	quorum := election.Quorum(len(voters))
 	for range voters {
 		if s := <-spaces; s != nil {
-			if free, surplus = append(free, s.Free), append(surplus, s.Surplus); len(free) == quorum {
+			free = append(free, s.Free)
+			surplus = append(surplus, s.Surplus)
+			if len(free) == quorum {
 				grace = time.AfterFunc(spaceGrace, cancel)
 			}
 		}
@@ -120,10 +122,12 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	if len(starts) > 0 {
 		t.to = min(t.to, record.Position(l.Log.OffsetOfEntry(starts[0])))
 	}
-	if t.isScarce = space.Free <= flushSegments*l.SegmentBytes; space.Free > 2*l.SegmentBytes+keys {
+	t.isScarce = space.Free <= flushSegments*l.SegmentBytes
+	if space.Free > 2*l.SegmentBytes+keys {
 		return
 	}
-	last, applied := &l.trial, l.Node.Applied()
+	last := &l.trial
+	applied := l.Node.Applied()
 	if last.from != v.LogFloor() || last.to != t.to || last.applied != applied && !time.Now().Before(last.expires) {
 		began := time.Now()
 		*last = trial{from: v.LogFloor(), to: t.to, applied: applied}
@@ -132,7 +136,8 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 		}
 		last.expires = time.Now().Add(10 * time.Since(began))
 	}
-	t.cost, t.topic = last.bytes, last.topic
+	t.cost = last.bytes
+	t.topic = last.topic
 	for i := 0; i < len(v.Runs) && last.bytes > 0; i++ { // dropping a deleted pack needs a new index
 		t.cost = max(t.cost, last.bytes+v.Runs[i].Index.Size)
 	}
@@ -156,7 +161,8 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 		return err
 	}
 	var number manifest.Number
-	work, topics := l.newTask(ctx, v, true), make(map[uint64]int)
+	work := l.newTask(ctx, v, true)
+	topics := make(map[uint64]int)
 	work.IsTrial = true
 	work.NextNumber = func() manifest.Number { number.Counter++; return number }
 	for from := t.from; from < t.to; {
@@ -169,7 +175,8 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 				if rule := work.Rules(b.Topic); rule.KeysSince > 0 && b.PositionAfter() > rule.Floor && !b.IsHole() {
 					rows += int64(b.Count)
 				}
-				if topics[b.Topic] += len(b.Records); topics[b.Topic] > topics[t.topic] {
+				topics[b.Topic] += len(b.Records)
+				if topics[b.Topic] > topics[t.topic] {
 					t.topic = b.Topic
 				}
 			}

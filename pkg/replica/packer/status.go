@@ -21,7 +21,8 @@ const statusTimeout = 2 * time.Second
 func (p *Packer) Status(bad ...manifest.Number) Status {
 	v := p.Catalog.View()
 	s := Status{Last: v.Last, Purged: p.purged.Load(), Erased: v.Urgent, Space: p.Node.Disk().Space, hasBucket: p.Bucket.Store != nil}
-	files, isBad := p.packs.Unevicted(v.Runs), make(map[manifest.Number]bool)
+	files := p.packs.Unevicted(v.Runs)
+	isBad := make(map[manifest.Number]bool)
 	for _, n := range bad {
 		files, isBad[n] = v.Runs.Files, true
 	}
@@ -96,7 +97,8 @@ func (p *Packer) CheckVoters(ctx context.Context, voters []string, added string)
 		statuses := p.Statuses(ctx, members)
 		soon := make(map[string]Status) // the statuses once the nodes that are nearly done have finished
 		for id, s := range statuses {
-			if soon[id] = s; len(s.Missing) <= nearlyDone {
+			soon[id] = s
+			if len(s.Missing) <= nearlyDone {
 				soon[id] = Status{Last: v.Last}
 			}
 		}

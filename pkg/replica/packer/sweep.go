@@ -23,13 +23,16 @@ func (u *uploader) noteHead(head bucket.Head) {
 	for _, p := range head.Points {
 		at, isKnown := u.shownAt[numberOf(p)]
 		if !isKnown {
-			if at = time.Now(); !u.hasReadHead {
+			at = time.Now()
+			if !u.hasReadHead {
 				at = at.Add(-min(max(u.Clock().Sub(p.Published), 0), u.Bucket.DeleteDelay/2))
 			}
 		}
 		shownAt[numberOf(p)] = at
 	}
-	u.head, u.shownAt, u.hasReadHead = head, shownAt, true
+	u.head = head
+	u.shownAt = shownAt
+	u.hasReadHead = true
 }
 
 // settledPoint returns the newest point that the head has shown for the delay, or the zero point.
@@ -45,7 +48,8 @@ func (u *uploader) settledPoint() bucket.Point {
 // sweep lists the bucket. It deletes what was obsolete at the settled point (B4), and notices missing objects. It runs
 // also when nothing has changed, since a deposed leader's upload can arrive late.
 func (u *uploader) sweep(ctx context.Context) (err error) {
-	v, point := u.Catalog.View(), u.settledPoint()
+	v := u.Catalog.View()
+	point := u.settledPoint()
 	if time.Since(u.listedAt) < u.Bucket.DeleteDelay && point.Purged <= max(v.Bucket.Purged, u.listedFor) {
 		return nil
 	}
@@ -62,13 +66,15 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 	purge := point.Purged
 	if bucket.IsBad(err) {
 		u.Logger.Warn("a restore point is damaged; deletions wait for a later one", "err", err)
-		point, settled = bucket.Point{}, manifest.Manifest{}
+		point = bucket.Point{}
+		settled = manifest.Manifest{}
 	} else if err != nil {
 		return err
 	}
 	obsolete, err := u.list(ctx, &v.Manifest, &settled, numberOf(point))
 	if err == nil && len(obsolete) > 0 {
-		if err = u.own(ctx); u.uploads.isConflict.Load() {
+		err = u.own(ctx)
+		if u.uploads.isConflict.Load() {
 			return err
 		}
 	}
@@ -78,7 +84,9 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 	if err != nil || len(obsolete) == maxDeletes {
 		return err
 	}
-	if u.listedAt, u.listedFor = time.Now(), purge; point.Index <= v.Bucket.Swept {
+	u.listedAt = time.Now()
+	u.listedFor = purge
+	if point.Index <= v.Bucket.Swept {
 		return nil
 	}
 	return u.commit(ctx, func(b *manifest.Bucket) { b.Swept, b.Purged = point.Index, point.Purged })
@@ -115,7 +123,8 @@ func (u *uploader) checkPoint(ctx context.Context) error {
 
 // list returns obsolete objects, and suspects the uploaded files of the current manifest that it has not seen.
 func (u *uploader) list(ctx context.Context, current, settled *manifest.Manifest, point manifest.Number) (obsolete []string, _ error) {
-	needed, seen := make(map[manifest.Number]string), make(map[manifest.Number]int64)
+	needed := make(map[manifest.Number]string)
+	seen := make(map[manifest.Number]int64)
 	for f := range slices.Concat(current.Runs, settled.Runs).Files { // the one that was just verified counts
 		needed[f.Number] = f.Hash
 	}

@@ -48,7 +48,8 @@ type chore struct {
 func (c *chore) isDue() bool { return !time.Now().Before(c.at) }
 
 func (c *chore) note(err error, maxPause time.Duration) {
-	if c.err = err; err == nil {
+	c.err = err
+	if err == nil {
 		c.retry = retry{}
 	} else {
 		c.retry = retry{c.failures + 1, time.Now().Add(wait.Doubled(tickInterval/2, c.failures, maxPause))}
@@ -90,7 +91,8 @@ func (u *uploader) step(ctx context.Context) (again bool) {
 	if now := u.Node.Cluster(); ctx.Err() != nil || !now.IsLeader || now.Term != u.term {
 		return false
 	}
-	if u.uploads.note(u.Logger, "upload", cmp.Or(err, u.points.err, u.sweeps.err)); err != nil {
+	u.uploads.note(u.Logger, "upload", cmp.Or(err, u.points.err, u.sweeps.err))
+	if err != nil {
 		u.endRequest()
 		u.readAt = time.Time{}
 		wait.SleepUnless(u.retries.Next(), ctx.Done())
@@ -118,12 +120,14 @@ func (u *uploader) work(ctx context.Context) (again bool, _ error) {
 	// The view comes first: one from after a point's flush could take Uploaded past files that only the point still needs.
 	v := u.Catalog.View()
 	if u.request.isReady() {
-		if u.points.note(u.publish(ctx), u.Bucket.PointInterval); u.points.err != nil {
+		u.points.note(u.publish(ctx), u.Bucket.PointInterval)
+		if u.points.err != nil {
 			u.readAt = time.Time{}
 		}
 		return true, nil
 	}
-	if again = v.Bucket.Uploaded != v.Last; again {
+	again = v.Bucket.Uploaded != v.Last
+	if again {
 		if err := u.uploadBatch(ctx, &v.Manifest); err != nil {
 			return false, err
 		}
@@ -146,13 +150,15 @@ func (u *uploader) commit(ctx context.Context, change func(*manifest.Bucket)) er
 // uploadBatch uploads the oldest files of m that the bucket lacks, and commits that. It skips those that a task removes meanwhile.
 func (u *uploader) uploadBatch(ctx context.Context, m *manifest.Manifest) error {
 	var files []manifest.File
-	uploaded, last := u.Catalog.View().Bucket.Uploaded, m.Last
+	uploaded := u.Catalog.View().Bucket.Uploaded
+	last := m.Last
 	for f := range m.Runs.Files {
 		if f.Compare(uploaded) > 0 {
 			files = append(files, f)
 		}
 	}
-	if slices.SortFunc(files, func(a, b manifest.File) int { return a.Compare(b.Number) }); len(files) > batchFiles {
+	slices.SortFunc(files, func(a, b manifest.File) int { return a.Compare(b.Number) })
+	if len(files) > batchFiles {
 		files, last = files[:batchFiles], files[batchFiles-1].Number
 	}
 	var done sync.Map

@@ -208,7 +208,8 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 			}
 		}
 		if len(s.files) > maxFiles { // the caller can still evict
-			s.Last, s.files = manifest.Number{}, nil
+			s.Last = manifest.Number{}
+			s.files = nil
 		}
 	case opBackup:
 		s.backup = p.Catalog.AwaitedBackup()

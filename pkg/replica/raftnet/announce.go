@@ -75,7 +75,8 @@ func (c *pace) cancelWait() {
 // expired counts a wait in which no entries came.
 func (c *pace) expired() {
 	if c.isAwaited() {
-		if c.missed++; c.missed >= missesUntilEager {
+		c.missed++
+		if c.missed >= missesUntilEager {
 			c.eager = eagerCommits
 		}
 	}

@@ -29,7 +29,8 @@ func NewAnswers() *Answers { return &Answers{Answered: make(chan struct{}, 1)} }
 func (s *Answers) Begin(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.term, s.from = term, make(map[string]bool)
+	s.term = term
+	s.from = make(map[string]bool)
 	s.open.Store(s.begun.Add(1))
 }
 

@@ -19,7 +19,8 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 	if t.opt.Votes != nil && IsHeartbeat(req) {
 		t.opt.Votes.Frontiers.Merge(*heartbeatFrontiers(req))
 	}
-	if ex.answered, err = t.harden(req); err != nil {
+	ex.answered, err = t.harden(req)
+	if err != nil {
 		return err
 	}
 	if t.opt.Remarks != nil {
@@ -139,5 +140,6 @@ func raiseToStart(req *raft.AppendEntriesRequest, start func() (index, term uint
 	}
 	below := min(index-req.PrevLogEntry, uint64(len(req.Entries)))
 	req.Entries = req.Entries[below:]
-	req.PrevLogEntry, req.PrevLogTerm = index, term
+	req.PrevLogEntry = index
+	req.PrevLogTerm = term
 }

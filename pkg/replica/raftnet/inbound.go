@@ -88,7 +88,8 @@ func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn,
 	}
 	t.admitted++
 	t.arrived.Fire()
-	conn.peer, conn.number = peer, t.admitted
+	conn.peer = peer
+	conn.number = t.admitted
 	if len(peerConns) >= maxInbound && peer != "" {
 		oldest = slices.MinFunc(peerConns, func(a, b *trackedConn) int { return cmp.Compare(a.number, b.number) })
 		oldest.peer = ""

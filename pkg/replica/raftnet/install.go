@@ -102,7 +102,8 @@ func (r *stateReader) Read(p []byte) (n int, err error) {
 	if err = r.wire.conn.SetReadDeadline(time.Now().Add(installTimeout + timeFor(min(r.left, 1<<20), maxExtraPerMiB))); err == nil {
 		n, err = r.wire.r.Read(p[:min(int64(len(p)), r.left)])
 	}
-	if r.left -= int64(n); err != nil && r.left > 0 {
+	r.left -= int64(n)
+	if err != nil && r.left > 0 {
 		r.err = fmt.Errorf("read checkpoint: %d bytes are missing: %w", r.left, err)
 	}
 	return n, r.err

@@ -49,7 +49,8 @@ func readPreface(r io.Reader) (p preface, err error) {
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
 		return p, fmt.Errorf("read preface: %w", err)
 	}
-	if p.IsForPacks = string(magic[:]) == packsMagic; !p.IsForPacks && string(magic[:]) != prefaceMagic {
+	p.IsForPacks = string(magic[:]) == packsMagic
+	if !p.IsForPacks && string(magic[:]) != prefaceMagic {
 		return p, errPreface
 	}
 	for _, s := range []*string{&p.Cluster, &p.From, &p.To} {

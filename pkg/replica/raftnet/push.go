@@ -105,7 +105,8 @@ func (p *pusher) offer(f *follower) bool {
 	if len(p.storing) == 0 || f.term != p.storing[0].Term {
 		return false
 	}
-	first, last := p.storing[0].Index, p.storing[len(p.storing)-1].Index
+	first := p.storing[0].Index
+	last := p.storing[len(p.storing)-1].Index
 	if f.inFlight != nil || f.end+1 < first || f.end >= last || !p.t.begin() {
 		return false
 	}
@@ -230,12 +231,15 @@ func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesReque
 	n := min(end-req.PrevLogEntry, uint64(len(req.Entries)))
 	last := req.Entries[n-1]
 	probe := *req
-	probe.PrevLogEntry, probe.PrevLogTerm, probe.Entries = last.Index, last.Term, nil
+	probe.PrevLogEntry = last.Index
+	probe.PrevLogTerm = last.Term
+	probe.Entries = nil
 	got, err := p.sendOnce(f.id, &probe)
 	confirmed := err == nil && isAccepted(req, &got)
 	p.answered(f, &probe, confirmed)
 	if confirmed {
-		req.Entries, *resp = req.Entries[:n], got
+		req.Entries = req.Entries[:n]
+		*resp = got
 	}
 	return confirmed
 }
@@ -248,7 +252,9 @@ func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted 
 	f.end = 0
 	if accepted {
 		newest := newestOf(req)
-		f.end, f.endTerm, f.confirmedAt = newest.Index, newest.Term, time.Now()
+		f.end = newest.Index
+		f.endTerm = newest.Term
+		f.confirmedAt = time.Now()
 		f.knownCommit = max(f.knownCommit, min(f.end, req.LeaderCommitIndex))
 	}
 	close(f.inFlight)

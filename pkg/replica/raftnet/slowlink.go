@@ -44,7 +44,8 @@ func (l *slowLinks) set(peer string, perMiB time.Duration) {
 	if l.perMiB == nil {
 		l.perMiB = make(map[string]time.Duration)
 	}
-	if l.perMiB[peer] = perMiB; perMiB == 0 {
+	l.perMiB[peer] = perMiB
+	if perMiB == 0 {
 		delete(l.perMiB, peer)
 	}
 }

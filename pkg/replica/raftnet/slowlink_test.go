@@ -24,7 +24,8 @@ type throttledConn struct {
 
 func (c *throttledConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 16<<10)])
-	if c.delay += time.Duration(n) * time.Second / time.Duration(c.rate.Load()); !c.buffered {
+	c.delay += time.Duration(n) * time.Second / time.Duration(c.rate.Load())
+	if !c.buffered {
 		c.sleep()
 	}
 	return n, err

@@ -70,10 +70,15 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 		}
 		return 0, false
 	}
-	pending, first, rest := s.ahead, *req, *req
-	first.Entries, first.LeaderCommitIndex = req.Entries[:pending.entries], pending.commit
+	pending := s.ahead
+	first := *req
+	rest := *req
+	first.Entries = req.Entries[:pending.entries]
+	first.LeaderCommitIndex = pending.commit
 	last := newestOf(&first)
-	rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, req.Entries[pending.entries:]
+	rest.PrevLogEntry = last.Index
+	rest.PrevLogTerm = last.Term
+	rest.Entries = req.Entries[pending.entries:]
 
 	hasMore := t.canFillRequest(rest.Entries)
 	if hasMore {

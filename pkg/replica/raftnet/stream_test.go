@@ -71,7 +71,8 @@ func newLaggingPair(t *testing.T, entries int, accept func(net.Conn)) *laggingPa
 	opt.ID, opt.Commit, opt.AnswerTTL = leaderID, func() uint64 { return 0 }, time.Millisecond
 	opt.HasToReplicate = func(string, uint64) bool { return true }
 	opt.Dial = func(context.Context, string) (net.Conn, error) {
-		if l.dials.Add(1); l.refuses {
+		l.dials.Add(1)
+		if l.refuses {
 			return nil, errors.New("refused")
 		}
 		near, far := net.Pipe()

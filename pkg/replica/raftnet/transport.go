@@ -126,7 +126,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	var f *follower
 	if t.push != nil && len(req.Entries) > 0 {
 		var done bool
-		if f, done = t.push.take(string(id), req, resp); done {
+		f, done = t.push.take(string(id), req, resp)
+		if done {
 			t.raiseFrontier(string(id), req)
 			return nil // does not count for reads: the answer may be older than a read
 		}

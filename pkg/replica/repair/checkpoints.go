@@ -92,7 +92,8 @@ func (r *Repairer) repairBaseFrom(ctx context.Context, id string, peerStart uint
 	var wasRunning bool
 	in, err := r.fetchCheckpoint(ctx, id, peerStart, max(ownStart, peerStart), func(c Checkpoint) (err error) {
 		newest, _, _ := r.Store.Checkpoint(^uint64(0))
-		switch wasRunning = r.Node.IsRaftRunning(); {
+		wasRunning = r.Node.IsRaftRunning()
+		switch {
 		case peerStart <= ownStart:
 		case !wasRunning:
 			_, err = r.chooseMove(raftstore.EntryID{Index: c.Index, Term: c.Term})
@@ -159,7 +160,10 @@ func follow(c *raftstore.Checkpoint, m *machine.Machine, e commitlog.Entry, resu
 		c.Config, err = raftstore.DecodeConfiguration(e.Data)
 	}
 	err = errors.Join(err, apply(m, e, result))
-	c.Index, c.Term, c.Next, c.Bytes = e.Index, e.Term, m.Next, m.Bytes
+	c.Index = e.Index
+	c.Term = e.Term
+	c.Next = m.Next
+	c.Bytes = m.Bytes
 	return err
 }
 
@@ -220,7 +224,8 @@ func (r *Repairer) moveStart(from string, in *raftstore.Sink) error {
 
 // chooseMove returns the store's method that moveStart needs for a base at the given entry.
 func (r *Repairer) chooseMove(in raftstore.EntryID) (func(*raftstore.Sink) error, error) {
-	d, last := r.Store.Damage(), r.Store.Log().Last()
+	d := r.Store.Damage()
+	last := r.Store.Log().Last()
 	isOpen := len(d.Log) > 0 && d.Log[len(d.Log)-1].Open
 	lowest, highest, err := r.possibleTerms(d, in.Index)
 	if err != nil {

@@ -59,7 +59,8 @@ func replay(store *raftstore.Store, m *machine.Machine, afterIndex uint64, endPo
 
 // apply applies e to m as Raft would. It resets result first, so that result describes only this entry.
 func apply(m *machine.Machine, e commitlog.Entry, result *machine.Result) (err error) {
-	result.Outcomes, result.Accepted = result.Outcomes[:0], result.Accepted[:0]
+	result.Outcomes = result.Outcomes[:0]
+	result.Accepted = result.Accepted[:0]
 	if t := raft.LogType(e.Type); raftstore.IsForMachine(t) {
 		_, err = m.Apply(e.Index, e.Term, t == raft.LogConfiguration, e.Data, result)
 	}

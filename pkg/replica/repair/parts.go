@@ -256,7 +256,8 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 		if !w.lacks && first.Running && first.last < d.First {
 			// The voter's log ended before the damage when it first answered. This node cannot have acknowledged more
 			// entries than that log had, either to the voter or to the leader that the voter followed.
-			w.PeerState, w.lacks = first.PeerState, true
+			w.PeerState = first.PeerState
+			w.lacks = true
 		}
 		witnesses = append(witnesses, w)
 	}
@@ -278,14 +279,16 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	if o.PeerState, err = r.Source.PeerState(ctx, id); err != nil {
+	o.PeerState, err = r.Source.PeerState(ctx, id)
+	if err != nil {
 		return o, err
 	}
 	o.at = at
 	err = r.Source.Entries(ctx, id, at, at, func(x Extract) error {
 		o.last = x.Last
 		if len(x.Entries) > 0 {
-			o.term, o.isConclusive = x.Entries[0].Term, true
+			o.term = x.Entries[0].Term
+			o.isConclusive = true
 		} else {
 			o.isConclusive = x.Last < at
 		}

@@ -149,7 +149,8 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		return r.Node.Resume(), false
 	}
 	if !r.damaged {
-		r.damaged, r.damagedSince = true, time.Now()
+		r.damaged = true
+		r.damagedSince = time.Now()
 		r.firstAnswers = make(map[string]observation)
 		r.metrics.damages.Inc()
 		r.metrics.repairing.Set(1)
@@ -190,7 +191,9 @@ func (r *Repairer) endEpisode() {
 	if !r.damaged {
 		return
 	}
-	r.damaged, r.lastLogged, r.firstAnswers = false, "", nil
+	r.damaged = false
+	r.lastLogged = ""
+	r.firstAnswers = nil
 	r.waitsFor.Store(nil)
 	r.metrics.repairs.Inc()
 	r.metrics.repairing.Set(0)

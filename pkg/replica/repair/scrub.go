@@ -102,14 +102,16 @@ func (s *Scrubber) scrubPacks(ctx context.Context) error {
 		if err != nil {
 			s.Logger.Warn("cannot scrub a pack", "node", s.ID, "err", err)
 		}
-		s.note.PackTerm, s.note.PackCounter = f.Term, f.Counter
+		s.note.PackTerm = f.Term
+		s.note.PackCounter = f.Counter
 	}
 	return nil
 }
 
 // advance counts a read, and waits as long as the rate requires.
 func (s *Scrubber) advance(ctx context.Context, bytes int64) error {
-	if s.note.Bytes += uint64(bytes); time.Since(s.savedAt) >= scrubSaveInterval {
+	s.note.Bytes += uint64(bytes)
+	if time.Since(s.savedAt) >= scrubSaveInterval {
 		s.saveProgress()
 	}
 	return s.pace.wait(ctx, bytes)

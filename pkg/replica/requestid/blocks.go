@@ -25,7 +25,8 @@ type run struct{ begin, tick uint32 }
 
 // dropFirst removes the oldest id, and reports whether that was the last one.
 func (b *block) dropFirst() (isEmpty bool) {
-	if b.begin++; len(b.runs) > 1 && b.runs[1].begin == b.begin {
+	b.begin++
+	if len(b.runs) > 1 && b.runs[1].begin == b.begin {
 		b.runs = b.runs[1:]
 	}
 	return int(b.begin) == len(b.ids)
@@ -69,7 +70,8 @@ func (s *blocks) push(c *chain, tick uint32, x id) ref {
 
 func (s *blocks) allocate() (number uint32) {
 	if last := len(s.free) - 1; last >= 0 {
-		number, s.free = s.free[last], s.free[:last]
+		number = s.free[last]
+		s.free = s.free[:last]
 		return number
 	}
 	s.all = append(s.all, block{})
@@ -81,7 +83,8 @@ func (s *blocks) pop(c *chain) {
 	c.count--
 	if b := &s.all[c.head]; b.dropFirst() {
 		s.free = append(s.free, c.head)
-		c.head, *b = b.next, block{}
+		c.head = b.next
+		*b = block{}
 	}
 }
 

@@ -22,7 +22,8 @@ func (s slot) ref() ref  { return ref(s % (1 << refBits)) }
 func (s slot) tag() slot { return s - slot(s.ref()) }
 
 func (s *shard) after(i int) int {
-	if i++; i < len(s.slots) {
+	i++
+	if i < len(s.slots) {
 		return i
 	}
 	return 0
@@ -51,7 +52,8 @@ func (x *index) find(h hash) *id {
 func (x *index) add(r ref) {
 	h := x.blocks.at(r).hash
 	s, _, _ := x.locate(h)
-	if s.used++; 5*s.used > 4*len(s.slots) {
+	s.used++
+	if 5*s.used > 4*len(s.slots) {
 		x.resize(s)
 	}
 	x.put(h, r)
@@ -89,7 +91,8 @@ func (x *index) remove(r ref) {
 		}
 	}
 	s.slots[gap] = 0
-	if s.used--; 4*s.used+8 < len(s.slots) {
+	s.used--
+	if 4*s.used+8 < len(s.slots) {
 		x.resize(s)
 	}
 }

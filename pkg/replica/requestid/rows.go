@@ -98,7 +98,8 @@ func (s *snapshot) rows(each func([]byte) error) error {
 	var header []byte
 	for _, p := range slices.SortedFunc(slices.Values(s.principals), func(a, b principal) int { return cmp.Compare(a.name, b.name) }) {
 		for x, tick := range s.blocks.idsOf(p.chain) {
-			if header = appendHeader(header[:0], p.name, tick); len(row) == fullRow || !bytes.HasPrefix(row, header) {
+			header = appendHeader(header[:0], p.name, tick)
+			if len(row) == fullRow || !bytes.HasPrefix(row, header) {
 				if err := each(row); err != nil {
 					return err
 				}

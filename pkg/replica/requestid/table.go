@@ -65,7 +65,8 @@ type Table struct {
 // New returns an empty table.
 func New() *Table {
 	t := &Table{principals: make(map[uint64]*principal), largest: ranking{order: bySize}, oldest: ranking{order: byAge}}
-	t.index.seed, t.index.blocks = maphash.MakeSeed(), &t.blocks
+	t.index.seed = maphash.MakeSeed()
+	t.index.blocks = &t.blocks
 	return t
 }
 
@@ -143,7 +144,8 @@ func (t *Table) removeOldest(p *principal) {
 	t.sum -= t.blocks.at(r).checksum(p.name, tick)
 	t.removed = max(t.removed, tick)
 	t.index.remove(r)
-	if t.blocks.pop(&p.chain); p.count == 0 {
+	t.blocks.pop(&p.chain)
+	if p.count == 0 {
 		delete(t.principals, p.name)
 		t.largest.remove(p)
 		t.oldest.remove(p)

@@ -49,7 +49,8 @@ type naive struct {
 func (n *naive) evict(limit uint32) bool {
 	total, largest := 0, 0
 	for p, ids := range n.ids {
-		if total += len(ids); len(ids) > len(n.ids[largest]) {
+		total += len(ids)
+		if len(ids) > len(n.ids[largest]) {
 			largest = p
 		}
 	}
@@ -213,7 +214,8 @@ func BenchmarkFullTable(b *testing.B) {
 	const limit = 4_000_000
 	before, ids, next := heapBytes(), New(), 0
 	add := func() {
-		if next++; !ids.has(next) {
+		next++
+		if !ids.has(next) {
 			ids.fill(uint64(next%16), next, next+1, limit)
 		}
 	}

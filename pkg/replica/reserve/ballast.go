@@ -125,7 +125,8 @@ func (d *Disk) growBallast() {
 // WithBallast calls the given function, which must free more disk space than it takes. As long as the function fails
 // on a full disk, WithBallast shrinks the ballast file and calls it again. It returns the last error.
 func (d *Disk) WithBallast(write func() error) error {
-	err, parts := write(), 0
+	err := write()
+	parts := 0
 	for ; parts < ballastSteps && files.MentionsDiskFull(err) && d.ballast.shrink(ballastPause); parts++ {
 		err = write()
 	}

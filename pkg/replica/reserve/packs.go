@@ -28,9 +28,12 @@ func (d *Disk) supply() supply {
 	if err != nil {
 		free = unlimited
 	}
-	st, segment, state := d.cfg.Log.Stats(), int64(d.cfg.Segment), int64(d.cfg.StateBytes())
+	st := d.cfg.Log.Stats()
+	segment := int64(d.cfg.Segment)
+	state := int64(d.cfg.StateBytes())
 	s := supply{free: int64(min(free, unlimited))}
-	if s.room = s.free + st.Unused; st.Spare {
+	s.room = s.free + st.Unused
+	if st.Spare {
 		s.spare = segment
 	}
 	if st.Unused-s.spare < min(entryBytes, segment/8) {
@@ -40,7 +43,8 @@ func (d *Disk) supply() supply {
 		s.spare = 0
 	}
 	beyond := d.ballast.beyond(state+state/4+min(segment, ballastBytes)/4, ballastSize(d.cfg.Segment, uint64(state)))
-	s.free, s.ballast = s.free+min(beyond, 0), max(beyond, 0)
+	s.free = s.free + min(beyond, 0)
+	s.ballast = max(beyond, 0)
 	return s
 }
 

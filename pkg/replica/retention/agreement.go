@@ -76,7 +76,8 @@ func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreeme
 			a.all = append(a.all, own)
 		case known && !got.isStale():
 			s := cmp.Or(got.settings, own)
-			if a.all = append(a.all, s); !s.equals(own) {
+			a.all = append(a.all, s)
+			if !s.equals(own) {
 				a.Differing = append(a.Differing, id)
 			}
 		}
@@ -124,7 +125,8 @@ func KeepsMore(block, current record.TopicConfig) bool {
 // CanExpire reports whether the leader may delete records of a topic under its current configuration. A voter agrees unless its
 // topic block keeps more, and a majority must agree.
 func (a Agreement) CanExpire(name string, current record.TopicConfig) bool {
-	key, agreeing := TopicKey(name), 0
+	key := TopicKey(name)
+	agreeing := 0
 	for _, s := range a.all {
 		if !KeepsMore(s.Topics[key], current) {
 			agreeing++

@@ -70,7 +70,8 @@ func (p *Planner) Decide(ctx context.Context) Plan {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return Plan{Err: err}
 		}
-		if x.HasOwnSizes = x.HasOwnSizes || t.Config.RetainSize > 0; !t.HasRecords() {
+		x.HasOwnSizes = x.HasOwnSizes || t.Config.RetainSize > 0
+		if !t.HasRecords() {
 			continue
 		}
 		t = t.NoWait() // a later plan finds the records cached
@@ -130,7 +131,8 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 	if err == nil {
 		dirty, err = x.Catalog.BytesFrom(*t, clean)
 	}
-	if x.note(err); err != nil {
+	x.note(err)
+	if err != nil {
 		return t.Floor
 	}
 	return x.floorWithin(t, size+dirty)
@@ -143,7 +145,8 @@ func (x *planning) floorWithin(t *catalog.Topic, bytes uint64) record.Position {
 		return t.Floor
 	}
 	floor, err := x.Catalog.FloorWithin(*t, bytes)
-	if x.note(err); floor < t.PositionAfter {
+	x.note(err)
+	if floor < t.PositionAfter {
 		return floor
 	}
 	if newest := uint64(x.bytesFrom(t, t.PositionAfter-1)); newest > bytes {

@@ -74,7 +74,8 @@ func (p *Policy) DecideAt(log Log, now clock.Time) (lowest record.Position, err 
 	step := min(max(p.Age/ageSteps, minAgeStep), maxAgeStep)
 	since := now.Now.Sub(p.lastAgeStep)
 	if below := record.Position(p.expiry.Below); below > lowest && (since >= step || since < 0) {
-		lowest, p.lastAgeStep = below, now.Now
+		lowest = below
+		p.lastAgeStep = now.Now
 	}
 	return lowest, err
 }

@@ -41,9 +41,11 @@ func (u usage) total() (bytes int64) {
 
 func (p *pool) add(t *catalog.Topic, isMember bool) {
 	inLog := p.bytesFrom(t, p.view.Packed)
-	if p.unpacked += inLog; isMember {
+	p.unpacked += inLog
+	if isMember {
 		m := &member{Topic: *t, inLog: inLog}
-		p.members, p.byID[t.ID] = append(p.members, m), m
+		p.members = append(p.members, m)
+		p.byID[t.ID] = m
 	}
 }
 
@@ -96,7 +98,8 @@ func (p *pool) measure() (total int64) {
 			p.byID[id].spared += n
 		}
 		for id, n := range all {
-			p.byID[id].size, total = p.byID[id].size+n, total+n
+			p.byID[id].size = p.byID[id].size + n
+			total = total + n
 		}
 	}
 	add(p.view.LogFloor(), p.Catalog.NextPosition(), p.logAfter)

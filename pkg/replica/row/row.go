@@ -81,7 +81,8 @@ func (c *Codec) Bool(number protowire.Number, v *bool) {
 	if *v {
 		u = 1
 	}
-	if Int(c, number, &u); c.isReading {
+	Int(c, number, &u)
+	if c.isReading {
 		*v = u == 1
 		c.require(u <= 1)
 	}

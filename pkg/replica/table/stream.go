@@ -63,7 +63,8 @@ func Write(w io.Writer, sections []Section) error {
 			if len(row) > MaxRow {
 				return fmt.Errorf("a row of %d bytes exceeds the limit of %d", len(row), MaxRow)
 			}
-			if frame = protowire.AppendBytes(frame, row); len(frame) < fullFrame {
+			frame = protowire.AppendBytes(frame, row)
+			if len(frame) < fullFrame {
 				return nil
 			}
 			return flush(s.Number)

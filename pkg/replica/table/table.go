@@ -99,7 +99,8 @@ func (t *Table[K, R]) edit(c *cell[R]) *R {
 		if t.edited == nil {
 			t.edited = make(map[*cell[R]]struct{})
 		}
-		c.isEdited, t.edited[c] = true, struct{}{}
+		c.isEdited = true
+		t.edited[c] = struct{}{}
 	}
 	return &c.row
 }
@@ -118,7 +119,8 @@ func (t *Table[K, R]) Sum() uint64 {
 	for c := range t.edited {
 		b = row.Append(b[:0], &c.row, t.schema.Fields)
 		t.sum -= c.hash
-		c.hash, c.isEdited = xxhash.Sum64(b), false
+		c.hash = xxhash.Sum64(b)
+		c.isEdited = false
 		t.sum += c.hash
 	}
 	t.edited = nil

@@ -180,7 +180,8 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 	if n < 0 && err == nil {
 		return f.File.WriteAt(b, off)
 	}
-	if n = min(max(n, 0), len(b)); n > 0 {
+	n = min(max(n, 0), len(b))
+	if n > 0 {
 		if m, werr := f.File.WriteAt(b[:n], off); werr != nil {
 			return m, werr
 		}

@@ -112,7 +112,8 @@ func (q *Quota) OpenReadWrite(name string) (vfs.File, error) {
 	n := q.nodes[path.Clean(name)]
 	if n == nil { // not below dir
 		n = &node{}
-		if n.size, err = f.Size(); err != nil {
+		n.size, err = f.Size()
+		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 		q.nodes[path.Clean(name)] = n

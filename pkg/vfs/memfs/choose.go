@@ -36,8 +36,10 @@ func (e *Every) Next() bool {
 		return true
 	}
 	for i := len(e.chosen) - 1; i >= 0; i-- {
-		if e.chosen[i]++; e.chosen[i] < e.choices[i] {
-			e.chosen, e.choices = e.chosen[:i+1], e.choices[:i+1]
+		e.chosen[i]++
+		if e.chosen[i] < e.choices[i] {
+			e.chosen = e.chosen[:i+1]
+			e.choices = e.choices[:i+1]
 			return true
 		}
 	}
@@ -50,7 +52,8 @@ func (e *Every) Choose(n int) int {
 		return 0
 	}
 	if e.at == len(e.chosen) {
-		e.chosen, e.choices = append(e.chosen, 0), append(e.choices, n)
+		e.chosen = append(e.chosen, 0)
+		e.choices = append(e.choices, n)
 	}
 	e.at++
 	return e.chosen[e.at-1]

@@ -85,14 +85,16 @@ func (d *disk) planCrash(ch Chooser) *crashPlan {
 			data = append(data, v.seq)
 		}
 	}
-	if meta = distinct(meta); len(meta) > 0 && ch.Choose(2) == 0 {
+	meta = distinct(meta)
+	if len(meta) > 0 && ch.Choose(2) == 0 {
 		if at := ch.Choose(len(meta) + 1); at > 0 {
 			m.journal = meta[at-1]
 		} else {
 			m.journal = 1 // older than all pending changes
 		}
 	}
-	if data = distinct(data); len(data) == 0 {
+	data = distinct(data)
+	if len(data) == 0 {
 		return m
 	}
 	if ch.Choose(2) == 0 {
@@ -202,7 +204,8 @@ func (n *inode) crashPiece(m *crashPlan, result *content, first, last, kept int,
 // writes with a seq in [after, before). If that range starts at 0, the synced bytes can survive too. The third result
 // is the smallest of the synced size and the surviving sizes.
 func (n *inode) window(sector, kept int) (after, before uint64, low int64) {
-	before, low = ^uint64(0), n.durable.size
+	before = ^uint64(0)
+	low = n.durable.size
 	for i, s := range n.sizes {
 		cuts := blockEnd(s.size) <= sector
 		switch {

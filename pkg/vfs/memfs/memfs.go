@@ -52,7 +52,10 @@ func NewRecording() *FS { return New().Record() }
 func (f *FS) Record() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.base, f.ops, f.count, f.replayed = f.disk.clone(), nil, 0, nil
+	f.base = f.disk.clone()
+	f.ops = nil
+	f.count = 0
+	f.replayed = nil
 	return f
 }
 
@@ -116,7 +119,8 @@ func (f *FS) replay(n int) *disk {
 		panic(fmt.Sprintf("memfs: %d of %d operations were recorded", len(f.ops), n))
 	}
 	if f.replayed == nil || f.replayedOps > n {
-		f.replayed, f.replayedOps = f.base.clone(), 0
+		f.replayed = f.base.clone()
+		f.replayedOps = 0
 	}
 	for ; f.replayedOps < n; f.replayedOps++ {
 		f.replayed.apply(f.ops[f.replayedOps])

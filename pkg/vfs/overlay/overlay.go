@@ -115,7 +115,8 @@ func (f *FS) open(name string, write bool) (vfs.File, error) {
 	}
 	h := &file{node: n, name: name, write: write}
 	if n.below != "" {
-		if h.below, err = f.below.Open(n.below); err != nil {
+		h.below, err = f.below.Open(n.below)
+		if err != nil {
 			return nil, err
 		}
 	}

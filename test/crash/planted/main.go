@@ -64,7 +64,8 @@ func run(w io.Writer, root string, bugs []bug, verbose bool) (err error) {
 	for _, b := range bugs {
 		began := time.Now()
 		c, output, err := r.catch(b)
-		verdict, detail := "caught", strings.Join(strings.Fields(b.expect.FindString(output)), " ")
+		verdict := "caught"
+		detail := strings.Join(strings.Fields(b.expect.FindString(output)), " ")
 		if err != nil {
 			verdict, detail = "MISSED", err.Error()
 			missed++

@@ -62,7 +62,8 @@ func TestSystemTheSidecarHoldsThroughBurstsAndAFailover(t *testing.T) {
 	produce := func(ctx context.Context, i int) error {
 		ack, err := clients[i%len(clients)].Produce(metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprint(i)),
 			&logv1.TopicProduceRequest{Topic: topic, Record: &logv1.Record{Value: value(i)}})
-		if offsets[i] = ack.GetOffset(); err == nil && acked.Add(1) == burstCalls/5 {
+		offsets[i] = ack.GetOffset()
+		if err == nil && acked.Add(1) == burstCalls/5 {
 			return k.killLeader(ctx, nodes)
 		}
 		return err

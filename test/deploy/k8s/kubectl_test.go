@@ -239,7 +239,8 @@ func helmInstall(release, chart, namespace string, args []string) error {
 		switch {
 		case args[0] == "--wait":
 		case args[0] == "--reuse-values":
-			if values, err = chartutil.ReadValuesFile(valuesFile(release, namespace)); err != nil {
+			values, err = chartutil.ReadValuesFile(valuesFile(release, namespace))
+			if err != nil {
 				return err
 			}
 		case len(args) > 1 && args[0] == "--set":

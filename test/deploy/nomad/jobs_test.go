@@ -38,7 +38,8 @@ var shipped = sync.OnceValues(func() (map[string]*api.Job, error) {
 		if !ok {
 			return nil, fmt.Errorf("the test has no variables for %s", file)
 		}
-		if all[name], err = parse(file, vars...); err != nil {
+		all[name], err = parse(file, vars...)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -112,7 +112,8 @@ func resolve(declared []variable, args []string) (cty.Value, error) {
 			return cty.NilVal, fmt.Errorf("variable %q is not set", v.Name)
 		}
 		var err error
-		if values[v.Name], err = convert.Convert(value, typ); err != nil {
+		values[v.Name], err = convert.Convert(value, typ)
+		if err != nil {
 			return cty.NilVal, fmt.Errorf("variable %q: %w", v.Name, err)
 		}
 	}
@@ -210,7 +211,8 @@ func decodeAttribute(ctx *hcl.EvalContext, expr hcl.Expression, into reflect.Val
 	if diags := gohcl.DecodeExpression(expr, ctx, &text); diags.HasErrors() {
 		return diags
 	}
-	if *duration, err = time.ParseDuration(text); err != nil {
+	*duration, err = time.ParseDuration(text)
+	if err != nil {
 		return fmt.Errorf("%s: %w", expr.Range(), err)
 	}
 	return nil

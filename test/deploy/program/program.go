@@ -55,7 +55,8 @@ func (p *Programs) Check(argv []string) (flags map[string][]string, rest []strin
 	}
 	usage := ""
 	for ; words > 1 && usage == ""; words-- { // `logd tls cert create`, or `logd inspect list DIR`
-		if usage, err = p.help(argv[:words]); usage != "" {
+		usage, err = p.help(argv[:words])
+		if usage != "" {
 			break
 		}
 	}

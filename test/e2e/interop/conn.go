@@ -98,7 +98,8 @@ func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string,
 func (c *Conn) start(ctx context.Context, method, kind string, opts []grpc.CallOption) *call {
 	s := &call{conn: c, ctx: ctx, number: fmt.Sprint(c.last.Add(1)), events: make(chan []string, maxUnread), header: new(metadata.MD)}
 	c.calls.Store(s.number, s)
-	timeout, encoding := int64(0), "identity"
+	timeout := int64(0)
+	encoding := "identity"
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(1, time.Until(deadline).Milliseconds())
 	}
@@ -177,7 +178,8 @@ func (s *call) RecvMsg(m any) error {
 				return s.status(words[1], string(s.decode(words[2])))
 			}
 		case <-done:
-			if done, hung = nil, time.After(patience); errors.Is(s.ctx.Err(), context.Canceled) {
+			done, hung = nil, time.After(patience)
+			if errors.Is(s.ctx.Err(), context.Canceled) {
 				s.command("cancel")
 			}
 		case <-hung:
@@ -201,7 +203,8 @@ func (s *call) status(codeText, text string) error {
 	if err := proto.Unmarshal([]byte(strings.Join(s.trailer["grpc-status-details-bin"], "")), &p); err != nil {
 		return err
 	}
-	p.Code, p.Message = int32(code), text
+	p.Code = int32(code)
+	p.Message = text
 	return status.ErrorProto(&p)
 }
 

@@ -91,7 +91,8 @@ func (s keyState) step(c *KeyCall) (isPossible bool, _ keyState) {
 		if before := next.newest(w.Key); len(before) > 0 && before[0].Offset != unseen && before[0].Offset >= w.Offset {
 			return false, s
 		}
-		if next[w.Key] = append(slices.Clip(next[w.Key]), w.Version); w.Value == "" {
+		next[w.Key] = append(slices.Clip(next[w.Key]), w.Version)
+		if w.Value == "" {
 			delete(next, w.Key)
 		}
 	}
@@ -108,13 +109,15 @@ func CheckKeys(calls []KeyCall, limit time.Duration) porcupine.CheckResult {
 	}
 	ops := make([]porcupine.Operation, len(calls))
 	for i, c := range calls {
-		if ops[i] = (porcupine.Operation{Input: &c, Call: int64(c.Start), Return: int64(c.End)}); c.Result != Unknown {
+		ops[i] = (porcupine.Operation{Input: &c, Call: int64(c.Start), Return: int64(c.End)})
+		if c.Result != Unknown {
 			continue
 		}
 		ops[i].Return, c.Writes = forever, slices.Clone(c.Writes)
 		for j := range c.Writes {
 			w, isSeen := &c.Writes[j], false
-			if w.Offset, isSeen = offsets[w.Value]; !isSeen || w.Value == "" {
+			w.Offset, isSeen = offsets[w.Value]
+			if !isSeen || w.Value == "" {
 				w.Offset = unseen
 			}
 		}

@@ -44,7 +44,8 @@ func model(base uint64, final []history.Record) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return []uint64(nil) },
 		Step: func(state, in, _ any) (bool, any) {
-			log, op := state.([]uint64), in.(input)
+			log := state.([]uint64)
+			op := in.(input)
 			next := base + uint64(len(log))
 			switch op.kind {
 			case opAppend:
@@ -109,9 +110,11 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 		}
 		switch {
 		case e.Op == history.Produce && e.Outcome != history.Refused:
-			in, ret := input{kind: opUnackedAppend, sum: e.Sum}, forever
+			in := input{kind: opUnackedAppend, sum: e.Sum}
+			ret := forever
 			if e.Outcome == history.OK {
-				in, ret = input{kind: opAppend, sum: e.Sum, offset: e.Offset}, e.End
+				in = input{kind: opAppend, sum: e.Sum, offset: e.Offset}
+				ret = e.End
 				if e.Offset < from || e.Offset >= to && to < log.Next() {
 					continue
 				}
@@ -167,7 +170,8 @@ func dropUnmatched(ops []porcupine.Operation, countBySum map[uint64]int) []porcu
 
 // merge combines two tries of one request into one operation.
 func merge(op porcupine.Operation, in input, call, ret int64) porcupine.Operation {
-	op.Call, op.Return = min(op.Call, call), min(op.Return, ret)
+	op.Call = min(op.Call, call)
+	op.Return = min(op.Return, ret)
 	if in.kind == opAppend {
 		op.Input = in
 	}

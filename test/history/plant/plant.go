@@ -23,7 +23,8 @@ type Plant struct {
 // Check injects the violation into a copy of a clean history. It returns an error if the history has no suitable
 // events or the checker misses the violation.
 func (p Plant) Check(clean *history.History) error {
-	h, seed := clean.Clone(), rand.Uint64()
+	h := clean.Clone()
+	seed := rand.Uint64()
 	if !p.Into(h, rand.New(rand.NewPCG(seed, 0))) {
 		return fmt.Errorf("seed %d: the history has no suitable events for: %s", seed, p.Name)
 	}
@@ -222,7 +223,12 @@ func staleLinear(h *history.History, rng *rand.Rand) bool {
 
 // outOfRange changes e to an answer that its record does not exist.
 func outOfRange(e *history.Event) {
-	e.Outcome, e.Lowest, e.Next, e.Offset, e.Sum, e.Time = history.OutOfRange, 0, e.Offset, 0, 0, 0
+	e.Outcome = history.OutOfRange
+	e.Lowest = 0
+	e.Next = e.Offset
+	e.Offset = 0
+	e.Sum = 0
+	e.Time = 0
 }
 
 // pickStreamPair returns two acknowledged records of one produce stream, the earlier one first.
@@ -260,7 +266,9 @@ func hole(h *history.History, rng *rand.Rand) bool {
 	e := &h.Events[a]
 	other := history.Event{Op: history.Produce, Conn: e.Conn, End: history.Forever, Sum: e.Sum ^ 1}
 	rewrite(h, e.Offset, history.Record{Sum: other.Sum, Time: 1})
-	e.Outcome, e.End, e.Offset = history.Unknown, history.Forever, 0
+	e.Outcome = history.Unknown
+	e.End = history.Forever
+	e.Offset = 0
 	h.Events = append(h.Events, other)
 	return true
 }

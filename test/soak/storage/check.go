@@ -89,7 +89,8 @@ func (s *soak) checkTopic(ctx context.Context, remote *client.Topic, t *topic) e
 		if t.age != forever && !t.hasKeys {
 			s.counts["records deleted by retention: "+t.name] = int(o.Lowest)
 		}
-		if next = o.Lowest; next == o.Next {
+		next = o.Lowest
+		if next == o.Next {
 			return nil
 		}
 		err = remote.ConsumeRange(ctx, next, o.Next, func(r *logv1.Record) error {

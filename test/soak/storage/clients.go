@@ -28,7 +28,8 @@ func (s *soak) create(ctx context.Context, t *topic) error {
 	return s.manage(ctx, "create "+t.name, func(ctx context.Context, c *client.Client) error {
 		settings := client.TopicSettings{RetainAge: &t.age, RetainSize: &t.size, KeepUnfinished: &t.hasJobs}
 		if t.hasKeys {
-			settings.Keys, settings.TombstoneAge = new(client.KeysNewest), new(tombstoneAge)
+			settings.Keys = new(client.KeysNewest)
+			settings.TombstoneAge = new(tombstoneAge)
 		}
 		_, err := c.Topic(t.name).CreateWith(ctx, settings)
 		if hasReason(err, apierr.ReasonTopicExists) {
@@ -44,7 +45,8 @@ func (s *soak) produce(ctx context.Context, t *topic, n int) (err error) {
 	var isScheduled bool
 	t.locked(func() {
 		first = t.acked
-		if isScheduled = t.hasJobs && first%(20*batchSize+1) == 0; isScheduled {
+		isScheduled = t.hasJobs && first%(20*batchSize+1) == 0
+		if isScheduled {
 			n = 1
 		}
 		for next = first + uint64(n); uint64(len(t.records)) < next; {
@@ -67,7 +69,8 @@ func (s *soak) produce(ctx context.Context, t *topic, n int) (err error) {
 		s.fail(fmt.Errorf("record %d of %s was acknowledged at offset %d", first, t.name, got[0]))
 	}
 	t.locked(func() {
-		if t.refusal = err; err == nil {
+		t.refusal = err
+		if err == nil {
 			t.acked = next
 		}
 	})

@@ -236,7 +236,8 @@ func (s *soak) fillWithTopic(ctx context.Context) error {
 // fillWithFile keeps disks full for some seconds, and also takes the space that a node frees. Produces must continue
 // with one full disk, and stop with more.
 func (s *soak) fillWithFile(ctx context.Context, nodes []*harness.Node) error {
-	t, until := s.topics["by-size"], time.Now().Add(time.Duration(3+s.rand.IntN(10))*time.Second)
+	t := s.topics["by-size"]
+	until := time.Now().Add(time.Duration(3+s.rand.IntN(10)) * time.Second)
 	before, _ := t.progress()
 	err := s.retry(ctx, fmt.Sprintf("the effect of %d full disks", len(nodes)), func(context.Context) error {
 		for _, n := range nodes {

@@ -62,7 +62,8 @@ func (s *soak) searchFiles(context.Context) error {
 				return err
 			}
 			if filepath.Ext(path) == ".pack" {
-				if data, err = decoder.DecodeAll(data, nil); err != nil {
+				data, err = decoder.DecodeAll(data, nil)
+				if err != nil {
 					return fmt.Errorf("%s: %w", path, err)
 				}
 				s.counts["records searched in packs"] += bytes.Count(data, []byte(marker))

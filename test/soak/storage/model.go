@@ -106,7 +106,8 @@ func (t *topic) checkRange(o client.Offsets, acked uint64) error {
 	case o.Lowest == t.trimmed:
 		return nil
 	}
-	age, size := time.Since(t.records[o.Lowest-1].sentAt), (sent-o.Lowest+batchSize)*recordSize
+	age := time.Since(t.records[o.Lowest-1].sentAt)
+	size := (sent - o.Lowest + batchSize) * recordSize
 	if t.age > 0 && age >= t.age || t.size > 0 && size > t.size || t.age == 0 && t.size == 0 && !t.hasKeys && size > clusterShare {
 		return nil
 	}

@@ -46,7 +46,8 @@ type soak struct {
 func (s *soak) run(ctx context.Context) (err error) {
 	ctx, s.fail = context.WithCancelCause(ctx)
 	defer s.fail(nil)
-	s.topics, s.counts = map[string]*topic{}, map[string]int{}
+	s.topics = map[string]*topic{}
+	s.counts = map[string]int{}
 	s.cluster, err = harness.New(harness.Options{
 		Bin: s.bin, Dir: s.dir, Heartbeat: time.Second, Hold: 3 * time.Second, NodeConfig: fmt.Sprintf(nodeConfig, clusterSize>>20),
 	})
@@ -72,7 +73,8 @@ func (s *soak) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.proxy, err = client.Dial(p.Addr, nil); err != nil {
+	s.proxy, err = client.Dial(p.Addr, nil)
+	if err != nil {
 		return err
 	}
 	defer s.proxy.Close()

@@ -22,7 +22,8 @@ func load(patterns []string) (map[string]*types.Package, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	found, module := map[string]*types.Package{}, ""
+	found := map[string]*types.Package{}
+	module := ""
 	for _, p := range loaded {
 		for _, e := range p.Errors {
 			err = errors.Join(err, e)
@@ -107,7 +108,8 @@ func typeCheck(archive *txtar.Archive) (map[string]*types.Package, error) {
 	maps.DeleteFunc(imported, func(p string, _ bool) bool { return b.files[p] != nil })
 	if len(imported) > 0 {
 		var err error
-		if b.others, _, err = load(slices.Sorted(maps.Keys(imported))); err != nil {
+		b.others, _, err = load(slices.Sorted(maps.Keys(imported)))
+		if err != nil {
 			return nil, fmt.Errorf("load the baseline's imports: %w", err)
 		}
 	}

@@ -107,7 +107,8 @@ func (j *Joiner) detectRemoval(ctx context.Context) {
 			return
 		}
 		wasLeaderless := leaderless
-		if leaderless = j.Replica.View().LeaderID == ""; !leaderless {
+		leaderless = j.Replica.View().LeaderID == ""
+		if !leaderless {
 			j.Readiness.setRemovalReason(nil)
 		}
 		if !wasLeaderless || !leaderless {
@@ -174,7 +175,8 @@ func (j *Joiner) joinUntilAccepted(ctx context.Context) error {
 	defer tick.Stop()
 	var repeats loglimit.Repeats
 	for !j.Replica.HasState() {
-		gossip, raft := j.Roster.Gossip.Changes(), j.Replica.Changes()
+		gossip := j.Roster.Gossip.Changes()
+		raft := j.Replica.Changes()
 		asked, accepted := false, false
 		var why refusal
 		for _, m := range j.Roster.Gossip.Members() {
@@ -186,7 +188,8 @@ func (j *Joiner) joinUntilAccepted(ctx context.Context) error {
 			if err == nil {
 				err = j.Replica.Bind(cluster)
 			}
-			if accepted = err == nil; accepted {
+			accepted = err == nil
+			if accepted {
 				break
 			}
 			if r := (refusal{m.ID, err}); r.isMoreInformative(why) {

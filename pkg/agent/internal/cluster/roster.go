@@ -112,13 +112,16 @@ func (r *Roster) aloneReason() string {
 // Sync updates the address book from gossip, and this node's tags from the replica.
 func (r *Roster) Sync(ctx context.Context) error {
 	for {
-		gossip, raft := r.Gossip.Changes(), r.Replica.Changes()
+		gossip := r.Gossip.Changes()
+		raft := r.Replica.Changes()
 		if err := r.Book.Learn(r.Gossip.Members()); err != nil {
 			r.Logger.Warn("the addresses of the other nodes cannot be saved", "node", r.ID, "err", err)
 		}
-		v, state := r.Replica.View(), r.Replica.HasState()
+		v := r.Replica.View()
+		state := r.Replica.HasState()
 		r.Gossip.SetTags(func(t *membership.Tags) {
-			t.Cluster, t.HasState = v.ClusterID, state
+			t.Cluster = v.ClusterID
+			t.HasState = state
 			t.Draining = t.Draining || v.Draining
 		})
 		select {
@@ -140,7 +143,8 @@ func (r *Roster) ForgetRemoved(ctx context.Context) error {
 	retry := wait.NewTicker(forgetInterval)
 	defer retry.Stop()
 	for {
-		gossip, raft := r.Gossip.Changes(), r.Replica.Changes()
+		gossip := r.Gossip.Changes()
+		raft := r.Replica.Changes()
 		if v := r.Replica.View(); v.IsLeader && v.Ready {
 			for _, m := range r.Gossip.Members() {
 				if m.State != membership.Failed || m.Role != membership.RoleStorage || m.Cluster != v.ClusterID || !r.IsRemoved(m.ID) {

@@ -38,7 +38,8 @@ func (p *Policy) Run(ctx context.Context) error {
 			p.failure.Store(nil)
 		} else {
 			p.failure.Store(new(err.Error()))
-			retry, topics = time.NewTimer(retryPause).C, nil
+			retry = time.NewTimer(retryPause).C
+			topics = nil
 		}
 		select {
 		case <-raft:
@@ -105,7 +106,8 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 		err = p.Replica.CreateTopic(ctx, d.Name, wanted, 0)
 	case raised != 0: // this change wakes Run for the other fields
 		var isRaised bool
-		if isRaised, err = p.Replica.RaiseTopic(ctx, d.Name, wanted); !isRaised {
+		isRaised, err = p.Replica.RaiseTopic(ctx, d.Name, wanted)
+		if !isRaised {
 			return err // nil if a client changed the topic first
 		}
 		fields = raised

@@ -77,7 +77,8 @@ func (p *Policy) lossByRetain(next *config.Node) loss {
 		floorOf, failed := p.Replica.TopicFloors(context.Background(), to, func(name string) bool { return blocks[retention.TopicKey(name)].HasOwnRetention() })
 		var topics string
 		l.records, topics, err = topicsBelow(p.Replica.Topics(), floorOf)
-		l.details, l.fields = ": "+topics, []any{"records", l.records, "topics", topics}
+		l.details = ": " + topics
+		l.fields = []any{"records", l.records, "topics", topics}
 		err = cmp.Or(failed, err)
 	} else {
 		var whole replica.Loss
@@ -129,22 +130,28 @@ func topicsBelow(c *catalog.Catalog, floorOf func(catalog.Topic) record.Position
 
 // lossByBlock returns what a topic block deletes, by the setting that deletes more.
 func (p *Policy) lossByBlock(d config.Topic) loss {
-	topics, block := p.Replica.Topics(), topicConfig(d)
+	topics := p.Replica.Topics()
+	block := topicConfig(d)
 	t, err := topics.Find(d.Name)
 	lowered := block.NonZero() & block.Diff(t.Config) &^ t.Config.RaisedBy(block)
 	if err != nil || lowered == 0 {
 		return loss{}
 	}
 	from, err := topics.Lowest(t)
-	to, setting, limit := from, record.SetsRetainAge, []any{"age", d.RetainAge}
+	to := from
+	setting := record.SetsRetainAge
+	limit := []any{"age", d.RetainAge}
 	if err == nil && lowered&record.SetsRetainAge != 0 {
 		to, err = topics.OffsetAt(t, p.clock().Add(-d.RetainAge).UnixNano())
 	}
 	if err == nil && lowered&record.SetsRetainSize != 0 {
 		floor, floorErr := topics.FloorWithin(t, uint64(d.RetainSize))
 		bySize, offsetErr := topics.OffsetFrom(t, floor)
-		if err = cmp.Or(floorErr, offsetErr); bySize > to {
-			to, setting, limit = bySize, record.SetsRetainSize, []any{"size", block.RetainSize}
+		err = cmp.Or(floorErr, offsetErr)
+		if bySize > to {
+			to = bySize
+			setting = record.SetsRetainSize
+			limit = []any{"size", block.RetainSize}
 		}
 	}
 	if err != nil {

@@ -85,7 +85,9 @@ func TopicLimits(c *config.Node) replica.TopicLimits {
 		Cursors: uint32(c.Cursors.Max), Queues: uint32(c.Queues.Max), Jobs: uint32(c.Queues.MaxJobs),
 		RequestIDs: uint32(c.RequestIDs.Max), RequestIDAge: c.RequestIDs.Age,
 	}
-	l.Share.Topics, l.Share.Cursors, l.Share.Queues = uint32(c.Topics.MaxPerPrincipal), uint32(c.Cursors.MaxPerPrincipal), uint32(c.Queues.MaxPerPrincipal)
+	l.Share.Topics = uint32(c.Topics.MaxPerPrincipal)
+	l.Share.Cursors = uint32(c.Cursors.MaxPerPrincipal)
+	l.Share.Queues = uint32(c.Queues.MaxPerPrincipal)
 	return l
 }
 

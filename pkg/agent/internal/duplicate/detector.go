@@ -74,7 +74,8 @@ func (d *Detector) currentHold() *nodev1.Hold {
 	h := &nodev1.Hold{Age: uint32(time.Since(d.Began) / (100 * time.Millisecond))}
 	if v := d.Replica.View(); v.Ready && d.Roster.HasOtherVoters(v) {
 		st := d.Replica.Stats()
-		h.Term, h.Index = st.Term, st.CommitIndex
+		h.Term = st.Term
+		h.Index = st.CommitIndex
 	}
 	return h
 }
@@ -243,7 +244,8 @@ func (d *Detector) NoteConflict(err error) {
 // of a data directory still knows the node's address, and so do the other nodes. It returns a
 // *membership.ConflictError if another process has the stronger hold.
 func (d *Detector) Settle(ctx context.Context) error {
-	addrs, wait := d.suspectAddrs(ctx), time.Duration(0)
+	addrs := d.suspectAddrs(ctx)
+	wait := time.Duration(0)
 	switch {
 	case d.hasConflict():
 		wait = searchTimeAfterConflict
@@ -281,7 +283,8 @@ func (d *Detector) Settle(ctx context.Context) error {
 // suspectAddrs returns where another process with this node's id may be, each as the host:port of
 // RPC.
 func (d *Detector) suspectAddrs(ctx context.Context) (addrs []string) {
-	own, saved := d.Book.Address(d.ID), d.Book.Saved(d.ID)
+	own := d.Book.Address(d.ID)
+	saved := d.Book.Saved(d.ID)
 	if saved != "" && saved != own {
 		addrs = append(addrs, saved)
 	}

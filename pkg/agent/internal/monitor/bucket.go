@@ -75,7 +75,8 @@ func BucketMetrics(r Replica, pointInterval time.Duration) prometheus.Collector 
 
 // Collect implements prometheus.Collector.
 func (m *bucketMetrics) Collect(ch chan<- prometheus.Metric) {
-	b, conflict := m.replica.Stats().Packs.Bucket, 0.0
+	b := m.replica.Stats().Packs.Bucket
+	conflict := 0.0
 	if b.URL == "" { // a node outside a cluster must not look backed up
 		return
 	}

@@ -115,7 +115,8 @@ func (s *Surveyor) measure(now time.Time) *survey {
 		} else if v.cursors++; adminpage.IsRedrive(c.Topic, c.Name) {
 			continue
 		}
-		all, byTopic[c.Topic] = append(all, c), append(byTopic[c.Topic], c)
+		all = append(all, c)
+		byTopic[c.Topic] = append(byTopic[c.Topic], c)
 	}
 
 	// Only the topics with the oldest lag can have the consumers with the oldest lag. That leaves out queues with rows: a
@@ -123,7 +124,8 @@ func (s *Surveyor) measure(now time.Time) *survey {
 	var slowestPerTopic []*surveyedConsumer
 	for topic, consumers := range byTopic {
 		s.count(consumers)
-		if byTopic[topic] = filter(consumers, func(c *surveyedConsumer) bool { return c.JobRows == 0 }); len(byTopic[topic]) > 0 {
+		byTopic[topic] = filter(consumers, func(c *surveyedConsumer) bool { return c.JobRows == 0 })
+		if len(byTopic[topic]) > 0 {
 			slowestPerTopic = append(slowestPerTopic, byTopic[topic][0])
 		}
 	}
@@ -151,8 +153,10 @@ func (s *Surveyor) measure(now time.Time) *survey {
 func (v *survey) add(f *consumerStats) {
 	t := &v.total
 	t.Records, t.Age, v.maxLag = t.Records+f.Records, max(t.Age, f.Age), max(v.maxLag, f.Records)
-	t.InFlight, t.Waiting = t.InFlight+f.InFlight, t.Waiting+f.Waiting
-	t.dead, t.skipped = t.dead+f.dead, t.skipped+f.skipped
+	t.InFlight = t.InFlight + f.InFlight
+	t.Waiting = t.Waiting + f.Waiting
+	t.dead = t.dead + f.dead
+	t.skipped = t.skipped + f.skipped
 	for state, n := range f.jobs {
 		t.jobs[state] += n
 	}

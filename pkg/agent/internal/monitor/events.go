@@ -59,7 +59,8 @@ func (o *Observer) Run(ctx context.Context) error {
 	tick := wait.NewTicker(observeInterval)
 	defer tick.Stop()
 	for {
-		raft, gossip := o.Replica.Changes(), o.Gossip.Changes()
+		raft := o.Replica.Changes()
+		gossip := o.Gossip.Changes()
 		o.hasTopics = o.Replica.Topics().IsEnabled()
 		o.observe(o.Replica.View(), o.Gossip.Members(), o.Replica.Stats(), o.Replica.Log().Stats().SlowSyncs)
 		if o.view.Ready { // old losses would seem new while the node replays its log
@@ -84,7 +85,10 @@ func (o *Observer) observe(v replica.View, members []membership.Member, st repli
 	if o.hasPrevious {
 		o.observeStats(st, slowSyncs)
 	}
-	o.view, o.stats, o.slowSyncs, o.hasPrevious = v, st, slowSyncs, true
+	o.view = v
+	o.stats = st
+	o.slowSyncs = slowSyncs
+	o.hasPrevious = true
 }
 
 func (o *Observer) observeRaft(v replica.View) {

@@ -49,19 +49,23 @@ type queueLoss struct {
 func (w *LossWatch) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	began, warnings := time.Now(), 0
+	began := time.Now()
+	warnings := 0
 	if began.Before(w.nextCheck) {
 		return
 	}
 	for c := range w.Catalog.ConsumersFrom(record.Consumer{Queue: true}) {
 		q := w.stateOf(c)
 		q.checked = began
-		if w.count(c, q); q.unreported > 0 && warnings < maxLossWarnings && began.Sub(q.warned) >= lossWarningInterval {
+		w.count(c, q)
+		if q.unreported > 0 && warnings < maxLossWarnings && began.Sub(q.warned) >= lossWarningInterval {
 			text := fmt.Sprintf("%s has lost %d unfinished jobs to retention, a trim or an erasure. If that was not intended, keep the topic's records longer, add workers, or delete the queue if it is unused",
 				c.Consumer, q.unreported)
 			w.Logger.Warn(text, "node", w.ID, "lost_total", q.lost[0])
 			w.Events.Addf("jobs_lost", events.Warning, w.ID, "%s", text)
-			q.unreported, q.warned, warnings = 0, began, warnings+1
+			q.unreported = 0
+			q.warned = began
+			warnings = warnings + 1
 		}
 	}
 	for name, q := range w.queues {
@@ -91,8 +95,10 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
 	if err != nil {
 		return
 	}
-	if t = t.WithPins(); t.FloorVersion() != q.floor && c.FirstOpen() < t.Next {
-		if q.lowest, err = w.Catalog.Lowest(t.NoWait()); err != nil {
+	t = t.WithPins()
+	if t.FloorVersion() != q.floor && c.FirstOpen() < t.Next {
+		q.lowest, err = w.Catalog.Lowest(t.NoWait())
+		if err != nil {
 			return
 		}
 		q.floor = t.FloorVersion()

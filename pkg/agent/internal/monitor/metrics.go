@@ -109,7 +109,8 @@ func TopicMetrics(meter *TopicMeter) prometheus.Collector {
 
 // Collect implements prometheus.Collector.
 func (m *topicMetrics) Collect(ch chan<- prometheus.Metric) {
-	u, enabled := m.meter.measure(), 0.0
+	u := m.meter.measure()
+	enabled := 0.0
 	if m.meter.Replica.Topics().IsEnabled() {
 		enabled = 1
 	}

@@ -76,7 +76,8 @@ func PackMetrics(r Replica) prometheus.Collector {
 
 // Collect implements prometheus.Collector.
 func (m *packMetrics) Collect(ch chan<- prometheus.Metric) {
-	p, purging := m.replica.Stats().Packs, 0.0
+	p := m.replica.Stats().Packs
+	purging := 0.0
 	if p.IsPurging {
 		purging = 1
 	}

@@ -31,8 +31,12 @@ type Page struct {
 
 // View returns this node's state for the admin page.
 func (p *Page) View() *adminpage.View {
-	v, rs, now := p.Replica.View(), p.Replica.Stats(), time.Now()
-	notReady, topics, members := p.NotReady(), p.Topics.Summary(), Members(p.Members(), v.Peers)
+	v := p.Replica.View()
+	rs := p.Replica.Stats()
+	now := time.Now()
+	notReady := p.NotReady()
+	topics := p.Topics.Summary()
+	members := Members(p.Members(), v.Peers)
 	page := &adminpage.View{
 		Program: "logd", Name: identity.NameOf(p.ID), At: now.UTC().Format("15:04:05") + " UTC",
 		Answers: []adminpage.Answer{writeAnswer(v, rs), readAnswer(rs, topics, notReady), leaderAnswer(v)},
@@ -63,7 +67,8 @@ func (p *Page) View() *adminpage.View {
 	}
 	if warnings := StorageWarnings(&rs); len(warnings) > 0 {
 		page.Answers = append(page.Answers, adminpage.Answer{Question: "Storage is healthy", Text: "No", Tone: adminpage.Bad, Why: strings.Join(warnings, "; ")})
-		page.Self.State, page.Self.Tone = "storage fault", adminpage.Bad
+		page.Self.State = "storage fault"
+		page.Self.Tone = adminpage.Bad
 	}
 	if rs.DiskLow {
 		page.Self.State = "disk low"
@@ -80,7 +85,8 @@ func (p *Page) View() *adminpage.View {
 	leaf, _ := p.TLS.Certificates()
 	page.Facts = append(page.Facts, adminpage.Fact{Name: "Certificate", Value: tlsconf.TimeLeft(leaf.NotAfter, now)})
 	if len(notReady) > 0 {
-		page.Self.State, page.Self.Tone = notReady[0], adminpage.Bad
+		page.Self.State = notReady[0]
+		page.Self.Tone = adminpage.Bad
 	}
 	for _, m := range members {
 		if m.ID == p.ID || m.Role != string(membership.RoleStorage) {
@@ -106,11 +112,15 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 	case v.IsLeader && st.DiskLow:
 		a.Why = "this node is the leader, and its disk is below its reserve"
 	case v.IsLeader:
-		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "this node is the leader"
+		a.Text = "Yes"
+		a.Tone = adminpage.Good
+		a.Why = "this node is the leader"
 	case v.State != replica.StateFollower:
 		a.Why = "this node is " + string(v.State)
 	case st.DiskLow:
-		a.Text, a.Tone, a.Why = "Perhaps", adminpage.Warn, "this node's disk is below its reserve: writes need the leader and a majority above theirs"
+		a.Text = "Perhaps"
+		a.Tone = adminpage.Warn
+		a.Why = "this node's disk is below its reserve: writes need the leader and a majority above theirs"
 	default:
 		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "at the leader "+identity.NameOf(v.LeaderID)
 	}
@@ -120,7 +130,9 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 func readAnswer(st replica.Stats, topics TopicSummary, notReady []string) adminpage.Answer {
 	a := adminpage.Answer{Question: "You can read", Text: "Yes", Tone: adminpage.Good, Why: fmt.Sprintf("up to %s %d (exclusive)", numbering(topics.Enabled), st.Next)}
 	if len(notReady) > 0 {
-		a.Text, a.Tone, a.Why = "No", adminpage.Bad, notReady[0]
+		a.Text = "No"
+		a.Tone = adminpage.Bad
+		a.Why = notReady[0]
 	}
 	return a
 }
@@ -128,7 +140,8 @@ func readAnswer(st replica.Stats, topics TopicSummary, notReady []string) adminp
 func leaderAnswer(v replica.View) adminpage.Answer {
 	a := adminpage.Answer{Question: "Leader", Text: "Unknown", Tone: adminpage.Bad, Why: fmt.Sprintf("term %d", v.Term)}
 	if v.LeaderID != "" {
-		a.Text, a.Tone = identity.NameOf(v.LeaderID), ""
+		a.Text = identity.NameOf(v.LeaderID)
+		a.Tone = ""
 	}
 	return a
 }

@@ -85,8 +85,10 @@ func quotasTable(c *catalog.Catalog) adminpage.Table {
 		}})
 	}
 	if u := c.JobUsage(); u.Limit > 0 {
-		most, largest := limit(scheduling(u)), ""
-		if most.Text = strconv.Itoa(u.Limit); u.Rows > 0 {
+		most := limit(scheduling(u))
+		largest := ""
+		most.Text = strconv.Itoa(u.Limit)
+		if u.Rows > 0 {
 			largest = u.LargestUser()
 		}
 		t.Rows = append(t.Rows, adminpage.Row{Key: jobsKind, Cells: []adminpage.Cell{

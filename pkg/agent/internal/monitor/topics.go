@@ -66,7 +66,8 @@ type TopicMeter struct {
 
 // measure returns the usage of this moment.
 func (m *TopicMeter) measure() *topicUsage {
-	topics, st := m.Replica.Topics(), m.Replica.Stats()
+	topics := m.Replica.Topics()
+	st := m.Replica.Stats()
 	u := &topicUsage{Usage: topics.Usage(), limitName: "the disk", differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
 	u.quotas, u.jobs = topics.Quotas(), topics.JobUsage()
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
@@ -76,18 +77,21 @@ func (m *TopicMeter) measure() *topicUsage {
 		u.capacity = max(uint64(max(log.Bytes-log.Unused, 0)+st.Packs.Bytes)+st.DiskFree, st.DiskReserve) - st.DiskReserve
 	}
 	if size := uint64(m.Policy.Settings().Retain.Size); size != 0 && size < u.capacity {
-		u.capacity, u.limitName = size, "retain.size"
+		u.capacity = size
+		u.limitName = "retain.size"
 	}
 	if oldest, ok := topics.AgedHolder(); ok {
 		extent, _ := topics.Extent(oldest) // zero if the index is corrupt, which has an alarm of its own
-		u.pinningTopic, u.pinned = oldest.Name, extent.Held
+		u.pinningTopic = oldest.Name
+		u.pinned = extent.Held
 	}
 	return u
 }
 
 // observe updates the warnings from u, and reports those that begin or end.
 func (m *TopicMeter) observe(u *topicUsage) {
-	was, warnings := m.currentWarnings(), map[string]string{}
+	was := m.currentWarnings()
+	warnings := map[string]string{}
 	check := func(kind string, used, limit uint64, warning, allClear string) {
 		switch warned := was[kind] != ""; {
 		case used > 0 && !warned && 100*float64(used) >= warnPercent*float64(limit):
@@ -106,7 +110,8 @@ func (m *TopicMeter) observe(u *topicUsage) {
 		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: give the log more space, or shorten the topic's retention period, which deletes its older records",
 			u.pinningTopic, syntax.Size(u.pinned), u.limitName, syntax.Size(u.capacity)),
 		"topics with their own retention period leave the log enough space again")
-	if m.failedChecks++; u.undeclared == "" && u.differing == "" {
+	m.failedChecks++
+	if u.undeclared == "" && u.differing == "" {
 		m.failedChecks = 0
 	}
 	if m.failedChecks < checksBeforeWarning {
@@ -145,7 +150,8 @@ func (m *TopicMeter) Summary() TopicSummary {
 	slices.Sort(s.Warnings)
 	if t, ok := topics.Holder(); ok {
 		if extent, err := topics.Extent(t); err == nil {
-			s.Holder, s.Held = t.Name, extent.Held
+			s.Holder = t.Name
+			s.Held = extent.Held
 		}
 	}
 	return s
@@ -182,7 +188,9 @@ func (m *TopicMeter) NewTable() *adminpage.Topics {
 		return shown, err
 	}, func(t *adminpage.Topic) error {
 		_, extent, err := m.extentOf(t.Name)
-		t.Lowest, t.Bytes, t.Held = uint64(extent.Lowest), extent.Bytes, extent.Held
+		t.Lowest = uint64(extent.Lowest)
+		t.Bytes = extent.Bytes
+		t.Held = extent.Held
 		return err
 	})
 }

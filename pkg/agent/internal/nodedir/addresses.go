@@ -44,7 +44,8 @@ func (d *Dir) WithOldPort(addr string, pick func(datadir.Addrs) string) (string,
 	case err != nil:
 		return "", err
 	}
-	if _, port, err = net.SplitHostPort(pick(old)); err != nil {
+	_, port, err = net.SplitHostPort(pick(old))
+	if err != nil {
 		return addr, nil //nolint:nilerr // the file has no old address for this listener
 	}
 	return net.JoinHostPort(host, port), nil

@@ -30,7 +30,8 @@ func (d *Dir) LoadID(name string) error {
 // the log and the promise, which do.
 func (d *Dir) correctIDs() error {
 	known, _ := offline.ReadIdentity(d.FS, d.RaftDir()) // opening the replica reports a log that cannot be read
-	promise, name := d.storedPromise(), identity.NameOf(d.ID)
+	promise := d.storedPromise()
+	name := identity.NameOf(d.ID)
 	trusted := slices.Concat(known.Servers, promise.Servers)
 	// A node that is still catching up is not in its own log, so two files that agree count too.
 	last, _ := d.lastAddrs()

@@ -109,7 +109,8 @@ func openCheckpoint(ctx context.Context, node nodev1.NodeClient, max uint64, onP
 	var state io.Reader = &stateReader{stream: stream, onProgress: onProgress}
 	head, streamErr := stream.Recv()
 	if streamErr != nil { // nodes that read only formats 1 and 2 lack the stream
-		if head, err = node.FetchCheckpoint(ctx, req, grpc.MaxCallRecvMsgSize(maxCheckpointBytes)); err != nil {
+		head, err = node.FetchCheckpoint(ctx, req, grpc.MaxCallRecvMsgSize(maxCheckpointBytes))
+		if err != nil {
 			return repair.Checkpoint{}, errors.Join(streamErr, err)
 		}
 		state = bytes.NewReader(head.GetState())

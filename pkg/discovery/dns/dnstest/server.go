@@ -137,7 +137,9 @@ func (s *Server) answer(m dnsmessage.Message) dnsmessage.Message {
 	defer s.mu.Unlock()
 	s.answered++
 	q := m.Questions[0]
-	m.Response, m.Authoritative, m.RecursionAvailable = true, true, true
+	m.Response = true
+	m.Authoritative = true
+	m.RecursionAvailable = true
 	m.Additionals = nil
 	name := strings.ToLower(q.Name.String())
 	head := dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class, TTL: 1}

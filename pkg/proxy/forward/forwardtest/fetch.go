@@ -31,7 +31,9 @@ type view struct {
 // methods whose requests name no topic.
 func (n *Node) viewOf(name string, id uint64, positions bool) (view, error) {
 	n.Mu.Lock()
-	lag, lowest, noTopics := n.Lag, n.Lowest, n.NoTopics
+	lag := n.Lag
+	lowest := n.Lowest
+	noTopics := n.NoTopics
 	n.Mu.Unlock()
 	if noTopics && name != "" {
 		return view{}, errNoTopics
@@ -187,7 +189,8 @@ func (n *Node) FetchTopicStream(r *nodev1.FetchRequest, s grpc.ServerStreamingSe
 
 func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse], name string, id uint64) error {
 	var passes bool
-	if n.Set(func() { passes = n.PassesTails }); passes {
+	n.Set(func() { passes = n.PassesTails })
+	if passes {
 		return n.passToTest(r, s)
 	}
 	ctx := s.Context()
@@ -210,11 +213,14 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 		if err := n.checkAlive(ctx); err != nil {
 			return err
 		}
-		if v, err = n.viewOf(name, v.id, r.Positions); err != nil {
+		v, err = n.viewOf(name, v.id, r.Positions)
+		if err != nil {
 			return err
 		}
 		n.Mu.Lock() // lock after n.viewOf, so that a test's settings apply to the records that it appends next
-		dead, edit, noBeat := n.dead, n.OnBatch, n.NoHeartbeat
+		dead := n.dead
+		edit := n.OnBatch
+		noBeat := n.NoHeartbeat
 		n.Mu.Unlock()
 		if at < v.next {
 			b := v.batch(at, 7)

@@ -69,7 +69,8 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, maxRecord int) (*node
 	resp := &nodev1.AppendResponse{FirstSequence: r.FirstSequence, Count: r.Count}
 	if at, ok := c.keys[string(r.RequestKey)]; ok {
 		p.Next += uint64(r.Count)
-		resp.FirstOffset, resp.Duplicate = c.nextAt(c.topics[defaultTopic], at), true
+		resp.FirstOffset = c.nextAt(c.topics[defaultTopic], at)
+		resp.Duplicate = true
 		if c.Enabled {
 			resp.Position = at + 1
 		}
@@ -176,7 +177,9 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 			return err
 		}
 		n.Mu.Lock()
-		before, after, maxRecord := n.OnAppend, n.OnAcked, n.MaxRecord
+		before := n.OnAppend
+		after := n.OnAcked
+		maxRecord := n.MaxRecord
 		n.Appends++
 		if n.NoTopics {
 			q.r.Parts = nil // a version without topics does not know this field

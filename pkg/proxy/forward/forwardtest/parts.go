@@ -34,7 +34,8 @@ func split(records []byte, count uint32) (recs [][]byte, ok bool) {
 // checkParts fails the test if a real node would refuse r as a whole.
 func (c *Cluster) checkParts(r *nodev1.AppendRequest) {
 	const maxParts, maxBytes, stamp = 64, 1 << 20, 11
-	count, size := uint32(0), 0
+	count := uint32(0)
+	size := 0
 	for i, p := range r.Parts {
 		if _, ok := split(p.Records, p.Count); !ok || p.Count == 0 || p.Topic == "" || p.Joined && (i == 0 || len(p.RequestKey) > 0) {
 			c.t.Errorf("part %d is malformed: %v", i, p)

@@ -57,7 +57,8 @@ func (m *Memory) Objects() map[string][]byte {
 func (m *Memory) Set(name string, data []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.data[name] = data; data == nil {
+	m.data[name] = data
+	if data == nil {
 		delete(m.data, name)
 	}
 }
@@ -82,7 +83,8 @@ func (m *Memory) call(ctx context.Context, op, name string, locked func() error)
 
 func (m *Memory) read(ctx context.Context, op, name string) (data []byte, _ error) {
 	err := m.call(ctx, op, name, func() error {
-		if data = m.data[name]; data == nil {
+		data = m.data[name]
+		if data == nil {
 			return bucket.ErrNotFound
 		}
 		return nil

@@ -16,7 +16,8 @@ import (
 // Replace tries the other spelling, and keeps the one that works. Every attempt has a condition.
 func (s *Store) Replace(ctx context.Context, name string, data []byte, version string) error {
 	isBare := s.wantsBareETags.Load()
-	usual, other := spell(version, isBare), spell(version, !isBare)
+	usual := spell(version, isBare)
+	other := spell(version, !isBare)
 	refusal := s.writeIf(ctx, name, data, usual)
 	if !errors.Is(refusal, bucket.ErrChanged) || other == usual {
 		return refusal
@@ -50,7 +51,8 @@ func spell(version string, isBare bool) string {
 // parse would let two clusters overwrite each other's head.
 func (s *Store) checkSpelling(ctx context.Context, isBare bool) error {
 	const wrongETag = `"00000000000000000000000000000000"`
-	name, data := bucket.ProbesDir+rand.Text(), []byte("logd checks conditional writes")
+	name := bucket.ProbesDir + rand.Text()
+	data := []byte("logd checks conditional writes")
 	defer func() { _ = s.Delete(ctx, name) }() // a leftover is harmless
 	if err := s.Put(ctx, bucket.Describe(name, data), bytes.NewReader(data)); err != nil {
 		return err

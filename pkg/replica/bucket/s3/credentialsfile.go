@@ -47,13 +47,15 @@ func readCredentials(path string) (credentials.Value, error) {
 
 // parseCredentials returns the wanted profile, or else the default or only one. It skips other settings. No error quotes a value.
 func parseCredentials(text, wanted string) (credentials.Value, error) {
-	profiles, section := map[string]map[string]string{}, ""
+	profiles := map[string]map[string]string{}
+	section := ""
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.Join(strings.Fields(line), " ") // web pages have no-break spaces
 		if m := sectionLine.FindStringSubmatch(line); m != nil {
 			section = files.Unquote(m[1])
 		} else if m := settingLine.FindStringSubmatch(line); m != nil {
-			name, value := strings.ToUpper(m[1]), files.Unquote(m[2])
+			name := strings.ToUpper(m[1])
+			value := files.Unquote(m[2])
 			if profiles[section] == nil {
 				profiles[section] = map[string]string{}
 			} else if old, ok := profiles[section][name]; ok && old != value {

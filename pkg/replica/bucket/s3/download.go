@@ -20,7 +20,8 @@ func (s *Store) Get(ctx context.Context, name string, at, size int64) (io.ReadCl
 		d.r.header = http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", d.at, d.end-1)}}
 		d.x, d.err = s.open(ctx, d.r, d.accept)
 	}
-	if d.resume(); d.err != nil {
+	d.resume()
+	if d.err != nil {
 		return nil, d.err
 	}
 	return d, nil
@@ -66,15 +67,18 @@ func (d *download) Read(p []byte) (n int, err error) {
 			d.resume()
 			continue
 		}
-		if n, err = d.x.Read(p[:min(int64(len(p)), d.end-d.at)]); n > 0 {
-			d.at, d.cuts = d.at+int64(n), 0
+		n, err = d.x.Read(p[:min(int64(len(p)), d.end-d.at)])
+		if n > 0 {
+			d.at = d.at + int64(n)
+			d.cuts = 0
 		}
 		if d.at == d.end {
 			d.finish(nil)
 			d.err = io.EOF
 		} else if err != nil {
 			d.finish(err)
-			if d.cuts++; d.cuts == maxAttempts {
+			d.cuts++
+			if d.cuts == maxAttempts {
 				d.err = d.store.explain(d.r, err)
 			}
 		}

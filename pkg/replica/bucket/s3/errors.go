@@ -47,7 +47,8 @@ func (x *exchange) parseError(body []byte) error {
 	if xml.Unmarshal(body, e) != nil {
 		*e = responseError{} // the body is not quoted, since a proxy's page may repeat the request's headers
 	}
-	e.op, e.status = x.op, x.response.StatusCode
+	e.op = x.op
+	e.status = x.response.StatusCode
 	e.Message = strings.TrimSuffix(redact(e.Message, x.key.SecretAccessKey, x.key.SessionToken), ".")
 	e.Region = cmp.Or(e.Region, x.response.Header.Get("X-Amz-Bucket-Region"))
 	e.remedy = x.remedy(e)

@@ -158,7 +158,8 @@ func TestPagedListings(t *testing.T) {
 	}
 	onLaterPages := func(f s3test.Fault) {
 		srv.SetFault(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
-			if r.URL.RawQuery += "&max-keys=2"; r.URL.Query().Has("continuation-token") {
+			r.URL.RawQuery += "&max-keys=2"
+			if r.URL.Query().Has("continuation-token") {
 				f(w, r, store)
 			} else {
 				store.ServeHTTP(w, r)

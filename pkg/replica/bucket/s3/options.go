@@ -69,12 +69,14 @@ func (l location) URL() string { return strings.TrimSuffix("s3://"+l.bucket+"/"+
 var regionPattern = regexp.MustCompile(`^[\w.-]+$`)
 
 func (o Options) locate() (l location, err error) {
-	if l.bucket, l.prefix, err = parseURL(files.Unquote(o.URL)); err != nil {
+	l.bucket, l.prefix, err = parseURL(files.Unquote(o.URL))
+	if err != nil {
 		return l, err
 	}
 	var endpoint string
 	endpoint, l.variable = o.findEndpoint()
-	if l.base, err = parseEndpoint(endpoint, l.bucket); err != nil {
+	l.base, err = parseEndpoint(endpoint, l.bucket)
+	if err != nil {
 		return l, fmt.Errorf("%w%s", err, l.origin())
 	}
 	l.region = cmp.Or(files.Unquote(o.Region), s3utils.GetRegionFromURL(l.base), env("AWS_REGION"), env("AWS_DEFAULT_REGION"), "us-east-1")
@@ -90,7 +92,8 @@ func (o Options) locate() (l location, err error) {
 		return l, err
 	}
 	if isVirtual {
-		l.base.Host, l.base.Path = l.bucket+"."+l.base.Host, "/"
+		l.base.Host = l.bucket + "." + l.base.Host
+		l.base.Path = "/"
 	} else {
 		l.base.Path = "/" + l.bucket + "/"
 	}

@@ -69,7 +69,8 @@ func (s *Store) call(ctx context.Context, r request, accept func(*exchange) erro
 
 // open repeats a request until accept takes its response. The caller finishes the exchange.
 func (s *Store) open(ctx context.Context, r request, accept func(*exchange) error) (*exchange, error) {
-	pauses, renewed := wait.Backoff{Min: s.pause, Max: time.Second, Jitter: true}, false
+	pauses := wait.Backoff{Min: s.pause, Max: time.Second, Jitter: true}
+	renewed := false
 	for attempt := 1; ; attempt++ {
 		x := &exchange{store: s, op: r.op, isGoogle: s.isGoogle.Load()}
 		err := x.send(ctx, r)

@@ -38,10 +38,12 @@ type Store struct {
 // Open checks the options and reads their files. It makes no request.
 func Open(o Options) (_ *Store, err error) {
 	s := &Store{pause: firstPause, warnings: new([]string)}
-	if s.location, err = o.locate(); err != nil {
+	s.location, err = o.locate()
+	if err != nil {
 		return nil, err
 	}
-	if s.kmsKey, err = parseKMSKey(o.KMSKey); err != nil {
+	s.kmsKey, err = parseKMSKey(o.KMSKey)
+	if err != nil {
 		return nil, err
 	}
 	if s.variable != "" {
@@ -95,10 +97,12 @@ func (s *Store) write(ctx context.Context, r request) error {
 // Load implements bucket.Store.
 func (s *Store) Load(ctx context.Context, name string) (data []byte, version string, _ error) {
 	err := s.call(ctx, request{op: opLoad, Object: bucket.Object{Name: name}}, func(x *exchange) (err error) {
-		if version, err = x.version(); err != nil {
+		version, err = x.version()
+		if err != nil {
 			return err
 		}
-		if data, err = io.ReadAll(io.LimitReader(x, bucket.MaxLoadBytes+1)); len(data) > bucket.MaxLoadBytes {
+		data, err = io.ReadAll(io.LimitReader(x, bucket.MaxLoadBytes+1))
+		if len(data) > bucket.MaxLoadBytes {
 			return finalf("%w: it exceeds the limit of %d bytes; check that no other program writes to this prefix", bucket.ErrCorrupt, bucket.MaxLoadBytes)
 		}
 		return err

@@ -34,7 +34,8 @@ func (o Options) stsEndpoint(region string) string {
 
 // webIdentity exchanges the file's token for a key. minio-go's provider cannot name the session.
 func (s *Store) webIdentity(tokenFile, endpoint string) fetcher {
-	role, session := env("AWS_ROLE_ARN"), env("AWS_ROLE_SESSION_NAME")
+	role := env("AWS_ROLE_ARN")
+	session := env("AWS_ROLE_SESSION_NAME")
 	if session != "" && !roleSessionPattern.MatchString(session) {
 		s.warnf("AWS_ROLE_SESSION_NAME is ignored: %.80q must have 2 to 64 letters, digits or _+=,.@-", session)
 		session = ""

@@ -57,7 +57,8 @@ func (s *Service) PlanBackupPages(req *nodev1.PlanBackupRequest, stream grpc.Ser
 // cursors and queues comes from the same entry. So the backup contains the output or the dead letter of a record if
 // and only if its consumer has finished that record.
 func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *planWriter) (err error) {
-	by, name := call.CallerOf(ctx), req.GetTopic()
+	by := call.CallerOf(ctx)
+	name := req.GetTopic()
 	if name != "" { // first, so that only a caller with the permission learns whether the topic exists
 		if _, err := by.Permit(name); err != nil {
 			return err
@@ -83,13 +84,16 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 	held := s.holds.add(files, snap.names)
 	defer func() { s.holds.leave(held, err != nil || len(snap.names) == 0) }()
 	head := w.Page(0)
-	head.ClusterId, head.Begin, head.End = s.Progress.ClusterID(), uint64(min(max(snap.begin, files.Lowest), snap.end)), uint64(snap.end)
+	head.ClusterId = s.Progress.ClusterID()
+	head.Begin = uint64(min(max(snap.begin, files.Lowest), snap.end))
+	head.End = uint64(snap.end)
 	if held != nil {
 		head.Hold = held.id
 	}
 	for _, row := range snap.rows {
 		page := w.Page(proto.Size(row))
-		if page.Topics = append(page.Topics, row); w.Err() != nil {
+		page.Topics = append(page.Topics, row)
+		if w.Err() != nil {
 			return w.Err()
 		}
 	}
@@ -107,7 +111,8 @@ type snapshot struct {
 
 // snapshot looks up all offsets before the plan waits for its receiver, since retention moves them.
 func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, cleans map[uint64]record.Offset) (snap snapshot, err error) {
-	if snap.topics, snap.consumers, err = s.Catalog.Snapshot(ctx); err != nil {
+	snap.topics, snap.consumers, err = s.Catalog.Snapshot(ctx)
+	if err != nil {
 		return snap, err
 	}
 	selected := snap.topics
@@ -116,7 +121,9 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 	} else if req.GetTopic() != "" {
 		return snap, apierr.TopicNotFound{Topic: req.GetTopic()}
 	}
-	snap.begin, snap.end, snap.names = selected[0].Position, selected[0].Position, map[uint64]string{}
+	snap.begin = selected[0].Position
+	snap.end = selected[0].Position
+	snap.names = map[uint64]string{}
 	by := call.CallerOf(ctx)
 	s.Catalog.LearnFloors(ctx, pack.MaxWait, selected...)
 	for _, t := range selected {
@@ -127,7 +134,8 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		if err := cmp.Or(err, checkVersion(&t, req), ctx.Err()); err != nil {
 			return snap, err
 		}
-		row, begin := backupTopic(&t, lowest), t.Floor
+		row := backupTopic(&t, lowest)
+		begin := t.Floor
 		if t.HasKeys() {
 			row.Clean, row.Horizon = uint64(cleans[t.ID]), uint64(s.Catalog.KeysOf(t.ID).Horizon)
 			row.Through = uint64(t.Next)
@@ -135,8 +143,10 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		if t.HasPins() {
 			row.First, row.Floor, begin = uint64(min(t.Pins.From, t.Next)), uint64(min(t.Pins.To, t.Next)), t.Pins.Floor
 		}
-		if snap.rows = append(snap.rows, row); row.GetFirst() < row.GetNext() {
-			snap.begin, snap.names[t.ID] = min(snap.begin, begin), t.Name
+		snap.rows = append(snap.rows, row)
+		if row.GetFirst() < row.GetNext() {
+			snap.begin = min(snap.begin, begin)
+			snap.names[t.ID] = t.Name
 		}
 	}
 	return snap, nil
@@ -195,7 +205,8 @@ func planConsumer(w *planWriter, c *machine.Consumer, version uint32) error {
 	}
 	for item := range items {
 		page := w.Page(len(item))
-		if page.Consumers = append(page.Consumers, item); w.Err() != nil {
+		page.Consumers = append(page.Consumers, item)
+		if w.Err() != nil {
 			break
 		}
 	}

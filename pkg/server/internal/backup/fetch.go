@@ -87,7 +87,8 @@ func (s *Service) FetchBackup(req *nodev1.FetchBackupRequest, rest pages.Source[
 				b.rulesChanged = nil
 				err = b.permit(maps.Values(b.missing))
 			default:
-				if err = b.send(ctx, snd); len(b.missing) == 0 {
+				err = b.send(ctx, snd)
+				if len(b.missing) == 0 {
 					return err
 				}
 			}
@@ -127,7 +128,8 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 			return err
 		}
 		if err != nil || t.ID != want.GetId() { // this node has reached the topic's records, so it is not merely behind
-			if t = (catalog.Topic{}); b.hold == nil || b.hold.names[want.GetId()] != want.GetName() || want.GetName() == "" {
+			t = (catalog.Topic{})
+			if b.hold == nil || b.hold.names[want.GetId()] != want.GetName() || want.GetName() == "" {
 				return deletedTopicError(want)
 			}
 		}
@@ -138,7 +140,8 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 			Name: want.GetName(), First: want.GetFirst(), Next: want.GetNext(), Floor: want.GetFloor(),
 			Keys: want.GetKeys(), Horizon: want.GetHorizon(), Through: want.GetThrough(),
 		}
-		if b.only = t; len(b.missing) > 1 || want.GetFirst() < want.GetFloor() {
+		b.only = t
+		if len(b.missing) > 1 || want.GetFirst() < want.GetFloor() {
 			b.only = catalog.Topic{}
 		}
 	}
@@ -205,13 +208,16 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 		if err := b.memory.Wait(ctx, cost); err != nil {
 			return err
 		}
-		b.scanner, b.reservedAt = b.s.Catalog.Scan(files, b.position, wants), time.Now()
+		b.scanner = b.s.Catalog.Scan(files, b.position, wants)
+		b.reservedAt = time.Now()
 	}
 	err := b.scan(resp)
 	if files != nil && (errors.Is(err, catalog.ErrRestoring) || errors.As(err, new(*commitlog.CorruptError))) {
 		// No node fetches or repairs a held file once it is replaced, but its replacement may do.
-		if err = nil; len(resp.Batches) == 0 {
-			b.scanner, b.isUnheld = b.s.Catalog.Scan(nil, b.position, wants), true
+		err = nil
+		if len(resp.Batches) == 0 {
+			b.scanner = b.s.Catalog.Scan(nil, b.position, wants)
+			b.isUnheld = true
 			err = b.scan(resp)
 		}
 		b.scanner = b.s.Catalog.Scan(files, b.position, wants)
@@ -225,7 +231,8 @@ func (b *backupStream) scan(resp *nodev1.FetchBackupResponse) error {
 	for size := 0; size < backupReadBytes && len(resp.Batches) < backupBatches && len(b.missing) > 0 && b.position < b.stopPosition; {
 		batch, err := b.scanner.Peek(min(b.position+skipPositions, b.stopPosition))
 		if batch == nil {
-			if b.position = min(b.scanner.Position(), b.stopPosition); err != nil || time.Since(began) >= skipTime {
+			b.position = min(b.scanner.Position(), b.stopPosition)
+			if err != nil || time.Since(began) >= skipTime {
 				return err
 			}
 			continue
@@ -271,7 +278,8 @@ func (b *backupStream) passGap(resp *nodev1.FetchBackupResponse, id, to uint64, 
 
 // isCompactedWithinPlan reports whether each unsent record that a topic lacks was replaced or deleted by one of the plan.
 func (b *backupStream) isCompactedWithinPlan(id uint64) bool {
-	want, now := b.missing[id], b.s.Catalog.KeysOf(id)
+	want := b.missing[id]
+	now := b.s.Catalog.KeysOf(id)
 	t, err := b.s.Catalog.FindID(id)
 	if err != nil || uint64(now.Through) > want.GetThrough() || uint64(now.Horizon) > max(want.GetHorizon(), want.GetFirst()) {
 		return false
@@ -303,7 +311,8 @@ func (b *backupStream) addBatch(resp *nodev1.FetchBackupResponse, id uint64, bat
 
 // addRange adds those offsets of a batch to resp that the plan needs next.
 func (b *backupStream) addRange(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
-	t, first := b.missing[id], uint64(batch.First)
+	t := b.missing[id]
+	first := uint64(batch.First)
 	if t == nil || t.GetFirst() < first || t.GetFirst() >= uint64(batch.Next()) {
 		return
 	}
@@ -315,7 +324,8 @@ func (b *backupStream) addRange(resp *nodev1.FetchBackupResponse, id uint64, bat
 		Topic: t.GetName(), FirstOffset: t.GetFirst(), Count: uint32(next - t.GetFirst()), Timestamp: batch.Timestamp,
 		Records: batch.Records,
 	})
-	if t.First = next; next == t.GetNext() {
+	t.First = next
+	if next == t.GetNext() {
 		delete(b.missing, id)
 	}
 }

@@ -196,7 +196,8 @@ func (g *Guard) Authorize(id tlsconf.Identity, claimed []string, method string) 
 		}
 		by.Principal, subject.Principal, subject.Proxied = name, name, true
 	}
-	if by.Grant, err = g.authz.Check(subject, method); err != nil {
+	by.Grant, err = g.authz.Check(subject, method)
+	if err != nil {
 		return by, g.deny(by, method, err)
 	}
 	return by, nil

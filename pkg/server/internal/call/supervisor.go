@@ -128,7 +128,8 @@ func (s *Supervisor) Supervise(snd *Sender, stuckErr error, onEnd func(why error
 	err := work()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.streams, st); len(s.streams) == 0 && wait.IsClosed(s.stopping) {
+	delete(s.streams, st)
+	if len(s.streams) == 0 && wait.IsClosed(s.stopping) {
 		wait.Wake(s.recheck) // the stop waits for the goroutine
 	}
 	if st.isCut {
@@ -142,7 +143,8 @@ func (s *Supervisor) add(st *supervised) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.streams[st] = struct{}{}
-	if s.check(st); st.onEnd == nil { // the stop or the change came before
+	s.check(st)
+	if st.onEnd == nil { // the stop or the change came before
 		wait.Wake(s.recheck)
 	}
 	if !s.isRunning {
@@ -199,7 +201,8 @@ func (s *Supervisor) check(st *supervised) {
 	}
 	if why != nil {
 		if st.onEnd(why) {
-			st.stuckErr, st.limit = why, min(st.limit, revokedSendTimeout)
+			st.stuckErr = why
+			st.limit = min(st.limit, revokedSendTimeout)
 		}
 		st.onEnd = nil
 	}

@@ -95,7 +95,8 @@ func (r *Repairs) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serv
 func (r *Repairs) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointRequest) (resp *nodev1.FetchCheckpointResponse, err error) {
 	err = r.withCheckpoint(req, func(head *nodev1.FetchCheckpointResponse, state io.Reader) (err error) {
 		resp = head
-		if resp.State, err = io.ReadAll(io.LimitReader(state, maxFetchedState+1)); len(resp.GetState()) > maxFetchedState {
+		resp.State, err = io.ReadAll(io.LimitReader(state, maxFetchedState+1))
+		if len(resp.GetState()) > maxFetchedState {
 			return apierr.Invalid{Field: "max_index", Why: "the checkpoint exceeds this call's limit of 4 MiB; use StreamCheckpoint"}
 		}
 		return err

@@ -80,7 +80,8 @@ func (s *Status) GetServers(ctx context.Context, _ *logv1.GetServersRequest) (*l
 
 // Stats returns the state of this node's Raft and log.
 func (s *Status) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
-	st, v := s.Replica.Stats(), s.view()
+	st := s.Replica.Stats()
+	v := s.view()
 	var autopilot *nodev1.Autopilot
 	if s.Autopilot != nil {
 		autopilot = s.Autopilot()
@@ -104,7 +105,8 @@ func (s *Status) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 // WatchCluster sends the view at once and whenever it changes. If only the offsets change, the request
 // decides how often it is sent. When the server stops, the stream ends after a view that reports this.
 func (s *Status) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.ServerStream) error {
-	heartbeat, step := call.Millis(req.GetHeartbeatMs()), req.GetOffsetsStep()
+	heartbeat := call.Millis(req.GetHeartbeatMs())
+	step := req.GetOffsetsStep()
 	if heartbeat == 0 {
 		heartbeat = s.OffsetsInterval
 	}

@@ -99,7 +99,9 @@ func (s *Service) changeConsumer(ctx context.Context, name record.Consumer, chan
 // listConsumers lists one page of either the queues or the cursors that the caller may see, and passes each to the
 // callback. It reports whether another page follows.
 func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) (more bool, _ error) {
-	by, topic, name := call.CallerOf(ctx), req.GetTopic(), req.GetName()
+	by := call.CallerOf(ctx)
+	topic := req.GetTopic()
+	name := req.GetName()
 	if err := s.checkListRequest(ctx, by, topic); err != nil {
 		return false, err
 	}
@@ -108,7 +110,8 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 		from = first
 	}
 	remaining := min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed)
-	search, canSee := record.SearchNames(req.GetContains()), by.Grant.Visible()
+	search := record.SearchNames(req.GetContains())
+	canSee := by.Grant.Visible()
 	for c := range s.Catalog.ConsumersFrom(from) {
 		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return false, err

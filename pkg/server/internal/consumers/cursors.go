@@ -122,7 +122,8 @@ type holdRequest interface {
 
 // hold blocks until the stream may deliver.
 func (s *Service) hold(ctx context.Context, by call.Caller, req holdRequest) (*dispatch.Hold, error) {
-	d, name := s.Replica.Consumers(), cursorOf(req)
+	d := s.Replica.Consumers()
+	name := cursorOf(req)
 	caller := dispatchCaller(by, name)
 	switch {
 	case req.GetTakeOver():

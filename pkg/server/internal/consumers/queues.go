@@ -86,7 +86,8 @@ func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*lo
 		change.Op = entry.Ensure
 	}
 	var err error
-	if change.QueueConfig, change.Fields, err = apiconf.FromQueueSettings(req.GetSettings()); err != nil {
+	change.QueueConfig, change.Fields, err = apiconf.FromQueueSettings(req.GetSettings())
+	if err != nil {
 		return nil, err
 	}
 	c, err := s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
@@ -159,7 +160,9 @@ func (s *Service) Ack(ctx context.Context, in *call.Frame) (*call.Frame, error) 
 
 // AckStream handles Topics.AckStream.
 func (s *Service) AckStream(stream grpc.ServerStream) error {
-	ctx, by, snd := stream.Context(), call.CallerOf(stream.Context()), call.NewSender(stream)
+	ctx := stream.Context()
+	by := call.CallerOf(stream.Context())
+	snd := call.NewSender(stream)
 	stop, end := context.WithCancelCause(ctx)
 	defer end(call.ErrEnded)
 	handle := func(in *call.Frame) error {
@@ -178,7 +181,8 @@ func (s *Service) AckStream(stream grpc.ServerStream) error {
 
 // handleAck carries out a request. If the response has records, position is this node's next position.
 func (s *Service) handleAck(ctx context.Context, in *call.Frame) (_ *call.Frame, position record.Position, _ error) {
-	by, c := call.CallerOf(ctx), new(ackCall)
+	by := call.CallerOf(ctx)
+	c := new(ackCall)
 	if err := s.parseAck(ctx, in, c); err != nil {
 		return nil, 0, err
 	}
@@ -199,10 +203,13 @@ func (s *Service) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev
 	if len(acks) == 0 || len(acks) > record.MaxFinishes {
 		return nil, apierr.Invalid{Field: "acks", Why: fmt.Sprintf("1 to %d, not %d", record.MaxFinishes, len(acks))}
 	}
-	by, calls, all := call.CallerOf(ctx), make([]ackCall, len(acks)), make([]*dispatch.Finish, len(acks))
+	by := call.CallerOf(ctx)
+	calls := make([]ackCall, len(acks))
+	all := make([]*dispatch.Finish, len(acks))
 	for i := range calls {
 		c := &calls[i]
-		if all[i] = &c.Finish; i > 0 { // the interceptor has counted the first call against the rate limit
+		all[i] = &c.Finish
+		if i > 0 { // the interceptor has counted the first call against the rate limit
 			c.Err = by.Rates.Call(by.Principal)
 		}
 		if c.Err == nil {
@@ -216,11 +223,13 @@ func (s *Service) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev
 	resp := &nodev1.FinishResponse{Position: uint64(position), Answers: make([]*nodev1.FinishAnswer, len(acks))}
 	for i := range calls {
 		response, err := calls[i].response(by)
-		if resp.Answers[i] = (&nodev1.FinishAnswer{Response: response}); err == nil {
+		resp.Answers[i] = (&nodev1.FinishAnswer{Response: response})
+		if err == nil {
 			continue
 		}
 		refusal := status.Convert(s.Errors.StatusFor(by, nodev1.Node_Finish_FullMethodName, err))
-		if resp.Answers[i].Status, err = proto.Marshal(refusal.Proto()); err != nil {
+		resp.Answers[i].Status, err = proto.Marshal(refusal.Proto())
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -50,13 +50,17 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	if err := s.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
-	view, head := s.Replica.View(), w.Page(0)
+	view := s.Replica.View()
+	head := w.Page(0)
 	state, err := s.snapshot(ctx, patterns)
 	if err != nil {
 		return err
 	}
-	head.ClusterId, head.Version, head.Format = view.ClusterID, state.Version, uint32(state.Format)
-	head.NextTopicId, head.Position = state.NextID, uint64(state.Position)
+	head.ClusterId = view.ClusterID
+	head.Version = state.Version
+	head.Format = uint32(state.Format)
+	head.NextTopicId = state.NextID
+	head.Position = uint64(state.Position)
 	for _, l := range state.Links {
 		head.Links = append(head.Links, &nodev1.MirrorLink{
 			Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID, Version: l.Version, Reached: l.Reached, Exact: l.IsExact,
@@ -68,7 +72,8 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		}
 	}
 	consumers := newConsumerWriter(w, req.GetQueueDetail(), state.Consumers)
-	if req, err = state.joinRequest(req, rest, consumers); err != nil {
+	req, err = state.joinRequest(req, rest, consumers)
+	if err != nil {
 		return err
 	}
 	s.Catalog.LearnFloors(ctx, pack.MaxWait, state.Topics...)
@@ -142,14 +147,17 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		return nil, err
 	}
 	d := apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), Written: t.PositionAfter > 0})
-	if d.Empty = !t.HasRecords(); t.HasPins() {
-		d.FirstPin, d.Filling = new(uint64(t.Pins.From)), t.Pins.IsFilling
+	d.Empty = !t.HasRecords()
+	if t.HasPins() {
+		d.FirstPin = new(uint64(t.Pins.From))
+		d.Filling = t.Pins.IsFilling
 	}
 	if t.HasKeys() {
 		k := s.keysOf(&t)
 		d.Compaction = &nodev1.MirrorCompaction{Clean: uint64(k.Clean), Horizon: uint64(k.Horizon), Through: uint64(k.Through)}
 	}
-	appended, holeEnd := s.Catalog.TimeIfEvicted(t, max(copied, lowest)), record.Offset(0)
+	appended := s.Catalog.TimeIfEvicted(t, max(copied, lowest))
+	holeEnd := record.Offset(0)
 	if appended == 0 {
 		appended, holeEnd = s.appendedAt(t.NoWait(), lowest, max(copied, lowest))
 	}

@@ -27,7 +27,8 @@ type doneReader struct {
 
 // describe completes b from its stored form.
 func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored *pack.Batch) error {
-	if b.Index = stored.Index; stored.Done == "" || stored.Done == d.last.Done && stored.Index == d.last.Index {
+	b.Index = stored.Index
+	if stored.Done == "" || stored.Done == d.last.Done && stored.Index == d.last.Index {
 		return nil
 	}
 	g, err := catalog.GroupOf(stored)
@@ -48,7 +49,8 @@ func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored
 	case isCurrent:
 		b.InputTopicId = t.ID
 	default:
-		if b.InputTopicId, err = d.inputID(t, &done, stored.Position); err != nil {
+		b.InputTopicId, err = d.inputID(t, &done, stored.Position)
+		if err != nil {
 			return err
 		}
 	}

@@ -119,7 +119,8 @@ func (r *mirrorStream) addRetained(ctx context.Context, resp *nodev1.ReadRespons
 // addLastHoles adds the holes that no record follows. They carry the time of the topic's last record, which the mirror compares.
 // Compaction leaves those only in packs, so the stream looks for them when it has passed the packs since a position.
 func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse, since record.Position) error {
-	ids, at := maps.Keys(r.fills), r.scanner.Position()
+	ids := maps.Keys(r.fills)
+	at := r.scanner.Position()
 	if packed := r.s.Catalog.View().Packed; since < packed && packed <= at {
 		ids = maps.Keys(r.wanted)
 	}

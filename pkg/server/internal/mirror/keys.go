@@ -33,7 +33,9 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 	case !w.hasKeys, now.Horizon > max(w.next, w.keys.Clean):
 		return r.refuseKeys(t, w)
 	case now.Through > w.keys.Through, now.Horizon > w.keys.Horizon:
-		w.keys.Through, w.keys.Horizon, w.announce = now.Through, now.Horizon, nil
+		w.keys.Through = now.Through
+		w.keys.Horizon = now.Horizon
+		w.announce = nil
 		resp.Topics = append(resp.Topics, apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
 			Name: t.Name, Id: t.ID, Compaction: &nodev1.MirrorCompaction{Horizon: uint64(now.Horizon), Through: uint64(now.Through)},
 		}))

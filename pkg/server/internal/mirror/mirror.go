@@ -56,7 +56,8 @@ func (s *Service) StartTopic(ctx context.Context, req *nodev1.StartTopicRequest)
 // Copy appends batches from the source cluster to this cluster's copies of their topics. The source has accepted the
 // records, so this node's max_record_size does not apply.
 func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.CopyResponse, error) {
-	by, batches := call.CallerOf(ctx), make([]entry.CopiedBatch, len(req.GetBatches()))
+	by := call.CallerOf(ctx)
+	batches := make([]entry.CopiedBatch, len(req.GetBatches()))
 	for i, b := range req.GetBatches() {
 		if i == 0 || b.GetTopic() != batches[i-1].Topic {
 			if _, err := by.Permit(b.GetTopic()); err != nil {
@@ -78,7 +79,8 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 			return nil, errNotAdministrator
 		}
 		batches[i].InputID = b.GetInputTopicId()
-		if batches[i].Done, err = entry.DecodeDone(b.GetDone()); err != nil {
+		batches[i].Done, err = entry.DecodeDone(b.GetDone())
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -65,7 +65,8 @@ func (w *consumerWriter) hold(queues []*nodev1.MirrorQueue) error {
 			h = &heldQueue{head, jobs.Sums{}}
 			w.held[head.Consumer] = h
 		}
-		if w.heldSums += len(q.GetSums()); w.heldSums > maxHeldSums {
+		w.heldSums += len(q.GetSums())
+		if w.heldSums > maxHeldSums {
 			h.sums = nil
 			continue
 		}
@@ -77,7 +78,8 @@ func (w *consumerWriter) hold(queues []*nodev1.MirrorQueue) error {
 // writeTopic writes a topic with its consumers, which may continue on later pages.
 func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.Consumer) error {
 	page := w.Page(proto.Size(t))
-	page.Topics, w.topic = append(page.Topics, t), t
+	page.Topics = append(page.Topics, t)
+	w.topic = t
 	for _, c := range consumers {
 		if c.Jobs != nil && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
 			w.writeQueue(c, t)
@@ -90,8 +92,10 @@ func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.
 		}
 		row := p.Append(nil)
 		part := w.continueTopic(len(row))
-		if part.Consumers = append(part.Consumers, row); c.Clean != 0 {
-			if part = w.continueTopic(len(row)); part.CursorCleans == nil {
+		part.Consumers = append(part.Consumers, row)
+		if c.Clean != 0 {
+			part = w.continueTopic(len(row))
+			if part.CursorCleans == nil {
 				part.CursorCleans = map[string]uint64{}
 			}
 			part.CursorCleans[c.Name] = uint64(c.Clean)
@@ -128,7 +132,8 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 	case nodev1.QueueDetail_QUEUE_DETAIL_SUMS:
 		q.Sums = map[uint64]uint64{}
 		for block, sum := range sums {
-			if q.Sums[block] = sum; len(q.Sums) == sumsPerMessage {
+			q.Sums[block] = sum
+			if len(q.Sums) == sumsPerMessage {
 				w.add(q)
 				q = &nodev1.MirrorQueue{Head: encoded, FirstUnfinished: uint64(first), Sums: map[uint64]uint64{}}
 			}
@@ -146,7 +151,8 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedConsumer) {
 	var sums jobs.Sums
 	if h := w.held[c.Consumer]; h != nil && !c.Run.Replaces(h.Run) {
-		if sums = h.sums; bytes.Equal(h.Encode(), change.Encode()) {
+		sums = h.sums
+		if bytes.Equal(h.Encode(), change.Encode()) {
 			return
 		}
 	}

@@ -110,7 +110,8 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 		if clean, ok := page.GetCleans()[id]; ok {
 			w.hasKeys, w.keys.Clean = true, min(record.Offset(clean), r.s.keysOf(&t).Clean)
 		}
-		if r.wanted[id] = w; w.gaps == nodev1.GapRule_GAP_RULE_HOLES {
+		r.wanted[id] = w
+		if w.gaps == nodev1.GapRule_GAP_RULE_HOLES {
 			r.fills[id] = new(manifest.Rule)
 		} else if err := r.rewind(t, w.next); err != nil {
 			return err
@@ -167,7 +168,8 @@ func (r *mirrorStream) discover(id uint64) error {
 
 // send reads the next part of the log, and sends a message if that part has records of the selected topics.
 func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
-	resp, from := new(nodev1.ReadResponse), r.scanner.Position()
+	resp := new(nodev1.ReadResponse)
+	from := r.scanner.Position()
 	if err := r.collect(ctx, resp); err != nil {
 		return err
 	}
@@ -202,7 +204,8 @@ func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) e
 		if err := r.addBatch(ctx, resp, next); err != nil {
 			return err
 		}
-		last, size = *next, size+len(next.Records)
+		last = *next
+		size = size + len(next.Records)
 		for _, b := range resp.Batches[n:] {
 			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetDone()) + len(b.GetRun())
 		}
@@ -246,7 +249,8 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 	default:
 	}
 	if t.announce != nil {
-		resp.Topics, t.announce = append(resp.Topics, t.announce), nil
+		resp.Topics = append(resp.Topics, t.announce)
+		t.announce = nil
 	}
 	if b.IsHole() { // this cluster is a copy, or was restored
 		return r.addHole(resp, b.Next(), b)
@@ -269,7 +273,9 @@ func (r *mirrorStream) addRecords(ctx context.Context, resp *nodev1.ReadResponse
 		return r.addRecords(ctx, resp, t, b, to)
 	}
 	sent := &nodev1.MirrorBatch{Topic: t.name, TopicId: b.Topic, FirstOffset: uint64(t.next), Count: uint32(count), Records: records, Timestamp: b.Timestamp}
-	if resp.Batches, t.next = append(resp.Batches, sent), to; r.dones == nil {
+	resp.Batches = append(resp.Batches, sent)
+	t.next = to
+	if r.dones == nil {
 		return refuseScheduled(sent, r.s.Clock())
 	}
 	return r.dones.describe(ctx, sent, b)

@@ -37,14 +37,16 @@ const (
 // Append handles Node.Append and Node.AppendKeys. The principal hash of its batches is fixed when the stream opens.
 func (s *Service) Append(stream grpc.ServerStream) error {
 	by := call.CallerOf(stream.Context())
-	principalHash, sentAt := by.PrincipalHash(), sentAtOf(stream.Context())
+	principalHash := by.PrincipalHash()
+	sentAt := sentAtOf(stream.Context())
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes))); err != nil {
 		return err
 	}
 	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{
 		prepare: func(ctx context.Context, in []byte) (write, error) {
 			w, err := s.parseAppend(ctx, by, in)
-			w.batch.Principal, w.batch.PrincipalHash = by.Principal, principalHash
+			w.batch.Principal = by.Principal
+			w.batch.PrincipalHash = principalHash
 			w.batch.SentAt, sentAt = sentAt, nil
 			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
 				err = s.Progress.ConfirmLeader(ctx) // a new leader would refuse the batch until it has applied its log

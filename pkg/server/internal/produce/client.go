@@ -108,7 +108,8 @@ func (s *Service) commit(ctx context.Context, parse produceParser, switchFormat 
 		return r, err
 	}
 	w.batch.Principal = by.Principal
-	if w.batch.Parts[0].Key, err = requestKey(ctx); err != nil {
+	w.batch.Parts[0].Key, err = requestKey(ctx)
+	if err != nil {
 		return r, err
 	}
 	if err := by.Rates.Produce(by.Principal, len(in)); err != nil {

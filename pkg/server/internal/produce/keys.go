@@ -42,7 +42,8 @@ func storeKeyed(p *record.Part, now int64) error {
 	}
 	key := p.FirstKey()
 	if p.Delete {
-		p.Records, p.Delete = record.AppendToBatch(nil, record.Tombstone(key, now)), false
+		p.Records = record.AppendToBatch(nil, record.Tombstone(key, now))
+		p.Delete = false
 	}
 	return record.CheckKey(key)
 }

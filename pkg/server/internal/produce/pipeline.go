@@ -260,7 +260,8 @@ func (p *pipeline) settle(ctx context.Context, out *ackBuffer, b submission) err
 		p.end(err)
 		return call.OutcomeError(err)
 	}
-	if out.scratch, err = p.ack(out.scratch[:0], b, r); err != nil {
+	out.scratch, err = p.ack(out.scratch[:0], b, r)
+	if err != nil {
 		return p.refuse(b, err)
 	}
 	return out.add(ctx, out.scratch, b.cost)
@@ -290,7 +291,8 @@ func (a *ackBuffer) add(ctx context.Context, ack []byte, cost int64) error {
 
 // flush sends the gathered acknowledgements, and makes room for more batches.
 func (a *ackBuffer) flush(ctx context.Context) error {
-	count, cost := a.gathered.Count(), a.cost
+	count := a.gathered.Count()
+	cost := a.cost
 	if count == 0 {
 		return nil
 	}

@@ -83,7 +83,8 @@ func (s *Service) upgradeFor(ctx context.Context, by call.Caller, parts ...recor
 	if err := s.Replica.Upgrade(ctx); err != nil {
 		return err
 	}
-	if by.Audit("topic", parts[0].Topic, "switches_format", true); !isUpgraded() {
+	by.Audit("topic", parts[0].Topic, "switches_format", true)
+	if !isUpgraded() {
 		return apierr.NotSent{} // another call's switch is still being applied
 	}
 	return nil

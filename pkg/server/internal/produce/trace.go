@@ -46,7 +46,8 @@ func traceAppend(tracer trace.Tracer, parent []byte, b *replica.Batch) *batchTra
 // attach makes the replica record the details of the batch's commit.
 func (t *batchTrace) attach(b *replica.Batch) {
 	if t != nil {
-		b.Commit, t.legacy = &t.commit, b.Legacy
+		b.Commit = &t.commit
+		t.legacy = b.Legacy
 	}
 }
 

@@ -161,7 +161,8 @@ func (t *Tracker) CatchUp(ctx context.Context, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if timeout, err = t.AwaitPosition(ctx, point.Position, timeout); err != nil || t.topics.Changes() >= point.TopicChanges {
+	timeout, err = t.AwaitPosition(ctx, point.Position, timeout)
+	if err != nil || t.topics.Changes() >= point.TopicChanges {
 		return err
 	}
 	bounded, cancel := context.WithTimeout(ctx, timeout)

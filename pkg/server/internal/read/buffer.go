@@ -48,7 +48,8 @@ func (r *Buffer) Get(n int) []byte {
 	p := buffers.Pool.Get(max(n, buffers.MinPooled)) // so that short reads are pooled, too
 	b := (*p)[:n]
 	*p = b[:0]
-	r.buf, r.size = mem.NewBuffer(p, &buffers.Pool), cap(b)
+	r.buf = mem.NewBuffer(p, &buffers.Pool)
+	r.size = cap(b)
 	return b
 }
 
@@ -94,7 +95,8 @@ func (r *Buffer) Read(from *catalog.Catalog, t catalog.Topic, off record.Offset,
 		if err != nil {
 			return nil, err
 		}
-		if bytes += len(b.Records); len(batches) > 0 && bytes > limit {
+		bytes += len(b.Records)
+		if len(batches) > 0 && bytes > limit {
 			break
 		}
 		if len(batches) > 0 && b.First != batches[len(batches)-1].Next() {
@@ -119,7 +121,10 @@ func trimBefore(g record.Batch, off record.Offset) (record.Batch, error) {
 		if err != nil {
 			return b, err
 		}
-		b.First, b.Position, b.Count, b.Records = b.First+1, b.Position+1, b.Count-1, rest
+		b.First = b.First + 1
+		b.Position = b.Position + 1
+		b.Count = b.Count - 1
+		b.Records = rest
 	}
 	if b.Count == 0 {
 		return b, fmt.Errorf("batch at %d ends before %d", g.First, off)

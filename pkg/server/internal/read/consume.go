@@ -132,12 +132,14 @@ func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Ho
 	done, skipped := h.At, h.Skipped
 	respond := responder{extra: record.MaxDone, finish: func(to []byte, next record.Offset) []byte {
 		done.Offset = next
-		to, skipped = record.AppendDone(to, &done, skipped), 0
+		to = record.AppendDone(to, &done, skipped)
+		skipped = 0
 		return to
 	}}
 	hasChecks := false
 	respond.beginBatch = func(b record.Batch) {
-		if done.Epoch, hasChecks = h.At.Epoch, hasChecks || h.HasChecks(); hasChecks && !b.IsHole() {
+		done.Epoch, hasChecks = h.At.Epoch, hasChecks || h.HasChecks()
+		if hasChecks && !b.IsHole() {
 			done.Epoch ^= record.CheckOf(b.Timestamp)
 		}
 	}
@@ -145,7 +147,8 @@ func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Ho
 		err = s.sendNextRecords(ctx, snd, &q, respond)
 		if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(q.offset) < e.Lowest {
 			skipped += e.Lowest - uint64(q.offset)
-			q.offset, err = record.Offset(e.Lowest), nil
+			q.offset = record.Offset(e.Lowest)
+			err = nil
 		}
 	}
 	return q.translateError(err)

@@ -98,7 +98,8 @@ func (s *Service) nextFetchResponse(f *fetchCall, r *Buffer, count func(t *throt
 		return nil, err
 	}
 	if state.HasKeys && !f.withHoles {
-		if batches = plainPrefix(batches); len(batches) == 0 {
+		batches = plainPrefix(batches)
+		if len(batches) == 0 {
 			return nil, RefuseOldReader(f.name, f.offset)
 		}
 	}
@@ -138,7 +139,8 @@ func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
 			return err
 		}
 		if f.req.GetForBackup() {
-			if f.cluster = s.Progress.ClusterID(); f.cluster == "" {
+			f.cluster = s.Progress.ClusterID()
+			if f.cluster == "" {
 				return apierr.Draining{} // the node may be about to join a cluster
 			}
 			if err := s.refusePartialBackup(); err != nil && !named {
@@ -167,7 +169,8 @@ func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
 func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCall, heartbeat time.Duration) (err error) {
 	canSend := f.offset < f.topic.Next
 	if canSend {
-		if canSend, err = f.by.Rates.WaitRead(ctx, f.by.Principal, heartbeat); err != nil {
+		canSend, err = f.by.Rates.WaitRead(ctx, f.by.Principal, heartbeat)
+		if err != nil {
 			return err
 		}
 	}

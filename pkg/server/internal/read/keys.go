@@ -52,7 +52,8 @@ func (s *Service) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*n
 	if err != nil {
 		return nil, err
 	}
-	k.positions, k.failsOver = true, true
+	k.positions = true
+	k.failsOver = true
 	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, req.GetMinPosition(), progress.DefaultWait) })
 	return &nodev1.FetchKeyResponse{Response: out, Position: uint64(k.seen())}, err
 }

@@ -17,7 +17,8 @@ func RefuseOldReader(topic string, at record.Offset) error {
 // plainPrefix returns the records before the first hole or tombstone.
 func plainPrefix(batches []record.Batch) []record.Batch {
 	for i, b := range batches {
-		count, rest := uint32(0), b.Records
+		count := uint32(0)
+		rest := b.Records
 		for ; len(rest) > 0; count++ {
 			rec, after, _ := record.Cut(rest)
 			if record.IsTombstone(rec) {
@@ -29,7 +30,8 @@ func plainPrefix(batches []record.Batch) []record.Batch {
 		case count == 0:
 			return batches[:i]
 		case count < b.Count:
-			b.Count, b.Records = count, b.Records[:len(b.Records)-len(rest)]
+			b.Count = count
+			b.Records = b.Records[:len(b.Records)-len(rest)]
 			return append(batches[:i], b)
 		}
 	}

@@ -60,7 +60,8 @@ func (s *Service) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsReques
 	}
 	resp := &nodev1.OffsetsResponse{Lowest: o.Lowest, Visible: q.wireProgress(), AtTime: o.AtTime}
 	if q.positions {
-		resp.Next, resp.TopicId = &o.Next, o.TopicId
+		resp.Next = &o.Next
+		resp.TopicId = o.TopicId
 	}
 	return resp, nil
 }

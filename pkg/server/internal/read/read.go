@@ -97,7 +97,8 @@ func (s *Service) readForProxy(by call.Caller, req proxyRequest, namesTopic bool
 	default:
 		err = apierr.Invalid{Field: "topic", Why: `this method reads only "default"`}
 	}
-	q.positions, q.failsOver = namesTopic || req.GetPositions(), true
+	q.positions = namesTopic || req.GetPositions()
+	q.failsOver = true
 	return q, err
 }
 
@@ -120,7 +121,8 @@ func (q *readCall) open(ctx context.Context, seen uint64, timeout time.Duration)
 		}
 	}
 	if q.positions {
-		if timeout, err = q.s.Progress.AwaitPosition(ctx, record.Position(seen), timeout); err != nil {
+		timeout, err = q.s.Progress.AwaitPosition(ctx, record.Position(seen), timeout)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -230,7 +232,8 @@ func (q *readCall) waitFor(ctx context.Context, off record.Offset, timeout time.
 // an offset above the next one only after a majority has confirmed that it leads. For the next offset itself it needs
 // no confirmation, because that response was true a moment ago in any case.
 func (q *readCall) checkPastEnd(ctx context.Context, off record.Offset) error {
-	authoritative, aboveNext := q.linearizable || q.s.Replica.View().IsLeader, off > q.topic.Next
+	authoritative := q.linearizable || q.s.Replica.View().IsLeader
+	aboveNext := off > q.topic.Next
 	if authoritative && aboveNext && !q.linearizable {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		_, err := q.s.Replica.ReadIndex(ctx)

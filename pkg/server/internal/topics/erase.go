@@ -32,7 +32,8 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 	if len(req.GetDeleteKey()) > 0 {
 		return s.deleteKey(ctx, req)
 	}
-	name, by := req.GetTopic(), call.CallerOf(ctx)
+	name := req.GetTopic()
+	by := call.CallerOf(ctx)
 	if name == "" && req.GetTopicId() != 0 && len(req.GetRanges()) == 0 { // an id alone compacts its topic
 		name, err = s.nameOf(ctx, by, req.GetTopicId())
 		if err != nil {
@@ -40,7 +41,8 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 		}
 	}
 	if name != "" || len(req.GetRanges()) > 0 {
-		if by, err = by.Permit(name); err != nil {
+		by, err = by.Permit(name)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -67,7 +67,8 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	if t.Config.HasOwnRetention() && !next.HasOwnRetention() {
 		p.ClusterBytes = uint64(s.Retention().GetBytes())
 	}
-	was, age := s.ageOf(t.Name, t.Config), s.ageOf(t.Name, next)
+	was := s.ageOf(t.Name, t.Config)
+	age := s.ageOf(t.Name, next)
 	keepsLess := was == 0 || age < was || t.Config.KeepUnfinished && !next.KeepUnfinished
 	if age == 0 || !keepsLess {
 		return p
@@ -133,7 +134,8 @@ func (e *expiry) isKept(ctx context.Context, offset record.Offset) bool {
 // countDoomed counts the waiting jobs of one state whose records expire before they are due. The queue must be frozen.
 func (e *expiry) countDoomed(ctx context.Context, queue *jobs.Table, state jobs.State) (n uint64) {
 	// Append times rise with the offsets, so each remaining record expires between these two. That spares most lookups.
-	earliest, latest := e.now, e.now.Add(e.age)
+	earliest := e.now
+	latest := e.now.Add(e.age)
 	for j := range queue.Rows(state, e.lowest) {
 		due := j.Time.Time()
 		if due.After(earliest) && due.Before(latest) {

@@ -64,7 +64,8 @@ func (s *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest) 
 	}
 	limit := int(min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed))
 	resp := &logv1.ListTopicsResponse{}
-	search, canSee := record.SearchNames(req.GetContains()), by.Grant.Visible()
+	search := record.SearchNames(req.GetContains())
+	canSee := by.Grant.Visible()
 	isListed := func(name string) bool {
 		return search.Matches(name) && ctx.Err() == nil && canSee(name) // with a large access policy, checking each name may be slow
 	}
@@ -73,7 +74,8 @@ func (s *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest) 
 		if err != nil {
 			return nil, err
 		}
-		if resp.More = len(listed) == limit; resp.More {
+		resp.More = len(listed) == limit
+		if resp.More {
 			break
 		}
 		listed = append(listed, topic)
@@ -100,7 +102,8 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 		return nil, err
 	}
 	config, err := apiconf.FromRequest(req)
-	creator, isManager := by.Creator(record.Part{Topic: name}), by.Grant.Can(name, authz.Admin, authz.Manage)
+	creator := by.Creator(record.Part{Topic: name})
+	isManager := by.Grant.Can(name, authz.Admin, authz.Manage)
 	switch {
 	case err != nil:
 		return nil, err

@@ -49,7 +49,8 @@ func main() {
 
 // output sleeps to simulate work, and then copies rec to the output topics. Sometimes the sleep outlasts the lease.
 func (c *consumer) output(ctx context.Context, rec *logv1.Record, done string) error {
-	if time.Sleep(rand.N(10 * time.Millisecond)); rand.IntN(30) == 0 {
+	time.Sleep(rand.N(10 * time.Millisecond))
+	if rand.IntN(30) == 0 {
 		time.Sleep(400 * time.Millisecond)
 	}
 	req := &logv1.ProduceBatchRequest{Done: done}
@@ -96,7 +97,8 @@ func (c *consumer) print(ctx context.Context) error {
 		return err
 	}
 	time.Sleep(rand.N(time.Millisecond))
-	if fmt.Println("handled", rec.GetOffset()); rand.IntN(4) == 0 {
+	fmt.Println("handled", rec.GetOffset())
+	if rand.IntN(4) == 0 {
 		if _, err = c.Commit(ctx, &logv1.CommitRequest{Topic: c.topic, Cursor: c.name, Done: c.done}); err == nil {
 			fmt.Println("committed", rec.GetOffset())
 		}
@@ -109,7 +111,8 @@ func (c *consumer) own(ctx context.Context) error {
 	stream, err := c.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Exclusive: true})
 	for err == nil {
 		var resp *logv1.ConsumeResponse
-		if resp, err = stream.Recv(); resp.GetRecord() != nil {
+		resp, err = stream.Recv()
+		if resp.GetRecord() != nil {
 			fmt.Println("got", resp.GetRecord().GetOffset(), resp.GetDone())
 		}
 	}

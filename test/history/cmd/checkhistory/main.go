@@ -49,7 +49,8 @@ func check(w io.Writer, name string, windows int, width, seed uint64) (ok bool, 
 	defer f.Close()
 	var r io.Reader = f
 	if strings.HasSuffix(name, ".gz") {
-		if r, err = gzip.NewReader(f); err != nil {
+		r, err = gzip.NewReader(f)
+		if err != nil {
 			return false, err
 		}
 	}

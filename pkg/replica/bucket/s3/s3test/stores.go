@@ -138,7 +138,10 @@ func IsSigned(r *http.Request) bool {
 	if err != nil || m == nil {
 		return false
 	}
-	scheme, scope, signed, signature := m[1], m[2], strings.Split(m[3], ";"), m[4]
+	scheme := m[1]
+	scope := m[2]
+	signed := strings.Split(m[3], ";")
+	signature := m[4]
 	prefix, service := "X-Amz-", "/s3/aws4_request"
 	if scheme == "GOOG4" {
 		prefix, service = "X-Goog-", "/storage/goog4_request"
