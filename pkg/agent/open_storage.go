@@ -52,6 +52,7 @@ func (a *Agent) openReplica() (err error) {
 		TopicLimits:      declared.TopicLimits(&a.cfg),
 		FirstFormat:      a.firstFormat,
 		FormatOf:         a.peers.FormatOf,
+		OldestFormatOf:   a.peers.OldestFormatOf,
 		Witnesses:        a.roster.Witnesses,
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,

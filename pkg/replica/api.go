@@ -73,10 +73,12 @@ type Config struct {
 	OutdatedTopics func() map[string]record.TopicConfig
 	// TopicLimits apply while this node leads. Give all nodes the same limits.
 	TopicLimits TopicLimits
-	// FirstFormat is the format in which Bootstrap begins a cluster, if all founders read it. 0: format 1.
+	// FirstFormat is the format in which Bootstrap begins a cluster, if all founders read it. 0: Format.
 	FirstFormat int
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
+	// OldestFormatOf asks the node with that id for its OldestFormat. Nil: all nodes have this version.
+	OldestFormatOf func(ctx context.Context, id string) (uint32, error)
 	// Witnesses returns nodes that may belong to the cluster, according to a source other than this node's log. A
 	// starting node asks them, as well as its peers, whether its data is outdated. Nil: there are none.
 	Witnesses func() []string

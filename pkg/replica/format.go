@@ -16,6 +16,8 @@ import (
 const (
 	// Format is the newest format of entries and checkpoints that this version reads.
 	Format = entry.FormatTables
+	// OldestFormat is the oldest format in which this version serves clients. It migrates older ones.
+	OldestFormat = entry.FormatTables
 
 	// formatTimeout is how long the leader waits for a member to report its format.
 	formatTimeout = 4 * time.Second

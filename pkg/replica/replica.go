@@ -181,6 +181,7 @@ func setDefaults(c *Config) {
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, commitlog.DefaultSegmentBytes)
 	c.CheckpointEntries = cmp.Or(c.CheckpointEntries, CheckpointEntries)
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, CheckpointBytes)
+	c.FirstFormat = cmp.Or(c.FirstFormat, Format)
 	c.FlushAge = cmp.Or(c.FlushAge, FlushAge)
 	c.AnnounceInterval = cmp.Or(c.AnnounceInterval, defaults.AnnounceInterval)
 	c.Bucket.CacheBytes = cmp.Or(c.Bucket.CacheBytes, defaults.BucketCacheBytes)

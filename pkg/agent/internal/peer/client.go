@@ -173,14 +173,26 @@ func (c *Client) Probe(ctx context.Context, id string) error {
 
 // FormatOf asks a node for the newest format that it reads.
 func (c *Client) FormatOf(ctx context.Context, id string) (uint32, error) {
+	st, err := c.awaitStats(ctx, id)
+	return st.GetFormat(), err
+}
+
+// OldestFormatOf asks a node for the oldest format that it serves.
+func (c *Client) OldestFormatOf(ctx context.Context, id string) (uint32, error) {
+	st, err := c.awaitStats(ctx, id)
+	return st.GetOldestFormat(), err
+}
+
+// awaitStats retries Stats until ctx ends.
+func (c *Client) awaitStats(ctx context.Context, id string) (*nodev1.StatsResponse, error) {
 	for {
 		st, err := c.Stats(ctx, id)
 		if err == nil {
-			return st.GetFormat(), nil
+			return st, nil
 		}
 		// The node may be starting, or the kept connection may be from before its upgrade.
 		if wait.Sleep(ctx, 100*time.Millisecond) != nil {
-			return 0, err
+			return nil, err
 		}
 	}
 }

@@ -2578,8 +2578,10 @@ type StatsResponse struct {
 	Frontiers []byte `protobuf:"bytes,29,opt,name=frontiers,proto3" json:"frontiers,omitempty"`
 	// The size of the packs that this node has yet to fetch.
 	MissingPackBytes uint64 `protobuf:"varint,30,opt,name=missing_pack_bytes,json=missingPackBytes,proto3" json:"missing_pack_bytes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The oldest format in which this node serves clients. It migrates older ones. 0 means 1.
+	OldestFormat  uint32 `protobuf:"varint,31,opt,name=oldest_format,json=oldestFormat,proto3" json:"oldest_format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatsResponse) Reset() {
@@ -2818,6 +2820,13 @@ func (x *StatsResponse) GetFrontiers() []byte {
 func (x *StatsResponse) GetMissingPackBytes() uint64 {
 	if x != nil {
 		return x.MissingPackBytes
+	}
+	return 0
+}
+
+func (x *StatsResponse) GetOldestFormat() uint32 {
+	if x != nil {
+		return x.OldestFormat
 	}
 	return 0
 }
@@ -4656,7 +4665,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0fUpgradeResponse\x12'\n" +
 	"\x0fprevious_format\x18\x01 \x01(\rR\x0epreviousFormat\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\rR\x06format\"\x0e\n" +
-	"\fStatsRequest\"\xd0\a\n" +
+	"\fStatsRequest\"\xf5\a\n" +
 	"\rStatsResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -4691,7 +4700,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06format\x18\x1b \x01(\rR\x06format\x120\n" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
 	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\x12,\n" +
-	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\"\xa9\x06\n" +
+	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\x12#\n" +
+	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xa9\x06\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +

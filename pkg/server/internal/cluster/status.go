@@ -97,7 +97,8 @@ func (s *Status) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		LogBytes: uint64(max(st.LogBytes, 0)), Segments: uint32(st.Segments), Version: s.Version, Peers: s.peers(v),
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.Clock().UnixNano(), DamagedEntries: st.Damaged,
-		Autopilot: autopilot, Process: s.Process, Hold: s.Hold(), Format: replica.Format, Retention: s.Retention(),
+		Autopilot: autopilot, Process: s.Process, Hold: s.Hold(), Retention: s.Retention(),
+		Format: replica.Format, OldestFormat: replica.OldestFormat,
 		Frontiers: st.Frontiers, MissingPackBytes: uint64(st.Packs.MissingBytes),
 	}, nil
 }
