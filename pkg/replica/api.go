@@ -74,6 +74,7 @@ type Config struct {
 	// TopicLimits apply while this node leads. Give all nodes the same limits.
 	TopicLimits TopicLimits
 	// FirstFormat is the format in which Bootstrap begins a cluster, if all founders read it. 0: Format.
+	// A lower one than OldestFormat means OldestFormat.
 	FirstFormat int
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
@@ -147,6 +148,8 @@ type View struct {
 	Unreached []string
 	// EmptyLog says why the cluster must not accept its first record; see EmptyLogError. It is normally "".
 	EmptyLog string
+	// Migration says why data of a format below OldestFormat is not switched yet, and names the remedy. It is normally "".
+	Migration string
 }
 
 // Stats is a snapshot of figures for operators and autopilot.

@@ -91,10 +91,7 @@ func (r *Replica) Bootstrap(ctx context.Context, uuid string, servers []string) 
 	if err != nil {
 		return err
 	}
-	var logs raft.LogStore = r.store
-	if format > entry.FormatLog {
-		logs = foundingLog{logs, entry.SetFormat(format, r.TopicLimits())}
-	}
+	logs := foundingLog{r.store, entry.SetFormat(format, r.TopicLimits())}
 	r.lifecycleMu.Lock()
 	defer r.lifecycleMu.Unlock()
 	if r.store.HasState() {
@@ -121,8 +118,8 @@ func (r *Replica) Bootstrap(ctx context.Context, uuid string, servers []string) 
 	return err
 }
 
-// foundingLog stores the switch of the format in one write with the first configuration, so no client sees an older
-// format. If a power loss keeps only the configuration, the cluster begins in format 1 and can be upgraded.
+// foundingLog stores the switch of the format in one write with the first configuration, so a founder of an older release
+// never serves an older format. If a power loss keeps only the configuration, the first leader migrates the empty log.
 type foundingLog struct {
 	raft.LogStore
 	setFormat []byte

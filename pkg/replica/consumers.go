@@ -38,16 +38,9 @@ func (e *engine) sweepQueues() {
 // dispatchRaft adapts a Replica to dispatch.Raft.
 type dispatchRaft struct{ *Replica }
 
-// Change commits c, also while the disk is below its reserve. It first switches to the format that c needs.
+// Change commits c, also while the disk is below its reserve.
 func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error) {
 	if err := c.Check(); err != nil {
-		return 0, err
-	}
-	enable := r.EnableTopics
-	if c.NeedsTables() {
-		enable = r.Upgrade
-	}
-	if err := enable(ctx); err != nil {
 		return 0, err
 	}
 	e := r.engine.Load()

@@ -37,8 +37,8 @@ type engine struct {
 	packer *packer.Packer
 	start  logStart
 
-	detector *divergence.Detector
-	enabling *wait.Rounds[struct{}] // attempts to enable topics
+	detector  *divergence.Detector
+	migration atomic.Pointer[string] // why the switch of an old format waits; see View.Migration
 
 	followers *followers.Table // the followers' answers to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader
@@ -71,7 +71,6 @@ func (r *Replica) startEngine() (err error) {
 		transferring: make(chan struct{}, 1),
 	}
 	e.reads = newReads(e.readRound)
-	e.enabling = wait.NewRounds(e.enable)
 	e.followers = followers.New(r.cfg.ID, r.cfg.Heartbeat)
 	e.detector = e.newDetector()
 	e.packer = e.newPacker()
@@ -120,7 +119,7 @@ func (r *Replica) startEngine() (err error) {
 		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
 	r.engine.Store(e) // before e.runVotes looks up the voters
-	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.keepUnfinished, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader, e.paceHeartbeats, e.runTicks, e.sweepQueues, e.runPacker, e.indexKeys} {
+	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.keepUnfinished, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader, e.paceHeartbeats, e.runTicks, e.sweepQueues, e.runPacker, e.indexKeys, e.explainMigration} {
 		e.wg.Go(f)
 	}
 	wait.Wake(e.changed)
@@ -191,7 +190,6 @@ func (r *Replica) stopEngine() {
 	close(e.stop)
 	r.waitUnlessHung(func() {
 		e.reads.rounds.Close()
-		e.enabling.Close()
 		e.wg.Wait()
 	})
 	r.publish(r.idleView())
@@ -210,7 +208,7 @@ func (e *engine) onApplied(d dueWork) {
 	if d.packs {
 		e.packer.Wake()
 	}
-	if d.config || !e.ready.Load() {
+	if d.config || d.format || !e.ready.Load() {
 		wait.Wake(e.changed)
 	}
 }

@@ -19,16 +19,13 @@ import (
 var ErrTooManyErasures = fmt.Errorf("this would exceed the limit of %d erased ranges that files may still hold; retry after logd erase -wait", manifest.MaxErasures)
 
 // Erase replaces records by placeholders, and starts a purge of everything that is deleted so far. It works only on the leader,
-// also on a low disk, and switches to format 3. erase.Topic is like the id of DeleteTopic. Without ranges, topic may be "".
+// also on a low disk. erase.Topic is like the id of DeleteTopic. Without ranges, topic may be "".
 // An offset beyond the topic gives a *commitlog.OutOfRangeError.
 func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, err error) {
 	if topic != "" || len(erase.Ranges) > 0 {
 		err = r.resolveErase(ctx, topic, &erase)
 	} else {
 		err = r.consumers.DropDeleted(ctx)
-	}
-	if err == nil {
-		err = r.Upgrade(ctx)
 	}
 	if err != nil {
 		return 0, err
@@ -57,7 +54,7 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	return purge, nil
 }
 
-// resolveErase sets the topic's id and checks the ranges, so that a mistake switches no format.
+// resolveErase sets the topic's id and checks the ranges.
 func (r *Replica) resolveErase(ctx context.Context, topic string, erase *manifest.Erase) error {
 	if n := len(erase.Ranges); n > manifest.MaxRanges {
 		return &record.InvalidError{Field: "ranges", Why: fmt.Sprintf("%d ranges exceed the limit of %d; split the call", n, manifest.MaxRanges)}

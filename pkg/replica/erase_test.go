@@ -10,7 +10,6 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -39,9 +38,9 @@ func (c *cluster) confirmsPurge(purge uint64, texts ...string) bool {
 
 func TestErasingRecordsOfOlderFormats(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, w := bootPacked(t, 3, func(c *replica.Config) { c.FirstFormat = 0 }), written{"default": {"<first>", "<second>"}}
+		c, w := bootPacked(t, 3, inFormat1), written{"default": {"<first>", "<second>"}}
 		c.produce([16]byte{1}, 0, w["default"]...)
-		require.NoError(t, c.leader().r.EnableTopics(t.Context()))
+		require.NoError(t, c.leader().r.SwitchToFormat2())
 		keyed := func() record.Offset {
 			res, err := c.leader().submitAndWait(replica.Batch{Count: 1, Parts: []record.Part{{Topic: "a", Count: 1, Key: record.Key{1}, Records: replica.Framed("\x0a\x07<keyed>")}}})
 			require.NoError(t, err)
@@ -52,7 +51,7 @@ func TestErasingRecordsOfOlderFormats(t *testing.T) {
 		w.write(c, 100, "a", "default")
 		_, err := c.leader().r.Erase(t.Context(), "a", manifest.Erase{Ranges: []manifest.Range{{To: 1000}}})
 		require.Error(t, err)
-		require.Equal(t, entry.FormatTopics, c.leader().r.Topics().Format())
+		require.NoError(t, c.leader().r.Upgrade(t.Context()))
 
 		w.eraseOne(c, "default", 0)
 		purge := w.eraseOne(c, "a", 0)

@@ -9,7 +9,6 @@ import (
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // A batch can end with these errors of package batcher.
@@ -73,7 +72,7 @@ type DiskLowError struct {
 	Holder       string   // the topic to trim; "" unless one holds the missing bytes
 	Missing      uint64   // the bytes to free on the leader
 	PackingLacks uint64   // the bytes that packing lacks to free any space
-	NeedsUpgrade bool     // in this format, deleting a topic may free nothing
+	NeedsUpgrade bool     // never set
 	RetryAfter   time.Duration
 }
 
@@ -93,13 +92,8 @@ func (e *DiskLowError) Error() string {
 	case e.Holder == "":
 	case e.PackingLacks > 0:
 		msg += fmt.Sprintf("; otherwise trim or delete topic %q, which loses those records", e.Holder)
-	case e.NeedsUpgrade:
-		msg += fmt.Sprintf("; topic %q holds most of the space", e.Holder)
 	default:
 		msg += fmt.Sprintf("; topic %q holds most of the space: if you can lose its records, trim or delete it", e.Holder)
-	}
-	if e.NeedsUpgrade {
-		msg += "; to free the space of deleted topics, run logd operator upgrade"
 	}
 	return msg
 }
@@ -146,9 +140,6 @@ func (e *FatalError) Error() string { return "fatal: " + e.Err.Error() }
 // Unwrap returns the fault itself.
 func (e *FatalError) Unwrap() error { return e.Err }
 
-// ErrTopicsDisabled refuses all but legacy batches before EnableTopics has succeeded.
-var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")
-
 // FormatError refuses to switch to a format, because some members might be unable to read it.
 type FormatError struct {
 	Format      int
@@ -156,10 +147,7 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
-	msg := "the first use of topics, conditions, batches, cursors or queues needs every node running a version that has them"
-	if e.Format > entry.FormatTopics {
-		msg = fmt.Sprintf("the switch to format %d needs every node running a version that reads it", e.Format)
-	}
+	msg := fmt.Sprintf("the switch to format %d needs every node running a version that reads it", e.Format)
 	if len(e.Old) > 0 {
 		msg += "; upgrade " + strings.Join(e.Old, ", ")
 	}
@@ -176,8 +164,5 @@ type TooOldError struct {
 }
 
 func (e *TooOldError) Error() string {
-	if e.Format > entry.FormatTopics {
-		return fmt.Sprintf("this cluster uses format %d, and the version of %s cannot read it: upgrade that node to let it join", e.Format, e.ID)
-	}
-	return "this cluster uses topics, and the version of " + e.ID + " cannot read them: upgrade that node to let it join"
+	return fmt.Sprintf("this cluster uses format %d, and the version of %s cannot read it: upgrade that node to let it join", e.Format, e.ID)
 }

@@ -211,3 +211,20 @@ func (r *Replica) RefusedPlans() int {
 	_ = r.retentionMetrics.refused.Write(&m) // a counter cannot fail
 	return int(m.GetCounter().GetValue())
 }
+
+// BootstrapInFormat1 begins a cluster as the first release did, without an entry for the format. The node must be unbound.
+func (r *Replica) BootstrapInFormat1(uuid string, servers []string) error {
+	var config raft.Configuration
+	for _, id := range servers {
+		config.Servers = append(config.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
+	}
+	if err := raft.BootstrapCluster(raftConfig(r.cfg.ID, r.cfg.Heartbeat, r.logger), r.store, r.store, r.store.Snapshots(), nil, config); err != nil {
+		return err
+	}
+	return r.Bind(uuid)
+}
+
+// SwitchToFormat2 writes the entry by which older releases enabled topics.
+func (r *Replica) SwitchToFormat2() error {
+	return r.Raft().Apply(entry.SetFormat(entry.FormatTopics, r.TopicLimits()), 0).Error()
+}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -21,113 +20,100 @@ const (
 
 	// formatTimeout is how long the leader waits for a member to report its format.
 	formatTimeout = 4 * time.Second
-	// joinerTimeout is the same for a node that asks to join. It is shorter, since other changes wait meanwhile.
+	// joinerTimeout is how long it waits for a node that asks to join. It is shorter, since other changes wait meanwhile.
 	joinerTimeout = time.Second
-	// founderTimeout is the same for the nodes of a new cluster, whose majority must be able to begin without one that has died.
-	founderTimeout = 30 * time.Second
 )
 
 // Upgrade permanently switches the cluster to Format, unless that has already happened. It works only on the leader,
 // also on a low disk. Unless every member reports that it reads the format, the error is a *FormatError (I29).
 func (r *Replica) Upgrade(ctx context.Context) error {
-	return r.raiseFormat(Format, func(e *engine) error { return e.switchTo(ctx, Format) })
+	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, Format, r.checkUpgrade) })
 }
 
 // CheckUpgrade returns the *FormatError that Upgrade would return now, and changes nothing.
 func (r *Replica) CheckUpgrade(ctx context.Context) error {
-	return r.raiseFormat(Format, func(e *engine) error { return r.checkFormats(ctx, e.peers(), Format) })
+	return r.raiseFormat(ctx, func(e *engine) error { return r.checkUpgrade(ctx, e.peers()) })
 }
 
-// EnableTopics is like Upgrade, but switches only to format 2, so that a rollback to a version with topics remains
-// possible. Clients cause it, so concurrent calls share one attempt.
-func (r *Replica) EnableTopics(ctx context.Context) error {
-	return r.raiseFormat(entry.FormatTopics, func(e *engine) error {
-		_, err := e.enabling.Do(ctx)
-		return err
-	})
-}
-
-// enable is one attempt of EnableTopics.
-func (e *engine) enable(ctx context.Context, _ int) (struct{}, error) {
-	return struct{}{}, e.switchTo(ctx, entry.FormatTopics)
-}
-
-// raiseFormat calls attempt if the cluster's format is lower than the given one.
-func (r *Replica) raiseFormat(format int, attempt func(*engine) error) error {
-	if r.topics.Format() >= format {
+// raiseFormat calls attempt if the cluster's format is lower than Format.
+func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) error {
+	if r.topics.Format() >= Format {
 		return nil
 	}
 	e := r.engine.Load()
 	if e == nil {
 		return &NotLeaderError{}
 	}
+	// A new leader may not yet have applied its predecessor's switch.
+	if _, err := r.ReadIndex(ctx); err != nil || r.topics.Format() >= Format {
+		return err
+	}
 	err := attempt(e)
-	if errors.Is(err, wait.ErrClosed) || errors.Is(err, ErrOutcomeUnknown) {
+	if errors.Is(err, ErrOutcomeUnknown) {
 		return e.notLeader() // asking the next leader does no harm
 	}
 	return err
 }
 
-func (e *engine) switchTo(ctx context.Context, format int) error {
-	r := e.r
-	// A new leader may not yet have applied its predecessor's switch.
-	if _, err := r.ReadIndex(ctx); err != nil || r.topics.Format() >= format {
-		return err
-	}
+// switchTo commits the switch to a format, if check accepts the members.
+func (e *engine) switchTo(ctx context.Context, format int, check func(context.Context, []Peer) error) error {
+	previous := e.r.topics.Format()
 	var proposed raft.ApplyFuture
 	for proposed == nil {
 		asked := e.peers()
-		if err := r.checkFormats(ctx, asked, format); err != nil {
+		if err := check(ctx, asked); err != nil {
 			return err
 		}
 		if err := e.lockConfiguration(ctx); err != nil {
 			return err
 		}
-		if slices.Equal(asked, e.peers()) { // a node may join while the others respond
-			proposed = e.raft.Apply(entry.SetFormat(format, r.TopicLimits()), 0)
+		// A node that has joined while the others responded might stop at the switch.
+		if slices.Equal(asked, e.peers()) {
+			proposed = e.raft.Apply(entry.SetFormat(format, e.r.TopicLimits()), 0)
 		}
 		e.unlockConfiguration()
 	}
 	if _, err := e.awaitVerdict(ctx, proposed, "switch the format"); err != nil {
 		return err
 	}
-	if format == entry.FormatTopics {
-		r.logger.Info("topics are enabled: versions without topics cannot read this cluster's data from here on", "node", r.cfg.ID)
-	} else {
-		r.logger.Info("the cluster has switched its format: older versions cannot read its data from here on", "node", r.cfg.ID, "format", format)
-	}
+	e.r.logger.Info("the cluster has switched its format: older versions cannot read its data from here on",
+		"node", e.r.cfg.ID, "format", format, "previous", previous)
 	return nil
 }
 
-// checkFormats returns a *FormatError unless all those nodes say that they read the format.
-func (r *Replica) checkFormats(ctx context.Context, peers []Peer, format int) error {
-	if r.cfg.FormatOf == nil || format <= entry.FormatLog {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
-	defer cancel()
-	formats := make([]uint32, len(peers))
-	errs := make([]error, len(peers))
-	var asked sync.WaitGroup
-	for i, p := range peers {
-		formats[i] = Format
-		if p.ID != r.cfg.ID {
-			asked.Go(func() { formats[i], errs[i] = r.cfg.FormatOf(ctx, p.ID) })
-		}
-	}
-	asked.Wait()
-	refusal := FormatError{Format: format}
-	for i, p := range peers {
-		if errs[i] != nil {
-			refusal.Silent = append(refusal.Silent, p.ID)
-		} else if int(formats[i]) < format {
-			refusal.Old = append(refusal.Old, p.ID)
-		}
-	}
+// checkUpgrade returns a *FormatError unless all members say that they read Format.
+func (r *Replica) checkUpgrade(ctx context.Context, members []Peer) error {
+	refusal := r.askFormats(ctx, members, r.cfg.FormatOf, Format)
 	if refusal.Old == nil && refusal.Silent == nil {
 		return nil
 	}
 	return &refusal
+}
+
+// askFormats lists the other nodes that report less than the format, and those that do not respond. ask may be nil.
+func (r *Replica) askFormats(ctx context.Context, nodes []Peer, ask func(context.Context, string) (uint32, error), format int) FormatError {
+	result := FormatError{Format: format}
+	if ask == nil {
+		return result
+	}
+	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Clone(nodes), func(p Peer) bool { return p.ID == r.cfg.ID })
+	formats := make([]uint32, len(others))
+	errs := make([]error, len(others))
+	var asked sync.WaitGroup
+	for i, p := range others {
+		asked.Go(func() { formats[i], errs[i] = ask(ctx, p.ID) })
+	}
+	asked.Wait()
+	for i, p := range others {
+		if errs[i] != nil {
+			result.Silent = append(result.Silent, p.ID)
+		} else if int(formats[i]) < format {
+			result.Old = append(result.Old, p.ID)
+		}
+	}
+	return result
 }
 
 // checkJoiner returns a *TooOldError if the node says that it cannot read the cluster's format. A node that does not
@@ -142,28 +128,22 @@ func (e *engine) checkJoiner(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
-	if refusal, ok := errors.AsType[*FormatError](r.checkFormats(ctx, []Peer{{ID: id}}, r.topics.Format())); ok && refusal.Old != nil {
+	if refusal := r.askFormats(ctx, []Peer{{ID: id}}, r.cfg.FormatOf, r.topics.Format()); refusal.Old != nil {
 		return &TooOldError{ID: id, Format: refusal.Format}
 	}
 	return nil
 }
 
-// firstFormat returns the format in which the founders begin a cluster. That is Config.FirstFormat only if all of them
-// report that they read it.
+// firstFormat returns the newest format, up to Config.FirstFormat, that no founder is known to lack. A silent founder
+// does not lower it: the cluster would keep the older format long after that node has started.
 func (r *Replica) firstFormat(ctx context.Context, founders []Peer) (int, error) {
-	for began := time.Now(); ; {
-		refusal, ok := errors.AsType[*FormatError](r.checkFormats(ctx, founders, r.cfg.FirstFormat))
-		if !ok {
-			return r.cfg.FirstFormat, nil
-		}
-		if refusal.Old != nil || time.Since(began) >= founderTimeout {
-			r.logger.Warn("the cluster begins in an old format: upgrade or start these nodes, then run logd operator upgrade",
-				"old", refusal.Old, "silent", refusal.Silent)
-			return entry.FormatLog, nil
-		}
-		r.logger.Warn("no cluster yet: waiting for these nodes to report their format", "nodes", refusal.Silent)
-		if err := wait.Sleep(ctx, time.Second); err != nil {
-			return 0, err
+	for format := max(r.cfg.FirstFormat, r.topics.MinFormat); ; format-- {
+		refusal := r.askFormats(ctx, founders, r.cfg.FormatOf, format)
+		switch {
+		case refusal.Old == nil:
+			return format, context.Cause(ctx)
+		case format == r.topics.MinFormat:
+			return 0, &TooOldError{ID: refusal.Old[0], Format: format}
 		}
 	}
 }

@@ -45,6 +45,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 		require.Len(t, refusal.Silent, 2)
 
 		format.Store(2)
+		require.NoError(t, r.SwitchToFormat2())
 		require.NoError(t, r.CreateTopic(ctx, "a", record.TopicConfig{}, 0))
 		require.NoError(t, r.AddNonvoter(ctx, nodeID(4)), "it reads the cluster's format")
 		require.ErrorAs(t, r.Upgrade(ctx), &refusal)
@@ -68,13 +69,15 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 		format.Store(2)
 		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: replica.Format}, r.AddNonvoter(ctx, oldNode))
 		require.NoError(t, r.Upgrade(ctx), "a repeated call asks nobody")
+		format.Store(0)
+		require.NoError(t, r.AddNonvoter(ctx, "silent.0000000b"))
 	})
 }
 
 // I29.
 func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
 	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
-		require.NoError(t, o.EnableTopics(t.Context()))
+		require.NoError(t, o.SwitchToFormat2())
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		require.NoError(t, <-upgraded)
@@ -82,16 +85,23 @@ func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
 	})
 }
 
-func TestANewClusterBeginsInAFormatThatAllFoundersRead(t *testing.T) {
-	for reported, want := range map[uint32]int{0: 1, 1: 1, 2: 1, replica.Format: replica.Format} { // 0: they stay silent
-		testutil.Bubble(t, func(t *testing.T) {
-			var format atomic.Uint32
-			time.AfterFunc(10*time.Second, func() { format.Store(reported) }) // silent founders are not taken for old ones
-			c := newCluster(t, reporting(&format))
-			c.boot(3)
-			require.Equal(t, want, c.leader().r.Topics().Format())
-		})
-	}
+func TestANewClusterNeverBeginsInAnOldFormat(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var format atomic.Uint32
+		c := newCluster(t, reporting(&format))
+		ids := []string{nodeID(1), nodeID(2), nodeID(3)}
+		for _, id := range ids {
+			c.add(id).start()
+		}
+		first := c.node(ids[0]).r
+		format.Store(2)
+		require.Equal(t, &replica.TooOldError{ID: ids[1], Format: replica.OldestFormat}, first.Bootstrap(t.Context(), testCluster, ids))
+		require.False(t, first.HasState())
+
+		format.Store(0) // the other founders are silent
+		c.bootstrap(ids)
+		require.Equal(t, replica.Format, c.leader().r.Topics().Format())
+	})
 }
 
 func TestUpgradeWorksOnLowDisks(t *testing.T) {

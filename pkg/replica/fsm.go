@@ -56,6 +56,7 @@ type dueWork struct {
 	retain         bool
 	packs          bool // the manifest has changed
 	config         bool
+	format         bool
 	visibleChanges int // records, control entries and configurations; marks and refused batches do not count
 }
 
@@ -80,6 +81,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.result.Accepted = f.result.Accepted[:0]
 	floor := f.m.LogFloor()
 	head := f.m.Manifest().Head
+	format := f.m.Format()
 	for i, l := range logs {
 		f.result.Outcomes = nil // not reused: the answers refer to the previous slice
 		published := len(f.result.Accepted)
@@ -132,6 +134,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.topics.Wake()
 	f.topics.ShowConsumers(f.m, f.result.Touched)
 	clear(f.result.Touched)
+	d.format = f.m.Format() != format
 	d.packs = f.m.Manifest().Head != head
 	if f.m.LogFloor() != floor {
 		f.log.SetLowest(uint64(f.m.LogFloor()))

@@ -33,7 +33,6 @@ func bootFull(t *testing.T, nodes, format int) *fullCluster {
 		q.Outside(diskBytes / 2)
 		f.quota[cfg.ID], cfg.FS, cfg.FirstFormat, cfg.Reserve = q, q, format, fullReserve
 	})
-	require.NoError(t, f.leader().r.EnableTopics(t.Context()))
 	return f
 }
 
@@ -118,22 +117,18 @@ func TestDeletingFreesAFullDisk(t *testing.T) {
 			t.Run(fmt.Sprintf("%s,nodes=%d,trim=%t,lastByte=%t", name, nodes, isTrim, isLastByte), func(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
 					f := bootFull(t, nodes, data.format)
-					low := f.fill(data.topics...)
-					require.Equal(t, data.format < replica.Format, low.NeedsUpgrade)
+					_ = f.fill(data.topics...)
 					if isLastByte {
 						f.takeLastBytes()
 					}
 					l, lowest := f.leader().r, record.Offset(len(f.written[data.topics[0]])-2)
+					require.NoError(t, l.Upgrade(t.Context()))
 					for _, topic := range data.topics {
 						if isTrim {
 							require.NoError(t, l.TrimTopic(t.Context(), topic, 0, lowest))
 						} else {
 							require.NoError(t, l.DeleteTopic(t.Context(), topic, 0))
 						}
-					}
-					if l.Topics().Format() < replica.Format {
-						require.ErrorContains(t, f.put(1, "keep"), "run logd operator upgrade")
-						require.NoError(t, l.Upgrade(t.Context()))
 					}
 					f.requireResumed()
 					if isTrim {

@@ -30,7 +30,7 @@ const testCluster = "0f0e0d0c-0b0a-4908-8706-050403020100"
 // it to run out.
 const testTimeout = 60 * time.Second
 
-// inFormat1 makes a cluster begin as the first release did. Only a test of an older format or of the switch uses it.
+// inFormat1 makes the nodes write data as the first release did. See node.open.
 func inFormat1(cfg *replica.Config) { cfg.FirstFormat = entry.FormatLog }
 
 // cluster is some replicas over in-memory connections and filesystems. It begins in the newest format.
@@ -87,7 +87,11 @@ func (c *cluster) boot(n int) (ids []string) {
 // bootstrap makes a cluster of the running nodes with these ids.
 func (c *cluster) bootstrap(ids []string) {
 	c.t.Helper()
-	require.NoError(c.t, c.node(ids[0]).r.Bootstrap(context.Background(), testCluster, ids))
+	if r := c.node(ids[0]).r; r.Topics().MinFormat == entry.FormatLog {
+		require.NoError(c.t, r.BootstrapInFormat1(testCluster, ids))
+	} else {
+		require.NoError(c.t, r.Bootstrap(context.Background(), testCluster, ids))
+	}
 	for _, id := range ids[1:] {
 		require.NoError(c.t, c.node(id).r.Bind(testCluster))
 	}
@@ -191,6 +195,8 @@ func (n *node) open() *replica.Replica {
 	}
 	r, err := replica.Open(cfg)
 	require.NoError(n.c.t, err)
+	// With an old FirstFormat, the node stands in for an older release: it does not migrate, so a test can write old data.
+	r.Topics().MinFormat = min(cfg.FirstFormat, replica.OldestFormat)
 	if n.c.onOpen != nil {
 		n.c.onOpen(n.id, r)
 	}

@@ -248,11 +248,11 @@ func TestTheDefaultTopicIsCompactedAcrossFormats(t *testing.T) {
 		r := s.leader().r
 		_, err := s.leader().submitAndWait(replica.WithRecords(replica.Batch{Count: 4}, replica.Framed(keyedRecord("a", "v"), keyedRecord("b", "v"), keyedRecord("a", "v"), keyedRecord("a", "v"))))
 		require.NoError(t, err)
-		require.False(t, r.Topics().IsEnabled())
+		require.NoError(t, r.SwitchToFormat2())
 		require.NoError(t, r.CreateTopic(t.Context(), "other", record.TopicConfig{}, 0))
 		s.put("a c")
+		require.NoError(t, r.Upgrade(t.Context()))
 		done := s.next("", 0)
-		require.Equal(t, entry.FormatTopics, r.Topics().Format())
 		require.NoError(t, r.UpdateTopic(t.Context(), s.name, record.TopicConfig{Keys: record.KeysNewest}, record.SetsKeys))
 		s.put("a")
 		s.compact()

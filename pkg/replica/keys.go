@@ -5,11 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 const (
@@ -45,30 +42,23 @@ type (
 
 func (e *engine) indexKeys() { e.r.topics.IndexKeys(e.stop) }
 
-// admitKeys delays a batch that would let the index of unpacked keys outgrow its memory. Before format 3, it refuses the groups
-// that need keys, since older nodes could not apply them.
+// admitKeys delays a batch that would let the index of unpacked keys outgrow its memory.
 func (r *Replica) admitKeys(b *Batch) error {
-	var keyed int64
+	var withKeys int64
 	rows, _ := r.topics.UnpackedKeys()
-	for at, group := range record.Groups(b.Parts) {
-		for i := range group {
-			p := &group[i]
-			if p.If != nil && p.If.NotErased && !r.View().IsLeader {
-				return ErrDraining // it has yet to apply its log, which may have an erasure that its lookup would miss
-			}
-			if p.NeedsKeys() && r.topics.Format() < entry.FormatTables {
-				if !r.View().IsLeader {
-					return ErrDraining // it has yet to apply its log
-				}
-				b.Refuse(at, len(group), batcher.Refusal(p.Topic, machine.NoKeys))
-			} else if rows >= catalog.MaxUnpackedKeys {
-				if t, _ := r.topics.Find(p.Topic); t.HasKeys() {
-					keyed += int64(p.Count)
-				}
-			}
+	for i := range b.Parts {
+		p := &b.Parts[i]
+		if p.If != nil && p.If.NotErased && !r.View().IsLeader {
+			return ErrDraining // it has yet to apply its log, which may have an erasure that its lookup would miss
+		}
+		if rows < catalog.MaxUnpackedKeys {
+			continue
+		}
+		if t, _ := r.topics.Find(p.Topic); t.HasKeys() {
+			withKeys += int64(p.Count)
 		}
 	}
-	if keyed > 0 && !r.keyBrake.admits(keyed, rows, time.Now()) {
+	if withKeys > 0 && !r.keyBrake.admits(withKeys, rows, time.Now()) {
 		return &OverloadedError{RetryAfter: keysRetryAfter, Why: fmt.Sprintf(
 			"%d records with keys await packing, and produces slow down from %d; if this lasts, see logd_packs_failing and the free disk space", rows, catalog.MaxUnpackedKeys)}
 	}

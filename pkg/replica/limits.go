@@ -42,7 +42,7 @@ func (r *Replica) TopicLimits() TopicLimits { return *r.limits.Load() }
 func (e *engine) enforceLimits(ctx context.Context) {
 	r := e.r
 	format := r.topics.Format()
-	if limits := r.TopicLimits().InFormat(format); format > entry.FormatLog && r.topics.Limits() != limits {
+	if limits := r.TopicLimits().InFormat(format); r.topics.Limits() != limits {
 		if _, err := e.control(ctx, entry.SetFormat(format, limits), "set limits"); err != nil {
 			r.logger.Debug("the leader could not set the limits", "err", err) // the next round tries again
 		}

@@ -70,7 +70,7 @@ func (e *engine) moveStart() error {
 		}
 	}
 	if r.topics.Format() < entry.FormatTables {
-		return nil
+		return nil // nothing is packed, and the older release must still open the log
 	}
 	if !isLow {
 		packed = min(packed, e.firstUnfetched(v))

@@ -71,7 +71,7 @@ func TestMigrationBeginsThoughTheOldestRecordsExpireSoon(t *testing.T) {
 			cfg.Clock = func() time.Time { return time.Now().Add(23*time.Hour + 30*time.Minute) }
 		})
 		l := c.leader().r
-		require.NoError(t, l.EnableTopics(t.Context()))
+		require.NoError(t, l.SwitchToFormat2())
 		written{}.write(c, 10, manyTopics()...)
 		require.NoError(t, l.Upgrade(t.Context()))
 		time.Sleep(20 * time.Second)

@@ -121,6 +121,10 @@ func (r *Replica) changeConfiguration(ctx context.Context, op, id string, propos
 	if e == nil {
 		return ErrNotRunning
 	}
+	// First, since the switch needs the lock too.
+	if err := e.awaitMigration(ctx); err != nil {
+		return err
+	}
 	if err := e.lockConfiguration(ctx); err != nil {
 		return err
 	}

@@ -111,24 +111,14 @@ func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
 }
 
 // I29.
-func TestAnOldNodeCannotJoinWhileTopicsAreBeingEnabled(t *testing.T) {
-	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
-		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
-		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
-		require.NoError(t, <-enabled)
-		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: 2}, err)
-	})
-}
-
-// I29.
-func TestTopicsStayOffWhileAnOldNodeIsJoining(t *testing.T) {
+func TestTheFormatStaysWhileAnOldNodeIsJoining(t *testing.T) {
 	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
 		joined := o.begin(func() error { return o.AddNonvoter(t.Context(), oldNode) })
-		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
+		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
 		time.Sleep(300 * time.Millisecond) // heartbeats confirm the leader, which then asks the members
 		o.resume()
 		require.NoError(t, <-joined)
-		require.Equal(t, &replica.FormatError{Format: 2, Old: []string{oldNode}}, <-enabled)
+		require.Equal(t, &replica.FormatError{Format: replica.Format, Old: []string{oldNode}}, <-upgraded)
 	})
 }
 

@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
@@ -14,9 +13,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// errNoJobs refuses what a mirror sends only to format 3. A mirror never ends the target's chance of a rollback.
-var errNoJobs = &record.InvalidError{Field: "format", Why: "copying jobs, keys, retain_size or keep_unfinished needs format 3: run logd operator upgrade in the target"}
-
 // StartTopic sets the offset that the next record of an empty or missing topic gets. It returns the same errors as
 // CreateTopic.
 func (r *Replica) StartTopic(ctx context.Context, name string, first record.Offset) error {
@@ -24,20 +20,17 @@ func (r *Replica) StartTopic(ctx context.Context, name string, first record.Offs
 }
 
 // ChangeMirror commits c and returns the verdict on it, even while the disk is below its reserve. Once the reserve is
-// nearly used up it refuses a Bind, since a running mirror sends those repeatedly. It enables topics first.
+// nearly used up it refuses a Bind, since a running mirror sends those repeatedly.
 func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error) {
 	if err := c.Check(); err != nil {
-		return 0, err
-	}
-	if err := r.EnableTopics(ctx); err != nil {
 		return 0, err
 	}
 	e, err := r.writableEngine()
 	if err != nil {
 		return 0, err
 	}
-	if c.NeedsTables() && r.topics.Format() < entry.FormatTables {
-		return 0, errNoJobs
+	if err := e.awaitMigration(ctx); err != nil {
+		return 0, err
 	}
 	if c.Op == entry.Bind || c.NeedsTables() {
 		if err := e.checkSpaceForConsumers(); err != nil {
@@ -83,11 +76,8 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err != nil {
 		return err
 	}
-	if !r.topics.IsEnabled() {
-		return ErrTopicsDisabled
-	}
-	if r.topics.Format() < entry.FormatTables && slices.ContainsFunc(batches, func(b entry.CopiedBatch) bool { return b.SourceIndex != 0 || b.Done != nil || b.IsHole() }) {
-		return errNoJobs
+	if err := e.awaitMigration(ctx); err != nil {
+		return err
 	}
 	if err := cmp.Or(e.checkEmptyLog(), r.awaitKeySpace(ctx), e.checkSpace()); err != nil {
 		return err

@@ -62,7 +62,7 @@ func stopWithTopicsIn(t *testing.T, format, floor int) (s stoppedTopics) {
 	})
 	n := c.startNamed("n1")
 	s.fs, s.id = n.fs, n.id
-	require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{s.id}))
+	c.bootstrap([]string{s.id})
 	c.leader()
 
 	var log []savedRecord // by position; a deleted topic's records have no topic
@@ -85,6 +85,9 @@ func stopWithTopicsIn(t *testing.T, format, floor int) (s stoppedTopics) {
 	}
 	for range 3 {
 		submit(replica.LegacyBatch(2, part("default").Records, 0))
+	}
+	if format == entry.FormatLog {
+		require.NoError(t, n.r.SwitchToFormat2())
 	}
 	ages := map[string]time.Duration{"aged": 100 * time.Hour, "empty": time.Hour}
 	for name, age := range ages {

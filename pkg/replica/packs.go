@@ -53,9 +53,9 @@ func (r *Replica) openPacks() (err error) {
 	})
 }
 
-// packSizes is reserve.Config.Packs. The format is unknown until Raft starts, and the packs are open by then.
+// packSizes is reserve.Config.Packs.
 func (r *Replica) packSizes() (stored, full int64) {
-	if r.topics.Format() < entry.FormatTables {
+	if r.topics.Packs == nil { // the reserve is opened first, since the packs write through it
 		return 0, 0
 	}
 	return r.topics.Packs.Size(), packer.PackBytes(r.cfg.SegmentBytes)
@@ -70,7 +70,20 @@ func (e *engine) newPacker() *packer.Packer {
 	})
 }
 
-func (e *engine) runPacker() { e.packer.Run(e.trans.Context()) }
+// runPacker waits for the switch of the format, since an older one has no manifest to judge files by.
+func (e *engine) runPacker() {
+	ctx := e.trans.Context()
+	for {
+		changed := e.r.topics.Changed()
+		if e.r.topics.Format() >= entry.FormatTables {
+			break
+		}
+		if wait.For(ctx, changed) != nil {
+			return
+		}
+	}
+	e.packer.Run(ctx)
+}
 
 // checkPacks is packer.CheckVoters for a change that adds or removes a voter. The caller has locked the configuration.
 func (e *engine) checkPacks(ctx context.Context, id string, isAdded bool) error {

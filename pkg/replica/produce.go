@@ -17,7 +17,7 @@ import (
 )
 
 // Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
-// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError, *EmptyLogError,
+// After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
 // reports every later outcome.
 func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
@@ -34,6 +34,9 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
+	if !r.isMigrated() {
+		return nil, ErrDraining // the old rules would apply the batch; see awaitMigration
+	}
 	if err := e.checkEmptyLog(); err != nil {
 		return nil, err
 	}
@@ -47,17 +50,8 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if e.detector.IsInDoubt() {
 		return nil, ErrDraining // this node's state may be the wrong one
 	}
-	if (!b.Legacy || b.Marks != nil) && !r.topics.IsEnabled() {
-		if !r.View().IsLeader || r.topics.IsEnabled() {
-			return nil, ErrDraining // a new leader has yet to apply its log
-		}
-		return nil, ErrTopicsDisabled
-	}
 	if err := r.admitKeys(&b); err != nil {
 		return nil, err
-	}
-	if (&entry.Batch{Parts: b.Parts, Marks: b.Marks}).NeedsTables() && r.topics.Format() < entry.FormatTables {
-		return nil, &record.InvalidError{Field: "batch", Why: "it needs format 3; run logd operator upgrade"} // no node could apply it
 	}
 	for at, group := range record.Groups(b.Parts) {
 		if done := group[0].Done; done != nil {
@@ -130,7 +124,8 @@ func (r *Replica) SetLowest(ctx context.Context, position record.Position) error
 	if e == nil {
 		return ErrNotRunning
 	}
-	return e.translateError(future.Await(ctx, e.raft.Apply(entry.SetLowest(position), 0), e.done), "set lowest position")
+	_, err := e.control(ctx, entry.SetLowest(position), "set lowest position")
+	return err
 }
 
 // translateError translates an error of Raft into one of this package.

@@ -150,6 +150,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	r.repair.Store = r.store
 	r.topics = catalog.New(r.store.Log())
+	r.topics.MinFormat = OldestFormat
 	r.reserve = reserve.New(reserve.Config{
 		FS: cfg.FS, Dir: cfg.Dir, Fixed: uint64(cfg.Reserve), Segment: uint64(cfg.SegmentBytes),
 		Log: r.store.Log(), StateBytes: r.store.StateBytes, Packs: r.packSizes, Logger: r.logger, Registerer: cfg.Registerer,

@@ -61,19 +61,16 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 func (r *Replica) TopicFloors(ctx context.Context, to Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error) {
 	whole, err := r.Loss(to)
 	cuts := make(map[uint64]record.Position)
-	hasCuts := r.topics.Format() >= entry.FormatTables
-	if hasCuts {
-		plan := r.planner(r.changedLimits(to), clock.Time{Now: r.clock.Now()}, isExempt).Decide(ctx)
-		for _, c := range plan.Cuts {
-			cuts[c.Topic] = c.Floor
-		}
-		err = cmp.Or(err, plan.Err)
+	plan := r.planner(r.changedLimits(to), clock.Time{Now: r.clock.Now()}, isExempt).Decide(ctx)
+	for _, c := range plan.Cuts {
+		cuts[c.Topic] = c.Floor
 	}
+	err = cmp.Or(err, plan.Err)
 	return func(t catalog.Topic) record.Position {
 		switch {
 		case t.Config.HasOwnRetention() || isExempt(t.Name):
 			return t.Floor
-		case whole.Records() == 0 || hasCuts && retention.DeadAge(r.topics, t.Name) > 0:
+		case whole.Records() == 0 || retention.DeadAge(r.topics, t.Name) > 0:
 			return max(t.Floor, cuts[t.ID])
 		}
 		return max(t.Floor, cuts[t.ID], whole.To)
@@ -112,21 +109,8 @@ func (e *engine) retain() {
 		lastChanges uint64
 	)
 	for {
-		limits, changed := r.retention.get()
-		due := tick.C
-		var enabled <-chan struct{}
-		if next := r.topics.Changed(); limits == (Retain{}) && !r.topics.IsEnabled() {
-			due = nil
-			p = nil
-			enabled = next
-			r.retentionMetrics.paused.Set(0)
-		}
 		select {
-		case <-due:
-		case <-enabled:
-			continue
-		case <-changed:
-			continue
+		case <-tick.C:
 		case <-e.stop:
 			return
 		}
@@ -136,7 +120,7 @@ func (e *engine) retain() {
 			r.retentionMetrics.paused.Set(0)
 			continue
 		}
-		limits = r.agreedLimits()
+		limits := r.agreedLimits()
 		basis := planBasis{term: v.Term, limits: limits}
 		if p == nil || term != v.Term || p.Limits != limits {
 			p = &retention.Policy{Limits: limits}

@@ -287,11 +287,11 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 	})
 }
 
-// Before format 3, the limit on size counts segments, and Loss predicts its effect.
-func TestRetentionBySizeOfOlderFormats(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, inFormat1, func(s *retentionSim) {
+func TestLossPredictsWhatAnAgeDeletes(t *testing.T) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		s.write(150)
-		r, limit := s.leader().r, replica.Retain{Bytes: 8 << 10}
+		time.Sleep(2 * time.Second)
+		r, limit := s.leader().r, replica.Retain{Age: time.Second}
 		loss := func(to replica.Retain) replica.Loss {
 			l, err := r.Loss(to)
 			require.NoError(s.t, err)
@@ -299,11 +299,7 @@ func TestRetentionBySizeOfOlderFormats(t *testing.T) {
 		}
 		require.Zero(s.t, loss(replica.Retain{Age: time.Hour, Bytes: 1 << 30}).Records())
 		predicted := loss(limit)
-		require.Positive(s.t, predicted.Bytes)
-		require.LessOrEqual(s.t, predicted.Bytes, r.Log().Stats().Bytes)
-		all := loss(replica.Retain{Age: time.Second})
-		require.Equal(s.t, replica.Loss{To: record.Position(r.Log().Visible()), Bytes: all.Bytes}, all)
-		require.Greater(s.t, all.Bytes, predicted.Bytes)
+		require.Equal(s.t, r.Log().Visible(), predicted.Records())
 
 		for _, n := range s.up() {
 			n.r.Retain(limit)

@@ -48,7 +48,7 @@ func (r *Replica) logBytesFrom(position record.Position) int64 {
 // or the next leader, decides anew.
 func (e *engine) cutTopics(c *cutter, basis planBasis, limits Retain, now clock.Time) {
 	r, began, changes := e.r, time.Now(), e.r.topics.Changes()
-	if r.topics.Format() < entry.FormatTables || began.Before(c.nextAt) || limits == (Retain{}) && changes < c.idleUntil {
+	if began.Before(c.nextAt) || limits == (Retain{}) && changes < c.idleUntil {
 		return
 	}
 	outdated := r.outdatedTopics()

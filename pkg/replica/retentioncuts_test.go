@@ -259,15 +259,14 @@ func TestRecordsExpireAlikeInPacksAndInTheLog(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEffectiveSettingSwitchesTheFormat(t *testing.T) {
-	withSizes(t, 1, func(c *replica.Config) { c.FirstFormat = 0 }, func(t *testing.T, c sizedCluster) {
+func TestKeepingUnfinishedJobsNeedsASize(t *testing.T) {
+	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		r, keep := c.leader().r, record.TopicConfig{KeepUnfinished: true}
 		c.create("a", record.TopicConfig{})
 		require.NoError(t, r.UpdateTopic(t.Context(), "a", record.TopicConfig{RetainAge: time.Hour}, record.AllTopicFields))
 		require.ErrorContains(t, r.UpdateTopic(t.Context(), "a", keep, record.SetsKeepUnfinished), "needs a retain_size")
 		require.ErrorContains(t, r.CreateTopic(t.Context(), "b", keep, 0), "needs a retain_size")
 		require.Error(t, r.UpdateTopic(t.Context(), "missing", record.TopicConfig{RetainSize: 1}, record.SetsRetainSize))
-		require.Equal(t, entry.FormatTopics, r.Topics().Format())
 	})
 }
 

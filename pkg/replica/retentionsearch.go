@@ -21,13 +21,7 @@ type flooredLog struct {
 
 func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
 
-// OffsetWithin deletes nothing in format 3, where cutTopics enforces the size.
-func (f flooredLog) OffsetWithin(bytes int64) uint64 {
-	if position := f.Log.OffsetWithin(bytes); f.topics.Format() < entry.FormatTables {
-		return position
-	}
-	return 0
-}
+func (f flooredLog) OffsetWithin(int64) uint64 { return 0 }
 
 // Expired searches the packs, and then the log. It must not begin at f.floor (I35): the caller keeps the result, and a
 // topic with young records below that floor may get this age later.

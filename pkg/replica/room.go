@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/followers"
 )
 
@@ -44,7 +43,6 @@ func (e *engine) diskLowError() error {
 	shortage := e.packer.Shortage()
 	refusal := &DiskLowError{
 		Low: d.Low, Silent: d.Silent, RetryAfter: diskRetryAfter, Missing: e.r.reserve.Missing(), PackingLacks: uint64(shortage.Bytes),
-		NeedsUpgrade: e.r.topics.Format() == entry.FormatTopics,
 	}
 	// The leader does not know what a follower lacks, but a low disk needs at least an eighth of its reserve to recover.
 	_, reserved, _ := e.r.reserve.State()
@@ -60,7 +58,7 @@ func (e *engine) topicToTrim(blocking, missing uint64) string {
 	topics := e.r.topics
 	holdsEnough := func(t catalog.Topic) bool {
 		extent, _ := topics.Extent(t) // an estimate suffices
-		return extent.Held >= missing
+		return extent.Stored >= missing
 	}
 	if t, err := topics.FindID(blocking); blocking != 0 && err == nil && holdsEnough(t) {
 		return t.Name

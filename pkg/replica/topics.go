@@ -20,7 +20,7 @@ import (
 func (r *Replica) Topics() *catalog.Catalog { return r.topics }
 
 // CreateTopic creates an empty topic. creator is as in Batch.Creator. Like the other changes of topics, CreateTopic
-// works only on the leader, enables topics, and reports a refusal as a *TopicError.
+// works only on the leader, and reports a refusal as a *TopicError.
 func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error {
 	if err := c.CheckWhole(); err != nil {
 		return err
@@ -30,7 +30,7 @@ func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicCo
 
 // UpdateTopic sets the selected fields of a topic's configuration. It does not bring deleted records back.
 func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error {
-	if fields&^record.SetsRetainAge != 0 { // the switch to format 3 cannot be undone, so a change without effect must not cause it
+	if fields&^record.SetsRetainAge != 0 { // only these fields can conflict with the topic's other settings
 		if _, err := r.ReadIndex(ctx); err != nil {
 			return err
 		}
@@ -40,12 +40,6 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		}
 		if err := cmp.Or(err, CheckUpdate(t.Config, t.Config.With(c, fields))); err != nil {
 			return err
-		}
-		if r.topics.Format() < entry.FormatTables {
-			fields &= record.SetsRetainAge | c.NonZero()
-			if fields == 0 {
-				return nil
-			}
 		}
 	}
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Update, Name: name, Config: c, Fields: fields})
@@ -64,7 +58,7 @@ func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Delete, Name: name, ID: id})
 }
 
-// TrimTopic deletes a topic's records below an offset. If there are any, it switches to format 3. id is as for DeleteTopic. An
+// TrimTopic deletes a topic's records below an offset. id is as for DeleteTopic. An
 // offset beyond the topic gives a *commitlog.OutOfRangeError.
 func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error {
 	if _, err := r.ReadIndex(ctx); err != nil {
@@ -99,28 +93,9 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	if err := c.Check(); err != nil {
 		return err
 	}
-	if c.NeedsTables() {
-		if err := r.Upgrade(ctx); err != nil {
-			return err
-		}
-	}
 	e := r.engine.Load()
 	if e == nil {
 		return &NotLeaderError{}
-	}
-	if !r.topics.IsEnabled() {
-		if _, err := r.ReadIndex(ctx); err != nil {
-			return err
-		}
-	}
-	if !r.topics.IsEnabled() {
-		// Enabling topics cannot be undone, so do not enable them for a change that has no effect.
-		if v, isNoOp := verdictWithoutTopics(&c, r.TopicLimits(), uint64(r.nextPosition()) > r.store.Log().Lowest()); isNoOp {
-			return batcher.Refusal(c.Name, v)
-		}
-		if err := r.EnableTopics(ctx); err != nil {
-			return err
-		}
 	}
 	if e.detector.IsInDoubt() {
 		return ErrDraining
@@ -142,24 +117,11 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	return batcher.Refusal(c.Name, v)
 }
 
-// verdictWithoutTopics returns whether c would change nothing in a cluster without topics and, if so, the verdict on c.
-// hasRecords says whether the default topic has records.
-func verdictWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool) (v machine.Verdict, isNoOp bool) {
-	switch named := c.Name != record.DefaultTopic; {
-	case c.Op == entry.Start:
-		return machine.NotEmpty, !named && hasRecords
-	case c.Op == entry.Create && named:
-		return machine.NotCreated, limits.NoCreate && c.Creator != 0
-	case c.Op == entry.Create:
-		return machine.Exists, true
-	case named:
-		return machine.NotFound, true
-	}
-	return machine.Accepted, c.Config.NonZero()&c.Fields == 0
-}
-
 // control commits a control entry, and returns the state machine's verdict on it.
 func (e *engine) control(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+	if err := e.awaitMigration(ctx); err != nil {
+		return 0, err
+	}
 	return e.awaitVerdict(ctx, e.raft.Apply(data, 0), op)
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 func forTopic(name, text string) replica.Batch {
@@ -41,34 +40,6 @@ func (s *retentionSim) requireRange(name string, lowest, next record.Offset) {
 		require.NoError(s.t, err)
 		require.Equal(s.t, []record.Offset{lowest, next}, []record.Offset{got, topic.Next}, "%s on %s", name, n.id)
 	}
-}
-
-// I29.
-func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
-	var format atomic.Uint32
-	withRetention(t, 1, replica.Retain{}, beforeTheSwitch(reporting(&format)), func(s *retentionSim) {
-		r, ctx := s.leader().r, s.t.Context()
-		var refusal *replica.FormatError
-		require.ErrorAs(s.t, r.EnableTopics(ctx), &refusal)
-		require.Len(s.t, refusal.Silent, 2)
-		format.Store(1)
-		require.ErrorAs(s.t, r.CreateTopic(ctx, "a", record.TopicConfig{}, 0), &refusal)
-		require.Len(s.t, refusal.Old, 2)
-
-		format.Store(replica.Format)
-		require.Equal(s.t, &replica.TopicError{Topic: "a", Verdict: machine.NotFound}, r.DeleteTopic(ctx, "a", 0))
-		require.NoError(s.t, r.UpdateTopic(ctx, record.DefaultTopic, record.TopicConfig{}, record.SetsRetainAge))
-		_, err := r.Submit(forTopic("a", "x"))
-		require.ErrorIs(s.t, err, replica.ErrTopicsDisabled, "changes without effect enable nothing")
-
-		require.NoError(s.t, r.EnableTopics(ctx))
-		format.Store(1)
-		require.Equal(s.t, &replica.TooOldError{ID: "old.0000000a", Format: 2}, r.AddNonvoter(ctx, "old.0000000a"))
-		format.Store(0)
-		require.NoError(s.t, r.AddNonvoter(ctx, "silent.0000000b"))
-		require.NoError(s.t, r.Transfer(ctx, ""))
-		require.NoError(s.t, s.leader().r.CreateTopic(ctx, "a", record.TopicConfig{}, 0))
-	})
 }
 
 // I32: a new leader that is still storing its first entry may not know its predecessor's last request keys.
@@ -203,29 +174,21 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 	})
 }
 
-// Without packs, the log cannot shrink past the oldest record of any topic.
-func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Bytes: 1}, inFormat1, func(s *retentionSim) {
+func TestAResentPartOfADeletedTopicIsNotReportedAsRefused(t *testing.T) {
+	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "audit", record.TopicConfig{RetainAge: time.Hour}, 0))
 		first := forTopic("audit", "x")
 		first.Producer = [16]byte{77}
 		require.NoError(s.t, s.submitPart(first).Err)
-		for r.Log().Stats().Segments < 12 {
+		require.Equal(s.t, replica.PartResult{Duplicate: true, Resent: true}, s.submitPart(first))
+		for range 100 {
 			require.NoError(s.t, s.submitPart(forTopic("bulk", strings.Repeat("x", 500))).Err)
 			synctest.Wait() // the log can start only at a checkpoint, so each must be taken when it is due
 		}
 		time.Sleep(30 * time.Second)
 		s.requireRange("audit", 0, 1)
-		require.Equal(s.t, replica.PartResult{Duplicate: true, Resent: true}, s.submitPart(first))
-		holder, _ := r.Topics().Holder()
-		require.Equal(s.t, "audit", holder.Name)
-		extent, err := r.Topics().Extent(holder)
-		require.NoError(s.t, err)
-		require.EqualValues(s.t, 2, extent.Bytes)
-		require.Greater(s.t, int64(extent.Held), r.Log().Stats().Bytes/2)
-
-		require.NoError(s.t, r.DeleteTopic(ctx, "audit", holder.ID))
+		require.NoError(s.t, r.DeleteTopic(ctx, "audit", 0))
 		s.eventually(func() bool { return r.Log().Stats().Segments < 8 }, "the deleted topic's segments are removed")
 		if again := s.submitPart(first); !again.Duplicate {
 			require.ErrorIs(s.t, again.Err, replica.ErrOutcomeUnknown, "an appended part is never reported as refused")
@@ -271,10 +234,10 @@ func TestANodeThatJoinsDuringTheFormatCheckIsCheckedToo(t *testing.T) {
 	}
 	withRetention(t, 1, replica.Retain{}, beforeTheSwitch(conf), func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
-		enabled := make(chan error, 1)
-		go func() { enabled <- r.EnableTopics(ctx) }()
+		upgraded := make(chan error, 1)
+		go func() { upgraded <- r.Upgrade(ctx) }()
 		time.Sleep(time.Second / 2)
 		require.NoError(s.t, r.AddNonvoter(ctx, old))
-		require.Equal(s.t, &replica.FormatError{Format: 2, Old: []string{old}}, <-enabled)
+		require.Equal(s.t, &replica.FormatError{Format: replica.Format, Old: []string{old}}, <-upgraded)
 	})
 }

@@ -51,6 +51,11 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	if !slices.ContainsFunc(v.Peers, func(p Peer) bool { return p.Voter && p.ID != r.cfg.ID }) {
 		return ErrNoOtherVoter
 	}
+	return e.handOver(ctx, target, v.Term)
+}
+
+// handOver ends this node's term by a transfer. The caller keeps new batches out.
+func (e *engine) handOver(ctx context.Context, target string, term uint64) error {
 	asked := time.Now()
 	wait.Wake(e.transferring) // restores the usual rate of heartbeats, since the transfer waits for an answer
 	if err := e.batch.WaitDrained(ctx); err != nil {
@@ -58,7 +63,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	}
 	// Under load a majority has just answered, and those answers count. But after a long drain, voters that
 	// answered before it may be gone.
-	since := time.Now().Add(-r.cfg.Heartbeat / 4)
+	since := time.Now().Add(-e.r.cfg.Heartbeat / 4)
 	if since.Before(asked) {
 		since = asked
 	}
@@ -68,7 +73,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	}
 	f := e.raft.LeadershipTransferToServer(raft.ServerID(successor), raft.ServerAddress(successor))
 	if err = future.Await(ctx, f, e.done); err == nil {
-		e.awaitDeposed(ctx, v.Term)
+		e.awaitDeposed(ctx, term)
 	}
 	switch {
 	case err == nil, ctx.Err() != nil, errors.Is(err, raft.ErrNotLeader),

@@ -57,7 +57,7 @@ func (r *Replica) publish(v View) {
 func (v *View) equal(o *View) bool {
 	return v.ClusterID == o.ClusterID && v.Term == o.Term && v.LeaderID == o.LeaderID && v.Ready == o.Ready &&
 		v.Draining == o.Draining && v.State == o.State && v.IsLeader == o.IsLeader && slices.Equal(v.Peers, o.Peers) &&
-		slices.Equal(v.Unreached, o.Unreached) && v.EmptyLog == o.EmptyLog
+		slices.Equal(v.Unreached, o.Unreached) && v.EmptyLog == o.EmptyLog && v.Migration == o.Migration
 }
 
 // idleView is the View while Raft does not run.
@@ -105,7 +105,12 @@ func (e *engine) currentView() View {
 		break
 	}
 	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.leaderTerm.Load() == v.Term
-	v.Ready = e.isReady(v.IsLeader) && !e.detector.IsInDoubt()
+	hasCaughtUp := e.isReady(v.IsLeader)
+	isMigrated := e.r.isMigrated()
+	v.Ready = hasCaughtUp && isMigrated && !e.detector.IsInDoubt()
+	if why := e.migration.Load(); why != nil && !isMigrated {
+		v.Migration = *why
+	}
 	v.Peers, v.Unreached = e.peers(), e.outbox.unreached()
 	v.EmptyLog, _ = e.packer.EmptyLogRefusal()
 	return v
@@ -134,10 +139,24 @@ func (e *engine) proposeClusterID() {
 		if f.Error() != nil {
 			return // not the leader any more; the next leader proposes the uuid again
 		}
-		if a, ok := f.Response().(*appliedControl); ok {
-			e.enforceLimits(e.trans.Context()) // before clients hear of this leader
-			e.leaderTerm.Store(max(e.leaderTerm.Load(), a.term))
-			wait.Wake(e.changed)
+		a, ok := f.Response().(*appliedControl)
+		if !ok {
+			return
 		}
+		// Both steps come before leaderTerm, by which clients and the leader's loops learn of this leader. They would
+		// otherwise meet an old format, or the limits of an earlier leader.
+		if !e.migrate(e.trans.Context(), a.term) {
+			return
+		}
+		e.enforceLimits(e.trans.Context())
+		e.raiseLeaderTerm(a.term)
 	})
+}
+
+// raiseLeaderTerm never lowers the term. A slow goroutine of an earlier term would otherwise hide the current leader for good.
+func (e *engine) raiseLeaderTerm(term uint64) {
+	for known := e.leaderTerm.Load(); known < term; known = e.leaderTerm.Load() {
+		e.leaderTerm.CompareAndSwap(known, term)
+	}
+	wait.Wake(e.changed)
 }

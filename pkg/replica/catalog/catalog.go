@@ -25,6 +25,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
@@ -32,7 +33,8 @@ import (
 var (
 	// ErrNotFound reports that this node knows no such topic. The topic may still exist in the cluster.
 	ErrNotFound = errors.New("no such topic on this node")
-	// ErrRestoring reports that this node is restoring a checkpoint, or has yet to fetch a pack. A retry or another node may succeed.
+	// ErrRestoring reports that this node is restoring a checkpoint, or has yet to fetch a pack or to reach MinFormat.
+	// A retry or another node may succeed.
 	ErrRestoring = errors.New("the node is restoring its state")
 )
 
@@ -70,11 +72,13 @@ type Topic struct {
 type Catalog struct {
 	// Packs is set before the first use. It may stay nil if nothing is ever packed.
 	Packs *pack.Store
+	// MinFormat is set before the first use too. Below it, readers get ErrRestoring.
+	MinFormat int
 
 	view    atomic.Pointer[View] // written under mu
 	space   atomic.Pointer[space]
 	log     Log
-	enabled atomic.Bool // written under mu
+	format  atomic.Int32 // written under mu
 	version atomic.Uint64
 
 	creators creatorNames
@@ -137,7 +141,7 @@ func New(log Log) *Catalog {
 }
 
 // IsEnabled reports whether the cluster has enabled topics, as far as this node has applied the log.
-func (c *Catalog) IsEnabled() bool { return c.enabled.Load() }
+func (c *Catalog) IsEnabled() bool { return c.Format() >= entry.FormatTopics }
 
 // Find returns the topic with that name, ErrNotFound or ErrRestoring.
 func (c *Catalog) Find(name string) (Topic, error) {
@@ -176,15 +180,13 @@ func (c *Catalog) findID(id uint64) (Topic, error) {
 // nextPosition returns the position up to which the log is readable, or ErrRestoring if the slots do not describe the
 // log at that position; mu is held.
 func (c *Catalog) nextPosition() (record.Position, error) {
+	if c.Format() < c.MinFormat {
+		// This is the gate for all reads (I38). No code above the catalog knows the rules of an older format.
+		return 0, ErrRestoring
+	}
 	position := record.Position(c.log.Visible())
 	if position == c.published || position == c.staged {
 		return position, nil
-	}
-	if !c.enabled.Load() {
-		// A log without topics needs no description, and is read even while Raft waits for a repair.
-		if newest, err := c.log.BatchAt(uint64(position) - 1); err == nil && newest.Link.Topic == 0 {
-			return position, nil
-		}
 	}
 	return 0, ErrRestoring
 }
@@ -223,14 +225,11 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topic, error) {
 	for {
 		current, event, err := c.poll(&t, offset)
-		switch {
-		case err != nil:
-		case event != nil:
-			err = wait.For(ctx, event)
-		case offset < current.Next:
+		if err == nil && event == nil {
 			return current, nil
-		default:
-			err = c.log.Wait(ctx, uint64(offset))
+		}
+		if err == nil {
+			err = wait.For(ctx, event)
 		}
 		if err != nil {
 			return t, err
@@ -238,8 +237,7 @@ func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topi
 	}
 }
 
-// poll returns the current state of t and, if the record at offset is not readable yet, a channel to wait on. If
-// topics are not enabled, the channel is nil and the caller uses the log's own Wait.
+// poll returns the current state of t and, if the record at offset is not readable yet, a channel to wait on.
 func (c *Catalog) poll(t *Topic, offset record.Offset) (current Topic, event <-chan struct{}, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,7 +246,7 @@ func (c *Catalog) poll(t *Topic, offset record.Offset) (current Topic, event <-c
 	switch {
 	case c.closed:
 		return current, nil, commitlog.ErrClosed
-	case current.ID == t.ID && (offset < current.Next || s == nil):
+	case current.ID == t.ID && offset < current.Next:
 		return current, nil, nil
 	case s != nil && s.staged.ID == t.ID:
 		return current, s.grew.Next(), nil
@@ -266,7 +264,7 @@ func (c *Catalog) Changes() uint64 {
 	return c.changes
 }
 
-// Changed returns a channel that is closed when Changes or IsEnabled may have changed.
+// Changed returns a channel that is closed when Changes or Format may have changed.
 func (c *Catalog) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()

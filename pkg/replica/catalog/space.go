@@ -6,14 +6,13 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 // candidates is how many of the largest topics Holder compares. Refused produces call it.
 const candidates = 16
 
-// space is a measurement of the topics' stored bytes, in format 3. It is immutable.
+// space is a measurement of the topics' stored bytes. It is immutable.
 type space struct {
 	topics  map[uint64]topicSpace
 	largest []uint64
@@ -40,9 +39,6 @@ func (s *space) storedOf(t *Topic) uint64 {
 // MeasureSpace adds each topic's records in the log to its bytes in the packs of v, for Extent, Holder and Backlog. It reports
 // false if it should be called again. Records that were packed after v count with their size in the log.
 func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
-	if c.Format() < entry.FormatTables {
-		return true
-	}
 	s := &space{topics: make(map[uint64]topicSpace, len(c.space.Load().topics))}
 	for t, err := range c.All() {
 		if err != nil {
@@ -84,8 +80,8 @@ func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
 	return s.storedOf(t)
 }
 
-// largest returns the topic with most stored bytes.
-func (c *Catalog) largest() (largest Topic, ok bool) {
+// Holder returns the topic with most stored bytes. There is none while no topic has records.
+func (c *Catalog) Holder() (largest Topic, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	s := c.space.Load()

@@ -96,13 +96,15 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if m.Summary().Changes != c.summary.Changes || m.Summary().Limits != c.summary.Limits {
 		c.shares = sharesOf(m)
 	}
-	if u.Floors != nil && c.summary.Format < entry.FormatTables {
-		u.All = true // format 2 raises the floors of empty topics too
-	}
-	c.staged, c.summary, c.bytes, c.links = m.Next, m.Summary(), m.Bytes, m.Links()
+	c.staged = m.Next
+	c.summary = m.Summary()
+	c.bytes = m.Bytes
+	c.links = m.Links()
 	c.showView(m)
-	if !c.enabled.Swap(m.HasTopics()) {
-		u.All = true // no topic has a slot yet
+	if c.Format() != m.Format() {
+		// Format 1 has no slots, and format 2 raises floors that the index of floors does not list.
+		u.All = true
+		c.format.Store(int32(m.Format()))
 	}
 	if !m.HasTopics() {
 		return

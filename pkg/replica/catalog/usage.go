@@ -5,7 +5,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Usage says how near the named topics are to their limits. MaxTopics is 0 until topics are enabled.
+// Usage says how near the named topics are to their limits. MaxTopics is 0 until this node has applied limits.
 type Usage struct {
 	Topics, MaxTopics, StateBytes, MaxStateBytes int
 	FullestShare                                 float64 // see machine.FullestShare
@@ -21,11 +21,11 @@ func (c *Catalog) Usage() Usage {
 	}
 }
 
-// maxStateBytes returns the size at which the state is full. Format 3 limits only counts, so the result is the size at
+// maxStateBytes returns the size at which the state is full. The limits are counts, so the result is the size at
 // which the current mix of kinds would reach a limit. That keeps alerts on the ratio of the two sizes correct.
 func maxStateBytes(s *machine.Summary) int {
 	n, l := s.Counts, &s.Limits
-	if s.Format < entry.FormatTables || n == (entry.Counts{}) {
+	if n == (entry.Counts{}) {
 		return machine.MaxTopicBytes
 	}
 	ratio := func(used, limit uint32) float64 { return float64(used) / float64(max(limit, 1)) }
@@ -33,13 +33,9 @@ func maxStateBytes(s *machine.Summary) int {
 }
 
 // Format returns the cluster's format, as far as this node has applied the log.
-func (c *Catalog) Format() int {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return max(c.summary.Format, entry.FormatLog)
-}
+func (c *Catalog) Format() int { return max(int(c.format.Load()), entry.FormatLog) }
 
-// Limits returns the limits in force, which are zero until topics are enabled.
+// Limits returns the limits in force, which are zero until this node has applied limits.
 func (c *Catalog) Limits() entry.Limits {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

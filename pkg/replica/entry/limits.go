@@ -43,6 +43,9 @@ type Counts struct{ Topics, Cursors, Queues uint32 }
 
 // InFormat returns those limits that the format stores.
 func (l Limits) InFormat(format int) Limits {
+	if format == FormatLog {
+		return Limits{}
+	}
 	if format < FormatTables {
 		return Limits{Max: l.Max, PerMinute: l.PerMinute, NoCreate: l.NoCreate}
 	}

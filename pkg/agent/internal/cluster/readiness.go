@@ -48,6 +48,8 @@ func (r *Readiness) NotReady() []string {
 		return []string{"in no cluster yet: " + r.currentWaitReason()}
 	case v.Draining:
 		return []string{"draining"}
+	case v.Migration != "":
+		return []string{v.Migration}
 	case v.State == replica.StateIdle && r.replica.WaitsFor() != "":
 		return []string{"repairing: " + r.replica.WaitsFor()}
 	}
