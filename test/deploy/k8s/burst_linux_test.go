@@ -78,7 +78,7 @@ func TestSystemTheSidecarHoldsThroughBurstsAndAFailover(t *testing.T) {
 }
 
 // burst runs the steps in burstCalls goroutines at once. It retries a step after the errors for which
-// docs/clients.md advises that.
+// docs/reference/errors.md advises that.
 func burst(ctx context.Context, t *testing.T, steps ...func(ctx context.Context, i int) error) {
 	retryable := []apierr.Reason{apierr.ReasonOverloaded, apierr.ReasonNotSent, apierr.ReasonNotRead, apierr.ReasonOutcomeUnknown}
 	ctx, fail := context.WithCancelCause(ctx)
