@@ -83,8 +83,8 @@ func (r *Replica) startEngine() (err error) {
 		onCompared: e.detector.Compared, probe: r.probe, isCaughtUp: e.ready.Load,
 	}
 	e.fsm.result.Touched = make(map[record.Consumer]struct{})
-	if r.probe != nil && r.probe.onMachine != nil {
-		r.probe.onMachine(e.fsm.m, 0)
+	if r.probe != nil && r.probe.OnMachine != nil {
+		r.probe.OnMachine(e.fsm.m, 0)
 	}
 	e.trans = raftnet.New(r.netOptions(e, snaps, logger.Named("transport")))
 	conf := raftConfig(r.cfg.ID, r.cfg.Heartbeat, logger.Named("raft"))
@@ -109,8 +109,8 @@ func (r *Replica) startEngine() (err error) {
 		HasDigests: e.ticks.isEnabled.Load,
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.state != nil {
-			r.probe.state(s, e.term())
+		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.State != nil {
+			r.probe.State(s, e.term())
 		}
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState, raft.PeerObservation:
@@ -138,8 +138,8 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		Votes: r.votes, Term: r.store.Term, VoterIDs: e.voterIDs, IsLeaderless: e.isLeaderless,
 		Commit: func() uint64 { return e.raft.CommitIndex() }, AnswerTTL: r.cfg.Heartbeat / 10,
 	}
-	if r.probe != nil && r.probe.transport != nil {
-		r.probe.transport(&opt)
+	if r.probe != nil && r.probe.Transport != nil {
+		r.probe.Transport(&opt)
 	}
 	return opt
 }
@@ -151,8 +151,8 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	p := r.probe
 	var logs raft.LogStore = r.store
 	var stable raft.StableStore = r.store
-	if p != nil && p.stores != nil {
-		logs, stable = p.stores(r.store)
+	if p != nil && p.Stores != nil {
+		logs, stable = p.Stores(r.store)
 	}
 	// In a copy that was made file by file, the term can be older than the log. Raft would then obey a deposed leader,
 	// and let it replace committed entries of a later term.
@@ -164,12 +164,12 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	if p == nil {
 		return raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, stable, snaps, e.trans)
 	}
-	if p.commitTimeout > 0 {
-		conf.CommitTimeout = p.commitTimeout
+	if p.CommitTimeout > 0 {
+		conf.CommitTimeout = p.CommitTimeout
 	}
 	ra, err := raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, stable, snaps, e.trans)
-	if err == nil && p.started != nil {
-		p.started(ra)
+	if err == nil && p.Started != nil {
+		p.Started(r.probeEngine(e, ra))
 	}
 	return ra, err
 }

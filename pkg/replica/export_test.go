@@ -18,17 +18,18 @@ import (
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
+	"github.com/logd-io/logd/pkg/replica/internal/probe"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 	"github.com/logd-io/logd/pkg/replica/requestid"
 )
 
 // ActAsVersionWithoutFrontiers makes the transport of a replica that does not run yet neither send nor check frontiers.
 func (r *Replica) ActAsVersionWithoutFrontiers() {
-	r.probe = &probe{transport: func(opt *raftnet.Options) { opt.Votes = nil }}
+	r.probe = &probe.Probe{Transport: func(opt *raftnet.Options) { opt.Votes = nil }}
 }
 
 // SetCommitTimeout sets how often an idle leader sends an AppendEntries. It must come before Run.
-func (r *Replica) SetCommitTimeout(d time.Duration) { r.probe = &probe{commitTimeout: d} }
+func (r *Replica) SetCommitTimeout(d time.Duration) { r.probe = &probe.Probe{CommitTimeout: d} }
 
 // SpendLastRecords uses up the bytes of records that a node still accepts once its disk is critical.
 func (r *Replica) SpendLastRecords() error {
@@ -43,7 +44,7 @@ func (r *Replica) RemovePeer(ctx context.Context, id string) error {
 
 // BeforeStoring sets a hook that the replica calls each time before Raft stores entries.
 func (r *Replica) BeforeStoring(wait func()) {
-	r.probe = &probe{stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) { return waitingLog{s, wait}, s }}
+	r.probe = &probe.Probe{Stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) { return waitingLog{s, wait}, s }}
 }
 
 // OnAppend makes the replica call f for each AppendEntries that it sends, except heartbeats.
@@ -65,7 +66,7 @@ func (r *Replica) OnHeartbeat(f func()) {
 }
 
 func (r *Replica) onSend(f func(*raft.AppendEntriesRequest)) {
-	r.probe = &probe{transport: func(opt *raftnet.Options) { opt.OnSend = f }}
+	r.probe = &probe.Probe{Transport: func(opt *raftnet.Options) { opt.OnSend = f }}
 }
 
 // HeartbeatTimeout returns the heartbeat timeout that Raft uses at the moment.

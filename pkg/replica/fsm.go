@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/internal/probe"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -41,7 +42,7 @@ type fsm struct {
 	notes       divergence.Notes              // guarded by mu
 	comparisons []divergence.Comparison       // the comparisons of one ApplyBatch, reused; guarded by mu
 	onCompared  func([]divergence.Comparison) // called with f.comparisons unless that is empty; must not block
-	probe       *probe                        // set only by tests
+	probe       *probe.Probe                  // set only by tests
 }
 
 type progress struct {
@@ -114,8 +115,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if err != nil {
 			f.fail(err)
 		}
-		if f.probe != nil && f.probe.applied != nil {
-			f.probe.applied(l, f.m, f.result.Outcomes, f.result.Accepted[published:])
+		if f.probe != nil && f.probe.Applied != nil {
+			f.probe.Applied(l, f.m, f.result.Outcomes, f.result.Accepted[published:])
 		}
 		if announced != nil {
 			f.comparisons = f.notes.OnAnnouncement(f.comparisons, divergence.Note{Index: l.Index, Digest: f.m.Fingerprint()}, announced)
@@ -213,8 +214,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.isSaved.Store(!m.HasChanged())
 	f.applied.Store(m.Applied)
 	f.ckpt = progress{index: m.Applied, bytes: m.Bytes, next: m.Next, stateBytes: uint64(raftstore.MaxStateBytes - counted.N)}
-	if f.probe != nil && f.probe.onMachine != nil {
-		f.probe.onMachine(m, record.Position(f.log.Visible()))
+	if f.probe != nil && f.probe.OnMachine != nil {
+		f.probe.OnMachine(m, record.Position(f.log.Visible()))
 	}
 	return nil
 }

@@ -138,8 +138,8 @@ func (e *engine) isReady(leads bool) bool {
 		e.r.fail(err)
 		return false
 	}
-	if p := e.r.probe; p != nil && p.ready != nil {
-		p.ready(e.r.nextPosition())
+	if p := e.r.probe; p != nil && p.Ready != nil {
+		p.Ready(e.r.nextPosition())
 	}
 	e.ready.Store(true)
 	return true

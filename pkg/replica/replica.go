@@ -26,6 +26,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/internal/probe"
 	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/reserve"
@@ -42,7 +43,7 @@ type Replica struct {
 	consumers *dispatch.Dispatcher
 	lock      io.Closer     // the lock on the data directory
 	reserve   *reserve.Disk // the reserve of disk space
-	probe     *probe        // set only by tests
+	probe     *probe.Probe  // set only by tests
 
 	// lifecycleMu serialises starting and stopping Raft. It guards the fields after it.
 	lifecycleMu sync.Mutex

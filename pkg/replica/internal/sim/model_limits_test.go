@@ -1,0 +1,69 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// tinyLimits returns limits that a simulation reaches. Each node has its own, so elections raise and lower them.
+func tinyLimits(rng *rand.Rand, topics uint32) entry.Limits {
+	return entry.Limits{
+		Max: topics, PerMinute: 1 << 20, Cursors: 1 + rng.Uint32N(4), Queues: 1 + rng.Uint32N(3),
+		Share:      entry.Counts{Topics: 1 + rng.Uint32N(2), Cursors: 1 + rng.Uint32N(2), Queues: 1 + rng.Uint32N(2)},
+		RequestIDs: 8 << rng.IntN(5), RequestIDAge: time.Second << rng.IntN(4), Jobs: 6 << rng.IntN(4),
+	}
+}
+
+// setLimits carries out an entry with limits. The first one is the switch, before which a log has only legacy batches.
+func (m *simModel) setLimits(limits entry.Limits) {
+	m.limits = limits
+	if m.hasSwitched {
+		return
+	}
+	m.hasSwitched = true
+	m.switchedAt = m.next
+	m.ids = slices.Clone(m.keys)
+	m.evict(len(m.ids))
+}
+
+// admitTopics returns the verdict on n more topics of a creator.
+func (m *simModel) admitTopics(n uint32, creator uint64) machine.Verdict {
+	all, own := n, n
+	for _, t := range m.topics[1:] {
+		if t.deleted == nil {
+			all++
+			if t.creator == creator {
+				own++
+			}
+		}
+	}
+	switch {
+	case all > m.limits.Max:
+		return machine.TooMany
+	case creator != 0 && own > m.limits.Share.Topics:
+		return machine.TopicShareFull
+	}
+	return machine.Accepted
+}
+
+// admitsConsumer reports whether a creator may add a queue, or a cursor.
+func (m *simModel) admitsConsumer(isQueue bool, creator uint64) bool {
+	var all, own uint32
+	for name, c := range m.consumers {
+		if name.Queue == isQueue {
+			all++
+			if c.creator == creator {
+				own++
+			}
+		}
+	}
+	limit, share := m.limits.Cursors, m.limits.Share.Cursors
+	if isQueue {
+		limit, share = m.limits.Queues, m.limits.Share.Queues
+	}
+	return all < limit && (creator == 0 || own < share)
+}

@@ -1,0 +1,246 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// simTopic is a topic of the model: the list of all records that it ever got.
+type simTopic struct {
+	simIndex
+	id      uint64
+	name    string
+	creator uint64
+	config  record.TopicConfig
+	records []simRecord // by offset
+	lowest  int         // retention has dropped the records below this offset
+	traced  int         // the value of lowest that the trace has
+	deleted *int64      // the time of deletion; nil while the topic exists
+
+	pinned []record.Offset // the records below lowest that stay for queues
+	pins   machine.Pins    // the range that may have any, as the state machine has it
+	isFull bool
+}
+
+type simRecord struct {
+	simKeyRow
+	text     string
+	position record.Position
+	appended int64
+	due      record.Millis
+
+	appendedBy simEntry
+	hiddenBy   simEntry // it took the topic's floor past the record
+	deletedBy  simEntry // no file needs the record after it
+	erasedBy   simEntry
+}
+
+// simEntry is the index of the entry that did something, or 0 if none has.
+type simEntry uint64
+
+func (e simEntry) isBy(index uint64) bool { return e != 0 && uint64(e) <= index }
+
+// simPlace says which record has a position.
+type simPlace struct {
+	topic  *simTopic
+	offset int
+	latest int64 // append time, of all records up to this one
+}
+
+func (p simPlace) record() *simRecord { return &p.topic.records[p.offset] }
+
+// newest returns the last topic that had the name, or nil.
+func (m *simModel) newest(name string) *simTopic {
+	for _, t := range slices.Backward(m.topics) {
+		if t.name == name {
+			return t
+		}
+	}
+	return nil
+}
+
+// topic returns the topic that has the name, or nil.
+func (m *simModel) topic(name string) *simTopic {
+	if t := m.newest(name); t != nil && t.deleted == nil {
+		return t
+	}
+	return nil
+}
+
+func (m *simModel) create(name string, config record.TopicConfig, creator uint64) {
+	m.topics = append(m.topics, &simTopic{id: uint64(len(m.topics) + 1), name: name, creator: creator})
+	m.topic(name).configure(config)
+}
+
+func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
+	for _, text := range texts(p.Records) {
+		for _, c := range m.scheduledIn(p) {
+			offset := record.Offset(len(t.records))
+			c.jobs[offset], c.top = simJob{state: jobs.Scheduled, due: p.Due}, offset+1
+		}
+		place := simPlace{t, len(t.records), now}
+		if m.next > 0 {
+			place.latest = max(now, m.log[m.next-1].latest)
+		}
+		for tag := range tags(text) {
+			m.tagged[tag] = append(m.tagged[tag], place)
+		}
+		m.log, t.records = append(m.log, place), append(t.records, simRecord{text: text, position: m.next, appended: now, due: p.Due, appendedBy: m.entry})
+		t.index(record.Offset(place.offset))
+		m.next++
+	}
+}
+
+// control carries out a control entry.
+func (m *simModel) control(index uint64, c entry.Control) {
+	if c.Limits != nil {
+		m.setLimits(*c.Limits)
+	}
+	if c.Tick != nil {
+		m.tick(*c.Tick)
+	}
+	m.retain(index, c)
+	if c.Consumer != nil {
+		m.changeConsumer(c.Consumer)
+	}
+	if c.Topic == nil {
+		return
+	}
+	switch t := m.topic(c.Topic.Name); {
+	case t == nil && c.Topic.Op == entry.Create && m.admitTopics(1, c.Topic.Creator) == machine.Accepted:
+		m.create(c.Topic.Name, c.Topic.Config, c.Topic.Creator)
+	case t != nil && c.Topic.Op == entry.Update:
+		if to := t.config.With(c.Topic.Config, c.Topic.Fields); !to.KeepUnfinished || to.RetainSize > 0 {
+			t.configure(to)
+			t.isFull = t.isFull && to.KeepUnfinished
+		}
+	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id:
+		t.raiseFloor(index, c.Topic.Floor)
+		t.unpin(index, func(offset record.Offset) bool { return offset < c.Topic.First })
+	case t != nil && c.Topic.Op == entry.Delete:
+		m.deleteTopic(t, c.Topic.Time)
+		if t.deleted != nil {
+			t.raiseFloor(index, m.next)
+			t.unpin(index, func(record.Offset) bool { return true })
+		}
+	}
+}
+
+func partsFor(topic string, parts []record.Part) int {
+	return len(slices.DeleteFunc(slices.Clone(parts), func(p record.Part) bool { return p.Topic != topic }))
+}
+
+// judge returns the outcomes of the group that begins at h.Parts[from], and changes nothing.
+func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
+	group := maps.Collect(record.Groups(h.Parts))[from]
+	refusal := func(v machine.Verdict, cause int, offset record.Offset) []machine.PartOutcome {
+		return slices.Repeat([]machine.PartOutcome{{Verdict: v, Cause: from + cause, Offset: offset}}, len(group))
+	}
+	last := 0
+	for i, p := range group {
+		if p.Refused {
+			return refusal(machine.Refused, i, 0)
+		}
+	}
+	for i := range group {
+		if o, ok := m.findKey(m.keyOf(h, from, from+i)); o.Verdict == machine.OtherRecords {
+			return refusal(o.Verdict, i, o.Offset)
+		} else if ok {
+			out, last = append(out, o), i
+		}
+	}
+	if len(out) == len(group) {
+		return out
+	} else if len(out) > 0 {
+		found := out[len(out)-1]
+		out = refusal(machine.KeyReused, last, found.Offset)
+		out[last].Verified = found.Verified
+		return out
+	}
+	if group[0].Done != nil {
+		if v, _ := m.judgeMark(group[0].Done); v == machine.Stale && group[0].Done.Action == record.Done || m.usesErased(group[0].Done) {
+			return refusal(machine.AlreadyDone, 0, 0)
+		} else if v != machine.Accepted {
+			return refusal(v, 0, 0)
+		}
+	}
+	next, created, rows := map[string]record.Offset{}, uint32(0), 0
+	for i, p := range group {
+		switch t := m.newest(p.Topic); {
+		case m.topic(p.Topic) == nil && p.NeedsKeys():
+			return refusal(machine.NoKeys, i, next[p.Topic])
+		case next[p.Topic] > 0:
+		case t != nil && t.deleted == nil && t.isFull && group[0].Done == nil:
+			return refusal(machine.TopicFull, i, 0)
+		case t != nil && t.deleted == nil:
+			next[p.Topic] = record.Offset(len(t.records))
+		case t != nil && h.Timestamp < *t.deleted+int64(time.Hour):
+			return refusal(machine.Deleted, i, 0)
+		default:
+			created++
+			if v := m.admitTopics(created, h.Creator); v != machine.Accepted {
+				return refusal(v, i, 0)
+			}
+		}
+		if p.Conditional && p.Expected != next[p.Topic] {
+			return refusal(machine.Conflict, i, next[p.Topic])
+		}
+		if v, end := m.judgeKey(&p); v != machine.Accepted {
+			return refusal(v, i, end)
+		}
+		rows += len(m.scheduledIn(&p)) * int(p.Count+1)
+		if rows > 0 && !m.canWait(rows) {
+			return refusal(machine.TooManyJobs, i, next[p.Topic])
+		}
+		out = append(out, machine.PartOutcome{Offset: next[p.Topic]})
+		next[p.Topic] += record.Offset(p.Count)
+	}
+	return out
+}
+
+// decideParts applies a new batch with parts. It returns each part's outcome, and the positions of the accepted parts.
+func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.PartOutcome, placed map[int]record.Position) {
+	placed = map[int]record.Position{}
+	for from := 0; from < len(h.Parts); from = len(out) {
+		out = append(out, m.judge(h, from)...)
+		if p, v := &h.Parts[from], out[from].Verdict; p.Done != nil && (v == machine.Accepted || v == machine.Duplicate) {
+			m.mark(p.Done, p) // the client hears of success in both cases
+		}
+		for i := from; i < len(out) && out[i].Verdict == machine.Accepted; i++ {
+			p := h.Parts[i]
+			if m.topic(p.Topic) == nil {
+				m.create(p.Topic, record.TopicConfig{}, h.Creator)
+			}
+			placed[i] = m.next
+			m.remember(index, m.keyOf(h, from, i))
+			m.append(m.topic(p.Topic), &p, h.Timestamp)
+		}
+	}
+	return out, placed
+}
+
+// repeatParts returns the outcomes of the parts of a repeated batch.
+func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (out []machine.PartOutcome) {
+	for from := 0; from < len(h.Parts); from = len(out) {
+		isOpen := false
+		if done := h.Parts[from].Done; done != nil {
+			v, _ := m.judgeMark(done)
+			isOpen = v == machine.Accepted
+		}
+		for _, o := range m.judge(h, from) {
+			if at, ok := placed[len(out)]; ok {
+				o = machine.PartOutcome{Verdict: machine.Repeated, Position: at}
+			} else if o.Verdict == machine.Accepted || o.Verdict == machine.Duplicate && isOpen {
+				o = machine.PartOutcome{Verdict: machine.RefusedBefore, Cause: from}
+			}
+			out = append(out, o)
+		}
+	}
+	return out
+}
