@@ -117,12 +117,12 @@ TEST = $(if $(TEST_REPORTS),$(TOOLS)/gotestsum --format-hide-empty-pkg --jsonfil
 SYSTEM_TEST = LOGD_TEST_TOOLS=$(TOOLS) $(TEST) -v -tags grpcnotrace,system -p 1
 
 # The longest packages come first, so that none runs alone at the end.
-LONGEST = $(if $(filter ./...,$(PKG)),./pkg/replica ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster)
+LONGEST = $(if $(filter ./...,$(PKG)),./pkg/replica ./pkg/replica/internal/sim ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster)
 # The packages whose tests start the programs.
 E2E = /test/(e2e|soak)$$
 
 # The packages whose tests start clusters, and take longest.
-SLOW = /test/|/pkg/replica$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
+SLOW = /test/|/pkg/replica$$|/internal/sim$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
 check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) build ./...
 	$(GO) vet ./...
@@ -139,7 +139,7 @@ test-race: ## run all but the end-to-end tests with the race detector, which nee
 WHOLE_CLUSTERS = /pkg/devcluster|/pkg/mirror$$|/internal/cli/standalone$$
 CONCURRENT = $$($(GO) list -f '{{.ImportPath}} {{.Imports}}' ./pkg/... ./internal/... | awk '/[[ \/]sync[] \/]/ { print $$1 }' | grep -Ev '/pkg/api/|test$$|$(WHOLE_CLUSTERS)')
 test-race-short: ## run the short tests of concurrent packages with the race detector (TEST_FLAGS)
-	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) ./pkg/replica $(CONCURRENT)
+	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) ./pkg/replica ./pkg/replica/internal/sim $(CONCURRENT)
 
 # The tests of other packages that -short skips or shrinks.
 SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed)$$' ./pkg/membership ./pkg/agent ./pkg/proxy
@@ -198,8 +198,8 @@ upgrade-older: ## upgrade from the releases of formats 1 and 2, and switch the f
 		$(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeLatest' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 SIM_SEEDS=300, SIM_HOURS=50, SIM_FOR=seconds, SIM_SEED=)
-	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica
-	@cd pkg/replica && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) SIM_SEEDS=$(SIM_SEEDS) \
+	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica/internal/sim
+	@cd pkg/replica/internal/sim && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) SIM_SEEDS=$(SIM_SEEDS) \
 		SIM_TRACES=$(abspath $(SIM_TRACES)) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
 
 deletions: ## change all settings at random, and check each deletion against a model (DELETIONS_FROM=1, DELETIONS_SEEDS=200)

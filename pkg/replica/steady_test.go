@@ -18,7 +18,7 @@ import (
 func simSeed(t *testing.T) int64 { return int64(testutil.Seed(t, "LOGD_SIM_SEED", 1)) }
 
 // sim is a cluster in virtual time with producers that never give up, for tests
-// of one kind of fault. All kinds together are in simulation_test.go.
+// of one kind of fault. All kinds together are in package internal/sim.
 type sim struct {
 	*cluster
 	rng   *rand.Rand

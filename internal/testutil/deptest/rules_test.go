@@ -74,7 +74,10 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/batcher", Imports: []string{
 		"pkg/record", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/replica/pack", "pkg/commitlog",
 	}},
+	{Package: "pkg/replica/internal/sim"},
+	{Package: "pkg/replica/internal/probe", Imports: []string{"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/replica/machine", "pkg/replica/raftnet"}},
 	{Package: "pkg/replica", Imports: []string{
+		"pkg/replica/internal/probe",
 		"pkg/replica/batcher", "pkg/replica/bucket", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/requestid", "pkg/replica/reserve", "pkg/replica/retention",
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
 		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/jobs", "pkg/replica/followers", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/packer",
