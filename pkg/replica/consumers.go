@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -14,26 +13,6 @@ import (
 // Consumers returns the dispatcher, which serves cursors and queues while this node leads. It stays the same
 // until Close.
 func (r *Replica) Consumers() *dispatch.Dispatcher { return r.consumers }
-
-// sweepQueues runs until the engine stops.
-func (e *engine) sweepQueues() {
-	tick := wait.NewTicker(dispatch.SweepInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-e.stop:
-			return
-		case <-tick.C:
-			if e.r.TopicLimits().Jobs > e.r.topics.Limits().Jobs {
-				continue // a raised limit is not replicated yet, and the old one would make queues forget dead jobs
-			}
-			if queue, n := e.r.consumers.Sweep(context.Background()); n > 0 {
-				e.r.logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise queues.max_jobs",
-					"topic", queue.Topic, "queue", queue.Name, "jobs", n)
-			}
-		}
-	}
-}
 
 // dispatchRaft adapts a Replica to dispatch.Raft.
 type dispatchRaft struct{ *Replica }
@@ -47,14 +26,14 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 	if e == nil || e.detector.IsInDoubt() {
 		return 0, r.Refusal()
 	}
-	if err := e.checkSpaceForConsumers(); err != nil {
+	if err := e.space.checkForConsumers(); err != nil {
 		return 0, err
 	}
 	c.Time = r.stamp()
 	if c.Queue { // a new queue has a dead_age too
-		return e.controlAges(ctx, entry.ChangeConsumer(c), c.String())
+		return r.settings.Change(ctx, e, entry.ChangeConsumer(c), c.String())
 	}
-	return e.control(ctx, entry.ChangeConsumer(c), c.String())
+	return e.Propose(ctx, entry.ChangeConsumer(c), c.String())
 }
 
 func (r dispatchRaft) WithSettledAges(ctx context.Context, f func() error) error {
@@ -62,7 +41,7 @@ func (r dispatchRaft) WithSettledAges(ctx context.Context, f func() error) error
 	if e == nil {
 		return r.Refusal()
 	}
-	return e.withSettledAges(ctx, f)
+	return r.settings.Settled(ctx, e, f)
 }
 
 func (r dispatchRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {

@@ -20,19 +20,18 @@ const announceTimeout = 10 * time.Second
 
 // newDetector returns the detector of this run of Raft.
 func (e *engine) newDetector() *divergence.Detector {
-	r := e.r
 	return divergence.New(divergence.Config{
-		ID: r.cfg.ID, Interval: r.cfg.AnnounceInterval, Announce: e.announceState, Compare: r.cfg.Compare, Diverged: r.stopDiverged,
+		ID: e.cfg.ID, Interval: e.cfg.AnnounceInterval, Announce: e.announceState, Compare: e.cfg.Compare, Diverged: e.stopDiverged,
 		Voters:  func() []string { return votersOf(e.peers()) }, // also while Raft stops: without voters no state has a majority
 		Leader:  func() string { _, id := e.raft.LeaderWithID(); return string(id) },
-		Changed: e.changed, Stop: e.stop, Logger: r.logger, Metrics: r.metrics.compared,
+		Changed: e.changed, Stop: e.stop, Logger: e.logger, Metrics: e.metrics.compared,
 	})
 }
 
 // announceState appends an announcement to the log, if this node leads and one is due. The announcement carries the
 // fingerprint that this node's state had at the previous announcement.
 func (e *engine) announceState(ctx context.Context) {
-	v := e.r.View()
+	v := e.lastView()
 	if !v.IsLeader || len(v.Peers) < 2 {
 		return
 	}
@@ -42,26 +41,26 @@ func (e *engine) announceState(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
-	f := e.raft.Apply(entry.Announce(entry.Announcement{Index: at.Index, Digest: at.Digest, By: e.r.cfg.ID}), 0)
+	f := e.raft.Apply(entry.Announce(entry.Announcement{Index: at.Index, Digest: at.Digest, By: e.cfg.ID}), 0)
 	if err := e.translateError(future.Await(ctx, f, e.done), "announce the state"); err != nil {
-		e.r.logger.Debug("state not announced", "err", err)
+		e.logger.Debug("state not announced", "err", err)
 	}
 }
 
 // stopDiverged stops this node permanently. If it leads, it first transfers leadership to successor, unless that is "".
-func (r *Replica) stopDiverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
-	if err := err.Save(r.cfg.FS, r.cfg.Dir); err != nil {
-		r.logger.Error("this node has diverged and could not record that on disk: do not start it again with this data", "err", err)
+func (e *engine) stopDiverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
+	if err := err.Save(e.cfg.FS, e.cfg.Dir); err != nil {
+		e.logger.Error("this node has diverged and could not record that on disk: do not start it again with this data", "err", err)
 	}
-	if successor != "" && r.View().IsLeader {
+	if successor != "" && e.lastView().IsLeader {
 		// Wait at most as long as an election takes: by then the others elect a leader themselves.
-		ctx, cancel := context.WithTimeout(ctx, r.transferTimeout())
-		if err := r.Transfer(ctx, successor); err != nil {
-			r.logger.Warn("leadership transfer failed; an election will follow", "node", r.cfg.ID, "err", err)
+		ctx, cancel := context.WithTimeout(ctx, e.transferTimeout())
+		if err := e.transfer(ctx, successor); err != nil {
+			e.logger.Warn("leadership transfer failed; an election will follow", "node", e.cfg.ID, "err", err)
 		}
 		cancel()
 	}
-	r.fail(err)
+	e.fail(err)
 }
 
 // lostRecords returns a DivergenceError if err says that a leader wants to replace entries that the node

@@ -16,7 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/followers"
+	"github.com/logd-io/logd/pkg/replica/internal/upkeep"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/raftlog"
@@ -26,16 +28,17 @@ import (
 // engine is one run of Raft with the goroutines that serve it. A replica has at most one at a time.
 // Installing a checkpoint ends it and starts another over the same stores.
 type engine struct {
-	r     *Replica
+	*shared
 	raft  *raft.Raft
 	trans *raftnet.Transport
 	fsm   *fsm
 	batch *batcher.Batcher
 	reads *reads
-	ticks tickTimer
+	ticks *upkeep.Ticks
 
-	packer *packer.Packer
-	start  logStart
+	packer     *packer.Packer
+	maintainer *maintainer
+	space      spaceGate
 
 	detector  *divergence.Detector
 	migration atomic.Pointer[string] // why the switch of an old format waits; see View.Migration
@@ -43,61 +46,81 @@ type engine struct {
 	followers *followers.Table // the followers' answers to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader
 
-	loggedUnreached string // the nodes that cannot connect to this one, as last logged; used only by handover
-
-	changed  chan struct{} // capacity 1: "something a View shows may have changed"
-	maintain chan struct{} // capacity 1: "a checkpoint or retention may be due"
-	done     chan struct{} // closed when Raft's goroutines have ended
-	stop     chan struct{} // closed after e.done; ends the engine's goroutines
-	wg       sync.WaitGroup
+	changed chan struct{} // capacity 1: "something a View shows may have changed"
+	done    chan struct{} // closed when Raft's goroutines have ended
+	stop    chan struct{} // closed after e.done; ends the engine's goroutines
+	wg      sync.WaitGroup
 
 	transferring chan struct{} // capacity 1: "a transfer of leadership has begun"
 
-	stopping atomic.Bool // stopEngine was called
+	hasStarted atomic.Bool // e.raft is set
+	stopping   atomic.Bool // stopEngine was called
 
 	leaderTerm atomic.Uint64 // newest term in which this node led and applied an entry of its own
 	ready      atomic.Bool   // once true, stays true
 }
 
 // startEngine starts Raft over the replica's stores. r.lifecycleMu must be held.
-func (r *Replica) startEngine() (err error) {
+func (r *Replica) startEngine() error {
+	e := newEngine(r.shared)
+	if err := e.startRaft(); err != nil {
+		return err
+	}
+	r.engine.Store(e) // before the View can show a leader, whose callers need the engine
+	e.startLoops()
+	return nil
+}
+
+func newEngine(s *shared) *engine {
 	e := &engine{
-		r:        r,
-		changed:  make(chan struct{}, 1),
-		maintain: make(chan struct{}, 1),
-		done:     make(chan struct{}),
-		stop:     make(chan struct{}),
+		shared:  s,
+		changed: make(chan struct{}, 1),
+		done:    make(chan struct{}),
+		stop:    make(chan struct{}),
 
 		transferring: make(chan struct{}, 1),
 	}
 	e.reads = newReads(e.readRound)
-	e.followers = followers.New(r.cfg.ID, r.cfg.Heartbeat)
+	e.followers = followers.New(s.cfg.ID, s.cfg.Heartbeat)
 	e.detector = e.newDetector()
 	e.packer = e.newPacker()
-	snaps := r.store.Snapshots()
-	log := r.store.Log()
-	logger := raftlog.New(r.logger, e.stopping.Load)
 	e.fsm = &fsm{
-		log: log, topics: r.topics, cluster: r.cluster, fail: r.store.Fail, onApplied: e.onApplied, m: machine.New(),
-		checkpointEntries: r.cfg.CheckpointEntries, checkpointBytes: r.cfg.CheckpointBytes,
-		onCompared: e.detector.Compared, probe: r.probe, isCaughtUp: e.ready.Load,
+		log: s.store.Log(), topics: s.topics, cluster: s.clusterID(), fail: s.store.Fail, onApplied: e.onApplied, m: machine.New(),
+		checkpointEntries: s.cfg.CheckpointEntries, checkpointBytes: s.cfg.CheckpointBytes,
+		onCompared: e.detector.Compared, probe: s.probe, isCaughtUp: e.ready.Load,
 	}
 	e.fsm.result.Touched = make(map[record.Consumer]struct{})
-	if r.probe != nil && r.probe.OnMachine != nil {
-		r.probe.OnMachine(e.fsm.m, 0)
+	if s.probe != nil && s.probe.OnMachine != nil {
+		s.probe.OnMachine(e.fsm.m, 0)
 	}
-	e.trans = raftnet.New(r.netOptions(e, snaps, logger.Named("transport")))
-	conf := raftConfig(r.cfg.ID, r.cfg.Heartbeat, logger.Named("raft"))
-	err = r.guard(func() (err error) {
-		if !r.store.HasCheckpoint() {
+	e.space = spaceGate{shared: s, followers: e.followers, packer: e.packer, peers: e.peers}
+	e.maintainer = &maintainer{
+		shared: s, fsm: e.fsm, followers: e.followers, packer: e.packer, wake: make(chan struct{}, 1),
+		checkpoint: e.checkpoint, isRaftLeader: e.isRaftLeader, hasCaughtUp: e.ready.Load,
+	}
+	e.ticks = &upkeep.Ticks{
+		HasSpace: func() bool { return e.space.lowError() == nil },
+		IDs:      s.metrics.requestIDs, Window: s.metrics.requestIDWindow, Logger: s.logger,
+	}
+	return e
+}
+
+func (e *engine) startRaft() (err error) {
+	snaps := e.store.Snapshots()
+	log := e.store.Log()
+	logger := raftlog.New(e.logger, e.stopping.Load)
+	e.trans = raftnet.New(e.netOptions(snaps, logger.Named("transport")))
+	conf := raftConfig(e.cfg.ID, e.cfg.Heartbeat, logger.Named("raft"))
+	err = e.guard(func() (err error) {
+		if !e.store.HasCheckpoint() {
 			// Nothing will be restored: every entry is applied from the first on.
 			if err := log.Rewind(log.Start().Offset); err != nil {
 				return err
 			}
-			r.topics.Load(e.fsm.m)
+			e.topics.Load(e.fsm.m)
 		}
-		r.store.TakeInterrupted() // clears the flag of the previous Raft, which has ended
-		e.raft, err = r.newRaft(conf, e, snaps)
+		e.store.TakeInterrupted() // clears the flag of the previous Raft, which has ended
+		e.raft, err = e.newRaft(conf, snaps)
 		return err
 	})
 	if err != nil {
@@ -105,12 +128,12 @@ func (r *Replica) startEngine() (err error) {
 	}
 	e.batch = batcher.New(batcher.Config{
 		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.term, Log: log,
-		State: e.fsm, Topics: r.topics, MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches,
-		HasDigests: e.ticks.isEnabled.Load,
+		State: e.fsm, Topics: e.topics, MaxBytes: e.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: e.metrics.batches,
+		HasDigests: func() bool { return e.topics.Format() >= entry.FormatTables },
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.State != nil {
-			r.probe.State(s, e.term())
+		if s, ok := o.Data.(raft.RaftState); ok && e.probe != nil && e.probe.State != nil {
+			e.probe.State(s, e.term())
 		}
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState, raft.PeerObservation:
@@ -118,45 +141,77 @@ func (r *Replica) startEngine() (err error) {
 		}
 		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
-	r.engine.Store(e) // before e.runVotes looks up the voters
-	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.keepUnfinished, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader, e.paceHeartbeats, e.runTicks, e.sweepQueues, e.runPacker, e.indexKeys, e.explainMigration} {
-		e.wg.Go(f)
-	}
-	wait.Wake(e.changed)
+	e.hasStarted.Store(true)
 	return nil
 }
 
+// startLoops starts the goroutines of the engine.
+func (e *engine) startLoops() {
+	ctx := e.trans.Context()
+	e.wg.Go(e.batch.Run)
+	e.wg.Go(e.watch)
+	e.wg.Go(e.detector.Run)
+	e.wg.Go(e.catchUp)
+	e.wg.Go(e.runVotes)
+	e.wg.Go(e.explainMigration)
+	e.wg.Go(func() { e.topics.IndexKeys(e.stop) })
+	e.wg.Go(func() { e.maintainer.run(ctx) })
+
+	h := handover{shared: e.shared, followers: e.followers, transfer: e.transfer}
+	e.wg.Go(func() { h.run(ctx) })
+	p := heartbeatPacer{shared: e.shared, raft: e.raft, followers: e.followers, transferring: e.transferring}
+	e.wg.Go(func() { p.run(ctx) })
+	c := reachCheck{shared: e.shared, trans: e.trans, outbox: &e.outbox, peers: e.peers, changed: e.changed}
+	e.wg.Go(func() { c.run(ctx) })
+
+	// In case no entry follows the restored checkpoint. It must not block: the machine may be locked by a write that hangs.
+	e.wg.Go(func() {
+		defer e.fsm.UnlockMachine()
+		e.ticks.Observe(e.fsm.LockMachine())
+	})
+	for _, loop := range e.loops() {
+		e.wg.Go(func() { loop(ctx, e) })
+	}
+	wait.Wake(e.changed)
+}
+
+// isRunning reports whether e is its replica's current engine. Raft calls back before e.raft is set, and after its stop.
+func (e *engine) isRunning() bool { return e.hasStarted.Load() && !e.stopping.Load() }
+
+// isRaftLeader reports whether this node's Raft leads. On Raft's main goroutine, the result cannot go stale.
+func (e *engine) isRaftLeader() bool { return e.isRunning() && e.raft.State() == raft.Leader }
+
 // netOptions returns what the transport of e needs. snaps is Raft's store of checkpoints.
-func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog.Logger) raftnet.Options {
-	log := r.store.Log()
+func (e *engine) netOptions(snaps *raftstore.Snapshots, logger hclog.Logger) raftnet.Options {
+	log := e.store.Log()
 	opt := raftnet.Options{
-		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, ServePacks: e.packer.Serve, Logger: logger,
+		ID: e.cfg.ID, Cluster: e.clusterID(), Dial: e.cfg.Dial, ServePacks: e.packer.Serve, Logger: logger,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, HasToReplicate: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
-		IsDiskLow: r.reserve.IsLow, DiskFullCount: r.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
-		Admit: r.reserve.Admit, IsCandidacyDelayed: func() bool { return r.candidacy.isDelayed(time.Now()) },
-		Votes: r.votes, Term: r.store.Term, VoterIDs: e.voterIDs, IsLeaderless: e.isLeaderless,
-		Commit: func() uint64 { return e.raft.CommitIndex() }, AnswerTTL: r.cfg.Heartbeat / 10,
+		IsDiskLow: e.reserve.IsLow, DiskFullCount: e.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
+		Admit: e.reserve.Admit, IsCandidacyDelayed: func() bool { return e.candidacy.isDelayed(time.Now()) },
+		Votes: e.votes, Term: e.store.Term, VoterIDs: e.voterIDs, IsLeaderless: e.isLeaderless,
+		Commit: func() uint64 { return e.raft.CommitIndex() }, AnswerTTL: e.cfg.Heartbeat / 10,
 	}
-	if r.probe != nil && r.probe.Transport != nil {
-		r.probe.Transport(&opt)
+	if e.probe != nil && e.probe.Transport != nil {
+		e.probe.Transport(&opt)
 	}
 	return opt
 }
 
 // newRaft starts Raft, through the probe of a test if there is one.
-func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapshots) (*raft.Raft, error) {
-	r.store.SetStarting(true)
-	defer r.store.SetStarting(false)
-	p := r.probe
-	var logs raft.LogStore = r.store
-	var stable raft.StableStore = r.store
+func (e *engine) newRaft(conf *raft.Config, snaps *raftstore.Snapshots) (*raft.Raft, error) {
+	e.store.SetStarting(true)
+	defer e.store.SetStarting(false)
+	p := e.probe
+	var logs raft.LogStore = e.store
+	var stable raft.StableStore = e.store
 	if p != nil && p.Stores != nil {
-		logs, stable = p.Stores(r.store)
+		logs, stable = p.Stores(e.store)
 	}
 	// In a copy that was made file by file, the term can be older than the log. Raft would then obey a deposed leader,
 	// and let it replace committed entries of a later term.
-	if newest := r.newestEntry(); newest.Term > r.store.Term() {
+	if newest := e.newestEntry(); newest.Term > e.store.Term() {
 		if err := raftstore.SetTerm(stable, newest.Term); err != nil {
 			return nil, err
 		}
@@ -169,7 +224,7 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	}
 	ra, err := raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, stable, snaps, e.trans)
 	if err == nil && p.Started != nil {
-		p.Started(r.probeEngine(e, ra))
+		p.Started(e.probeEngine(ra))
 	}
 	return ra, err
 }
@@ -197,13 +252,13 @@ func (r *Replica) stopEngine() {
 
 // onApplied runs on Raft's goroutine after every batch of applied entries, while the machine is locked.
 func (e *engine) onApplied(d dueWork) {
-	e.ticks.observe(e.fsm.m)
+	e.ticks.Observe(e.fsm.m)
 	e.reads.wakeWaiters()
-	if e.r.engine.Load() == e && e.raft.State() == raft.Leader {
+	if e.isRaftLeader() {
 		e.trans.Committed(d.visibleChanges)
 	}
 	if d.checkpoint || d.retain {
-		wait.Wake(e.maintain)
+		wait.Wake(e.maintainer.wake)
 	}
 	if d.packs {
 		e.packer.Wake()
@@ -215,7 +270,7 @@ func (e *engine) onApplied(d dueWork) {
 
 // term returns Raft's current term without waiting for the disk. The library has no cheap accessor, but it stores
 // each term just before it adopts it. By then it has stepped down and forgotten the last term's leader.
-func (e *engine) term() uint64 { return e.r.store.Term() }
+func (e *engine) term() uint64 { return e.store.Term() }
 
 // notLeader returns the error for a batch that was certainly not appended.
 func (e *engine) notLeader() error {
@@ -225,7 +280,7 @@ func (e *engine) notLeader() error {
 		if term != e.term() {
 			continue // otherwise the error could pair a term with the leader of another term
 		}
-		if id == raft.ServerID(e.r.cfg.ID) {
+		if id == raft.ServerID(e.cfg.ID) {
 			id = "" // this node has just stepped down
 		}
 		return &NotLeaderError{LeaderID: string(id), Term: term}
@@ -234,8 +289,8 @@ func (e *engine) notLeader() error {
 
 // isReplicatingTo reports whether this node leads in that term and has that peer.
 func (e *engine) isReplicatingTo(id string, term uint64) bool {
-	if e.r.engine.Load() != e || e.raft.State() != raft.Leader || e.term() != term {
-		return false // e.raft may be nil until r.engine points to e
+	if !e.isRaftLeader() || e.term() != term {
+		return false
 	}
 	return slices.ContainsFunc(e.peers(), func(p Peer) bool { return p.ID == id })
 }

@@ -36,7 +36,7 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	}
 	v := machine.TooManyJobs
 	for err == nil && v == machine.TooManyJobs { // an entry finishes a limited number of jobs
-		v, err = e.control(ctx, entry.Erase(&erase), "erase")
+		v, err = e.Propose(ctx, entry.Erase(&erase), "erase")
 	}
 	switch {
 	case err != nil:

@@ -86,8 +86,9 @@ func (l waitingLog) StoreLogs(logs []*raft.Log) error {
 
 // Ticks returns how many ticks the node has applied.
 func (r *Replica) Ticks() uint32 {
-	s, _ := r.engine.Load().ticks.read()
-	return s.Ticks
+	f := r.engine.Load().fsm
+	defer f.UnlockMachine()
+	return f.LockMachine().RequestIDs().Ticks
 }
 
 // Store is the replica's store.
@@ -209,7 +210,8 @@ func (r *Replica) TakeOver(leader *Replica) bool {
 // RefusedPlans returns how many deletions by age the second check has stopped.
 func (r *Replica) RefusedPlans() int {
 	var m dto.Metric
-	_ = r.retentionMetrics.refused.Write(&m) // a counter cannot fail
+	refused := privateField(reflect.ValueOf(r.retention), "metrics", "refused").Interface().(prometheus.Counter)
+	_ = refused.Write(&m) // a counter cannot fail
 	return int(m.GetCounter().GetValue())
 }
 

@@ -57,7 +57,7 @@ func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) 
 
 // switchTo commits the switch to a format, if check accepts the members.
 func (e *engine) switchTo(ctx context.Context, format int, check func(context.Context, []Peer) error) error {
-	previous := e.r.topics.Format()
+	previous := e.topics.Format()
 	var proposed raft.ApplyFuture
 	for proposed == nil {
 		asked := e.peers()
@@ -69,21 +69,21 @@ func (e *engine) switchTo(ctx context.Context, format int, check func(context.Co
 		}
 		// A node that has joined while the others responded might stop at the switch.
 		if slices.Equal(asked, e.peers()) {
-			proposed = e.raft.Apply(entry.SetFormat(format, e.r.TopicLimits()), 0)
+			proposed = e.raft.Apply(entry.SetFormat(format, e.wantedLimits()), 0)
 		}
 		e.unlockConfiguration()
 	}
 	if _, err := e.awaitVerdict(ctx, proposed, "switch the format"); err != nil {
 		return err
 	}
-	e.r.logger.Info("the cluster has switched its format: older versions cannot read its data from here on",
-		"node", e.r.cfg.ID, "format", format, "previous", previous)
+	e.logger.Info("the cluster has switched its format: older versions cannot read its data from here on",
+		"node", e.cfg.ID, "format", format, "previous", previous)
 	return nil
 }
 
 // checkUpgrade returns a *FormatError unless all members say that they read Format.
-func (r *Replica) checkUpgrade(ctx context.Context, members []Peer) error {
-	refusal := r.askFormats(ctx, members, r.cfg.FormatOf, Format)
+func (s *shared) checkUpgrade(ctx context.Context, members []Peer) error {
+	refusal := s.askFormats(ctx, members, s.cfg.FormatOf, Format)
 	if refusal.Old == nil && refusal.Silent == nil {
 		return nil
 	}
@@ -91,14 +91,14 @@ func (r *Replica) checkUpgrade(ctx context.Context, members []Peer) error {
 }
 
 // askFormats lists the other nodes that report less than the format, and those that do not respond. ask may be nil.
-func (r *Replica) askFormats(ctx context.Context, nodes []Peer, ask func(context.Context, string) (uint32, error), format int) FormatError {
+func (s *shared) askFormats(ctx context.Context, nodes []Peer, ask func(context.Context, string) (uint32, error), format int) FormatError {
 	result := FormatError{Format: format}
 	if ask == nil {
 		return result
 	}
 	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
 	defer cancel()
-	others := slices.DeleteFunc(slices.Clone(nodes), func(p Peer) bool { return p.ID == r.cfg.ID })
+	others := slices.DeleteFunc(slices.Clone(nodes), func(p Peer) bool { return p.ID == s.cfg.ID })
 	formats := make([]uint32, len(others))
 	errs := make([]error, len(others))
 	var asked sync.WaitGroup
@@ -119,16 +119,15 @@ func (r *Replica) askFormats(ctx context.Context, nodes []Peer, ask func(context
 // checkJoiner returns a *TooOldError if the node says that it cannot read the cluster's format. A node that does not
 // respond passes, since gossip may not have brought its address yet. The caller has locked the configuration.
 func (e *engine) checkJoiner(ctx context.Context, id string) error {
-	r := e.r
-	if r.topics.Format() < Format {
+	if e.topics.Format() < Format {
 		// A switch may be in flight. To wait for it, commit an entry that changes nothing.
-		if _, err := e.control(ctx, entry.BindCluster(r.cluster), "add non-voter"); err != nil {
+		if _, err := e.Propose(ctx, entry.BindCluster(e.clusterID()), "add non-voter"); err != nil {
 			return err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
-	if refusal := r.askFormats(ctx, []Peer{{ID: id}}, r.cfg.FormatOf, r.topics.Format()); refusal.Old != nil {
+	if refusal := e.askFormats(ctx, []Peer{{ID: id}}, e.cfg.FormatOf, e.topics.Format()); refusal.Old != nil {
 		return &TooOldError{ID: id, Format: refusal.Format}
 	}
 	return nil
@@ -136,13 +135,13 @@ func (e *engine) checkJoiner(ctx context.Context, id string) error {
 
 // firstFormat returns the newest format, up to Config.FirstFormat, that no founder is known to lack. A silent founder
 // does not lower it: the cluster would keep the older format long after that node has started.
-func (r *Replica) firstFormat(ctx context.Context, founders []Peer) (int, error) {
-	for format := max(r.cfg.FirstFormat, r.topics.MinFormat); ; format-- {
-		refusal := r.askFormats(ctx, founders, r.cfg.FormatOf, format)
+func (s *shared) firstFormat(ctx context.Context, founders []Peer) (int, error) {
+	for format := max(s.cfg.FirstFormat, s.topics.MinFormat); ; format-- {
+		refusal := s.askFormats(ctx, founders, s.cfg.FormatOf, format)
 		switch {
 		case refusal.Old == nil:
 			return format, context.Cause(ctx)
-		case format == r.topics.MinFormat:
+		case format == s.topics.MinFormat:
 			return 0, &TooOldError{ID: refusal.Old[0], Format: format}
 		}
 	}

@@ -21,7 +21,15 @@ const (
 
 // handover transfers leadership in three cases: only this node's low disk keeps the cluster from accepting records (a
 // follower's low disk would not), other nodes cannot connect to this node, or a follower asks for a transfer.
-func (e *engine) handover() {
+type handover struct {
+	*shared
+	followers *followers.Table
+	transfer  func(ctx context.Context, target string) error
+
+	loggedUnreached string // the nodes that cannot connect to this one, as last logged
+}
+
+func (h *handover) run(ctx context.Context) {
 	tick := wait.NewTicker(handoverPeriod)
 	defer tick.Stop()
 	hadSuccessors := false
@@ -30,28 +38,28 @@ func (e *engine) handover() {
 		case <-tick.C:
 			// Disks of equal size fill up together, and the followers need a moment to report that. So two checks in a
 			// row must find successors.
-			successors := e.successors()
+			successors := h.successors()
 			if hadSuccessors {
-				e.transferToFirst("this node is the leader, and its disk is below its reserve; it transfers leadership", successors)
+				h.transferToFirst("this node is the leader, and its disk is below its reserve; it transfers leadership", successors)
 			}
 			hadSuccessors = len(successors) > 0
-			e.transferIfUnreachable()
-		case req := <-e.followers.Transfers():
-			e.transferOnRequest(req)
-		case <-e.stop:
+			h.transferIfUnreachable()
+		case req := <-h.followers.Transfers():
+			h.transferOnRequest(req)
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
 // transferToFirst transfers leadership to the first of the successors that accepts it, and reports whether one did.
-func (e *engine) transferToFirst(message string, successors []string) bool {
+func (h *handover) transferToFirst(message string, successors []string) bool {
 	for _, id := range successors {
 		// Wait at most as long as an election takes: a slower successor would be no better.
-		ctx, cancel := context.WithTimeout(context.Background(), e.r.transferTimeout())
-		err := e.r.Transfer(ctx, id)
+		ctx, cancel := context.WithTimeout(context.Background(), h.transferTimeout())
+		err := h.transfer(ctx, id)
 		cancel()
-		e.r.logger.Info(message, "node", e.r.cfg.ID, "to", id, "err", err)
+		h.logger.Info(message, "node", h.cfg.ID, "to", id, "err", err)
 		if err == nil {
 			return true
 		}
@@ -61,15 +69,15 @@ func (e *engine) transferToFirst(message string, successors []string) bool {
 
 // successors returns the voters above their reserve, if this node leads, is below its own reserve, and those
 // voters are a majority.
-func (e *engine) successors() []string {
-	if !e.r.reserve.IsLow() {
+func (h *handover) successors() []string {
+	if !h.reserve.IsLow() {
 		return nil
 	}
-	v := e.r.View()
+	v := h.lastView()
 	if !v.IsLeader || v.Draining {
 		return nil
 	}
-	if d := e.followers.Disks(votersOf(v.Peers), true); d.IsMajorityAbove() {
+	if d := h.followers.Disks(votersOf(v.Peers), true); d.IsMajorityAbove() {
 		return d.Above
 	}
 	return nil
@@ -77,38 +85,38 @@ func (e *engine) successors() []string {
 
 // transferIfUnreachable starts a handover when a majority cannot connect to this node and another voter is better
 // connected. It starts none while this node repairs its log.
-func (e *engine) transferIfUnreachable() {
+func (h *handover) transferIfUnreachable() {
 	now := time.Now()
-	if now.UnixNano() < e.r.noHandoverUntil.Load() {
+	if now.UnixNano() < h.noHandoverUntil.Load() {
 		return
 	}
 	var successors, complaints []string
-	isRepairing := e.r.WaitsFor() != "" && e.r.store.Damage().Base == nil // a lost base checkpoint may never be repaired
-	if v := e.r.View(); v.IsLeader && !v.Draining && !isRepairing {
-		successors, complaints = e.followers.BetterConnected(votersOf(v.Peers))
+	isRepairing := h.repair.WaitsFor() != "" && h.store.Damage().Base == nil // a lost base checkpoint may never be repaired
+	if v := h.lastView(); v.IsLeader && !v.Draining && !isRepairing {
+		successors, complaints = h.followers.BetterConnected(votersOf(v.Peers))
 	}
-	if names := strings.Join(complaints, ", "); names != e.loggedUnreached {
-		e.loggedUnreached = names
+	if names := strings.Join(complaints, ", "); names != h.loggedUnreached {
+		h.loggedUnreached = names
 		if names != "" {
-			e.r.logger.Warn("this node is the leader, but other nodes cannot connect to it; clients may not be able to either",
-				"node", e.r.cfg.ID, "others", names, "better", strings.Join(successors, ", "))
+			h.logger.Warn("this node is the leader, but other nodes cannot connect to it; clients may not be able to either",
+				"node", h.cfg.ID, "others", names, "better", strings.Join(successors, ", "))
 		}
 	}
 	if len(successors) == 0 {
 		return
 	}
 	pause := handoverRetry
-	if e.transferToFirst("other nodes cannot connect to this leader; it transfers leadership", successors) {
+	if h.transferToFirst("other nodes cannot connect to this leader; it transfers leadership", successors) {
 		pause = handoverCooldown
 	}
-	e.r.noHandoverUntil.Store(now.Add(pause).UnixNano())
+	h.noHandoverUntil.Store(now.Add(pause).UnixNano())
 }
 
 // transferOnRequest transfers leadership because a follower asks for it.
-func (e *engine) transferOnRequest(req followers.Transfer) {
-	v := e.r.View()
+func (h *handover) transferOnRequest(req followers.Transfer) {
+	v := h.lastView()
 	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {
 		return // the request was for an earlier leader
 	}
-	e.transferToFirst(req.By+" forwarded a request to transfer leadership", []string{req.Target})
+	h.transferToFirst(req.By+" forwarded a request to transfer leadership", []string{req.Target})
 }

@@ -1,10 +1,14 @@
 package replica
 
 import (
+	"context"
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/followers"
 )
 
 const (
@@ -15,7 +19,7 @@ const (
 	quietFactor = 2
 )
 
-// paceHeartbeats halves the rate of heartbeats while this node is a quiet leader, since they take most of an idle
+// heartbeatPacer halves the rate of heartbeats while this node is a quiet leader, since they take most of an idle
 // node's CPU time. A leader is quiet if its log has not grown for quietPeriod, every follower answers, and it is not
 // transferring leadership.
 //
@@ -23,48 +27,57 @@ const (
 // at once for a transfer or a change of its View, and otherwise at the next tick. The leader's lease and the followers'
 // timeouts stay the same, so a failover takes no longer. But a stall of three fifths of the timeout can start an
 // election, where a busy leader survives four fifths.
-func (e *engine) paceHeartbeats() {
+type heartbeatPacer struct {
+	*shared
+	raft         *raft.Raft
+	followers    *followers.Table
+	transferring <-chan struct{}
+}
+
+func (h *heartbeatPacer) run(ctx context.Context) {
 	tick := wait.NewTicker(quietPeriod)
 	defer tick.Stop()
 	var last uint64 // the end of the log at the last tick
-	for wasQuiet, changed := false, e.r.Changes(); ; {
+	wasQuiet := false
+	changed := h.viewChanges()
+	for {
 		isQuiet := false
 		select {
 		case <-tick.C:
 			before := last
-			v := e.r.View()
-			last = e.raft.LastIndex()
-			isQuiet = last == before && v.IsLeader && e.r.transfers.Load() == 0 && e.hasAllFollowers(v)
+			v := h.lastView()
+			last = h.raft.LastIndex()
+			isQuiet = last == before && v.IsLeader && h.transfers.Load() == 0 && h.hasAllFollowers(v)
 		case <-changed:
-			changed = e.r.Changes()
-		case <-e.transferring:
-		case <-e.stop:
+			changed = h.viewChanges()
+		case <-h.transferring:
+		case <-ctx.Done():
 			return
 		}
 		switch {
 		case isQuiet && !wasQuiet:
-			e.setHeartbeatTimeout(quietFactor * e.r.cfg.Heartbeat)
+			h.setHeartbeatTimeout(quietFactor * h.cfg.Heartbeat)
 		case wasQuiet && !isQuiet:
-			e.setHeartbeatTimeout(e.r.cfg.Heartbeat)
+			h.setHeartbeatTimeout(h.cfg.Heartbeat)
 		}
 		wasQuiet = isQuiet
 	}
 }
 
 // hasAllFollowers reports whether every other node of v has answered within the heartbeat timeout.
-func (e *engine) hasAllFollowers(v View) bool {
+func (h *heartbeatPacer) hasAllFollowers(v View) bool {
 	return !slices.ContainsFunc(v.Peers, func(p Peer) bool {
-		return p.ID != e.r.cfg.ID && time.Since(e.followers.AnsweredAt(p.ID)) > e.r.cfg.Heartbeat
+		return p.ID != h.cfg.ID && time.Since(h.followers.AnsweredAt(p.ID)) > h.cfg.Heartbeat
 	})
 }
 
 // setHeartbeatTimeout changes Raft's heartbeat timeout, and the election timeout, which may not be shorter. A shorter
 // timeout takes effect at once.
-func (e *engine) setHeartbeatTimeout(d time.Duration) {
-	c := e.raft.ReloadableConfig()
+func (h *heartbeatPacer) setHeartbeatTimeout(d time.Duration) {
+	c := h.raft.ReloadableConfig()
 	c.HeartbeatTimeout = d
 	c.ElectionTimeout = d
-	if err := e.raft.ReloadConfig(c); err != nil {
-		e.r.logger.Error("cannot change the rate of heartbeats", "node", e.r.cfg.ID, "err", err)
+	if err := h.raft.ReloadConfig(c); err != nil {
+		h.logger.Error("cannot change the rate of heartbeats", "node", h.cfg.ID, "err", err)
 	}
 }

@@ -28,17 +28,17 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state i
 		return
 	}
 	ctx := e.trans.Context()
-	in, err := e.r.repair.Receive(ctx, raftstore.Checkpoint{
+	in, err := e.repair.Receive(ctx, raftstore.Checkpoint{
 		Index: req.LastLogIndex, Term: req.LastLogTerm, Config: config, ConfigIndex: req.ConfigurationIndex,
 	}, state)
 	if err != nil {
-		e.r.logger.Warn("checkpoint not received; the leader sends it again", "index", req.LastLogIndex, "bytes", req.Size, "err", err)
+		e.logger.Warn("checkpoint not received; the leader sends it again", "index", req.LastLogIndex, "bytes", req.Size, "err", err)
 		rpc.Respond(nil, err)
 		return
 	}
 	if !e.respondUnlessNeeded(rpc, req) { // the term or the log may have changed during the transfer
 		select {
-		case e.r.installs <- in:
+		case e.installs <- in:
 			return // no response: Raft stops, and the leader asks again
 		case <-ctx.Done():
 		}
@@ -50,7 +50,7 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state i
 func (e *engine) respondUnlessNeeded(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
 	term := e.term()
 	resp := &raft.InstallSnapshotResponse{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.r.cfg.ID), Addr: []byte(e.r.cfg.ID)},
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.cfg.ID), Addr: []byte(e.cfg.ID)},
 		Term:      term,
 	}
 	switch {
@@ -61,14 +61,14 @@ func (e *engine) respondUnlessNeeded(rpc raft.RPC, req *raft.InstallSnapshotRequ
 		rpc.Respond(nil, fmt.Errorf("this node does not know term %d yet", req.Term))
 		return true
 	}
-	holds, below, err := e.r.store.HasEntry(req.LastLogIndex, req.LastLogTerm)
+	holds, below, err := e.store.HasEntry(req.LastLogIndex, req.LastLogTerm)
 	switch {
-	case e.r.isRepairable(err):
+	case e.isRepairable(err):
 		// The entry is damaged, so it is unknown whether the log covers the checkpoint. The leader sends it again.
 		rpc.Respond(nil, err)
 		return true
 	case err != nil:
-		e.r.store.Fail(err)
+		e.store.Fail(err)
 	}
 	if holds || below {
 		resp.Success = true

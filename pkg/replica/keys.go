@@ -40,8 +40,6 @@ type (
 	LookupError      = batcher.LookupError
 )
 
-func (e *engine) indexKeys() { e.r.topics.IndexKeys(e.stop) }
-
 // admitKeys delays a batch that would let the index of unpacked keys outgrow its memory.
 func (r *Replica) admitKeys(b *Batch) error {
 	var withKeys int64

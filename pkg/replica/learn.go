@@ -10,7 +10,7 @@ import (
 // runVotes runs election.Votes for as long as Raft runs. Votes asks the other nodes what this node had acknowledged, to
 // detect that it has started on older data (I27).
 func (e *engine) runVotes() {
-	e.r.votes.Run(e.trans.Context(), e.electionCluster())
+	e.votes.Run(e.trans.Context(), e.electionCluster())
 }
 
 // WithheldVote returns why this node withholds its vote while it has no leader (I27), or "" if it does not.
@@ -37,26 +37,25 @@ func (r *Replica) ForceVote(ctx context.Context) (ForcedVote, error) {
 }
 
 func (e *engine) electionCluster() election.Cluster {
-	r := e.r
 	c := election.Cluster{
-		Heartbeat: r.cfg.Heartbeat, IsLeaderless: e.isLeaderless, Members: e.memberIDs, Voters: e.voterIDs,
-		Witnesses: r.cfg.Witnesses, Ask: e.trans.Ask, HasCaughtUp: e.ready.Load, IsStopping: func() bool { return r.engine.Load() != e },
+		Heartbeat: e.cfg.Heartbeat, IsLeaderless: e.isLeaderless, Members: e.memberIDs, Voters: e.voterIDs,
+		Witnesses: e.cfg.Witnesses, Ask: e.trans.Ask, HasCaughtUp: e.ready.Load, IsStopping: func() bool { return !e.isRunning() },
 	}
-	if r.cfg.Source != nil {
+	if e.cfg.Source != nil {
 		c.Known = c.Witnesses
-		c.AskRepairing = r.askRepairing
+		c.AskRepairing = e.askRepairing
 		if c.Known == nil {
-			c.Known = r.cfg.Source.Known
+			c.Known = e.cfg.Source.Known
 		}
 	}
 	return c
 }
 
 // askRepairing implements election.Cluster.AskRepairing.
-func (r *Replica) askRepairing(ctx context.Context, id string) election.Answer {
-	st, _ := r.cfg.Source.PeerState(ctx, id)
+func (s *shared) askRepairing(ctx context.Context, id string) election.Answer {
+	st, _ := s.cfg.Source.PeerState(ctx, id)
 	frontiers, _ := election.Decode(st.Frontiers) // none from a silent node or an older version
-	return election.Answer{Term: st.Term, Frontiers: map[string]raftstore.EntryID{r.cfg.ID: frontiers[r.cfg.ID], id: st.Newest}}
+	return election.Answer{Term: st.Term, Frontiers: map[string]raftstore.EntryID{s.cfg.ID: frontiers[s.cfg.ID], id: st.Newest}}
 }
 
 func (e *engine) memberIDs() (ids []string) {
@@ -73,8 +72,8 @@ func (e *engine) isLeaderless() bool {
 
 // voterIDs returns the voters of this node's newest configuration, none before Raft runs.
 func (e *engine) voterIDs() []string {
-	if e.r.engine.Load() != e {
-		return nil // e.raft may be nil until r.engine points to e
+	if !e.isRunning() {
+		return nil // e.raft may be nil
 	}
 	return votersOf(e.peers())
 }
@@ -90,8 +89,8 @@ func votersOf(peers []Peer) (ids []string) {
 
 // newestEntry returns the newest entry of this node's log, the zero EntryID if the log is
 // empty or that entry cannot be read.
-func (r *Replica) newestEntry() raftstore.EntryID {
-	log := r.store.Log()
+func (s *shared) newestEntry() raftstore.EntryID {
+	log := s.store.Log()
 	for {
 		last := log.Last()
 		if start := log.Start(); last <= start.Index {
@@ -108,12 +107,12 @@ func (r *Replica) newestEntry() raftstore.EntryID {
 }
 
 // hasForgotten implements repair.Config.HasLostEntries.
-func (r *Replica) hasForgotten(id string, first uint64, newest raftstore.EntryID) bool {
-	m := r.votes.Frontiers.Of(id)
+func (s *shared) hasForgotten(id string, first uint64, newest raftstore.EntryID) bool {
+	m := s.votes.Frontiers.Of(id)
 	return m.Index >= first && election.IsOlder(newest, m)
 }
 
 // beforeReplace records that a leader's entries are about to replace this node's entries after the given one.
-func (r *Replica) beforeReplace(lastKept raftstore.EntryID) {
-	r.votes.Frontiers.Replaced(r.newestEntry(), r.store.Term(), lastKept)
+func (s *shared) beforeReplace(lastKept raftstore.EntryID) {
+	s.votes.Frontiers.Replaced(s.newestEntry(), s.store.Term(), lastKept)
 }

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"cmp"
-	"context"
 
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -36,15 +35,6 @@ func (r *Replica) SetTopicLimits(l TopicLimits) {
 func defaultShare(limit uint32) uint32 { return limit - limit/5 }
 
 // TopicLimits returns the limits that this node puts in force when it leads.
-func (r *Replica) TopicLimits() TopicLimits { return *r.limits.Load() }
+func (r *Replica) TopicLimits() TopicLimits { return r.wantedLimits() }
 
-// enforceLimits replicates this leader's limits, if different ones are in force (I30). It never changes the format.
-func (e *engine) enforceLimits(ctx context.Context) {
-	r := e.r
-	format := r.topics.Format()
-	if limits := r.TopicLimits().InFormat(format); r.topics.Limits() != limits {
-		if _, err := e.control(ctx, entry.SetFormat(format, limits), "set limits"); err != nil {
-			r.logger.Debug("the leader could not set the limits", "err", err) // the next round tries again
-		}
-	}
-}
+func (s *shared) wantedLimits() TopicLimits { return *s.limits.Load() }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -41,15 +42,14 @@ type logStart struct {
 	needsFlush atomic.Bool     // the purge needs a further entry, or further records packed
 }
 
-func (e *engine) isPurging() bool { return e.r.topics.View().Purged > e.start.purged.Load() }
+func (m *maintainer) isPurging() bool { return m.topics.View().Purged > m.start.purged.Load() }
 
 // moveStart starts the log at the newest checkpoint that no reader, follower or hold needs to precede (S3).
-func (e *engine) moveStart() error {
-	r := e.r
-	v, holds := r.topics.Holds()
-	isLow := r.reserve.IsLow()
-	isPurging := e.isPurging()
-	isErasing := isPurging && v.Urgent > e.start.purged.Load()
+func (m *maintainer) moveStart(ctx context.Context) error {
+	v, holds := m.topics.Holds()
+	isLow := m.reserve.IsLow()
+	isPurging := m.isPurging()
+	isErasing := isPurging && v.Urgent > m.start.purged.Load()
 	deleted := v.Lowest
 	packed := v.LogFloor()
 	for _, h := range holds {
@@ -57,7 +57,7 @@ func (e *engine) moveStart() error {
 		case h.LogFloor() >= v.LogFloor():
 		case isLow:
 			h.Release()
-		case isErasing && h.LogFloor() < e.start.goalFloor:
+		case isErasing && h.LogFloor() < m.start.goalFloor:
 			h.YieldToErasure()
 		}
 		if !h.HasEnded() {
@@ -65,54 +65,54 @@ func (e *engine) moveStart() error {
 		}
 	}
 	if deleted > 0 {
-		if _, err := r.store.Retain(deleted); err != nil {
+		if _, err := m.store.Retain(deleted); err != nil {
 			return err
 		}
 	}
-	if r.topics.Format() < entry.FormatTables {
+	if m.topics.Format() < entry.FormatTables {
 		return nil // nothing is packed, and the older release must still open the log
 	}
 	if !isLow {
-		packed = min(packed, e.firstUnfetched(v))
+		packed = min(packed, m.firstUnfetched(v))
 	}
-	last := e.lastEntryBelow(packed)
-	isTight := r.reserve.IsTight()
+	last := m.lastEntryBelow(packed)
+	isTight := m.reserve.IsTight()
 	if !isTight {
-		forFollowers := e.beforeFollowers(last)
+		forFollowers := m.beforeFollowers(last)
 		if !isPurging {
-			last = e.beforeSlack(last)
+			last = m.beforeSlack(last)
 		}
 		last = min(last, forFollowers)
 	}
-	if _, err := r.store.RetainAfter(packed, last); err != nil {
+	if _, err := m.store.RetainAfter(packed, last); err != nil {
 		return err
 	}
 	if isLow { // spare checkpoints save replays, so small ones stay for as long as tasks have their space
-		if free, _ := r.reserve.ForPacks(); free < r.cfg.SegmentBytes || r.store.StateBytes() > raftstore.SmallBytes {
-			r.store.DropSpareCheckpoints()
+		if free, _ := m.reserve.ForPacks(); free < m.cfg.SegmentBytes || m.store.StateBytes() > raftstore.SmallBytes {
+			m.store.DropSpareCheckpoints()
 		}
 	}
 	// The checkpoints of a long log lie far apart. Until the start reaches the next, packed records would take their space twice.
-	starts := e.startsUpTo(last)
-	if n := len(starts) - 1; n < 1 || !isTight && (n < replaySegments+e.stateSegments() || v.Packed <= v.Lowest) {
+	starts := m.startsUpTo(last)
+	if n := len(starts) - 1; n < 1 || !isTight && (n < replaySegments+m.stateSegments() || v.Packed <= v.Lowest) {
 		return nil
 	}
-	if err := r.repair.ComputeCheckpoint(e.trans.Context(), starts[min(len(starts)-1, replaySegments+e.stateSegments())]-1); err != nil {
+	if err := m.repair.ComputeCheckpoint(ctx, starts[min(len(starts)-1, replaySegments+m.stateSegments())]-1); err != nil {
 		return err
 	}
-	_, err := r.store.RetainAfter(packed, last)
+	_, err := m.store.RetainAfter(packed, last)
 	return err
 }
 
 // stateSegments returns how many segments are worth writing or sending a checkpoint.
-func (e *engine) stateSegments() int {
-	return int(4 * int64(e.r.store.StateBytes()) / e.r.cfg.SegmentBytes)
+func (m *maintainer) stateSegments() int {
+	return int(4 * int64(m.store.StateBytes()) / m.cfg.SegmentBytes)
 }
 
 // lastEntryBelow returns the last applied entry before the record at a position, or 0 if that is unknown.
-func (e *engine) lastEntryBelow(position record.Position) uint64 {
-	log := e.r.store.Log()
-	applied := e.fsm.applied.Load()
+func (m *maintainer) lastEntryBelow(position record.Position) uint64 {
+	log := m.store.Log()
+	applied := m.fsm.applied.Load()
 	if uint64(position) >= log.Visible() {
 		return applied
 	}
@@ -123,26 +123,26 @@ func (e *engine) lastEntryBelow(position record.Position) uint64 {
 }
 
 // startsUpTo returns the first entries of the segments that could begin the log if it needed no entry up to last.
-func (e *engine) startsUpTo(last uint64) []uint64 {
-	return slices.DeleteFunc(e.r.store.Log().SegmentStarts(), func(index uint64) bool { return index > last+1 })
+func (m *maintainer) startsUpTo(last uint64) []uint64 {
+	return slices.DeleteFunc(m.store.Log().SegmentStarts(), func(index uint64) bool { return index > last+1 })
 }
 
 // beforeFollowers lowers last to what the followers of a leader have. One that lags too far starts over from a checkpoint.
-func (e *engine) beforeFollowers(last uint64) uint64 {
-	if !e.r.isRaftLeader() {
+func (m *maintainer) beforeFollowers(last uint64) uint64 {
+	if !m.isRaftLeader() {
 		return last
 	}
-	slowest := min(last, e.followers.Slowest(followerPatience+time.Duration(e.r.store.StateBytes()/slowLinkRate)*time.Second))
-	if len(e.startsUpTo(last))-len(e.startsUpTo(slowest)) > followerSegments+e.stateSegments() {
+	slowest := min(last, m.followers.Slowest(followerPatience+time.Duration(m.store.StateBytes()/slowLinkRate)*time.Second))
+	if len(m.startsUpTo(last))-len(m.startsUpTo(slowest)) > followerSegments+m.stateSegments() {
 		return last
 	}
 	return slowest
 }
 
 // firstUnfetched returns the position from which the log has records whose packs this node has yet to fetch (S1).
-func (e *engine) firstUnfetched(v *catalog.View) record.Position {
-	packs := e.r.topics.Packs
-	runs := v.Runs.Between(record.Position(e.r.store.Log().Start().Offset), v.Packed)
+func (m *maintainer) firstUnfetched(v *catalog.View) record.Position {
+	packs := m.topics.Packs
+	runs := v.Runs.Between(record.Position(m.store.Log().Start().Offset), v.Packed)
 	for i := range runs {
 		if slices.ContainsFunc(packs.Missing(runs[i:i+1]), func(f manifest.File) bool { return !packs.IsCorrupt(f) }) {
 			return runs[i].From
@@ -152,14 +152,14 @@ func (e *engine) firstUnfetched(v *catalog.View) record.Position {
 }
 
 // beforeSlack lowers last by the entries that stay for followers. It returns 0 if that would free no segment.
-func (e *engine) beforeSlack(last uint64) uint64 {
-	s := &e.start
+func (m *maintainer) beforeSlack(last uint64) uint64 {
+	s := &m.start
 	if time.Since(s.sampledAt) >= slackPeriod {
 		s.older = s.newer
 		s.newer = last
 		s.sampledAt = time.Now()
 	}
-	starts := e.startsUpTo(last)
+	starts := m.startsUpTo(last)
 	last = s.older
 	if len(starts) > slackSegments {
 		last = max(last, starts[len(starts)-slackSegments]-1)
@@ -172,10 +172,10 @@ func (e *engine) beforeSlack(last uint64) uint64 {
 
 // advancePurge works towards the removal of the segments with purged records (S10). The last of them must be ended, and
 // followed by a checkpoint whose records are all packed. The result says whether that checkpoint is due.
-func (e *engine) advancePurge() (needsCheckpoint bool) {
-	log := e.r.store.Log()
-	s := &e.start
-	v := e.r.topics.View()
+func (m *maintainer) advancePurge() (needsCheckpoint bool) {
+	log := m.store.Log()
+	s := &m.start
+	v := m.topics.View()
 	s.goalFloor = 0
 	if s.goal == s.purged.Load() {
 		s.goal = v.Purged
@@ -190,19 +190,19 @@ func (e *engine) advancePurge() (needsCheckpoint bool) {
 	case n == 0:
 		if log.Stats().GoingBytes == 0 {
 			s.purged.Store(s.goal)
-			e.packer.Wake()
+			m.packer.Wake()
 		}
-	case n == len(starts) || e.fsm.applied.Load() < max(starts[n]-1, later):
+	case n == len(starts) || m.fsm.applied.Load() < max(starts[n]-1, later):
 		log.EndSegment(s.goal)
-		room, _, _ := e.r.reserve.State() // without space for a new segment, further entries would not help
-		needsFlush = n < len(starts) || !e.r.reserve.IsLow() || room >= uint64(e.r.cfg.SegmentBytes)
+		room, _, _ := m.reserve.State() // without space for a new segment, further entries would not help
+		needsFlush = n < len(starts) || !m.reserve.IsLow() || room >= uint64(m.cfg.SegmentBytes)
 	default:
-		next, ok := e.r.store.CheckpointFrom(max(starts[n]-1, later))
+		next, ok := m.store.CheckpointFrom(max(starts[n]-1, later))
 		needsCheckpoint, needsFlush = !ok, next > v.LogFloor()
 		s.goalFloor = next
 	}
 	if s.needsFlush.Swap(needsFlush) != needsFlush {
-		e.packer.Wake()
+		m.packer.Wake()
 	}
 	return needsCheckpoint
 }

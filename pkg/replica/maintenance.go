@@ -1,12 +1,15 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/pkg/replica/followers"
 	"github.com/logd-io/logd/pkg/replica/future"
+	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
@@ -17,9 +20,22 @@ const idlePeriod = 5 * time.Second
 // disk.
 const maintenanceRetry = time.Second
 
-// maintenance takes checkpoints, moves the start of the log and removes the data
+// maintainer takes checkpoints, moves the start of the log and removes the data
 // below it. A fatal fault of the store ends it.
-func (e *engine) maintenance() {
+type maintainer struct {
+	*shared
+	fsm          *fsm
+	followers    *followers.Table
+	packer       *packer.Packer
+	checkpoint   func() error
+	isRaftLeader func() bool
+	hasCaughtUp  func() bool
+
+	wake  chan struct{} // capacity 1: "a checkpoint or retention may be due"
+	start logStart
+}
+
+func (m *maintainer) run(ctx context.Context) {
 	tick := time.NewTimer(retention.SweepPeriod)
 	defer tick.Stop()
 	var pace retention.SweepPacer
@@ -28,22 +44,22 @@ func (e *engine) maintenance() {
 	var late lateStart
 	for {
 		select {
-		case <-e.maintain:
+		case <-m.wake:
 			if !retryAt.IsZero() {
 				continue
 			}
 		case now := <-tick.C:
-			late.check(e, now)
-			st := e.r.store.Log().Stats()
+			late.check(m, now)
+			st := m.store.Log().Stats()
 			n := 0
 			if st.GoingBytes > 0 {
 				n = pace.Due(now, st.Going)
-				if n == 0 && (e.r.reserve.IsLow() || e.isPurging() || e.r.topics.View().Packed > 0) {
+				if n == 0 && (m.reserve.IsLow() || m.isPurging() || m.topics.View().Packed > 0) {
 					n = 1
 				}
 			}
 			for range n {
-				e.r.store.Sweep()
+				m.store.Sweep()
 			}
 			isIdle = st.GoingBytes == 0 && retryAt.IsZero()
 			if !isIdle {
@@ -54,16 +70,16 @@ func (e *engine) maintenance() {
 			if retryAt.IsZero() || now.Before(retryAt) {
 				continue
 			}
-		case <-e.stop:
+		case <-ctx.Done():
 			return
 		}
 		began := time.Now()
-		err := e.maintainOnce()
-		if isIdle && (err != nil || e.r.store.Log().Stats().GoingBytes > 0) {
+		err := m.maintainOnce(ctx)
+		if isIdle && (err != nil || m.store.Log().Stats().GoingBytes > 0) {
 			isIdle = false
 			tick.Reset(retention.SweepPeriod)
 		}
-		if err == nil || errors.Is(err, raft.ErrRaftShutdown) || e.stopping.Load() {
+		if err == nil || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil {
 			retryAt = time.Time{}
 			failures = 0
 			continue
@@ -73,7 +89,7 @@ func (e *engine) maintenance() {
 		// A single failure may only mean that a configuration is committed but not applied yet.
 		failures++
 		if failures == 2 {
-			e.r.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
+			m.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
 	}
 }
@@ -87,57 +103,58 @@ type lateStart struct {
 
 // check logs an error once the log has started above the lowest retained position for a minute. A shorter time is
 // normal: a node that has just installed a checkpoint has yet to apply the entry that deleted the records below it.
-func (l *lateStart) check(e *engine, now time.Time) {
-	if e.r.View().IsLeader {
-		e.r.topics.AcceptLateStart()
+func (l *lateStart) check(m *maintainer, now time.Time) {
+	if m.lastView().IsLeader {
+		m.topics.AcceptLateStart()
 	}
-	switch lacking := e.missingRecords(); {
+	switch lacking := m.missingRecords(); {
 	case lacking == 0:
 		*l = lateStart{}
-		e.r.metrics.lacking.Set(0)
+		m.metrics.lacking.Set(0)
 	case l.since.IsZero():
 		l.since = now
 	case now.Sub(l.since) > time.Minute:
-		e.r.metrics.lacking.Set(float64(lacking))
+		m.metrics.lacking.Set(float64(lacking))
 		if !l.isReported {
 			l.isReported = true
-			e.r.logger.Error("this node lacks records that the cluster retains", "node", e.r.cfg.ID, "records", lacking)
+			m.logger.Error("this node lacks records that the cluster retains", "node", m.cfg.ID, "records", lacking)
 		}
 	}
 }
 
 // missingRecords returns how many positions lie between the lowest retained one and the start of the log. It returns 0
 // until the node has caught up.
-func (e *engine) missingRecords() uint64 {
-	if !e.ready.Load() {
+func (m *maintainer) missingRecords() uint64 {
+	if !m.hasCaughtUp() {
 		return 0
 	}
-	start := e.r.store.Log().Start().Offset
-	return start - min(start, uint64(e.fsm.logFloor()))
+	start := m.store.Log().Start().Offset
+	return start - min(start, uint64(m.fsm.logFloor()))
 }
 
 // maintainOnce takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it
 // takes space from the ballast file, but only for writes that are needed before a restart or before segments can be
 // deleted.
-func (e *engine) maintainOnce() error {
+func (m *maintainer) maintainOnce(ctx context.Context) error {
+	moveStart := func() error { return m.moveStart(ctx) }
 	run := func(isUrgent bool, write func() error) error {
-		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.logFloor())) > 0 {
-			return e.r.reserve.WithBallast(write)
+		if isUrgent && m.store.Log().BytesBelow(uint64(m.fsm.logFloor())) > 0 {
+			return m.reserve.WithBallast(write)
 		}
 		return write()
 	}
 	var errs []error
-	if e.r.reserve.IsLow() && e.r.topics.View().Packed > 0 { // there may be space for only one checkpoint
-		errs = append(errs, run(true, e.moveStart))
+	if m.reserve.IsLow() && m.topics.View().Packed > 0 { // there may be space for only one checkpoint
+		errs = append(errs, run(true, moveStart))
 	}
-	if e.r.store.Damage().Checkpoint != nil {
-		errs = append(errs, e.r.reserve.WithBallast(e.checkpoint))
-	} else if e.advancePurge() {
-		errs = append(errs, e.r.reserve.WithBallast(e.checkpoint))
-	} else if e.fsm.isCheckpointDue() {
-		errs = append(errs, run(e.fsm.isRetainedBeyondCheckpoint(), e.checkpoint))
+	if m.store.Damage().Checkpoint != nil {
+		errs = append(errs, m.reserve.WithBallast(m.checkpoint))
+	} else if m.advancePurge() {
+		errs = append(errs, m.reserve.WithBallast(m.checkpoint))
+	} else if m.fsm.isCheckpointDue() {
+		errs = append(errs, run(m.fsm.isRetainedBeyondCheckpoint(), m.checkpoint))
 	}
-	return errors.Join(append(errs, run(true, e.moveStart))...)
+	return errors.Join(append(errs, run(true, moveStart))...)
 }
 
 // checkpoint takes a checkpoint. It may fail while a configuration is committed but not applied, or the
@@ -148,7 +165,7 @@ func (e *engine) checkpoint() error {
 	err := f.Error()
 	if err == nil {
 		e.fsm.markCheckpointed()
-		e.r.metrics.checkpoints.Inc()
+		e.metrics.checkpoints.Inc()
 	}
 	return err
 }

@@ -140,7 +140,7 @@ func (r *Replica) changeConfiguration(ctx context.Context, op, id string, propos
 // changes. It works only on the leader. After an error, the caller holds no lock.
 func (e *engine) lockConfiguration(ctx context.Context) error {
 	select {
-	case e.r.confMu <- struct{}{}:
+	case e.confMu <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -152,4 +152,4 @@ func (e *engine) lockConfiguration(ctx context.Context) error {
 	return nil
 }
 
-func (e *engine) unlockConfiguration() { <-e.r.confMu }
+func (e *engine) unlockConfiguration() { <-e.confMu }

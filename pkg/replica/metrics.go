@@ -57,7 +57,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 		requestIDs: gauge("request_ids", "Request ids that the cluster keeps by age."),
 		requestIDWindow: gauge("request_id_window_seconds",
-			"Shortest time for which a principal's request ids are kept: the configured age, or less while the limit evicts ids. NaN before format 3."),
+			"Shortest time for which a principal's request ids are kept: the configured age, or less while the limit evicts ids. NaN while the node starts."),
 	}
 	m.requestIDWindow.Set(math.NaN())
 	if reg != nil {

@@ -20,12 +20,12 @@ const migrationPeriod = time.Second
 
 // isMigrated reports whether this node has applied the switch to a format that it serves. It is also false while a node
 // without a checkpoint replays its first entries.
-func (r *Replica) isMigrated() bool { return r.topics.Format() >= r.topics.MinFormat }
+func (s *shared) isMigrated() bool { return s.topics.Format() >= s.topics.MinFormat }
 
 // awaitMigration is the gate for a leader's entries. An entry before the switch would be applied by the old rules, and
 // could stop the members of an older release.
 func (e *engine) awaitMigration(ctx context.Context) error {
-	if e.r.isMigrated() {
+	if e.isMigrated() {
 		return nil
 	}
 	_, err := e.awaitLeaderTerm(ctx)
@@ -35,7 +35,7 @@ func (e *engine) awaitMigration(ctx context.Context) error {
 // migrate commits the switch, unless the log has it. The caller has applied an entry of the term. The result is false if
 // this node stops leading first.
 func (e *engine) migrate(ctx context.Context, term uint64) bool {
-	for !e.r.isMigrated() {
+	for !e.isMigrated() {
 		if !e.isLeaderIn(term) {
 			return false
 		}
@@ -57,7 +57,7 @@ func (e *engine) migrate(ctx context.Context, term uint64) bool {
 // yieldTo transfers leadership to the first of the members that can take it.
 func (e *engine) yieldTo(ctx context.Context, members []string, term uint64) {
 	for _, id := range members {
-		bounded, cancel := context.WithTimeout(ctx, e.r.transferTimeout())
+		bounded, cancel := context.WithTimeout(ctx, e.transferTimeout())
 		err := e.handOver(bounded, id, term)
 		cancel()
 		if err == nil {
@@ -69,7 +69,7 @@ func (e *engine) yieldTo(ctx context.Context, members []string, term uint64) {
 // explainMigration keeps View.Migration current while this node follows a leader that does not switch.
 func (e *engine) explainMigration() {
 	ctx := e.trans.Context()
-	for wait.Sleep(ctx, migrationPeriod) == nil && !e.r.isMigrated() {
+	for wait.Sleep(ctx, migrationPeriod) == nil && !e.isMigrated() {
 		// A node that has not caught up may just lack the entry of the switch.
 		if e.ready.Load() && !e.isLeaderIn(e.term()) {
 			_ = e.checkMigration(ctx, e.peers()) // it reports its result
@@ -79,14 +79,14 @@ func (e *engine) explainMigration() {
 
 // checkMigration returns why the cluster must not switch yet, and shows that in the log and the View.
 func (e *engine) checkMigration(ctx context.Context, members []Peer) error {
-	err := judgeMigration(e.r.topics.Format(), votersOf(members), e.r.askFormats(ctx, members, e.r.cfg.OldestFormatOf, OldestFormat))
+	err := judgeMigration(e.topics.Format(), votersOf(members), e.askFormats(ctx, members, e.cfg.OldestFormatOf, OldestFormat))
 	why := ""
 	if err != nil && ctx.Err() == nil {
 		why = err.Error()
 	}
 	before := e.migration.Swap(&why)
 	if why != "" && (before == nil || *before != why) {
-		e.r.logger.Error("this node serves no clients", "node", e.r.cfg.ID, "why", why)
+		e.logger.Error("this node serves no clients", "node", e.cfg.ID, "why", why)
 	}
 	wait.Wake(e.changed)
 	return err

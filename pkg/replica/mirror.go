@@ -33,7 +33,7 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 		return 0, err
 	}
 	if c.Op == entry.Bind || c.NeedsTables() {
-		if err := e.checkSpaceForConsumers(); err != nil {
+		if err := e.space.checkForConsumers(); err != nil {
 			return 0, err
 		}
 	}
@@ -46,14 +46,14 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 		}
 	}
 	if len(c.Bindings) > 0 { // bindings carry the retention ages of the source's topics
-		return e.controlAges(ctx, entry.ChangeMirror(c), c.String())
+		return r.settings.Change(ctx, e, entry.ChangeMirror(c), c.String())
 	}
 	data := entry.ChangeMirror(c)
 	r.reserve.Note(int64(len(data)))
 	if len(c.Consumers) > 0 { // queues carry their dead_age
-		return e.controlAges(ctx, data, c.String())
+		return r.settings.Change(ctx, e, data, c.String())
 	}
-	return e.control(ctx, data, c.String())
+	return e.Propose(ctx, data, c.String())
 }
 
 func (r *Replica) floorOfCopy(name string) (entry.Boundary, error) {
@@ -79,7 +79,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.awaitMigration(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(e.checkEmptyLog(), r.awaitKeySpace(ctx), e.checkSpace()); err != nil {
+	if err := cmp.Or(e.checkEmptyLog(), r.awaitKeySpace(ctx), e.space.check()); err != nil {
 		return err
 	}
 	r.reserve.Note(int64(len(data)))

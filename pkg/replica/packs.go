@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/internal/lead"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -54,28 +55,26 @@ func (r *Replica) openPacks() (err error) {
 }
 
 // packSizes is reserve.Config.Packs.
-func (r *Replica) packSizes() (stored, full int64) {
-	if r.topics.Packs == nil { // the reserve is opened first, since the packs write through it
+func (s *shared) packSizes() (stored, full int64) {
+	if s.topics.Packs == nil { // the reserve is opened first, since the packs write through it
 		return 0, 0
 	}
-	return r.topics.Packs.Size(), packer.PackBytes(r.cfg.SegmentBytes)
+	return s.topics.Packs.Size(), packer.PackBytes(s.cfg.SegmentBytes)
 }
 
 func (e *engine) newPacker() *packer.Packer {
-	r := e.r
 	return packer.New(packer.Config{
-		ID: r.cfg.ID, Node: packerNode{e}, Catalog: r.topics, Log: r.store.Log(), SegmentBytes: r.cfg.SegmentBytes, FlushAge: r.cfg.FlushAge,
-		Clock: r.clock.Now, Guarded: r.clock, Outdated: r.outdatedTopics, Logger: r.logger.With("node", r.cfg.ID), Metrics: r.packMetrics,
-		ClusterID: r.cluster, Bucket: r.cfg.Bucket,
+		ID: e.cfg.ID, Node: packerNode{e}, Catalog: e.topics, Log: e.store.Log(), SegmentBytes: e.cfg.SegmentBytes, FlushAge: e.cfg.FlushAge,
+		Clock: e.clock.Now, Guarded: e.clock, Outdated: e.cfg.OutdatedTopics, Logger: e.logger.With("node", e.cfg.ID), Metrics: e.packMetrics,
+		ClusterID: e.clusterID(), Bucket: e.cfg.Bucket,
 	})
 }
 
 // runPacker waits for the switch of the format, since an older one has no manifest to judge files by.
-func (e *engine) runPacker() {
-	ctx := e.trans.Context()
+func (e *engine) runPacker(ctx context.Context, n lead.Node) {
 	for {
-		changed := e.r.topics.Changed()
-		if e.r.topics.Format() >= entry.FormatTables {
+		changed := n.Catalog().Changed()
+		if n.Catalog().Format() >= entry.FormatTables {
 			break
 		}
 		if wait.For(ctx, changed) != nil {
@@ -100,7 +99,8 @@ func (e *engine) checkPacks(ctx context.Context, id string, isAdded bool) error 
 	return e.packer.CheckVoters(ctx, slices.DeleteFunc(voters, func(v string) bool { return v == id }), "")
 }
 
-// packerNode adapts an engine to packer.Node.
+// packerNode adapts an engine to packer.Node. The packer needs more than lead.Node, since it also works on followers,
+// and moves files between the nodes.
 type packerNode struct{ *engine }
 
 func (n packerNode) Applied() uint64 { return n.fsm.applied.Load() }
@@ -111,12 +111,10 @@ func (n packerNode) Rule(topic uint64) manifest.Rule {
 }
 
 func (n packerNode) Cluster() packer.Cluster {
-	v := n.r.View()
+	v := n.lastView()
 	peers := n.peers()
-	c := packer.Cluster{
-		Term: v.Term, Leader: v.LeaderID, Voters: votersOf(peers), IsReady: v.Ready,
-		IsLeader: v.IsLeader && !v.Draining && !n.detector.IsInDoubt(),
-	}
+	c := packer.Cluster{Leader: v.LeaderID, Voters: votersOf(peers), IsReady: v.Ready}
+	c.Term, c.IsLeader = n.Term()
 	for _, p := range peers {
 		c.Members = append(c.Members, p.ID)
 	}
@@ -124,17 +122,14 @@ func (n packerNode) Cluster() packer.Cluster {
 }
 
 func (n packerNode) Disk() packer.Disk {
-	_, reserved, isLow := n.r.reserve.State()
+	_, reserved, isLow := n.reserve.State()
 	d := packer.Disk{Reserve: int64(reserved), IsLow: isLow}
-	d.Free, d.Surplus = n.r.reserve.ForPacks()
-	_, d.IsShort = n.disks()
+	d.Free, d.Surplus = n.reserve.ForPacks()
+	_, d.IsShort = n.space.disks()
 	return d
 }
 
-func (n packerNode) Retention() Retain {
-	limits, _ := n.r.retention.get()
-	return limits
-}
+func (n packerNode) Retention() Retain { return n.retention.Limits() }
 
 func (n packerNode) Dial(ctx context.Context, id string) (net.Conn, error) {
 	return n.trans.DialPacks(ctx, id)
@@ -152,16 +147,16 @@ func (n packerNode) Propose(ctx context.Context, s *manifest.Swap, confirmed []s
 	if len(s.Compacted) == 0 {
 		return n.commitSwap(ctx, s)
 	}
-	return n.withSettledAges(ctx, func() error {
+	return n.settings.Settled(ctx, n.engine, func() error {
 		if n.packer.RemovesYoungTombstones(s) || n.packer.CompactsDisputed(s) { // the state machine compares only the mode of keys
-			return errOutdatedPlan
+			return lead.ErrOutdatedPlan
 		}
 		return n.commitSwap(ctx, s)
 	})
 }
 
 func (n packerNode) commitSwap(ctx context.Context, s *manifest.Swap) error {
-	v, err := n.control(ctx, entry.Swap(s), "swap packs")
+	v, err := n.engine.Propose(ctx, entry.Swap(s), "swap packs")
 	if err == nil && v != machine.Accepted {
 		return fmt.Errorf("swap packs: %s", v)
 	}
@@ -169,14 +164,14 @@ func (n packerNode) commitSwap(ctx context.Context, s *manifest.Swap) error {
 }
 
 func (n packerNode) ShortenLog() (purged uint64, needsFlush bool) {
-	if n.r.topics.View().LogFloor() > 0 || n.isPurging() {
-		wait.Wake(n.maintain)
+	if n.topics.View().LogFloor() > 0 || n.maintainer.isPurging() {
+		wait.Wake(n.maintainer.wake)
 	}
-	return n.start.purged.Load(), n.start.needsFlush.Load()
+	return n.maintainer.start.purged.Load(), n.maintainer.start.needsFlush.Load()
 }
 
 func (n packerNode) SetBucket(ctx context.Context, b *manifest.Bucket) error {
-	v, err := n.control(ctx, entry.SetBucket(b), "note the bucket's state")
+	v, err := n.engine.Propose(ctx, entry.SetBucket(b), "note the bucket's state")
 	if err == nil && v != machine.Accepted {
 		return n.notLeader()
 	}
@@ -184,11 +179,7 @@ func (n packerNode) SetBucket(ctx context.Context, b *manifest.Bucket) error {
 }
 
 func (n packerNode) CheckLeader(ctx context.Context, term uint64) error {
-	_, err := n.r.ReadIndex(ctx)
-	if err == nil && n.term() != term {
-		return n.notLeader()
-	}
-	return err
+	return n.Confirm(ctx, term)
 }
 
 func (n packerNode) HasChanged() bool { return !n.fsm.isSaved.Load() }

@@ -13,10 +13,10 @@ func (r *Replica) SetProbe(p *probe.Probe) {
 }
 
 // probeEngine returns what a probe sees of e. It takes e's Raft, which is not in e.raft yet.
-func (r *Replica) probeEngine(e *engine, started *raft.Raft) *probe.Engine {
+func (e *engine) probeEngine(started *raft.Raft) *probe.Engine {
 	return &probe.Engine{
 		Raft:      started,
-		IsCurrent: func() bool { return r.engine.Load() == e },
+		IsCurrent: e.isRunning,
 		Applied:   e.fsm.applied.Load,
 		IsApplying: func() bool {
 			if !e.fsm.mu.TryLock() {

@@ -3,8 +3,6 @@ package replica
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,7 +10,6 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
@@ -40,9 +37,9 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if err := e.checkEmptyLog(); err != nil {
 		return nil, err
 	}
-	checkSpace := e.checkSpace
+	checkSpace := e.space.check
 	if b.Marks != nil {
-		checkSpace = e.checkSpaceForConsumers
+		checkSpace = e.space.checkForConsumers
 	}
 	if err := checkSpace(); err != nil {
 		return nil, err
@@ -65,9 +62,6 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)
 }
-
-// nextPosition returns the position below which this node's records are readable.
-func (r *Replica) nextPosition() record.Position { return record.Position(r.store.Log().Visible()) }
 
 // WaitPosition waits until every record below the position can be read on this node. The error is a *BehindError if
 // that takes longer than the given duration. It is a *PositionUnknownError if this node leads and no such record was
@@ -114,32 +108,4 @@ func (r *Replica) Drain(ctx context.Context) error {
 	}
 	wait.Wake(e.changed)
 	return e.batch.WaitDrained(ctx)
-}
-
-// SetLowest deletes the records below the position from all topics without a retention age of their own. Each node then
-// removes as much of its log as it can. Only the leader may call it. retention.go proposes the same entry according to
-// Config.Retain.
-func (r *Replica) SetLowest(ctx context.Context, position record.Position) error {
-	e := r.engine.Load()
-	if e == nil {
-		return ErrNotRunning
-	}
-	_, err := e.control(ctx, entry.SetLowest(position), "set lowest position")
-	return err
-}
-
-// translateError translates an error of Raft into one of this package.
-func (e *engine) translateError(err error, op string) error {
-	switch {
-	case err == nil:
-		return nil
-	case future.IsNotSent(err):
-		return e.notLeader()
-	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return ErrDraining
-	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
-		return fmt.Errorf("%s: %w", op, ErrOutcomeUnknown)
-	default:
-		return fmt.Errorf("%s: %w", op, err)
-	}
 }

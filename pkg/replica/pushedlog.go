@@ -20,8 +20,8 @@ type pushedLog struct {
 // On Raft's main goroutine State is exact: an AppendEntries that brings entries has made this
 // node a follower before it stores them.
 func (s pushedLog) StoreLogs(logs []*raft.Log) error {
-	if len(logs) == 0 || s.e.r.engine.Load() != s.e || s.e.raft.State() != raft.Leader ||
-		slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
+	isNoCommand := func(l *raft.Log) bool { return l.Type != raft.LogCommand }
+	if len(logs) == 0 || !s.e.isRaftLeader() || slices.ContainsFunc(logs, isNoCommand) {
 		return s.LogStore.StoreLogs(logs)
 	}
 	return s.e.trans.Store(logs, s.LogStore.StoreLogs)

@@ -35,10 +35,10 @@ type remarksOutbox struct {
 
 // remarks returns this node's remarks for its leader, encoded as the answers carry them.
 func (e *engine) remarks() []byte {
-	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.outbox.hasReaders.Swap(has) {
+	if has := e.cfg.HasReaders == nil || e.cfg.HasReaders(); has != e.outbox.hasReaders.Swap(has) {
 		e.outbox.update(func(r *raftnet.Remarks) { r.HasReaders = e.outbox.hasReaders.Load() })
 	}
-	if is := e.r.reserve.IsExhausted(); is != e.outbox.isExhausted.Swap(is) {
+	if is := e.reserve.IsExhausted(); is != e.outbox.isExhausted.Swap(is) {
 		e.outbox.update(func(r *raftnet.Remarks) { r.IsExhausted = e.outbox.isExhausted.Load() })
 	}
 	if b := e.outbox.encoded.Load(); b != nil {
@@ -63,27 +63,39 @@ func (s *remarksOutbox) unreached() []string {
 	return s.remarks.Unreached
 }
 
-// probeLeader periodically tries to connect to the leader. A leader that accepts no connections keeps leading
+// reachCheck periodically tries to connect to the leader. A leader that accepts no connections keeps leading
 // over the connections that it opened itself, so only its clients would notice.
-func (e *engine) probeLeader() {
-	if e.r.cfg.Dial == nil {
+type reachCheck struct {
+	*shared
+	trans   *raftnet.Transport
+	outbox  *remarksOutbox
+	peers   func() []Peer
+	changed chan struct{} // the engine's
+}
+
+func (c *reachCheck) run(ctx context.Context) {
+	if c.cfg.Dial == nil {
 		return
 	}
 	leader, failed := "", 0
-	for pause := reconnectPeriod; wait.SleepUnless(pause, e.trans.Context().Done()); {
-		if current := e.r.View().LeaderID; current != leader {
+	for pause := reconnectPeriod; wait.SleepUnless(pause, ctx.Done()); {
+		if current := c.lastView().LeaderID; current != leader {
 			leader, failed = current, 0
 		}
 		var unreached []string
-		if leader != "" && leader != e.r.cfg.ID {
-			if err := e.trans.Probe(leader); err == nil {
+		if leader != "" && leader != c.cfg.ID {
+			err := c.trans.Probe(leader)
+			if err == nil {
 				failed = 0
-			} else if failed++; failed >= maxConnectFailures {
-				unreached = append(e.unreachableVoters(leader), leader)
+			} else {
+				failed++
+			}
+			if failed >= maxConnectFailures { // one lost packet must not move the leader
+				unreached = append(c.unreachableVoters(leader), leader)
 				slices.Sort(unreached)
 				if failed == maxConnectFailures {
-					e.r.logger.Warn("this node hears its leader and cannot connect to it; clients may not be able to either",
-						"node", e.r.cfg.ID, "leader", leader, "err", err)
+					c.logger.Warn("this node hears its leader and cannot connect to it; clients may not be able to either",
+						"node", c.cfg.ID, "leader", leader, "err", err)
 				}
 			}
 		}
@@ -91,24 +103,24 @@ func (e *engine) probeLeader() {
 		if failed > 0 {
 			pause = reconnectPeriod
 		}
-		if !slices.Equal(unreached, e.outbox.unreached()) {
-			e.outbox.update(func(r *raftnet.Remarks) { r.Unreached = unreached })
-			e.r.metrics.unreached.Set(float64(min(len(unreached), 1)))
-			wait.Wake(e.changed)
+		if !slices.Equal(unreached, c.outbox.unreached()) {
+			c.outbox.update(func(r *raftnet.Remarks) { r.Unreached = unreached })
+			c.metrics.unreached.Set(float64(min(len(unreached), 1)))
+			wait.Wake(c.changed)
 		}
 	}
 }
 
 // unreachableVoters returns the voters besides the leader that this node cannot connect to.
-func (e *engine) unreachableVoters(leader string) (unreached []string) {
+func (c *reachCheck) unreachableVoters(leader string) (unreached []string) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, p := range e.peers() {
-		if !p.Voter || p.ID == leader || p.ID == e.r.cfg.ID {
+	for _, p := range c.peers() {
+		if !p.Voter || p.ID == leader || p.ID == c.cfg.ID {
 			continue
 		}
 		wg.Go(func() {
-			if e.trans.Probe(p.ID) != nil {
+			if c.trans.Probe(p.ID) != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				unreached = append(unreached, p.ID)

@@ -29,6 +29,10 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	if e == nil {
 		return 0, &NotLeaderError{}
 	}
+	return e.readIndex(ctx)
+}
+
+func (e *engine) readIndex(ctx context.Context) (position record.Position, err error) {
 	if e.raft.State() != raft.Leader {
 		return 0, e.notLeader()
 	}
@@ -45,8 +49,8 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	case err != nil:
 		return 0, err
 	}
-	position = r.nextPosition()
-	if r.engine.Load() != e {
+	position = e.nextPosition()
+	if !e.isRunning() {
 		return 0, e.notLeader() // Raft has restarted: the position is too low until the log is replayed
 	}
 	return position, nil
@@ -65,14 +69,14 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 	index = e.raft.CommitIndex()
 	e.raft.VerifyLeader() // the transport sees which peers answer
 	for {
-		changed := e.r.Changes()
+		changed := e.viewChanges()
 		switch {
 		case !e.isLeaderIn(term):
 			// The majority includes this node, so it must still lead.
 			return 0, e.notLeader()
 		case e.hasMajority(e.reads.answers.Peers()):
-			e.r.metrics.reads.Observe(float64(calls))
-			e.r.metrics.readSeconds.Observe(time.Since(began).Seconds())
+			e.metrics.reads.Observe(float64(calls))
+			e.metrics.readSeconds.Observe(time.Since(began).Seconds())
 			return index, nil
 		}
 		select {
@@ -95,7 +99,7 @@ func (e *engine) isLeaderIn(term uint64) bool {
 // then, the commit index may be below what earlier leaders acknowledged.
 func (e *engine) awaitLeaderTerm(ctx context.Context) (uint64, error) {
 	for {
-		changed := e.r.Changes()
+		changed := e.viewChanges()
 		term := e.term()
 		switch {
 		case !e.isLeaderIn(term) && term == e.term():
@@ -121,7 +125,7 @@ func (e *engine) hasMajority(answered map[string]bool) bool {
 			continue
 		}
 		voters++
-		if p.ID == e.r.cfg.ID || answered[p.ID] {
+		if p.ID == e.cfg.ID || answered[p.ID] {
 			have++
 		}
 	}

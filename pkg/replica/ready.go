@@ -36,7 +36,7 @@ type goal struct {
 // catchUp sets this node's goal. It asks the leader for its committed position and catches up with that,
 // until one such round takes no longer than maxReadyLag.
 func (e *engine) catchUp() {
-	if e.r.cfg.ReadIndex == nil || e.r.goal.position.Load() != nil {
+	if e.cfg.ReadIndex == nil || e.goal.position.Load() != nil {
 		return
 	}
 	position, near, err := e.catchUpOnce(e.trans.Context())
@@ -53,7 +53,7 @@ func (e *engine) catchUp() {
 		}
 	}
 	if e.trans.Context().Err() == nil && !e.ready.Load() {
-		e.r.goal.position.Store(&position)
+		e.goal.position.Store(&position)
 		wait.Wake(e.changed)
 	}
 }
@@ -64,7 +64,7 @@ func (e *engine) catchUpOnce(ctx context.Context) (position record.Position, nea
 	asked := time.Now()
 	position, err = e.fetchReadIndex(ctx)
 	if err == nil && position > 0 {
-		err = e.r.store.Log().Wait(ctx, uint64(position-1))
+		err = e.store.Log().Wait(ctx, uint64(position-1))
 	}
 	return position, time.Since(asked) <= maxReadyLag, err
 }
@@ -85,20 +85,20 @@ func (e *engine) fetchReadIndex(ctx context.Context) (position record.Position, 
 	backoff := wait.Backoff{Min: minReadIndexPause, Max: maxReadIndexPause}
 	asked := ""
 	for !e.ready.Load() {
-		changed := e.r.Changes()
-		leader := e.r.View().LeaderID
+		changed := e.viewChanges()
+		leader := e.lastView().LeaderID
 		if leader != asked {
 			backoff.Reset()
 			asked = leader
 		}
-		if leader != "" && leader != e.r.cfg.ID {
+		if leader != "" && leader != e.cfg.ID {
 			bounded, cancel := context.WithTimeout(ctx, readIndexTimeout)
-			position, err := e.r.cfg.ReadIndex(bounded, leader)
+			position, err := e.cfg.ReadIndex(bounded, leader)
 			cancel()
 			if err == nil {
 				return position, nil
 			}
-			e.r.logger.Debug("the leader did not report its committed position", "node", e.r.cfg.ID, "leader", leader, "err", err)
+			e.logger.Debug("the leader did not report its committed position", "node", e.cfg.ID, "leader", leader, "err", err)
 			retry.Reset(backoff.Next())
 		}
 		select {
@@ -118,7 +118,7 @@ func (e *engine) onLeaderCommit(term, commit uint64) func() {
 		return nil
 	}
 	if commit > 0 {
-		e.r.goal.committed.CompareAndSwap(0, commit)
+		e.goal.committed.CompareAndSwap(0, commit)
 	}
 	return func() { wait.Wake(e.changed) }
 }
@@ -135,11 +135,11 @@ func (e *engine) isReady(leads bool) bool {
 	e.fsm.mu.Lock() // ApplyBatch does this check for later entries
 	defer e.fsm.mu.Unlock()
 	if err := e.fsm.checkClusterID(); err != nil {
-		e.r.fail(err)
+		e.fail(err)
 		return false
 	}
-	if p := e.r.probe; p != nil && p.Ready != nil {
-		p.Ready(e.r.nextPosition())
+	if p := e.probe; p != nil && p.Ready != nil {
+		p.Ready(e.nextPosition())
 	}
 	e.ready.Store(true)
 	return true
@@ -147,21 +147,21 @@ func (e *engine) isReady(leads bool) bool {
 
 // hasReachedGoal reports whether a follower has applied its goal.
 func (e *engine) hasReachedGoal() bool {
-	committed := e.r.goal.committed.Load()
+	committed := e.goal.committed.Load()
 	if committed == 0 || e.raft.CommitIndex() < committed || !e.hasAppliedTo(committed) {
 		return false
 	}
-	if e.r.cfg.ReadIndex == nil {
+	if e.cfg.ReadIndex == nil {
 		return true
 	}
-	position := e.r.goal.position.Load()
-	return position != nil && e.r.nextPosition() >= *position
+	position := e.goal.position.Load()
+	return position != nil && e.nextPosition() >= *position
 }
 
 // hasAppliedTo reports whether the state machine has applied everything up to index, which is committed.
 // Raft's own entries, such as no-ops, count as applied.
 func (e *engine) hasAppliedTo(index uint64) bool {
-	log := e.r.store.Log()
+	log := e.store.Log()
 	for i := index; i > e.fsm.applied.Load() && i > log.Start().Index; i-- {
 		entry, err := log.Entry(i)
 		if err != nil || raftstore.IsForMachine(raft.LogType(entry.Type)) {

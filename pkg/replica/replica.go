@@ -14,36 +14,27 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"golang.org/x/time/rate"
 
-	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
-	"github.com/logd-io/logd/pkg/replica/internal/probe"
-	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/reserve"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// Replica is one replicated log on one node.
+// Replica is one replicated log on one node. It opens the shared parts, starts and stops the engine, and passes its
+// callers' requests on to them.
 type Replica struct {
-	cfg       Config
-	logger    hclog.Logger
-	metrics   *metrics
-	store     *raftstore.Store
-	topics    *catalog.Catalog
-	consumers *dispatch.Dispatcher
-	lock      io.Closer     // the lock on the data directory
-	reserve   *reserve.Disk // the reserve of disk space
-	probe     *probe.Probe  // set only by tests
+	*shared
+	lock io.Closer // the lock on the data directory
 
 	// lifecycleMu serialises starting and stopping Raft. It guards the fields after it.
 	lifecycleMu sync.Mutex
@@ -52,45 +43,13 @@ type Replica struct {
 	closed      bool
 
 	engine  atomic.Pointer[engine] // nil while Raft does not run
-	uuid    atomic.Pointer[string] // a copy of r.cluster, for callers that must not wait for r.lifecycleMu
-	confMu  chan struct{}          // capacity 1: holds a token while locked; see lockConfiguration
 	closing chan struct{}          // closed by Close
 	ended   chan struct{}          // closed when Run has returned; guarded by r.lifecycleMu until then
 
-	goal            goal         // what a follower needs to be ready
-	noHandoverUntil atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
-	draining        atomic.Bool  // Drain was called
-	transfers       atomic.Int32 // Transfers under way
-
-	clock            *clock.Guard
-	retention        retainSetting // the current retention limits
-	limits           atomic.Pointer[TopicLimits]
-	retentionMetrics *retentionMetrics
-	tooYoungLog      rate.Sometimes
-	keyBrake         keyBrake
-	keepMetrics      keepMetrics
-	packMetrics      *packer.Metrics
-	scrubbedPacks    atomic.Uint64 // bytes
-
-	fatal     chan struct{} // closed by the first fatal fault
-	fatalErr  error         // written before fatal is closed
-	fatalOnce atomic.Bool
-	ops       *vfs.Ops      // filesystem operations in progress
-	hung      chan struct{} // closed when the fatal fault is an operation that hangs: its goroutine cannot be waited for
-
-	repair    *repair.Repairer // its Run is started only with a Config.Source
-	candidacy candidacy
-
-	votes *election.Votes
-
-	installs chan *raftstore.Sink // unbuffered: to Run
-	restarts chan struct{}        // capacity 1: "start Raft again"; to Run
-	stopped  chan struct{}        // capacity 1: Raft stopped by itself
-
-	viewMu      sync.Mutex
-	lastLeader  string               // the id of the last known leader; guarded by viewMu
-	view        atomic.Pointer[View] // written under viewMu
-	viewChanged chan struct{}        // closed and replaced, under viewMu, when view changes
+	restarts      chan struct{} // capacity 1: "start Raft again"; to Run
+	ops           *vfs.Ops      // filesystem operations in progress
+	keyBrake      keyBrake
+	scrubbedPacks atomic.Uint64 // bytes
 }
 
 // Open opens the stores in cfg.Dir, or makes them. It starts nothing; Run does.
@@ -99,12 +58,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		return nil, err
 	}
 	setDefaults(&cfg)
-	r := &Replica{
-		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer),
-		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
-		installs: make(chan *raftstore.Sink), restarts: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewChanged: make(chan struct{}),
-		confMu: make(chan struct{}, 1),
-	}
+	r := &Replica{shared: newShared(cfg), closing: make(chan struct{}), ended: make(chan struct{}), restarts: make(chan struct{}, 1)}
 	cfg.FS, r.ops = vfs.Watch(cfg.FS)
 	r.cfg.FS = cfg.FS
 	if err := cfg.FS.MkdirAll(cfg.Dir); err != nil {
@@ -168,10 +122,8 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.votes.Suspend(r.store.Term())
 	}
 	r.repair.WithSpace = r.reserve.WithBallast
-	r.retention.set(cfg.Retain)
-	r.tooYoungLog.Interval = time.Minute
-	r.keepMetrics = newKeepMetrics(cfg.Registerer)
-	r.retentionMetrics = newRetentionMetrics(cfg.Registerer, r)
+	r.openRetention()
+	r.registerLogMetrics(cfg.Registerer)
 	r.registerVoteMetric()
 	r.publish(r.idleView())
 	return r, nil
@@ -189,6 +141,9 @@ func setDefaults(c *Config) {
 	c.Bucket.CacheBytes = cmp.Or(c.Bucket.CacheBytes, defaults.BucketCacheBytes)
 	c.Bucket.PointInterval = cmp.Or(c.Bucket.PointInterval, defaults.RestorePointInterval)
 	c.Bucket.DeleteDelay = cmp.Or(c.Bucket.DeleteDelay, defaults.BucketDeleteDelay)
+	if c.OutdatedTopics == nil {
+		c.OutdatedTopics = func() map[string]record.TopicConfig { return nil }
+	}
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}
@@ -201,74 +156,6 @@ func (r *Replica) setCluster(uuid string) {
 	r.cluster = uuid
 	r.uuid.Store(&uuid)
 }
-
-func (r *Replica) clusterID() string {
-	if u := r.uuid.Load(); u != nil {
-		return *u
-	}
-	return ""
-}
-
-// fail records the first fatal fault. The goroutine that met the fault calls it and then ends. Run stops
-// everything else.
-func (r *Replica) fail(err error) {
-	if r.fatalOnce.CompareAndSwap(false, true) {
-		if lost := lostRecords(r.cfg.ID, err); lost != nil {
-			// Save the error: after a restart, the node would serve these records until it hears the
-			// leader.
-			err = errors.Join(lost, lost.Save(r.cfg.FS, r.cfg.Dir))
-		}
-		r.fatalErr = err
-		close(r.fatal)
-	}
-}
-
-// failHung is like r.fail, for a filesystem operation that hangs. The store ignores whatever that operation still does.
-func (r *Replica) failHung(err error) {
-	close(r.hung) // first, so that Run does not wait for the operation when it stops Raft
-	r.fail(err)
-	r.store.ReportFatal(err)
-}
-
-// waitUnlessHung runs f and waits for it. It stops waiting when an operation hangs, because f may depend on
-// that operation.
-func (r *Replica) waitUnlessHung(f func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	select {
-	case <-done:
-	case <-r.hung:
-	}
-}
-
-// guard runs f on a new goroutine and returns its error. That protects the caller: the store ends f's goroutine on
-// damage or a fatal fault, and f never returns if an operation hangs. In those cases the error is errInterrupted or a
-// *FatalError.
-func (r *Replica) guard(f func() error) error {
-	result := make(chan error, 1) // capacity 1: f's goroutine never waits
-	go func() {
-		defer close(result)
-		result <- f()
-	}()
-	select {
-	case err, ok := <-result:
-		if ok {
-			return err
-		}
-	case <-r.hung:
-	}
-	if r.store != nil && !r.store.HasFailed() {
-		return errInterrupted
-	}
-	<-r.fatal
-	return &FatalError{Err: r.fatalErr}
-}
-
-// errInterrupted ends an operation that found new damage.
-var errInterrupted = errors.New("the log is corrupt")
 
 // Run starts Raft, once the node belongs to a cluster, and keeps it going until
 // ctx ends, Close is called, Raft stops by itself (ErrRaftStopped) or a fault

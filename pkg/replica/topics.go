@@ -4,15 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -101,37 +97,49 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		return ErrDraining
 	}
 	if c.Op == entry.Create { // the other changes free disk space
-		if err := e.checkSpace(); err != nil {
+		if err := e.space.check(); err != nil {
 			return err
 		}
 	}
 	c.Time = r.stamp() // the machine compares it with the stamps of batches
-	commit := e.control
-	if c.Op == entry.Update {
-		commit = e.controlAges
+	var v machine.Verdict
+	var err error
+	if c.Op == entry.Update { // a deletion that was planned by the old settings must not follow it (I36)
+		v, err = r.settings.Change(ctx, e, entry.ChangeTopic(c), c.String())
+	} else {
+		v, err = e.Propose(ctx, entry.ChangeTopic(c), c.String())
 	}
-	v, err := commit(ctx, entry.ChangeTopic(c), c.String())
 	if err != nil {
 		return err
 	}
 	return batcher.Refusal(c.Name, v)
 }
 
-// control commits a control entry, and returns the state machine's verdict on it.
-func (e *engine) control(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	if err := e.awaitMigration(ctx); err != nil {
-		return 0, err
+// RaiseTopic gives a topic those settings of wanted that make it keep more, and reports whether there were any.
+// It compares while no other change of a topic's settings is in flight. It works only on the leader.
+func (r *Replica) RaiseTopic(ctx context.Context, name string, wanted record.TopicConfig) (isRaised bool, _ error) {
+	e := r.engine.Load()
+	if e == nil {
+		return false, &NotLeaderError{}
 	}
-	return e.awaitVerdict(ctx, e.raft.Apply(data, 0), op)
-}
-
-func (e *engine) awaitVerdict(ctx context.Context, f raft.ApplyFuture, op string) (machine.Verdict, error) {
-	if err := e.translateError(future.Await(ctx, f, e.done), op); err != nil {
-		return 0, err
-	}
-	a, ok := f.Response().(*appliedControl)
-	if !ok {
-		return 0, fmt.Errorf("%s: %w", op, ErrOutcomeUnknown)
-	}
-	return a.verdict, nil
+	c := entry.TopicChange{Op: entry.Update, Name: name, Time: r.stamp()}
+	err := r.settings.Settled(ctx, e, func() error {
+		if _, err := r.ReadIndex(ctx); err != nil { // a new leader may not have applied its predecessor's changes yet
+			return err
+		}
+		t, err := r.topics.Find(name)
+		c.Fields = t.Config.RaisedBy(wanted)
+		switch {
+		case errors.Is(err, catalog.ErrNotFound):
+			return nil
+		case err != nil || c.Fields == 0:
+			return err
+		}
+		c.Config = c.Config.With(wanted, c.Fields)
+		c.ID = t.ID // a caller may delete the topic meanwhile, and create it with a longer age
+		v, err := r.settings.ChangeLocked(ctx, e, entry.ChangeTopic(c), c.String())
+		isRaised = err == nil && v == machine.Accepted
+		return err
+	})
+	return isRaised, err
 }

@@ -22,10 +22,19 @@ import (
 // A voter that has just started refuses to lead for a moment, and the chosen one may die after its answer.
 // Transfer then tries again, and accepts batches between the attempts.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
-	for deadline := time.Now().Add(election.AnswerTimeout); ; {
-		err := r.transfer(ctx, target)
+	e := r.engine.Load()
+	if e == nil {
+		return ErrNotRunning
+	}
+	return e.transfer(ctx, target)
+}
+
+func (e *engine) transfer(ctx context.Context, target string) error {
+	deadline := time.Now().Add(election.AnswerTimeout)
+	for {
+		err := e.transferOnce(ctx, target)
 		isRetryable := election.IsJustStarted(err) || target == "" && isSuccessorGone(err)
-		if !isRetryable || time.Now().After(deadline) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
+		if !isRetryable || time.Now().After(deadline) || wait.Sleep(ctx, e.cfg.Heartbeat/4) != nil {
 			return err
 		}
 	}
@@ -36,19 +45,14 @@ func isSuccessorGone(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
 }
 
-// transfer is one attempt of Transfer.
-func (r *Replica) transfer(ctx context.Context, target string) error {
-	r.transfers.Add(1)
-	defer r.transfers.Add(-1)
-	e := r.engine.Load()
-	if e == nil {
-		return ErrNotRunning
-	}
-	v := r.View()
+func (e *engine) transferOnce(ctx context.Context, target string) error {
+	e.transfers.Add(1)
+	defer e.transfers.Add(-1)
+	v := e.lastView()
 	if !v.IsLeader {
 		return e.notLeader()
 	}
-	if !slices.ContainsFunc(v.Peers, func(p Peer) bool { return p.Voter && p.ID != r.cfg.ID }) {
+	if !slices.ContainsFunc(v.Peers, func(p Peer) bool { return p.Voter && p.ID != e.cfg.ID }) {
 		return ErrNoOtherVoter
 	}
 	return e.handOver(ctx, target, v.Term)
@@ -63,7 +67,7 @@ func (e *engine) handOver(ctx context.Context, target string, term uint64) error
 	}
 	// Under load a majority has just answered, and those answers count. But after a long drain, voters that
 	// answered before it may be gone.
-	since := time.Now().Add(-e.r.cfg.Heartbeat / 4)
+	since := time.Now().Add(-e.cfg.Heartbeat / 4)
 	if since.Before(asked) {
 		since = asked
 	}
@@ -86,11 +90,11 @@ func (e *engine) handOver(ctx context.Context, target string, term uint64) error
 // awaitDeposed waits, at most a heartbeat timeout, until the View ceases to show this node as the leader of
 // term. Raft ends a transfer a moment before that.
 func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
-	ctx, cancel := context.WithTimeout(ctx, e.r.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, e.cfg.Heartbeat)
 	defer cancel()
 	for {
-		changed := e.r.Changes()
-		if v := e.r.View(); !v.IsLeader || v.Term != term {
+		changed := e.viewChanges()
+		if v := e.lastView(); !v.IsLeader || v.Term != term {
 			return
 		}
 		select {
@@ -109,12 +113,12 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 // hangs, and Raft refuses every record until the target is back. Also, when Raft chooses the target, it
 // does not check which voters are alive.
 func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.Time) (string, error) {
-	timer := time.NewTimer(e.r.cfg.Heartbeat)
+	timer := time.NewTimer(e.cfg.Heartbeat)
 	defer timer.Stop()
 	e.raft.VerifyLeader() // makes every follower answer at once
 	for {
 		answered := e.followers.NextAnswer()
-		changed := e.r.Changes()
+		changed := e.viewChanges()
 		if e.raft.State() != raft.Leader {
 			return "", e.notLeader()
 		}
@@ -136,4 +140,4 @@ func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.T
 }
 
 // transferTimeout bounds a transfer that this node starts by itself. It is about as long as an election takes.
-func (r *Replica) transferTimeout() time.Duration { return max(5*r.cfg.Heartbeat, time.Second) }
+func (s *shared) transferTimeout() time.Duration { return max(5*s.cfg.Heartbeat, time.Second) }

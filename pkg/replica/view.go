@@ -11,46 +11,50 @@ import (
 )
 
 // View returns the cluster as this node sees it now.
-func (r *Replica) View() View { return *r.view.Load() }
+func (r *Replica) View() View { return r.lastView() }
 
 // Changes returns a channel that is closed when View changes. Take the channel before calling View, so that
 // no change is missed.
-func (r *Replica) Changes() <-chan struct{} {
-	r.viewMu.Lock()
-	defer r.viewMu.Unlock()
-	return r.viewChanged
+func (r *Replica) Changes() <-chan struct{} { return r.viewChanges() }
+
+func (s *shared) lastView() View { return *s.view.Load() }
+
+func (s *shared) viewChanges() <-chan struct{} {
+	s.viewMu.Lock()
+	defer s.viewMu.Unlock()
+	return s.viewChanged
 }
 
 // publish makes v the View, if it differs.
-func (r *Replica) publish(v View) {
-	r.viewMu.Lock()
-	defer r.viewMu.Unlock()
-	old := r.view.Load()
+func (s *shared) publish(v View) {
+	s.viewMu.Lock()
+	defer s.viewMu.Unlock()
+	old := s.view.Load()
 	if old != nil && old.equal(&v) {
 		return
 	}
-	r.clock.SetCluster(votersOf(v.Peers), v.IsLeader) // first, so that a new leader's calls wait for readings
+	s.clock.SetCluster(votersOf(v.Peers), v.IsLeader) // first, so that a new leader's calls wait for readings
 	if v.IsLeader && !v.Draining {
-		r.consumers.Lead(v.Term)
+		s.consumers.Lead(v.Term)
 	} else {
-		r.consumers.Lead(0)
+		s.consumers.Lead(0)
 	}
-	r.view.Store(&v)
-	close(r.viewChanged)
-	r.viewChanged = make(chan struct{})
-	r.metrics.term.Set(float64(v.Term))
-	r.metrics.leader.Set(0)
+	s.view.Store(&v)
+	close(s.viewChanged)
+	s.viewChanged = make(chan struct{})
+	s.metrics.term.Set(float64(v.Term))
+	s.metrics.leader.Set(0)
 	if v.IsLeader {
-		r.metrics.leader.Set(1)
+		s.metrics.leader.Set(1)
 	}
-	if v.LeaderID != "" && v.LeaderID != r.lastLeader {
-		if r.lastLeader != "" { // the first leader after the start does not count as a change
-			r.metrics.leaderChanges.Inc()
+	if v.LeaderID != "" && v.LeaderID != s.lastLeader {
+		if s.lastLeader != "" { // the first leader after the start does not count as a change
+			s.metrics.leaderChanges.Inc()
 		}
-		r.lastLeader = v.LeaderID
+		s.lastLeader = v.LeaderID
 	}
 	if old != nil && (old.LeaderID != v.LeaderID || old.State != v.State) {
-		r.logger.Info("raft state", "node", r.cfg.ID, "state", v.State, "term", v.Term, "leader", v.LeaderID)
+		s.logger.Info("raft state", "node", s.cfg.ID, "state", v.State, "term", v.Term, "leader", v.LeaderID)
 	}
 }
 
@@ -61,8 +65,8 @@ func (v *View) equal(o *View) bool {
 }
 
 // idleView is the View while Raft does not run.
-func (r *Replica) idleView() View {
-	return View{ClusterID: r.clusterID(), State: StateIdle, Draining: r.draining.Load()}
+func (s *shared) idleView() View {
+	return View{ClusterID: s.clusterID(), State: StateIdle, Draining: s.draining.Load()}
 }
 
 // watch keeps the View current, and calls proposeClusterID when this node becomes leader.
@@ -82,9 +86,9 @@ func (e *engine) watch() {
 			proposedTerm = v.Term
 			e.proposeClusterID()
 		}
-		e.r.publish(v)
+		e.publish(v)
 		if v.State == StateShutdown && !e.stopping.Load() {
-			wait.Wake(e.r.stopped)
+			wait.Wake(e.stopped)
 		}
 	}
 }
@@ -92,7 +96,7 @@ func (e *engine) watch() {
 // currentView builds a View from Raft's state. It cannot read the term and the leader in one step, so it reads the
 // term before and after.
 func (e *engine) currentView() View {
-	v := View{ClusterID: e.r.clusterID(), Draining: e.r.draining.Load()}
+	v := View{ClusterID: e.clusterID(), Draining: e.draining.Load()}
 	for {
 		v.Term = e.term()
 		_, id := e.raft.LeaderWithID()
@@ -104,9 +108,9 @@ func (e *engine) currentView() View {
 		v.State = State(strings.ToLower(state.String()))
 		break
 	}
-	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.leaderTerm.Load() == v.Term
+	v.IsLeader = v.State == StateLeader && v.LeaderID == e.cfg.ID && e.leaderTerm.Load() == v.Term
 	hasCaughtUp := e.isReady(v.IsLeader)
-	isMigrated := e.r.isMigrated()
+	isMigrated := e.isMigrated()
 	v.Ready = hasCaughtUp && isMigrated && !e.detector.IsInDoubt()
 	if why := e.migration.Load(); why != nil && !isMigrated {
 		v.Migration = *why
@@ -133,7 +137,7 @@ func (e *engine) peers() []Peer {
 // purpose because it never reaches the state machine. The very first of these entries gives the cluster its uuid, and
 // later ones must agree.
 func (e *engine) proposeClusterID() {
-	f := e.raft.Apply(entry.BindCluster(e.r.cluster), 0)
+	f := e.raft.Apply(entry.BindCluster(e.clusterID()), 0)
 	future.EndWith(f, e.done)
 	e.wg.Go(func() { // safe: the calling goroutine is in the group, so the count is not zero
 		if f.Error() != nil {
@@ -148,7 +152,7 @@ func (e *engine) proposeClusterID() {
 		if !e.migrate(e.trans.Context(), a.term) {
 			return
 		}
-		e.enforceLimits(e.trans.Context())
+		e.limitsLoop().Enforce(e.trans.Context(), e)
 		e.raiseLeaderTerm(a.term)
 	})
 }

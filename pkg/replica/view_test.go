@@ -17,7 +17,8 @@ import (
 // change. Otherwise a rolling restart would look like a cluster that cannot keep a leader.
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewChanged: make(chan struct{}), consumers: dispatch.New(nil, nil)}
+	r := newShared(Config{Registerer: reg, Logger: hclog.NewNullLogger()})
+	r.consumers = dispatch.New(nil, nil)
 	r.clock = clock.New(clock.Config{Wall: time.Now})
 	for i, step := range []struct {
 		leader string

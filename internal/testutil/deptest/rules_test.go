@@ -13,6 +13,7 @@ import (
 )
 
 // importTable is the package table of the design. It lists the module's packages that each package may import directly.
+// The rows of the replica follow from its layers; see replicaRows.
 var importTable = deptest.May{
 	// The rule "the proxy links no storage" limits the packages of the command line that logproxy imports.
 	{Package: "cmd/logd", Imports: []string{
@@ -38,51 +39,6 @@ var importTable = deptest.May{
 	{Package: "internal/limits/throttle/throttletest", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/testutil/...", Imports: []string{"pkg/..."}},
 	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/..."}},
-	{Package: "pkg/raftstore/...", Imports: []string{"pkg/record", "pkg/raftstore/...", "pkg/commitlog", "pkg/vfs"}},
-	{Package: "pkg/replica/identity", Imports: []string{"pkg/record"}},
-	{Package: "pkg/replica/row"},
-	{Package: "pkg/replica/table", Imports: []string{"pkg/replica/row"}},
-	{Package: "pkg/replica/requestid", Imports: []string{"pkg/record", "pkg/replica/table"}},
-	{Package: "pkg/replica/jobs", Imports: []string{"pkg/record", "pkg/replica/row"}},
-	{Package: "pkg/replica/manifest", Imports: []string{"pkg/record", "pkg/replica/row"}},
-	{Package: "pkg/replica/bucket/s3/s3test", Imports: []string{"pkg/replica/bucket/s3"}},
-	{Package: "pkg/replica/bucket/...", Imports: []string{"pkg/replica/bucket", "pkg/replica/manifest", "pkg/replica/row", "pkg/replica/table"}},
-	{Package: "pkg/replica/pack", Imports: []string{"pkg/replica/bucket", "pkg/record", "pkg/replica/row", "pkg/replica/manifest", "pkg/commitlog", "pkg/vfs"}},
-	{Package: "pkg/replica/packer", Imports: []string{
-		"pkg/record", "pkg/replica/row", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/catalog", "pkg/replica/election", "pkg/replica/entry",
-		"pkg/replica/retention", "pkg/replica/bucket", "pkg/replica/machine", "pkg/commitlog", "pkg/vfs",
-	}},
-	{Package: "pkg/replica/entry", Imports: []string{"pkg/replica/manifest", "pkg/replica/jobs", "pkg/record", "pkg/replica/row", "pkg/replica/identity"}},
-	{Package: "pkg/replica/catalog", Imports: []string{"pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/row", "pkg/replica/jobs", "pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
-	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/pack", "pkg/commitlog"}},
-	{Package: "pkg/replica/machine", Imports: []string{"pkg/replica/manifest", "pkg/replica/jobs", "pkg/record", "pkg/replica/requestid", "pkg/replica/row", "pkg/replica/table", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog"}},
-	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
-	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/jobs", "pkg/replica/row", "pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
-	{Package: "pkg/replica/offline", Imports: []string{
-		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/machine",
-		"pkg/replica/bucket", "pkg/replica/manifest", "pkg/replica/pack", "pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...",
-	}},
-	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
-	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "pkg/raftstore"}},
-	{Package: "pkg/replica/repair", Imports: []string{"pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/election", "pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
-	{Package: "pkg/replica/followers", Imports: []string{"pkg/replica/election", "pkg/replica/raftnet"}},
-	{Package: "pkg/replica/future"},
-	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},
-	{Package: "pkg/replica/retention", Imports: []string{"pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/manifest", "pkg/replica/election", "pkg/commitlog", "pkg/record"}},
-	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/election", "pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
-	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
-	{Package: "pkg/replica/batcher", Imports: []string{
-		"pkg/record", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/replica/pack", "pkg/commitlog",
-	}},
-	{Package: "pkg/replica/internal/sim"},
-	{Package: "pkg/replica/internal/probe", Imports: []string{"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/replica/machine", "pkg/replica/raftnet"}},
-	{Package: "pkg/replica", Imports: []string{
-		"pkg/replica/internal/probe",
-		"pkg/replica/batcher", "pkg/replica/bucket", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/requestid", "pkg/replica/reserve", "pkg/replica/retention",
-		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
-		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/jobs", "pkg/replica/followers", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/packer",
-		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs",
-	}},
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/...", "pkg/vfs"}},
 	{Package: "pkg/bootstrap/...", Imports: []string{"pkg/vfs"}},
 	{Package: "pkg/autopilot", Imports: []string{"pkg/replica/packer", "pkg/membership", "pkg/replica", "pkg/replica/identity"}},
@@ -179,7 +135,7 @@ var never = map[string]deptest.Never{
 		Why: "they share route.Table and nothing else",
 	},
 	"the state machine is deterministic": {
-		From: []string{"pkg/replica/machine", "pkg/replica/entry"}, To: []string{"pkg/raftstore/...", "github.com/hashicorp/raft/..."},
+		From: upTo("state"), To: []string{"pkg/raftstore/...", "github.com/hashicorp/raft/..."},
 		Why: "it sees entries and nothing else, so that equal entries leave equal machines",
 	},
 	"the log knows nothing of consensus or transport": {
@@ -248,7 +204,7 @@ var only = map[string]deptest.Only{
 func TestImportRules(t *testing.T) {
 	g := load(t)
 
-	t.Run("import table", func(t *testing.T) { reportViolations(t, importTable.Check(g, alwaysAllowed)) })
+	t.Run("import table", func(t *testing.T) { reportViolations(t, append(replicaRows(), importTable...).Check(g, alwaysAllowed)) })
 	for name, rule := range never {
 		t.Run(name, func(t *testing.T) { reportViolations(t, rule.Check(g)) })
 	}

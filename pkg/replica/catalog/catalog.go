@@ -1,5 +1,5 @@
 // Package catalog shows the topics of one node to its readers. It finds a topic by name, reads it by
-// offset, and wakes the readers that wait at its end.
+// offset, and wakes the readers that wait at its end. It belongs to the replica's store layer.
 //
 // The state machine knows where each topic ends, and the log knows which records are readable. The catalog
 // copies the machine's topics and shows them only as far as the log is readable, so a reader waits neither

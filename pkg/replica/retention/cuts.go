@@ -16,7 +16,7 @@ import (
 // a broken worker fails every job, so dead_age alone could fill the disk.
 const maxLateLetters = 1 << 30
 
-// Planner decides the floors that depend on more than a retention age, in format 3. It keeps nothing between plans, and
+// Planner decides the floors that depend on more than a retention age. It keeps nothing between plans, and
 // counts what stays from each topic's end. So whatever it cannot read makes it delete less, never more.
 type Planner struct {
 	Catalog *catalog.Catalog

@@ -1,5 +1,3 @@
-// Package retention decides which records a cluster deletes, and how fast a node removes their files (I18 in replica's
-// DESIGN.md). The replica carries the decisions out.
 package retention
 
 import (
@@ -22,23 +20,18 @@ const (
 type Limits struct {
 	// Age limits the age of a batch, counted from the timestamp that its leader gave it.
 	Age time.Duration
-	// Bytes limits the stored bytes of the topics without a retention of their own.
-	//
-	// Before format 3 it limits the disk space of the leader's segment files, preallocated space included. The newest
-	// segment is kept regardless of its size. Other nodes have different segment boundaries and checkpoints,
-	// so their disks may exceed the limit. Replica's DESIGN.md says by how much.
+	// Bytes limits the stored bytes of the topics without a retention of their own. A Planner applies it.
 	Bytes int64
 }
 
 // Log is the part of the log that a Policy reads. Its numbers are positions, untyped as in commitlog.
 type Log interface {
 	Lowest() uint64
-	OffsetWithin(bytes int64) uint64
 	// Expired must hold for the records of all topics, also below Lowest.
 	Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error)
 }
 
-// Policy decides which records the cluster deletes. Only the leader has a Policy, and it starts with a new one each
+// Policy decides which records have reached an age. Only the leader has a Policy, and it starts with a new one each
 // time it becomes leader.
 type Policy struct {
 	Limits
@@ -52,12 +45,10 @@ func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.
 	return p.DecideAt(log, clock.Time{Now: now, IsInDoubt: !trustClock})
 }
 
-// DecideAt returns the lowest position to keep, which is log.Lowest() if no record may be deleted. An error affects only the age limit.
+// DecideAt returns the lowest position to keep, which is log.Lowest() if no record may be deleted. The result is safe
+// also with an error.
 func (p *Policy) DecideAt(log Log, now clock.Time) (lowest record.Position, err error) {
 	lowest = record.Position(log.Lowest())
-	if p.Bytes > 0 {
-		lowest = max(lowest, record.Position(log.OffsetWithin(p.Bytes)))
-	}
 	if p.Age <= 0 {
 		return lowest, nil
 	}

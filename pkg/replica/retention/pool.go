@@ -98,8 +98,8 @@ func (p *pool) measure() (total int64) {
 			p.byID[id].spared += n
 		}
 		for id, n := range all {
-			p.byID[id].size = p.byID[id].size + n
-			total = total + n
+			p.byID[id].size += n
+			total += n
 		}
 	}
 	add(p.view.LogFloor(), p.Catalog.NextPosition(), p.logAfter)

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// fakeLog is a log with one record per second, and one record per segment of 100 bytes.
+// fakeLog is a log with one record per second.
 type fakeLog struct {
 	lowest       uint64
 	stamps       []time.Time
@@ -20,11 +20,6 @@ type fakeLog struct {
 }
 
 func (s *fakeLog) Lowest() uint64 { return s.lowest }
-
-func (s *fakeLog) OffsetWithin(bytes int64) uint64 {
-	keep := max(uint64(bytes)/100, 1)
-	return max(s.lowest, uint64(len(s.stamps))-min(keep, uint64(len(s.stamps))))
-}
 
 func (s *fakeLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error) {
 	s.expiredCalls++
@@ -61,16 +56,10 @@ func TestPolicy(t *testing.T) {
 		expiredCalls int
 	}{
 		"no limits":                  {Limits{}, time.Hour, true, 3, 3, 0},
-		"by size":                    {Limits{Bytes: 1000}, 0, false, 3, 90, 0},
-		"by size, all of it fits":    {Limits{Bytes: 1 << 40}, 0, false, 3, 3, 0},
-		"by size, never the newest":  {Limits{Bytes: 1}, 0, false, 3, 99, 0},
 		"by age":                     {Limits{Age: 30 * time.Second}, 100 * time.Second, true, 0, 70, 1},
 		"by age, all old":            {Limits{Age: 30 * time.Second}, time.Hour, true, 0, 100, 1},
 		"by age, none old":           {Limits{Age: time.Hour}, 100 * time.Second, true, 0, 0, 1},
 		"by age, the clock is wrong": {Limits{Age: 30 * time.Second}, time.Hour, false, 0, 0, 0},
-		"both, size is stricter":     {Limits{Age: 50 * time.Second, Bytes: 1000}, 100 * time.Second, true, 0, 90, 1},
-		"both, age is stricter":      {Limits{Age: 5 * time.Second, Bytes: 1000}, 100 * time.Second, true, 0, 95, 1},
-		"both, the clock is wrong":   {Limits{Age: 5 * time.Second, Bytes: 1000}, 100 * time.Second, false, 0, 90, 0},
 		"by age, already deleted":    {Limits{Age: 50 * time.Second}, 100 * time.Second, true, 80, 80, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,15 +96,14 @@ func TestAgeMovesInSteps(t *testing.T) {
 	require.Greater(t, uint64(lowest), log.lowest)
 }
 
-// Damage in the index stops retention by age, but not retention by size.
-func TestPolicyWithADamagedIndex(t *testing.T) {
+func TestPolicyReportsACorruptIndex(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	log := newFakeLog(t0, 100)
 	log.err = errors.New("damaged")
-	p := Policy{Limits: Limits{Age: 24 * time.Hour, Bytes: 1000}}
+	p := Policy{Limits: Limits{Age: 24 * time.Hour}}
 	lowest, err := p.Decide(log, t0.Add(100*time.Second), true)
 	require.ErrorIs(t, err, log.err)
-	require.Equal(t, record.Position(90), lowest)
+	require.Zero(t, lowest)
 }
 
 // When the leader's clock jumps forward and back, the policy neither removes nor keeps more records than it

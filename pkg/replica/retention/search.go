@@ -1,4 +1,4 @@
-package replica
+package retention
 
 import (
 	"errors"
@@ -8,7 +8,6 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
 // flooredLog is the log as seen by the topics that share one retention age. Their floor is the position below which
@@ -20,8 +19,6 @@ type flooredLog struct {
 }
 
 func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
-
-func (f flooredLog) OffsetWithin(int64) uint64 { return 0 }
 
 // Expired searches the packs, and then the log. It must not begin at f.floor (I35): the caller keeps the result, and a
 // topic with young records below that floor may get this age later.
@@ -46,7 +43,7 @@ func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commit
 }
 
 // resumeAt returns where a search continues after an earlier result. It repeats the run of that result: flushes and merges
-// round times up, so retention.CheckFloor might refuse a result from before them.
+// round times up, so CheckFloor might refuse a result from before them.
 func resumeAt(v *catalog.View, earlier record.Position) record.Position {
 	if earlier <= v.Lowest {
 		return v.Lowest
@@ -58,43 +55,43 @@ func resumeAt(v *catalog.View, earlier record.Position) record.Position {
 }
 
 // nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
-func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now clock.Time) (record.Position, bool) {
-	next, err := r.checkedFloor(p, floor, now)
+func (e *Enforcer) nextFloor(p *Policy, floor record.Position, now clock.Time) (record.Position, bool) {
+	next, err := e.checkedFloor(p, floor, now)
 	if err != nil {
-		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
+		e.cfg.Logger.Warn("retention cannot determine the age of records", "err", err)
 	}
-	return next, next > max(floor, r.topics.View().Lowest)
+	return next, next > max(floor, e.cfg.Catalog.View().Lowest)
 }
 
 // checkedFloor is p.DecideAt with a second check of what the age would delete. The result is safe also with an error.
-func (r *Replica) checkedFloor(p *retention.Policy, floor record.Position, now clock.Time) (record.Position, error) {
-	log := flooredLog{r.store.Log(), r.topics, floor}
-	searched := r.topics.View()
+func (e *Enforcer) checkedFloor(p *Policy, floor record.Position, now clock.Time) (record.Position, error) {
+	log := flooredLog{e.cfg.Log, e.cfg.Catalog, floor}
+	searched := e.cfg.Catalog.View()
 	next, searchErr := p.DecideAt(log, now)
 	if next <= floor || !p.IsByAge(next) {
 		return next, searchErr
 	}
-	err := retention.CheckFloor(r.topics, entry.Floor{Age: p.Age, Position: next}, now.WithoutGap(p.Age))
+	err := CheckFloor(e.cfg.Catalog, entry.Floor{Age: p.Age, Position: next}, now.WithoutGap(p.Age))
 	if err == nil {
 		return next, searchErr
 	}
-	p.Reset()
-	bySize, _ := p.Decide(log, now.Now, false) // only the age can fail
-	if r.topics.View() != searched {
-		return bySize, nil // the records have moved meanwhile, so the next round searches again
+	p.Reset() // the next round would otherwise continue from the refused result
+	lowest := record.Position(log.Lowest())
+	if e.cfg.Catalog.View() != searched {
+		return lowest, nil // the records have moved meanwhile, so the next round searches again
 	}
-	return bySize, r.reportTooYoung(err)
+	return lowest, e.reportTooYoung(err)
 }
 
-// reportTooYoung tells the operator if err is a *retention.TooYoungError. It returns any other error.
-func (r *Replica) reportTooYoung(err error) error {
-	if !errors.As(err, new(*retention.TooYoungError)) {
+// reportTooYoung tells the operator if err is a *TooYoungError. It returns any other error.
+func (e *Enforcer) reportTooYoung(err error) error {
+	if !errors.As(err, new(*TooYoungError)) {
 		return err
 	}
-	r.retentionMetrics.refused.Inc()
-	r.tooYoungLog.Do(func() {
-		r.logger.Error("retention has refused its own plan, and keeps the records; check time synchronisation, and report a bug if the clocks were right",
-			"node", r.cfg.ID, "err", err)
+	e.metrics.refused.Inc()
+	e.tooYoungLog.Do(func() {
+		e.cfg.Logger.Error("retention has refused its own plan, and keeps the records; check time synchronisation, and report a bug if the clocks were right",
+			"err", err)
 	})
 	return nil
 }

@@ -15,31 +15,31 @@ import (
 )
 
 // damageFound wakes the repair, and delays this node's candidacy. It does not block.
-func (r *Replica) damageFound() {
-	r.candidacy.delay(time.Now(), candidacyDelay*r.cfg.Heartbeat)
-	r.repair.Wake()
+func (s *shared) damageFound() {
+	s.candidacy.delay(time.Now(), candidacyDelay*s.cfg.Heartbeat)
+	s.repair.Wake()
 }
 
 // isRepairable reports whether err is damage that will be repaired, and wakes the repair.
-func (r *Replica) isRepairable(err error) bool {
+func (s *shared) isRepairable(err error) bool {
 	var damaged *raftstore.DamageError
-	if r.cfg.Source == nil || !errors.As(err, &damaged) {
+	if s.cfg.Source == nil || !errors.As(err, &damaged) {
 		return false
 	}
-	r.damageFound()
+	s.damageFound()
 	return true
 }
 
 // canStart reports whether Raft may be started over the data on disk.
-func (r *Replica) canStart() bool {
-	d := r.store.Damage()
+func (s *shared) canStart() bool {
+	d := s.store.Damage()
 	if d.Blocked {
 		return false
 	}
 	if len(d.Log) == 0 {
 		return true
 	}
-	newest, _, _ := r.store.Checkpoint(^uint64(0))
+	newest, _, _ := s.store.Checkpoint(^uint64(0))
 	for _, l := range d.Log {
 		if l.Last > newest.Index { // Raft reads the entries above the checkpoint when it starts
 			return false
@@ -169,9 +169,9 @@ func (n *damagedNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, 
 // saveState wakes the maintenance goroutine to replace the lost checkpoints, and waits briefly for that. Until then the
 // state exists only in memory, and stopping Raft would discard it.
 func (e *engine) saveState(ctx context.Context) {
-	wait.Wake(e.maintain)
+	wait.Wake(e.maintainer.wake)
 	ctx, cancel := context.WithTimeout(ctx, 2*maintenanceRetry)
 	defer cancel()
-	for e.r.store.Damage().Checkpoint != nil && wait.Sleep(ctx, 10*time.Millisecond) == nil {
+	for e.store.Damage().Checkpoint != nil && wait.Sleep(ctx, 10*time.Millisecond) == nil {
 	}
 }

@@ -1,0 +1,150 @@
+package retention
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/clock"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/internal/lead"
+)
+
+// clockGrace is how long the time may be in doubt before a leader reports the pause.
+const clockGrace = 10 * time.Second
+
+// ages raises one floor for all topics that have the same age. The age 0 stands for the topics that follow the cluster's.
+type ages struct {
+	leader
+	basis    basis
+	policies map[time.Duration]*Policy // by the topics' age
+
+	certainAt time.Time // when this node began to lead, or when the time was last certain
+	isPaused  bool
+
+	// The last floor of the age 0, and Catalog.Changes before it. Dead letters stay below it, and must not make it repeat.
+	last        record.Position
+	lastChanges uint64
+}
+
+// reset forgets the searches. Their results rest on the old limits, and on a time that only a leader guards.
+func (a *ages) reset(b basis) {
+	a.basis = b
+	a.policies = map[time.Duration]*Policy{0: {Limits: b.limits}}
+	a.certainAt = time.Now()
+	a.isPaused = false
+	a.metrics.paused.Set(0)
+}
+
+func (a *ages) round(ctx context.Context, b basis, now clock.Time) {
+	if b != a.basis {
+		a.reset(b)
+	}
+	floors := a.cfg.Catalog.Floors()
+	hasAges := b.limits.Age > 0 || len(floors) > 1
+	a.reportPause(hasAges && now.IsInDoubt, now)
+
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	a.raiseClusterFloor(ctx, floors[0], now)
+	a.raiseTopicFloors(ctx, floors, now)
+}
+
+func (a *ages) reportPause(isWaiting bool, now clock.Time) {
+	switch {
+	case !isWaiting:
+		if a.isPaused {
+			a.cfg.Logger.Info("retention by age resumes")
+		}
+		a.certainAt = time.Now()
+		a.isPaused = false
+		a.metrics.paused.Set(0)
+	case !a.isPaused && time.Since(a.certainAt) >= clockGrace:
+		// Without the grace, every election would raise the alarm while the new leader collects its readings.
+		a.isPaused = true
+		a.metrics.paused.Set(1)
+		a.cfg.Logger.Warn("retention by age is paused; check time synchronisation", "clock", now.Now.UTC(), "why", a.cfg.Clock.Status(0))
+	}
+}
+
+// raiseClusterFloor applies the cluster's age to the topics without a retention of their own.
+func (a *ages) raiseClusterFloor(ctx context.Context, floor record.Position, now clock.Time) {
+	// The policy pauses after each floor that it returns. A floor that commit refuses would so delay the next one.
+	if slices.Contains(a.outdatedAges(), 0) {
+		return
+	}
+	if changes := a.cfg.Catalog.Changes(); changes != a.lastChanges {
+		// A topic may have joined the age 0 with records below the last floor.
+		a.last = 0
+		a.lastChanges = changes
+	}
+	was := max(floor, a.last)
+	lowest, isRaised := a.nextFloor(a.policies[0], was, now)
+	if !isRaised {
+		return
+	}
+	if a.commit(ctx, []entry.Floor{{Position: lowest}}, entry.SetLowest(lowest)) {
+		a.last = lowest
+		a.cfg.Logger.Info("lowest position moved", "lowest", lowest, "was", was)
+	}
+}
+
+// raiseTopicFloors applies the ages that topics have of their own.
+func (a *ages) raiseTopicFloors(ctx context.Context, floors map[time.Duration]record.Position, now clock.Time) {
+	maps.DeleteFunc(a.policies, func(age time.Duration, _ *Policy) bool {
+		_, isUsed := floors[age]
+		return !isUsed
+	})
+	outdated := a.outdatedAges()
+	var raised []entry.Floor
+	for age, floor := range floors {
+		if age == 0 || slices.Contains(outdated, age) {
+			continue
+		}
+		if a.policies[age] == nil {
+			a.policies[age] = &Policy{Limits: Limits{Age: age}}
+		}
+		if to, isRaised := a.nextFloor(a.policies[age], floor, now); isRaised {
+			raised = append(raised, entry.Floor{Age: age, Position: to})
+		}
+	}
+	if raised == nil {
+		return
+	}
+	if a.commit(ctx, raised, entry.SetFloors(raised)) {
+		a.cfg.Logger.Info("lowest position moved", "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
+	}
+}
+
+// outdatedAges returns the ages whose floors would affect a topic that is about to keep more.
+func (a *ages) outdatedAges() (outdated []time.Duration) {
+	for _, c := range a.cfg.Outdated() {
+		if c.RetainAge > 0 || !c.HasOwnRetention() {
+			outdated = append(outdated, c.RetainAge)
+		}
+	}
+	return outdated
+}
+
+// commit proposes data, which encodes the floors. After a failure the next round, or the next leader, decides anew.
+func (a *ages) commit(ctx context.Context, floors []entry.Floor, data []byte) (isCommitted bool) {
+	err := a.settled(ctx, func() error {
+		// A floor affects every topic that has its age when the entry is applied. An earlier check could miss an outdated
+		// topic that has got that age since.
+		outdated := a.outdatedAges()
+		isOutdated := func(f entry.Floor) bool { return slices.Contains(outdated, f.Age) }
+		if !a.isCurrent(a.basis) || slices.ContainsFunc(floors, isOutdated) {
+			return lead.ErrOutdatedPlan
+		}
+		_, err := a.node.Propose(ctx, data, "raise floors")
+		return err
+	})
+	if err != nil {
+		a.cfg.Logger.Debug("the leader could not move the lowest position", "err", err)
+		return false
+	}
+	a.metrics.moves.Inc()
+	return true
+}

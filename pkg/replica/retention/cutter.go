@@ -1,0 +1,110 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/clock"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/internal/lead"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+const (
+	// A plan looks at every topic. The next one waits planPauses times as long as that took, but at most maxPlanPause.
+	planPauses   = 20
+	maxPlanPause = 30 * time.Second
+	// excessSegments is how far the log may exceed the cluster's size before retention asks for a flush; or an eighth of the size, if
+	// that is more.
+	excessSegments = 4
+)
+
+// cutter enforces the sizes of the topics and of the cluster, and the age of dead letters. It proposes what a Planner decides.
+type cutter struct {
+	leader
+	nextAt, loggedAt time.Time
+	idleUntil        uint64 // no topic has a size until Catalog.Changes reaches this
+}
+
+func (e *Enforcer) planner(limits Limits, now clock.Time, isExempt func(name string) bool) *Planner {
+	return &Planner{
+		Catalog: e.cfg.Catalog, Limits: limits, IsExempt: isExempt, LogBytes: e.logBytesFrom,
+		Expired: func(age time.Duration) (record.Position, error) {
+			return e.checkedFloor(&Policy{Limits: Limits{Age: age}}, 0, now)
+		},
+	}
+}
+
+func (e *Enforcer) logBytesFrom(position record.Position) int64 {
+	log := e.cfg.Log
+	return max(log.BytesBelow(math.MaxUint64)-log.BytesBelow(max(uint64(position), log.Lowest())), 0) + e.cfg.SegmentBytes
+}
+
+// round makes a plan, and commits it. After a failure the next round, or the next leader, decides anew.
+func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
+	limits := b.limits
+	if now.IsInDoubt {
+		limits.Age = 0 // a wrong clock would expire young dead letters (I37)
+	}
+	began := time.Now()
+	changes := c.cfg.Catalog.Changes() // before the plan, which may miss a size that is set meanwhile
+	isIdle := limits == (Limits{}) && changes < c.idleUntil
+	if isIdle || began.Before(c.nextAt) {
+		return
+	}
+	outdated := c.cfg.Outdated()
+	isOutdated := func(name string) bool {
+		_, is := outdated[name]
+		return is
+	}
+	plan := c.planner(limits, now, isOutdated).Decide(ctx)
+	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
+	switch {
+	case plan.Err == nil && !plan.HasOwnSizes:
+		c.idleUntil = changes + 1
+	case plan.Err == nil, ctx.Err() != nil:
+	case errors.Is(plan.Err, pack.ErrMissing), errors.Is(plan.Err, catalog.ErrRestoring): // as after a merge; a lost pack has its own alarm
+	default:
+		c.cfg.Logger.Warn("retention cannot measure some records, and does not count them", "err", plan.Err)
+	}
+	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
+		if err := c.commit(ctx, b, &plan, cuts, outdated); err != nil {
+			c.cfg.Logger.Debug("the leader could not raise the floors of topics", "err", err)
+			return
+		}
+		c.metrics.moves.Inc()
+		if time.Since(c.loggedAt) >= time.Minute {
+			c.loggedAt = time.Now()
+			t, _ := c.cfg.Catalog.FindID(cuts[0].Topic)
+			c.cfg.Logger.Info("lowest position moved", "topic", t.Name, "position", cuts[0].Floor, "topics", len(plan.Cuts))
+		}
+	}
+	if plan.Excess > max(limits.Bytes/8, excessSegments*c.cfg.SegmentBytes) {
+		log := c.cfg.Log
+		c.cfg.FlushTo(record.Position(log.OffsetWithin(c.logBytesFrom(0) - plan.Excess)))
+	}
+}
+
+// commit commits some cuts of a plan that has left out the outdated topics. The state machine compares each topic's own
+// settings. It cannot compare the cluster's limits, topic blocks or dead_age, which the entry does not carry.
+func (c *cutter) commit(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	return c.settled(ctx, func() error {
+		for name := range c.cfg.Outdated() {
+			if _, wasKnown := outdated[name]; !wasKnown {
+				return lead.ErrOutdatedPlan
+			}
+		}
+		if !c.isCurrent(b) || plan.HasRaisedDeadAge(c.cfg.Catalog, cuts) {
+			return lead.ErrOutdatedPlan
+		}
+		_, err := c.node.Propose(ctx, entry.CutTopics(cuts), "raise the floors of topics")
+		return err
+	})
+}

@@ -1,0 +1,146 @@
+// Package retention decides which records a cluster deletes, and proposes their deletion (I18 in replica's DESIGN.md).
+// It belongs to the replica's leader layer.
+//
+// It has three mechanisms: one floor for all topics of an age (ages.go), cuts of single topics (cutter.go), and floors that
+// spare unfinished jobs (keeper.go). Each node's maintenance then removes the files.
+package retention
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/logd-io/logd/internal/clock"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/internal/lead"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	// roundPeriod is how often the leader checks for records to delete.
+	roundPeriod = time.Second
+	// roundTimeout bounds the commits of one round.
+	roundTimeout = 10 * time.Second
+)
+
+// Config is what an Enforcer needs for as long as its node is open.
+type Config struct {
+	Catalog      *catalog.Catalog
+	Log          *commitlog.Log
+	Clock        *clock.Guard
+	Settings     *lead.SettingsLock
+	SegmentBytes int64
+
+	// Agreed returns the limits that a majority of voters agrees to. It may be nil.
+	Agreed func() Limits
+	// Outdated returns the current configurations, by name, of the topics that are about to keep more.
+	Outdated func() map[string]record.TopicConfig
+	// ForgetDead drops up to n of a queue's oldest dead jobs, and returns how many.
+	ForgetDead func(ctx context.Context, queue *machine.Consumer, n int) (int, error)
+	// FlushTo asks the packer to pack the records below a position.
+	FlushTo func(record.Position)
+
+	Logger     hclog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Enforcer holds a node's limits, and applies them while the node leads.
+type Enforcer struct {
+	cfg         Config
+	limits      atomic.Pointer[Limits]
+	metrics     metrics
+	tooYoungLog rate.Sometimes
+}
+
+// NewEnforcer returns an Enforcer with the given limits of the cluster.
+func NewEnforcer(cfg Config, limits Limits) *Enforcer {
+	e := &Enforcer{cfg: cfg, metrics: newMetrics(cfg.Registerer), tooYoungLog: rate.Sometimes{Interval: time.Minute}}
+	e.limits.Store(&limits)
+	return e
+}
+
+// Limits returns this node's limits for the cluster.
+func (e *Enforcer) Limits() Limits { return *e.limits.Load() }
+
+// SetLimits replaces the limits. It waits up to ten seconds for a deletion in flight, so that none by the old limits follows.
+func (e *Enforcer) SetLimits(limits Limits) {
+	e.limits.Store(&limits) // first, so that the plans that wait for the lock see the new limits
+	ctx, cancel := context.WithTimeout(context.Background(), roundTimeout)
+	defer cancel()
+	e.cfg.Settings.AwaitDeletions(ctx)
+}
+
+// LongestAge returns the longest age by which any topic with records deletes them.
+func (e *Enforcer) LongestAge() time.Duration {
+	longest := e.Limits().Age
+	for age := range e.cfg.Catalog.Floors() {
+		longest = max(longest, age)
+	}
+	for _, id := range e.cfg.Catalog.Keeping() {
+		t, _ := e.cfg.Catalog.FindID(id)
+		longest = max(longest, t.Config.RetainAge)
+	}
+	return longest
+}
+
+// Run enforces the limits while the node leads, until ctx ends.
+func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
+	l := leader{Enforcer: e, node: n}
+	var wg sync.WaitGroup
+	// A plan of cuts may take seconds, and must not delay the flag of a full topic.
+	wg.Go(func() { l.keepUnfinished(ctx) })
+	defer wg.Wait()
+
+	byAge := &ages{leader: l}
+	cuts := &cutter{leader: l}
+	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
+		term, isLeader := n.Term()
+		if !isLeader {
+			byAge.reset(basis{})
+			return
+		}
+		b := basis{term: term, limits: e.agreedLimits()}
+		now := n.Now()
+		byAge.round(ctx, b, now)
+		cuts.round(ctx, b, now)
+	})
+}
+
+// agreedLimits returns the cluster's limits that this node may apply as leader.
+func (e *Enforcer) agreedLimits() Limits {
+	limits := e.Limits()
+	if limits != (Limits{}) && e.cfg.Agreed != nil {
+		return e.cfg.Agreed() // a node that has missed a reload would otherwise delete what the others keep
+	}
+	return limits
+}
+
+// leader is an Enforcer in one run of Raft.
+type leader struct {
+	*Enforcer
+	node lead.Node
+}
+
+// basis is what all plans of one round rest on.
+type basis struct {
+	term   uint64
+	limits Limits // from agreedLimits
+}
+
+// isCurrent compares the term too, since a leader in between may have changed any setting.
+func (l leader) isCurrent(b basis) bool {
+	term, isLeader := l.node.Term()
+	return isLeader && term == b.term && l.agreedLimits() == b.limits
+}
+
+// settled calls f while no change of a setting is in flight.
+func (l leader) settled(ctx context.Context, f func() error) error {
+	return l.cfg.Settings.Settled(ctx, l.node, f)
+}

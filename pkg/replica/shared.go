@@ -1,0 +1,82 @@
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/clock"
+	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/internal/lead"
+	"github.com/logd-io/logd/pkg/replica/internal/probe"
+	"github.com/logd-io/logd/pkg/replica/packer"
+	"github.com/logd-io/logd/pkg/replica/repair"
+	"github.com/logd-io/logd/pkg/replica/reserve"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+// shared has the parts of a replica that outlive a run of Raft. The Replica and its engine both use them. Nothing in
+// here leads to either, so an engine cannot call the API or meet its successor.
+type shared struct {
+	cfg         Config
+	logger      hclog.Logger
+	metrics     *metrics
+	packMetrics *packer.Metrics
+	probe       *probe.Probe           // set only by tests
+	uuid        atomic.Pointer[string] // a copy of Replica.cluster, for callers that must not wait for its lock
+
+	store   *raftstore.Store
+	topics  *catalog.Catalog
+	reserve *reserve.Disk    // the reserve of disk space
+	repair  *repair.Repairer // its Run is started only with a Config.Source
+	votes   *election.Votes
+
+	clock     *clock.Guard
+	consumers *dispatch.Dispatcher
+	retention *retention.Enforcer
+	settings  *lead.SettingsLock
+	limits    atomic.Pointer[TopicLimits]
+	confMu    chan struct{} // capacity 1: holds a token while locked; see lockConfiguration
+
+	goal            goal // what a follower needs to be ready
+	candidacy       candidacy
+	noHandoverUntil atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
+	draining        atomic.Bool  // Drain was called
+	transfers       atomic.Int32 // transfers of leadership in flight
+
+	installs  chan *raftstore.Sink // unbuffered: to Run
+	stopped   chan struct{}        // capacity 1: Raft stopped by itself
+	fatal     chan struct{}        // closed by the first fatal fault
+	fatalErr  error                // written before fatal is closed
+	fatalOnce atomic.Bool
+	hung      chan struct{} // closed when the fatal fault is an operation that hangs: its goroutine cannot be waited for
+
+	viewMu      sync.Mutex
+	lastLeader  string               // the id of the last known leader; guarded by viewMu
+	view        atomic.Pointer[View] // written under viewMu
+	viewChanged chan struct{}        // closed and replaced, under viewMu, when view changes
+}
+
+func newShared(cfg Config) *shared {
+	return &shared{
+		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer),
+		settings: lead.NewSettingsLock(), confMu: make(chan struct{}, 1),
+		installs: make(chan *raftstore.Sink), stopped: make(chan struct{}, 1),
+		fatal: make(chan struct{}), hung: make(chan struct{}), viewChanged: make(chan struct{}),
+	}
+}
+
+func (s *shared) clusterID() string {
+	if u := s.uuid.Load(); u != nil {
+		return *u
+	}
+	return ""
+}
+
+// nextPosition returns the position below which this node's records are readable.
+func (s *shared) nextPosition() record.Position { return record.Position(s.store.Log().Visible()) }
