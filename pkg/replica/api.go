@@ -57,10 +57,10 @@ type Config struct {
 	// replica sends the preface on it. Dial must check that the peer's
 	// certificate has the id's name.
 	Dial func(ctx context.Context, id string) (net.Conn, error)
-	// Source supplies replacements for damaged entries. Nil: nothing is repaired, and Open refuses damage
+	// Source supplies replacements for corrupt entries. Nil: nothing is repaired, and Open refuses corruption
 	// that Raft must not see.
 	Source repair.Source
-	// ScrubRate is how many bytes a second are read to find damage. 0: none.
+	// ScrubRate is how many bytes a second are read to find corruption. 0: none.
 	ScrubRate int64
 
 	// Retain has the retention limits that apply while this node leads. Give all nodes the same limits.
@@ -89,7 +89,7 @@ type Config struct {
 	// Compare calls CompareHash on another node. Both sides must check the name in the other's certificate.
 	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
 	// ReadIndex asks the node with that id, which leads, for its ReadIndex. A follower
-	// is not ready before it has an answer. Nil: it does not ask.
+	// is not ready before it has a response. Nil: it does not ask.
 	ReadIndex func(ctx context.Context, leader string) (record.Position, error)
 	// HasReaders reports whether clients read from this node. A follower without readers learns of a commit 10 to
 	// 16 ms later. Nil: the node always has readers.

@@ -24,7 +24,7 @@ func (r *Replica) Bind(uuid string) error {
 	}
 	if r.running && r.engine.Load() == nil {
 		r.repair.Wake()
-		return r.startUnlessDamaged()
+		return r.startUnlessCorrupt()
 	}
 	return nil
 }
@@ -39,6 +39,7 @@ func (r *Replica) bind(uuid string) error {
 	case r.cluster == uuid:
 		return nil
 	case r.cluster != "":
+		// Two clusters may both have an entry of one index and term, which Raft would take for equal (I19).
 		return &identity.MismatchError{Bound: r.cluster, Got: uuid}
 	}
 	if err := r.guard(func() error { return datadir.WriteClusterID(r.cfg.FS, r.cfg.Dir, uuid) }); err != nil {
@@ -94,15 +95,18 @@ func (r *Replica) Bootstrap(ctx context.Context, uuid string, servers []string) 
 	logs := foundingLog{r.store, entry.SetFormat(format, r.TopicLimits())}
 	r.lifecycleMu.Lock()
 	defer r.lifecycleMu.Unlock()
+	// A second first configuration would begin a second history.
 	if r.store.HasState() {
 		return ErrHasState
 	}
+	// The uuid comes first, since Open refuses Raft state without one.
 	if err := r.bind(uuid); err != nil {
 		return err
 	}
 	r.stopEngine()
 	conf := raftConfig(r.cfg.ID, r.cfg.Heartbeat, r.logger.Named("raft"))
 	err = r.guard(func() error {
+		// A crash may have left the term of an earlier attempt, and Raft would then refuse this one.
 		if err := r.store.ForgetBootstrap(); err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ const (
 	// each of which Raft picks at random between one and two heartbeat timeouts. The other nodes need that long to
 	// elect a leader when they wait for each other's timers.
 	candidacyDelay = 4
-	// candidacyCooldown is the least time between the starts of two delays, in lengths of a delay. Damage that
+	// candidacyCooldown is the least time between the starts of two delays, in lengths of a delay. Corruption that
 	// is found again and again must not keep a node, and with it perhaps the cluster, from electing a
 	// leader.
 	candidacyCooldown = 10

@@ -73,7 +73,7 @@ func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
 }
 
 // Refusal returns the error for a call that the dispatcher cannot serve. While this node is Raft's leader, that is
-// ErrDraining: if a leader answered that it does not lead, proxies would give up on its term.
+// ErrDraining: if a leader responded that it does not lead, proxies would give up on its term.
 func (r dispatchRaft) Refusal() error {
 	switch e := r.engine.Load(); {
 	case e == nil:

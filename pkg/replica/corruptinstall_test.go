@@ -55,7 +55,7 @@ func (s *fakeSource) Entries(_ context.Context, id string, first, last uint64, t
 	return take(x)
 }
 
-// I7, I23: the leader's checkpoint is at an entry that is damaged on this node. The node cannot know whether it
+// I7, I23: the leader's checkpoint is at an entry that is corrupt on this node. The node cannot know whether it
 // holds the checkpoint, so it answers neither yes nor no. It continues after its repair.
 func TestACheckpointAtADamagedEntry(t *testing.T) {
 	t.Parallel()

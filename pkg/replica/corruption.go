@@ -14,19 +14,19 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// damageFound wakes the repair, and delays this node's candidacy. It does not block.
-func (s *shared) damageFound() {
+// corruptionFound wakes the repair, and delays this node's candidacy. It does not block.
+func (s *shared) corruptionFound() {
 	s.candidacy.delay(time.Now(), candidacyDelay*s.cfg.Heartbeat)
 	s.repair.Wake()
 }
 
-// isRepairable reports whether err is damage that will be repaired, and wakes the repair.
+// isRepairable reports whether err is corruption that will be repaired, and wakes the repair.
 func (s *shared) isRepairable(err error) bool {
-	var damaged *raftstore.DamageError
-	if s.cfg.Source == nil || !errors.As(err, &damaged) {
+	var corrupt *raftstore.DamageError
+	if s.cfg.Source == nil || !errors.As(err, &corrupt) {
 		return false
 	}
-	s.damageFound()
+	s.corruptionFound()
 	return true
 }
 
@@ -48,27 +48,28 @@ func (s *shared) canStart() bool {
 	return true
 }
 
-// startUnlessDamaged starts Raft, or leaves that to the repair. r.lifecycleMu must be held.
-func (r *Replica) startUnlessDamaged() error {
+// startUnlessCorrupt starts Raft, or leaves that to the repair. r.lifecycleMu must be held.
+func (r *Replica) startUnlessCorrupt() error {
 	if r.cfg.Source == nil {
-		return r.startEngine() // Open has refused any damage
+		return r.startEngine() // Open has refused any corruption
 	}
 	if r.canStart() { // not in every round of a long repair
 		r.store.RecheckCheckpoints()
 	}
-	newest, ok, _ := r.store.Checkpoint(^uint64(0)) // before canStart: this call finds damaged checkpoints
+	newest, ok, _ := r.store.Checkpoint(^uint64(0)) // before canStart: this call finds corrupt checkpoints
 	if !r.canStart() {
 		return nil
 	}
-	var damaged *commitlog.CorruptError
+	var corrupt *commitlog.CorruptError
 	var diskFullErr error // Raft may still start, from an older checkpoint
-	switch err := r.guard(func() error {
+	err := r.guard(func() error {
 		if !ok {
 			return nil
 		}
 		return r.reserve.WithBallast(func() error { return repair.ExtendOffsets(r.store, newest.Next, r.logger) })
-	}); {
-	case errors.As(err, &damaged):
+	})
+	switch {
+	case errors.As(err, &corrupt):
 		return nil // the repair comes first
 	case vfs.IsFull(err):
 		diskFullErr = fmt.Errorf("offset index: %w", err)
@@ -78,25 +79,25 @@ func (r *Replica) startUnlessDamaged() error {
 	if err := r.startEngine(); err != nil && !errors.Is(err, errInterrupted) {
 		return errors.Join(diskFullErr, err)
 	}
-	return nil // Raft runs, or met new damage: the repair comes first
+	return nil // Raft runs, or met new corruption: the repair comes first
 }
 
-// WaitsFor returns what this node's repair waits for, "" if nothing is damaged.
+// WaitsFor returns what this node's repair waits for, "" if nothing is corrupt.
 func (r *Replica) WaitsFor() string { return r.repair.WaitsFor() }
 
-// damagedNode adapts a Replica to repair.Node.
-type damagedNode struct {
+// repairNode adapts a Replica to repair.Node.
+type repairNode struct {
 	*Replica
 	interrupted bool // damage ended one of Raft's goroutines, and Raft is not stopped yet
 }
 
-var _ repair.Node = (*damagedNode)(nil)
+var _ repair.Node = (*repairNode)(nil)
 
 // Guard implements repair.Node.
-func (n *damagedNode) Guard(f func() error) error { return n.guard(f) }
+func (n *repairNode) Guard(f func() error) error { return n.guard(f) }
 
 // WithoutRaft implements repair.Node.
-func (n *damagedNode) WithoutRaft(f func() error) error {
+func (n *repairNode) WithoutRaft(f func() error) error {
 	if !n.lifecycleMu.TryLock() {
 		return errors.New("raft is being started or stopped")
 	}
@@ -108,32 +109,33 @@ func (n *damagedNode) WithoutRaft(f func() error) error {
 }
 
 // IsRaftRunning implements repair.Node.
-func (n *damagedNode) IsRaftRunning() bool { return n.engine.Load() != nil }
+func (n *repairNode) IsRaftRunning() bool { return n.engine.Load() != nil }
 
 // Committed implements repair.Node.
-func (n *damagedNode) Committed() uint64 { return n.committed() }
+func (n *repairNode) Committed() uint64 { return n.committed() }
 
 // Fail implements repair.Node.
-func (n *damagedNode) Fail(err error) { n.fail(err) }
+func (n *repairNode) Fail(err error) { n.fail(err) }
 
 // Resume implements repair.Node.
-func (n *damagedNode) Resume() (again bool) {
+func (n *repairNode) Resume() (again bool) {
 	if !n.lifecycleMu.TryLock() {
 		return true // another goroutine is starting or stopping Raft
 	}
 	defer n.lifecycleMu.Unlock()
-	if !n.running || n.closed || n.cluster == "" || n.engine.Load() != nil {
+	wantsRaft := n.running && !n.closed && n.cluster != ""
+	if !wantsRaft || n.IsRaftRunning() {
 		return false
 	}
-	if err := n.startUnlessDamaged(); err != nil {
+	if err := n.startUnlessCorrupt(); err != nil {
 		n.fail(err)
 	}
 	return false
 }
 
-// PrepareForRepair implements repair.Node. A leader with a damaged log transfers leadership to another voter, if one can take
+// PrepareForRepair implements repair.Node. A leader with a corrupt log transfers leadership to another voter, if one can take
 // over. A node that has lost all checkpoints takes a new checkpoint.
-func (n *damagedNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, interrupted bool) bool {
+func (n *repairNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, interrupted bool) bool {
 	e := n.engine.Load()
 	if e == nil {
 		return true
@@ -144,11 +146,13 @@ func (n *damagedNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, 
 		cancel()
 		n.logger.Info("this node found corruption while it is the leader; it transfers leadership first", "node", n.cfg.ID, "err", err)
 	}
+	// The state may exist only in memory, and the stop of Raft below would lose it.
 	if d.Checkpoint != nil {
 		e.saveState(ctx)
 	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted
+	// Raft would meet the corruption when it applies the entry, so it must stop until the repair (I23).
 	isUnread := func(l commitlog.Damage) bool { return l.Last > applied && !e.hasAppliedTo(l.Last) }
 	isBlocked := d.Stable != nil || n.store.Log().Quarantined() // a running Raft needs no checkpoint
 	if !isBlocked && !n.interrupted && !slices.ContainsFunc(d.Log, isUnread) {

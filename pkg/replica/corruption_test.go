@@ -118,7 +118,7 @@ func files(t require.TestingT, fs *memfs.FS, kind string) (names []string) {
 	return names
 }
 
-// damageFile damages a file durably, and returns a description. It returns "" if there was nothing to damage.
+// damageFile corrupts a file durably, and returns a description. It returns "" if there was nothing to damage.
 func damageFile(t require.TestingT, fs *memfs.FS, name, how string, rng *rand.Rand) string {
 	b, err := vfs.ReadFile(fs, name)
 	require.NoError(t, err)

@@ -183,7 +183,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 		resp, err := p.appendEntries(n.id, 3, 2, 1, 2, entries(3, last, 3, "stale")...)
 		require.NoError(t, err)
 		require.True(t, resp.Success)
-		// The transport leaves the answer to Raft if the term is below or above the follower's.
+		// The transport leaves the response to Raft if the term is below or above the follower's.
 		install, err := p.install(n.id, 2, meta, 4, state)
 		require.NoError(t, err)
 		require.False(t, install.Success)

@@ -49,6 +49,7 @@ func (e *engine) announceState(ctx context.Context) {
 
 // stopDiverged stops this node permanently. If it leads, it first transfers leadership to successor, unless that is "".
 func (e *engine) stopDiverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
+	// The file comes first: after a restart, nothing else would keep the node from serving its wrong state (I17).
 	if err := err.Save(e.cfg.FS, e.cfg.Dir); err != nil {
 		e.logger.Error("this node has diverged and could not record that on disk: do not start it again with this data", "err", err)
 	}

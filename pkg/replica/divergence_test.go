@@ -18,7 +18,7 @@ import (
 // unit is a fifth of the time between announcements. These tests announce more often than the default.
 const unit = 200 * time.Millisecond
 
-// withDivergenceCluster runs f over three nodes in virtual time, whose tables hold some producers and request keys.
+// withDivergenceCluster runs f over three nodes in virtual time, whose tables hold some producers and request ids.
 func withDivergenceCluster(t *testing.T, conf func(*replica.Config), f func(*sim)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
@@ -39,7 +39,7 @@ func withDivergenceCluster(t *testing.T, conf func(*replica.Config), f func(*sim
 	})
 }
 
-// putKeyed puts a record with a request key.
+// putKeyed puts a record with a request id.
 func (s *sim) putKeyed(k byte) {
 	x, err := s.leader().r.Submit(replica.WithKey(replica.LegacyBatch(1, replica.Framed("keyed"), 0), [16]byte{k}))
 	require.NoError(s.t, err)

@@ -6,6 +6,8 @@
 // retries it within the window, the response has the original offsets. DESIGN.md numbers the invariants and
 // describes the effect of each fault.
 //
+// It wires four layers of packages together: leader, consensus, store and state. ARCHITECTURE.md draws them.
+//
 // Package agent creates the Replica. The server submits batches to it and reads its log. The server and autopilot
 // change its configuration. Of the packages that use a Replica, only autopilot knows hashicorp/raft.
 //

@@ -43,7 +43,7 @@ type engine struct {
 	detector  *divergence.Detector
 	migration atomic.Pointer[string] // why the switch of an old format waits; see View.Migration
 
-	followers *followers.Table // the followers' answers to this node while it leads
+	followers *followers.Table // the followers' responses to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader
 
 	changed chan struct{} // capacity 1: "something a View shows may have changed"
@@ -187,7 +187,7 @@ func (e *engine) netOptions(snaps *raftstore.Snapshots, logger hclog.Logger) raf
 	opt := raftnet.Options{
 		ID: e.cfg.ID, Cluster: e.clusterID(), Dial: e.cfg.Dial, ServePacks: e.packer.Serve, Logger: logger,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
-		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, HasToReplicate: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
+		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, HasToReplicate: e.isReplicatingTo, Install: e.install, Answers: e.reads.responses,
 		IsDiskLow: e.reserve.IsLow, DiskFullCount: e.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
 		Admit: e.reserve.Admit, IsCandidacyDelayed: func() bool { return e.candidacy.isDelayed(time.Now()) },
 		Votes: e.votes, Term: e.store.Term, VoterIDs: e.voterIDs, IsLeaderless: e.isLeaderless,
@@ -239,7 +239,7 @@ func (r *Replica) stopEngine() {
 	}
 	e.stopping.Store(true)
 	shutdown := e.raft.Shutdown()
-	_ = e.trans.Close()                               // first: RPCs under way would keep Raft waiting
+	_ = e.trans.Close()                               // first: RPCs in flight would keep Raft waiting
 	r.waitUnlessHung(func() { _ = shutdown.Error() }) // reports only the transport's Close
 	close(e.done)
 	close(e.stop)

@@ -63,7 +63,9 @@ func (r *Replica) resolveErase(ctx context.Context, topic string, erase *manifes
 		return err
 	}
 	t, err := r.topics.Find(topic)
-	if errors.Is(err, catalog.ErrNotFound) || err == nil && erase.Topic != 0 && erase.Topic != t.ID {
+	// The offsets of a deleted topic would erase unrelated records of its successor.
+	isRecreated := err == nil && erase.Topic != 0 && erase.Topic != t.ID
+	if errors.Is(err, catalog.ErrNotFound) || isRecreated {
 		return batcher.Refusal(topic, machine.NotFound)
 	} else if err != nil {
 		return err
@@ -107,13 +109,17 @@ func (r *Replica) voidErasedRedrive(done *record.Mark) error {
 	if err != nil {
 		return nil //nolint:nilerr // the machine refuses it
 	}
-	if batches, err := r.topics.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) }); pack.InBucket(err) != nil {
-		return err
-	} else if len(batches) > 0 {
-		b := &batches[0]
-		if letter, _, _ := record.Cut(record.Slice(b.Records, uint64(done.Offset-1-b.First), uint64(b.Count))); b.IsHole() || record.IsPlaceholder(letter) {
-			done.Offset = 0 // every cursor has passed it
-		}
+	batches, err := r.topics.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) })
+	if pack.InBucket(err) != nil {
+		return err // the letter may be erased, and its redrive would store the value again
+	}
+	if len(batches) == 0 {
+		return nil
+	}
+	b := &batches[0]
+	letter, _, _ := record.Cut(record.Slice(b.Records, uint64(done.Offset-1-b.First), uint64(b.Count)))
+	if b.IsHole() || record.IsPlaceholder(letter) {
+		done.Offset = 0 // every cursor has passed it
 	}
 	return nil
 }

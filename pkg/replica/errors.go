@@ -29,10 +29,10 @@ var (
 	// ErrOutcomeUnknown ends a call whose entry may or may not be committed.
 	ErrOutcomeUnknown = batcher.ErrOutcomeUnknown
 
-	// ErrClosed answers calls on a replica after Close.
+	// ErrClosed refuses calls on a replica after Close.
 	ErrClosed = errors.New("replica is closed")
 
-	// ErrNotRunning answers calls that need Raft before it has been started:
+	// ErrNotRunning refuses calls that need Raft before it has been started:
 	// the node belongs to no cluster yet, or Run was not called.
 	ErrNotRunning = errors.New("raft is not running on this node")
 
@@ -42,7 +42,7 @@ var (
 	// ErrPeersChanged refuses a removal because the configuration has changed since the caller read it.
 	ErrPeersChanged = errors.New("the configuration has changed")
 
-	// ErrNoOtherVoter answers Transfer on the only voter of its cluster.
+	// ErrNoOtherVoter refuses Transfer on the only voter of its cluster.
 	ErrNoOtherVoter = errors.New("no other voter can take over leadership from this node")
 
 	// ErrRaftStopped ends Run when Raft stopped by itself: this node was removed
@@ -68,7 +68,7 @@ func (e *NotLeaderError) Error() string {
 // voters that includes the leader. Nothing was appended.
 type DiskLowError struct {
 	Low          []string // ids of voters below their reserve
-	Silent       []string // ids of voters that do not answer
+	Silent       []string // ids of voters that do not respond
 	Holder       string   // the topic to trim; "" unless one holds the missing bytes
 	Missing      uint64   // the bytes to free on the leader
 	PackingLacks uint64   // the bytes that packing lacks to free any space
@@ -106,7 +106,7 @@ func (e *BehindError) Error() string {
 	return fmt.Sprintf("this node is behind the requested position; its next position is %d", e.Next)
 }
 
-// PositionUnknownError is a leader's answer to a position beyond every record of this cluster. Waiting for
+// PositionUnknownError is a leader's response to a position beyond every record of this cluster. Waiting for
 // it would be pointless.
 type PositionUnknownError struct{ Next record.Position }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
-// Entries reads consecutive entries from first to last for a peer. It stops at a missing or damaged entry,
+// Entries reads consecutive entries from first to last for a peer. It stops at a missing or corrupt entry,
 // and at maxBytes of data, but always allows one entry. It reads the disk and works without Raft.
 func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, error) {
 	log := r.store.Log()
@@ -25,9 +25,9 @@ func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, err
 	size := 0
 	for i := first; i >= first && i <= min(last, x.Last); i++ {
 		e, err := log.Entry(i)
-		var damaged *commitlog.CorruptError
+		var corrupt *commitlog.CorruptError
 		switch {
-		case errors.Is(err, commitlog.ErrNotFound), errors.As(err, &damaged):
+		case errors.Is(err, commitlog.ErrNotFound), errors.As(err, &corrupt):
 			return x, nil
 		case err != nil:
 			return x, err

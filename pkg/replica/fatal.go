@@ -60,5 +60,5 @@ func (s *shared) guard(f func() error) error {
 	return &FatalError{Err: s.fatalErr}
 }
 
-// errInterrupted ends an operation that found new damage.
+// errInterrupted ends an operation that found new corruption.
 var errInterrupted = errors.New("the log is corrupt")

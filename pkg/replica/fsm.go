@@ -76,7 +76,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.topics.Begin()
-	answers := make([]any, len(logs))
+	responses := make([]any, len(logs))
 	var d dueWork
 	var update catalog.Update
 	f.result.Accepted = f.result.Accepted[:0]
@@ -84,10 +84,11 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	head := f.m.Manifest().Head
 	format := f.m.Format()
 	for i, l := range logs {
-		f.result.Outcomes = nil // not reused: the answers refer to the previous slice
+		f.result.Outcomes = nil // not reused: the responses refer to the previous slice
 		published := len(f.result.Accepted)
 		config := l.Type == raft.LogConfiguration
 		fresh, err := f.m.Apply(l.Index, l.Term, config, l.Data, &f.result)
+		// An entry that was applied before would get second offsets (I3).
 		if !fresh {
 			continue
 		}
@@ -108,11 +109,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			if err == nil && f.isCaughtUp != nil && f.isCaughtUp() {
 				err = f.checkClusterID()
 			}
-			answers[i] = &appliedControl{term: l.Term, verdict: f.result.Change}
+			responses[i] = &appliedControl{term: l.Term, verdict: f.result.Change}
 		default:
-			answers[i] = &batcher.ApplyResult{Term: l.Term, Outcomes: f.result.Outcomes, Next: f.m.Next}
+			responses[i] = &batcher.ApplyResult{Term: l.Term, Outcomes: f.result.Outcomes, Next: f.m.Next}
 		}
 		if err != nil {
+			// To skip the entry would leave this node with another state than its peers (I1).
 			f.fail(err)
 		}
 		if f.probe != nil && f.probe.Applied != nil {
@@ -124,8 +126,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.notes.Applied()
 		}
 	}
+	// This comes before any record is readable. The log could otherwise cut a record that a client has seen.
 	f.log.SetCommitted(f.m.Applied)
 	update.Accepted = f.result.Accepted
+	// The catalog comes before the log. A reader would otherwise find records of which no topic knows.
 	f.topics.Stage(f.m, update)
 	if len(f.result.Accepted) > 0 {
 		if err := f.log.Publish(f.result.Accepted); err != nil {
@@ -137,11 +141,13 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	clear(f.result.Touched)
 	d.format = f.m.Format() != format
 	d.packs = f.m.Manifest().Head != head
+	// This comes after the catalog has shown the new packs, or a read could find a record in neither store.
 	if f.m.LogFloor() != floor {
 		f.log.SetLowest(uint64(f.m.LogFloor()))
 		d.retain = true
 	}
 	f.isSaved.Store(!f.m.HasChanged())
+	// A linearizable read begins when it sees this index, so all effects must be visible by now.
 	f.applied.Store(f.m.Applied)
 	d.checkpoint = f.isCheckpointDueLocked()
 	f.onApplied(d)
@@ -149,7 +155,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.onCompared(f.comparisons)
 	}
 	f.comparisons = f.comparisons[:0]
-	return answers
+	return responses
 }
 
 // announcement returns the state that a leader announces, and whether that is due.
@@ -266,6 +272,7 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 		return fmt.Errorf("sync offsets: %w", err)
 	}
 	err := s.state.Write(sink)
+	// The state in memory is corrupt. A checkpoint would make that permanent, and pass it on to followers (M2).
 	if errors.Is(err, machine.ErrCorrupt) {
 		s.f.fail(errors.Join(fmt.Errorf("take a checkpoint: %w", err), sink.Cancel()))
 	}
@@ -305,6 +312,8 @@ func (f *fsm) isCheckpointDueLocked() bool {
 	hasGrown := func(times uint64) bool {
 		return f.ckpt.stateBytes <= raftstore.SmallBytes || raftstore.LogBytes(entries, bytes) > times*f.ckpt.stateBytes
 	}
-	return (entries >= f.checkpointEntries || bytes >= f.checkpointBytes || f.m.LogFloor() > f.ckpt.next) && hasGrown(4) ||
-		f.m.Lowest > f.ckpt.next && hasGrown(1)
+	isAhead := entries >= f.checkpointEntries || bytes >= f.checkpointBytes || f.m.LogFloor() > f.ckpt.next
+	isDueForGrowth := isAhead && hasGrown(4)
+	isDueForRetention := f.m.Lowest > f.ckpt.next && hasGrown(1)
+	return isDueForGrowth || isDueForRetention
 }

@@ -20,7 +20,7 @@ const (
 )
 
 // heartbeatPacer halves the rate of heartbeats while this node is a quiet leader, since they take most of an idle
-// node's CPU time. A leader is quiet if its log has not grown for quietPeriod, every follower answers, and it is not
+// node's CPU time. A leader is quiet if its log has not grown for quietPeriod, every follower responds, and it is not
 // transferring leadership.
 //
 // The library derives the pause from its heartbeat timeout, so a quiet leader doubles that timeout. It restores the timeout
@@ -64,7 +64,7 @@ func (h *heartbeatPacer) run(ctx context.Context) {
 	}
 }
 
-// hasAllFollowers reports whether every other node of v has answered within the heartbeat timeout.
+// hasAllFollowers reports whether every other node of v has responded within the heartbeat timeout.
 func (h *heartbeatPacer) hasAllFollowers(v View) bool {
 	return !slices.ContainsFunc(v.Peers, func(p Peer) bool {
 		return p.ID != h.cfg.ID && time.Since(h.followers.AnsweredAt(p.ID)) > h.cfg.Heartbeat

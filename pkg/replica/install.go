@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// install handles a checkpoint from the leader. If this node's log already covers it, install answers at
+// install handles a checkpoint from the leader. If this node's log already covers it, install responds at
 // once. Otherwise Run stops Raft and installs it.
 func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state io.Reader) {
 	if e.respondUnlessNeeded(rpc, req) {
@@ -55,21 +55,24 @@ func (e *engine) respondUnlessNeeded(rpc raft.RPC, req *raft.InstallSnapshotRequ
 	}
 	switch {
 	case req.Term < term:
+		// A deposed leader must not replace this node's data. The term in the response makes it step down.
 		rpc.Respond(resp, nil)
 		return true
 	case req.Term > term:
+		// Only Raft may adopt a term, and the leader's next heartbeat makes it do so.
 		rpc.Respond(nil, fmt.Errorf("this node does not know term %d yet", req.Term))
 		return true
 	}
 	holds, below, err := e.store.HasEntry(req.LastLogIndex, req.LastLogTerm)
 	switch {
 	case e.isRepairable(err):
-		// The entry is damaged, so it is unknown whether the log covers the checkpoint. The leader sends it again.
+		// The entry is corrupt, so it is unknown whether the log covers the checkpoint. The leader sends it again.
 		rpc.Respond(nil, err)
 		return true
 	case err != nil:
 		e.store.Fail(err)
 	}
+	// An install drops the whole log, and so would drop acknowledged entries after the checkpoint (I7).
 	if holds || below {
 		resp.Success = true
 		rpc.Respond(resp, nil)
@@ -96,13 +99,16 @@ func (r *Replica) reinstall(in *raftstore.Sink) error {
 		return err
 	case holds || below: // AppendEntries has brought the checkpoint's entry meanwhile
 	case in.Index <= committed:
+		// The leader contradicts a committed entry. This node may have the last copy of acknowledged records.
 		return fmt.Errorf("leader's checkpoint at entry %d, term %d: %w", in.Index, in.Term,
 			&commitlog.CommittedError{From: in.Index, Committed: committed})
 	default:
-		switch err := r.guard(func() error {
+		err := r.guard(func() error {
+			// After a crash, the node would otherwise take the replaced entries for lost, and withhold its vote (I27).
 			r.beforeReplace(raftstore.EntryID{Index: in.Index, Term: in.Term})
 			return r.reserve.WithBallast(func() error { return r.store.Install(in) })
-		}); {
+		})
+		switch {
 		case vfs.IsFull(err):
 			// The leader sends the checkpoint again, at Raft's pace.
 			r.logger.Warn("checkpoint not installed: the disk is full", "index", in.Index, "err", err)
@@ -114,5 +120,5 @@ func (r *Replica) reinstall(in *raftstore.Sink) error {
 		}
 	}
 	r.repair.Wake() // if Raft cannot be started, the repair has to know
-	return r.startUnlessDamaged()
+	return r.startUnlessCorrupt()
 }

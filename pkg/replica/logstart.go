@@ -56,12 +56,14 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 		switch {
 		case h.LogFloor() >= v.LogFloor():
 		case isLow:
+			// A slow backup would otherwise keep the cluster from accepting records.
 			h.Release()
 		case isErasing && h.LogFloor() < m.start.goalFloor:
 			h.YieldToErasure()
 		}
 		if !h.HasEnded() {
-			deleted, packed = min(deleted, h.LogFloor()), min(packed, h.LogFloor())
+			deleted = min(deleted, h.LogFloor())
+			packed = min(packed, h.LogFloor())
 		}
 	}
 	if deleted > 0 {
@@ -72,12 +74,14 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 	if m.topics.Format() < entry.FormatTables {
 		return nil // nothing is packed, and the older release must still open the log
 	}
+	// Until its packs arrive, the log is this node's only copy of those records (S1).
 	if !isLow {
 		packed = min(packed, m.firstUnfetched(v))
 	}
 	last := m.lastEntryBelow(packed)
 	isTight := m.reserve.IsTight()
 	if !isTight {
+		// Without these entries, a follower that is a little behind would have to drop its log for a checkpoint.
 		forFollowers := m.beforeFollowers(last)
 		if !isPurging {
 			last = m.beforeSlack(last)
@@ -94,7 +98,9 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 	}
 	// The checkpoints of a long log lie far apart. Until the start reaches the next, packed records would take their space twice.
 	starts := m.startsUpTo(last)
-	if n := len(starts) - 1; n < 1 || !isTight && (n < replaySegments+m.stateSegments() || v.Packed <= v.Lowest) {
+	freed := len(starts) - 1
+	isWorthAReplay := freed >= replaySegments+m.stateSegments() && v.Packed > v.Lowest
+	if freed < 1 || !isTight && !isWorthAReplay {
 		return nil
 	}
 	if err := m.repair.ComputeCheckpoint(ctx, starts[min(len(starts)-1, replaySegments+m.stateSegments())]-1); err != nil {
@@ -188,17 +194,19 @@ func (m *maintainer) advancePurge() (needsCheckpoint bool) {
 	later := log.Start().Index + 1 // only a move of the start removes a segment, even if the start is already at its end
 	switch n, _ := slices.BinarySearch(starts, s.goal+1); {
 	case n == 0:
+		// A segment that awaits its removal still has the erased values on disk.
 		if log.Stats().GoingBytes == 0 {
 			s.purged.Store(s.goal)
 			m.packer.Wake()
 		}
 	case n == len(starts) || m.fsm.applied.Load() < max(starts[n]-1, later):
 		log.EndSegment(s.goal)
-		room, _, _ := m.reserve.State() // without space for a new segment, further entries would not help
-		needsFlush = n < len(starts) || !m.reserve.IsLow() || room >= uint64(m.cfg.SegmentBytes)
+		free, _, _ := m.reserve.State() // without space for a new segment, further entries would not help
+		needsFlush = n < len(starts) || !m.reserve.IsLow() || free >= uint64(m.cfg.SegmentBytes)
 	default:
 		next, ok := m.store.CheckpointFrom(max(starts[n]-1, later))
-		needsCheckpoint, needsFlush = !ok, next > v.LogFloor()
+		needsCheckpoint = !ok
+		needsFlush = next > v.LogFloor()
 		s.goalFloor = next
 	}
 	if s.needsFlush.Swap(needsFlush) != needsFlush {

@@ -54,7 +54,9 @@ func (m *maintainer) run(ctx context.Context) {
 			n := 0
 			if st.GoingBytes > 0 {
 				n = pace.Due(now, st.Going)
-				if n == 0 && (m.reserve.IsLow() || m.isPurging() || m.topics.View().Packed > 0) {
+				// At the usual pace, refused producers and an erasure would wait, and packed records would be stored twice.
+				isUrgent := m.reserve.IsLow() || m.isPurging() || m.topics.View().Packed > 0
+				if n == 0 && isUrgent {
 					n = 1
 				}
 			}

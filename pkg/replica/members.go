@@ -54,6 +54,7 @@ func (r *Replica) AddVoter(ctx context.Context, id string) error {
 		if err := checkNameIsFree(e.peers(), id); err != nil {
 			return nil, err
 		}
+		// A voter without the packs would count for a majority that cannot serve the packed records (S1).
 		if err := e.checkPacks(ctx, id, true); err != nil {
 			return nil, err
 		}
@@ -99,9 +100,11 @@ func (r *Replica) ForceRemovePeerFrom(ctx context.Context, id string, peers []Pe
 
 func (r *Replica) removePeer(ctx context.Context, id string, peers []Peer, isForced bool) error {
 	return r.changeConfiguration(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
+		// The caller has judged the removal by these peers. After another change, it could cost the majority.
 		if !slices.Equal(peers, e.peers()) {
 			return nil, ErrPeersChanged
 		}
+		// The remaining voters may lack a pack that this node has.
 		if !isForced {
 			if err := e.checkPacks(ctx, id, false); err != nil {
 				return nil, err

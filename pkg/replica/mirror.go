@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -79,7 +78,13 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.awaitMigration(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(e.checkEmptyLog(), r.awaitKeySpace(ctx), e.space.check()); err != nil {
+	if err := e.checkEmptyLog(); err != nil {
+		return err
+	}
+	if err := r.awaitKeySpace(ctx); err != nil {
+		return err
+	}
+	if err := e.space.check(); err != nil {
 		return err
 	}
 	r.reserve.Note(int64(len(data)))

@@ -43,6 +43,7 @@ func (r *Replica) openPacks() (err error) {
 			p.Want(f)
 		}
 	}
+	// The last process may have named a file without syncing its folder, and this one would confirm it as durable.
 	if err := r.topics.Packs.Sync(); err != nil {
 		return err
 	}
@@ -141,6 +142,7 @@ func (n packerNode) Propose(ctx context.Context, s *manifest.Swap, confirmed []s
 		return err
 	}
 	defer n.unlockConfiguration()
+	// The swap lets nodes remove the old files. Without a majority, the loss of a minority could lose records (S1).
 	if !packer.IsMajority(confirmed, votersOf(n.peers())) {
 		return ErrPeersChanged
 	}

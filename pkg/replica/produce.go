@@ -25,6 +25,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if e == nil {
 		return nil, &NotLeaderError{}
 	}
+	// Raft would end this batch with an unknown outcome at the transfer, and a drain might never finish.
 	if r.draining.Load() || r.transfers.Load() > 0 {
 		return nil, ErrDraining
 	}
@@ -38,6 +39,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 		return nil, err
 	}
 	checkSpace := e.space.check
+	// On a low disk, consumers must still finish their records, or each would be delivered again and again.
 	if b.Marks != nil {
 		checkSpace = e.space.checkForConsumers
 	}
@@ -52,13 +54,16 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	}
 	for at, group := range record.Groups(b.Parts) {
 		if done := group[0].Done; done != nil {
-			if err := cmp.Or(r.consumers.ResolveOutput(done), r.voidErasedRedrive(done)); pack.InBucket(err) != nil {
+			resolveErr := r.consumers.ResolveOutput(done)
+			voidErr := r.voidErasedRedrive(done)
+			if err := cmp.Or(resolveErr, voidErr); pack.InBucket(err) != nil {
 				b.Refuse(at, len(group), err) // the other groups may be from other clients
 			} else if err != nil {
 				return nil, err
 			}
 		}
 	}
+	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)
 }

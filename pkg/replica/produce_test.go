@@ -267,7 +267,7 @@ func TestTransferToAnAbsentVoterLeavesTheLeaderWorking(t *testing.T) {
 	})
 }
 
-// A transfer without a target goes to a voter that answers, even if an absent voter has as much of the log.
+// A transfer without a target goes to a voter that responds, even if an absent voter has as much of the log.
 func TestTransferGoesToAVoterThatAnswers(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {

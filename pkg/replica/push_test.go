@@ -22,7 +22,7 @@ func bootWithSlowStores(t *testing.T, leaderDelay, followerDelay time.Duration) 
 	slow.Store("")
 	c := newCluster(t, func(cfg *replica.Config) {
 		smallConfig(cfg)
-		cfg.Heartbeat = 30 * time.Second // an answer is valid for a tenth of this
+		cfg.Heartbeat = 30 * time.Second // a response is valid for a tenth of this
 	})
 	c.onOpen = func(id string, r *replica.Replica) {
 		r.BeforeStoring(func() {
@@ -255,7 +255,7 @@ func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
 }
 
 // A follower has acknowledged entries that its leader is still storing, and then finds the end of its log
-// damaged. It does not cut them off, since the leader will count them. Without the rule an acknowledged record
+// corrupt. It does not cut them off, since the leader will count them. Without the rule an acknowledged record
 // is on only one disk.
 func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {

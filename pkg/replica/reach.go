@@ -33,7 +33,7 @@ type remarksOutbox struct {
 	remarks raftnet.Remarks // guarded by mu
 }
 
-// remarks returns this node's remarks for its leader, encoded as the answers carry them.
+// remarks returns this node's remarks for its leader, encoded as the responses carry them.
 func (e *engine) remarks() []byte {
 	if has := e.cfg.HasReaders == nil || e.cfg.HasReaders(); has != e.outbox.hasReaders.Swap(has) {
 		e.outbox.update(func(r *raftnet.Remarks) { r.HasReaders = e.outbox.hasReaders.Load() })
@@ -47,7 +47,7 @@ func (e *engine) remarks() []byte {
 	return nil
 }
 
-// update changes the remarks that later answers carry.
+// update changes the remarks that later responses carry.
 func (s *remarksOutbox) update(change func(*raftnet.Remarks)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *reachCheck) unreachableVoters(leader string) (unreached []string) {
 
 // PassTransfer asks the leader to transfer leadership to target, or to any suitable voter if target is "", and returns
 // the next leader. A follower calls it when it cannot connect to the leader: the request travels in the follower's
-// answers to AppendEntries. A leader of an older version ignores the request.
+// responses to AppendEntries. A leader of an older version ignores the request.
 func (r *Replica) PassTransfer(ctx context.Context, target string) (leader string, err error) {
 	e := r.engine.Load()
 	v := r.View()

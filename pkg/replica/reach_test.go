@@ -67,7 +67,7 @@ func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
 }
 
 // An operator who cannot connect to the leader asks a follower, which tells the leader in
-// its answers.
+// its responses.
 func TestAFollowerPassesATransferOn(t *testing.T) {
 	for name, target := range map[string]func([]*node) string{
 		"to any node":     func([]*node) string { return "" },

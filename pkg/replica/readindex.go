@@ -17,11 +17,11 @@ import (
 
 // ReadIndex returns, on the leader, the position that a read starting now must see. Every record that any node
 // acknowledged or served before the call lies below that position. ReadIndex costs a heartbeat to a majority, which
-// concurrent calls share. It blocks until a majority has answered and the position is applied here, or ctx ends. The
+// concurrent calls share. It blocks until a majority has responded and the position is applied here, or ctx ends. The
 // error is a *NotLeaderError if this node does not lead, or stops leading.
 //
 // The leader reads its commit index, and then confirms with a majority, itself included, that it still
-// leads. Only successful AppendEntries of its term that *started after* the read count: the answer to an
+// leads. Only successful AppendEntries of its term that *started after* the read count: the response to an
 // older one may have been in transit while the others elected a new leader. raft.VerifyLeader counts older
 // ones too, so it serves only to make Raft send heartbeats at once.
 func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err error) {
@@ -64,23 +64,23 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 	if err != nil {
 		return 0, err
 	}
-	e.reads.answers.Begin(term)
-	defer e.reads.answers.End()
+	e.reads.responses.Begin(term)
+	defer e.reads.responses.End()
 	index = e.raft.CommitIndex()
-	e.raft.VerifyLeader() // the transport sees which peers answer
+	e.raft.VerifyLeader() // the transport sees which peers respond
 	for {
 		changed := e.viewChanges()
 		switch {
 		case !e.isLeaderIn(term):
 			// The majority includes this node, so it must still lead.
 			return 0, e.notLeader()
-		case e.hasMajority(e.reads.answers.Peers()):
+		case e.hasMajority(e.reads.responses.Peers()):
 			e.metrics.reads.Observe(float64(calls))
 			e.metrics.readSeconds.Observe(time.Since(began).Seconds())
 			return index, nil
 		}
 		select {
-		case <-e.reads.answers.Answered:
+		case <-e.reads.responses.Answered:
 		case <-changed:
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)
@@ -117,15 +117,16 @@ func (e *engine) awaitLeaderTerm(ctx context.Context) (uint64, error) {
 	}
 }
 
-// hasMajority reports whether this node and the voters that answered are a majority.
-func (e *engine) hasMajority(answered map[string]bool) bool {
+// hasMajority reports whether this node and the voters that responded are a majority.
+func (e *engine) hasMajority(responded map[string]bool) bool {
 	voters, have := 0, 0
 	for _, p := range e.peers() {
+		// A non-voter's response does not keep the voters from electing another leader.
 		if !p.Voter {
 			continue
 		}
 		voters++
-		if p.ID == e.cfg.ID || answered[p.ID] {
+		if p.ID == e.cfg.ID || responded[p.ID] {
 			have++
 		}
 	}
@@ -136,6 +137,7 @@ func (e *engine) hasMajority(answered map[string]bool) bool {
 func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
 	for !e.hasAppliedTo(index) {
 		moved := e.reads.nextApplied()
+		// The last entry may have been applied just before the channel was taken, and then nothing would close it.
 		if e.hasAppliedTo(index) {
 			return nil
 		}
@@ -150,12 +152,12 @@ func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// reads is the state of linearizable reads in one run of Raft: their rounds, the nodes that answered in the
+// reads is the state of linearizable reads in one run of Raft: their rounds, the nodes that responded in the
 // current round, and a signal for applied entries. Without reads, it costs one atomic load per batch of
 // applied entries.
 type reads struct {
 	rounds     *wait.Rounds[uint64]
-	answers    *raftnet.Answers
+	responses  *raftnet.Answers
 	hasWaiters atomic.Bool // a read waits for entries to be applied
 
 	mu      sync.Mutex
@@ -163,7 +165,7 @@ type reads struct {
 }
 
 func newReads(run func(context.Context, int) (uint64, error)) *reads {
-	return &reads{rounds: wait.NewRounds(run), answers: raftnet.NewAnswers()}
+	return &reads{rounds: wait.NewRounds(run), responses: raftnet.NewAnswers()}
 }
 
 // nextApplied returns a channel that is closed when more entries are applied. Take the channel before checking

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// gate controls one node's connections. A test can hold back the peers' answers, and the requests of both
+// gate controls one node's connections. A test can hold back the peers' responses, and the requests of both
 // sides.
 type gate struct {
 	mu      sync.Mutex
@@ -173,7 +173,7 @@ func (c *cluster) leaderOtherThan(old *node) *node {
 	}
 }
 
-// I16: a leader that was replaced and has not noticed answers no linearizable read. Its followers' answers to
+// I16: a leader that was replaced and has not noticed answers no linearizable read. Its followers' responses to
 // requests from before the read arrive late. If they counted, they would make a majority, and the read would
 // miss an acknowledged record. raft.VerifyLeader by itself does count them.
 func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
@@ -367,7 +367,7 @@ func TestReadIndex(t *testing.T) {
 			gone, cancel := context.WithCancelCause(ctx)
 			cancel(errors.New("client went away"))
 			_, err := l.r.ReadIndex(gone)
-			if err != nil { // the answer may come before the cancellation is seen
+			if err != nil { // the response may come before the cancellation is seen
 				require.EqualError(t, err, "client went away")
 			}
 			var many sync.WaitGroup

@@ -16,12 +16,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// delayNet is a network that can delay the answers to a node, and cut a node off. Writes that a cut blocked
+// delayNet is a network that can delay the responses to a node, and cut a node off. Writes that a cut blocked
 // arrive when it ends.
 type delayNet struct {
 	mu      sync.Mutex
 	rng     *rand.Rand               // guarded by mu
-	slow    map[string]time.Duration // the longest delay of answers, by node; guarded by mu
+	slow    map[string]time.Duration // the longest delay of responses, by node; guarded by mu
 	cut     string                   // the node that is cut off; guarded by mu
 	changed chan struct{}            // closed and replaced, under mu, when cut changes
 }

@@ -26,7 +26,7 @@ const (
 // restart of Raft.
 type goal struct {
 	// committed is the first commit index that a leader sent, or 0. It may date from before this node
-	// started, because a leader repeats requests that an absent node has not answered.
+	// started, because a leader repeats requests that an absent node has not responded to.
 	committed atomic.Uint64
 	// position is the result of the last ReadIndex call that this node has made to a leader since it started. It is nil
 	// while the node is still catching up (see catchUp).
@@ -77,7 +77,7 @@ const (
 	maxReadIndexPause = 5 * time.Second
 )
 
-// fetchReadIndex asks the current leader for its ReadIndex until a leader answers or ctx ends. It returns 0 if this
+// fetchReadIndex asks the current leader for its ReadIndex until a leader responds or ctx ends. It returns 0 if this
 // node becomes ready by leading.
 func (e *engine) fetchReadIndex(ctx context.Context) (position record.Position, err error) {
 	retry := time.NewTimer(0)
@@ -114,10 +114,12 @@ func (e *engine) fetchReadIndex(ctx context.Context) (position record.Position, 
 // onLeaderCommit records the commit index of an AppendEntries. A leader that has just started knows of no commit,
 // and sends 0.
 func (e *engine) onLeaderCommit(term, commit uint64) func() {
+	// A deposed leader's commit index may be too low, and the node would call itself ready too early.
 	if e.ready.Load() || term < e.term() {
 		return nil
 	}
 	if commit > 0 {
+		// Only the first index counts. Under load, a follower would never reach a goal that moves.
 		e.goal.committed.CompareAndSwap(0, commit)
 	}
 	return func() { wait.Wake(e.changed) }

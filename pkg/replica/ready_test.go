@@ -91,7 +91,7 @@ func TestAReadyFollowerHasAllRecordsCommittedBeforeItsStart(t *testing.T) {
 	})
 }
 
-// If the leader stops before it has answered, the follower asks the next one.
+// If the leader stops before it has responded, the follower asks the next one.
 func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		q := &readIndexCalls{}

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// The tests of this file combine damage with another fault.
+// The tests of this file combine corruption with another fault.
 
 // I27: the only node with all records is repairing its vote, and pauses between its attempts, when the others start.
 func TestARestoredNodeWaitsForARepairingVoter(t *testing.T) {
@@ -33,7 +33,7 @@ func TestARestoredNodeWaitsForARepairingVoter(t *testing.T) {
 	}
 }
 
-// I27: the only copy of 30 records has one damaged record. No node may lead, because the other 29 are intact and an
+// I27: the only copy of 30 records has one corrupt record. No node may lead, because the other 29 are intact and an
 // operator can save them.
 func TestARestoredNodeElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 	})
 }
 
-// I27: the restored node knows that it is outdated, and the damaged voter starts while the node waits for it.
+// I27: the restored node knows that it is outdated, and the corrupt voter starts while the node waits for it.
 func TestARestoredNodeAsksARepairingVoterThatStartsLater(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
@@ -207,7 +207,7 @@ func TestARestoredLeaderWaitsForARepairingVoter(t *testing.T) {
 	}
 }
 
-// I27: the damaged node stopped before it had stored that the entry is committed, and both other voters lack the entry.
+// I27: the corrupt node stopped before it had stored that the entry is committed, and both other voters lack the entry.
 func TestARepairCutsNoEntryThatARestoredVoterHadAcknowledged(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)

@@ -58,7 +58,7 @@ func (s *sim) followers() []*node {
 	return without(s.ordered(), l)
 }
 
-// A leader that reads a damaged record transfers leadership before it repairs. Until then it answers reads of
+// A leader that reads a corrupt record transfers leadership before it repairs. Until then it answers reads of
 // that record only with DataLoss, and serves the other records.
 func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 	for _, header := range []bool{false, true} {
@@ -92,7 +92,7 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 	}
 }
 
-// A follower needs an entry that is damaged on the leader. The leader keeps running, and the follower catches
+// A follower needs an entry that is corrupt on the leader. The leader keeps running, and the follower catches
 // up.
 func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -115,7 +115,7 @@ func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 	})
 }
 
-// Two nodes with damage in different places repair each other, with the third away.
+// Two nodes with corruption in different places repair each other, with the third away.
 func TestDamagedNodesRepairEachOther(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 150, func(cfg *replica.Config) {
@@ -148,7 +148,7 @@ func TestDamagedNodesRepairEachOther(t *testing.T) {
 	})
 }
 
-// staleSource is a peer that answers every request with altered entries, and reports none of them as committed.
+// staleSource is a peer that responds to every request with altered entries, and reports none of them as committed.
 type staleSource struct{ peerSource }
 
 func (p staleSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
@@ -171,7 +171,7 @@ func (p staleSource) Entries(ctx context.Context, id string, first, last uint64,
 	})
 }
 
-// A node takes a peer's entries only with a proof. Trusting the first peer that answers would put entries into
+// A node takes a peer's entries only with a proof. Trusting the first peer that responds would put entries into
 // the log that were never committed.
 func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -213,7 +213,7 @@ func (p staleFirstSource) Entries(ctx context.Context, id string, first, last ui
 	return p.peerSource.Entries(ctx, id, first, last, take)
 }
 
-// An old leader has damage in a tail that no other node got. It cuts the tail off only after the others have
+// An old leader has corruption in a tail that no other node got. It cuts the tail off only after the others have
 // shown that they do not have it.
 func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -273,7 +273,7 @@ func TestAForgottenVote(t *testing.T) {
 	})
 }
 
-// A single node has no peer to repair from, so it reports the damage and stops.
+// A single node has no peer to repair from, so it reports the corruption and stops.
 func TestDamageOfASingleNode(t *testing.T) {
 	c := boot(t, 1, smallConfig)
 	n := c.node(nodeID(1))
@@ -289,8 +289,8 @@ func TestDamageOfASingleNode(t *testing.T) {
 	require.NoError(t, r.Close())
 }
 
-// A node that found damage delays its candidacy for two election timeouts, and no longer. Once in several hundred runs
-// the others need more time because their vote is split, so the test tolerates one win of the damaged node.
+// A node that found corruption delays its candidacy for two election timeouts, and no longer. Once in several hundred runs
+// the others need more time because their vote is split, so the test tolerates one win of the corrupt node.
 func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 	damaged := 0
 	for seed := range 6 {
@@ -318,7 +318,7 @@ func TestACandidacyDelayIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 100, smallConfig)
 		n, other, l := s.followers()[0], s.followers()[1], s.leader()
-		for range 3 { // the node finds damage repeatedly
+		for range 3 { // the node finds corruption repeatedly
 			e, err := n.r.Log().Entry(20)
 			require.NoError(t, err)
 			n.flipAt(e.Data, false)

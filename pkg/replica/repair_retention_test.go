@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// baseDamage lists the ways in which TestARepairDropsNoRetainedRecord damages a stopped node.
+// baseDamage lists the ways in which TestARepairDropsNoRetainedRecord corrupts a stopped node.
 var baseDamage = map[string]func(*retentionSim, *node){
 	"tail":            func(s *retentionSim, n *node) { s.damage(n, "tail") },
 	"segment":         func(s *retentionSim, n *node) { s.damage(n, "sealed") },
@@ -75,7 +75,7 @@ func (s *retentionSim) requireRecordsFrom(n *node, lowest uint64) {
 	}
 }
 
-// I34: a node is damaged while it is down. Meanwhile retention advances the start of the other nodes' logs by a random
+// I34: a node is corrupted while it is down. Meanwhile retention advances the start of the other nodes' logs by a random
 // distance and then stops, and those nodes take more checkpoints. The node must get all retained records back, and pass
 // them on to a new node.
 func TestARepairDropsNoRetainedRecord(t *testing.T) {
@@ -118,7 +118,7 @@ func (s *retentionSim) writeWithRetention(records int) uint64 {
 	return lowest
 }
 
-// repairWithCrash starts a damaged node, cuts its power at some moment, and waits for its repair. It returns the lowest
+// repairWithCrash starts a corrupt node, cuts its power at some moment, and waits for its repair. It returns the lowest
 // position, which rises if the repair needs retention to go on.
 func (s *retentionSim) repairWithCrash(n *node, lowest uint64) uint64 {
 	var syncs atomic.Int32
@@ -142,11 +142,11 @@ func (s *retentionSim) repairWithCrash(n *node, lowest uint64) uint64 {
 		n.fs = fs
 		n.start()
 	}
-	for range 2 { // the node finds some damage only after it has caught up
+	for range 2 { // the node finds some corruption only after it has caught up
 		n.scanForDamage()
 		time.Sleep(10 * time.Second)
 	}
-	if strings.Count(n.r.WaitsFor(), "replace this node") >= 2 { // a base in a later term, or above the damage, helps too
+	if strings.Count(n.r.WaitsFor(), "replace this node") >= 2 { // a base in a later term, or above the corruption, helps too
 		require.LessOrEqual(s.t, n.r.Log().Start().Offset, lowest)
 		for old := s.leader(); s.leader() == old; time.Sleep(time.Second) {
 			_ = old.r.Transfer(s.t.Context(), "") // the loop tries again

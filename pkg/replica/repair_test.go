@@ -53,7 +53,7 @@ func (n *node) requireSameEntries(others []commitlog.Entry) {
 	}
 }
 
-// awaitRepair waits until nothing is damaged on n, and it follows or leads.
+// awaitRepair waits until nothing is corrupt on n, and it follows or leads.
 func (n *node) awaitRepair() {
 	n.c.t.Helper()
 	var s replica.Stats
@@ -72,7 +72,7 @@ func (n *node) awaitRepair() {
 	require.Fail(n.c.t, "not repaired", "%s: %s, %d damaged, waits for %q, ended with: %v", n.id, s.State, s.Damaged, n.r.WaitsFor(), ended)
 }
 
-// I23: a stopped node gets every kind of damage in every kind of file. It starts, stays out of Raft until it is
+// I23: a stopped node gets every kind of corruption in every kind of file. It starts, stays out of Raft until it is
 // repaired, and ends with the same entries as the others.
 func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 	testutil.Heavy(t)
@@ -118,7 +118,7 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 	}
 }
 
-// damage damages a file of one kind on a node, and returns a description.
+// damage corrupts a file of one kind on a node, and returns a description.
 func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (description string) {
 	var names []string
 	switch kind {
@@ -172,7 +172,7 @@ func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (descriptio
 	return damageFile(t, n.fs, names[i], how, rng)
 }
 
-// scanForDamage reads all of a node's entries, as a scrub would, so that the node finds and reports any damage.
+// scanForDamage reads all of a node's entries, as a scrub would, so that the node finds and reports any corruption.
 func (n *node) scanForDamage() {
 	log := n.r.Log()
 	for i := log.First(); i <= log.Last(); i++ {

@@ -15,11 +15,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// damageSim damages one node at a time, running or not, and causes other faults meanwhile.
+// damageSim corrupts one node at a time, running or not, and causes other faults meanwhile.
 type damageSim struct {
 	*sim
 	rng          *rand.Rand
-	damageCounts map[string]int // counts by kind of file and damage
+	damageCounts map[string]int // counts by kind of file and corruption
 
 	ackMu sync.Mutex
 	got   map[uint64]string // offset → record, of everything acknowledged; guarded by ackMu
@@ -111,7 +111,7 @@ func (s *damageSim) ack(res replica.Result, seq uint64, name func(uint64) string
 	}
 }
 
-// round damages one node, running or stopped, and waits until it is repaired.
+// round corrupts one node, running or stopped, and waits until it is repaired.
 func (s *damageSim) round(t *testing.T) {
 	up := s.ordered()
 	n := up[s.rng.IntN(len(up))]
@@ -128,7 +128,7 @@ func (s *damageSim) round(t *testing.T) {
 		s.damageCounts[kind+" "+how]++
 	}
 	switch s.rng.IntN(4) {
-	case 0: // the leader, damaged or not, transfers leadership
+	case 0: // the leader, corrupt or not, transfers leadership
 		if r := s.anyLeader(); r != nil {
 			_ = r.Transfer(t.Context(), "")
 		}
@@ -141,7 +141,7 @@ func (s *damageSim) round(t *testing.T) {
 				break
 			}
 		}
-	case 2: // the damaged one is killed, again or for the first time
+	case 2: // the corrupt one is killed, again or for the first time
 		if running {
 			_ = n.stop()
 		}
@@ -189,7 +189,7 @@ func (s *damageSim) reader(stop chan struct{}, rng *rand.Rand) (read, refused in
 	}
 }
 
-// P1, P2, P3, P6: the files of one node at a time are damaged under load, while nodes restart and leaders
+// P1, P2, P3, P6: the files of one node at a time are corrupted under load, while nodes restart and leaders
 // change. Every node ends with each acknowledged record once, at its acknowledged offset. No read returns
 // another record.
 func runRepairs(t *testing.T, seed uint64, rounds int) {
@@ -225,7 +225,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 		readers.Wait()
 		c.produce([16]byte{42}, 0, "the end")
 		for _, n := range c.up() {
-			n.scanForDamage() // entries that were last read from memory may be damaged on disk
+			n.scanForDamage() // entries that were last read from memory may be corrupt on disk
 			n.awaitRepair()
 		}
 		want := c.leader().allEntries()

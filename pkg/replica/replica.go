@@ -73,6 +73,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 			err = errors.Join(err, r.lock.Close())
 		}
 	}()
+	// Such data looks valid to Raft. The node would serve wrong records, or vote with half a log (I17, I20).
 	if err := errors.Join(datadir.CheckDiverged(cfg.FS, cfg.Dir), datadir.CheckFinished(cfg.FS, cfg.Dir)); err != nil {
 		return nil, err
 	}
@@ -84,13 +85,13 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.setCluster(uuid)
 	}
 	r.repair = repair.New(repair.Config{
-		ID: cfg.ID, Heartbeat: cfg.Heartbeat, Node: &damagedNode{Replica: r}, Source: cfg.Source, HasLostEntries: r.hasForgotten,
+		ID: cfg.ID, Heartbeat: cfg.Heartbeat, Node: &repairNode{Replica: r}, Source: cfg.Source, HasLostEntries: r.hasForgotten,
 		Logger: r.logger, Installs: r.metrics.installs, Registerer: cfg.Registerer,
 	})
 	err = r.guard(func() (err error) {
 		r.store, err = raftstore.Open(raftstore.Options{
 			FS: cfg.FS, Dir: cfg.Dir, SegmentBytes: cfg.SegmentBytes, CacheBytes: cfg.CacheBytes, ZeroAheadBytes: cfg.ZeroAheadBytes,
-			AllowDamage: cfg.Source != nil, OnDamage: r.damageFound,
+			AllowDamage: cfg.Source != nil, OnDamage: r.corruptionFound,
 			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.restarts) }, OnTruncate: r.beforeReplace,
 			OnFatal: r.fail, Logger: r.logger.Named("store"), Registerer: cfg.Registerer,
 		})
@@ -99,6 +100,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// Without its uuid, the node could bring this log into any other cluster (I19).
 	if uuid == "" && r.store.HasState() {
 		err := &raftstore.CorruptError{Path: path.Join(cfg.Dir, datadir.ClusterIDFile), Reason: "missing, but there is raft state"}
 		return nil, errors.Join(err, r.store.Close())
@@ -175,7 +177,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	watches.Go(func() { r.votes.Frontiers.Persist(stop) })
 	var err error
 	if r.cluster != "" {
-		err = r.startUnlessDamaged()
+		err = r.startUnlessCorrupt()
 	}
 	r.lifecycleMu.Unlock()
 	if err == nil {
@@ -229,7 +231,7 @@ func (r *Replica) serve(ctx context.Context) error {
 	}
 }
 
-// isRaftLeader reports whether this node's Raft leads. On Raft's main goroutine, the answer cannot go stale.
+// isRaftLeader reports whether this node's Raft leads. On Raft's main goroutine, the result cannot go stale.
 func (r *Replica) isRaftLeader() bool {
 	e := r.engine.Load()
 	return e != nil && e.raft.State() == raft.Leader
@@ -246,7 +248,7 @@ func (r *Replica) restart() error {
 	r.logger.Warn("a change of the configuration was refused: the disk is full; this node restarts raft", "node", r.cfg.ID)
 	r.stopEngine()
 	r.repair.Wake() // if Raft cannot be started, the repair has to know
-	return r.startUnlessDamaged()
+	return r.startUnlessCorrupt()
 }
 
 // Close ends Run, waits for it and for everything it started, and releases the
@@ -268,6 +270,7 @@ func (r *Replica) Close() error {
 	if running {
 		<-r.ended
 	}
+	// The lock stays: the write that hangs could still land in files that another process has opened (I14).
 	if wait.IsClosed(r.hung) {
 		<-r.fatal
 		return &FatalError{Err: r.fatalErr}

@@ -386,7 +386,7 @@ func TestFrontiersBesideAnOlderVersion(t *testing.T) {
 	})
 }
 
-// The file of frontiers is only a safeguard: the node starts even if the file is damaged or missing.
+// The file of frontiers is only a safeguard: the node starts even if the file is corrupt or missing.
 func TestADamagedFileOfFrontiers(t *testing.T) {
 	for name, damage := range map[string]func(fsys *memfs.FS, file string) error{
 		"gone":  func(fsys *memfs.FS, file string) error { return fsys.Remove(file) },

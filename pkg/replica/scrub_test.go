@@ -99,7 +99,7 @@ func TestAScrubGoesOnAfterACrash(t *testing.T) {
 	})
 }
 
-// The note only saves time. A damaged note is detected, and the pass begins again. A failure to write the note
+// The note only saves time. A corrupt note is detected, and the pass begins again. A failure to write the note
 // does no harm.
 func TestAScrubWithoutItsNote(t *testing.T) {
 	withScrubbingNode(t, func(n *node, refuseNotes *faultfs.Switch) {

@@ -25,7 +25,7 @@ type spaceGate struct {
 func (g *spaceGate) check() error { return g.countRefusal(g.lowError()) }
 
 // checkForConsumers is like g.check, for the small entries of cursors and queues. It accepts them even below
-// the reserve, as long as this node and a majority of voters would still have room for an entry that frees space.
+// the reserve, as long as this node and a majority of voters would still have free space for an entry that frees space.
 func (g *spaceGate) checkForConsumers() error {
 	err := g.lowError()
 	if err != nil && !g.reserve.IsExhausted() && g.followers.CanMajorityFreeSpace(votersOf(g.peers())) {

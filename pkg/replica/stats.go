@@ -31,7 +31,8 @@ func (r *Replica) Stats() Stats {
 	e := r.engine.Load()
 	if e == nil {
 		// A peer under repair needs the term and the commit index, whether Raft runs here or not.
-		s.Term, s.CommitIndex = r.store.Term(), r.committed()
+		s.Term = r.store.Term()
+		s.CommitIndex = r.committed()
 		return s
 	}
 	s.Term = e.term()

@@ -57,6 +57,7 @@ func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error
 // TrimTopic deletes a topic's records below an offset. id is as for DeleteTopic. An
 // offset beyond the topic gives a *commitlog.OutOfRangeError.
 func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error {
+	// On an outdated catalog, the offset could seem to lie beyond the topic, or in a topic that is deleted by now.
 	if _, err := r.ReadIndex(ctx); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (s *retentionSim) requireRange(name string, lowest, next record.Offset) {
 	}
 }
 
-// I32: a new leader that is still storing its first entry may not know its predecessor's last request keys.
+// I32: a new leader that is still storing its first entry may not know its predecessor's last request ids.
 func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		b := forTopic("a", "x")

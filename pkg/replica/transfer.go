@@ -15,11 +15,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/future"
 )
 
-// Transfer transfers leadership to target or, if target is "", to the most up-to-date voter that answers. It refuses
+// Transfer transfers leadership to target or, if target is "", to the most up-to-date voter that responds. It refuses
 // new batches meanwhile, and first waits for the outcomes of the batches already submitted. Raft would otherwise end
 // them with an unknown outcome.
 //
-// A voter that has just started refuses to lead for a moment, and the chosen one may die after its answer.
+// A voter that has just started refuses to lead for a moment, and the chosen one may die after its response.
 // Transfer then tries again, and accepts batches between the attempts.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
 	e := r.engine.Load()
@@ -61,12 +61,12 @@ func (e *engine) transferOnce(ctx context.Context, target string) error {
 // handOver ends this node's term by a transfer. The caller keeps new batches out.
 func (e *engine) handOver(ctx context.Context, target string, term uint64) error {
 	asked := time.Now()
-	wait.Wake(e.transferring) // restores the usual rate of heartbeats, since the transfer waits for an answer
+	wait.Wake(e.transferring) // restores the usual rate of heartbeats, since the transfer waits for a response
 	if err := e.batch.WaitDrained(ctx); err != nil {
 		return fmt.Errorf("drain before transfer: %w", err)
 	}
-	// Under load a majority has just answered, and those answers count. But after a long drain, voters that
-	// answered before it may be gone.
+	// Under load a majority has just responded, and those responses count. But after a long drain, voters that
+	// responded before it may be gone.
 	since := time.Now().Add(-e.cfg.Heartbeat / 4)
 	if since.Before(asked) {
 		since = asked
@@ -105,7 +105,7 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 	}
 }
 
-// awaitSuccessor waits, for at most a heartbeat timeout, until target has the whole log and has answered after the
+// awaitSuccessor waits, for at most a heartbeat timeout, until target has the whole log and has responded after the
 // given time. It returns that node's id. If target is "", any voter will do. The error is a *NotLeaderError if this
 // node has stopped leading, which the caller's View may not have shown yet.
 //
@@ -115,9 +115,9 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.Time) (string, error) {
 	timer := time.NewTimer(e.cfg.Heartbeat)
 	defer timer.Stop()
-	e.raft.VerifyLeader() // makes every follower answer at once
+	e.raft.VerifyLeader() // makes every follower respond at once
 	for {
-		answered := e.followers.NextAnswer()
+		responded := e.followers.NextAnswer()
 		changed := e.viewChanges()
 		if e.raft.State() != raft.Leader {
 			return "", e.notLeader()
@@ -127,7 +127,7 @@ func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.T
 			return successor, nil
 		}
 		select {
-		case <-answered:
+		case <-responded:
 		case <-changed:
 		case <-timer.C:
 			return "", &TransferError{Err: reason}

@@ -115,13 +115,14 @@ func (e *engine) currentView() View {
 	if why := e.migration.Load(); why != nil && !isMigrated {
 		v.Migration = *why
 	}
-	v.Peers, v.Unreached = e.peers(), e.outbox.unreached()
+	v.Peers = e.peers()
+	v.Unreached = e.outbox.unreached()
 	v.EmptyLog, _ = e.packer.EmptyLogRefusal()
 	return v
 }
 
 func (e *engine) peers() []Peer {
-	f := e.raft.GetConfiguration() // answered from a copy, at once
+	f := e.raft.GetConfiguration() // read from a copy, at once
 	if f.Error() != nil {
 		return nil
 	}

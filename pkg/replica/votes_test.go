@@ -39,7 +39,7 @@ func (p *lossyNet) drop(from, to *node, which func(rpc []byte) bool) {
 
 func everyRPC([]byte) bool { return true }
 
-// lossyConn is a Raft connection. One goroutine at a time writes an RPC, and then reads the answer.
+// lossyConn is a Raft connection. One goroutine at a time writes an RPC, and then reads the response.
 type lossyConn struct {
 	net.Conn
 	lossyNet    *lossyNet

@@ -45,10 +45,10 @@ type Log interface {
 	Wait(ctx context.Context, position uint64) error
 	FindTime(unixNano int64) (uint64, error)
 	Batches(dst []commitlog.Applied, position uint64, maxBytes int) ([]commitlog.Applied, error)
-	ReadEntries(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
+	ReadEntries(position uint64, maxBytes int, buffer func(int) []byte) ([]commitlog.RecordBatch, error)
 	BatchAt(position uint64) (commitlog.Applied, error)
-	ReadInto(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
-	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
+	ReadInto(position uint64, maxBytes int, buffer func(int) []byte) ([]commitlog.RecordBatch, error)
+	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, buffer func(int) []byte) ([]commitlog.RecordBatch, error)
 	SeekChain(c commitlog.Chain, position uint64) (offset, bytes uint64, err error)
 	FindInChain(c commitlog.Chain, offset uint64) (commitlog.Applied, error)
 	BytesBelow(position uint64) int64
@@ -84,19 +84,19 @@ type Catalog struct {
 	creators creatorNames
 	tails    keyTails
 
-	mu        sync.RWMutex // guards all below; never held across a write to the disk
-	summary   machine.Summary
-	shares    shares
-	bytes     uint64 // total size of the applied entries
-	links     []machine.Link
-	nextID    uint64 // summary.NextID, as of the last Wake
-	slots     map[string]*slot
-	byID      map[uint64]*slot
-	keyed     map[uint64]struct{}   // the ids of the topics with keys
-	names     *btree.BTreeG[string] // the keys of slots
-	floors    machine.FloorIndex
-	consumers *consumerTree // each has its topic in slots
-	queues    *consumerTree // those consumers that are queues
+	mu           sync.RWMutex // guards all below; never held across a write to the disk
+	summary      machine.Summary
+	shares       shares
+	bytes        uint64 // total size of the applied entries
+	links        []machine.Link
+	nextID       uint64 // summary.NextID, as of the last Wake
+	slots        map[string]*slot
+	byID         map[uint64]*slot
+	withKeysByID map[uint64]struct{}   // the ids of the topics with keys
+	names        *btree.BTreeG[string] // the keys of slots
+	floors       machine.FloorIndex
+	consumers    *consumerTree // each has its topic in slots
+	queues       *consumerTree // those consumers that are queues
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []write     // the topics that the staged batches extend
@@ -132,7 +132,7 @@ const degree = 32 // of the B-trees
 func New(log Log) *Catalog {
 	c := &Catalog{
 		log: log, slots: make(map[string]*slot), byID: make(map[uint64]*slot), names: btree.NewOrderedG[string](degree),
-		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(), keyed: make(map[uint64]struct{}),
+		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(), withKeysByID: make(map[uint64]struct{}),
 		tails: keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
 	}
 	c.view.Store(new(View))
@@ -196,6 +196,7 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 	t := Topic{Position: position}
 	if s := c.slots[name]; s != nil {
 		t.Topic = s.staged
+		// The staged records are not readable yet. To show them would also split an atomic batch of several topics (I31).
 		if t.PositionAfter > position && s.write > 0 {
 			t.Topic = c.written[s.write-1].published
 		}

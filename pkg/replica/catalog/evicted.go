@@ -32,7 +32,7 @@ func evictedChunk(err error) *pack.Chunk {
 }
 
 // estimateFloor is floorOf without the bucket.
-func (c *Catalog) estimateFloor(t Topic) (place, error) {
+func (c *Catalog) estimateFloor(t Topic) (point, error) {
 	t = t.with(pack.NoRequest)
 	p, err := c.floorOf(&t)
 	k := evictedChunk(err)
@@ -48,7 +48,7 @@ func (c *Catalog) estimateFloor(t Topic) (place, error) {
 		}
 	}
 	keys := c.KeysOf(t.ID)
-	return place{keys.LowestAt(t.Floor, min(p.offset, t.Next)), min(p.bytes, t.Bytes)}, nil
+	return point{keys.LowestAt(t.Floor, min(p.offset, t.Next)), min(p.bytes, t.Bytes)}, nil
 }
 
 // EstimateLowest is Lowest without the bucket. If the floor lies in an evicted chunk, the result may be too low by a part of

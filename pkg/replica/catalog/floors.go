@@ -19,7 +19,7 @@ type Extent struct {
 func (c *Catalog) Extent(t Topic) (Extent, error) {
 	floor, err := c.estimateFloor(t)
 	if err != nil && t.known != nil {
-		floor = cmp.Or(t.known.Load(), new(knownFloor)).place
+		floor = cmp.Or(t.known.Load(), new(knownFloor)).point
 	}
 	if floor.offset >= t.Next && !t.HasPins() {
 		return Extent{Lowest: t.Next}, err

@@ -38,13 +38,13 @@ func (c *Catalog) KeysOf(id uint64) machine.Keys {
 // KeyedTopics returns the sorted ids of the topics with keys.
 func (c *Catalog) KeyedTopics() []uint64 {
 	c.mu.RLock()
-	ids := slices.Collect(maps.Keys(c.keyed))
+	ids := slices.Collect(maps.Keys(c.withKeysByID))
 	c.mu.RUnlock()
 	slices.Sort(ids)
 	return ids
 }
 
-// Unindexed yields the places of the runs that may have records of t, but not their keys.
+// Unindexed yields the indexes of the runs that may have records of t, but not their keys.
 func (v *View) Unindexed(t *Topic) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := range v.Runs {
@@ -82,13 +82,15 @@ func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogF
 func (c *Catalog) keysOf(id uint64) (k topicKeys, err error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	k.c, k.view = c, c.View()
+	k.c = c
+	k.view = c.View()
 	k.Topic, err = c.findID(id)
 	switch {
 	case err != nil:
 	case !k.HasKeys():
 		err = ErrNoKeys
 	case k.Position < k.view.Packed:
+		// The packs are ahead of this moment, and may lack the record that was the newest in it.
 		err = ErrRestoring
 	case k.PositionAfter > k.logFloor():
 		k.tail = c.tails.byTopic[id]
@@ -131,6 +133,7 @@ func (c *Catalog) withKeys(id uint64, read func(*topicKeys) error) error {
 
 // open turns k.file to a run.
 func (k *topicKeys) open(run *manifest.Run) error {
+	// The key file is older than the topic's keys, so a lookup would report an existing key as missing.
 	if run.Index.Planned < k.Keys.Since {
 		return ErrNotIndexed
 	}
@@ -147,7 +150,8 @@ func (k *topicKeys) runs() manifest.Runs {
 // last returns a key's newest row above the floor, among the unpacked records and those of some runs.
 func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones bool) (found pack.KeyRow, ok bool, err error) {
 	take := func(r pack.KeyRow, exists bool) {
-		if exists && (r.IsTombstone || !onlyTombstones) && r.Offset >= found.Offset {
+		isWanted := r.IsTombstone || !onlyTombstones
+		if exists && isWanted && r.Offset >= found.Offset {
 			found, ok = r, true
 		}
 	}
@@ -160,6 +164,7 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 			take(k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash}, k.Next))
 		}
 	}
+	// Key files keep the rows of deleted records, which would otherwise bring an expired key back.
 	return found, ok && found.Position >= k.Floor, cmp.Or(err, k.file.Err)
 }
 
@@ -179,8 +184,11 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 	return c.withKeys(t.ID, func(k *topicKeys) error {
 		now := record.KeyLookup{}
 		runs := k.runs()
+		// Records that were packed since the last lookup have left the index in memory. Only without any can the runs be
+		// skipped.
 		if l.TopicID == k.ID && k.view.Packed <= l.seen && l.seen <= k.Position {
-			now, runs = l.KeyLookup, nil
+			now = l.KeyLookup
+			runs = nil
 		}
 		switch r, ok, err := k.last(l.Hash, runs, false); {
 		case err != nil:
@@ -235,12 +243,14 @@ func (c *Catalog) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 			var one record.Batch
 			one, err = k.load(&rows[0], &batch, q.Key)
 			if err == nil {
-				page.Records, size = append(page.Records, one), size+len(one.Records)
+				page.Records = append(page.Records, one)
+				size = size + len(one.Records)
 				page.More = len(rows) > 1 && (len(page.Records) >= q.MaxRecords || size >= q.MaxBytes)
 			} else if pack.IsPending(err) {
 				k.request(rows[1:])
 				if len(page.Records) > 0 {
-					page.More, err = true, nil
+					page.More = true
+					err = nil
 				}
 			}
 		}
@@ -279,14 +289,16 @@ func (k *topicKeys) find(q *KeyQuery, since *record.Offset) (rows []pack.KeyRow,
 		}
 	}
 	var err error
-	if packed, n := len(rows), 0; packed < limit {
+	if packed := len(rows); packed < limit {
+		n := 0
 		err = k.unpacked(hash, func(r pack.KeyRow) bool {
 			if r.Offset < from {
 				return false
 			} else if n < limit {
 				rows = append(rows, r)
 			}
-			rows[packed+n%limit], n = r, n+1 // the oldest remain
+			rows[packed+n%limit] = r // the oldest remain
+			n++
 			return true
 		})
 	}
@@ -335,13 +347,17 @@ func (k *topicKeys) load(r *pack.KeyRow, rest *record.Batch, key []byte) (_ reco
 		*rest = batches[0]
 	}
 	var rec []byte
-	for ; rest.First <= r.Offset; rest.First, rest.Count = rest.First+1, rest.Count-1 {
+	for rest.First <= r.Offset {
 		rec, rest.Records, _ = record.Cut(rest.Records)
+		rest.First++
+		rest.Count--
 	}
+	// The index has only hashes. Without this check, a collision or a wrong row would return another key's value.
 	if !bytes.Equal(record.KeyField(rec), key) {
 		return record.Batch{}, fmt.Errorf("the index of topic %s has another key for offset %d than the record", k.Name, r.Offset)
 	}
 	one := record.Batch{First: r.Offset, Position: r.Position, Count: 1, Timestamp: rest.Timestamp, Records: record.AppendToBatch(nil, rec)}
+	// Files keep an erased value until the purge.
 	k.view.Erasures.Hide(k.ID, &one)
 	return one, nil
 }

@@ -63,15 +63,19 @@ func (s *keyScan) isSpent() bool { return s.Scanned >= keyScanBytes || time.Now(
 
 func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 	size, isFull := 0, false
-	for s.Next = from; s.Next < s.Topic.Next && err == nil && !s.More; s.More = s.Next < s.Topic.Next && (isFull || s.isSpent()) {
+	s.Next = from
+	for s.Next < s.Topic.Next && err == nil && !s.More {
 		s.Next, err = s.step(s.Next, s.Topic.Next, func(one record.Batch) bool {
-			s.Records, size = append(s.Records, one), size+len(one.Records)
+			s.Records = append(s.Records, one)
+			size = size + len(one.Records)
 			isFull = len(s.Records) >= q.MaxRecords || size >= q.MaxBytes
 			return !isFull
 		})
+		s.More = s.Next < s.Topic.Next && (isFull || s.isSpent())
 	}
 	if pack.IsPending(err) && s.Next > from {
-		s.More, err = true, nil
+		s.More = true
+		err = nil
 	}
 	return err
 }

@@ -98,7 +98,8 @@ func (c *Catalog) IndexKeys(stop <-chan struct{}) {
 		isShort := false
 		for id := range tails {
 			if k, err := c.keysOf(id); err == nil && !wait.IsClosed(stop) {
-				isShort = errors.Is(k.extend(), ErrNotIndexed) || isShort // a lookup reports any other error
+				err := k.extend()
+				isShort = isShort || errors.Is(err, ErrNotIndexed) // a lookup reports any other error
 			}
 		}
 		c.tails.isShort.Store(isShort)
@@ -156,6 +157,7 @@ func (k *topicKeys) extend() error {
 		x.next = max(x.next, p.offset)
 		x.mu.Unlock()
 	}
+	// A topic that gets keys late could otherwise fill the memory with the rows of its whole log.
 	backlog := int64(t.Next - x.next)
 	x.isShort.Store(backlog > max(largeBacklog, 2*MaxUnpackedKeys-k.c.tails.rows.Load()))
 	if x.isShort.Load() {
@@ -178,6 +180,7 @@ func (x *keyTail) add(b *record.Batch) (added int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for r := range pack.KeyRows(0, b) {
+		// A read returns whole batches, whose first records may have rows already.
 		if r.Offset >= x.next {
 			x.rows = append(x.rows, tailRow{r.Offset, r.Position, x.newest[r.Hash], r.IsTombstone})
 			added = added + 1
@@ -201,6 +204,7 @@ func (k *topicKeys) unpacked(hash record.KeyHash, take func(pack.KeyRow) bool) e
 	}
 	for i := x.newest[hash]; i > 0 && x.rows[i-1].position >= k.logFloor(); i = x.rows[i-1].previous {
 		r := &x.rows[i-1]
+		// Another lookup may have extended the index beyond the moment of this one.
 		if r.offset < k.Next && !take(pack.KeyRow{KeyID: pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: r.isTombstone}, Offset: r.offset, Position: r.position}) {
 			break
 		}

@@ -95,10 +95,10 @@ func (z *JobSizer) BytesBelow(c *Catalog, t Topic, queues jobs.Tables, end recor
 			if err == nil && to > from+1 {
 				_, after, err = c.bytesAround(v, &t, to-1)
 			}
-			bytes += after - begin
 			if err != nil {
 				return err
 			}
+			bytes += after - begin
 		}
 		return nil
 	})
@@ -115,7 +115,9 @@ func (c *Catalog) bytesAround(v *View, t *Topic, offset record.Offset) (from, to
 	if err != nil {
 		return 0, 0, err
 	}
-	i, size, count := i-a.Link.Offset, uint64(a.Len), uint64(a.Count)
+	i -= a.Link.Offset
+	size := uint64(a.Len)
+	count := uint64(a.Count)
 	return a.Link.Bytes + size*i/count, a.Link.Bytes + size*(i+1)/count, nil
 }
 
@@ -153,7 +155,8 @@ func (z *JobSizer) inPacks(packs *pack.Store, v *View, t *Topic, queues jobs.Tab
 						return 0, err
 					}
 				}
-				known[share], bytes = size, bytes+size
+				known[share] = size
+				bytes = bytes + size
 			}
 		}
 	}

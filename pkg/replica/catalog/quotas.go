@@ -64,7 +64,7 @@ func (c *Catalog) Quotas() (all Quotas) {
 	return all
 }
 
-// JobUsage is the use of queues.max_jobs. Its Limit is 0 before format 3.
+// JobUsage is the use of queues.max_jobs.
 type JobUsage struct {
 	jobs.Quota
 	Dead      int // rows that make way before scheduling stops

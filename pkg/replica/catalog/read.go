@@ -21,11 +21,11 @@ func (t *Topic) chain(v *View) commitlog.Chain {
 }
 
 // Read returns complete batches of t, beginning with the one that contains offset: as many as fit in maxBytes, but at
-// least one. The room function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
+// least one. The buffer function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
 // *commitlog.OutOfRangeError are offsets of the topic, not positions. Erased records come as placeholders, and
 // compacted ones as holes.
-func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error) {
-	return c.read(&t, offset, maxBytes, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, room) })
+func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	return c.read(&t, offset, maxBytes, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, buffer) })
 }
 
 // Locate returns the position of the record of t at offset, and when it was appended, in unix ns. In a hole both are made up. That
@@ -74,6 +74,8 @@ func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 		s.Clean = c.KeysOf(t.ID).Clean
 	}
 	read()
+	// Clean is from before the read, and Horizon from after it. Otherwise a compaction during the read could go
+	// unnoticed.
 	after := c.KeysOf(t.ID)
 	s.HasKeys = t.HasKeys() || after.Since > 0
 	s.Horizon = after.Horizon
@@ -93,6 +95,7 @@ func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, fromLog fun
 		if !isInLog || isOutOfRange(err) {
 			batches, err = c.readPacks(v, t, offset, maxBytes)
 		}
+		// Files keep an erased value until the purge.
 		for i := 0; i < len(batches) && len(v.Erasures) > 0; i++ {
 			v.Erasures.Hide(t.ID, &batches[i])
 		}
@@ -106,13 +109,13 @@ func isOutOfRange(err error) bool {
 	return ok
 }
 
-func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int, room func(int) []byte) (_ []record.Batch, err error) {
+func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) (_ []record.Batch, err error) {
 	var got []commitlog.RecordBatch
 	unlinked := record.Position(offset) < t.split
 	if unlinked {
-		got, err = c.log.ReadInto(uint64(offset), maxBytes, room)
+		got, err = c.log.ReadInto(uint64(offset), maxBytes, buffer)
 	} else {
-		got, err = c.log.ReadChain(t.chain(v), uint64(offset), maxBytes, room)
+		got, err = c.log.ReadChain(t.chain(v), uint64(offset), maxBytes, buffer)
 	}
 	if err != nil {
 		return nil, err
@@ -124,6 +127,7 @@ func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int,
 			Count: g.Count, Records: g.Records, Timestamp: g.Timestamp,
 		}
 		if unlinked {
+			// From here on, positions are no offsets, and the batches may belong to other topics.
 			if g.Topic != 0 {
 				break
 			}
@@ -145,11 +149,13 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 	if isSparse && batches == nil && err == nil {
 		batches, err = c.lastHole(v, t, offset)
 	}
+	// The view may be newer than t, and the reader's session would not cover the later records.
 	batches = batches[:sort.Search(len(batches), func(i int) bool { return batches[i].First >= t.Next })]
 	isFound := len(batches) > 0 && batches[0].PositionOf(offset) >= max(t.Floor, v.Lowest)
 	if isFound && (!isSparse || !slices.ContainsFunc(batches, record.Batch.IsHole)) {
 		return batches, nil
 	}
+	// By the floor of t, records that retention has deleted since would pass for a hole, and be skipped silently.
 	current := *t
 	now, findErr := c.FindID(t.ID)
 	if findErr == nil {
@@ -162,6 +168,7 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 		last.Count = uint32(min(last.Next(), t.Next) - last.First)
 		return batches, nil
 	}
+	// The cluster retains the record, so OUT_OF_RANGE would make the reader skip it. Another node may have it (S3).
 	if lowestErr != nil || offset >= lowest {
 		return nil, cmp.Or(err, lowestErr, ErrRestoring)
 	}

@@ -71,7 +71,10 @@ func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 }
 
 // Advance moves past the batch that Peek has returned.
-func (s *Scanner) Advance() { s.position, s.pending = s.pending[0].PositionAfter(), s.pending[1:] }
+func (s *Scanner) Advance() {
+	s.position = s.pending[0].PositionAfter()
+	s.pending = s.pending[1:]
+}
 
 func (s *Scanner) currentView() *View {
 	if s.hold != nil && !s.hold.HasEnded() {

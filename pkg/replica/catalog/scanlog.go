@@ -78,7 +78,7 @@ type logReader struct {
 
 // read returns some wanted batches at the positions [from, to), possibly none, and the position at which to continue. The
 // slice is valid until the next call. wants sees no records, so unwanted stretches of the log are not read.
-func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool, room func(int) []byte) (_ []pack.Batch, next record.Position, err error) {
+func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool, buffer func(int) []byte) (_ []pack.Batch, next record.Position, err error) {
 	r.found, err = r.log.Batches(r.found[:0], uint64(from), scanStep)
 	if err != nil {
 		return nil, from, err
@@ -98,7 +98,7 @@ func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool,
 			continue
 		}
 		if n == 0 {
-			entries, err = r.log.ReadEntries(uint64(max(b.Position, from)), scanStep, room)
+			entries, err = r.log.ReadEntries(uint64(max(b.Position, from)), scanStep, buffer)
 		}
 		if err == nil {
 			err = r.complete(b, a, &entries[0])
@@ -140,7 +140,8 @@ func (r *logReader) noteDones(b *entry.Batch) {
 		}
 		g.done = string(entry.EncodeDone(&done))
 		if b.Copied {
-			g.IsCopied, g.InputID = true, b.InputID()
+			g.IsCopied = true
+			g.InputID = b.InputID()
 		}
 		if r.dones == nil {
 			r.dones = make(map[uint32]string)
@@ -156,15 +157,17 @@ func (r *logReader) noteDones(b *entry.Batch) {
 func (c *Catalog) Unpacked(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
 	return func(yield func(*pack.Batch, error) bool) {
 		var memory []byte
-		room := growing(&memory)
+		buffer := growing(&memory)
 		var ranges []manifest.Range
 		wants := func(b *pack.Batch) bool {
 			rule := rules(b.Topic)
 			ranges = rule.Retained(ranges[:0], &b.Batch)
 			return len(ranges) > 0
 		}
-		for r, at := (logReader{log: c.log}), from; at < to; memory = memory[:0] {
-			batches, next, err := r.read(at, to, wants, room)
+		r := logReader{log: c.log}
+		for at := from; at < to; {
+			memory = memory[:0]
+			batches, next, err := r.read(at, to, wants, buffer)
 			at = next
 			if err != nil {
 				yield(nil, err)

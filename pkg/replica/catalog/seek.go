@@ -10,20 +10,20 @@ import (
 // anyTime is earlier than every append time.
 const anyTime = math.MinInt64
 
-// place is a record of a topic, or its end.
-type place struct {
+// point is a record of a topic, or its end.
+type point struct {
 	offset record.Offset
 	bytes  uint64 // how many of the topic's Bytes came before the record's batch
 }
 
-// knownFloor remembers the place at a topic's floor, since most calls need it and a pack has it within a chunk.
+// knownFloor remembers the point at a topic's floor, since most calls need it and a pack has it within a chunk.
 type knownFloor struct {
 	floor record.Position
-	place
+	point
 }
 
 // seek returns the first readable record of t from a position on that was appended at or after a time.
-func (c *Catalog) seek(t *Topic, position record.Position, since int64) (p place, _ error) {
+func (c *Catalog) seek(t *Topic, position record.Position, since int64) (p point, _ error) {
 	err := c.withView(t, func(v *View) (err error) {
 		p, err = c.seekIn(v, t, max(position, t.Floor, v.Lowest), since)
 		return err
@@ -31,50 +31,50 @@ func (c *Catalog) seek(t *Topic, position record.Position, since int64) (p place
 	return p, err
 }
 
-func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int64) (place, error) {
+func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int64) (point, error) {
 	if position < min(v.Packed, t.PositionAfter) && (position >= t.split || since != anyTime) {
 		runs := v.Runs.Between(position, t.PositionAfter)
 		if since == anyTime {
 			if k := c.Packs.FirstChunk(runs, t.ID, position); k != nil && k.Position >= position { // a listing then reads no pack
-				return place{min(k.First, t.Next), min(k.BytesBefore, t.Bytes)}, nil
+				return point{min(k.First, t.Next), min(k.BytesBefore, t.Bytes)}, nil
 			}
 		}
 		switch b, err := c.packsOf(t).Find(runs, t.ID, position, since); {
 		case err != nil:
-			return place{}, err
+			return point{}, err
 		case b != nil:
 			offset := b.First + record.Offset(max(position, b.Position)-b.Position)
-			return place{min(offset, t.Next), min(b.BytesBefore, t.Bytes)}, nil
+			return point{min(offset, t.Next), min(b.BytesBefore, t.Bytes)}, nil
 		}
 		position = v.Packed
 	}
 	if position >= t.PositionAfter {
-		return place{t.Next, t.Bytes}, nil
+		return point{t.Next, t.Bytes}, nil
 	}
 	p, err := c.seekLog(v, t, position, since)
 	if record.Position(c.log.Lowest()) > max(position, v.Packed) { // the log has skipped records that v still expects there
-		return place{}, ErrRestoring
+		return point{}, ErrRestoring
 	}
 	return p, err
 }
 
-func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int64) (place, error) {
+func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int64) (point, error) {
 	if since != anyTime {
 		found, err := c.log.FindTime(since)
 		position = max(position, record.Position(found))
 		if err != nil || position >= t.PositionAfter {
-			return place{t.Next, t.Bytes}, err
+			return point{t.Next, t.Bytes}, err
 		}
 	}
 	if position < t.split { // estimate: assume that the records from before topics were enabled have equal sizes
-		return place{record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split))}, nil
+		return point{record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split))}, nil
 	}
 	offset, bytes, err := c.log.SeekChain(t.chain(v), uint64(position))
-	return place{record.Offset(offset), bytes}, err
+	return point{record.Offset(offset), bytes}, err
 }
 
 // floorOf returns the lowest readable offset of t, which may lie in a hole.
-func (c *Catalog) floorOf(t *Topic) (place, error) {
+func (c *Catalog) floorOf(t *Topic) (point, error) {
 	p, err := c.firstOf(t)
 	if err == nil && t.HasRecords() && t.Floor < c.View().Packed {
 		keys := c.KeysOf(t.ID)
@@ -84,15 +84,17 @@ func (c *Catalog) floorOf(t *Topic) (place, error) {
 }
 
 // firstOf returns the first record of t.
-func (c *Catalog) firstOf(t *Topic) (place, error) {
+func (c *Catalog) firstOf(t *Topic) (point, error) {
 	if t.seesPins && t.HasPins() {
-		return place{offset: t.Pins.From}, nil
+		return point{offset: t.Pins.From}, nil
 	}
-	if v := c.View(); t.known == nil || !t.HasRecords() || t.Floor >= v.Packed || t.Floor < v.Lowest {
+	v := c.View()
+	isFloorPacked := t.HasRecords() && v.Lowest <= t.Floor && t.Floor < v.Packed
+	if t.known == nil || !isFloorPacked {
 		return c.seek(t, 0, anyTime)
 	}
 	if known := t.known.Load(); known != nil && known.floor == t.Floor {
-		return known.place, nil
+		return known.point, nil
 	}
 	p, err := c.seek(t, 0, anyTime)
 	if err == nil {

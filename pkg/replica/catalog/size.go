@@ -14,7 +14,7 @@ func (c *Catalog) BytesFrom(t Topic, position record.Position) (_ uint64, err er
 	if t.HasKeys() && position < c.View().Packed && c.KeysOf(t.ID).Through > 0 {
 		return c.compactedBytesFrom(&t, position)
 	}
-	var p place
+	var p point
 	if position <= t.Floor {
 		p, err = c.floorOf(&t)
 	} else {
@@ -67,6 +67,7 @@ func (c *Catalog) FloorWithin(t Topic, bytes uint64) (_ record.Position, failed 
 		return n <= bytes
 	})
 	floor := t.Floor + record.Position(above)
+	// The search has counted none of this chunk, so a floor inside it could delete more than the limit asks for.
 	if cut != nil {
 		floor = max(t.Floor, min(floor, cut.Position))
 	}

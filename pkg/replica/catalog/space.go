@@ -53,7 +53,8 @@ func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
 		if t.Keys.Through > 0 && packed.Unknown == nil {
 			removed = t.Bytes - min(uint64(packed.Records[t.ID])+unpacked, t.Bytes)
 		}
-		s.topics[t.ID], s.unpacked = topicSpace{stored, t.Bytes, removed, t.Floor}, s.unpacked+unpacked
+		s.topics[t.ID] = topicSpace{stored, t.Bytes, removed, t.Floor}
+		s.unpacked = s.unpacked + unpacked
 		i, _ := slices.BinarySearchFunc(s.largest, stored, func(id, stored uint64) int { return cmp.Compare(stored, s.topics[id].stored) })
 		s.largest = slices.Insert(s.largest, i, t.ID)[:min(len(s.largest)+1, candidates)]
 	}
@@ -87,7 +88,9 @@ func (c *Catalog) Holder() (largest Topic, ok bool) {
 	s := c.space.Load()
 	most := uint64(0)
 	compare := func(id uint64) {
-		if t, err := c.findID(id); err == nil && s.storedOf(&t) > most && (t.HasRecords() || t.HasPins()) {
+		t, err := c.findID(id)
+		hasData := err == nil && (t.HasRecords() || t.HasPins()) // the measurement may still count deleted records
+		if hasData && s.storedOf(&t) > most {
 			largest, most = t, s.storedOf(&t)
 		}
 	}

@@ -13,7 +13,7 @@ type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // the topics that control entries named
 	Floors   []entry.Floor
-	IDs      []uint64 // likewise, by id
+	IDs      []uint64 // the topics that control entries named by id
 	All      bool     // any topic may have changed
 }
 
@@ -62,7 +62,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.clearConsumers()
 	clear(c.slots)
 	clear(c.byID)
-	clear(c.keyed)
+	clear(c.withKeysByID)
 	clear(c.tails.byTopic)
 	wait.Wake(c.tails.work)
 	c.names.Clear(false)
@@ -111,6 +111,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	}
 	for _, name := range u.Names {
 		t, exists := m.Topic(name)
+		// The topic was deleted, and perhaps created again. Its readers must not continue in the new topic's offsets.
 		if s := c.slots[name]; s != nil && s.staged.ID != t.ID {
 			c.remove(s)
 		}
@@ -156,7 +157,8 @@ func (c *Catalog) put(t machine.Topic) {
 	c.floors.Move(s.staged.FloorKey(), t.FloorKey())
 	added := t.Next - s.staged.Next
 	if t.HasKeys() && !s.staged.HasKeys() {
-		c.keyed[t.ID], added = struct{}{}, t.Next
+		c.withKeysByID[t.ID] = struct{}{}
+		added = t.Next
 	}
 	c.tails.note(&t, added, c.View())
 	s.staged = t
@@ -168,7 +170,7 @@ func (c *Catalog) remove(s *slot) {
 	delete(c.slots, t.Name)
 	delete(c.byID, t.ID)
 	if t.HasKeys() {
-		delete(c.keyed, t.ID)
+		delete(c.withKeysByID, t.ID)
 		wait.Wake(c.tails.work)
 	}
 	c.names.Delete(t.Name)

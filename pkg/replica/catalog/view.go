@@ -25,7 +25,9 @@ func (c *Catalog) View() *View { return c.view.Load() }
 
 // showView publishes the view of m. It must precede the log's SetLowest; mu is held.
 func (c *Catalog) showView(m *machine.Machine) {
-	if v, lowest := c.View(), max(m.Lowest, c.lateStart); v.Lowest != lowest || v.Head != m.Manifest().Head {
+	v := c.View()
+	lowest := max(m.Lowest, c.lateStart)
+	if v.Lowest != lowest || v.Head != m.Manifest().Head {
 		c.keepErasures(m.Manifest().Purged)
 		c.view.Store(&View{m.Manifest(), lowest})
 		wait.Wake(c.tails.work)
@@ -37,7 +39,9 @@ func (c *Catalog) showView(m *machine.Machine) {
 func (c *Catalog) AcceptLateStart() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v, start := c.View(), record.Position(c.log.Lowest()); v.Packed <= v.Lowest && start > v.Lowest {
+	v := c.View()
+	start := record.Position(c.log.Lowest())
+	if v.Packed <= v.Lowest && start > v.Lowest {
 		c.lateStart = start
 		c.view.Store(&View{v.Manifest, start})
 	}
@@ -51,6 +55,7 @@ func (c *Catalog) withView(t *Topic, read func(*View) error) error {
 		case err == nil:
 			return nil
 		case c.NextPosition() < t.Position:
+			// Raft has restarted and rewound the log. The error would call a record missing that comes back with the replay.
 			return ErrRestoring
 		case v == c.View():
 			return asBehind(err)

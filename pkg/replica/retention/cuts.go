@@ -75,6 +75,7 @@ func (p *Planner) Decide(ctx context.Context) Plan {
 			continue
 		}
 		t = t.NoWait() // a later plan finds the records cached
+		// A cut knows nothing of jobs, so it would delete the unfinished ones. A keeper handles those topics.
 		isShared := false
 		switch {
 		case t.Config.KeepUnfinished, t.HasPins(), p.IsExempt(t.Name):
@@ -102,7 +103,8 @@ func (x *planning) note(err error) { x.Err = cmp.Or(x.Err, err) }
 // cut raises the floor of t, unless it is that high.
 func (x *planning) cut(t *catalog.Topic, floor record.Position) {
 	if floor > t.Floor {
-		t.Floor, x.Cuts = floor, append(x.Cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})
+		t.Floor = floor
+		x.Cuts = append(x.Cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})
 	}
 }
 
@@ -121,7 +123,9 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 	}
 	extent, _ := x.Catalog.Extent(*t) // an estimate, which saves most topics a walk through their runs
 	isNewest := t.Config.Keys == record.KeysNewest
-	if extent.Bytes <= size || isNewest && (t.Keys.PassedAt == 0 || t.Keys.Clean <= extent.Lowest) {
+	// Before a compaction, replaced records would count, and push the only record of another key out.
+	awaitsCompaction := isNewest && (t.Keys.PassedAt == 0 || t.Keys.Clean <= extent.Lowest)
+	if extent.Bytes <= size || awaitsCompaction {
 		return t.Floor
 	} else if !isNewest || t.Keys.Clean >= t.Next {
 		return x.floorWithin(t, size)
@@ -132,6 +136,7 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 		dirty, err = x.Catalog.BytesFrom(*t, clean)
 	}
 	x.note(err)
+	// Without the size of the newer records, the limit would be too strict.
 	if err != nil {
 		return t.Floor
 	}

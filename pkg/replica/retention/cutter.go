@@ -96,6 +96,7 @@ func (c *cutter) commit(ctx context.Context, b basis, plan *Plan, cuts []entry.C
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	return c.settled(ctx, func() error {
+		// A topic block that was reloaded after the plan may keep what these cuts would delete (I36).
 		for name := range c.cfg.Outdated() {
 			if _, wasKnown := outdated[name]; !wasKnown {
 				return lead.ErrOutdatedPlan

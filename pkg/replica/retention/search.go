@@ -71,6 +71,8 @@ func (e *Enforcer) checkedFloor(p *Policy, floor record.Position, now clock.Time
 	if next <= floor || !p.IsByAge(next) {
 		return next, searchErr
 	}
+	// The search rests on cached results. Without a lookup that shares none of them, one bug would delete young
+	// records (I35).
 	err := CheckFloor(e.cfg.Catalog, entry.Floor{Age: p.Age, Position: next}, now.WithoutGap(p.Age))
 	if err == nil {
 		return next, searchErr
