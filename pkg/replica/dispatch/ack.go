@@ -57,7 +57,7 @@ func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verd
 		d.Finish(ctx, "", &f)
 		return f.Verdicts, 0, f.Err
 	}
-	marks, err := d.parse(ctx, name, "receipts", a.Receipts...)
+	marks, err := parseTokens(name, "receipts", a.Receipts...)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -212,7 +212,7 @@ func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reas
 // bury proposes a job's dead letter. It runs without the queue's lock.
 func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
-	if lowest, gone := lostToRetention(err); gone || r.isErased(rec) || rec.isHole {
+	if lowest, gone := lostToRetention(err); gone || rec.isErased() || rec.isHole {
 		return func(ctx context.Context) ([]machine.Verdict, error) {
 			skip, err := r.t.commit(ctx, m.Consumer, m.Epoch, func(r *round) {
 				m.Action = record.Release
@@ -233,9 +233,6 @@ func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 		}, nil
 	} else if err != nil {
 		return nil, err
-	}
-	if r.Consumer.Jobs == nil {
-		m = legacyMark(m)
 	}
 	letter := record.WithoutHeaders(record.WithoutHeaders(rec.data, record.HeaderDeadPrefix), record.HeaderOnlyQueue)
 	letter = record.AppendHeader(letter, record.HeaderDeadQueue, m.Name)

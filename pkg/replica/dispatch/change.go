@@ -20,7 +20,7 @@ type Change struct {
 }
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
-// topic gives a *commitlog.OutOfRangeError. The first consumer of a cluster enables topics.
+// topic gives a *commitlog.OutOfRangeError.
 func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Consumer, c Change) (*machine.Consumer, error) {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
@@ -63,9 +63,6 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	if name.Queue {
 		change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
 		change.Fields = c.Fields
-		if t.topics.Format() < entry.FormatTables {
-			dropDefaults(&change)
-		}
 	}
 	switch {
 	case c.Op == entry.Ensure && r.Consumer != nil:

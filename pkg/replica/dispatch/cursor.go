@@ -150,7 +150,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 			return nil
 		}
 	}
-	if s.Done.Offset == 0 || !hasChecks(r.Format) {
+	if s.Done.Offset == 0 {
 		return nil
 	}
 	appended, err := t.appendTime(r.Topic.NoWait(), s.Done.Offset-1)
@@ -169,15 +169,9 @@ func cleanOf(c *machine.Consumer, keys *machine.Keys) record.Offset {
 	return min(c.Clean, keys.Clean)
 }
 
-// hasChecks reports whether tokens carry record checks. In earlier formats the next leader may not know them.
-func hasChecks(format int) bool { return format >= entry.FormatTables }
-
 // tokenEpoch returns the epoch for the token of a record with that append time.
 func tokenEpoch(r *catalog.ConsumerView, appended int64) uint64 {
-	if hasChecks(r.Format) {
-		return r.Consumer.Epoch ^ record.CheckOf(appended)
-	}
-	return r.Consumer.Epoch
+	return r.Consumer.Epoch ^ record.CheckOf(appended)
 }
 
 // appendTime returns when a record was appended, or 0 if it is deleted and the index has forgotten it.
@@ -242,7 +236,7 @@ func (t *term) flush() {
 
 // Commit advances the cursor to the offset in the done token, and returns when that is durable.
 func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done string) error {
-	marks, err := d.parse(ctx, name, "done", done)
+	marks, err := parseTokens(name, "done", done)
 	if err == nil {
 		_, err = pack.Await(ctx, pack.MaxWait, func() (any, error) { return nil, d.Resolve(&marks[0]) })
 	}

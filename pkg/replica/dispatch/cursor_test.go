@@ -228,7 +228,7 @@ func (l *leader) plainToken(offset record.Offset) string {
 
 func TestACursorsTokenFitsOnlyItsRecord(t *testing.T) {
 	var kept, lost string
-	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(1)
 		kept = l.next("", 0)
 		l.fill(1)
@@ -236,7 +236,7 @@ func TestACursorsTokenFitsOnlyItsRecord(t *testing.T) {
 		require.Equal(t, lost, l.emptyStep(lost))
 		require.Equal(t, lost, l.emptyStep(""))
 	})
-	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) { // the same log, up to the first record
+	withLeader(t, func(t *testing.T, l *leader) { // the same log, up to the first record
 		l.fill(1)
 		require.Equal(t, kept, l.next("", 0))
 		for range 2 { // beyond the end, and then for another record
@@ -267,27 +267,6 @@ func TestACursorsTokenOutlivesItsRecord(t *testing.T) {
 	})
 }
 
-func TestCursorTokensArePlainUntilFormat3(t *testing.T) {
-	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
-		l.fill(1)
-		h := l.holdExclusive("")
-		checked := start(func() error { return h.AwaitChecks(l.ctx) })
-		done := l.plainToken(1)
-		require.Equal(t, done, l.next("", 0))
-		require.Equal(t, done, l.emptyStep(done))
-		require.False(t, h.HasChecks())
-		require.Empty(t, checked)
-
-		require.NoError(t, l.Upgrade(l.ctx))
-		l.fill(1)
-		done = l.next(done, 1)
-		require.NotEqual(t, l.plainToken(2), done)
-		require.NoError(t, l.d.Commit(l.ctx, billing, done))
-		require.NoError(t, <-checked)
-		require.Equal(t, h.At.Epoch, l.holdExclusive(done).At.Epoch, "the owner returns")
-	})
-}
-
 // lateApplier has a committed record that it applies only when a call waits for it.
 type lateApplier struct{ *leader }
 
@@ -297,7 +276,7 @@ func (l lateApplier) ReadIndex(context.Context) (record.Position, error) {
 }
 
 func TestAFollowerMayDeliverBeforeTheLeaderApplies(t *testing.T) {
-	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		done := l.holdExclusive("").At
 		done.Epoch, done.Offset = done.Epoch^record.CheckOf(time.Now().UnixNano()), 1
 		d := dispatch.New(lateApplier{l}, l.topics)

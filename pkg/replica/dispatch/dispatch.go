@@ -41,8 +41,6 @@ type Raft interface {
 	Mark(marks ...record.Mark) (Proposal, error)
 	// Append queues a part and its Done mark for the next entry. It never waits.
 	Append(part record.Part) (Proposal, error)
-	// Upgrade switches the cluster to format 3, unless it has that format.
-	Upgrade(ctx context.Context) error
 	// Refusal returns the error for a call that this node cannot serve as leader.
 	Refusal() error
 }
@@ -79,7 +77,6 @@ type term struct {
 	*Dispatcher
 	number uint64
 	began  time.Time
-	first  record.Position // earlier leaders cannot have delivered a record at or after this position
 	ended  chan struct{}
 
 	creating sync.Map // for each record.Consumer being created, a channel that is closed after the attempt
@@ -93,7 +90,7 @@ type term struct {
 }
 
 // Lead sets the term in which the node serves as leader, or 0 if it does not lead. A change ends all waiting
-// calls. One goroutine at a time may call it.
+// calls. One goroutine at a time may call it. A term must not begin before the switch to format 3.
 func (d *Dispatcher) Lead(number uint64) {
 	old := d.current.Load()
 	if old != nil && old.number == number {
@@ -102,7 +99,7 @@ func (d *Dispatcher) Lead(number uint64) {
 	var t *term
 	if number != 0 {
 		t = &term{
-			Dispatcher: d, number: number, began: time.Now(), first: d.topics.NextPosition(), ended: make(chan struct{}),
+			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}),
 			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[record.Consumer]record.Mark),
 		}
 	}
@@ -134,6 +131,9 @@ func (t *term) lookup(name record.Consumer) (catalog.ConsumerView, error) {
 		return r, t.raft.Refusal()
 	case errors.Is(err, catalog.ErrNotFound):
 		return r, refusal(name, machine.NotFound)
+	case name.Queue && r.Consumer != nil && r.Consumer.Jobs == nil:
+		// The catalog shows the switch to format 3 a moment before the job tables that the switch creates.
+		return r, t.raft.Refusal()
 	}
 	return r, err
 }

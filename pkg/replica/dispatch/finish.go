@@ -91,7 +91,7 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 	if err := ask.check("next_records"); err != nil {
 		return err
 	}
-	f.marks, err = d.parse(ctx, f.Queue, "receipts", f.Receipts...)
+	f.marks, err = parseTokens(f.Queue, "receipts", f.Receipts...)
 	if err != nil {
 		return err
 	}
@@ -142,14 +142,14 @@ func (g *finishGroup) add(r *round, f *Finish) {
 		if l := r.leases[m.Offset]; l != nil && l.number == m.Term && m.Epoch == r.epoch && !l.isFinishing {
 			l.isFinishing = true
 			r.finishing++
-			if f.rc != nil && r.Consumer.ByKey && r.legacy == nil {
+			if f.rc != nil && r.Consumer.ByKey {
 				if next := r.table.Successor(r.table.Get(m.Offset).Key); next != nil && next.Expiries == 0 && next.Time == 0 {
 					f.rc.successors = append(f.rc.successors, next)
 				}
 			}
 		}
 	}
-	if f.rc != nil && g.bytesLeft > 0 && r.legacy == nil && record.IsSameConsumer(f.rc.epoch, r.epoch) {
+	if f.rc != nil && g.bytesLeft > 0 && record.IsSameConsumer(f.rc.epoch, r.epoch) {
 		g.pick(r, f)
 	}
 }

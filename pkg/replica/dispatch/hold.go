@@ -187,21 +187,11 @@ func (h *Hold) seekStart() error {
 	return err
 }
 
-// HasChecks reports whether the stream's tokens carry record checks by now. See record.CheckOf.
-func (h *Hold) HasChecks() bool { return hasChecks(h.term.topics.Format()) }
+// HasChecks returns true: every stream's tokens carry record checks. See record.CheckOf.
+func (*Hold) HasChecks() bool { return true }
 
-// AwaitChecks blocks until HasChecks is true. It notices a new format at the cursor's next commit.
-func (h *Hold) AwaitChecks(ctx context.Context) error {
-	for {
-		r, err := h.term.lookupInEpoch(h.At.Consumer, h.At.Epoch)
-		if err != nil || hasChecks(r.Format) {
-			return err
-		}
-		if err := h.term.await(ctx, time.Time{}, r.Changed); err != nil {
-			return err
-		}
-	}
-}
+// AwaitChecks returns nil at once, since HasChecks is always true.
+func (*Hold) AwaitChecks(context.Context) error { return nil }
 
 // Wait blocks until the stream must end, and returns the reason.
 func (h *Hold) Wait(ctx context.Context) error {

@@ -19,7 +19,7 @@ const far = 10_000_000_000
 
 // withHoles gives "orders" records at 0 and far+1, a tombstone at far, and holes in the log up to 2*far.
 func withHoles(t *testing.T, test func(*testing.T, *leader)) {
-	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: record.TopicConfig{Keys: record.KeysHistory}, Fields: record.SetsKeys}))
 		hole := func(from, to record.Offset) {
 			for part := range entry.Holes("orders", from, to) {

@@ -8,7 +8,6 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -48,18 +47,14 @@ func (t *term) peek(c *machine.Consumer, look func(*round)) {
 	_, _ = t.propose(c.Consumer, c.Epoch, look)
 }
 
-// tableOf returns the jobs of a queue, in any format.
-func (d *Dispatcher) tableOf(c *machine.Consumer) *jobs.Table {
-	table := c.Jobs
-	if t := d.current.Load(); table == nil && t != nil {
-		t.peek(c, func(r *round) { table = r.table })
-	}
-	return cmp.Or(table, jobs.New(0))
+// tableOf returns the jobs of a queue, or an empty table while the catalog has yet to show them.
+func tableOf(c *machine.Consumer) *jobs.Table {
+	return cmp.Or(c.Jobs, jobs.New(0))
 }
 
 // Counts returns a queue's jobs by the states that users see: every fresh or due job is Ready. lag is catalog.Lag.Records.
 func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
-	table := d.tableOf(c)
+	table := tableOf(c)
 	now := d.millis()
 	n := table.Summary().Counts
 	n[jobs.Fresh], n[jobs.Scheduled], n[jobs.Delayed] = 0, table.Waiting(jobs.Scheduled, now), table.Waiting(jobs.Delayed, now)
@@ -94,21 +89,21 @@ func (d *Dispatcher) inspect(ctx context.Context, name record.Consumer) (*inspec
 	return in, err
 }
 
-// inspectAny also serves a mirror's copy in format 3, whose pinned records no other call reads.
+// inspectAny also serves a mirror's copy, whose pinned records no other call reads.
 func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*inspection, error) {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	view, err := t.lookup(name)
-	if view.Topic.IsCopy() && d.topics.Format() >= entry.FormatTables {
+	if view.Topic.IsCopy() {
 		view.Topic, view.Consumer, err = d.topics.Input(ctx, name, 0)
 		view.Topic = view.Topic.WithPins()
 	}
 	if err != nil || view.Consumer == nil {
 		return nil, cmp.Or(err, refusal(name, machine.NoConsumer))
 	}
-	return &inspection{t: t, ConsumerView: view, table: d.tableOf(view.Consumer).Clone(), now: record.Millis(d.Clock.Await().Now.UnixMilli())}, nil
+	return &inspection{t: t, ConsumerView: view, table: tableOf(view.Consumer).Clone(), now: record.Millis(d.Clock.Await().Now.UnixMilli())}, nil
 }
 
 // stateOf returns the state that users see, as far as the row tells it.

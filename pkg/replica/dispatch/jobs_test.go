@@ -20,10 +20,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-func withJobs(t *testing.T, test func(t *testing.T, l *leader)) {
-	inFormat(t, entry.FormatTables, test)
-}
-
 func (l *leader) schedule(d time.Duration, n int) machine.Verdict {
 	p := record.Part{Topic: "orders", Count: uint32(n), Records: bytes.Repeat(record.AppendToBatch(nil, keyed("")), n)}
 	p.Schedule(record.DueAt(time.Now().Add(d)))
@@ -67,7 +63,7 @@ func (l *leader) requireLimit(text string) {
 
 func TestAScheduledJobComesOnTime(t *testing.T) {
 	for _, queueExists := range []bool{true, false} {
-		withJobs(t, func(t *testing.T, l *leader) {
+		withLeader(t, func(t *testing.T, l *leader) {
 			if queueExists {
 				l.receive(all, "")
 			}
@@ -90,7 +86,7 @@ func TestAScheduledJobComesOnTime(t *testing.T) {
 }
 
 func TestALeaseOutlivesItsLeader(t *testing.T) {
-	withJobs(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
 		l.write(keyed("a"), keyed("b"), keyed("a"), keyed("c"))
 		r := l.receive(dispatch.ReceiveRequest{Max: 2}, "0/1 1/1")
@@ -110,7 +106,7 @@ func TestALeaseOutlivesItsLeader(t *testing.T) {
 }
 
 func TestANamedWorkerGetsALostResponseFromTheNextLeader(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		w := dispatch.ReceiveRequest{Worker: "w"}
 		lost := l.receive(w, "0/1")
@@ -120,7 +116,7 @@ func TestANamedWorkerGetsALostResponseFromTheNextLeader(t *testing.T) {
 }
 
 func TestABusyKeyStopsNoOther(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(record.SetsByKey|record.SetsMaxBlocked, record.QueueConfig{ByKey: true, MaxBlocked: 3000})
 		l.write(append(slices.Repeat([][]byte{keyed("a")}, 5000), keyed("b"))...)
 		receipts := l.receive(all, "0/1")
@@ -139,7 +135,7 @@ func TestABusyKeyStopsNoOther(t *testing.T) {
 }
 
 func TestDueAndFreshJobsTakeTurns(t *testing.T) {
-	withJobs(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.receive(all, "")
 		l.fill(3)
 		l.schedule(0, 3)
@@ -150,7 +146,7 @@ func TestDueAndFreshJobsTakeTurns(t *testing.T) {
 }
 
 func TestMaxInFlightCountsLeases(t *testing.T) {
-	withJobs(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 2})
 		l.fill(9)
 		l.send(dispatch.Ack{Action: dispatch.Retry, Receipts: l.receive(all, "0/1 1/1"), Delay: time.Minute})
@@ -164,7 +160,7 @@ func TestMaxInFlightCountsLeases(t *testing.T) {
 }
 
 func TestBackoffDoublesAndAReleaseIsFree(t *testing.T) {
-	withJobs(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.set(record.SetsBackoff|record.SetsMaxBackoff, record.QueueConfig{Backoff: time.Second, MaxBackoff: 3 * time.Second})
 		l.fill(1)
 		l.send(dispatch.Ack{Action: dispatch.Release, Receipts: l.receive(all, "0/1"), Delay: time.Minute})
@@ -178,7 +174,7 @@ func TestBackoffDoublesAndAReleaseIsFree(t *testing.T) {
 // The process takes all jobs that it can get, and crashes before any ack if the bad one is among them.
 func TestOnlyTheJobThatCrashesItsProcessDies(t *testing.T) {
 	for _, attempts := range []uint8{2, 3, 5} {
-		withJobs(t, func(t *testing.T, l *leader) {
+		withLeader(t, func(t *testing.T, l *leader) {
 			l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: attempts})
 			l.fill(10)
 			for run := range 30 {
@@ -216,7 +212,7 @@ func (l *leader) everyState() string {
 }
 
 func TestOperatorsSeeCancelAndRedriveJobs(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		receipt := l.everyState()
 		require.Equal(t, jobs.Counts{jobs.Leased: 1, jobs.Delayed: 1, jobs.Dead: 1, jobs.Blocked: 1, jobs.Scheduled: 1, jobs.Ready: 2}, l.d.Counts(l.state(mail), 6))
 		j, err := l.d.Job(l.ctx, mail, 1)
@@ -236,7 +232,7 @@ func TestOperatorsSeeCancelAndRedriveJobs(t *testing.T) {
 }
 
 func TestAPurgeSparesDeadJobs(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		receipt := l.everyState()
 		require.Equal(t, 2, l.count(l.d.Purge(l.ctx, mail, new(record.Offset(3)))))
 		l.ack(dispatch.Extend, receipt, machine.Stale)
@@ -252,7 +248,7 @@ func TestAPurgeSparesDeadJobs(t *testing.T) {
 }
 
 func TestWorkersOutliveARewind(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		receipt := l.everyState()
 		l.receive(all, "5/1 6/1")
 		waiting := start(func() string { return l.receiveAfter(0, "0/1") })
@@ -264,7 +260,7 @@ func TestWorkersOutliveARewind(t *testing.T) {
 }
 
 func TestAReceiptFinishesOnlyItsRecord(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(1)
 		advance(1)
 		l.fill(1)
@@ -285,7 +281,7 @@ func TestAReceiptFinishesOnlyItsRecord(t *testing.T) {
 }
 
 func TestAReleasedRedriveFinishesTheDeadJob(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		l.send(dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(all, "0/1 1/1")})
 		s, err := l.d.Next(l.ctx, alice, record.Consumer{Topic: "orders.dead", Name: "redrive.mail"}, "", 0)
@@ -296,7 +292,7 @@ func TestAReleasedRedriveFinishesTheDeadJob(t *testing.T) {
 }
 
 func TestASweepNeedsNoWorkers(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.everyState()
 		entries := l.log.Last()
 		advance(29 * 24 * time.Hour)
@@ -315,7 +311,7 @@ func TestASweepNeedsNoWorkers(t *testing.T) {
 
 // Q4
 func TestAFullTableStillDrains(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		tiny := limits
 		tiny.Jobs = 10
 		l.apply(entry.SetFormat(entry.FormatTables, tiny))
@@ -333,7 +329,7 @@ func TestAFullTableStillDrains(t *testing.T) {
 }
 
 func TestANewQueueFindsScheduledJobsWithoutWorkers(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(600)
 		l.schedule(time.Hour, 5000)
 		l.set(0, record.QueueConfig{})
@@ -345,7 +341,7 @@ func TestANewQueueFindsScheduledJobsWithoutWorkers(t *testing.T) {
 }
 
 func TestAMisspeltQueueTakesNothingFromOthers(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		small := limits
 		small.Jobs = 100
 		l.apply(entry.SetFormat(entry.FormatTables, small))
@@ -363,7 +359,7 @@ func TestAMisspeltQueueTakesNothingFromOthers(t *testing.T) {
 }
 
 func TestARewindEndsTheLeaseOfADeletedRecord(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(1)
 		receipt := l.receiveAfter(0, "0/1")
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Rewind}))

@@ -45,10 +45,9 @@ type leader struct {
 	failMarks, failLetters error
 }
 
-// withLeader runs test in virtual time, with a leader that has the empty topic "orders", in each format.
+// withLeader runs test in virtual time, with a leader that has the empty topic "orders".
 func withLeader(t *testing.T, test func(t *testing.T, l *leader)) {
-	t.Run("format 2", func(t *testing.T) { inFormat(t, entry.FormatTopics, test) })
-	t.Run("format 3", func(t *testing.T) { inFormat(t, entry.FormatTables, test) })
+	inFormat(t, entry.FormatTables, test)
 }
 
 var limits = entry.Limits{Max: 9, PerMinute: 9, Cursors: 999, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 999, Queues: 9}, Jobs: 2_000_000}
@@ -61,14 +60,15 @@ func inFormat(t *testing.T, format int, test func(t *testing.T, l *leader)) {
 		l := &leader{t: t, ctx: t.Context(), log: log, topics: catalog.New(log), m: machine.New()}
 		l.d = dispatch.New(l, l.topics)
 		defer l.d.Lead(0)
-		l.elect()
+		l.term = 1
 		l.apply(entry.SetFormat(format, limits))
+		l.elect()
 		l.changeTopic(entry.Create, "orders")
 		test(t, l)
 	})
 }
 
-// elect begins a new term, over a machine that is restored from a checkpoint.
+// elect begins a new term, over a machine that is restored from a checkpoint. The dispatcher leads only in format 3.
 func (l *leader) elect() {
 	l.d.Lead(0)
 	l.mu.Lock()
@@ -79,7 +79,9 @@ func (l *leader) elect() {
 	l.m = m
 	l.topics.Load(m)
 	l.term++
-	l.d.Lead(l.term)
+	if m.Format() == entry.FormatTables {
+		l.d.Lead(l.term)
+	}
 }
 
 func (l *leader) apply(data []byte) machine.Result {
@@ -119,11 +121,6 @@ func (l *leader) propose(failure *error, apply func() []machine.Verdict) (dispat
 }
 
 func (*leader) ReadIndex(context.Context) (record.Position, error) { return 0, nil }
-
-func (l *leader) Upgrade(context.Context) error {
-	l.apply(entry.SetFormat(entry.FormatTables, limits))
-	return nil
-}
 
 func (*leader) WithSettledAges(_ context.Context, f func() error) error { return f() }
 

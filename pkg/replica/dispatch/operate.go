@@ -7,37 +7,13 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// The calls of this file switch the cluster to format 3. Each returns how many jobs it has changed. After an error it may have
-// changed some.
-
-// inspectUpgraded runs check before the switch, which a refused call must not cause.
-func (d *Dispatcher) inspectUpgraded(ctx context.Context, name record.Consumer, check func(catalog.Topic) error) (*inspection, error) {
-	in, err := d.inspect(ctx, name)
-	if err == nil {
-		err = check(in.Topic)
-	}
-	if err != nil || in.Consumer.Jobs != nil {
-		return in, err
-	}
-	if err := d.raft.Upgrade(ctx); err != nil {
-		return nil, err
-	}
-	in, err = d.inspect(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	if in.Consumer.Jobs == nil {
-		return nil, d.raft.Refusal() // another call's switch is still being applied
-	}
-	return in, check(in.Topic) // the name may belong to a new topic by now
-}
+// Each call of this file returns how many jobs it has changed. After an error it may have changed some.
 
 // Cancel finishes jobs in any state. An offset beyond the topic gives a *commitlog.OutOfRangeError.
 func (d *Dispatcher) Cancel(ctx context.Context, name record.Consumer, offsets []record.Offset) (uint64, error) {
@@ -65,7 +41,7 @@ func (d *Dispatcher) Redrive(ctx context.Context, name record.Consumer, offsets 
 	return in.commit(ctx, record.Redrive, waiting)
 }
 
-// RedriveDead makes all dead jobs due. Format 2 has none, so it switches nothing.
+// RedriveDead makes all dead jobs due.
 func (d *Dispatcher) RedriveDead(ctx context.Context, name record.Consumer) (uint64, error) {
 	in, err := d.inspect(ctx, name)
 	if err != nil {
@@ -86,12 +62,14 @@ func (d *Dispatcher) inspectOffsets(ctx context.Context, name record.Consumer, o
 	if err := entry.CheckCount("offsets", len(offsets)); err != nil {
 		return nil, err
 	}
-	return d.inspectUpgraded(ctx, name, func(t catalog.Topic) error {
-		if last := slices.Max(offsets); last >= t.Next {
-			return d.topics.OutOfRange(t, last)
-		}
-		return nil
-	})
+	in, err := d.inspect(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if last := slices.Max(offsets); last >= in.Topic.Next {
+		return nil, d.topics.OutOfRange(in.Topic, last)
+	}
+	return in, nil
 }
 
 // commit applies an action to jobs, and returns how many marks were accepted.
@@ -135,16 +113,14 @@ func (r *round) noteCancelled(from, to record.Offset) {
 // Purge cancels the unfinished jobs below an offset; nil stands for the topic's end. An offset beyond that gives a
 // *commitlog.OutOfRangeError.
 func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *record.Offset) (uint64, error) {
-	in, err := d.inspectUpgraded(ctx, name, func(t catalog.Topic) error {
-		if before != nil && *before > t.Next {
-			return d.topics.OutOfRange(t, *before)
-		}
-		return nil
-	})
+	in, err := d.inspect(ctx, name)
 	if err != nil {
 		return 0, err
 	}
 	end := *cmp.Or(before, &in.Topic.Next)
+	if end > in.Topic.Next {
+		return 0, d.topics.OutOfRange(in.Topic, end)
+	}
 	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(end, record.Purge); { // a rewind ends it
 		accepted, err = in.commit(ctx, record.Purge, []record.Offset{end})
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// These tests let one change overlap another: a Done and the next leases, or a job and a new format, lease or limit.
+// These tests let one change overlap another: a Done and the next leases, or a job and a new lease or limit.
 
 // slowRaft takes a second to commit marks.
 type slowRaft struct{ *leader }
@@ -55,7 +55,7 @@ func TestALateAckDoesNotRedeliverItsOwnJob(t *testing.T) {
 }
 
 func TestAWaitingProcessDoesNotHideAnIsolatedJobFromOthers(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: 2})
 		l.receive(all, "0/1 1/1")
@@ -69,44 +69,8 @@ func TestAWaitingProcessDoesNotHideAnIsolatedJobFromOthers(t *testing.T) {
 	})
 }
 
-func TestARoundInFlightAtTheSwitchLosesNothing(t *testing.T) {
-	for _, receiversAfter := range []int{0, 1} {
-		inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
-			l.d = dispatch.New(slowRaft{l}, l.topics)
-			l.d.Lead(l.term)
-			advance(lease)
-			l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
-			l.write(record.AppendHeader(nil, record.HeaderOnlyQueue, "orders/other"), keyed("a"), keyed("a")) // the first needs a commit
-			first := start(func() []string { return l.receive(all, "1/1") })
-			advance(time.Second / 2)
-			require.NoError(t, l.Upgrade(l.ctx))
-			l.receive(all, "")
-			receipt := (<-first)[0]
-			for range receiversAfter {
-				l.receive(all, "")
-			}
-			advance(lease / 2)
-			l.receive(all, "")
-			l.ack(dispatch.Extend, receipt, machine.Accepted)
-			l.ack(dispatch.Done, receipt, machine.Accepted)
-			l.receive(all, "2/1")
-		})
-	}
-}
-
-func TestAReceiptOfFormat2OutlivesALoweredMaxInFlight(t *testing.T) {
-	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
-		l.fill(3)
-		r := l.receive(all, "0/1 1/1 2/1")
-		require.NoError(t, l.Upgrade(l.ctx))
-		l.elect()
-		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 1})
-		l.ack(dispatch.Extend, r[2], machine.Accepted)
-	})
-}
-
 func TestTheReceiptOfADeletedRecordIsStaleAfterARewind(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(3)
 		r := l.receive(all, "0/1 1/1 2/1")
 		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 1})
@@ -140,32 +104,8 @@ func TestARetryKeepsItsDelayIfItsLeaseExpiresDuringTheCommit(t *testing.T) {
 	})
 }
 
-func TestRunNowKeepsTheAttemptsAndKeyOfARetryFromFormat2(t *testing.T) {
-	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
-		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
-		l.write(keyed("a"), keyed("a"))
-		l.send(dispatch.Ack{Action: dispatch.Retry, Delay: time.Hour, Receipts: l.receive(all, "0/1")})
-		require.Equal(t, 1, l.count(l.d.Redrive(l.ctx, mail, []record.Offset{0})))
-		l.receive(all, "0/2")
-	})
-}
-
-func TestARetryFromFormat2KeepsItsDelayBehindATakenKey(t *testing.T) {
-	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
-		l.write(keyed("a"), keyed("a"))
-		r := l.receive(all, "0/1 1/1")
-		l.send(dispatch.Ack{Action: dispatch.Retry, Delay: 9 * time.Second, Receipts: r[1:]})
-		l.receive(all, "")
-		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
-		require.NoError(t, l.Upgrade(l.ctx))
-		l.receive(all, "")
-		l.ack(dispatch.Done, r[0], machine.Accepted)
-		l.receiveAfter(10*time.Second, "1/2")
-	})
-}
-
 func TestTheNextLeaderGrantsWhatARedeliveryHasPromised(t *testing.T) {
-	withJobs(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.fill(1)
 		for _, d := range []time.Duration{lease, time.Minute} {
 			l.set(record.SetsLease, record.QueueConfig{Lease: d})
@@ -177,7 +117,7 @@ func TestTheNextLeaderGrantsWhatARedeliveryHasPromised(t *testing.T) {
 }
 
 func TestAQueueDrainsThoughItsFreshRowsFillALoweredLimit(t *testing.T) {
-	withJobs(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.receive(all, "")
 		l.fill(3)
 		l.count(l.d.Cancel(l.ctx, mail, []record.Offset{2}))

@@ -130,9 +130,7 @@ func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*
 }
 
 // isErased compares the whole record, since a user's may have the placeholder's header too.
-func (r *round) isErased(rec stored) bool {
-	return r.Consumer.Jobs != nil && record.IsPlaceholder(rec.data)
-}
+func (s stored) isErased() bool { return record.IsPlaceholder(s.data) }
 
 // forWorker returns a copy without HeaderOnlyQueue, since a worker may copy its input's headers to its output.
 func (s stored) forWorker() []byte {

@@ -96,9 +96,6 @@ func (p *pick) wantsMore() bool {
 }
 
 func (r *round) hasSpace(marks int) bool {
-	if r.legacy != nil {
-		return r.legacyMarks+marks <= entry.MaxMarks
-	}
 	return len(r.marks)+marks <= entry.MaxJobMarks
 }
 
@@ -114,14 +111,14 @@ func (p *pick) redeliver() {
 	}
 	for _, j := range held {
 		if l := p.leaseOf(j); p.wantsMore() && (l.until.IsZero() || l.isLive(p.now)) {
-			if rec, ok := p.read(j.Offset); ok && !p.isErased(rec) && !rec.isHole {
+			if rec, ok := p.read(j.Offset); ok && !rec.isErased() && !rec.isHole {
 				p.deliver(j, l, rec)
 				m := p.mark(record.Extend, j.Offset)
 				m.Attempt, m.Term, m.Duration = j.Attempt(), j.Lease, uint32(p.Consumer.Lease.Milliseconds())
 				if m.Duration > j.Duration {
 					p.add(m) // as in round.renew
 				}
-			} else if _, gone := lostToRetention(p.err); gone && p.legacy == nil {
+			} else if _, gone := lostToRetention(p.err); gone {
 				p.err = nil // a Skip spares leased jobs
 			}
 		}
@@ -198,7 +195,7 @@ func (p *pick) pickFresh() {
 		case j.Offset >= p.Topic.Next:
 			return
 		case p.pending[j.Offset] > 0:
-		case p.isStrict(), p.legacy != nil && j.Offset >= p.Consumer.OffsetAfterWindow():
+		case p.isStrict():
 			p.limit = p.inFlightLimit()
 			return
 		case !p.hasFreeLease() || !p.take(&j):
@@ -216,11 +213,7 @@ func (p *pick) hasFreeLease() bool {
 }
 
 func (p *pick) inFlightLimit() error {
-	why := "as many as its max_in_flight allows"
-	if p.legacy != nil {
-		why += "; until logd operator upgrade, that includes those that wait for a retry or their key"
-	}
-	return &LimitError{fmt.Sprintf("%s has %d records in flight, %s", p.rc.name, p.Consumer.MaxOpen, why)}
+	return &LimitError{fmt.Sprintf("%s has %d records in flight, as many as its max_in_flight allows", p.rc.name, p.Consumer.MaxOpen)}
 }
 
 // take reads a job, and adds the mark that it needs. It returns false if it cannot.
@@ -270,7 +263,7 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	isOrdered := p.Consumer.ByKey && m.Key != 0
 	isRetryAhead := j.State == jobs.Fresh && j.Time > m.Time // a Block would lose that time
 	switch {
-	case p.isErased(rec):
+	case rec.isErased():
 		m.Action = record.Cancel
 		m.JobChange = record.JobChange{Expired: true}
 	case rec.isNoJob():
@@ -286,7 +279,7 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 		m.Action = record.Block
 	case j.State == jobs.Fresh:
 		due := j.Time
-		if isOrdered && j.Offset < p.formerLeasesBelow {
+		if isOrdered && j.Offset < p.Consumer.WindowEnd {
 			due = max(due, p.formerLeasesEnd())
 		}
 		if due > m.Time {
@@ -309,7 +302,7 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
 		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}
 		return false
-	case p.legacy != nil, a == record.Cancel, j.End() == j.Offset+1, a == record.Delay && quota.IsBelow(readAheadPercent), a == record.Block && quota.CanBlock(),
+	case a == record.Cancel, j.End() == j.Offset+1, a == record.Delay && quota.IsBelow(readAheadPercent), a == record.Block && quota.CanBlock(),
 		a == record.Lease && (quota.CanLease(p.summary.Rows) || p.summary.Counts.IsStalled() && len(p.pending) == 0):
 		return true
 	}
@@ -329,10 +322,8 @@ func (p *pick) deliver(j *jobs.Job, l *lease, rec stored) {
 	d := Delivery{Record: rec.forWorker(), Receipt: p.mark(record.Done, j.Offset), lease: l}
 	d.Receipt.Attempt = j.Attempt()
 	d.Receipt.Term = l.number
-	if p.legacy == nil {
-		l.check = record.CheckOf(rec.appended)
-		d.Receipt.Epoch ^= l.check
-	}
+	l.check = record.CheckOf(rec.appended)
+	d.Receipt.Epoch ^= l.check
 	p.deliveries = append(p.deliveries, d)
 	p.bytes += len(d.Record)
 }

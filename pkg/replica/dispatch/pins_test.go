@@ -12,7 +12,7 @@ import (
 )
 
 func TestAQueueSkipsHolesAndPlaceholdersButNoPin(t *testing.T) {
-	withJobs(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: record.TopicConfig{KeepUnfinished: true, RetainSize: 999}, Fields: record.AllTopicFields}))
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Ensure}))
 		l.apply(entry.ChangeKeep(entry.Keep{Op: entry.BeginFill, Topic: "orders", To: entry.Boundary{Offset: 3001}}))

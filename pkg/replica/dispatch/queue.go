@@ -27,9 +27,8 @@ type queue struct {
 
 // epochState is what the leader knows beyond the job table. A rewind replaces it.
 type epochState struct {
-	epoch  uint64
-	table  *jobs.Table
-	legacy *legacyQueue // nil in format 3
+	epoch uint64
+	table *jobs.Table
 
 	leases    map[record.Offset]*lease    // until the next review, it also has jobs that a produce has finished
 	cancelled map[record.Offset]time.Time // the leases that an operator has ended, and when they would have expired
@@ -38,17 +37,16 @@ type epochState struct {
 	finishing int // leases whose Done is in flight
 
 	// The marks of these picked jobs are in flight.
-	pending       map[record.Offset]int // at the switch to format 3, a job may have a Lease and an Adopt
+	pending       map[record.Offset]int
 	pendingKeys   map[uint64]int
 	pendingLeases int
 	nextFresh     record.Offset // the fresh jobs below it are pending
 
-	skippedFloor      catalog.FloorVersion // a floor below which the table has no rows
-	searched          record.Offset        // findScheduled has read the fresh jobs below it
-	holes             holeSearch
-	hasEvicted        bool          // a pick has met a due job whose record is in the bucket
-	isFreshTurn       bool          // the next pick begins with fresh jobs
-	formerLeasesBelow record.Offset // earlier leaders may have leased the fresh jobs below it, in format 2
+	skippedFloor catalog.FloorVersion // a floor below which the table has no rows
+	searched     record.Offset        // findScheduled has read the fresh jobs below it
+	holes        holeSearch
+	hasEvicted   bool // a pick has met a due job whose record is in the bucket
+	isFreshTurn  bool // the next pick begins with fresh jobs
 }
 
 // queue returns the in-memory state of a queue.
@@ -58,22 +56,12 @@ func (t *term) queue(name record.Consumer) *queue {
 	return t.queues.get(name, t.topics)
 }
 
-func (t *term) newEpochState(view *catalog.ConsumerView) *epochState {
-	c := view.Consumer
-	s := &epochState{
-		epoch: c.Epoch, table: c.Jobs, formerLeasesBelow: c.WindowEnd,
+func newEpochState(c *machine.Consumer) *epochState {
+	return &epochState{
+		epoch: c.Epoch, table: c.Jobs,
 		leases: make(map[record.Offset]*lease), cancelled: make(map[record.Offset]time.Time), isolated: make(map[uint32]record.Offset),
 		pending: make(map[record.Offset]int), pendingKeys: make(map[uint64]int),
 	}
-	if c.Jobs == nil {
-		s.table, s.legacy, s.formerLeasesBelow = jobs.New(0), newLegacyQueue(), c.OffsetAfterWindow()
-	}
-	if s.formerLeasesBelow > 0 {
-		if first, err := t.topics.OffsetFrom(view.Topic, t.first); err == nil { // else more jobs than necessary wait
-			s.formerLeasesBelow = min(s.formerLeasesBelow, first)
-		}
-	}
-	return s
 }
 
 // round collects marks for one queue under its lock, and commits them as one batch. Rounds reach the log in the order in
@@ -86,10 +74,9 @@ type round struct {
 	guarded clock.Time
 	now     time.Time // monotonic
 
-	marks       []record.Mark
-	applied     Proposal
-	verdicts    []machine.Verdict // one for each mark, after await
-	legacyMarks int               // how many of the marks go into the log in format 2
+	marks    []record.Mark
+	applied  Proposal
+	verdicts []machine.Verdict // one for each mark, after await
 }
 
 // propose runs a function with the queue locked and up to date, and proposes the marks that it adds. Unless it returns an
@@ -108,12 +95,9 @@ func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*
 	}
 	view.Topic = view.Topic.NoWait()
 	if q.state == nil || q.state.epoch != view.Consumer.Epoch {
-		q.state = t.newEpochState(&view)
+		q.state = newEpochState(view.Consumer)
 	}
 	r := &round{t: t, q: q, epochState: q.state, ConsumerView: view, guarded: t.Clock.Read(), now: time.Now()}
-	if r.legacy != nil {
-		r.followLegacy()
-	}
 	fill(r)
 	return r, r.submit()
 }
@@ -133,9 +117,6 @@ func (r *round) mark(a record.Action, offset record.Offset) record.Mark {
 }
 
 func (r *round) rules() *jobs.Rules {
-	if r.legacy != nil {
-		return r.legacyRules()
-	}
 	return &jobs.Rules{QueueConfig: r.Consumer.QueueConfig, Quota: r.Quota, End: r.Topic.Next, Window: r.Consumer.WindowEnd}
 }
 
@@ -147,9 +128,6 @@ func isPick(m *record.Mark) bool {
 func isLease(m *record.Mark) bool { return m.Action == record.Lease || m.Action == record.Adopt }
 
 func (r *round) add(m record.Mark) {
-	if !isLocal(m.Action) {
-		r.legacyMarks++
-	}
 	r.marks = append(r.marks, m)
 	if isPick(&m) {
 		r.countPending(&m, +1)
@@ -174,13 +152,10 @@ func (r *round) countPending(m *record.Mark, delta int) {
 
 // submit proposes the marks; the queue's mu is held.
 func (r *round) submit() (err error) {
-	switch {
-	case len(r.marks) == 0:
-	case r.legacy != nil:
-		r.applied, err = r.submitLegacy()
-	default:
-		r.applied, err = r.t.raft.Mark(r.marks...)
+	if len(r.marks) == 0 {
+		return nil
 	}
+	r.applied, err = r.t.raft.Mark(r.marks...)
 	if err != nil {
 		r.settle()
 	}
@@ -215,7 +190,7 @@ func (r *round) settle() {
 		isAccepted := r.verdicts != nil && r.verdicts[i] == machine.Accepted
 		if isPick(m) {
 			r.countPending(m, -1)
-			if !isAccepted || r.Consumer.Jobs == nil && r.legacy == nil { // the switch makes jobs fresh again
+			if !isAccepted {
 				r.nextFresh = 0
 			}
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -26,7 +25,7 @@ const (
 // how many dead jobs a queue had to forget early. After a failure, the next call tries again.
 func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted int) {
 	t := d.current.Load()
-	if t == nil || d.topics.Format() < entry.FormatTables {
+	if t == nil {
 		return from, 0
 	}
 	var rounds []*round
@@ -37,7 +36,7 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
 		searches = t.searchBacklog(ctx, c, searches)
 		holeSearches, _ = t.dropCompacted(ctx, c, holeSearches)
-		if c.Jobs == nil || c.JobRows == 0 && c.Next >= c.WindowEnd { // a round also commits the leases of format 2
+		if c.JobRows == 0 {
 			continue
 		}
 		r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
@@ -117,7 +116,7 @@ const maxSearches = 32
 // searchBacklog gives rows to the scheduled jobs from before a queue's creation or rewind, so that they do not count as ready. It
 // makes at most the given number of rounds, and returns how many are left.
 func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds int) int {
-	if c.Jobs == nil || c.BacklogEnd == 0 {
+	if c.BacklogEnd == 0 {
 		return rounds
 	}
 	if topic, _ := t.topics.Find(c.Topic); topic.LastDue < t.millis() {
@@ -166,9 +165,6 @@ func (r *round) skipDeleted() {
 	lowest, err := r.t.topics.Lowest(r.Topic)
 	leased, isLeased := r.table.First(jobs.Leased, 0)
 	isLeased = isLeased && leased.Offset < lowest
-	if isLeased && r.legacy != nil {
-		lowest = leased.Offset // format 2 would finish it
-	}
 	if r.table.HasBelow(lowest, record.Skip) {
 		r.add(r.mark(record.Skip, lowest))
 	} else if err == nil && !isLeased && len(r.pending) == 0 {

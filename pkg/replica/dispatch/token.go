@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// parse returns the marks of a consumer's tokens.
-func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field string, tokens ...string) (marks []record.Mark, err error) {
+// parseTokens returns the marks of a consumer's tokens.
+func parseTokens(name record.Consumer, field string, tokens ...string) (marks []record.Mark, err error) {
 	if err := name.Check(); err != nil {
 		return nil, err
 	}
@@ -28,14 +28,7 @@ func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field stri
 			return nil, err
 		}
 	}
-	if d.topics.IsEnabled() {
-		return marks, nil
-	}
-	// A cluster that has not enabled topics accepts no marks, and cannot have issued these tokens.
-	if _, err := d.confirmLeadership(ctx, name); err != nil || d.topics.IsEnabled() {
-		return marks, err
-	}
-	return nil, refusal(name, machine.Moved)
+	return marks, nil
 }
 
 // catchUpTimeout is how long Resolve waits for the leader to apply the committed entries.
