@@ -32,7 +32,7 @@ type Config struct {
 	Apply      func(payload []byte) raft.ApplyFuture // its response is an *ApplyResult
 	NotLeader  func() error                          // returns the error for a batch that was certainly not appended
 	Term       func() uint64                         // returns Raft's current term
-	HasDigests func() bool                           // reports whether the cluster's format has entry.Batch.Digests; nil: it has none
+	HasDigests func() bool                           // ignored: every request id gets digests
 	Log        *commitlog.Log
 	State      State
 	Topics     Topics
@@ -111,16 +111,14 @@ func (b *Batcher) Run() {
 }
 
 // Submit queues a batch that has passed Check. It does not wait for Raft, but may read the log for a known request id.
-// After an error it has queued nothing.
+// After an error it has queued nothing. The cluster must have format 3: in an older one, digests stop the state machine.
 func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now()}
 	if slices.ContainsFunc(batch.Parts, hasCondition) {
 		p.lookUp()
 	}
 	if slices.ContainsFunc(batch.Parts, hasKey) {
-		if b.cfg.HasDigests != nil && b.cfg.HasDigests() {
-			p.batch.addDigests()
-		}
+		p.batch.addDigests()
 		b.keyedMu.Lock()
 		defer b.keyedMu.Unlock()
 		if err := b.checkRequests(p); err != nil {

@@ -18,7 +18,7 @@ import (
 //	after the commit   at which offsets are the parts of a resent batch?
 //	                   does a duplicate have the same records as its original?
 //
-// From format 3 on, the machine compares digests. The leader then reads records only for ids from before the switch.
+// The machine compares digests. The leader reads records only for request ids from before format 3, which have none.
 
 // maxPosition is a position after every record.
 const maxPosition record.Position = math.MaxUint64

@@ -25,12 +25,18 @@ type rig struct {
 }
 
 func newRig(t *testing.T) *rig {
+	r := newLegacyRig(t)
+	r.apply(format3)
+	return r
+}
+
+// newLegacyRig returns a rig whose log is empty, and so in format 1.
+func newLegacyRig(t *testing.T) *rig {
 	log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log", SegmentBytes: 1 << 20})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
 	r := &rig{t: t, m: machine.New(), topics: catalog.New(log), term: 1, afterCheck: func() {}}
 	r.Batcher = New(Config{State: r, Topics: r.topics, Log: log, Term: func() uint64 { return r.term }, MaxBytes: 1 << 30, Metrics: NewMetrics(nil)})
-	r.cfg.HasDigests = func() bool { return r.m.Format() >= entry.FormatTables }
 	return r
 }
 
@@ -56,6 +62,12 @@ func (r *rig) submit(b Batch) *PendingBatch {
 	p, err := r.Submit(b)
 	require.NoError(r.t, err)
 	return p
+}
+
+// submitWithoutDigests queues a batch as leaders did before format 3.
+func (r *rig) submitWithoutDigests(b Batch) {
+	r.t.Helper()
+	r.submit(b).batch.digests = nil
 }
 
 // commit applies the queued batches.
@@ -129,7 +141,7 @@ func TestARetryIsComparedAsAReaderSeesIt(t *testing.T) {
 func TestARequestIDIsForOneRecord(t *testing.T) {
 	r := newRig(t)
 	r.submit(withRecords(Batch{Count: 1}, records("")))
-	r.submit(keyedLegacy("one"))
+	r.submitWithoutDigests(keyedLegacy("one"))
 	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(keyedLegacy("two")))
 	require.True(t, r.produce(keyedLegacy("one")).Duplicate)
 	require.Empty(t, r.inFlight.requests, "also if no caller asks for the result")
@@ -151,12 +163,13 @@ func TestARequestIDIsFreeAfterItsRecordWasRefused(t *testing.T) {
 func TestAReusedRequestIDIsFoundAfterTheCommit(t *testing.T) {
 	r := newRig(t)
 	p := r.submit(keyedLegacy("two"))
-	r.apply(proposalOf(keyedLegacy("one")).encode())
+	first := proposalOf(keyedLegacy("one"))
+	first.waiting[0].batch.digests = nil // as before format 3, so the leader compares the records
+	r.apply(first.encode())
 	r.commit()
 	_, err := p.Wait(t.Context())
 	require.Equal(t, &ReusedError{}, err)
 
-	r.apply(enableTopics)
 	require.Equal(t, &ReusedError{}, r.produce(keyedGroup("two", "default")).Parts[0].Err)
 	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(keyedGroup("one", "default")).Parts)
 	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(keyedGroup("one", "a", "default")).Parts[1].Err)
@@ -166,7 +179,6 @@ func TestAReusedRequestIDIsFoundAfterTheCommit(t *testing.T) {
 // I32: the machine never sees the done of a group whose request id belongs to other records.
 func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	r := newRig(t)
-	r.apply(enableTopics)
 	conflict, output := keyedGroup("A", "out"), withDone(keyedGroup("B", "out"))
 	conflict.Parts[0].Conditional, conflict.Parts[0].Expected = true, 7
 	r.submit(conflict)
@@ -190,7 +202,6 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 // I32: another leader gives the request id to other records after the check, and before the batch is queued.
 func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
 	r := newRig(t)
-	r.apply(enableTopics)
 	r.afterCheck = func() {
 		r.term = 3
 		r.apply(proposalOf(keyedGroup("A", "out")).encode())

@@ -13,7 +13,7 @@ import (
 
 // The replicated state keeps the hashes of this file, and leaders of later versions compare theirs. They must not change.
 
-// addDigests adds what the state machine of format 3 stores with the batch's request ids.
+// addDigests adds what the state machine stores with the batch's request ids.
 func (b *Batch) addDigests() {
 	name := sha256.Sum256([]byte(b.Principal))
 	b.principal = binary.LittleEndian.Uint64(name[:])

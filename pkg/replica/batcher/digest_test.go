@@ -22,11 +22,9 @@ func TestDigestsArePartOfTheFormat(t *testing.T) {
 
 func TestFormat3ReadsNoRecordsBack(t *testing.T) {
 	r := newRig(t)
-	r.apply(format3)
 	r.cfg.Topics = nil
 	first, reuse := keyedLegacy("one"), keyedLegacy("two")
 	first.Producer, reuse.Producer = [16]byte{1}, [16]byte{2}
-	first.addDigests()
 
 	// A new leader queues the reuse, also as a resent batch, before it applies the first use.
 	pending := []*PendingBatch{r.submit(reuse), r.submit(reuse)}
@@ -47,13 +45,14 @@ func TestFormat3ReadsNoRecordsBack(t *testing.T) {
 }
 
 func TestRetriesCrossTheSwitch(t *testing.T) {
-	r := newRig(t)
+	r := newLegacyRig(t)
 	r.m.LimitTables(9, 1)
 	r.apply(enableTopics)
 	applied, inFlight := keyedLegacy("one"), keyedGroup("one", "a")
 	applied.Producer, inFlight.Producer = [16]byte{1}, [16]byte{2}
-	r.produce(applied)
-	r.submit(inFlight)
+	r.submitWithoutDigests(applied)
+	r.commit()
+	r.submitWithoutDigests(inFlight)
 	r.apply(format3)
 	for i := range byte(20) {
 		r.produce(withKey(keyedLegacy("noise"), record.Key{2, i}))
