@@ -1,6 +1,9 @@
 // Package entry encodes and decodes the commands that Raft replicates for logd. A data
 // entry has batches of records, a control entry says something about the whole log.
 //
+// No layout of formats 1 and 2 may change, since nodes replay old logs. Format 3 still writes each mark and change
+// in the oldest layout that can store it; the methods NeedsTables tell which need a newer one.
+//
 // The package does no I/O, and leaves all decisions to package machine. Not promised to importers outside this
 // repository.
 package entry

@@ -49,3 +49,22 @@ func (f *Fields) queueConfig() record.QueueConfig {
 	c.Paused = flags&2 != 0
 	return c
 }
+
+// Append appends the limits in the encoding of format 2.
+func (l Limits) Append(dst []byte) []byte {
+	le := binary.LittleEndian
+	return append(le.AppendUint32(le.AppendUint32(dst, l.Max), l.PerMinute), flagIf(l.NoCreate, 1))
+}
+
+// Limits returns what Limits.Append wrote.
+func (f *Fields) Limits() Limits {
+	return Limits{Max: f.U32(), PerMinute: f.U32(), NoCreate: f.U8() != 0}
+}
+
+// SetLimits is SetFormat for format 2. Only old logs have this entry.
+func SetLimits(l Limits) []byte { return l.Append([]byte{kindControl, controlLimits}) }
+
+// LegacyTopicConfig returns the part of c that format 2 can store.
+func LegacyTopicConfig(c record.TopicConfig) record.TopicConfig {
+	return record.TopicConfig{}.With(c, storedTopicFields)
+}

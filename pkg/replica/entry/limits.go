@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
 
@@ -66,20 +65,6 @@ func (l *Limits) Fields(c *row.Codec) {
 	row.Int(c, 10, &l.RequestIDAge)
 	row.Int(c, 11, &l.Jobs)
 }
-
-// Append appends the limits in the encoding of format 2.
-func (l Limits) Append(dst []byte) []byte {
-	le := binary.LittleEndian
-	return append(le.AppendUint32(le.AppendUint32(dst, l.Max), l.PerMinute), flagIf(l.NoCreate, 1))
-}
-
-// Limits returns what Limits.Append wrote.
-func (f *Fields) Limits() Limits {
-	return Limits{Max: f.U32(), PerMinute: f.U32(), NoCreate: f.U8() != 0}
-}
-
-// SetLimits is SetFormat for format 2.
-func SetLimits(l Limits) []byte { return l.Append([]byte{kindControl, controlLimits}) }
 
 // SetFormat returns the control entry that raises the cluster's format, if it is lower, and puts limits in force.
 // The entry has no effect in a cluster with a higher format.

@@ -88,11 +88,6 @@ func (c *MirrorChange) NeedsTables() bool {
 	})
 }
 
-// LegacyTopicConfig returns the part of c that format 2 can store.
-func LegacyTopicConfig(c record.TopicConfig) record.TopicConfig {
-	return record.TopicConfig{}.With(c, storedTopicFields)
-}
-
 func (b *Binding) fields(c *row.Codec) {
 	c.String(1, &b.Name)
 	row.Int(c, 2, &b.SourceID)

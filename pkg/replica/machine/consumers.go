@@ -205,25 +205,14 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	return Accepted
 }
 
-// configure changes the settings of c. Format 2 refuses to lower MaxOpen, since every receipt has to stay within the window
-// of MaxOpen open records. There, if a principal raises MaxOpen, the whole queue counts against that principal's share of the
-// state from then on.
+// configure changes the settings of c.
 func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	next := *c
 	next.QueueConfig = c.With(change.QueueConfig, change.Fields)
-	switch {
-	case s.Format >= entry.FormatTables:
+	if s.Format >= entry.FormatTables {
 		s.charge(c.Creator, next.usage().plus(c.usage().negated()))
-	case next.MaxOpen < c.MaxOpen:
-		return Shrinks
-	case next.MaxOpen > c.MaxOpen:
-		next.Creator = change.Creator
-		s.charge(c.Creator, c.usage().negated())
-		if v := s.checkSpace(next.usage(), next.Creator); v != Accepted {
-			s.charge(c.Creator, c.usage())
-			return v
-		}
-		s.charge(next.Creator, next.usage())
+	} else if v := s.resizeWindow(c, &next, change.Creator); v != Accepted {
+		return v
 	}
 	if next.Lease < c.Lease {
 		next.LeasedUntil = max(c.LeasedUntil, change.Time+int64(c.Lease))

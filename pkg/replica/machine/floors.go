@@ -117,12 +117,8 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 	}
 	s := m.topics
 	var raised []uint64
-	if s.Format < entry.FormatTables { // the floor of an empty topic has no effect, but format 2 raises it
-		for t := range s.byID.All {
-			if !t.HasRecords() && t.Floor < byAge[t.Config.RetainAge] {
-				raised = append(raised, t.ID)
-			}
-		}
+	if s.Format < entry.FormatTables {
+		raised = s.emptyTopicsBelow(byAge)
 	}
 	for age, floor := range byAge {
 		raised = append(raised, s.floors.Below(entry.Floor{Age: age, Position: floor})...)

@@ -1,26 +1,15 @@
 package machine
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/identity"
-	"github.com/logd-io/logd/pkg/replica/requestid"
 )
 
-// A checkpoint's state in format 1, little endian, counts bounded by the caps of the tables:
+// A checkpoint's state in formats 1 and 2:
 //
-//	version u8 = 1 | uuid length u8 | uuid
-//	| applied u64 | term u64 | next u64 | lowest u64 | bytes u64 | hash u64
-//	| producers u32 | producer...   (least recently appended first)
-//	| keys u32      | {key 16B, offset u64}...   (oldest first)
-//	producer: id 16B | principal hash u64 | epoch u32 | next sequence u64 | kept u8
-//	          | kept × {first sequence u64, offset u64, count u32}
+//	format u8 | head (head.go) | in format 2: topics (legacytopics.go)
 const maxLegacyBytes = 4 << 20
 
 // encodeLegacy returns the whole state in format 1 or 2.
@@ -29,39 +18,6 @@ func (m *Machine) encodeLegacy() []byte {
 	if m.topics != nil {
 		b = m.topics.encode(b)
 	}
-	return b
-}
-
-// appendHead appends the state from the uuid to the request keys.
-func (m *Machine) appendHead(b []byte) []byte {
-	b = slices.Grow(b, 128+m.producers.order.Len()*(37+record.Window*29)+len(m.keys.ring)*28)
-	b = entry.AppendName(b, m.Cluster)
-	b = entry.AppendU64(b, m.Applied, m.term, uint64(m.Next), uint64(m.Lowest), m.Bytes, m.Hash)
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.producers.order.Len()))
-	for e := m.producers.order.Front(); e != nil; e = e.Next() {
-		p := e.Value.(*producer)
-		b = append(b, p.id[:]...)
-		b = binary.LittleEndian.AppendUint64(b, p.principalHash)
-		b = binary.LittleEndian.AppendUint32(b, p.epoch)
-		b = binary.LittleEndian.AppendUint64(b, p.nextSeq)
-		b = append(b, byte(p.kept))
-		for _, r := range p.window[:p.kept] {
-			b = binary.LittleEndian.AppendUint64(b, r.firstSeq)
-			b = binary.LittleEndian.AppendUint64(b, r.at)
-			b = binary.LittleEndian.AppendUint32(b, r.count)
-			if m.topics != nil {
-				b = entry.AppendU64(append(b, r.parts), r.skipped)
-			}
-		}
-	}
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.keys.ring)))
-	m.keys.each(func(key [16]byte, o requestid.Original) {
-		b = append(b, key[:]...)
-		b = binary.LittleEndian.AppendUint64(b, uint64(o.Offset))
-		if m.Format() >= entry.FormatTables {
-			b = binary.LittleEndian.AppendUint32(b, o.Digest)
-		}
-	})
 	return b
 }
 
@@ -83,48 +39,4 @@ func readLegacy(r io.Reader, hasTopics bool) (*Machine, error) {
 		return nil, ErrMalformed
 	}
 	return m, nil
-}
-
-// decodeHead reads the output of appendHead into a new machine.
-func (m *Machine) decodeHead(c *entry.Fields, hasTopics bool) error {
-	m.Cluster = c.Name()
-	m.Applied, m.term = c.U64(), c.U64()
-	m.Next, m.Lowest = record.Position(c.U64()), record.Position(c.U64())
-	m.Bytes, m.Hash = c.U64(), c.U64()
-	n := c.U32()
-	if n > maxProducers {
-		return fmt.Errorf("%d producers", n)
-	}
-	for range n {
-		p := &producer{id: c.ID(), principalHash: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), positionAfter: m.Next}
-		if c.Short || p.kept > record.Window || m.producers.byID[p.id] != nil {
-			return errors.New("producer")
-		}
-		for i := range p.kept {
-			p.window[i] = rememberedBatch{firstSeq: c.U64(), at: c.U64(), count: c.U32()}
-			if hasTopics {
-				p.window[i].parts, p.window[i].skipped = c.U8(), c.U64()
-			}
-		}
-		m.producers.insert(p)
-	}
-	n = c.U32()
-	if n > maxKeys || c.Short {
-		return fmt.Errorf("%d request keys", n)
-	}
-	for range n {
-		key := c.ID()
-		o := requestid.Original{Offset: record.Offset(c.U64())}
-		if m.Format() >= entry.FormatTables {
-			o.Digest = c.U32()
-		}
-		if _, ok := m.keys.find(key); ok || c.Short {
-			return errors.New("request key")
-		}
-		m.keys.add(key, o)
-	}
-	if m.Cluster == "" {
-		return nil
-	}
-	return identity.CheckCluster(m.Cluster)
 }

@@ -3,13 +3,13 @@ package machine
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// In format 2, each remembered batch of a producer ends with
-// {parts u8, skipped u64}, and the topics follow the keys:
+// In format 2, the topics follow the head:
 //
 //	max u32 | per minute u32 | no create u8
 //	| split u64 | split bytes u64 | next id u64 | changes u64 | minute i64 | created u64
@@ -81,4 +81,15 @@ func (s *topics) decodeConsumers(f *entry.Fields) error {
 		last = c.Consumer
 	}
 	return nil
+}
+
+// emptyTopicsBelow returns the ids of the topics without records whose floors are below the floor of their age. Such a
+// floor has no effect, but format 2 raises it, and its fingerprint covers it.
+func (s *topics) emptyTopicsBelow(byAge map[time.Duration]record.Position) (ids []uint64) {
+	for t := range s.byID.All {
+		if !t.HasRecords() && t.Floor < byAge[t.Config.RetainAge] {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
 }

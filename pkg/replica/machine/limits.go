@@ -6,14 +6,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// These constants decide verdicts, so they are part of the format: nodes that differ in them diverge.
-const (
-	// MaxTopicBytes is how much of a checkpoint of format 2 all topics, cursors, queues and links together may take.
-	// From format 3 on, it limits only the links.
-	MaxTopicBytes = 1_800_000
-	// maxShare is how much of that one creator may take.
-	maxShare = MaxTopicBytes / 10
-)
+// MaxTopicBytes is how much of a checkpoint the links may take. In format 2, topics, cursors and queues count too. It
+// decides verdicts, so it is part of the format: nodes that differ in it diverge.
+const MaxTopicBytes = 1_800_000
 
 // usage is what rows count against the limits. Format 2 limits their bytes, and format 3 their numbers.
 type usage struct{ topics, cursors, queues, bytes int }
@@ -107,17 +102,6 @@ func (s *topics) checkSpace(u usage, creator uint64) Verdict {
 // exceeds reports whether a limit forbids adding rows. A limit that was lowered does not affect other kinds of rows.
 func exceeds(have, added int, limit uint32) bool {
 	return added > 0 && uint64(have+added) > uint64(limit)
-}
-
-// checkBytes is checkSpace in format 2.
-func (s *topics) checkBytes(size int, creator uint64) Verdict {
-	switch {
-	case s.total.bytes+size > MaxTopicBytes:
-		return StateFull
-	case creator != 0 && s.shares[creator].bytes+size > maxShare:
-		return ShareFull
-	}
-	return Accepted
 }
 
 // canGrowLinks reports whether the links may take that many more bytes.

@@ -9,12 +9,15 @@
 // package does no I/O, reads no clock, and forgets producers and request keys only by the entries of
 // the log (I2 in replica's DESIGN.md).
 //
+// The rules of formats 1 and 2 remain only to replay old entries and to follow an older leader. They must give the same
+// verdicts, fingerprints and checkpoints as ever, bit for bit. The files legacy*.go have them, apart from single branches.
+// Two of these files also serve released programs in format 3: legacy.go and legacyprogress.go.
+//
 // Not promised to importers outside this repository.
 package machine
 
 import (
 	"cmp"
-	"fmt"
 	"hash/crc32"
 	"slices"
 
@@ -136,26 +139,18 @@ func mix(h, v uint64) uint64 {
 	return h ^ h>>31
 }
 
-// errNoTopics refuses an entry that no leader writes before it has enabled topics.
-var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
-
-// errNoTables refuses an entry that no leader writes before the switch to format 3.
-var errNoTables = fmt.Errorf("%w: the cluster has not switched to format 3", entry.ErrMalformed)
-
 // applyBatches carries out the data entry at index.
 func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error {
 	var formatErr error
 	err := entry.Batches(data, func(b *entry.Batch) {
+		if err := m.checkBatchFormat(b); err != nil {
+			formatErr = err
+			return
+		}
 		var o Outcome
 		switch {
-		case m.Format() < entry.FormatTables && b.NeedsTables():
-			formatErr = errNoTables
-			return
 		case b.Legacy:
 			o = m.decideLegacy(b, index, result)
-		case m.topics == nil:
-			formatErr = errNoTopics
-			return
 		case b.Marks != nil:
 			o = m.decideMarks(b.Marks, result)
 		case b.Copied:
@@ -172,6 +167,9 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 // applyControl carries out a control entry and returns the verdict on it. An announcement changes nothing.
 func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	c, err := entry.DecodeControl(data)
+	if err == nil {
+		err = m.checkControlFormat(&c)
+	}
 	if c.IsChange() {
 		m.noteChange()
 	}
@@ -186,10 +184,6 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
 	case c.Limits != nil:
 		m.setLimits(c.Format, *c.Limits, result)
-	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil):
-		err = errNoTopics
-	case m.Format() < entry.FormatTables && c.NeedsTables():
-		err = errNoTables
 	case c.Bucket != nil:
 		return m.setBucket(*c.Bucket), nil
 	case c.Swap != nil:

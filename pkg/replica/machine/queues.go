@@ -71,16 +71,6 @@ func (s *topics) startJobs(c *Consumer) {
 	}
 }
 
-// adoptQueues is the queues' part of the switch to format 3.
-func (s *topics) adoptQueues(result *Result) {
-	for _, name := range s.queues {
-		c := s.consumers.Edit(name)
-		c.WindowEnd = min(c.OffsetAfterWindow(), s.byName(c.Topic).Next)
-		s.startJobs(c)
-		result.touch(c)
-	}
-}
-
 // restoreJobs carries out entry.Restore. It ignores the limit on rows, since a backup must open whole.
 func (s *topics) restoreJobs(c *Consumer, change *entry.ConsumerChange) {
 	for _, p := range change.Pages {

@@ -29,11 +29,6 @@ func (m *Machine) rememberKey(key record.Key, offset record.Offset, b *entry.Bat
 	}
 }
 
-// adoptKeys gives the keys from before the switch to format 3 the lifetime of new ones.
-func (m *Machine) adoptKeys(limit uint32) {
-	m.keys.each(func(key record.Key, o requestid.Original) { m.topics.requestIDs.Add(requestid.Shared, key, o, limit) })
-}
-
 // RequestIDs describes the table of request ids. Topics must be enabled.
 func (m *Machine) RequestIDs() requestid.Status {
 	s := m.topics

@@ -165,8 +165,7 @@ func (s *Salvage) applyControl(data []byte) error {
 	if err != nil {
 		return err
 	}
-	needsTopics := c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil
-	if c.NeedsTables() || needsTopics && !m.HasTopics() {
+	if c.NeedsTables() || needsTopics(&c) && !m.HasTopics() {
 		s.Upgrade()
 	}
 	s.useProvisionalIDs()

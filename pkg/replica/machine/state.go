@@ -16,7 +16,7 @@ import (
 // A checkpoint's state begins with its format, in one byte. The files legacy*.go have formats 1 and 2. In format 3, a
 // stream of package table follows, with these sections and then those of tables.go:
 const (
-	sectionHead    = 1 // one row: fingerprint u64 | the state of format 2, from the uuid to the request keys, each followed by its digest u32
+	sectionHead    = 1 // one row: fingerprint u64 | head (head.go)
 	sectionSummary = 2 // one row: topics.fields
 	sectionLinks   = 3 // Link.fields, oldest first
 )

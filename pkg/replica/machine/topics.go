@@ -112,11 +112,6 @@ func (m *Machine) Summary() Summary {
 	return m.topics.Summary
 }
 
-// wholeLog returns the default topic of a machine without topics.
-func (m *Machine) wholeLog() Topic {
-	return Topic{ID: record.DefaultTopicID, Name: record.DefaultTopic, Next: record.Offset(m.Next), PositionAfter: m.Next, Floor: m.Lowest, Bytes: m.Bytes}
-}
-
 // Topics returns all topics, sorted by id. The default topic is always among them.
 func (m *Machine) Topics() iter.Seq[Topic] {
 	return func(yield func(Topic) bool) {
@@ -151,14 +146,6 @@ func (m *Machine) TopicByID(id uint64) (Topic, bool) {
 		}
 	}
 	return Topic{}, false
-}
-
-// enableTopics turns the log into the default topic.
-func (m *Machine) enableTopics() {
-	s := newTopics()
-	s.Summary = Summary{Split: m.Next, SplitBytes: m.Bytes, NextID: record.DefaultTopicID + 1}
-	s.index(s.byID.Insert(m.wholeLog()))
-	m.topics = s
 }
 
 // index makes a new row of s.byID known by its name, and counts it.
