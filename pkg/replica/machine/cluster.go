@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/table"
 )
 
@@ -21,15 +22,22 @@ func ReadCluster(r io.Reader) (string, error) {
 		return m.Cluster, nil
 	}
 	_, _ = state.Discard(1)
-	m := New()
+	var cluster string
 	errFound := errors.New("found")
 	err := table.Read(state, func(_ uint8, head []byte) error {
 		f := &entry.Fields{Rest: head}
 		f.U64() // the fingerprint
-		return cmp.Or(m.decodeHead(f, true), errFound)
+		cluster = f.Name()
+		switch {
+		case f.Short:
+			return ErrMalformed
+		case cluster == "":
+			return errFound
+		}
+		return cmp.Or(identity.CheckCluster(cluster), errFound)
 	})
 	if !errors.Is(err, errFound) {
 		return "", cmp.Or(err, ErrMalformed)
 	}
-	return m.Cluster, nil
+	return cluster, nil
 }
