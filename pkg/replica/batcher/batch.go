@@ -43,8 +43,8 @@ type Batch struct {
 	Commit *Commit
 
 	refusals  []error  // by part; nil until Refuse
-	principal uint64   // as in entry.Batch
-	digests   []uint32 // likewise
+	principal uint64   // the hash of Principal
+	digests   []uint32 // by part; nil without a request id
 }
 
 // Refuse refuses the group of n parts that begins at the given index. The group stays in the batch without its records,
@@ -55,7 +55,11 @@ func (b *Batch) Refuse(at, n int, err error) {
 	}
 	for i := at; i < at+n; i++ {
 		p := &b.Parts[i]
-		b.refusals[i], p.Refused, p.Records, p.Done, p.If = err, true, nil, nil, nil
+		b.refusals[i] = err
+		p.Refused = true
+		p.Records = nil
+		p.Done = nil
+		p.If = nil
 	}
 }
 
@@ -76,7 +80,7 @@ func (b *Batch) stored() entry.Batch {
 	}
 }
 
-func hasKey(p record.Part) bool { return p.Key != record.Key{} }
+func hasRequestID(p record.Part) bool { return p.Key != record.Key{} }
 
 // Commit has the times and the entry of a batch that was applied, for traces.
 type Commit struct {
@@ -101,7 +105,7 @@ type Result struct {
 // PartResult says where a part is in its topic, or why it is not.
 type PartResult struct {
 	Offset    record.Offset
-	Duplicate bool // the batch's sequence or the part's request key was already known
+	Duplicate bool // the batch's sequence or the part's request id was already known
 	Resent    bool // the sequence was known: an earlier attempt of this same batch appended the part
 	// Err is the same for a whole group: a *TopicError, *ReusedError, *PartialRetryError, *dispatch.RefusedError,
 	// *KeyConflictError, *LookupError, *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
@@ -112,6 +116,7 @@ type PartResult struct {
 // server has done so: a wrong count would shift every later offset, on all nodes and for good.
 func (b *Batch) Check() error {
 	if b.Marks != nil {
+		// A malformed mark in a committed entry would stop every node.
 		return entry.CheckMarks(b.Marks...)
 	}
 	if err := entry.CheckBatchBytes(b.RecordBytes()); err != nil {

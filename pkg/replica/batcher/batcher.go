@@ -1,5 +1,7 @@
 // Package batcher packs the batches of many producers into Raft entries, and reports the outcome of each batch. It
 // makes all of the leader's checks for duplicates.
+//
+// It belongs to the replica's leader layer.
 package batcher
 
 import (
@@ -27,7 +29,7 @@ const retryAfter = 50 * time.Millisecond
 // MaxEntriesInFlight is the most entries in a round.
 const MaxEntriesInFlight = 4
 
-// Config connects a Batcher with one run of Raft.
+// Config connects a Batcher with one instance of Raft.
 type Config struct {
 	Apply      func(payload []byte) raft.ApplyFuture // its response is an *ApplyResult
 	NotLeader  func() error                          // returns the error for a batch that was certainly not appended
@@ -37,7 +39,7 @@ type Config struct {
 	State      State
 	Topics     Topics
 	MaxBytes   int64           // limit on the total size of the batches that wait or are in flight
-	Done       chan struct{}   // closed when Raft is gone; ends its unanswered futures
+	Done       chan struct{}   // closed when Raft is gone; ends its open futures
 	Stop       <-chan struct{} // closed after Done
 	Metrics    *Metrics
 }
@@ -54,7 +56,7 @@ type Topics interface {
 	Refresh(l *catalog.Lookup, topic string) error
 	CheckErased(e *catalog.ErasureCheck, found record.KeyLookup) error
 	PackedOffset(topic string, position record.Position) (record.Offset, bool)
-	Read(t catalog.Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error)
+	Read(t catalog.Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error)
 }
 
 // ApplyResult is the state machine's response to an entry of batches.
@@ -68,16 +70,16 @@ type ApplyResult struct {
 // (collect) waits for them, in the same order.
 //
 // Raft's main loop notices a commit only between two writes to its log. Proposing an entry while another is in flight
-// would therefore delay the other's answer by a disk sync, and leave its producers idle. So the batcher proposes in
+// would therefore delay the other's response by a disk sync, and leave its producers idle. So the batcher proposes in
 // rounds: when nothing is in flight, it proposes up to MaxEntriesInFlight entries together, which Raft usually stores
-// with one sync. Unless an entry is full, a round first waits until the producers that were just answered have had time
+// with one sync. Unless an entry is full, a round first waits until the producers that just got responses have had time
 // to send again. Otherwise they would split into two groups that wait for each other's commits (see finishEntry).
 type Batcher struct {
 	cfg Config
 
-	// keyedMu is held from the check of a batch's request ids until the batch is queued, so that no other records with
-	// those ids get in between. The order of locks is keyedMu, Config.State, mu.
-	keyedMu sync.Mutex
+	// requestMu is held from the check of a batch's request ids until the batch is queued, so that no other records with
+	// these ids get in between. The order of locks is requestMu, Config.State, mu.
+	requestMu sync.Mutex
 
 	mu              sync.Mutex
 	queue           []*proposal // waiting, in Submit's order; guarded by mu
@@ -99,7 +101,7 @@ type Batcher struct {
 func New(cfg Config) *Batcher {
 	return &Batcher{
 		cfg: cfg, work: make(chan struct{}, 1),
-		inFlight:  inFlight{producers: make(map[[16]byte]int), requests: make(map[topicKey]*request)},
+		inFlight:  inFlight{producers: make(map[[16]byte]int), requests: make(map[scopedID]*request)},
 		proposals: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
@@ -114,13 +116,14 @@ func (b *Batcher) Run() {
 // After an error it has queued nothing. The cluster must have format 3: in an older one, digests stop the state machine.
 func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now()}
+	// Lookups and digests come before the locks, since reading key files or hashing records would stall all producers.
 	if slices.ContainsFunc(batch.Parts, hasCondition) {
 		p.lookUp()
 	}
-	if slices.ContainsFunc(batch.Parts, hasKey) {
+	if slices.ContainsFunc(batch.Parts, hasRequestID) {
 		p.batch.addDigests()
-		b.keyedMu.Lock()
-		defer b.keyedMu.Unlock()
+		b.requestMu.Lock()
+		defer b.requestMu.Unlock()
 		if err := b.checkRequests(p); err != nil {
 			return nil, err
 		}
@@ -136,11 +139,14 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	defer b.mu.Unlock()
 	switch {
 	case b.closed:
+		// Nothing takes batches from the queue any more, so this one would never end (I13).
 		return nil, b.cfg.NotLeader()
 	case b.bytes > 0 && b.bytes+p.size > b.cfg.MaxBytes:
+		// An idle batcher takes any batch. Otherwise one that exceeds MaxBytes could never be appended.
 		b.cfg.Metrics.overloaded.Inc()
 		return nil, &OverloadedError{RetryAfter: retryAfter}
 	case batch.SentAt != nil:
+		// The check and the enqueue share the lock, or other producers could get ahead and evict this one (I4).
 		if err := b.checkResent(p, m); err != nil {
 			return nil, err
 		}
@@ -151,6 +157,7 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 
 // enqueue adds p to the last entry of the queue, or to a new one. mu is held.
 func (b *Batcher) enqueue(p *PendingBatch) {
+	// Only the last entry may take the batch. In an earlier one it could overtake its producer's previous batch.
 	if len(b.queue) == 0 || !b.queue[len(b.queue)-1].canTake(p) {
 		b.queue = append(b.queue, &proposal{done: make(chan struct{})})
 	}
@@ -159,7 +166,8 @@ func (b *Batcher) enqueue(p *PendingBatch) {
 	b.inFlight.add(p)
 	b.bytes += p.size
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
-	if b.entriesInFlight == 0 && (b.queued == 1 || b.queued == b.gather.targetBatches || b.hasFullEntry()) {
+	mayBeDue := b.queued == 1 || b.queued == b.gather.targetBatches || b.hasFullEntry()
+	if b.entriesInFlight == 0 && mayBeDue {
 		b.wake()
 	}
 }
@@ -200,7 +208,7 @@ func (b *Batcher) isDue() (ok bool, after time.Duration) {
 	return after <= 0, after
 }
 
-// finishEntry counts an entry that is no longer in flight, and whose batches are about to be answered. After the last
+// finishEntry counts an entry that is no longer in flight, and whose batches are about to get responses. After the last
 // entry of a round, the next round waits for as many new batches as this one had, for at most a quarter of the time that
 // this one took. If fewer than half arrive, the following rounds do not wait.
 func (b *Batcher) finishEntry() {
@@ -210,11 +218,13 @@ func (b *Batcher) finishEntry() {
 	if b.entriesInFlight > 0 {
 		return
 	}
-	switch g, batches := &b.gather, b.roundBatches; {
+	g := &b.gather
+	batches := b.roundBatches
+	switch {
 	case g.skipsLeft > 0:
 		*g = gatherState{skipsLeft: g.skipsLeft - 1}
 	case 4*batches < b.queued:
-		*g = gatherState{} // too few producers were answered to justify delaying the queued batches
+		*g = gatherState{} // too few producers got responses to justify delaying the queued batches
 	default:
 		now := time.Now()
 		*g = gatherState{
@@ -224,6 +234,7 @@ func (b *Batcher) finishEntry() {
 		}
 	}
 	if b.queued > 0 {
+		// enqueue wakes nobody while entries are in flight, so these batches would wait for the next Submit.
 		b.wake()
 	}
 }
@@ -256,6 +267,7 @@ func (b *Batcher) proposeRound(round []*proposal) {
 	for i, pr := range round {
 		for _, p := range pr.waiting {
 			if p.lookups != nil {
+				// Entries were applied since Submit, and the state machine refuses a lookup that has missed any record (S8).
 				p.lookUp()
 			}
 		}
@@ -267,6 +279,7 @@ func (b *Batcher) proposeRound(round []*proposal) {
 		pr.future = b.cfg.Apply(payloads[i])
 	}
 	for _, pr := range round {
+		// Raft may shut down without ending a future, and collect would wait for ever (I13).
 		pr.taken = future.EndWith(pr.future, b.cfg.Done)
 		b.proposals <- pr
 	}
@@ -275,8 +288,9 @@ func (b *Batcher) proposeRound(round []*proposal) {
 // collect runs until propose has ended and every proposal is decided.
 func (b *Batcher) collect() {
 	for pr := range b.proposals {
+		// No producer gets a result before the entry is committed and applied (I10).
 		err := pr.future.Error()
-		// Release the bytes before answering, so that the producers' next batches fit.
+		// Release the bytes before responding, so that the producers' next batches fit.
 		b.release(pr.waiting...)
 		b.finishEntry()
 		if err == nil {
@@ -296,6 +310,7 @@ func (b *Batcher) collect() {
 		case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			err = ErrDraining
 		default:
+			// The next leader may still commit the entry. After "not appended", the producer would append its records twice.
 			err = ErrOutcomeUnknown
 			b.cfg.Metrics.unknown.Add(float64(len(pr.waiting)))
 		}
@@ -374,10 +389,14 @@ func (b *Batcher) takeRound() (round []*proposal) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.roundBatches = 0
-	for len(b.queue) > 0 && len(round) < MaxEntriesInFlight && (len(round) == 0 || !b.queue[0].hasConditions) {
+	for len(b.queue) > 0 && len(round) < MaxEntriesInFlight {
 		pr := b.queue[0]
+		if len(round) > 0 && pr.hasConditions {
+			// Its lookups would miss the records of the round's earlier entries (S8).
+			break
+		}
 		b.queue = slices.Delete(b.queue, 0, 1)
-		b.queued = b.queued - len(pr.waiting)
+		b.queued -= len(pr.waiting)
 		b.dropStale(pr)
 		if len(pr.waiting) == 0 {
 			close(pr.done)

@@ -70,7 +70,7 @@ func withBatcher(t *testing.T, latency time.Duration, test func(t *testing.T, b 
 	})
 }
 
-// produceOne submits a batch and returns how long its answer took.
+// produceOne submits a batch and returns how long its response took.
 func produceOne(t *testing.T, b *Batcher, value string) time.Duration {
 	began := time.Now()
 	p, err := b.Submit(withRecords(Batch{Count: 1}, records(value)))
@@ -79,7 +79,7 @@ func produceOne(t *testing.T, b *Batcher, value string) time.Duration {
 	return time.Since(began)
 }
 
-// Producers that send again as soon as they are answered share each successive entry. No producer waits for
+// Producers that send again as soon as they get responses share each successive entry. No producer waits for
 // other producers' entries that follow its own.
 func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 	withBatcher(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
@@ -132,7 +132,7 @@ func TestNewTermFailsBatchesCheckedInAnEarlierTerm(t *testing.T) {
 
 // I32: a queued batch with a request id and a done mark fails if the term changes. Another leader may have used the
 // request id for other records. The machine would then mark the input as done without appending its output.
-func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
+func TestADoneWithARequestIDDoesNotOutliveItsTerm(t *testing.T) {
 	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term emptyState
 		b.cfg.Term, b.cfg.State = term.Load, &term
@@ -194,7 +194,7 @@ func TestARoundWaitsForTheProducersOfTheLastOne(t *testing.T) {
 }
 
 // A lone record waits for others for at most a quarter of a commit, and at most a millisecond, however many
-// batches were answered together before. The next record does not wait at all.
+// batches got their responses together before. The next record does not wait at all.
 func TestALoneRecordHardlyWaits(t *testing.T) {
 	for _, latency := range []time.Duration{800 * time.Microsecond, 4 * time.Millisecond, 100 * time.Millisecond} {
 		withBatcher(t, latency, func(t *testing.T, b *Batcher, s *slowCommit) {

@@ -27,18 +27,22 @@ func hasCondition(p record.Part) bool { return p.If != nil && !p.Refused }
 
 // lookUp brings the batch's conditions up to date. A failure is no refusal yet: the group may be a duplicate.
 func (p *PendingBatch) lookUp() {
-	parts, isFirst := p.batch.Parts, p.lookups == nil
+	parts := p.batch.Parts
+	isFirst := p.lookups == nil
 	if isFirst {
 		parts = slices.Clone(parts) // they are the caller's
 		p.batch.Parts = parts
 		p.lookups = make([]lookup, len(parts))
 	}
 	for i := range parts {
-		part, l := &parts[i], &p.lookups[i]
+		part := &parts[i]
+		l := &p.lookups[i]
 		if !hasCondition(*part) || l.err != nil {
 			continue
-		} else if isFirst {
-			part.If, l.Hash = new(*part.If), record.HashKey(part.FirstKey())
+		}
+		if isFirst {
+			part.If = new(*part.If)
+			l.Hash = record.HashKey(part.FirstKey())
 		}
 		l.err = p.batcher.cfg.Topics.Refresh(&l.Lookup, part.Topic)
 		part.If.Found = l.KeyLookup

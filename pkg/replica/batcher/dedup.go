@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// The state machine decides whether a batch is a duplicate, by its sequence and its request keys (I4 in replica's
+// The state machine decides whether a batch is a duplicate, by its sequence and its request ids (I4 in replica's
 // DESIGN.md). It sees neither the batches in flight nor stored records. This file has the leader's checks that need them:
 //
 //	before the queue   has the machine forgotten the producer of a resent batch?
@@ -23,24 +23,24 @@ import (
 // maxPosition is a position after every record.
 const maxPosition record.Position = math.MaxUint64
 
-// topicKey is a request key within one topic.
-type topicKey struct {
-	key   record.Key
+// scopedID is a request id within one topic.
+type scopedID struct {
+	id    record.Key
 	topic string
 }
 
 // request is what a group with a request id sends to one topic.
 type request struct {
-	topicKey
+	scopedID
 	group       []record.Part
-	conflicting bool // other records with this key were in flight when this request arrived
+	conflicting bool // other records with this id were in flight when this request arrived
 }
 
 // inFlight indexes the batches that are queued or proposed. A batch leaves it only after the machine has applied it, or
 // it has failed. So a check that looks here first, and then asks the machine, misses no batch.
 type inFlight struct {
 	producers map[[16]byte]int      // the number of batches of each producer
-	requests  map[topicKey]*request // the newest request of each key
+	requests  map[scopedID]*request // the newest request of each id
 }
 
 func (f *inFlight) add(p *PendingBatch) {
@@ -48,7 +48,7 @@ func (f *inFlight) add(p *PendingBatch) {
 		f.producers[p.batch.Producer]++
 	}
 	for i := range p.requests {
-		f.requests[p.requests[i].topicKey] = &p.requests[i]
+		f.requests[p.requests[i].scopedID] = &p.requests[i]
 	}
 }
 
@@ -59,17 +59,18 @@ func (f *inFlight) remove(p *PendingBatch) {
 		delete(f.producers, id)
 	}
 	for i := range p.requests {
-		if q := &p.requests[i]; f.requests[q.topicKey] == q {
-			delete(f.requests, q.topicKey)
+		// A newer request with this id may have replaced q. It is still in flight, and later checks must find it.
+		if q := &p.requests[i]; f.requests[q.scopedID] == q {
+			delete(f.requests, q.scopedID)
 		}
 	}
 }
 
-// findRequest returns the newest request in flight that has the key.
-func (b *Batcher) findRequest(key topicKey) (*request, bool) {
+// findRequest returns the newest request in flight that has the id.
+func (b *Batcher) findRequest(id scopedID) (*request, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	q, ok := b.inFlight.requests[key]
+	q, ok := b.inFlight.requests[id]
 	return q, ok
 }
 
@@ -88,17 +89,19 @@ func (b *Batcher) checkResent(p *PendingBatch, m *machine.Machine) error {
 // bindToTerm notes that p is checked against m. The check holds for one term, since other leaders may append later. It
 // returns ErrDraining while a new leader has yet to apply the entries of earlier terms.
 func (b *Batcher) bindToTerm(p *PendingBatch, m *machine.Machine) error {
+	// The first check fixes the term. If a later one replaced it, dropStale would miss that the first is outdated.
 	if p.term == 0 {
 		p.term = b.cfg.Term()
 	}
 	if m.Term() != p.term {
+		// An entry that is not applied yet may have the producer or the request id, and is not in flight here either.
 		return ErrDraining
 	}
 	return nil
 }
 
 // checkRequests fills in p.requests, and refuses the reuse of a request id where that cannot wait for the commit.
-// keyedMu is held.
+// requestMu is held.
 func (b *Batcher) checkRequests(p *PendingBatch) error {
 	batch := &p.batch
 	if batch.Legacy {
@@ -107,16 +110,21 @@ func (b *Batcher) checkRequests(p *PendingBatch) error {
 		}
 	}
 	for at, group := range record.Groups(batch.Parts) {
-		if !hasKey(group[0]) || group[0].Refused {
+		if !hasRequestID(group[0]) || group[0].Refused {
 			continue
 		}
+		// Look at the batches in flight first, and at the machine second. In the other order, both could miss a batch that
+		// is applied in between.
 		more := b.appendRequests(p.requests, group)
 		err := b.checkDone(p, at, group, more[len(p.requests):])
 		switch _, isReused := errors.AsType[*ReusedError](err); {
 		case err == nil:
 			p.requests = more
-		case (isReused || pack.InBucket(err) != nil) && batch.Producer != [16]byte{}: // the sequence must advance
-			batch.Parts, batch.refusals = slices.Clone(batch.Parts), slices.Clone(batch.refusals) // they are the caller's
+		case (isReused || pack.InBucket(err) != nil) && batch.Producer != [16]byte{}:
+			// Only the group is refused. Without this batch in the log, the producer's next one would be a gap (I31).
+			// The slices are the caller's.
+			batch.Parts = slices.Clone(batch.Parts)
+			batch.refusals = slices.Clone(batch.refusals)
 			batch.Refuse(at, len(group), err)
 		default:
 			return err
@@ -129,23 +137,25 @@ func (b *Batcher) checkRequests(p *PendingBatch) error {
 func (b *Batcher) appendRequests(requests []request, group []record.Part) []request {
 	from := len(requests)
 	for i := range group {
-		q := request{topicKey: topicKey{group[0].Key, group[i].Topic}, group: group}
-		if _, isListed := lastWith(requests[from:], q.topicKey); isListed {
+		q := request{scopedID: scopedID{group[0].Key, group[i].Topic}, group: group}
+		if _, isListed := lastWith(requests[from:], q.scopedID); isListed {
 			continue
 		}
-		last, ok := lastWith(requests[:from], q.topicKey)
+		last, ok := lastWith(requests[:from], q.scopedID)
 		if !ok {
-			last, ok = b.findRequest(q.topicKey)
+			last, ok = b.findRequest(q.scopedID)
 		}
+		// Only the newest request of an id is indexed. It inherits the conflict, or equal records would hide earlier
+		// different ones.
 		q.conflicting = ok && (last.conflicting || !slices.EqualFunc(recordsFor(q.topic, last.group), recordsFor(q.topic, group), hasSameRecords))
 		requests = append(requests, q)
 	}
 	return requests
 }
 
-func lastWith(requests []request, key topicKey) (*request, bool) {
+func lastWith(requests []request, id scopedID) (*request, bool) {
 	for i := range slices.Backward(requests) {
-		if requests[i].topicKey == key {
+		if requests[i].scopedID == id {
 			return &requests[i], true
 		}
 	}
@@ -172,6 +182,7 @@ func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, reques
 	known := m.FindDuplicates(new(p.batch.stored()), at, at+len(group))
 	err := b.bindToTerm(p, m)
 	b.cfg.State.UnlockMachine()
+	// A comparison may read the disk, so it runs without the machine's lock.
 	for i, o := range known {
 		if err == nil && o.Verdict != machine.Accepted {
 			err = b.compare(&group[i], o, maxPosition)
@@ -184,7 +195,7 @@ func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, reques
 }
 
 // locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
-// A part stays Repeated if retention, packing or damage has removed its record from the index.
+// A part stays Repeated if retention, packing or corruption has removed its record from the index.
 func (b *Batcher) locate(outcomes []machine.Outcome) {
 	for _, o := range outcomes {
 		for i, p := range o.Parts {
@@ -200,13 +211,13 @@ func (b *Batcher) locate(outcomes []machine.Outcome) {
 
 // locatePacked is locate for the parts that have left the log. Packs are sorted by topic, so it needs the proposal's parts.
 func (b *Batcher) locatePacked(pr *proposal, outcomes []machine.Outcome) {
-	for run := range pr.runs {
+	for merged := range pr.merges {
 		for i, p := range outcomes[0].Parts {
 			if p.Verdict != machine.Repeated {
 				continue
 			}
 			topic := record.DefaultTopic
-			if parts := run[0].batch.Parts; i < len(parts) {
+			if parts := merged[0].batch.Parts; i < len(parts) {
 				topic = parts[i].Topic
 			}
 			if offset, ok := b.cfg.Topics.PackedOffset(topic, p.Position); ok {
@@ -223,9 +234,12 @@ func (b *Batcher) checkDuplicate(p *PendingBatch, at int, group []record.Part) e
 	first := p.res.Parts[at]
 	if e, ok := errors.AsType[*TopicError](first.Err); ok && e.Verdict == machine.KeyReused &&
 		b.compare(&p.batch.Parts[e.Part], p.outcomes[e.Part], p.res.Position) == nil {
+		// The known part has equal records, so this may be a retry. After a refusal the client would append that part
+		// twice.
 		return &PartialRetryError{Topic: e.Topic, Offset: e.Next}
 	}
-	if first.Err != nil || !first.Duplicate || first.Resent || !hasKey(group[0]) {
+	isKnownByID := first.Duplicate && !first.Resent && hasRequestID(group[0])
+	if first.Err != nil || !isKnownByID {
 		return first.Err
 	}
 	for i := range group {
@@ -236,7 +250,7 @@ func (b *Batcher) checkDuplicate(p *PendingBatch, at int, group []record.Part) e
 	return nil
 }
 
-// compare returns a *ReusedError if the part differs from the records that the machine has found by its request key.
+// compare returns a *ReusedError if the part differs from the records that the machine has found by its request id.
 func (b *Batcher) compare(part *record.Part, found machine.PartOutcome, end record.Position) error {
 	switch {
 	case found.Verdict == machine.OtherRecords:
@@ -257,13 +271,20 @@ func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end rec
 		stored, err = b.cfg.Topics.Read(t.NoWait(), offset, 1, func(n int) []byte { return make([]byte, n) })
 	}
 	if pack.InBucket(err) != nil {
+		// An evicted record still exists. Counting it as equal could acknowledge records that are not stored.
 		return err
 	}
-	if err == nil && len(stored) > 0 && stored[0].Position < end && (!t.HasKeys() || !stored[0].IsHole() && part.Count == 1) { // packs split a keyed batch
-		records := record.Slice(stored[0].Records, uint64(offset-stored[0].First), uint64(stored[0].Count))
-		if !hasSameRecords(records, part.Records) && !hasPlaceholder(records) {
-			return &ReusedError{Offset: offset}
-		}
+	isStored := err == nil && len(stored) > 0 && stored[0].Position < end
+	if !isStored {
+		return nil
+	}
+	if t.HasKeys() && (stored[0].IsHole() || part.Count != 1) {
+		// Packs split the batches of a topic with keys, and compaction removes records. A true retry could look different.
+		return nil
+	}
+	records := record.Slice(stored[0].Records, uint64(offset-stored[0].First), uint64(stored[0].Count))
+	if !hasSameRecords(records, part.Records) && !hasPlaceholder(records) {
+		return &ReusedError{Offset: offset}
 	}
 	return nil
 }

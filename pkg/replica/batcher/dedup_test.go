@@ -98,17 +98,17 @@ func field(number protowire.Number, value string) string {
 	return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), value))
 }
 
-// keyedLegacy and keyedGroup return batches that all have the same request id.
-func keyedLegacy(value string) Batch {
-	return withKey(withRecords(Batch{Count: 1}, records(field(1, value))), record.Key{1})
+// legacyWithID and groupWithID return batches that all have the same request id.
+func legacyWithID(value string) Batch {
+	return withRequestID(withRecords(Batch{Count: 1}, records(field(1, value))), record.Key{1})
 }
 
-func keyedGroup(value string, topics ...string) Batch {
+func groupWithID(value string, topics ...string) Batch {
 	b := Batch{Count: uint32(len(topics))}
 	for i, topic := range topics {
 		b.Parts = append(b.Parts, record.Part{Topic: topic, Count: 1, Records: records(field(1, value)), Joined: i > 0})
 	}
-	return withKey(b, record.Key{1})
+	return withRequestID(b, record.Key{1})
 }
 
 func withDone(b Batch) Batch {
@@ -141,45 +141,45 @@ func TestARetryIsComparedAsAReaderSeesIt(t *testing.T) {
 func TestARequestIDIsForOneRecord(t *testing.T) {
 	r := newRig(t)
 	r.submit(withRecords(Batch{Count: 1}, records("")))
-	r.submitWithoutDigests(keyedLegacy("one"))
-	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(keyedLegacy("two")))
-	require.True(t, r.produce(keyedLegacy("one")).Duplicate)
+	r.submitWithoutDigests(legacyWithID("one"))
+	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(legacyWithID("two")))
+	require.True(t, r.produce(legacyWithID("one")).Duplicate)
 	require.Empty(t, r.inFlight.requests, "also if no caller asks for the result")
-	require.Equal(t, &ReusedError{Offset: 1}, r.refusal(keyedLegacy("two")))
+	require.Equal(t, &ReusedError{Offset: 1}, r.refusal(legacyWithID("two")))
 	r.cfg.Log.SetLowest(2)
-	require.EqualValues(t, 1, r.produce(keyedLegacy("two")).FirstOffset, "a deleted record counts as equal")
+	require.EqualValues(t, 1, r.produce(legacyWithID("two")).FirstOffset, "a deleted record counts as equal")
 	require.EqualValues(t, 2, r.m.Next)
 }
 
 func TestARequestIDIsFreeAfterItsRecordWasRefused(t *testing.T) {
-	r, refused := newRig(t), keyedLegacy("one")
+	r, refused := newRig(t), legacyWithID("one")
 	refused.Producer, refused.FirstSeq = [16]byte{1}, 7
 	r.submit(refused)
 	r.commit()
-	require.False(t, r.produce(keyedLegacy("two")).Duplicate)
+	require.False(t, r.produce(legacyWithID("two")).Duplicate)
 }
 
 // A new leader may apply the first use of a request id only after it has queued the second.
 func TestAReusedRequestIDIsFoundAfterTheCommit(t *testing.T) {
 	r := newRig(t)
-	p := r.submit(keyedLegacy("two"))
-	first := proposalOf(keyedLegacy("one"))
+	p := r.submit(legacyWithID("two"))
+	first := proposalOf(legacyWithID("one"))
 	first.waiting[0].batch.digests = nil // as before format 3, so the leader compares the records
 	r.apply(first.encode())
 	r.commit()
 	_, err := p.Wait(t.Context())
 	require.Equal(t, &ReusedError{}, err)
 
-	require.Equal(t, &ReusedError{}, r.produce(keyedGroup("two", "default")).Parts[0].Err)
-	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(keyedGroup("one", "default")).Parts)
-	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(keyedGroup("one", "a", "default")).Parts[1].Err)
-	require.Equal(t, &TopicError{Topic: "default", Verdict: machine.KeyReused, Part: 1}, r.produce(keyedGroup("two", "a", "default")).Parts[0].Err)
+	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "default")).Parts[0].Err)
+	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(groupWithID("one", "default")).Parts)
+	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[1].Err)
+	require.Equal(t, &TopicError{Topic: "default", Verdict: machine.KeyReused, Part: 1}, r.produce(groupWithID("two", "a", "default")).Parts[0].Err)
 }
 
 // I32: the machine never sees the done of a group whose request id belongs to other records.
 func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	r := newRig(t)
-	conflict, output := keyedGroup("A", "out"), withDone(keyedGroup("B", "out"))
+	conflict, output := groupWithID("A", "out"), withDone(groupWithID("B", "out"))
 	conflict.Parts[0].Conditional, conflict.Parts[0].Expected = true, 7
 	r.submit(conflict)
 	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(output))
@@ -187,8 +187,8 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	require.NoError(t, r.refusal(output), "the other records were refused")
 	r.commit()
 
-	r.submit(keyedGroup("A", "out"))
-	r.submit(keyedGroup("B", "out"))
+	r.submit(groupWithID("A", "out"))
+	r.submit(groupWithID("B", "out"))
 	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(output), "equal records in flight do not hide earlier ones")
 	r.commit()
 	require.Equal(t, &ReusedError{}, r.refusal(output))
@@ -204,9 +204,9 @@ func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
 	r := newRig(t)
 	r.afterCheck = func() {
 		r.term = 3
-		r.apply(proposalOf(keyedGroup("A", "out")).encode())
+		r.apply(proposalOf(groupWithID("A", "out")).encode())
 	}
-	p := r.submit(withDone(keyedGroup("B", "out")))
+	p := r.submit(withDone(groupWithID("B", "out")))
 	require.Empty(t, r.takeRound())
 	_, err := p.Result()
 	require.ErrorIs(t, err, ErrOutcomeUnknown)

@@ -19,7 +19,11 @@ func (b *Batch) addDigests() {
 	b.principal = binary.LittleEndian.Uint64(name[:])
 	b.digests = make([]uint32, len(b.Parts))
 	for at, group := range record.Groups(b.Parts) {
-		for i := 0; i < len(group) && hasKey(group[0]); i++ {
+		if !hasRequestID(group[0]) {
+			continue
+		}
+		for i := range group {
+			// The machine takes 0 for no digest.
 			b.digests[at+i] = max(uint32(hashRecords(group[i].Records)), 1)
 		}
 	}
@@ -41,6 +45,7 @@ func hashRecords(records []byte) (h uint64) {
 		}
 		for number, m := range rec.fields {
 			if number == header {
+				// A sum ignores the order, which changes between the tries of a client that keeps headers in a map.
 				headers += combine(m.hashField(headerKey), m.hashField(headerValue))
 			}
 		}

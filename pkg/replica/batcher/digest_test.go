@@ -14,7 +14,7 @@ import (
 var format3 = entry.SetFormat(entry.FormatTables, entry.Limits{Max: 9, RequestIDs: 6, RequestIDAge: time.Hour})
 
 func TestDigestsArePartOfTheFormat(t *testing.T) {
-	b := keyedGroup("v", "a", "b")
+	b := groupWithID("v", "a", "b")
 	b.Principal, b.Parts[1].Records = "shop", records(field(5, "k")+field(6, field(1, "a")+field(2, "1")), "")
 	b.addDigests()
 	require.Equal(t, "3d706a2cd301908d [ff9d43cb 8722f2f9]", fmt.Sprintf("%x %x", b.principal, b.digests))
@@ -23,7 +23,7 @@ func TestDigestsArePartOfTheFormat(t *testing.T) {
 func TestFormat3ReadsNoRecordsBack(t *testing.T) {
 	r := newRig(t)
 	r.cfg.Topics = nil
-	first, reuse := keyedLegacy("one"), keyedLegacy("two")
+	first, reuse := legacyWithID("one"), legacyWithID("two")
 	first.Producer, reuse.Producer = [16]byte{1}, [16]byte{2}
 
 	// A new leader queues the reuse, also as a resent batch, before it applies the first use.
@@ -37,10 +37,10 @@ func TestFormat3ReadsNoRecordsBack(t *testing.T) {
 
 	require.True(t, r.produce(first).Duplicate)
 	require.Equal(t, &ReusedError{}, r.refusal(reuse))
-	require.Equal(t, &ReusedError{}, r.refusal(withDone(keyedGroup("two", "default"))))
-	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(keyedGroup("one", "default")).Parts)
-	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(keyedGroup("one", "a", "default")).Parts[0].Err)
-	require.Equal(t, &ReusedError{}, r.produce(keyedGroup("two", "a", "default")).Parts[0].Err)
+	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "default"))))
+	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(groupWithID("one", "default")).Parts)
+	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[0].Err)
+	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "a", "default")).Parts[0].Err)
 	require.EqualValues(t, 2, r.m.Next)
 }
 
@@ -48,20 +48,20 @@ func TestRetriesCrossTheSwitch(t *testing.T) {
 	r := newLegacyRig(t)
 	r.m.LimitTables(9, 1)
 	r.apply(enableTopics)
-	applied, inFlight := keyedLegacy("one"), keyedGroup("one", "a")
+	applied, inFlight := legacyWithID("one"), groupWithID("one", "a")
 	applied.Producer, inFlight.Producer = [16]byte{1}, [16]byte{2}
 	r.submitWithoutDigests(applied)
 	r.commit()
 	r.submitWithoutDigests(inFlight)
 	r.apply(format3)
 	for i := range byte(20) {
-		r.produce(withKey(keyedLegacy("noise"), record.Key{2, i}))
+		r.produce(withRequestID(legacyWithID("noise"), record.Key{2, i}))
 	}
 	require.True(t, r.produce(inFlight).Parts[0].Resent)
-	for _, b := range []Batch{applied, keyedLegacy("one"), keyedGroup("one", "a")} {
+	for _, b := range []Batch{applied, legacyWithID("one"), groupWithID("one", "a")} {
 		require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(b).Parts)
 	}
-	require.Equal(t, &ReusedError{}, r.refusal(keyedLegacy("two")))
-	require.Equal(t, &ReusedError{}, r.refusal(withDone(keyedGroup("two", "a"))))
-	require.Equal(t, &ReusedError{}, r.produce(keyedGroup("two", "a")).Parts[0].Err)
+	require.Equal(t, &ReusedError{}, r.refusal(legacyWithID("two")))
+	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "a"))))
+	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "a")).Parts[0].Err)
 }

@@ -11,13 +11,13 @@ import (
 )
 
 var (
-	// ErrDraining answers Submit while the node transfers its leadership or shuts down. The batch was certainly not
+	// ErrDraining refuses a batch while the node transfers its leadership or shuts down. The batch was certainly not
 	// appended.
 	ErrDraining = errors.New("draining")
 
 	// ErrOutcomeUnknown ends a batch whose outcome this node cannot learn any more:
 	// leadership was lost or Raft stopped. It may or may not be appended, so only a batch with a producer
-	// id and sequence, or a request key, may be sent again.
+	// id and sequence, or a request id, may be sent again.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
 
@@ -67,7 +67,7 @@ func (e *ReusedError) Error() string {
 }
 
 // PartialRetryError reports that only some parts of a group are known by its request id. The group may be a genuine
-// retry, if one of its topics was deleted or a key was forgotten. Its outcome counts as unknown, because after a refusal
+// retry, if one of its topics was deleted or a request id was forgotten. Its outcome counts as unknown, because after a refusal
 // the client would send the records again under another id.
 type PartialRetryError struct {
 	Topic  string // of a part that is in the log
@@ -87,7 +87,7 @@ type TopicError struct {
 	Verdict machine.Verdict
 	Part    int // the index, in its batch, of the part that caused the refusal
 	// For a Conflict, Expected is the offset that the part required, and Next is the offset that it would have got.
-	// For KeyReused, Next is the offset of a record with the key.
+	// For KeyReused, Next is the offset of a record with the request id.
 	Expected, Next record.Offset
 }
 

@@ -6,17 +6,19 @@ import "github.com/logd-io/logd/pkg/replica/entry"
 //
 // A legacy batch can only be refused as a whole, and a proxy assumes that the batches after a refused one are refused
 // too. So the refusal should come before the batch is queued. A new leader may not know the id yet, and then
-// PendingBatch.Result finds the reuse. keyedMu is held.
+// PendingBatch.Result finds the reuse. requestMu is held.
 func (b *Batcher) checkLegacyReuse(batch entry.Batch) error {
 	part := &batch.Parts[0]
-	earlier, isInFlight := b.findRequest(topicKey{part.Key, part.Topic})
-	found, known := b.cfg.State.LockMachine().FindKey(part.Key, batch.Digest(0))
+	// Look at the batches in flight before the machine, or both could miss a batch that is applied in between.
+	earlier, isInFlight := b.findRequest(scopedID{part.Key, part.Topic})
+	m := b.cfg.State.LockMachine()
+	found, known := m.FindKey(part.Key, batch.Digest(0))
 	b.cfg.State.UnlockMachine()
 	if !known && !isInFlight {
 		return nil
 	}
-	b.keyedMu.Unlock() // other batches need not wait for the comparison
-	defer b.keyedMu.Lock()
+	b.requestMu.Unlock() // other batches need not wait for the comparison
+	defer b.requestMu.Lock()
 	if known {
 		return b.compare(part, found, maxPosition)
 	}

@@ -87,7 +87,7 @@ func randomBatch(rng *rand.Rand, sent map[byte][]Batch, withTopics bool) Batch {
 	} else {
 		p := part("default")
 		b.Count = p.Count
-		b = withKey(withRecords(b, p.Records), p.Key)
+		b = withRequestID(withRecords(b, p.Records), p.Key)
 	}
 	if rng.IntN(2) == 0 {
 		return b

@@ -21,8 +21,8 @@ func withRecords(b Batch, records []byte) Batch {
 	return b
 }
 
-// withKey returns a copy of b whose first part has the request key.
-func withKey(b Batch, key record.Key) Batch {
+// withRequestID returns a copy of b whose first part has the request id.
+func withRequestID(b Batch, key record.Key) Batch {
 	b.Parts = slices.Clone(b.Parts)
 	b.Parts[0].Key = key
 	return b
@@ -57,8 +57,8 @@ func decodeAll(t testing.TB, payload []byte) []entry.Batch {
 
 func TestPayloadRoundTrip(t *testing.T) {
 	one := withRecords(Batch{Producer: [16]byte{1}, PrincipalHash: 7, Epoch: 3, FirstSeq: 9, Count: 2, Timestamp: 11}, records("a", "bc"))
-	keyed := withKey(withRecords(Batch{Count: 1, Timestamp: 12}, records("k")), [16]byte{5})
-	both := withKey(withRecords(Batch{Producer: [16]byte{2}, Count: 1, Timestamp: -1}, records("")), [16]byte{6})
+	keyed := withRequestID(withRecords(Batch{Count: 1, Timestamp: 12}, records("k")), [16]byte{5})
+	both := withRequestID(withRecords(Batch{Producer: [16]byte{2}, Count: 1, Timestamp: -1}, records("")), [16]byte{6})
 	payload := proposalOf(one, keyed, both).encode()
 	hs := decodeAll(t, payload)
 	require.Len(t, hs, 3)
@@ -74,7 +74,7 @@ func TestAnonymousNeighboursAreMerged(t *testing.T) {
 		return withRecords(Batch{Count: uint32(len(msgs)), Timestamp: ts}, records(msgs...))
 	}
 	pr := proposalOf(anon(5, "a"), anon(9, "b", "c"), withRecords(Batch{Producer: [16]byte{1}, Count: 1}, records("p")),
-		anon(1, "d"), withKey(withRecords(Batch{Count: 1}, records("k")), [16]byte{1}), anon(2, "e"))
+		anon(1, "d"), withRequestID(withRecords(Batch{Count: 1}, records("k")), [16]byte{1}), anon(2, "e"))
 	payload := pr.encode()
 	hs := decodeAll(t, payload)
 	require.Len(t, hs, 5)

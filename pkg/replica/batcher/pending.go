@@ -50,6 +50,7 @@ func (p *PendingBatch) verify() {
 	for at, group := range record.Groups(p.batch.Parts) {
 		err := p.batcher.checkDuplicate(p, at, group)
 		if p.batch.Legacy {
+			// The response to a legacy batch has no parts. An error only in the part would be taken for an acknowledgement.
 			p.err = err
 		}
 		for i := at; i < at+len(group); i++ {
@@ -74,7 +75,8 @@ func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record
 	case machine.Accepted, machine.Duplicate:
 		p.res = Result{Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks}
 		if o.Parts != nil {
-			p.outcomes, p.res.Parts = o.Parts, p.partResults(o.Parts, base)
+			p.outcomes = o.Parts
+			p.res.Parts = p.partResults(o.Parts, base)
 			p.res.FirstOffset = p.res.Parts[0].Offset
 		}
 	case machine.Mirrored, machine.Sealed:
@@ -92,7 +94,8 @@ func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record
 
 // partResults returns what the outcomes of parts mean for their producer.
 func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.Offset) []PartResult {
-	parts, results := p.batch.Parts, p.onePart[:]
+	parts := p.batch.Parts
+	results := p.onePart[:]
 	if len(parts) > 1 {
 		results = make([]PartResult, len(parts))
 	}
@@ -102,7 +105,9 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 		for _, o := range outcomes[from:to] {
 			switch o.Verdict {
 			case machine.Accepted, machine.Duplicate:
-			case machine.Repeated: // it was appended, but this node cannot look up its offset
+			case machine.Repeated:
+				// The part was appended, but this node cannot look up its offset. After a refusal the client would append it
+				// again.
 				err = ErrOutcomeUnknown
 			case machine.Mirrored, machine.Sealed:
 				err = mirrorRefusal(parts[o.Cause].Topic, o.Verdict)

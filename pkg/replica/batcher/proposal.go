@@ -16,7 +16,7 @@ import (
 type proposal struct {
 	waiting       []*PendingBatch
 	size          int64         // the sum of their sizes
-	term          uint64        // the term of those that have one
+	term          uint64        // the term in which its batches were checked; 0: none needs a check
 	done          chan struct{} // closed when all have their outcomes
 	hasConditions bool          // it must lead its round
 	future        raft.ApplyFuture
@@ -24,16 +24,20 @@ type proposal struct {
 }
 
 func (pr *proposal) canTake(p *PendingBatch) bool {
+	// dropStale compares one term for the whole entry, so batches that were checked in different terms must not share one.
 	return pr.size+p.size <= entry.FullBytes && (p.term == 0 || pr.term == 0 || p.term == pr.term)
 }
 
 func (pr *proposal) add(p *PendingBatch) {
-	p.done, pr.waiting, pr.size, pr.term = pr.done, append(pr.waiting, p), pr.size+p.size, max(pr.term, p.term)
+	p.done = pr.done
+	pr.waiting = append(pr.waiting, p)
+	pr.size += p.size
+	pr.term = max(pr.term, p.term)
 	pr.hasConditions = pr.hasConditions || p.lookups != nil
 }
 
-// runs yields the neighbours that merge into one batch of the entry, with one verdict.
-func (pr *proposal) runs(yield func([]*PendingBatch) bool) {
+// merges yields the neighbours that merge into one batch of the entry, with one verdict.
+func (pr *proposal) merges(yield func([]*PendingBatch) bool) {
 	for from, to := 0, 1; from < len(pr.waiting); from, to = to, to+1 {
 		for to < len(pr.waiting) && canMerge(&pr.waiting[from].batch, &pr.waiting[to].batch) {
 			to++
@@ -51,48 +55,51 @@ func canMerge(a, b *Batch) bool {
 // isPlain reports whether the batch is records for one topic, and nothing else.
 func (b *Batch) isPlain() bool {
 	if b.Producer != [16]byte{} || len(b.Parts) != 1 || b.Marks != nil {
+		// A merged batch has one header, so the sequences of all but its first batch would be lost.
 		return false
 	}
 	p := &b.Parts[0]
-	return !hasKey(*p) && !p.Conditional && !p.Refused && p.Done == nil && p.Due == 0 && !p.NeedsKeys()
+	needsOwnVerdict := hasRequestID(*p) || p.Refused || p.Done != nil
+	mayConflict := p.Conditional || p.NeedsKeys()
+	return !needsOwnVerdict && !mayConflict && p.Due == 0
 }
 
 // encode builds the entry with one allocation. It copies the records, since Raft takes an entry as one slice.
 func (pr *proposal) encode() []byte {
 	batches := 0
-	for range pr.runs {
+	for range pr.merges {
 		batches++
 	}
 	out := entry.BeginData(make([]byte, 0, 1+binary.MaxVarintLen32+pr.size), batches)
-	for run := range pr.runs {
-		out = appendRun(out, run)
+	for merged := range pr.merges {
+		out = appendMerged(out, merged)
 	}
 	return out
 }
 
-// appendRun appends the batches of a run as one batch.
-func appendRun(out []byte, run []*PendingBatch) []byte {
-	h := run[0].batch.stored()
+// appendMerged appends neighbours as one batch.
+func appendMerged(out []byte, merged []*PendingBatch) []byte {
+	h := merged[0].batch.stored()
 	extra := 0
 	if h.Marks != nil {
 		return entry.AppendMarks(out, h.Marks...)
 	}
-	for _, p := range run[1:] {
+	for _, p := range merged[1:] {
 		h.Count += p.batch.Count
 		h.Timestamp = max(h.Timestamp, p.batch.Timestamp)
 		extra += len(p.batch.Parts[0].Records)
 	}
-	if len(run) > 1 {
+	if len(merged) > 1 {
 		h.Parts = []record.Part{{Topic: h.Parts[0].Topic, Count: h.Count, Records: h.Parts[0].Records}}
 	}
 	out = entry.BeginParts(out, &h, extra)
-	for _, p := range run[1:] {
+	for _, p := range merged[1:] {
 		out = append(out, p.batch.Parts[0].Records...)
 	}
 	return out
 }
 
-// traceProposal notes the time for those batches that are traced.
+// traceProposal notes the time for the batches that are traced.
 func (pr *proposal) traceProposal() {
 	for _, p := range pr.waiting {
 		if p.batch.Commit != nil {
@@ -117,12 +124,12 @@ func (pr *proposal) traceCommit(index, term uint64) {
 // decide passes the outcomes of an applied entry to the batches that wait for it. next is the position after the
 // entry.
 func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
-	for run := range pr.runs {
+	for merged := range pr.merges {
 		var base record.Offset
-		for _, p := range run {
+		for _, p := range merged {
 			p.decide(outcomes[0], base, next)
 			base += record.Offset(p.batch.Count)
-			if !slices.ContainsFunc(p.batch.Parts, hasKey) {
+			if !slices.ContainsFunc(p.batch.Parts, hasRequestID) {
 				p.batch.Parts = nil // no comparison needs the records, and a slow client may hold p for long
 			}
 		}

@@ -61,6 +61,8 @@ func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verd
 	if err != nil {
 		return nil, 0, err
 	}
+	// An Extend usually writes no entry. Without this check, a deposed leader would renew a lease that its successor may
+	// already have given to another worker.
 	t, err := d.confirmLeadership(ctx, name)
 	if err == nil {
 		verdicts, lease, err = t.ackAttempts(ctx, marks, &a)
@@ -89,7 +91,10 @@ func (t *term) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (ve
 	var readErr error
 	r, err := t.commit(ctx, marks[0].Consumer, marks[0].Epoch, func(r *round) {
 		readErr = r.resolve(marks)
-		for i := 0; i < len(marks) && readErr == nil; i++ {
+		if readErr != nil {
+			return
+		}
+		for i := range marks {
 			verdicts = append(verdicts, r.renew(&marks[i], a))
 			if verdicts[i] == machine.Accepted {
 				current = append(current, r.ending(marks[i], a))
@@ -109,18 +114,24 @@ func (t *term) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (ve
 		cause = causeGivenUp
 	}
 	ended, err := t.endAttempts(ctx, current, cause, a.Reason)
+	if err != nil {
+		return nil, 0, err
+	}
+	// A lease may have ended before its mark was applied, so the state machine's verdict replaces the leader's.
 	for i, v := range verdicts {
-		if err == nil && v == machine.Accepted {
-			verdicts[i], ended = ended[0], ended[1:]
+		if v == machine.Accepted {
+			verdicts[i] = ended[0]
+			ended = ended[1:]
 		}
 	}
-	return verdicts, 0, err
+	return verdicts, 0, nil
 }
 
 // renew returns the verdict on a receipt, and restarts its lease if that is current. An action that ends the lease needs the
 // time too, since its worker may have to retry it.
 func (r *round) renew(m *record.Mark, a *Ack) machine.Verdict {
-	m.Action, m.Duration = record.Extend, uint32(r.Consumer.Lease.Milliseconds())
+	m.Action = record.Extend
+	m.Duration = uint32(r.Consumer.Lease.Milliseconds())
 	if v := r.Consumer.Judge(m, r.Topic.Next); v != machine.Accepted {
 		return v
 	}
@@ -137,11 +148,13 @@ func (r *round) renew(m *record.Mark, a *Ack) machine.Verdict {
 		l = r.leaseOf(&j)
 	}
 	if l.isEnding && a.Action == Extend {
+		// The end of the lease is in flight. The worker would count on a job that another one is about to get.
 		return machine.Stale
 	}
-	r.hold(l, r.now)
+	r.grant(l, r.now)
 	l.isEnding = a.Action != Extend
-	l.isHeld = a.Action != Release
+	// If the mark of a Release is lost, the expiry that follows must not cost an attempt either.
+	l.isDelivered = a.Action != Release
 	if a.Action == Extend && j.Duration < m.Duration {
 		r.add(*m) // the next leader must grant as much time
 	}
@@ -150,7 +163,8 @@ func (r *round) renew(m *record.Mark, a *Ack) machine.Verdict {
 
 // ending returns the mark with which an action ends the lease of a receipt.
 func (r *round) ending(m record.Mark, a *Ack) record.Mark {
-	m.Action, m.JobChange = record.Fail, record.JobChange{Time: r.dueIn(a.Delay), Reason: cutText(a.Reason, record.MaxJobError)}
+	m.Action = record.Fail
+	m.JobChange = record.JobChange{Time: r.dueIn(a.Delay), Reason: cutText(a.Reason, record.MaxJobError)}
 	switch {
 	case a.Action == Release:
 		m.Action = record.Release
@@ -169,7 +183,8 @@ func cutText(text string, bytes int) string {
 // endAttempts commits marks that end leases of one queue, and returns their verdicts. A job that is given up, or fails its last
 // attempt, becomes a dead letter in the entry of its mark.
 func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
-	r, err := t.propose(marks[0].Consumer, marks[0].Epoch, func(r *round) { // these go first: a full disk refuses only dead letters
+	// The marks without a letter go first, in a batch of their own. A low disk refuses only dead letters.
+	r, err := t.propose(marks[0].Consumer, marks[0].Epoch, func(r *round) {
 		for i := range marks {
 			if m := &marks[i]; m.Action == record.Bury || m.Action == record.Fail && m.Attempt >= r.Consumer.MaxAttempts {
 				m.Action = record.Bury
@@ -193,7 +208,9 @@ func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reas
 			err = cmp.Or(err, failure) // an unreadable record does not keep the other letters from being proposed
 		}
 	}
-	if err := cmp.Or(r.await(ctx), err); err != nil {
+	// Await the round even if a letter has failed. Otherwise the leases that it ends would stay in the leader's memory.
+	roundErr := r.await(ctx)
+	if err := cmp.Or(roundErr, err); err != nil {
 		return nil, err
 	}
 	verdicts := r.verdicts
@@ -213,8 +230,10 @@ func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reas
 func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
 	if lowest, gone := lostToRetention(err); gone || rec.isErased() || rec.isHole {
+		// There is no record to copy. The job must still end, or every review would try to bury it again.
 		return func(ctx context.Context) ([]machine.Verdict, error) {
 			skip, err := r.t.commit(ctx, m.Consumer, m.Epoch, func(r *round) {
+				// A Skip spares leased jobs, so the lease ends first.
 				m.Action = record.Release
 				r.add(m)
 				drop := r.mark(record.Skip, lowest)
@@ -234,6 +253,7 @@ func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	// A record that has died before would otherwise carry the reason of its earlier death.
 	letter := record.WithoutHeaders(record.WithoutHeaders(rec.data, record.HeaderDeadPrefix), record.HeaderOnlyQueue)
 	letter = record.AppendHeader(letter, record.HeaderDeadQueue, m.Name)
 	letter = record.AppendHeader(letter, record.HeaderDeadOffset, strconv.FormatUint(uint64(m.Offset), 10))
@@ -242,5 +262,6 @@ func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 	if reason != "" {
 		letter = record.AppendHeader(letter, record.HeaderDeadReason, cutText(reason, maxReasonBytes))
 	}
+	// The letter and the mark are one group. Apart, a crash would leave a dead job without a letter, or two letters (D3).
 	return r.t.raft.Append(record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, letter), Done: &m})
 }

@@ -12,8 +12,9 @@ import (
 
 // adopt returns the lease for a receipt from a leader of format 2, or nil. Such a receipt counts until the job is leased again.
 func (r *round) adopt(m record.Mark) *lease {
-	if l := r.leases[m.Offset]; r.pending[m.Offset] > 0 {
-		if l != nil && l.number == m.Term {
+	if r.pending[m.Offset] > 0 {
+		// The table does not show the mark in flight yet. Adopting the receipt now could give the job two workers (Q1).
+		if l := r.leases[m.Offset]; l != nil && l.number == m.Term {
 			return l
 		}
 		return nil
@@ -26,10 +27,12 @@ func (r *round) adopt(m record.Mark) *lease {
 		return nil
 	}
 	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
-	if _, gone := lostToRetention(err); err != nil && !gone { // only a deleted record holds no key
+	if _, gone := lostToRetention(err); err != nil && !gone {
+		// A lease without its key would let the key's next job run beside it (Q2). Only a deleted record has no key.
 		return nil
 	}
-	m.Key, m.Time = keyOf(rec.data), r.millis()
+	m.Key = keyOf(rec.data)
+	m.Time = r.millis()
 	l := &lease{number: m.Term}
 	r.setLease(m.Offset, l)
 	r.add(m)
@@ -41,5 +44,6 @@ func (r *round) formerLeasesEnd() record.Millis {
 	if r.Consumer.Term >= r.t.number {
 		return 0
 	}
+	// If the queue's lease was shortened, workers may still have the longer one, until LeasedUntil.
 	return max(r.dueAt(r.t.began.Add(r.Consumer.Lease)), record.DueAt(time.Unix(0, r.Consumer.LeasedUntil)))
 }

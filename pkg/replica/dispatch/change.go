@@ -44,6 +44,7 @@ func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) 
 		other, busy := t.creating.LoadOrStore(name, ended)
 		if !busy {
 			r, err := t.change(ctx, caller, name, Change{Op: entry.Ensure})
+			// Delete before waking the others. After a failure they would otherwise spin on the closed channel.
 			t.creating.Delete(name)
 			close(ended)
 			return r, err
@@ -59,15 +60,18 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	if err != nil {
 		return r, err
 	}
+	// TopicID keeps the change from applying to a new topic of the same name, for which its offset was not checked.
 	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
 	if name.Queue {
 		change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
 		change.Fields = c.Fields
 	}
+	canRewind := r.Consumer != nil || !name.Queue // a rewind creates a cursor, but no queue
 	switch {
 	case c.Op == entry.Ensure && r.Consumer != nil:
+		// If the consumer is deleted meanwhile, an Ensure would create it again at offset 0.
 		change.Op = entry.Configure
-	case c.Op == entry.Ensure || c.Op == entry.Rewind && (r.Consumer != nil || !name.Queue):
+	case c.Op == entry.Ensure || c.Op == entry.Rewind && canRewind:
 		change.Next, err = t.startOffset(&r, c.Offset)
 		if !name.Queue {
 			change.Clean = t.topics.KeysOf(r.Topic.ID).Clean
@@ -103,6 +107,7 @@ func (t *term) startOffset(view *catalog.ConsumerView, offset *record.Offset) (r
 	}
 	lowest, err := t.topics.ReadableFrom(topic, from)
 	if view.Consumer == nil {
+		// The records below Pins.To stay only for the queues that have their jobs already (Q3).
 		lowest = max(lowest, topic.Pins.To)
 	}
 	switch {

@@ -53,6 +53,7 @@ func (r *round) searchHoles() (looked int, _ error) {
 	s := &r.holes
 	keys := r.t.topics.KeysOf(r.Topic.ID)
 	if s.through != keys.Through || s.clean != keys.Clean {
+		// Compaction may have removed records whose rows the search has passed.
 		*s = holeSearch{through: keys.Through, clean: keys.Clean}
 	}
 	for end := min(max(s.through, s.clean), r.Topic.Next); looked < holeSearchRows; looked++ {
@@ -82,6 +83,7 @@ func (r *round) firstTouched(from, end record.Offset) record.Offset {
 			end = min(end, j.Offset)
 		}
 	}
+	// The search never goes back, so it would miss a row that a mark in flight is about to create.
 	for offset := range r.pending {
 		if offset >= from {
 			end = min(end, offset)
@@ -94,11 +96,13 @@ func (r *round) firstTouched(from, end record.Offset) record.Offset {
 func (r *round) cancelFound() {
 	r.holes.found = slices.DeleteFunc(r.holes.found, func(offset record.Offset) bool {
 		j := r.table.Get(offset)
-		if j.State != jobs.Finished && j.State != jobs.Leased && r.pending[offset] == 0 && r.hasSpace(1) {
+		isIdle := j.State != jobs.Finished && j.State != jobs.Leased && r.pending[offset] == 0
+		if isIdle && r.hasSpace(1) {
 			m := r.mark(record.Cancel, offset)
 			m.Attempt = j.Attempt() // so that no receiver picks it meanwhile
 			r.add(m)
 		}
+		// The job stays on the list until the table shows it finished, since the Cancel may be lost.
 		return j.State == jobs.Finished
 	})
 }

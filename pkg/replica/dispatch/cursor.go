@@ -28,7 +28,7 @@ type cursor struct {
 	releasedAt time.Time // when the last owner left
 }
 
-// Step is the answer of Next.
+// Step is the response of Next.
 type Step struct {
 	Found    bool
 	Record   []byte       // as stored; its offset is Done.Offset-1
@@ -56,6 +56,8 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 	}
 	s := Step{Done: at}
 	if done != "" {
+		// Only what the consumer reports as done is committed. A commit at delivery would skip the record of a lost
+		// response (D1).
 		t.commitSoon(at)
 	}
 	for {
@@ -65,6 +67,8 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 			if err := memory.WaitBriefly(ctx, readBytes); err != nil {
 				return r, err
 			}
+			// The cursor may have been rewound or taken over during the wait. Its offset then no longer belongs to this
+			// reader.
 			r, err = t.lookupInEpoch(name, at.Epoch)
 			if err != nil {
 				return r, err
@@ -107,6 +111,7 @@ func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, 
 		}
 		return r, err
 	})
+	// A token behind the cursor is no error: a consumer repeats its call after a lost response.
 	if v := r.Consumer.Judge(&at, r.Topic.Next); err == nil && v != machine.AlreadyDone {
 		err = refusal(name, v)
 	}
@@ -119,6 +124,7 @@ func (t *term) cursorState(c *machine.Consumer) (*cursor, record.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := c.Next
+	// A pending commit from before a rewind would skip the records that the rewind has brought back.
 	if m, ok := t.pendingCommits[c.Consumer]; ok && m.Epoch == c.Epoch {
 		next = max(next, m.Offset)
 	}
@@ -140,12 +146,16 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		if err != nil {
 			return err
 		}
+		// Check the horizon after the read. A compaction between an earlier check and the read could remove a tombstone
+		// unnoticed (S9).
 		if keys := t.topics.KeysOf(r.Topic.ID); keys.HasPassed(s.Done.Offset, cleanOf(r.Consumer, &keys)) {
 			return &MissedError{s.Done.Offset}
 		}
 		s.Done.Offset = rec.next
 		if !rec.isHole {
-			s.Found, s.Record, s.Done.Epoch = true, bytes.Clone(rec.data), tokenEpoch(&r, rec.appended)
+			s.Found = true
+			s.Record = bytes.Clone(rec.data)
+			s.Done.Epoch = tokenEpoch(&r, rec.appended)
 			s.Times = record.Times{Appended: rec.appended, Due: rec.due}
 			return nil
 		}
@@ -153,6 +163,8 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	if s.Done.Offset == 0 {
 		return nil
 	}
+	// A response without a record has a token too. Without a record check, it would fit other records after disks were
+	// restored (D4).
 	appended, err := t.appendTime(r.Topic.NoWait(), s.Done.Offset-1)
 	if pack.InBucket(err) != nil && r.Topic.LastWrite != 0 { // it is the last record
 		appended, err = r.Topic.LastWrite, nil
@@ -198,7 +210,10 @@ func lostToRetention(err error) (lowest record.Offset, gone bool) {
 func (t *term) commitSoon(at record.Mark) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if m, ok := t.pendingCommits[at.Consumer]; ok && m.Epoch == at.Epoch && m.Offset >= at.Offset || !t.isAhead(at) {
+	m, ok := t.pendingCommits[at.Consumer]
+	isCovered := ok && m.Epoch == at.Epoch && m.Offset >= at.Offset
+	if isCovered || !t.isAhead(at) {
+		// A late call must not replace a newer pending commit.
 		return
 	}
 	if len(t.pendingCommits) == 0 {
@@ -219,6 +234,7 @@ func (t *term) flush() {
 	var marks []record.Mark
 	for name, at := range t.pendingCommits {
 		if t.isAhead(at) {
+			// The commit stays pending until it is applied. Otherwise a call in between would get finished records again.
 			marks = append(marks, at)
 		} else {
 			delete(t.pendingCommits, name)
@@ -229,7 +245,7 @@ func (t *term) flush() {
 		return
 	}
 	for chunk := range slices.Chunk(marks, entry.MaxMarks) {
-		_, _ = t.raft.Mark(chunk...) // the next run sees whether it worked
+		_, _ = t.raft.Mark(chunk...) // the next flush sees whether it worked
 	}
 	time.AfterFunc(commitDelay, t.flush)
 }

@@ -4,7 +4,7 @@
 // that needs no Raft entry: when a lease expires, which stream owns a cursor, and which calls wait. It
 // forgets all of that when the node stops leading. DESIGN.md has the rules.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's leader layer. Not promised to importers outside this repository.
 package dispatch
 
 import (
@@ -24,7 +24,7 @@ import (
 const (
 	// MaxWait is the longest time that a call waits for a record.
 	MaxWait = record.MaxWait
-	// MaxWaiting is how many calls may wait for a record or hold a cursor. One principal gets half.
+	// MaxWaiting is how many calls may wait for a record or stream a cursor. One principal gets half.
 	MaxWaiting = 32768
 )
 
@@ -94,6 +94,7 @@ type term struct {
 func (d *Dispatcher) Lead(number uint64) {
 	old := d.current.Load()
 	if old != nil && old.number == number {
+		// A new term would forget the deadlines of all leases, and the owners of all cursors.
 		return
 	}
 	var t *term
@@ -114,6 +115,7 @@ func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer
 	if err := name.Check(); err != nil {
 		return nil, err
 	}
+	// A deposed leader, or a new one that has entries left to apply, would deliver records that are finished (D2).
 	if _, err := d.raft.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
@@ -127,7 +129,8 @@ func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer
 func (t *term) lookup(name record.Consumer) (catalog.ConsumerView, error) {
 	r, err := t.topics.Consumer(name)
 	switch {
-	case t.current.Load() != t: // the catalog may have gone back to a checkpoint since
+	case t.current.Load() != t:
+		// The term is checked after the read: once it has ended, the catalog may go back to a checkpoint.
 		return r, t.raft.Refusal()
 	case errors.Is(err, catalog.ErrNotFound):
 		return r, refusal(name, machine.NotFound)
@@ -151,6 +154,7 @@ func (t *term) lookupInEpoch(name record.Consumer, epoch uint64) (catalog.Consum
 func (t *term) addWaiter(caller Caller) (leave func(), err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// A principal gets only half, so that its idle workers cannot lock all others out.
 	if t.waiting >= MaxWaiting || t.waitingByPrincipal[caller.Principal] >= MaxWaiting/2 {
 		return nil, errTooManyWaiting
 	}
@@ -212,6 +216,7 @@ func (tb *table[T]) get(name record.Consumer, topics *catalog.Catalog) *T {
 		return v
 	}
 	if len(tb.byName) >= tb.sweepAt {
+		// Nothing tells the dispatcher of a deletion, so short-lived consumers would fill the map during a long term.
 		kept := make(map[record.Consumer]*T)
 		for name, v := range tb.byName {
 			if r, _ := topics.Consumer(name); r.Consumer != nil {

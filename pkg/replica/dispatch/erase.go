@@ -15,7 +15,8 @@ func (d *Dispatcher) DropDeleted(ctx context.Context) error {
 	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
 		if c.JobRows == 0 {
 			continue
-		} else if t == nil {
+		}
+		if t == nil {
 			return d.raft.Refusal()
 		}
 		if topic, err := d.topics.Find(c.Topic); err == nil {
@@ -23,6 +24,7 @@ func (d *Dispatcher) DropDeleted(ctx context.Context) error {
 				return err
 			}
 		}
+		// An entry drops a limited number of rows (M1), so one Skip may leave errors that quote deleted records.
 		for hasMore := true; hasMore; {
 			rows := c.Jobs.Summary().Rows
 			r, err := t.propose(c.Consumer, c.Epoch, func(r *round) { r.skipDeleted() })

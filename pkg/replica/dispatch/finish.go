@@ -33,7 +33,7 @@ type Finish struct {
 // each response. It skips a Finish whose Err is set. If it has leased any record, it returns the position up to which
 // the leader's log is readable.
 func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
-	g := finishGroup{bytesLeft: maxAnswerBytes}
+	g := finishGroup{bytesLeft: maxResponseBytes}
 	var valid []*Finish
 	for _, f := range all {
 		if f.Err == nil {
@@ -45,8 +45,12 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	}
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	if !slices.ContainsFunc(valid, func(f *Finish) bool { return f.rc != nil }) || !memory.Try(readBytes) {
-		g.bytesLeft = 0 // an ack never waits for memory
+	wantsJobs := slices.ContainsFunc(valid, func(f *Finish) bool { return f.rc != nil })
+	if !wantsJobs {
+		g.bytesLeft = 0
+	} else if !memory.Try(readBytes) {
+		// An ack never waits for memory, or its lease could expire meanwhile. The worker just gets no next jobs.
+		g.bytesLeft = 0
 	}
 	reserved := g.bytesLeft
 	for rest := valid; len(rest) > 0; {
@@ -55,6 +59,8 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	memory.Set(reserved - g.bytesLeft)
 	var err error
 	for i, f := range valid {
+		// No ack is confirmed before its commit (D1). Neighbours share a round, which must be awaited only once: settling
+		// it twice would corrupt the counts of pending marks.
 		if f.round != nil && (i == 0 || f.round != valid[i-1].round) {
 			err = f.round.await(ctx)
 		}
@@ -64,17 +70,23 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 		}
 	}
 	again := slices.DeleteFunc(slices.Clone(valid), func(f *Finish) bool { return f.Err != nil || f.pick != nil || f.rc == nil })
-	if len(again) > 0 && g.bytesLeft > 0 && memory.Try(readBytes) {
-		g.pickAfterCommit(ctx, again)
+	if len(again) > 0 && g.bytesLeft > 0 {
+		if memory.Try(readBytes) {
+			g.pickAfterCommit(ctx, again)
+		}
 	}
 	for _, f := range valid {
-		if f.Err == nil && f.pick != nil && f.pick.handOut(ctx) == nil {
+		if f.Err != nil || f.pick == nil {
+			continue
+		}
+		// The receipts are committed, so a failure to hand out the next jobs must not fail the ack.
+		if err := f.pick.handOut(ctx); err == nil {
 			f.Deliveries = f.pick.deliveries
 			position = max(position, f.pick.Topic.Position)
 		}
 	}
 	for _, marks := range g.expired {
-		_, _ = g.t.endAttempts(ctx, marks, causeLease, "") // as in receiver.takeOnce
+		_, _ = g.t.endAttempts(ctx, marks, causeLease, "") // after a failure, a review finds these leases again
 	}
 	return position
 }
@@ -95,6 +107,7 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 	if err != nil {
 		return err
 	}
+	// The commit of the Done marks confirms the leader, so a known term needs no ReadIndex (D2).
 	g.t = cmp.Or(g.t, d.current.Load())
 	if g.t == nil {
 		g.t, err = d.confirmLeadership(ctx, f.Queue)
@@ -111,9 +124,11 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 // propose puts the first Finish in a round, with those after it that fit. It returns the others. The Done marks and the next
 // leases share the round, so a worker waits for one commit per job.
 func (g *finishGroup) propose(all []*Finish) (rest []*Finish) {
-	first, n := all[0], 1
+	first := all[0]
+	n := 1
 	r, err := g.t.propose(first.Queue, first.marks[0].Epoch, func(r *round) {
-		for g.add(r, first); n < len(all) && all[n].Queue == first.Queue && r.hasSpace(len(all[n].marks)+all[n].Next+1); n++ {
+		g.add(r, first)
+		for ; n < len(all) && all[n].Queue == first.Queue && r.hasSpace(len(all[n].marks)+all[n].Next+1); n++ {
 			g.add(r, all[n])
 		}
 	})
@@ -139,16 +154,23 @@ func (g *finishGroup) add(r *round, f *Finish) {
 	f.first = len(r.marks)
 	for _, m := range f.marks {
 		r.add(m)
-		if l := r.leases[m.Offset]; l != nil && l.number == m.Term && m.Epoch == r.epoch && !l.isFinishing {
-			l.isFinishing = true
-			r.finishing++
-			if f.rc != nil && r.Consumer.ByKey {
-				if next := r.table.Successor(r.table.Get(m.Offset).Key); next != nil && next.Expiries == 0 && next.Time == 0 {
-					f.rc.successors = append(f.rc.successors, next)
-				}
+		l := r.leases[m.Offset]
+		isCurrent := l != nil && l.number == m.Term && m.Epoch == r.epoch
+		if !isCurrent || l.isFinishing {
+			// A repeated receipt must not free a second slot of max_in_flight, nor a stale one any.
+			continue
+		}
+		l.isFinishing = true
+		r.finishing++
+		if f.rc != nil && r.Consumer.ByKey {
+			// The Done precedes the next lease in the batch, so the key is free by then. A successor with a due time must
+			// wait for it, and one whose lease has expired before may need isolation.
+			if next := r.table.Successor(r.table.Get(m.Offset).Key); next != nil && next.Expiries == 0 && next.Time == 0 {
+				f.rc.successors = append(f.rc.successors, next)
 			}
 		}
 	}
+	// A worker of a deleted queue gets no jobs of a new queue with the same name.
 	if f.rc != nil && g.bytesLeft > 0 && record.IsSameConsumer(f.rc.epoch, r.epoch) {
 		g.pick(r, f)
 	}
@@ -160,13 +182,16 @@ func (g *finishGroup) pick(r *round, f *Finish) {
 			g.expired = append(g.expired, expired)
 		}
 	}
+	// An older Receive of this worker would otherwise get the same jobs as a redelivery.
 	r.q.dismiss(f.rc.worker)
 	f.rc.maxBytes = g.bytesLeft
 	marks := len(r.marks)
 	f.pick = r.pick(f.rc)
 	g.bytesLeft -= f.pick.bytes
 	if len(f.pick.deliveries) == 0 && len(r.marks) > marks {
-		f.pick, f.rc.successors = nil, nil // the jobs that it has put aside may be free after the commit
+		// The jobs that the pick has put aside may be free after the commit, so pickAfterCommit tries again.
+		f.pick = nil
+		f.rc.successors = nil
 	}
 }
 
@@ -181,7 +206,10 @@ func (g *finishGroup) pickAfterCommit(ctx context.Context, all []*Finish) {
 		}
 	}
 	for _, f := range all {
-		if f.round == nil || f.round.await(ctx) != nil {
+		if f.round == nil {
+			f.pick = nil
+		} else if err := f.round.await(ctx); err != nil {
+			// The leases may not be committed, so the next leader could give these jobs to another worker (Q1).
 			f.pick = nil
 		}
 	}

@@ -26,13 +26,15 @@ func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
 		return a
 	}
 	t.mu.Lock()
-	cur, q := t.cursors.byName[c.Consumer], t.queues.byName[c.Consumer]
+	cur := t.cursors.byName[c.Consumer]
+	q := t.queues.byName[c.Consumer]
 	a.Owned = cur != nil && cur.owner != nil
 	t.mu.Unlock()
 	if q != nil || c.Jobs != nil && c.Jobs.Summary().Counts[jobs.Leased] > 0 {
 		t.peek(c, func(r *round) {
 			a.Waiting = r.q.waiting
 			for _, j := range slices.Collect(r.table.Rows(jobs.Leased, 0)) {
+				// With a mark in flight the row may be outdated, and leaseOf would replace the job's new lease by the row's.
 				if r.pending[j.Offset] > 0 || r.leaseOf(j).isLive(r.now) {
 					a.InFlight++
 				}
@@ -57,10 +59,13 @@ func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
 	table := tableOf(c)
 	now := d.millis()
 	n := table.Summary().Counts
-	n[jobs.Fresh], n[jobs.Scheduled], n[jobs.Delayed] = 0, table.Waiting(jobs.Scheduled, now), table.Waiting(jobs.Delayed, now)
+	n[jobs.Fresh] = 0
+	n[jobs.Scheduled] = table.Waiting(jobs.Scheduled, now)
+	n[jobs.Delayed] = table.Waiting(jobs.Delayed, now)
 	if !c.ByKey {
 		n[jobs.Blocked] = 0
 	}
+	// The lag and the table are from different moments, so a plain difference could wrap around.
 	n[jobs.Ready] = lag - min(lag, n[jobs.Scheduled]+n[jobs.Delayed]+n[jobs.Leased]+n[jobs.Blocked])
 	return n
 }
@@ -103,6 +108,8 @@ func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*ins
 	if err != nil || view.Consumer == nil {
 		return nil, cmp.Or(err, refusal(name, machine.NoConsumer))
 	}
+	// The state machine keeps changing the queue's table. Without the clone, a job could be listed in two states or in
+	// none.
 	return &inspection{t: t, ConsumerView: view, table: tableOf(view.Consumer).Clone(), now: record.Millis(d.Clock.Await().Now.UnixMilli())}, nil
 }
 
@@ -127,6 +134,7 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 	row := in.table.Get(offset)
 	j := Job{Job: row}
 	if isUnpinned(&in.ConsumerView, offset) {
+		// The record may still be readable, but retention has deleted it, so it must not be shown.
 		return Job{Job: jobs.Job{Offset: offset, State: jobs.Finished}}, nil
 	}
 	rec, err := in.records.read(in.t.topics, in.Topic, offset)
@@ -194,7 +202,10 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit int, s
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
 	lowest, err := in.t.topics.ReadableFrom(in.Topic.NoWait(), first[0])
-	if err = cmp.Or(err, memory.WaitBriefly(ctx, readBytes)); err != nil {
+	if err != nil {
+		return nil, false, err
+	}
+	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
 		return nil, false, err
 	}
 	var offsets []record.Offset
@@ -213,7 +224,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit int, s
 			from = end
 			continue
 		}
-		if len(list) == limit || size >= maxAnswerBytes {
+		if len(list) == limit || size >= maxResponseBytes {
 			return list, true, nil
 		}
 		j, err := in.get(offsets[0])
@@ -223,7 +234,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit int, s
 			return nil, false, err
 		}
 		list = append(list, j)
-		size = size + len(j.Record)
+		size += len(j.Record)
 	}
 	return nil, false, context.Cause(ctx)
 }

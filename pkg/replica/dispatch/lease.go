@@ -26,9 +26,9 @@ type lease struct {
 	number uint64
 	check  uint64 // of its record; 0: unknown
 	until  time.Time
-	// isHeld is true once this leader has delivered or extended it. Until then its worker may not know of it, and its
+	// isDelivered is true once this leader has delivered or extended it. Until then its worker may not know of it, and its
 	// expiry costs no attempt.
-	isHeld      bool
+	isDelivered bool
 	isEnding    bool // its end was proposed, and until is the time to propose that again
 	isFinishing bool // its Done is in flight
 }
@@ -44,6 +44,8 @@ func (t *term) newLeaseNumber() uint64 { return t.number<<32 | uint64(t.leaseCou
 func (r *round) leaseOf(j *jobs.Job) *lease {
 	l := r.leases[j.Offset]
 	if l == nil || l.number != j.Lease {
+		// Extensions are not replicated, so the worker may have got one just before the term began. An earlier deadline
+		// would give its job to a second worker (Q1).
 		l = &lease{number: j.Lease}
 		r.setDeadline(l, r.t.began.Add(time.Duration(j.Duration)*time.Millisecond))
 		r.setLease(j.Offset, l)
@@ -53,6 +55,7 @@ func (r *round) leaseOf(j *jobs.Job) *lease {
 
 func (s *epochState) setLease(offset record.Offset, l *lease) {
 	if old := s.leases[offset]; old != nil && old.isFinishing {
+		// settle no longer finds the replaced lease, so it would count as finishing for ever.
 		s.finishing--
 	}
 	s.leases[offset] = l
@@ -70,6 +73,7 @@ func (r *round) setDeadline(l *lease, until time.Time) {
 
 // review compares the leases with the table if that is due, and returns the marks that end the expired ones.
 func (r *round) review() (expired []record.Mark) {
+	// A produce finishes jobs without removing their leases here, so a large map makes a review due as well.
 	if r.now.Before(r.reviewAt) && len(r.leases) < 4*int(r.Consumer.MaxOpen)+entry.MaxJobMarks {
 		return nil
 	}
@@ -79,6 +83,8 @@ func (r *round) review() (expired []record.Mark) {
 	kept := make(map[record.Offset]*lease)
 	for offset, l := range r.leases {
 		if l.isFinishing || r.pending[offset] > 0 {
+			// The table does not show the mark in flight yet. Going by the table would drop a new lease, or expire a job
+			// that is done.
 			kept[offset] = l
 		}
 	}
@@ -93,7 +99,9 @@ func (r *round) review() (expired []record.Mark) {
 		}
 		if !r.now.Before(l.until) && len(expired) < entry.MaxMarks {
 			expired = append(expired, r.expiry(j, l))
-			l.isEnding, l.until = true, r.now.Add(endRetryInterval)
+			// The lease stays until its end is committed. If that fails, a later review proposes the end again.
+			l.isEnding = true
+			l.until = r.now.Add(endRetryInterval)
 		}
 		r.setDeadline(l, l.until)
 	}
@@ -105,8 +113,13 @@ func (r *round) expiry(j *jobs.Job, l *lease) record.Mark {
 	m := r.mark(record.Release, j.Offset)
 	m.Attempt = j.Attempt()
 	m.Term = j.Lease
-	if l.isHeld {
-		m.Action, m.Expired, m.Reason, m.Time = record.Fail, true, "the lease expired", r.dueIn(r.backoff(m.Attempt))
+	if l.isDelivered {
+		// Only a lease that has reached its worker costs an attempt. Otherwise lost responses could bury a job that never
+		// ran.
+		m.Action = record.Fail
+		m.Expired = true
+		m.Reason = "the lease expired"
+		m.Time = r.dueIn(r.backoff(m.Attempt))
 	}
 	return m
 }
@@ -133,6 +146,7 @@ func (r *round) needsIsolation(j *jobs.Job) bool {
 func (r *round) hasIsolated(process uint32) bool {
 	offset, ok := r.isolated[process]
 	if !ok || r.pending[offset] > 0 {
+		// A lease in flight counts, or two concurrent calls of the process could each get an isolated job.
 		return ok
 	}
 	j := r.table.Get(offset)
@@ -144,16 +158,20 @@ func (r *round) abandon() {
 	r.q.mu.Lock()
 	defer r.q.mu.Unlock()
 	for i := range r.marks {
-		if m, l := &r.marks[i], r.leases[r.marks[i].Offset]; m.Action == record.Lease && l != nil && l.number == m.Term && !l.isHeld {
+		m := &r.marks[i]
+		l := r.leases[m.Offset]
+		isOwn := m.Action == record.Lease && l != nil && l.number == m.Term
+		// A retry of the named worker may have delivered the lease meanwhile. That worker keeps its time.
+		if isOwn && !l.isDelivered {
 			r.setDeadline(l, r.now)
 		}
 	}
 	r.q.changed.Fire()
 }
 
-// hold gives a worker the queue's full lease, unless it has more time left.
-func (r *round) hold(l *lease, now time.Time) {
-	l.isHeld = true
+// grant gives a worker the queue's full lease, unless it has more time left.
+func (r *round) grant(l *lease, now time.Time) {
+	l.isDelivered = true
 	if now.Add(r.Consumer.Lease).After(l.until) {
 		r.setDeadline(l, now.Add(r.Consumer.Lease))
 	}

@@ -52,6 +52,7 @@ func (d *Dispatcher) RedriveDead(ctx context.Context, name record.Consumer) (uin
 		return 0, err
 	}
 	var dead []record.Offset
+	// Dead jobs below the lowest offset have lost their records, so no worker could get them.
 	for j := range in.table.Rows(jobs.Dead, lowest) {
 		dead = append(dead, j.Offset)
 	}
@@ -85,6 +86,7 @@ func (in *inspection) commit(ctx context.Context, a record.Action, offsets []rec
 					r.noteCancelled(0, offset)
 				default:
 				}
+				// The mark has the epoch of the inspection, not that of the round. So it changes no job after a rewind.
 				r.add(record.Mark{Consumer: c.Consumer, Epoch: c.Epoch, Offset: offset, Action: a, JobChange: record.JobChange{Time: in.now}})
 			}
 		})
@@ -121,7 +123,9 @@ func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *re
 	if end > in.Topic.Next {
 		return 0, d.topics.OutOfRange(in.Topic, end)
 	}
-	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(end, record.Purge); { // a rewind ends it
+	// An entry drops a limited number of rows (M1). After a rewind no mark is accepted and the inspected table no longer
+	// changes, so the loop must end then too.
+	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(end, record.Purge); {
 		accepted, err = in.commit(ctx, record.Purge, []record.Offset{end})
 		if err != nil {
 			return 0, err

@@ -20,7 +20,7 @@ const pageBytes = 16 << 10
 
 // readBytes is what a call reserves while it reads records: a page, and the largest response. It holds nothing while it
 // waits for records, and the transport counts the response.
-const readBytes = 3 * maxAnswerBytes
+const readBytes = 3 * maxResponseBytes
 
 // page holds consecutive records of a topic, and the holes among them.
 type page struct {
@@ -56,8 +56,8 @@ type stored struct {
 // isNoJob reports whether queues pass it.
 func (s stored) isNoJob() bool { return s.isHole || record.IsTombstone(s.data) }
 
-// reader reads single records. The log reads and verifies whole batches, so a reader caches its last pages: a queue reads in
-// several places at a time. The garbage collector may free them, so an idle consumer keeps no records in memory.
+// reader reads single records. The log reads and verifies whole batches, so a reader caches its last pages: a queue reads at
+// several offsets at a time. The garbage collector may free them, so an idle consumer keeps no records in memory.
 type reader struct {
 	mu    sync.Mutex
 	pages [8]weak.Pointer[page] // the most recently used first; guarded by mu
@@ -67,7 +67,8 @@ type reader struct {
 func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	version := pageVersion{floor: t.FloorVersion(), erasure: topics.View().Urgent} // before the read, so that it is never too new
+	// The version is taken before the read. A later one could make a page with an erased record look current.
+	version := pageVersion{floor: t.FloorVersion(), erasure: topics.View().Urgent}
 	if t.HasKeys() {
 		keys := topics.KeysOf(t.ID)
 		version.through = keys.Through
@@ -87,12 +88,14 @@ func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Of
 		return stored{}, err
 	}
 	copy(r.pages[1:], r.pages[:])
-	p.version, r.pages[0] = version, weak.Make(p)
+	p.version = version
+	r.pages[0] = weak.Make(p)
 	rec, _ := p.find(offset)
 	return rec, nil
 }
 
 func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*page, error) {
+	// The caller may have a queue's lock. Waiting for the bucket here would stop all acks of that queue.
 	batches, err := topics.Read(t.NoWait(), offset, pageBytes, func(n int) []byte { return make([]byte, n) })
 	if err != nil || len(batches) == 0 {
 		return nil, cmp.Or(err, catalog.ErrRestoring)

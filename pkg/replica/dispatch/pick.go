@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxAnswerBytes is the size at which a response takes no more records.
-	maxAnswerBytes = 1 << 20
+	// maxResponseBytes is the size at which a response takes no more records.
+	maxResponseBytes = 1 << 20
 	// maxScanBytes is how much a pick reads while it holds the queue's lock.
 	maxScanBytes = 16 << 20
 	// maxSuspects is how many due jobs a pick passes over because they must not share a response or a process, or are evicted.
@@ -54,16 +54,19 @@ func (r *round) pick(rc *receiver) *pick {
 	p.free = int(r.Consumer.MaxOpen) - min(len(r.leases)-r.finishing, int(p.summary.Counts[jobs.Leased])+r.pendingLeases)
 	marks := len(r.marks)
 	p.redeliver()
+	// A worker that repeats its call gets only the jobs of the lost response. Otherwise each retry would lease more.
 	if len(p.deliveries) == 0 {
 		p.alternate()
 	}
 	if lowest, gone := lostToRetention(p.err); gone {
+		// Only a record that is known to be deleted is skipped. After any other failure to read, the job stays (D1).
 		p.err = nil
 		r.add(r.mark(record.Skip, lowest))
 	} else if len(p.deliveries) == 0 && len(r.marks) == marks && p.summary.Rows > int(p.summary.Counts[jobs.Leased]) {
 		r.skipDeleted() // a deleted job that waits for its retry would hold its key until then
 	}
 	if len(r.leases) > 0 {
+		// A queue has no timer. Unless a receiver looks again, no lease expires (D6).
 		p.scheduleRescan(r.reviewAt)
 	}
 	return p
@@ -99,28 +102,35 @@ func (r *round) hasSpace(marks int) bool {
 	return len(r.marks)+marks <= entry.MaxJobMarks
 }
 
-// redeliver delivers again the jobs that the named worker already holds. It does not renew their leases, so a job that keeps
+// redeliver delivers again the jobs that the named worker already has. It does not renew their leases, so a job that keeps
 // crashing its worker still uses up its attempts.
 func (p *pick) redeliver() {
 	if p.rc.worker == 0 {
 		return
 	}
-	var held []*jobs.Job
-	for j := range p.table.LeasedTo(p.rc.worker) {
-		held = append(held, j)
-	}
-	for _, j := range held {
-		if l := p.leaseOf(j); p.wantsMore() && (l.until.IsZero() || l.isLive(p.now)) {
-			if rec, ok := p.read(j.Offset); ok && !rec.isErased() && !rec.isHole {
-				p.deliver(j, l, rec)
-				m := p.mark(record.Extend, j.Offset)
-				m.Attempt, m.Term, m.Duration = j.Attempt(), j.Lease, uint32(p.Consumer.Lease.Milliseconds())
-				if m.Duration > j.Duration {
-					p.add(m) // as in round.renew
-				}
-			} else if _, gone := lostToRetention(p.err); gone {
-				p.err = nil // a Skip spares leased jobs
-			}
+	for _, j := range slices.Collect(p.table.LeasedTo(p.rc.worker)) {
+		l := p.leaseOf(j)
+		// A lease has no deadline until its round is settled.
+		isUsable := l.until.IsZero() || l.isLive(p.now)
+		if !isUsable || !p.wantsMore() {
+			continue
+		}
+		rec, ok := p.read(j.Offset)
+		if _, gone := lostToRetention(p.err); gone {
+			// A Skip spares leased jobs, so the receiver would propose one Skip after another.
+			p.err = nil
+		}
+		if !ok || rec.isErased() || rec.isHole {
+			continue
+		}
+		p.deliver(j, l, rec)
+		m := p.mark(record.Extend, j.Offset)
+		m.Attempt = j.Attempt()
+		m.Term = j.Lease
+		m.Duration = uint32(p.Consumer.Lease.Milliseconds())
+		if m.Duration > j.Duration {
+			// The next leader grants only the replicated duration, which must cover what this response promises.
+			p.add(m)
 		}
 	}
 }
@@ -135,16 +145,26 @@ func (p *pick) isStrict() bool {
 func (p *pick) pickDue() {
 	var due []*jobs.Job
 	for _, s := range [...]jobs.State{jobs.Ready, jobs.Delayed, jobs.Scheduled} {
-		if p.summary.Counts[s] > 0 && p.wantsMore() && (s != jobs.Scheduled || !p.isStrict()) {
+		if s == jobs.Scheduled && p.isStrict() {
+			// A scheduled job would overtake the job for which the queue has stopped.
+			continue
+		}
+		if p.summary.Counts[s] > 0 && p.wantsMore() {
 			due = p.appendDue(due, p.table.Oldest(s))
 		}
 	}
 	if p.summary.Counts[jobs.Blocked] > 0 && !p.Consumer.ByKey {
+		// Switching by_key off changes no row, so these jobs would go on waiting for their keys.
 		due = p.appendDue(due, p.table.Rows(jobs.Blocked, 0))
 	}
 	slices.SortFunc(due, func(a, b *jobs.Job) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Offset, b.Offset)) })
 	for _, j := range append(due, p.rc.successors...) {
-		if p.wantsMore() && p.pending[j.Offset] == 0 && (j.Expiries == 0 || len(p.deliveries) == 0) && p.hasFreeLease() {
+		// A job whose lease has expired may crash its worker, which would cost the other jobs of the response an attempt.
+		fitsResponse := p.wantsMore() && (j.Expiries == 0 || len(p.deliveries) == 0)
+		if !fitsResponse || p.pending[j.Offset] > 0 {
+			continue
+		}
+		if p.hasFreeLease() {
 			p.take(j)
 		}
 	}
@@ -153,32 +173,39 @@ func (p *pick) pickDue() {
 // appendDue appends enough of the due jobs to fill the response.
 func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
 	hasIsolated := p.hasIsolated(p.rc.process)
+	mayPassEvicted := p.hasEvicted && !p.Consumer.ByKey && p.Consumer.MaxOpen > 1
 	suspects := 0
 	limit := len(due) + max(p.rc.max, p.rc.lookAhead)
 	for j := range oldest {
 		switch {
 		case len(due) == limit || suspects == maxSuspects:
+			// The loop has the table's lock, so a long scan would stall the state machine.
 			return due
 		case j.State != jobs.Ready && j.Time > p.millis():
 			p.scheduleRescan(p.monotonic(j.Time))
-			if j.State != jobs.Blocked { // those come by offset
+			if j.State != jobs.Blocked { // blocked jobs come by offset, so a later one may be due
 				return due
 			}
 		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog
 		case hasIsolated && p.needsIsolation(j):
 			suspects++
 			p.leavesJobs = true
-		case p.hasEvicted && !p.Consumer.ByKey && p.Consumer.MaxOpen > 1 && p.isEvicted(j):
-			suspects++
 		default:
+			if mayPassEvicted {
+				if p.requestIfEvicted(j) {
+					suspects++
+					continue
+				}
+			}
 			due = append(due, j)
 		}
 	}
 	return due
 }
 
-// isEvicted requests a job's record if it is in the bucket. A queue without order passes such jobs, so their requests run in parallel.
-func (p *pick) isEvicted(j *jobs.Job) bool {
+// requestIfEvicted reports whether a job's record is in the bucket, and then requests it. A queue without order passes
+// such jobs, so their requests run in parallel.
+func (p *pick) requestIfEvicted(j *jobs.Job) bool {
 	_, _, err := p.t.topics.Probe(p.Topic, j.Offset)
 	if pack.InBucket(err) == nil {
 		return false
@@ -195,16 +222,23 @@ func (p *pick) pickFresh() {
 		case j.Offset >= p.Topic.Next:
 			return
 		case p.pending[j.Offset] > 0:
+			// Another round has taken the job, and precedes this one in the log.
 		case p.isStrict():
 			p.limit = p.inFlightLimit()
 			return
-		case !p.hasFreeLease() || !p.take(&j):
+		case !p.hasFreeLease():
 			return
+		default:
+			if !p.take(&j) {
+				// No later job may pass: it could have the key of this one (Q2).
+				return
+			}
 		}
 		p.nextFresh = max(p.nextFresh, j.Offset+1)
 	}
 }
 
+// hasFreeLease reports whether max_in_flight permits another lease. If not, it notes that limit for the response.
 func (p *pick) hasFreeLease() bool {
 	if p.free <= 0 {
 		p.limit = p.inFlightLimit()
@@ -219,10 +253,12 @@ func (p *pick) inFlightLimit() error {
 // take reads a job, and adds the mark that it needs. It returns false if it cannot.
 func (p *pick) take(j *jobs.Job) bool {
 	if p.unread[j.State] {
+		// The key of an earlier job is unknown until its record arrives. This job could overtake it (Q2).
 		return false
 	}
 	rec, ok := p.read(j.Offset)
 	if pack.InBucket(p.err) != nil && p.Consumer.MaxOpen > 1 {
+		// Jobs in other states go on. Otherwise one old retry would stop the whole queue while the bucket is down.
 		p.evicted = p.err
 		p.err = nil
 		p.unread[j.State] = true
@@ -239,10 +275,14 @@ func (p *pick) take(j *jobs.Job) bool {
 		if p.number == 0 {
 			p.number = p.t.newLeaseNumber()
 		}
-		m.Term, m.Worker, m.Process, m.Duration = p.number, p.rc.worker, p.rc.process, uint32(p.Consumer.Lease.Milliseconds())
+		m.Term = p.number
+		m.Worker = p.rc.worker
+		m.Process = p.rc.process
+		m.Duration = uint32(p.Consumer.Lease.Milliseconds())
 		if m.Process != 0 && p.needsIsolation(j) {
 			p.isolated[m.Process] = j.Offset
 		}
+		// The lease gets its deadline after the commit, so a slow commit takes no time from the worker.
 		l := &lease{number: p.number}
 		p.setLease(j.Offset, l)
 		p.deliver(j, l, rec)
@@ -251,6 +291,7 @@ func (p *pick) take(j *jobs.Job) bool {
 	}
 	p.add(m)
 	if j.State == jobs.Fresh {
+		// One Cancel covers a whole hole, but only its first job counts as pending.
 		p.nextFresh = max(p.nextFresh, m.End)
 	}
 	return true
@@ -259,7 +300,10 @@ func (p *pick) take(j *jobs.Job) bool {
 // decide returns the mark for a job that is fresh or due.
 func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	m := p.mark(record.Lease, j.Offset)
-	m.Attempt, m.Key, m.Time = j.Attempt(), keyOf(rec.data), p.millis()
+	m.Attempt = j.Attempt()
+	// The mark has the key even without by_key. Otherwise setting by_key would let a job run beside an earlier lease (Q2).
+	m.Key = keyOf(rec.data)
+	m.Time = p.millis()
 	isOrdered := p.Consumer.ByKey && m.Key != 0
 	isRetryAhead := j.State == jobs.Fresh && j.Time > m.Time // a Block would lose that time
 	switch {
@@ -267,7 +311,8 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 		m.Action = record.Cancel
 		m.JobChange = record.JobChange{Expired: true}
 	case rec.isNoJob():
-		m.Action, m.JobChange = record.Cancel, record.JobChange{End: min(rec.next, j.End())}
+		m.Action = record.Cancel
+		m.JobChange = record.JobChange{End: min(rec.next, j.End())}
 	case isForeign(rec.data, p.rc.name):
 		m.Action = record.Cancel
 		m.JobChange = record.JobChange{}
@@ -275,11 +320,13 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 		m.Action = record.Delay
 		m.JobChange = record.JobChange{Time: rec.due}
 	case j.State == jobs.Blocked: // by_key is off, or the holder's Done precedes this mark
-	case isOrdered && !isRetryAhead && (p.table.IsKeyTaken(m.Key, j.Offset) || p.pendingKeys[m.Key] > 0 && j.State < jobs.Leased):
+	case isOrdered && !isRetryAhead && p.isKeyBusy(j, m.Key):
 		m.Action = record.Block
 	case j.State == jobs.Fresh:
 		due := j.Time
 		if isOrdered && j.Offset < p.Consumer.WindowEnd {
+			// A worker may still have the job from format 2, which stored no leases. Two workers would then have one key
+			// (Q2).
 			due = max(due, p.formerLeasesEnd())
 		}
 		if due > m.Time {
@@ -287,6 +334,12 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 		}
 	}
 	return m
+}
+
+// isKeyBusy reports whether another job has the key of j, or is about to get it.
+func (p *pick) isKeyBusy(j *jobs.Job, key uint64) bool {
+	// A ready or delayed job has its key already, so the marks in flight for that key only line up behind it.
+	return p.table.IsKeyTaken(key, j.Offset) || p.pendingKeys[key] > 0 && j.State < jobs.Leased
 }
 
 // isStillScheduled reports whether only its record shows that a job is not due. So it is in a queue that was created or
@@ -297,13 +350,21 @@ func isStillScheduled(j *jobs.Job, rec stored, now record.Millis) bool {
 
 // admit reports whether the limits permit the row that a fresh job would get, and counts it.
 func (p *pick) admit(j *jobs.Job, a record.Action) bool {
+	// Marks in flight count as rows. Otherwise concurrent rounds would together pass the limit.
 	quota := jobs.Quota{Rows: p.Quota.Rows + len(p.pending), Limit: p.Quota.Limit}
 	switch maxBlocked := p.Consumer.Effective().MaxBlocked; {
 	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
 		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}
 		return false
-	case a == record.Cancel, j.End() == j.Offset+1, a == record.Delay && quota.IsBelow(readAheadPercent), a == record.Block && quota.CanBlock(),
-		a == record.Lease && (quota.CanLease(p.summary.Rows) || p.summary.Counts.IsStalled() && len(p.pending) == 0):
+	case a == record.Cancel, j.End() == j.Offset+1:
+		// The job needs no new row. Refusing it would keep a full table from draining (Q4).
+		return true
+	case a == record.Delay && quota.IsBelow(readAheadPercent),
+		a == record.Block && quota.CanBlock(),
+		a == record.Lease && quota.CanLease(p.summary.Rows):
+		return true
+	case a == record.Lease && p.summary.Counts.IsStalled() && len(p.pending) == 0:
+		// Only leases free the rows of fresh jobs, so one job runs even beyond the limit (Q4).
 		return true
 	}
 	p.limit = &LimitError{fmt.Sprintf("%s cannot pass offset %d: all queues together track %d jobs, and the rest of queues.max_jobs (%d) is "+
@@ -322,6 +383,7 @@ func (p *pick) deliver(j *jobs.Job, l *lease, rec stored) {
 	d := Delivery{Record: rec.forWorker(), Receipt: p.mark(record.Done, j.Offset), lease: l}
 	d.Receipt.Attempt = j.Attempt()
 	d.Receipt.Term = l.number
+	// Without the record check, the receipt could finish another record at this offset after disks were restored (D4).
 	l.check = record.CheckOf(rec.appended)
 	d.Receipt.Epoch ^= l.check
 	p.deliveries = append(p.deliveries, d)

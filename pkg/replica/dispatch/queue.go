@@ -86,6 +86,7 @@ func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*
 	q := t.queue(name)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	// The view is read under the lock. An older one could put back the state of an epoch that a rewind has ended.
 	view, err := t.lookup(name)
 	if err != nil {
 		return nil, err
@@ -93,12 +94,15 @@ func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*
 	if view.Consumer == nil || !record.IsSameConsumer(view.Consumer.Epoch, epoch) {
 		return nil, refusal(name, machine.Moved)
 	}
+	// A read that waited for the bucket would stop every call of the queue.
 	view.Topic = view.Topic.NoWait()
 	if q.state == nil || q.state.epoch != view.Consumer.Epoch {
+		// A rewind has replaced the job table. Rounds in flight keep the old state, so they cannot disturb the new counts.
 		q.state = newEpochState(view.Consumer)
 	}
 	r := &round{t: t, q: q, epochState: q.state, ConsumerView: view, guarded: t.Clock.Read(), now: time.Now()}
 	fill(r)
+	// The marks are queued before the lock is released. The state machine refuses fresh jobs that come out of order (Q2).
 	return r, r.submit()
 }
 
@@ -157,6 +161,7 @@ func (r *round) submit() (err error) {
 	}
 	r.applied, err = r.t.raft.Mark(r.marks...)
 	if err != nil {
+		// Nobody awaits a failed round, so its jobs would stay pending for the rest of the term.
 		r.settle()
 	}
 	return err
@@ -169,6 +174,8 @@ func (r *round) await(ctx context.Context) (err error) {
 	}
 	verdicts, err := r.applied(ctx)
 	if err != nil && ctx.Err() != nil {
+		// The marks may still be committed. Their jobs must stay pending until then, or another receiver would pick them
+		// too.
 		go func() { // a proposal ends with its Raft at the latest
 			_ = r.await(context.WithoutCancel(ctx))
 			r.abandon()
@@ -191,6 +198,8 @@ func (r *round) settle() {
 		if isPick(m) {
 			r.countPending(m, -1)
 			if !isAccepted {
+				// The job may still be fresh. No pick would return to it, and the state machine refuses all later fresh jobs
+				// (Q2).
 				r.nextFresh = 0
 			}
 		}
@@ -210,10 +219,12 @@ func (r *round) settle() {
 		}
 		switch {
 		case isLease(m) && (isAccepted || r.verdicts == nil):
+			// A lease with an unknown outcome may be committed. The short deadline frees the job if no call delivers it.
 			if l.until.IsZero() {
 				r.setDeadline(l, now.Add(min(r.Consumer.Lease, offerTime)))
 			}
 		case l.isFinishing:
+			// The round with the Done must still find the lease, to lower the count of finishing ones.
 		case isLease(m), isAccepted && m.Action != record.Extend:
 			delete(r.leases, m.Offset)
 		}

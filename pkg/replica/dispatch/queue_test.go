@@ -96,7 +96,7 @@ func TestDeadLettersSayWhy(t *testing.T) {
 	})
 }
 
-func TestADeadLetterWaitsForRoomAndStopsNoOtherRecord(t *testing.T) {
+func TestADeadLetterWaitsForFreeSpaceAndStopsNoOtherRecord(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: 1})
 		l.fill(2)
@@ -248,7 +248,7 @@ func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
 	})
 }
 
-func TestAnAnswerIsBoundedInBytes(t *testing.T) {
+func TestAResponseIsBoundedInBytes(t *testing.T) {
 	withLeader(t, func(_ *testing.T, l *leader) {
 		for range 3 {
 			l.write(keyed(strings.Repeat("k", 600<<10)))

@@ -50,7 +50,7 @@ type receiver struct {
 	q         *queue
 	name      record.Consumer
 	epoch     uint64
-	worker    uint64 // these two are as in record.JobChange
+	worker    uint64 // worker and process are hashes of the names
 	process   uint32
 	max       int
 	maxBytes  int // the number of bytes at which the call gets no more records
@@ -87,7 +87,8 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	rc.isConfirmed = !canCommit
 	if rc.worker != 0 {
 		ctx, rc.stop = context.WithCancelCause(ctx)
-		defer rc.register()()
+		unregister := rc.register()
+		defer unregister()
 	}
 	p, err := rc.take(ctx)
 	if err == nil && len(p.deliveries) == 0 && time.Now().Before(deadline) {
@@ -107,7 +108,7 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 func (t *term) newReceiver(principal string, name record.Consumer, epoch uint64, ask *ReceiveRequest) *receiver {
 	return &receiver{
 		t: t, q: t.queue(name), name: name, epoch: epoch, worker: hashName(principal, ask.Worker), process: uint32(hashName(principal, ask.Process)),
-		max: max(ask.Max, 1), maxBytes: maxAnswerBytes, sizeLimit: ask.SizeLimit,
+		max: max(ask.Max, 1), maxBytes: maxResponseBytes, sizeLimit: ask.SizeLimit,
 	}
 }
 
@@ -116,6 +117,7 @@ func hashName(principal, name string) uint64 {
 	if name == "" {
 		return 0
 	}
+	// The name has its length in front. Otherwise two principals could have equal hashes, and get each other's jobs.
 	return hashOf(append(entry.AppendName(make([]byte, 0, 256), name), principal...))
 }
 
@@ -148,6 +150,7 @@ func (rc *receiver) register() func() {
 		rc.stop(nil)
 		q.mu.Lock()
 		defer q.mu.Unlock()
+		// A newer call of the worker must stay registered, or it would count as replaced and pick nothing.
 		if !rc.isReplaced() {
 			delete(q.receivers, rc.worker)
 		}
@@ -179,7 +182,8 @@ func (rc *receiver) take(ctx context.Context) (*pick, error) {
 func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	if err := memory.WaitBriefly(ctx, readBytes); err != nil { // no lease runs meanwhile
+	// Wait for memory before the pick, so that no lease runs out meanwhile.
+	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
 		return nil, err
 	}
 	var expired []record.Mark
@@ -189,6 +193,7 @@ func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 		}
 		if expired == nil {
 			p = r.pick(rc)
+			// The channel is taken under the lock. Otherwise the receiver could miss a job that is freed before it waits.
 			p.freed = r.q.changed.Next()
 		}
 	})
@@ -204,11 +209,13 @@ func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 	if len(p.deliveries) > 0 {
 		rc.passTurn() // so that the leases of many waiting receivers share an entry
 	}
+	// No job leaves before its lease is committed. The next leader would give it to a second worker (Q1).
 	if err := rc.confirm(ctx, r); err != nil {
 		return nil, err
 	}
 	isIdle := len(r.marks) == 0 && len(p.deliveries) == 0
-	switch err := p.handOut(ctx); {
+	err = p.handOut(ctx)
+	switch {
 	case err != nil || len(p.deliveries) > 0:
 		return p, err // the next pick reports p.err
 	case isIdle || p.err != nil:
@@ -227,6 +234,7 @@ func (rc *receiver) confirm(ctx context.Context, r *round) (err error) {
 		var t *term
 		t, err = rc.t.confirmLeadership(ctx, rc.name)
 		if err == nil && t != rc.t {
+			// The round has read the state of an earlier term, and another leader may have changed it since (D2).
 			err = rc.t.raft.Refusal()
 		}
 	}
@@ -243,6 +251,7 @@ func (p *pick) handOut(ctx context.Context) error {
 		p.abandon()
 		return context.Cause(ctx)
 	case p.rc.sizeLimit > 0 && p.bytes+len(p.deliveries)*deliveryOverhead > p.rc.sizeLimit:
+		// The leases stay on offer, so the proxy's next call gets the same jobs and they lose no attempt.
 		return ErrTooLarge
 	}
 	p.q.mu.Lock()
@@ -252,11 +261,15 @@ func (p *pick) handOut(ctx context.Context) error {
 	p.deliveries = all[:0]
 	for _, d := range all {
 		l := d.lease
-		if p.leases[d.Receipt.Offset] != l || l.isEnding || l.isHeld && !l.isLive(now) {
+		hasEnded := l.isEnding || l.isDelivered && !l.isLive(now)
+		if p.leases[d.Receipt.Offset] != l || hasEnded {
+			// The lock was free during the commit, so the job may belong to another worker by now (Q1).
 			continue
 		}
-		if !l.isHeld {
-			p.hold(l, now)
+		if !l.isDelivered {
+			// Only the first delivery starts the lease. Otherwise a job that keeps crashing a named worker would never
+			// expire.
+			p.grant(l, now)
 		}
 		d.Lease = l.until.Sub(now)
 		d.lease = nil
@@ -293,9 +306,11 @@ func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time)
 		}
 		p.scheduleRescan(deadline)
 		if p.Consumer.Paused || p.limit != nil {
+			// New records cannot help, and each produce would wake the receiver in vain.
 			p.Grew = nil
 		}
 		if p.leavesJobs {
+			// Keeping the turn would hide due jobs from the processes that may take them.
 			rc.passTurn()
 		}
 		if err := rc.t.await(ctx, p.rescanAt, p.Changed, p.Grew, p.freed); err != nil {

@@ -85,6 +85,7 @@ func (t *term) forgetExpired(ctx context.Context, queues []*machine.Consumer) {
 		var rounds []*round
 		for _, c := range queues {
 			r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
+				// Look again: dead_age may have been raised since the sweep saw these jobs (I36).
 				if letter := r.expiredBelow(); letter > 0 {
 					r.add(r.mark(record.Forget, letter))
 				}
@@ -133,7 +134,7 @@ func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds in
 
 // findScheduled reads some more of the backlog, and returns how many bytes.
 func (r *round) findScheduled() (read int) {
-	for quota := r.Quota; read < maxAnswerBytes && r.hasSpace(1) && quota.IsBelow(searchPercent); {
+	for quota := r.Quota; read < maxResponseBytes && r.hasSpace(1) && quota.IsBelow(searchPercent); {
 		j, _ := r.table.First(jobs.Fresh, r.searched)
 		if j.Offset >= r.Consumer.BacklogEnd {
 			break
@@ -145,7 +146,9 @@ func (r *round) findScheduled() (read int) {
 		} else if err != nil {
 			break
 		}
-		r.searched, read = rec.next, read+record.SizeInBatch(len(rec.data))
+		r.searched = rec.next
+		read += record.SizeInBatch(len(rec.data))
+		// A receiver's mark in flight decides about its job, and would make this Delay stale.
 		if r.pending[j.Offset] == 0 && isStillScheduled(&j, rec, r.millis()) {
 			m := r.mark(record.Delay, j.Offset)
 			m.Attempt = j.Attempt()
@@ -168,6 +171,8 @@ func (r *round) skipDeleted() {
 	if r.table.HasBelow(lowest, record.Skip) {
 		r.add(r.mark(record.Skip, lowest))
 	} else if err == nil && !isLeased && len(r.pending) == 0 {
+		// A leased or pending job may yet return to a row below the floor. Noting the floor earlier would leave that row
+		// until the floor moves again.
 		r.skippedFloor = r.Topic.FloorVersion()
 	}
 }
@@ -177,6 +182,7 @@ const maxForgotten = 65536
 
 // expiredBelow returns the offset of a letter below which the dead jobs are older than dead_age, or 0 if none is.
 func (r *round) expiredBelow() (letter record.Offset) {
+	// With the leader's own clock, one wrong clock could forget dead jobs early (I37).
 	cutoff := record.DueAt(r.guarded.Cutoff(r.Consumer.Effective().DeadAge))
 	future := record.DueAt(r.guarded.Future())
 	count := 0

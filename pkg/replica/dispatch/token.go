@@ -40,9 +40,11 @@ const catchUpTimeout = 2 * time.Second
 // It waits only for a cursor's token beyond the topic's end: a follower may deliver a record before the leader has applied it. For an evicted record
 // it may return a *pack.BucketError.
 func (d *Dispatcher) Resolve(m *record.Mark) error {
+	// The term is read first. Otherwise the view could be from before a new leader had applied the earlier entries.
 	isCurrent := d.current.Load() != nil
 	view, _ := d.topics.Consumer(m.Consumer)
-	if c := view.Consumer; !m.Queue && c != nil && c.Epoch != m.Epoch && m.Offset > view.Topic.Next {
+	isBeyondEnd := !m.Queue && m.Offset > view.Topic.Next
+	if c := view.Consumer; isBeyondEnd && c != nil && c.Epoch != m.Epoch {
 		ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
 		defer cancel()
 		if _, err := d.raft.ReadIndex(ctx); err != nil {
@@ -53,18 +55,25 @@ func (d *Dispatcher) Resolve(m *record.Mark) error {
 	err := d.resolveIn(&view, m)
 	if isCurrent && pack.InBucket(err) != nil {
 		return err
-	} else if err != nil || !isCurrent && (view.Consumer == nil || view.Consumer.Epoch != m.Epoch) {
-		return d.raft.Refusal() // a new leader has yet to apply the record
+	}
+	isResolved := view.Consumer != nil && view.Consumer.Epoch == m.Epoch
+	if err != nil || !isCurrent && !isResolved {
+		// A new leader may have yet to apply the record. The caller can retry this error, while the state machine would
+		// refuse a valid token for good.
+		return d.raft.Refusal()
 	}
 	return nil
 }
 
 func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error {
-	c, offset := view.Consumer, m.Offset
+	c := view.Consumer
+	offset := m.Offset
 	if !m.Queue {
-		offset--
+		offset-- // a cursor's token has the check of the record before its offset
 	}
-	if c == nil || c.Epoch == m.Epoch || !record.IsSameConsumer(c.Epoch, m.Epoch) || offset >= view.Topic.Next {
+	hasCheck := c != nil && c.Epoch != m.Epoch && record.IsSameConsumer(c.Epoch, m.Epoch)
+	if !hasCheck || offset >= view.Topic.Next {
+		// Tokens from format 2 and from released proxies have no check. The state machine judges the epoch as it is.
 		return nil
 	}
 	topic := view.Topic.NoWait()
@@ -74,7 +83,10 @@ func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error
 		return nil
 	}
 	if err != nil || holeEnd > 0 || m.Epoch^record.CheckOf(appended) != c.Epoch {
-		if lowest, lowestErr := d.topics.ReadableFrom(topic, offset); holeEnd == 0 && offset >= lowest && !isUnpinned(view, offset) { // finishing a deleted record does no harm
+		lowest, lowestErr := d.topics.ReadableFrom(topic, offset)
+		if holeEnd == 0 && offset >= lowest && !isUnpinned(view, offset) {
+			// The record exists, and the token may be for another one. Removing the check would finish a record that was
+			// never delivered (D4). Finishing a deleted record does no harm.
 			return cmp.Or(err, lowestErr)
 		}
 		if m.Queue && offset >= c.Next { // it is from before a rewind, since a lease moves Next

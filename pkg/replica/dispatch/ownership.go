@@ -44,17 +44,17 @@ func (d *Dispatcher) Hold(ctx context.Context, caller Caller, name record.Consum
 	if exclusive {
 		return d.TakeOver(ctx, caller, name, done, forever)
 	}
-	return d.hold(ctx, caller, name, done, nil)
+	return d.openStream(ctx, caller, name, done, nil)
 }
 
 // TakeOver is an exclusive Hold that also replaces an owner, once records have waited for the given time without a
 // commit. With a patience of 0 it replaces any owner at once.
 func (d *Dispatcher) TakeOver(ctx context.Context, caller Caller, name record.Consumer, done string, patience time.Duration) (*Hold, error) {
-	return d.hold(ctx, caller, name, done, &standby{patience: patience})
+	return d.openStream(ctx, caller, name, done, &standby{patience: patience})
 }
 
-// hold is exclusive if s is not nil.
-func (d *Dispatcher) hold(ctx context.Context, caller Caller, name record.Consumer, done string, s *standby) (*Hold, error) {
+// openStream returns a Hold, which is exclusive if s is not nil.
+func (d *Dispatcher) openStream(ctx context.Context, caller Caller, name record.Consumer, done string, s *standby) (*Hold, error) {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
@@ -69,6 +69,7 @@ func (d *Dispatcher) hold(ctx context.Context, caller Caller, name record.Consum
 		err = h.acquire(ctx, caller, s, done != "")
 	}
 	if err == nil {
+		// The start is read only now, since the former owner may have committed while this stream waited.
 		err = h.seekStart()
 	}
 	if err != nil {
@@ -105,6 +106,7 @@ func (s *standby) watch(t *term, r *catalog.ConsumerView) (deadline time.Time, c
 		s.next = c.Next
 		s.since = time.Now()
 		if back := t.began.Add(termGrace); c.Term < t.number && s.since.Before(back) {
+			// The owner cannot commit before it has found the new leader. A failover must not count against it.
 			s.since = back
 		}
 	}
@@ -113,29 +115,35 @@ func (s *standby) watch(t *term, r *catalog.ConsumerView) (deadline time.Time, c
 
 // acquire blocks until h owns its cursor. isResuming is true if h.At comes from the caller.
 func (h *Hold) acquire(ctx context.Context, caller Caller, s *standby, isResuming bool) error {
-	t, name := h.term, h.At.Consumer
+	t := h.term
+	name := h.At.Consumer
 	for {
 		r, err := t.lookup(name)
 		if err != nil {
 			return err
 		}
 		if r.Consumer == nil || isResuming && r.Consumer.Epoch != h.At.Epoch {
+			// A fenced owner must not return with its old offset, and a standby must not bring a deleted cursor back.
 			return refusal(name, machine.Moved)
 		}
 		isReturningOwner := isResuming && r.Consumer.Term != 0 && s.patience != 0
 		deadline, changed, grew := s.watch(t, &r)
-		if free, at := h.claim(r.Consumer, isReturningOwner, deadline); h.cursor == nil {
+		free, at := h.claim(r.Consumer, isReturningOwner, deadline)
+		if h.cursor == nil {
 			if err := t.await(ctx, at, free, changed, grew); err != nil {
 				return err
 			}
 			continue
 		}
 		if !isReturningOwner {
+			// The new epoch is committed before any delivery. Otherwise the former owner could still commit (D4).
 			r, err = t.change(ctx, caller, name, Change{Op: entry.TakeOver})
 			if err != nil {
 				return err
 			}
-			h.At.Epoch, h.At.Offset = r.Consumer.Epoch, 0 // a rewind may have come just before
+			// A rewind may have come just before the takeover, so only the cursor's own offset counts.
+			h.At.Epoch = r.Consumer.Epoch
+			h.At.Offset = 0
 		}
 		t.mu.Lock()
 		h.cursor.epoch = h.At.Epoch
@@ -156,17 +164,23 @@ func (h *Hold) claim(c *machine.Consumer, isReturningOwner bool, deadline time.T
 		at = t.began.Add(termGrace)
 	}
 	isDue := !deadline.IsZero() && !time.Now().Before(deadline)
+	mayReplace := isReturningOwner || isDue
 	switch {
-	case cur.owner != nil && (isReturningOwner || isDue) && cur.epoch == c.Epoch:
+	case cur.owner != nil && mayReplace && cur.epoch == c.Epoch:
+		// Only the owner of the epoch that h has seen is replaced. Otherwise standbys that are due together would replace each
+		// other in turn.
 		close(cur.owner.lost)
 	case cur.owner != nil && isDue: // another standby was first, and is committing its epoch
 		return cur.owner.lost, time.Now().Add(ownerGrace)
 	case cur.owner != nil:
 		return cur.owner.lost, deadline
-	case !isReturningOwner && !isDue && c.Term != 0 && time.Now().Before(at):
+	case !mayReplace && c.Term != 0 && time.Now().Before(at):
+		// The owner may be reconnecting, and a takeover would fence it.
 		return nil, at
 	}
-	cur.owner, cur.epoch, h.cursor = h, 0, cur
+	cur.owner = h
+	cur.epoch = 0
+	h.cursor = cur
 	if isReturningOwner {
 		cur.epoch = c.Epoch
 	}
@@ -183,7 +197,8 @@ func (h *Hold) seekStart() error {
 	next = max(next, h.At.Offset)
 	h.Topic = r.Topic
 	h.At.Offset, err = h.term.topics.ReadableFrom(r.Topic, next)
-	h.Skipped, h.Clean = uint64(h.At.Offset-next), cleanOf(r.Consumer, new(h.term.topics.KeysOf(r.Topic.ID)))
+	h.Skipped = uint64(h.At.Offset - next)
+	h.Clean = cleanOf(r.Consumer, new(h.term.topics.KeysOf(r.Topic.ID)))
 	return err
 }
 
@@ -214,6 +229,7 @@ func (h *Hold) Release() {
 	h.leave()
 	h.term.mu.Lock()
 	defer h.term.mu.Unlock()
+	// A Hold that was replaced must not free the cursor of its successor.
 	if cur := h.cursor; cur != nil && cur.owner == h {
 		cur.owner = nil
 		cur.releasedAt = time.Now()
