@@ -61,7 +61,8 @@ func (p *Progress) Check() error {
 		}
 	}
 	for i, o := range p.Open {
-		if i >= int(p.MaxOpen) || o.Offset >= p.Next || o.Failures == 255 || i > 0 && o.Offset <= p.Open[i-1].Offset {
+		isInOrder := o.Offset < p.Next && (i == 0 || o.Offset > p.Open[i-1].Offset)
+		if i >= int(p.MaxOpen) || !isInOrder || o.Failures == 255 {
 			return &record.InvalidError{Field: "queue", Why: "its open records are too many or out of order"}
 		}
 	}
@@ -98,7 +99,10 @@ func (f *Fields) Progress() Progress {
 	if !p.Queue {
 		return p
 	}
-	p.QueueConfig, p.Dead, p.Skipped = f.queueConfig(), f.U64(), f.U64()
+	p.QueueConfig = f.queueConfig()
+	p.Dead = f.U64()
+	p.Skipped = f.U64()
+	// The count is not trusted. Without the test of Short, a few bytes could allocate gigabytes.
 	for n := f.U32(); n > 0 && !f.Short; n-- {
 		p.Open = append(p.Open, Open{record.Offset(f.U64()), f.U8(), f.U32()})
 	}
@@ -144,7 +148,13 @@ func (c *ConsumerChange) String() string {
 
 // Check returns a *record.InvalidError unless nodes can apply the change.
 func (c *ConsumerChange) Check() error {
-	if c.Queue && (c.Op == TakeOver || c.Clean != 0) || !c.Queue && c.needsJobs() || c.NeedsTables() && len(c.Open) > 0 {
+	isForOtherKind := c.needsJobs()
+	if c.Queue {
+		isForOtherKind = c.Op == TakeOver || c.Clean != 0
+	}
+	// The layout of format 3 lacks Open, so these records would count as finished.
+	losesOpen := c.NeedsTables() && len(c.Open) > 0
+	if isForOtherKind || losesOpen {
 		return &record.InvalidError{Field: c.Kind(), Why: "it has no such change"}
 	}
 	for i, p := range c.Pages {
@@ -168,10 +178,11 @@ func ChangeConsumer(c ConsumerChange) []byte {
 func decodeConsumer(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := &ConsumerChange{Op: ConsumerOp(f.U8()), Progress: f.Progress(), TopicID: f.U64(), Fields: record.QueueFields(f.U8()), Creator: f.U64(), Time: int64(f.U64())}
+	fitsLayout := c.Op != 0 && f.IsDone() && !c.NeedsTables()
 	switch {
 	case c.Op > Remove:
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a cursor or a queue", c.Op)}
-	case c.Op == 0 || !f.IsDone() || c.NeedsTables() || c.Check() != nil:
+	case !fitsLayout || c.Check() != nil:
 		return Control{}, fmt.Errorf("%w: change of a cursor or a queue", ErrMalformed)
 	}
 	return Control{Consumer: c}, nil

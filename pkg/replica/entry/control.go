@@ -32,13 +32,23 @@ type Control struct {
 
 // NeedsTables reports whether only format 3 has c.
 func (c Control) NeedsTables() bool {
-	return c.Tick != nil || c.Cuts != nil || c.Swap != nil || c.Erase != nil || c.Keep != nil || c.Bucket != nil ||
-		c.Topic != nil && c.Topic.NeedsTables() || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()
+	switch {
+	case c.Tick != nil, c.Cuts != nil, c.Swap != nil, c.Erase != nil, c.Keep != nil, c.Bucket != nil:
+		return true
+	case c.Topic != nil:
+		return c.Topic.NeedsTables()
+	case c.Consumer != nil:
+		return c.Consumer.NeedsTables()
+	}
+	return c.Mirror != nil && c.Mirror.NeedsTables()
 }
 
 // IsChange reports whether c makes a new restore point worthwhile. It is false for what an idle cluster, or a restore point itself, writes.
 func (c Control) IsChange() bool {
-	return c.Announced == nil && c.Tick == nil && c.Bucket == nil && (c.Swap == nil || !c.Swap.IsFlush())
+	if c.Swap != nil {
+		return !c.Swap.IsFlush()
+	}
+	return c.Announced == nil && c.Tick == nil && c.Bucket == nil
 }
 
 func (c Control) String() string {

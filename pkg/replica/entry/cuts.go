@@ -36,7 +36,7 @@ func CutTopics(cuts []Cut) []byte {
 }
 
 func decodeCuts(body []byte) (c Control, _ error) {
-	if row.Read(body, &c.Cuts, cutFields) != nil || c.Cuts == nil {
+	if err := row.Read(body, &c.Cuts, cutFields); err != nil || c.Cuts == nil {
 		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, controlCuts)
 	}
 	return c, nil

@@ -4,8 +4,9 @@
 // No layout of formats 1 and 2 may change, since nodes replay old logs. Format 3 still writes each mark and change
 // in the oldest layout that can store it; the methods NeedsTables tell which need a newer one.
 //
-// The package does no I/O, and leaves all decisions to package machine. Not promised to importers outside this
-// repository.
+// The package does no I/O, and leaves all decisions to package machine.
+//
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package entry
 
 import (
@@ -36,7 +37,7 @@ func CheckBatchBytes(n int) error {
 //
 //	data     kind u8 = 1 | batch count uvarint | batch...
 //	batch    producer 16B | principal hash u64 | epoch u32 | first sequence u64 | count u32
-//	         | flags u8 | request key 16B, if flags&1 | digests, if flags&16 (requestids.go) | timestamp i64
+//	         | flags u8 | request id 16B, if flags&1 | digests, if flags&16 (requestids.go) | timestamp i64
 //	         | body length u32 | body: parts if flags&2, marks if flags&4, else records (legacy.go)
 //	records  count × {length uvarint, message}; as received, never decoded here
 //
@@ -49,8 +50,7 @@ func CheckBatchBytes(n int) error {
 //	           after it
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
-// parts.go, marks.go, topics.go, consumers.go and mirror.go have the layouts of the entries that a cluster writes once
-// it has enabled topics.
+// parts.go, marks.go, topics.go, consumers.go and mirror.go have the layouts of topics, consumers and mirrors.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -60,15 +60,15 @@ const (
 	controlAnnounce = 3
 	controlSucceed  = 4
 
-	flagKeyed   = 1
-	flagParts   = 2
-	flagMarks   = 4
-	flagCopied  = 8
-	flagDigests = 16
+	flagRequestID = 1
+	flagParts     = 2
+	flagMarks     = 4
+	flagCopied    = 8
+	flagDigests   = 16
 
 	batchFixedBytes = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
 	batchFlagsAt    = 16 + 8 + 4 + 8 + 4
-	keyBytes        = 16
+	requestIDBytes  = 16
 )
 
 // ErrMalformed reports data that is not a valid entry of any version.
@@ -128,7 +128,7 @@ type Batch struct {
 	Legacy  bool     // it has the layout from before topics; see CheckLegacy
 	Copied  bool     // a mirror has copied its one part
 
-	// From format 3 on, a batch with request keys may have a digest of each part's records, and with them the principal
+	// From format 3 on, a batch with request ids may have a digest of each part's records, and with them the principal
 	// against which its request ids count.
 	Digests   []uint32
 	Principal uint64
@@ -155,7 +155,7 @@ func appendHeader(dst []byte, h *Batch, flags byte, n int) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, h.FirstSeq)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Count)
 	dst = append(dst, flags|flagIf(h.Digests != nil, flagDigests))
-	if flags&flagKeyed != 0 {
+	if flags&flagRequestID != 0 {
 		dst = append(dst, h.Parts[0].Key[:]...)
 	}
 	if h.Digests != nil {
@@ -206,23 +206,28 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		copy(h.Producer[:], p)
 		flags := p[batchFlagsAt]
 		f := Fields{Rest: p[batchFlagsAt+1:]}
-		if flags&^(flagKeyed|flagParts|flagDigests) != 0 && flags != flagMarks && flags != flagParts|flagCopied {
+		if flags&^(flagRequestID|flagParts|flagDigests) != 0 && flags != flagMarks && flags != flagParts|flagCopied {
+			// A newer version has written the batch. Ignoring a flag would give this node another state than its peers.
 			return &unknownKindError{fmt.Sprintf("batch with flags %#x", flags)}
 		}
-		var key []byte
-		if flags&flagKeyed != 0 {
-			key = f.Take(keyBytes)
+		var id []byte
+		if flags&flagRequestID != 0 {
+			id = f.Take(requestIDBytes)
 		}
 		if flags&flagDigests != 0 {
 			h.decodeDigests(&f, digests)
 			digests = h.Digests
 		}
-		h.Timestamp, h.Len = int64(f.U64()), f.U32()
-		if f.Short || key != nil && flags&flagParts != 0 {
+		h.Timestamp = int64(f.U64())
+		h.Len = f.U32()
+		if f.Short || id != nil && flags&flagParts != 0 {
 			return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 		}
 		at := len(p) - len(f.Rest)
-		if uint64(h.Len) > uint64(len(p)-at) || (h.Count == 0) != (flags == flagMarks) || h.Count > h.Len && flags&flagParts == 0 {
+		isCountValid := (h.Count == 0) == (flags == flagMarks)
+		// A record takes at least a byte. Only parts may count records that they lack: refused parts and holes.
+		lacksRecords := h.Count > h.Len && flags&flagParts == 0
+		if uint64(h.Len) > uint64(len(p)-at) || !isCountValid || lacksRecords {
 			return fmt.Errorf("%w: %d records in %d bytes at %d", ErrMalformed, h.Count, h.Len, pos)
 		}
 		h.Pos = uint32(pos + at)
@@ -239,7 +244,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			err = h.decodeParts(body)
 			parts, partPos = h.Parts, h.PartPos
 		default:
-			err = h.decodeLegacy(key, body)
+			err = h.decodeLegacy(id, body)
 		}
 		if err != nil {
 			return err

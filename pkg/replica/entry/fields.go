@@ -13,7 +13,8 @@ type Fields struct {
 func (f *Fields) Take(n int) []byte {
 	if f.Short || n < 0 || n > len(f.Rest) {
 		f.Short = true
-		return make([]byte, keyBytes)
+		// Callers index the result before they look at Short, so it is as long as the longest fixed field.
+		return make([]byte, requestIDBytes)
 	}
 	p := f.Rest[:n:n]
 	f.Rest = f.Rest[n:]

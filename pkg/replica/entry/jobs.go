@@ -79,7 +79,9 @@ func (h *Batch) NeedsTables() bool {
 		}
 	}
 	for i := range h.Parts {
-		if p := &h.Parts[i]; p.Due != 0 || p.If != nil || p.Done != nil && isJobMark(p.Done) {
+		p := &h.Parts[i]
+		hasJobMark := p.Done != nil && isJobMark(p.Done)
+		if p.Due != 0 || p.If != nil || hasJobMark {
 			return true
 		}
 	}
@@ -90,7 +92,9 @@ func (h *Batch) NeedsTables() bool {
 func (c *ConsumerChange) NeedsTables() bool { return c.Clean != 0 || c.needsJobs() }
 
 func (c *ConsumerChange) needsJobs() bool {
-	return c.Op > Remove || c.Queue && c.Op == Rewind || c.Fields&^LegacyQueueFields != 0 || c.FirstLetter != 0 || !IsLegacyQueueConfig(c.QueueConfig)
+	isNewOp := c.Op > Remove || c.Queue && c.Op == Rewind
+	hasNewSettings := c.Fields&^LegacyQueueFields != 0 || !IsLegacyQueueConfig(c.QueueConfig)
+	return isNewOp || hasNewSettings || c.FirstLetter != 0
 }
 
 // RowFields is the stored form of progress in format 3. It lacks Open: jobs travel in pages.
@@ -118,7 +122,9 @@ func (c *ConsumerChange) fields(codec *row.Codec) {
 
 func decodeConsumerRow(body []byte) (Control, error) {
 	c := new(ConsumerChange)
-	if row.Read(body, c, (*ConsumerChange).fields) != nil || c.Op == 0 || c.Op > Restore || !c.NeedsTables() || c.Check() != nil {
+	err := row.Read(body, c, (*ConsumerChange).fields)
+	fitsLayout := c.Op != 0 && c.Op <= Restore && c.NeedsTables()
+	if err != nil || !fitsLayout || c.Check() != nil {
 		return Control{}, fmt.Errorf("%w: change of a cursor or a queue", ErrMalformed)
 	}
 	return Control{Consumer: c}, nil

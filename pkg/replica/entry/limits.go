@@ -78,10 +78,12 @@ func SetFormat(format int, l Limits) []byte {
 func decodeFormat(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := Control{Format: int(f.U8()), Limits: new(Limits)}
+	err := row.Read(f.Rest, c.Limits, (*Limits).Fields)
 	switch {
 	case c.Format > FormatTables:
+		// This comes first: the limits of a newer format may not parse, and must not be reported as corruption.
 		return Control{}, &unknownKindError{fmt.Sprintf("switch to format %d", c.Format)}
-	case c.Format < FormatTables || row.Read(f.Rest, c.Limits, (*Limits).Fields) != nil:
+	case c.Format < FormatTables || err != nil:
 		return Control{}, fmt.Errorf("%w: limits", ErrMalformed)
 	}
 	return c, nil

@@ -24,9 +24,11 @@ const (
 func MarksSize(marks ...record.Mark) (size int) {
 	for i := range marks {
 		m := &marks[i]
-		if !isJobMark(m) {
-			size += markFixedBytes + len(m.Topic) + len(m.Name)
-		} else if size += maxJobMarkBytes + len(m.Reason); i == 0 || !isSameQueue(m, &marks[i-1]) {
+		if isJobMark(m) {
+			size += maxJobMarkBytes + len(m.Reason)
+		}
+		sharesNames := isJobMark(m) && i > 0 && isSameQueue(m, &marks[i-1])
+		if !sharesNames {
 			size += markFixedBytes + len(m.Topic) + len(m.Name)
 		}
 	}
@@ -48,10 +50,12 @@ func CheckMarks(marks ...record.Mark) error {
 	}
 	for i := range marks {
 		m := &marks[i]
+		// In a job's row, the lease number 0 means that the job was never leased.
+		lacksNumber := m.Term == 0 && (m.Action == record.Lease || m.Action == record.Adopt)
 		switch {
 		case m.Action > record.LastAction || !m.Queue && m.Action != record.Done:
 			return &record.InvalidError{Field: "action", Why: fmt.Sprintf("a %s has no action %d", m.Kind(), m.Action)}
-		case m.Time < 0 || len(m.Reason) > record.MaxJobError || m.Term == 0 && (m.Action == record.Lease || m.Action == record.Adopt):
+		case m.Time < 0 || len(m.Reason) > record.MaxJobError || lacksNumber:
 			return &record.InvalidError{Field: "action", Why: fmt.Sprintf("the arguments of action %d are malformed", m.Action)}
 		case i == 0 || m.Consumer != marks[i-1].Consumer:
 			if err := m.Check(); err != nil {
@@ -105,7 +109,12 @@ func (f *Fields) mark(previous *record.Mark) (m record.Mark) {
 			*name = string(b)
 		}
 	}
-	m.Epoch, m.Offset, m.Action, m.Attempt, m.Due = f.U64(), record.Offset(f.U64()), record.Action(f.U8()), f.U8(), f.U32()
+	m.Epoch = f.U64()
+	m.Offset = record.Offset(f.U64())
+	m.Action = record.Action(f.U8())
+	m.Attempt = f.U8()
+	m.Due = f.U32()
+	// This layout lacks the arguments of a job mark, which would be applied with zeros.
 	f.Short = f.Short || isJobMark(&m)
 	return m
 }
@@ -114,8 +123,10 @@ func (f *Fields) mark(previous *record.Mark) (m record.Mark) {
 func (h *Batch) decodeMarks(body []byte) error {
 	f := Fields{Rest: body}
 	h.Marks = make([]record.Mark, 0, min(len(body)/32+1, MaxJobMarks))
-	for previous := (*record.Mark)(nil); len(f.Rest) > 0 && !f.Short && len(h.Marks) < MaxJobMarks; previous = &h.Marks[len(h.Marks)-1] {
+	var previous *record.Mark
+	for len(f.Rest) > 0 && !f.Short && len(h.Marks) < MaxJobMarks {
 		h.Marks = append(h.Marks, f.mark(previous))
+		previous = &h.Marks[len(h.Marks)-1]
 	}
 	if !f.IsDone() || CheckMarks(h.Marks...) != nil {
 		return fmt.Errorf("%w: marks at %d", ErrMalformed, h.Pos)
@@ -131,10 +142,13 @@ func HasRecords(payload []byte) bool {
 	}
 	_, w := binary.Uvarint(payload[1:])
 	f := Fields{Rest: payload}
-	for f.Take(1 + w); !f.IsDone(); f.Take(int(f.U32())) {
-		if header := f.Take(batchFixedBytes - 4); f.Short || header[batchFlagsAt] != flagMarks {
+	f.Take(1 + w)
+	for !f.IsDone() {
+		header := f.Take(batchFixedBytes - 4)
+		if f.Short || header[batchFlagsAt] != flagMarks {
 			return true
 		}
+		f.Take(int(f.U32())) // the marks
 	}
 	return w <= 0 || len(payload) == 1+w
 }

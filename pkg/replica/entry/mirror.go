@@ -29,7 +29,7 @@ const (
 	MaxPatterns = 64
 	// CopyOverhead is how many bytes a copied batch takes in an entry besides its records and its topic's name.
 	CopyOverhead = batchFixedBytes + 8 + partFixedBytes + 8
-	// maxStartOffset is the highest offset at which a topic can be started. It leaves room to grow without overflow.
+	// maxStartOffset is the highest offset at which a topic can be started. Its offsets can still grow without overflow.
 	maxStartOffset = 1 << 62
 )
 
@@ -93,7 +93,7 @@ const (
 	// Format 3 adds the following.
 
 	Sync     // sets cursors and queues, and replaces pages of jobs
-	BeginRun // creates or rewinds queues, unless they are in that Run already
+	BeginRun // creates or rewinds queues, unless they are in that generation already
 	Vouch    // the consumers have missed no done up to Version
 	Doubt    // they may have
 	Reset    // forgets the link's versions, of which Version is the highest, since the source has gone back
@@ -164,7 +164,9 @@ func (c *MirrorChange) Check() error {
 	for i := range c.Consumers {
 		errs = append(errs, c.Consumers[i].check())
 	}
-	if c.Op < Follow || c.Op > LastMirrorOp || c.NeedsTables() && max(len(c.Bindings), len(c.Consumers)) > MaxCopiedConsumers {
+	// The decoder refuses longer lists, so the committed entry would stop every node.
+	isTooLong := c.NeedsTables() && max(len(c.Bindings), len(c.Consumers)) > MaxCopiedConsumers
+	if c.Op < Follow || c.Op > LastMirrorOp || isTooLong {
 		return ErrMalformed
 	}
 	return errors.Join(errs...)
@@ -243,6 +245,7 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 		if err := errors.Join(record.CheckTopic(b.Topic), CheckBatchBytes(len(b.Records))); err != nil {
 			return nil, err
 		}
+		// The state machine trusts the count. A wrong one would shift every later offset of the copy.
 		if err := record.CheckBatch(b.Records, b.Count); err != nil && !b.IsHole() {
 			return nil, err
 		}

@@ -26,20 +26,20 @@ const (
 	opAsRow = 0x80
 )
 
-// Run is the life of a queue since it was created or rewound. Unlike its epoch, it is the same in the queue's copies. It is
-// zero for a queue from format 2.
+// Run is a queue generation: the life of a queue since it was created or rewound. Unlike its epoch, it is the same in
+// the queue's copies. It is zero for a queue from format 2.
 type Run struct {
 	ID    uint64
 	First record.Offset // the jobs below it were finished from the beginning
 }
 
-// Fields is the stored form of a run.
+// Fields is the stored form of a queue generation.
 func (r *Run) Fields(c *row.Codec) {
 	row.Int(c, 1, &r.ID)
 	row.Int(c, 2, &r.First)
 }
 
-// Replaces reports whether r is known to be another run than old.
+// Replaces reports whether r is known to be another generation than old.
 func (r *Run) Replaces(old Run) bool { return r.ID != old.ID && r.ID != 0 && old.ID != 0 }
 
 // CopiedJobs is what format 3 adds to a CopiedConsumer that is a queue.
@@ -115,7 +115,7 @@ func decodeMirrorRow(op MirrorOp, body []byte) (Control, error) {
 	if op > LastMirrorOp && op != Bind|opAsRow && op != SkipGap|opAsRow {
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a mirror", op)}
 	}
-	if row.Read(body, c, (*MirrorChange).fields) != nil || !c.NeedsTables() || c.Check() != nil {
+	if err := row.Read(body, c, (*MirrorChange).fields); err != nil || !c.NeedsTables() || c.Check() != nil {
 		return Control{}, fmt.Errorf("%w: change of a mirror", ErrMalformed)
 	}
 	return Control{Mirror: c}, nil

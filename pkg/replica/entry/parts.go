@@ -8,17 +8,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica/row"
 )
 
-// A batch with flagParts has no request key, and this body:
+// A batch with flagParts has no request id, and this body:
 //
 //	parts  creator u64 | part...
 //	part   flags u8 | name length u8 | topic name | count u32
-//	       | request key 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
+//	       | request id 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
 //	       | due time i64, if flags&32 | length u8 and the message of conditionFields, if flags&64 | records length u32 | records
 //
 // flags&4 joins a part to the one before it. A part with flags&8 was refused by the leader, and has
 // neither a name nor records.
 const (
-	partKeyed = 1 << iota
+	partRequestID = 1 << iota
 	partConditional
 	partJoined
 	partRefused
@@ -46,7 +46,7 @@ func conditionFields(k *record.KeyCondition, c *row.Codec) {
 func partsSize(parts []record.Part) int {
 	size := 8
 	for i := range parts {
-		size += partFixedBytes + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
+		size += partFixedBytes + requestIDBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
 		if done := parts[i].Done; done != nil {
 			size += MarksSize(*done)
 		}
@@ -75,16 +75,18 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 	dst = AppendU64(dst, h.Creator)
 	for i, p := range h.Parts {
 		if p.Refused {
+			// A refused part was not checked, so its fields could make the entry undecodable. Its count stays, for the
+			// sequence.
 			p.Topic = ""
 			p.Records = nil
 			p.Done = nil
 			p.If = nil
 		}
-		keyed := p.Key != record.Key{}
-		dst = append(dst, flagIf(keyed, partKeyed)|flagIf(p.Conditional, partConditional)|flagIf(p.Joined, partJoined)|
+		hasID := p.Key != record.Key{}
+		dst = append(dst, flagIf(hasID, partRequestID)|flagIf(p.Conditional, partConditional)|flagIf(p.Joined, partJoined)|
 			flagIf(p.Refused, partRefused)|flagIf(p.Done != nil, partDone)|flagIf(p.Due != 0, partScheduled)|flagIf(p.If != nil, partIf))
 		dst = le.AppendUint32(AppendName(dst, p.Topic), p.Count)
-		if keyed {
+		if hasID {
 			dst = append(dst, p.Key[:]...)
 		}
 		if p.Conditional {
@@ -140,7 +142,7 @@ func CheckParts(parts []record.Part, count uint32) error {
 			return invalid("part %d is joined, and is the first or has a request key", i)
 		case p.Done != nil && (p.Joined || CheckMarks(*p.Done) != nil):
 			return invalid("part %d has a done, and is joined or the done is malformed", i)
-		case p.If != nil && (p.If.Expect == 0 || p.If.Expect > record.ExpectOffset || len(p.FirstKey()) == 0):
+		case p.If != nil && !hasValidCondition(p):
 			return invalid("part %d has a condition that is malformed or lacks a key", i)
 		case p.Due < 0:
 			return invalid("part %d is due before 1970", i)
@@ -156,6 +158,10 @@ func CheckParts(parts []record.Part, count uint32) error {
 	return nil
 }
 
+func hasValidCondition(p *record.Part) bool {
+	return p.If.Expect != 0 && p.If.Expect <= record.ExpectOffset && len(p.FirstKey()) > 0
+}
+
 // decodeParts fills in the parts of h from body, which begins at h.Pos of its entry.
 func (h *Batch) decodeParts(body []byte) error {
 	f := Fields{Rest: body}
@@ -163,13 +169,14 @@ func (h *Batch) decodeParts(body []byte) error {
 	for len(f.Rest) > 0 && !f.Short && len(h.Parts) < record.MaxParts {
 		flags := f.U8()
 		if flags&^partFlags != 0 {
+			// The flag may be a condition of a newer version. Ignoring it would append records that other nodes refuse.
 			return &unknownKindError{fmt.Sprintf("part with flags %#x", flags)}
 		}
 		p := record.Part{
 			Topic: f.Name(), Count: f.U32(),
 			Conditional: flags&partConditional != 0, Joined: flags&partJoined != 0, Refused: flags&partRefused != 0,
 		}
-		if flags&partKeyed != 0 {
+		if flags&partRequestID != 0 {
 			p.Key = f.ID()
 		}
 		if p.Conditional {
@@ -192,7 +199,8 @@ func (h *Batch) decodeParts(body []byte) error {
 		p.Records = f.Take(int(size))
 		h.Parts = append(h.Parts, p)
 	}
-	if !f.IsDone() || h.Copied && (len(h.Parts) != 1 || !h.Parts[0].Conditional || h.Parts[0].Refused) {
+	fitsCopy := len(h.Parts) == 1 && h.Parts[0].Conditional && !h.Parts[0].Refused
+	if !f.IsDone() || h.Copied && !fitsCopy {
 		return fmt.Errorf("%w: parts at %d", ErrMalformed, h.Pos)
 	}
 	if err := CheckParts(h.Parts, h.Count); err != nil && !h.IsHole() {

@@ -74,7 +74,7 @@ func ChangeKeep(k Keep) []byte {
 
 func decodeKeep(body []byte) (Control, error) {
 	k := new(Keep)
-	if row.Read(body, k, (*Keep).fields) != nil || k.Op < RaiseFloor || k.Op > EndFill {
+	if err := row.Read(body, k, (*Keep).fields); err != nil || k.Op < RaiseFloor || k.Op > EndFill {
 		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, controlKeep)
 	}
 	return Control{Keep: k}, nil
@@ -87,8 +87,12 @@ func (h *Batch) IsHole() bool {
 		return false
 	}
 	p := &h.Parts[0]
-	return len(p.Records) == 0 && p.Conditional && p.Count == h.Count &&
-		!p.Joined && !p.Refused && p.Done == nil && p.If == nil && p.Due == 0 && p.Key == record.Key{}
+	if len(p.Records) > 0 || !p.Conditional || p.Count != h.Count {
+		return false
+	}
+	hasOptions := p.Done != nil || p.If != nil || p.Due != 0
+	isPlainGroup := !p.Joined && !p.Refused && p.Key == record.Key{}
+	return isPlainGroup && !hasOptions
 }
 
 // Holes yields the parts that take up a topic's offsets [from, to). Each needs a batch of its own.

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/row"
 )
 
-// Format 3 adds a field to the header of a batch with request keys, and a control entry:
+// Format 3 adds a field to the header of a batch with request ids, and a control entry:
 //
 //	digests  principal u64 | parts u8 | parts × digest u32
 //	tick     type 11 | the message of Tick.fields
@@ -64,7 +64,7 @@ func AdvanceTime(t Tick) []byte {
 
 func decodeTick(body []byte) (Control, error) {
 	t := new(Tick)
-	if row.Read(body, t, (*Tick).fields) != nil || t.Number == 0 || t.Elapsed < 0 {
+	if err := row.Read(body, t, (*Tick).fields); err != nil || t.Number == 0 || t.Elapsed < 0 {
 		return Control{}, fmt.Errorf("%w: tick", ErrMalformed)
 	}
 	return Control{Tick: t}, nil

@@ -128,7 +128,8 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 		c.Format = FormatTopics
 	case controlTopicRow:
 		c.Topic = new(TopicChange)
-		err = cmp.Or(row.Read(f.Take(len(body)), c.Topic, (*TopicChange).fields), c.Topic.Check())
+		err = row.Read(f.Take(len(body)), c.Topic, (*TopicChange).fields)
+		err = cmp.Or(err, c.Topic.Check())
 		if op := c.Topic.Op; op < Create || op > Trim || !c.Topic.NeedsTables() {
 			err = ErrMalformed
 		}

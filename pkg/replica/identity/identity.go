@@ -3,7 +3,7 @@
 //	node     <certificate name>.<8 hexadecimal digits, made with its data directory>
 //	cluster  uuid in its canonical form
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package identity
 
 import (
@@ -36,12 +36,15 @@ func CheckNode(id string) error {
 		return &record.InvalidError{Field: "id", Why: fmt.Sprintf("%q is not <name>.<%d hex>", id, SuffixLen)}
 	}
 	for _, c := range []byte(id[i+1:]) {
-		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
+		if !isHexDigit(c) {
 			return &record.InvalidError{Field: "id", Why: fmt.Sprintf("%q is not <name>.<%d hex>", id, SuffixLen)}
 		}
 	}
 	return nil
 }
+
+// isHexDigit refuses upper case, since ids are compared as strings.
+func isHexDigit(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c && c <= 'f' }
 
 // CheckCluster returns a *record.InvalidError unless u is a uuid in its canonical form, so that
 // two clusters are the same if the strings are equal.
@@ -52,7 +55,7 @@ func CheckCluster(u string) error {
 		case 8, 13, 18, 23:
 			ok = u[i] == '-'
 		default:
-			ok = u[i] >= '0' && u[i] <= '9' || u[i] >= 'a' && u[i] <= 'f'
+			ok = isHexDigit(u[i])
 		}
 	}
 	if !ok {

@@ -81,20 +81,25 @@ func (t *Table) Judge(m *record.Mark, r *Rules) Verdict {
 
 func (t *contents) judge(j, own *Job, m *record.Mark, r *Rules) Verdict {
 	isByOperator := m.Action == record.Cancel || m.Action == record.Redrive
+	mayBeAnywhere := isByOperator || isScheduling(m) || r.AnyOrder
 	switch {
 	case m.Action == record.Forget, isBulk(m.Action) && m.Offset <= r.End:
 		return Accepted
-	case m.Offset >= r.End, !isByOperator && !isScheduling(m) && !r.AnyOrder && m.Offset >= max(t.next+record.Offset(r.MaxOpen), r.Window):
+	case m.Offset >= r.End, !mayBeAnywhere && m.Offset >= max(t.next+record.Offset(r.MaxOpen), r.Window):
+		// A made-up receipt would otherwise finish a job that no worker has run, or one that is not even appended.
 		return NotDelivered
 	case j.State == Finished, j.State == Dead && !isByOperator:
+		// This verdict refuses the mark's whole group, so a job gets no second output and no second letter (D1).
 		return AlreadyDone
 	case !t.fits(j, m, r):
 		return Stale
 	}
 	v := Accepted
 	if m.Action == record.Lease && r.ByKey && t.isKeyTaken(m.Key, j.Offset) {
+		// The leader may have picked the job before by_key was set. The lease would give the key two workers (Q2).
 		v = KeyTaken
 	}
+	// Only a fresh job can need a new row. Limiting other marks would keep a full table from draining (Q4).
 	if j.State == Fresh && !t.hasSpace(own, m, v, r) {
 		return Full
 	}
@@ -105,23 +110,37 @@ func (t *contents) judge(j, own *Job, m *record.Mark, r *Rules) Verdict {
 func (t *contents) fits(j *Job, m *record.Mark, r *Rules) bool {
 	switch m.Action {
 	case record.Done, record.Cancel:
+		// Any receipt finishes the job. Otherwise work that outlasts its lease would be repeated until the job is dead.
 		return true
 	case record.Redrive:
 		return j.State != Leased && j.State != Ready && j.State != Blocked
 	case record.Retry, record.GiveUp:
+		// These marks of format 2 have no lease number. The attempt keeps a repeated one from counting twice.
 		return m.Attempt == j.Attempt()
 	case record.Adopt:
+		// Once the job has had a replicated lease, a receipt from format 2 must not take it back (Q1).
 		return m.Attempt == j.Attempt() && j.Lease == 0 && j.State != Scheduled
 	case record.Extend, record.Release, record.Fail, record.Bury:
+		// A Release keeps the attempt, so only the number stops a late worker from ending its successor's lease (Q1).
 		return m.Attempt == j.Attempt() && j.State == Leased && j.Lease == m.Term
 	default:
 		if j.State == Fresh && !r.AnyOrder && !isScheduling(m) {
 			if first, _ := t.first(Fresh, 0); first.Offset != j.Offset {
+				// The key of an earlier fresh job is unknown, so this job could overtake it (Q2).
 				return false
 			}
 		}
-		return m.Attempt == j.Attempt() && j.State != Leased && (m.Action != record.Delay || j.State == Fresh) &&
-			(m.Action != record.Lease || t.counts[Leased] < uint64(r.MaxOpen))
+		switch {
+		case m.Attempt != j.Attempt(), j.State == Leased:
+			// Another mark has changed the job since the leader picked it.
+			return false
+		case m.Action == record.Delay:
+			return j.State == Fresh
+		case m.Action == record.Lease:
+			// max_in_flight may have been lowered while the mark was in flight.
+			return t.counts[Leased] < uint64(r.MaxOpen)
+		}
+		return true
 	}
 }
 
@@ -132,6 +151,7 @@ func (t *contents) hasSpace(own *Job, m *record.Mark, v Verdict, r *Rules) bool 
 	case own != nil && own.Link == own.Offset+1:
 		return true
 	case m.Action == record.Done, m.Action == record.Cancel:
+		// Finishing a job amid fresh ones splits their range, which takes a row.
 		return isFirst || r.Rows < r.Limit
 	case m.Action == record.Lease && v == Accepted:
 		return r.CanLease(t.rows) || t.counts.IsStalled()
@@ -155,12 +175,15 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 	case m.Action == record.Forget:
 		return t.forget(m.Offset, r.Budget)
 	case m.Action == record.Skip && r.HasPins:
+		// Pinned jobs lie below the floor, but still have their records. Skipping them would break keep_unfinished.
 		return t.dropBelow(min(m.Offset, r.FirstPin), true, r.Budget)
 	case isBulk(m.Action):
 		return t.dropBelow(m.Offset, m.Action == record.Skip, r.Budget)
 	}
 	end := j.Offset + 1
 	if m.Action == record.Cancel {
+		// The range ends with the job's row, since only that row is cut. Beyond the topic's end it would finish future
+		// jobs.
 		end = max(end, min(m.End, j.End(), r.End))
 	}
 	j.change(m, r.Letter, r.ByKey && m.Key != 0 && t.isKeyTaken(m.Key, j.Offset))
@@ -172,6 +195,7 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 		t.insert(j)
 	}
 	if own != nil && (j.State >= Blocked || j.Key != own.Key) {
+		// The job has given up its key. Nothing else wakes the jobs that wait for it. A retry keeps the key (Q2).
 		t.passKeyOn(own)
 	}
 	if m.Action == record.Cancel && m.Expired {
@@ -187,6 +211,7 @@ func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
 	case a == record.Done, a == record.Cancel:
 		j.State = Finished
 	case isKeyTaken && a == record.Delay:
+		// The row keeps the due time, or the job would run as soon as it gets its key.
 		j.State = Blocked
 		j.Key = m.Key
 		j.Time = m.Time
@@ -213,9 +238,14 @@ func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
 	case a == record.Redrive && j.State == Delayed:
 		j.State, j.Time = Ready, m.Time
 	case a == record.Redrive && j.State == Fresh && j.Failures > 0: // a retry from format 2 stays ahead of the later jobs
-		j.Link, j.Time = j.Offset+1, 0
+		j.Link = j.Offset + 1
+		j.Time = 0
 	case a == record.Delay, a == record.Redrive:
-		j.State, j.Time, j.Since, j.Failures, j.Expiries = Scheduled, m.Time, m.Time, 0, 0
+		j.State = Scheduled
+		j.Time = m.Time
+		j.Since = m.Time
+		j.Failures = 0
+		j.Expiries = 0
 	case a == record.Extend:
 		j.Duration = max(j.Duration, m.Duration)
 	default:
@@ -228,6 +258,7 @@ func (j *Job) endAttempt(m *record.Mark, letter record.Offset) {
 	j.Process = 0
 	j.Duration = 0
 	if m.Action != record.Release {
+		// Attempt adds one, and would wrap around at 255.
 		j.Failures = min(m.Attempt, math.MaxUint8-1)
 		j.setLastError(m.Reason)
 		if m.Expired && j.Expiries < math.MaxUint8 {
@@ -241,8 +272,9 @@ func (j *Job) endAttempt(m *record.Mark, letter record.Offset) {
 		j.Link = letter
 		j.Failures = m.Attempt
 	case j.State == Fresh: // a Retry of format 2 does not bring the key
-		j.Link, j.Time = j.Offset+1, due
-	case j.State == Blocked, j.State == Scheduled: // nor does it take the key
+		j.Link = j.Offset + 1
+		j.Time = due
+	case j.State == Blocked, j.State == Scheduled: // a Retry of format 2 must not give the job a key that another may have
 	case due == 0:
 		j.State = Ready
 	default:
@@ -260,6 +292,7 @@ func (t *contents) passKeyOn(from *Job) {
 	if next == nil {
 		return
 	}
+	// The blocked job must neither run beside another lease of its key, nor overtake an earlier retry (Q2).
 	if holder := t.firstWithKey(from.Key, Leased); holder.State != Leased && holder.Offset >= next.Offset {
 		j := *next
 		j.State = Ready

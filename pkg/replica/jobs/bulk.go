@@ -44,6 +44,7 @@ func (t *contents) dropBelow(offset record.Offset, isSkip bool, budget int) (e E
 	unfinished := max(offset, t.next) - t.next
 	t.next += unfinished
 	for _, s := range droppedStates(isSkip) {
+		// Without the budget, one purge of a large queue would stall the state machine on every node (M1).
 		for j := t.firstFrom(s, 0); j != nil && j.Offset < offset && e.Dropped < budget; j = t.firstFrom(s, 0) {
 			t.cut(j, 0, offset)
 			t.passKeyOn(j)
@@ -156,6 +157,7 @@ func (t *Table) Page(from, to record.Offset) Page {
 	}
 	slices.SortFunc(p.Rows, func(a, b Job) int { return cmp.Compare(a.Offset, b.Offset) })
 	if len(p.Rows) > PageRows {
+		// The range must end with the rows, since a job in it without a row counts as finished.
 		p.To = p.Rows[PageRows].Offset
 		p.Rows = p.Rows[:PageRows]
 	}
@@ -169,6 +171,7 @@ func (t *Table) Replace(p Page) {
 	if p.From >= p.To {
 		return
 	}
+	// Blocked jobs go first, so that no key passes to a job that is about to be replaced.
 	for _, s := range [...]State{Blocked, Fresh, Scheduled, Leased, Ready, Delayed, Dead} {
 		for j := t.firstFrom(s, p.From); j != nil && j.Offset < p.To; j = t.firstFrom(s, p.From) {
 			t.cut(j, p.From, p.To)

@@ -6,7 +6,7 @@
 //	   ▼                  │  ▼
 //	Blocked ──────────► Ready, Delayed
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package jobs
 
 import (
@@ -48,7 +48,7 @@ type Job struct {
 	Key    uint64
 	Lease  uint64 // the number of its current or last lease
 
-	Worker            uint64 // these three describe the current lease, as in record.JobChange
+	Worker            uint64 // Worker, Process and Duration describe the current lease, as in record.JobChange
 	Process, Duration uint32
 
 	lastError unique.Handle[string] // an outage gives many jobs the same error
@@ -69,7 +69,7 @@ func (j *Job) LastError() string {
 }
 
 func (j *Job) setLastError(text string) {
-	j.lastError = (unique.Handle[string]{})
+	j.lastError = unique.Handle[string]{}
 	if text != "" {
 		j.lastError = unique.Make(text)
 	}
@@ -99,6 +99,7 @@ func (j *Job) Fields(c *row.Codec) {
 	row.Int(c, 12, &j.Expiries)
 	text := j.LastError()
 	c.String(13, &text)
+	// Writing a checkpoint must not assign to the row, which other goroutines read.
 	if text != j.LastError() {
 		j.setLastError(text)
 	}
@@ -119,8 +120,11 @@ func (j *Job) Hash() uint64 {
 
 // check returns an error unless j is a valid row within [from, to).
 func (j *Job) check(from, to record.Offset) error {
-	if j.State >= Finished || j.Offset < from || j.End() <= j.Offset || j.End() > to || j.Failures == math.MaxUint8 && j.State != Dead ||
-		j.State == Blocked && j.Key == 0 || len(j.LastError()) > record.MaxJobError {
+	isInRange := from <= j.Offset && j.Offset < j.End() && j.End() <= to
+	hasAttempt := j.Failures < math.MaxUint8 || j.State == Dead
+	waitsForNoKey := j.State == Blocked && j.Key == 0
+	isValidState := j.State < Finished && hasAttempt && !waitsForNoKey
+	if !isInRange || !isValidState || len(j.LastError()) > record.MaxJobError {
 		return fmt.Errorf("%w: job at offset %d", row.ErrMalformed, j.Offset)
 	}
 	return nil

@@ -82,7 +82,7 @@ func (t *Table) Sums() Sums {
 // Diff yields, in ascending order, the pages that give a table with those Sums the jobs of t below its Next. A page has
 // the rows of at most one block of either table. t must be a Clone.
 //
-// The pages cover all offsets except runs of equal blocks. Ranges without rows cost nothing, and a fresh row of the other
+// The pages cover all offsets except stretches of equal blocks. Ranges without rows cost nothing, and a fresh row of the other
 // table may reach into them.
 func (t *Table) Diff(other Sums) iter.Seq[Page] {
 	return func(yield func(Page) bool) {
@@ -99,6 +99,8 @@ func (t *Table) Diff(other Sums) iter.Seq[Page] {
 			begin := record.Offset(b) * blockOffsets
 			isEqual := own[b] == other[b]
 			if isChanged {
+				// A fresh row may reach into this block. If the page split it, the copy's sums would never equal the
+				// source's.
 				to := max(begin, t.endOfRows(begin))
 				if isEqual {
 					to = t.firstRow(to)
@@ -167,6 +169,7 @@ func (t *Table) Fits(p Page, q Quota) bool {
 	if q.Rows+len(p.Rows)+1 <= q.Limit { // it may split a fresh range
 		return true
 	}
+	// A page that adds no rows must pass even beyond the limit, or a full copy could never shrink.
 	trial := t.Clone()
 	trial.Replace(p)
 	return trial.Summary().Rows-t.Summary().Rows <= max(q.Limit-q.Rows, 0)

@@ -17,11 +17,15 @@ func (tables Tables) Ranges(from, to record.Offset, end State) iter.Seq2[record.
 			first, next := to, to
 			for _, t := range tables {
 				if j := t.firstBefore(end, at); j.Offset < first {
-					first, next = j.Offset, min(j.End(), to)
+					first = j.Offset
+					next = min(j.End(), to)
 				}
 			}
 			if first > at || first == to {
-				if begin < at && !yield(begin, at) || first == to {
+				if begin < at && !yield(begin, at) {
+					return
+				}
+				if first == to {
 					return
 				}
 				begin = first

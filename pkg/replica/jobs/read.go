@@ -136,6 +136,7 @@ func (t *Table) Waiting(s State, now record.Millis) uint64 {
 	n := t.counts[s]
 	due := tree{}
 	if first := t.byRank[s].first(t.at(Job{State: s})); first != nil && first.Time <= now {
+		// Counting a million due jobs under the lock would stall the state machine.
 		due = t.byRank[s].clone()
 	}
 	t.mu.Unlock()

@@ -48,9 +48,11 @@ func (t *Table) Clone() *Table {
 	defer t.mu.Unlock()
 	c := &Table{contents: t.contents}
 	for s := range Finished {
-		c.byOffset[s], c.byRank[s] = t.byOffset[s].clone(), t.byRank[s].clone()
+		c.byOffset[s] = t.byOffset[s].clone()
+		c.byRank[s] = t.byRank[s].clone()
 	}
-	c.byKey, c.blocks = t.byKey.clone(), t.blocks.clone()
+	c.byKey = t.byKey.clone()
+	c.blocks = t.blocks.clone()
 	return c
 }
 
@@ -131,6 +133,7 @@ func (t *contents) remove(j *Job) {
 func (t *contents) cut(j *Job, from, to record.Offset) {
 	t.remove(j)
 	if j.State == Fresh {
+		// The row's other jobs need rows again, or they would count as finished.
 		t.insertFresh(j.Offset, from)
 		t.insertFresh(to, j.Link)
 	}
@@ -144,6 +147,7 @@ func (t *contents) insertFresh(from, to record.Offset) {
 
 // pass moves Next beyond [from, to). Fresh jobs below that range stay fresh.
 func (t *contents) pass(from, to record.Offset) {
+	// Below Next, a job without a row is finished. Without this row, the jobs that are passed would be lost.
 	t.insertFresh(t.next, from)
 	t.next = max(t.next, to)
 }
@@ -175,6 +179,7 @@ func (t *contents) firstFrom(s State, offset record.Offset) (first *Job) {
 	}
 	pivot := t.at(Job{Offset: offset})
 	if s == Fresh {
+		// A fresh row that begins below the offset may still cover it.
 		t.byOffset[s].DescendLessOrEqual(pivot, func(j *Job) bool { first = j; return false })
 		if first != nil && first.Link > offset {
 			return first
@@ -183,7 +188,7 @@ func (t *contents) firstFrom(s State, offset record.Offset) (first *Job) {
 	return t.byOffset[s].first(pivot)
 }
 
-// firstWithKey returns the first job with a key, from a state's place in keyOrder on, or nil.
+// firstWithKey returns the first job with a key, from a state's rank in keyOrder on, or nil.
 func (t *contents) firstWithKey(key uint64, s State) *Job {
 	if j := t.byKey.first(t.at(Job{Key: key, State: s})); j != nil && j.Key == key {
 		return j

@@ -12,6 +12,8 @@ import (
 func (m *Machine) setBucket(b manifest.Bucket) Verdict {
 	b.Index = m.Applied
 	if b.Term != m.term {
+		// The entry replaces the whole state of the bucket, so a proposal from an earlier term would undo what other
+		// leaders have done since.
 		return Stale
 	}
 	m.topics.packs.Bucket = b
@@ -50,8 +52,12 @@ func (m *Machine) Freeze() *Frozen {
 			rules[t.ID] = m.Rule(t.ID)
 		}
 	}
-	lean, topics := *m, *m.topics
-	lean.topics, topics.requestIDs, topics.packs.Runs = &topics, requestid.New(), nil
+	// The changes go to copies, since the machine itself keeps its runs and request ids.
+	lean := *m
+	topics := *m.topics
+	lean.topics = &topics
+	topics.requestIDs = requestid.New()
+	topics.packs.Runs = nil
 	return &Frozen{m.term, m.Applied, floor, m.Next, m.Manifest(), func(id uint64) manifest.Rule {
 		if rule, ok := rules[id]; ok {
 			return rule
@@ -67,6 +73,7 @@ func Thaw(state io.Reader, packs *manifest.Manifest) (*Machine, error) {
 		return nil, err
 	}
 	if m.topics == nil || max(m.Lowest, packs.Packed) != m.Next {
+		// A restore point has no log, so a record that is neither deleted nor packed would be missing.
 		return nil, ErrMalformed
 	}
 	m.topics.packs.Head = packs.Head

@@ -48,6 +48,7 @@ func (c *Consumer) Frozen() *Consumer {
 
 func (c *Consumer) clone() *Consumer {
 	d := *c
+	// Format 2 changes Open in place, while readers keep the copy.
 	d.Open = append([]entry.Open(nil), c.Open...)
 	return &d
 }
@@ -118,6 +119,7 @@ func (m *Machine) renewEpochs(result *Result) {
 	if m.topics == nil {
 		return
 	}
+	// Edit may change the tree, which must not happen during an iteration.
 	for _, c := range slices.Collect(m.topics.consumers.All) {
 		c = m.topics.consumers.Edit(c.Consumer)
 		c.Epoch = mix(m.Hash, c.Epoch)
@@ -141,12 +143,14 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	s := m.topics
 	t := s.byName(change.Topic)
 	c := s.consumers.Get(change.Consumer)
+	mayCreate := change.Op == entry.Ensure || change.Op == entry.Rewind && !change.Queue
 	switch {
 	case t == nil || change.TopicID != 0 && change.TopicID != t.ID:
 		return NotFound
 	case change.Next > t.Next:
+		// The consumer would skip records that are yet to be appended.
 		return NotDelivered
-	case c == nil && (change.Op == entry.Ensure || change.Op == entry.Rewind && !change.Queue):
+	case c == nil && mayCreate:
 		return m.createConsumer(change, result)
 	case c == nil:
 		return NoConsumer
@@ -157,10 +161,14 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	case entry.Rewind:
 		c.Next = change.Next
 		if c.Queue {
-			c.Epoch, c.WindowEnd = c.Epoch^max(m.Hash>>32, 1), 0 // its workers go on; see record.IsSameConsumer
+			// Only the lower half of the epoch changes. Old receipts become stale, but the workers go on; see
+			// record.IsSameConsumer.
+			c.Epoch ^= max(m.Hash>>32, 1)
+			c.WindowEnd = 0
 			c.Run = entry.Run{ID: c.Epoch, First: c.Next}
 			s.startJobs(c)
 		} else {
+			// In the old epoch, a commit in flight would undo the rewind (D4).
 			c.Epoch = m.Hash
 			c.Term = 0
 			c.Clean = change.Clean
@@ -168,6 +176,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	case entry.Restore:
 		s.restoreJobs(c, change)
 	case entry.TakeOver:
+		// The new epoch fences the former owner, whose commits and outputs would otherwise still count.
 		c.Epoch, c.Term = m.Hash, m.term
 	case entry.Remove:
 		s.removeConsumers([]*Consumer{c}, result)
@@ -182,12 +191,14 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	s := m.topics
 	c := &Consumer{Progress: change.Progress, Epoch: m.Hash, Creator: change.Creator}
 	if c.Queue && (s.keepsOnlyNewest(c.Topic) || s.keepsOnlyNewest(c.Topic+record.DeadSuffix)) {
+		// Compaction would delete unfinished jobs, or dead letters.
 		return CompactsJobs
 	}
 	if v := s.checkSpace(c.usage(), c.Creator); v != Accepted {
 		return v
 	}
 	if dead := c.Topic + record.DeadSuffix; c.Queue && s.byName(dead) == nil {
+		// The topic is created now. At the first dead letter a limit could refuse it, and the job could never end.
 		if v := m.admit(c.usage().plus(topicUsage(dead)), c.Creator, change.Time); v != Accepted {
 			return v
 		}
@@ -215,6 +226,7 @@ func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 		return v
 	}
 	if next.Lease < c.Lease {
+		// Leases from format 2 have no rows, so nothing else tells a later leader that they last longer.
 		next.LeasedUntil = max(c.LeasedUntil, change.Time+int64(c.Lease))
 	}
 	*c = next

@@ -17,8 +17,10 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	case t == nil && e.Ranges != nil:
 		return NotFound
 	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
+		// A range beyond the topic's end would hide records that are appended later.
 		return NotDelivered
-	case !s.packs.Erase(e, m.Applied, m.Next):
+	}
+	if !s.packs.Erase(e, m.Applied, m.Next) {
 		return TooManyErasures
 	}
 	if t.HasKeys() {
@@ -52,11 +54,21 @@ func (s *topics) usesErased(t *Topic, mark *record.Mark) bool {
 	if len(s.packs.Erasures) == 0 {
 		return false
 	}
-	offset, a := mark.Offset, mark.Action
+	offset := mark.Offset
 	if mark.IsRedrive() {
 		offset--
-	} else if !mark.Queue || a != record.Lease && a != record.Adopt && a != record.Retry && a != record.GiveUp {
+	} else if !mark.Queue || !needsRecord(mark.Action) {
 		return false
 	}
 	return len(s.packs.Erasures.In(t.ID, offset, offset+1)) > 0
+}
+
+// needsRecord reports whether the state machine refuses an action on a job whose record is erased.
+func needsRecord(a record.Action) bool {
+	switch a {
+	case record.Lease, record.Adopt, record.Retry, record.GiveUp:
+		return true
+	default:
+		return false
+	}
 }

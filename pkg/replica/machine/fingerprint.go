@@ -22,7 +22,7 @@ func IsComparable(digest uint64) bool {
 }
 
 // Fingerprint returns one number for the whole machine. It covers the rolling hash of the applied entries and
-// the resulting state. The newest request keys are many, so each fingerprint covers only a sixteenth of them, chosen
+// the resulting state. The newest request ids are many, so each fingerprint covers only a sixteenth of them, chosen
 // by the hash.
 func (m *Machine) Fingerprint() uint64 {
 	h := mix(m.Hash, m.Applied)
@@ -37,19 +37,22 @@ func (m *Machine) Fingerprint() uint64 {
 		h = mix(mix(mix(h, uint64(p.epoch)), p.nextSeq), uint64(p.kept))
 		for _, r := range p.window[:p.kept] {
 			h = mix(mix(mix(h, r.firstSeq), r.at), uint64(r.count))
+			// A legacy batch must hash as it did before parts existed, or nodes of different releases would seem to diverge.
 			if r.parts > 0 {
 				h = mix(mix(h, uint64(r.parts)), r.skipped)
 			}
 		}
 	}
 	const parts = 16
-	n := len(m.keys.ring)
+	n := len(m.recent.ring)
 	h = mix(h, uint64(n))
 	part := int(m.Hash % parts)
 	for i := part * n / parts; i < (part+1)*n/parts; i++ {
-		key := m.keys.ring[(m.keys.head+i)%n]
-		o := m.keys.byKey[key]
-		h = mix(mixID(h, key), uint64(o.Offset))
+		// The ids count from the oldest. The ring's own indexes differ on a node that has loaded a checkpoint.
+		id := m.recent.ring[(m.recent.head+i)%n]
+		o := m.recent.byID[id]
+		h = mix(mixID(h, id), uint64(o.Offset))
+		// An id without a digest must hash as it did in format 2.
 		if o.Digest != 0 {
 			h = mix(h, uint64(o.Digest))
 		}

@@ -25,7 +25,7 @@ func TestFingerprint(t *testing.T) {
 			}
 		}
 		for i := range 200 {
-			m.keys.add([16]byte{byte(i), 1}, requestid.Original{Offset: record.Offset(i)})
+			m.recent.add([16]byte{byte(i), 1}, requestid.Original{Offset: record.Offset(i)})
 		}
 		return m
 	}
@@ -50,10 +50,10 @@ func TestFingerprint(t *testing.T) {
 		"window":    func(m *Machine) { front(m).window[2].count ^= 1 },
 		"kept":      func(m *Machine) { front(m).kept-- },
 		"order":     func(m *Machine) { m.producers.order.MoveToBack(m.producers.order.Front()) },
-		"keys":      func(m *Machine) { m.keys.add([16]byte{9, 9}, requestid.Original{Offset: 1}) },
+		"keys":      func(m *Machine) { m.recent.add([16]byte{9, 9}, requestid.Original{Offset: 1}) },
 		"a key": func(m *Machine) { // changes all keys, since a fingerprint covers only a sixteenth of them
-			for k := range m.keys.byKey {
-				m.keys.byKey[k] = requestid.Original{Offset: m.keys.byKey[k].Offset ^ 1<<30}
+			for k := range m.recent.byID {
+				m.recent.byID[k] = requestid.Original{Offset: m.recent.byID[k].Offset ^ 1<<30}
 			}
 		},
 	} {
@@ -62,13 +62,13 @@ func TestFingerprint(t *testing.T) {
 		require.NotEqual(t, digest, m.Fingerprint(), name)
 	}
 	// After the ring has wrapped, the order of the keys counts, not their slots.
-	a, b := newRequestKeys(8), newRequestKeys(8)
+	a, b := newRecentIDs(8), newRecentIDs(8)
 	for i := range 13 {
 		a.add([16]byte{byte(i)}, requestid.Original{Offset: record.Offset(i)})
 	}
 	a.each(func(k [16]byte, o requestid.Original) { b.add(k, o) })
 	x, y := New(), New()
-	x.keys, y.keys = a, b
+	x.recent, y.recent = a, b
 	for h := range uint64(16) {
 		x.Hash, y.Hash = h, h
 		require.Equal(t, x.Fingerprint(), y.Fingerprint())

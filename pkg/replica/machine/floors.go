@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// FloorKey is a topic's place in a FloorIndex. It is zero for an ordinary topic without records.
+// FloorKey is a topic's sort key in a FloorIndex. It is zero for an ordinary topic without records.
 type FloorKey struct {
 	Age   time.Duration
 	Floor record.Position
@@ -102,13 +102,15 @@ func (s *topics) setFloor(t *Topic, floor record.Position) {
 	t.Floor = floor
 }
 
-// raiseFloors raises the floors of the topics with those ages, never beyond the end of the log. Then it
+// raiseFloors raises the floors of the topics with the given ages, never beyond the end of the log. Then it
 // raises Lowest to the lowest floor of a topic that has records.
 func (m *Machine) raiseFloors(floors ...entry.Floor) {
 	byAge := make(map[time.Duration]record.Position, len(floors))
 	for _, f := range floors {
 		byAge[f.Age] = min(f.Position, m.Next)
 	}
+	// These two ages only sort the index. A floor for them would delete unfinished jobs, or records that have no age
+	// limit.
 	delete(byAge, KeepAge)
 	delete(byAge, sizeAge)
 	if m.topics == nil {
@@ -120,6 +122,7 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 	if s.Format < entry.FormatTables {
 		raised = s.emptyTopicsBelow(byAge)
 	}
+	// The map's order differs between nodes. That is safe only because each topic's new floor depends on no other (I2).
 	for age, floor := range byAge {
 		raised = append(raised, s.floors.Below(entry.Floor{Age: age, Position: floor})...)
 	}
@@ -140,6 +143,8 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 func (m *Machine) cut(cuts []entry.Cut) {
 	s := m.topics
 	for _, c := range cuts {
+		// If the settings have changed since the leader decided, the cut could delete records that the topic now keeps
+		// (I36).
 		if t := s.byID.Get(c.Topic); t != nil && t.Config == c.Config && t.FloorKey().Age != KeepAge {
 			s.setFloor(s.byID.Edit(t.ID), max(t.Floor, min(c.Floor, t.PositionAfter)))
 		}

@@ -20,12 +20,13 @@ import (
 //	producer  id 16B | principal hash u64 | epoch u32 | next sequence u64 | kept u8
 //	          | kept × {first sequence u64, at u64, count u32, from format 2 on: parts u8, skipped u64}
 
-// appendHead appends the state from the uuid to the request keys.
+// appendHead appends the state from the uuid to the request ids.
 func (m *Machine) appendHead(b []byte) []byte {
-	b = slices.Grow(b, 128+m.producers.order.Len()*(37+record.Window*29)+len(m.keys.ring)*28)
+	b = slices.Grow(b, 128+m.producers.order.Len()*(37+record.Window*29)+len(m.recent.ring)*28)
 	b = entry.AppendName(b, m.Cluster)
 	b = entry.AppendU64(b, m.Applied, m.term, uint64(m.Next), uint64(m.Lowest), m.Bytes, m.Hash)
 	b = binary.LittleEndian.AppendUint32(b, uint32(m.producers.order.Len()))
+	// The order is part of the state. In another order, a restored node would forget other producers than its peers (I2).
 	for e := m.producers.order.Front(); e != nil; e = e.Next() {
 		p := e.Value.(*producer)
 		b = append(b, p.id[:]...)
@@ -42,9 +43,9 @@ func (m *Machine) appendHead(b []byte) []byte {
 			}
 		}
 	}
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.keys.ring)))
-	m.keys.each(func(key [16]byte, o requestid.Original) {
-		b = append(b, key[:]...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.recent.ring)))
+	m.recent.each(func(id [16]byte, o requestid.Original) {
+		b = append(b, id[:]...)
 		b = binary.LittleEndian.AppendUint64(b, uint64(o.Offset))
 		if m.Format() >= entry.FormatTables {
 			b = binary.LittleEndian.AppendUint32(b, o.Digest)
@@ -56,14 +57,18 @@ func (m *Machine) appendHead(b []byte) []byte {
 // decodeHead reads the output of appendHead into a new machine.
 func (m *Machine) decodeHead(c *entry.Fields, hasTopics bool) error {
 	m.Cluster = c.Name()
-	m.Applied, m.term = c.U64(), c.U64()
-	m.Next, m.Lowest = record.Position(c.U64()), record.Position(c.U64())
-	m.Bytes, m.Hash = c.U64(), c.U64()
+	m.Applied = c.U64()
+	m.term = c.U64()
+	m.Next = record.Position(c.U64())
+	m.Lowest = record.Position(c.U64())
+	m.Bytes = c.U64()
+	m.Hash = c.U64()
 	n := c.U32()
 	if n > maxProducers {
 		return fmt.Errorf("%d producers", n)
 	}
 	for range n {
+		// No checkpoint has positionAfter. The highest possible value makes CanRecognize err towards a refusal.
 		p := &producer{id: c.ID(), principalHash: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), positionAfter: m.Next}
 		if c.Short || p.kept > record.Window || m.producers.byID[p.id] != nil {
 			return errors.New("producer")
@@ -71,25 +76,26 @@ func (m *Machine) decodeHead(c *entry.Fields, hasTopics bool) error {
 		for i := range p.kept {
 			p.window[i] = rememberedBatch{firstSeq: c.U64(), at: c.U64(), count: c.U32()}
 			if hasTopics {
-				p.window[i].parts, p.window[i].skipped = c.U8(), c.U64()
+				p.window[i].parts = c.U8()
+				p.window[i].skipped = c.U64()
 			}
 		}
 		m.producers.insert(p)
 	}
 	n = c.U32()
-	if n > maxKeys || c.Short {
+	if n > maxRecentIDs || c.Short {
 		return fmt.Errorf("%d request keys", n)
 	}
 	for range n {
-		key := c.ID()
+		id := c.ID()
 		o := requestid.Original{Offset: record.Offset(c.U64())}
 		if m.Format() >= entry.FormatTables {
 			o.Digest = c.U32()
 		}
-		if _, ok := m.keys.find(key); ok || c.Short {
+		if _, ok := m.recent.find(id); ok || c.Short {
 			return errors.New("request key")
 		}
-		m.keys.add(key, o)
+		m.recent.add(id, o)
 	}
 	if m.Cluster == "" {
 		return nil

@@ -93,9 +93,12 @@ func (w *entryKeys) update() {
 func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
 	if !t.HasKeys() {
 		return NoKeys, 0
-	} else if p.If == nil {
+	}
+	if p.If == nil {
 		return Accepted, 0
 	}
+	// The leader's lookup cannot know the earlier writes of this entry. Without them, two writers could both meet one
+	// condition.
 	m.written.update()
 	now, isWritten := m.written.newest[topicKey{t.ID, string(p.FirstKey())}]
 	if !isWritten {
@@ -105,9 +108,12 @@ func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
 		}
 		now = p.If.Found
 		if now.TopicID != t.ID || now.Next != begin {
+			// A record that the lookup has missed may have the key, so the write could replace a value that its client never
+			// saw.
 			return LookupOutdated, 0
 		}
 	}
+	// Retention or a trim may have deleted the record since the lookup.
 	now.Exists = now.Exists && now.Position >= t.Floor
 	switch {
 	case p.If.Holds(now):
@@ -131,6 +137,7 @@ func (m *Machine) setKeyMode(t *Topic, c *record.TopicConfig) {
 func (s *topics) canCompact(topics []manifest.Compacted) bool {
 	return !slices.ContainsFunc(topics, func(c manifest.Compacted) bool {
 		t := s.byID.Get(c.Topic)
+		// After a change from "newest" to "history", the swap would remove records that the topic now keeps.
 		return t != nil && (!t.HasKeys() || t.Config.Keys != c.Mode || !c.Follows(&t.Keys.Compaction, t.Next))
 	})
 }

@@ -14,14 +14,17 @@ import (
 //   - The producer table stores the batch's offset instead of its position, and no parts.
 func (m *Machine) decideLegacy(b *entry.Batch, index uint64, result *Result) Outcome {
 	o, first := m.producers.check(b, 0)
-	key := b.Parts[0].Key
-	part, known := m.FindKey(key, b.Digest(0))
+	id := b.Parts[0].Key
+	part, known := m.FindKey(id, b.Digest(0))
 	if o.Verdict == Duplicate {
+		// A resent batch gets the offset of its first attempt, even if its request id is forgotten or used again by now
+		// (I4).
 		if !known || part.Offset != record.Offset(first.at) {
 			part = PartOutcome{Verdict: Duplicate, Offset: record.Offset(first.at)}
 		}
 		return result.wholeOutcome(b, Duplicate, part)
-	} else if o.Verdict != Accepted {
+	}
+	if o.Verdict != Accepted {
 		return o
 	}
 	var t *Topic
@@ -37,16 +40,17 @@ func (m *Machine) decideLegacy(b *entry.Batch, index uint64, result *Result) Out
 	}
 	switch {
 	case v != Accepted && !known:
+		// Only new records are refused. A refusal of a known request id would deny a record that is in the log.
 		return Outcome{Verdict: v}
-	case known && key != record.Key{}:
+	case known && id != record.Key{}:
 		// The record arrived earlier through another proxy. The sequence advances anyway, or this producer's next batch
 		// would be a gap.
 		v = Duplicate
 	default:
 		v = Accepted
-		part = (PartOutcome{Offset: offset})
-		if key != (record.Key{}) {
-			m.rememberKey(key, offset, b, 0)
+		part = PartOutcome{Offset: offset}
+		if id != (record.Key{}) {
+			m.rememberID(id, offset, b, 0)
 		}
 		m.accept(t, b, 0, index, result)
 	}

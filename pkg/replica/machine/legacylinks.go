@@ -70,7 +70,7 @@ func (s *topics) decodeLinks(f *entry.Fields) error {
 	}
 	for range f.U64() {
 		l := Link{Peer: f.Name(), State: entry.MirrorOp(f.U8()), NextID: f.U64(), Version: f.U64(), Patterns: f.Patterns()}
-		if f.Short || s.restoreLink(l) != nil {
+		if err := s.restoreLink(l); err != nil || f.Short {
 			return fmt.Errorf("link to %q", l.Peer)
 		}
 	}
@@ -81,10 +81,13 @@ func (s *topics) decodeLinks(f *entry.Fields) error {
 	for range f.U64() {
 		id := f.U64()
 		o := Origin{ID: f.U64(), Seen: record.Offset(f.U64()), Until: record.Offset(f.U64()), Config: f.TopicConfig(), Link: f.U32(), Promoted: f.U8() != 0}
-		if f.Short || s.byID.Get(id) == nil || id <= last || o.ID == 0 || o.Link >= uint32(len(s.links)) {
+		isNextTopic := id > last && s.byID.Get(id) != nil
+		hasSource := o.ID != 0 && o.Link < uint32(len(s.links))
+		if f.Short || !isNextTopic || !hasSource {
 			return errors.New("origin of a topic")
 		}
-		s.byID.Edit(id).Origin, last = o, id
+		s.byID.Edit(id).Origin = o
+		last = id
 		s.charge(0, usage{bytes: originSize})
 	}
 	return nil

@@ -38,12 +38,14 @@ func (c *Consumer) judgeInWindow(mark *record.Mark, next record.Offset) Verdict 
 	case mark.Action == record.Skip:
 		return Accepted
 	case mark.Offset >= min(next, c.OffsetAfterWindow()):
+		// Open would outgrow the MaxOpen records for which the checkpoint has reserved space.
 		return NotDelivered
 	}
 	switch o, open := c.Find(mark.Offset); {
 	case !open:
 		return AlreadyDone
 	case mark.Action != record.Done && mark.Attempt != o.Failures+1:
+		// A repeated Retry would count twice.
 		return Stale
 	}
 	return Accepted
@@ -68,6 +70,7 @@ func (c *Consumer) applyInWindow(mark *record.Mark) {
 
 // advancePast moves Next past an open record, and returns the record's index in Open.
 func (c *Consumer) advancePast(offset record.Offset) int {
+	// Below Next, a record that Open lacks is finished. So every record that is passed joins Open.
 	for ; c.Next <= offset; c.Next++ {
 		c.Open = append(c.Open, entry.Open{Offset: c.Next})
 	}

@@ -29,7 +29,8 @@ func readLegacy(r io.Reader, hasTopics bool) (*Machine, error) {
 	}
 	m := New()
 	f := &entry.Fields{Rest: b}
-	if err = m.decodeHead(f, hasTopics); err == nil && hasTopics {
+	err = m.decodeHead(f, hasTopics)
+	if err == nil && hasTopics {
 		m.topics, err = decodeTopics(f, m.Next)
 	}
 	switch {

@@ -56,15 +56,16 @@ func (m *Machine) enableTopics() {
 	m.topics = s
 }
 
-// adoptKeys gives the keys from before the switch to format 3 the lifetime of new ones.
-func (m *Machine) adoptKeys(limit uint32) {
-	m.keys.each(func(key record.Key, o requestid.Original) { m.topics.requestIDs.Add(requestid.Shared, key, o, limit) })
+// adoptRequestIDs gives the request ids from before the switch to format 3 the lifetime of new ones.
+func (m *Machine) adoptRequestIDs(limit uint32) {
+	m.recent.each(func(id record.Key, o requestid.Original) { m.topics.requestIDs.Add(requestid.Shared, id, o, limit) })
 }
 
 // adoptQueues is the queues' part of the switch to format 3.
 func (s *topics) adoptQueues(result *Result) {
 	for _, name := range s.queues {
 		c := s.consumers.Edit(name)
+		// This comes first, since startJobs clears Open, from which the window is computed.
 		c.WindowEnd = min(c.OffsetAfterWindow(), s.byName(c.Topic).Next)
 		s.startJobs(c)
 		result.touch(c)

@@ -45,14 +45,18 @@ func (s *topics) encode(b []byte) []byte {
 func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
 	s := newTopics()
 	s.Summary = Summary{Format: entry.FormatTopics, Limits: f.Limits(), Split: record.Position(f.U64()), SplitBytes: f.U64(), NextID: f.U64(), Changes: f.U64()}
-	s.minute, s.created = int64(f.U64()), f.U64()
+	s.minute = int64(f.U64())
+	s.created = f.U64()
 	var last uint64
 	for range f.U64() {
 		t := Topic{
 			Name: f.Name(), ID: f.U64(), Next: record.Offset(f.U64()), PositionAfter: record.Position(f.U64()), Floor: record.Position(f.U64()),
 			Bytes: f.U64(), LastWrite: int64(f.U64()), Config: f.TopicConfig(), Creator: f.U64(),
 		}
-		if f.Short || t.ID <= last || s.restoreTopic(s.byID.Insert(t), next) != nil {
+		if f.Short || t.ID <= last {
+			return nil, fmt.Errorf("topic %q", t.Name)
+		}
+		if err := s.restoreTopic(s.byID.Insert(t), next); err != nil {
 			return nil, fmt.Errorf("topic %q", t.Name)
 		}
 		last = t.ID
@@ -75,7 +79,10 @@ func (s *topics) decodeConsumers(f *entry.Fields) error {
 	var last record.Consumer
 	for range f.U64() {
 		c := Consumer{Progress: f.Progress(), Epoch: f.U64(), Creator: f.U64(), Term: f.U64(), LeasedUntil: int64(f.U64())}
-		if f.Short || c.Compare(last) <= 0 || s.restoreConsumer(s.consumers.Insert(c)) != nil {
+		if f.Short || c.Compare(last) <= 0 {
+			return errors.New(c.String())
+		}
+		if err := s.restoreConsumer(s.consumers.Insert(c)); err != nil {
 			return errors.New(c.String())
 		}
 		last = c.Consumer

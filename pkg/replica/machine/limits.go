@@ -42,7 +42,8 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 	}
 	s := m.topics
 	if s.Format < entry.FormatTables && format >= entry.FormatTables {
-		m.adoptKeys(limits.RequestIDs)
+		// Later entries of this type only change limits. Adopting the queues again would drop their jobs.
+		m.adoptRequestIDs(limits.RequestIDs)
 		s.adoptQueues(result)
 	}
 	if format > s.Format {
@@ -57,7 +58,8 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 // charge adds u to the total and to the creator's share.
 func (s *topics) charge(creator uint64, u usage) {
 	s.total = s.total.plus(u)
-	s.StateBytes, s.Counts = s.total.bytes, s.total.counts()
+	s.StateBytes = s.total.bytes
+	s.Counts = s.total.counts()
 	s.shares[creator] = s.shares[creator].plus(u)
 	if s.shares[creator] == (usage{}) {
 		delete(s.shares, creator)
@@ -67,6 +69,8 @@ func (s *topics) charge(creator uint64, u usage) {
 // admit returns Accepted if a creator may add u at the given time. Otherwise the verdict names the exceeded limit.
 func (m *Machine) admit(u usage, creator uint64, now int64) Verdict {
 	s := m.topics
+	// Limits and time come from the log. With a node's own configuration or clock, verdicts would differ between nodes
+	// (I30).
 	switch v := s.checkSpace(u, creator); {
 	case exceeds(s.total.topics, u.topics, s.Limits.Max):
 		return TooMany
@@ -80,7 +84,8 @@ func (m *Machine) admit(u usage, creator uint64, now int64) Verdict {
 
 // checkSpace is admit without the cluster's limits on topics.
 func (s *topics) checkSpace(u usage, creator uint64) Verdict {
-	own, l := s.shares[creator], &s.Limits
+	own := s.shares[creator]
+	l := &s.Limits
 	switch {
 	case s.Format < entry.FormatTables:
 		return s.checkBytes(u.bytes, creator)

@@ -6,14 +6,14 @@
 //	fresh, err := m.Apply(index, term, false, data, &result)
 //
 // Equal entries in equal order leave equal machines, on every node and in every version. So the
-// package does no I/O, reads no clock, and forgets producers and request keys only by the entries of
+// package does no I/O, reads no clock, and forgets producers and request ids only by the entries of
 // the log (I2 in replica's DESIGN.md).
 //
 // The rules of formats 1 and 2 remain only to replay old entries and to follow an older leader. They must give the same
 // verdicts, fingerprints and checkpoints as ever, bit for bit. The files legacy*.go have them, apart from single branches.
 // Two of these files also serve released programs in format 3: legacy.go and legacyprogress.go.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package machine
 
 import (
@@ -39,7 +39,7 @@ type Machine struct {
 	Hash    uint64          // over index, term and CRC of every entry applied
 
 	producers *producers
-	keys      *requestKeys
+	recent    *recentIDs
 	topics    *topics // nil until they are enabled
 
 	rowsChanged int // by the current entry; see rowBudget
@@ -48,7 +48,7 @@ type Machine struct {
 
 // New returns the machine before the first entry.
 func New() *Machine {
-	return &Machine{producers: newProducers(maxProducers), keys: newRequestKeys(maxKeys)}
+	return &Machine{producers: newProducers(maxProducers), recent: newRecentIDs(maxRecentIDs)}
 }
 
 // NewAt returns the machine of a log that begins after the entry at index, and whose first record gets the given
@@ -63,9 +63,11 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 	return m
 }
 
-// LimitTables sets how many producers and request keys the machine remembers, so that a short simulation fills both
+// LimitTables sets how many producers and request ids the machine remembers, so that a short simulation fills both
 // tables. Verdicts depend on the sizes, so all machines of a cluster need the same ones.
-func (m *Machine) LimitTables(producers, keys int) { m.producers.max, m.keys.max = producers, keys }
+func (m *Machine) LimitTables(producers, requestIDs int) {
+	m.producers.max, m.recent.max = producers, requestIDs
+}
 
 // Result collects the effects of applied entries. Apply appends to both slices.
 type Result struct {
@@ -85,6 +87,7 @@ func (r *Result) newParts(n int) []PartOutcome {
 	}
 	from := len(r.parts)
 	r.parts = r.parts[:from+n]
+	// Without the clip, an append to these outcomes would overwrite the next batch's.
 	return slices.Clip(r.parts[from:])
 }
 
@@ -106,12 +109,14 @@ func (r *Result) touch(c *Consumer) {
 // entry was applied before (I3). After an error the machine must not be used.
 func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Result) (fresh bool, err error) {
 	if index <= m.Applied {
+		// A second application would give the entry's records new offsets, on this node only.
 		return false, nil
 	}
 	m.Applied = index
 	m.term = term
 	m.rowsChanged = 0
 	m.Bytes += uint64(len(data))
+	// The hash moves before the entry takes effect, since the entry's new epochs come from it (D4).
 	m.Hash = mix(mix(mix(m.Hash, index), term), uint64(crc32.Checksum(data, castagnoli)))
 	switch {
 	case config:
@@ -160,6 +165,7 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 		}
 		result.Outcomes = append(result.Outcomes, o)
 	})
+	// No checkpoint has these writes. If they outlived the entry, a restored node would judge conditions differently (I2).
 	m.written = entryKeys{}
 	return cmp.Or(err, formatErr)
 }
@@ -181,6 +187,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster
 	case c.Cluster != "" && m.Cluster != c.Cluster:
+		// The entry comes from another cluster's log. Going on would mix two histories (I19).
 		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
 	case c.Limits != nil:
 		m.setLimits(c.Format, *c.Limits, result)

@@ -127,8 +127,8 @@ func TestProducersAreEvictedInLogOrder(t *testing.T) {
 	require.Len(t, m.producers.byID, 2)
 }
 
-func TestRequestKeysAreEvictedInLogOrder(t *testing.T) {
-	k := newRequestKeys(3)
+func TestRequestIDsAreEvictedInLogOrder(t *testing.T) {
+	k := newRecentIDs(3)
 	for i := range byte(5) {
 		k.add([16]byte{i, 1}, requestid.Original{Offset: record.Offset(i)})
 	}

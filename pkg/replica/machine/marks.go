@@ -41,10 +41,12 @@ func (c *Consumer) Judge(mark *record.Mark, next record.Offset) Verdict {
 	case c == nil || c.Epoch != mark.Epoch:
 		return Moved
 	case mark.Offset > next:
+		// The consumer would skip records that are yet to be appended.
 		return NotDelivered
 	case c.Queue:
 		return c.judgeInWindow(mark, next)
 	case mark.Offset <= c.Next:
+		// A late commit must not move the cursor back, and a repeated one must not bring a second output (D1).
 		return AlreadyDone
 	}
 	return Accepted
@@ -84,9 +86,11 @@ func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 // applyDone carries out the mark of a group whose first record has the given offset.
 func (m *Machine) applyDone(b *entry.Batch, mark record.Mark, first record.Offset, result *Result) {
 	if mark.Action == record.GiveUp || mark.Action == record.Bury {
+		// The time of death comes from the entry. A node's own clock would make the tables differ (I2).
 		mark.Time = record.Millis(b.Timestamp / int64(time.Millisecond))
 	}
-	if m.applyMarks(make([]Verdict, 0, 1), []record.Mark{mark}, first, result)[0] == Accepted && !mark.Queue {
+	verdicts := m.applyMarks(make([]Verdict, 0, 1), []record.Mark{mark}, first, result)
+	if verdicts[0] == Accepted && !mark.Queue {
 		m.topics.dropRedriven(&mark, result)
 	}
 }
@@ -98,7 +102,8 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 	var t *Topic
 	c := s.consumers.Get(marks[0].Consumer)
 	if c != nil {
-		c, t = s.consumers.Edit(c.Consumer), s.byName(c.Topic)
+		c = s.consumers.Edit(c.Consumer)
+		t = s.byName(c.Topic)
 		rules = m.rules(c, t)
 		rules.Letter = letter
 	}
@@ -109,6 +114,7 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 		switch {
 		case v != Accepted:
 		case c.Queue && s.usesErased(t, mark):
+			// The leader has read the record before its erasure, and would deliver it afterwards.
 			v = Stale
 		case c.Jobs != nil:
 			v = m.applyToJobs(c, mark, &rules)

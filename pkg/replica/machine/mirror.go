@@ -88,19 +88,22 @@ func (s *topics) setLink(i int, l Link) {
 // decideCopy returns the verdict on a copied batch in the entry at index, and carries it out. All records of a copy
 // come from the same source topic, so a batch that lies entirely below the copy's next offset is a duplicate.
 func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outcome {
-	s, p := m.topics, &b.Parts[0]
+	s := m.topics
+	p := &b.Parts[0]
 	l, link := s.linkTo(b.Producer)
 	o := PartOutcome{Offset: p.Expected}
 	isBelowFloor := b.IsHole() && b.SourceIndex() == 0
 	isCompacted := b.IsHole() && b.SourceIndex() != 0
 	switch t := s.byName(p.Topic); {
 	case l.State != entry.Follow:
+		// A mirror that still runs after a promotion would put its records among this cluster's own.
 		o.Verdict = NotFollowing
 	case !t.isCopyOf(link, b.SourceID()):
 		o.Verdict = NotFound
 	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
 		o.Verdict = Duplicate
 	case p.Expected != t.Next, isBelowFloor && !t.Pins.IsFilling, !t.HasKeys() && (isCompacted || record.TombstoneEnd(p.Records) > 0):
+		// A copy must have the source's offsets. It takes holes and tombstones only where its readers expect them.
 		o.Verdict = Conflict
 		o.Offset = t.Next
 	case s.checkWritable(t.Name) == Sealed:
@@ -131,7 +134,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 		return m.syncConsumers(l, link, c, result)
 	}
 	for i := range c.Bindings {
-		v = cmp.Or(v, m.bind(link, &c.Bindings[i], c.Op == entry.SkipGap))
+		verdict := m.bind(link, &c.Bindings[i], c.Op == entry.SkipGap)
+		v = cmp.Or(v, verdict)
 	}
 	if len(c.Consumers) == 0 || c.Version < l.Version { // a slower mirror must not move the consumers back
 		return v
@@ -141,7 +145,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 	s.setLink(link, l)
 	s.Changes++
 	for i := range c.Consumers {
-		v = cmp.Or(v, m.copyConsumer(link, &c.Consumers[i], result))
+		verdict := m.copyConsumer(link, &c.Consumers[i], result)
+		v = cmp.Or(v, verdict)
 	}
 	return v
 }
@@ -149,7 +154,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 // changeLink returns the verdict on a change of a link's state, and carries it out. It takes the link's current value
 // and its index in s.links.
 func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *Result) Verdict {
-	s, l := m.topics, old
+	s := m.topics
+	l := old
 	l.Peer, l.State = c.Peer, c.Op
 	l.Patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Patterns, c.Patterns))))
 	addedBytes := l.size() - old.size()
@@ -157,6 +163,7 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 	case l.State == old.State && addedBytes == 0:
 		return Accepted
 	case c.Op == entry.Follow && old.State == entry.Promote, c.Op == entry.Promote && old.State != entry.Follow:
+		// A mirror that restarts after a promotion would otherwise lock the clients out again.
 		return NotFollowing
 	case c.Op == entry.Seal && old.State == entry.Follow:
 		return Mirrored
@@ -205,6 +212,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 		}
 		t = s.create(b.Name, 0, 0)
 	case t.IsCopy(), t.Next > b.First, t.PositionAfter > 0 && (b.TargetID == 0 || t.Next != b.First):
+		// The topic has another history. Binding it would drop its records, or give their offsets to other ones.
 		return Conflict
 	case s.checkSpace(usage{bytes: originSize - t.Origin.size()}, 0) != Accepted:
 		return StateFull
@@ -238,9 +246,12 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 // inheritKeys notes the source's compaction. An empty copy gets only what that has left, so it is just as clean. It may lack
 // tombstones only below that offset, since the mirror stops otherwise.
 func (t *Topic) inheritKeys(source entry.SourceKeys) {
-	o, k := &t.Origin, &t.Keys
+	o := &t.Origin
+	k := &t.Keys
 	if !t.HasRecords() && source.Clean > t.Next {
-		o.Clean, k.Clean, k.PassedAt = source.Clean, source.Clean, 0
+		o.Clean = source.Clean
+		k.Clean = source.Clean
+		k.PassedAt = 0
 	}
 	k.Horizon = min(max(k.Horizon, min(source.Horizon, o.Clean)), k.Clean)
 	o.Through = max(o.Through, source.Through)
@@ -265,12 +276,16 @@ func (s *topics) promoteKeys(t *Topic, result *Result) {
 // topic's next batch begins a new chain in the offset index.
 func (m *Machine) startAt(t *Topic, first record.Offset) {
 	if first <= t.Next {
+		// Going back would use offsets twice, and a repeated entry would drop the records that came since.
 		return
 	}
 	t = m.topics.byID.Edit(t.ID)
 	hadRecords := t.HasRecords() || t.HasPins()
 	was := t.FloorKey()
-	t.Next, t.PositionAfter, t.Floor, t.Pins = first, 0, m.Next, Pins{}
+	t.Next = first
+	t.PositionAfter = 0
+	t.Floor = m.Next
+	t.Pins = Pins{}
 	if t.HasKeys() {
 		t.Keys.Floor = t.Floor
 		t.Keys.Lowest = first
@@ -319,6 +334,7 @@ func (m *Machine) copyConsumer(link int, c *entry.CopiedConsumer, result *Result
 	}
 	v := m.createConsumer(&entry.ConsumerChange{Progress: c.Progress}, result)
 	if v != Accepted && old != nil {
+		// A refused update must not cost the copy the progress that it had.
 		s.insertConsumer(old.clone()) // a snapshot may have its slices
 	} else if v == Accepted {
 		s.consumers.Edit(c.Consumer).Run = entry.Run{} // only the source knows it

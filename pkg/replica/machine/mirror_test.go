@@ -120,7 +120,7 @@ func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t"}))
 }
 
-func TestASealStillAnswersRepeats(t *testing.T) {
+func TestASealStillAcknowledgesRepeats(t *testing.T) {
 	plain := func(producer, key byte, seq uint64) []byte {
 		parts := []record.Part{{Key: record.Key{key}, Records: []byte{0}}}
 		return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Legacy: true, Producer: [16]byte{producer}, FirstSeq: seq, Count: 1, Parts: parts})

@@ -27,13 +27,16 @@ func (m *Machine) syncConsumers(l Link, link int, c *entry.MirrorChange, result 
 			v = cmp.Or(v, verdict)
 		}
 	case c.Version < l.Reached:
+		// The snapshot is older than a copied done. It would reopen a job whose output is here already.
 		return Fenced
 	case c.Version < l.Version:
+		// A slower mirror must not move the consumers back.
 		return Stale
 	case c.Op == entry.Sync:
 		l.Version = c.Version
 		for i := range c.Consumers {
-			v = cmp.Or(v, m.syncConsumer(link, &c.Consumers[i], result))
+			verdict := m.syncConsumer(link, &c.Consumers[i], result)
+			v = cmp.Or(v, verdict)
 		}
 	case c.Op == entry.Settle:
 		l.Version = c.Version
@@ -53,7 +56,10 @@ func (m *Machine) syncConsumers(l Link, link int, c *entry.MirrorChange, result 
 // since the source may have reopened jobs below that hole afterwards.
 func (m *Machine) settle(link int, b *entry.Binding) {
 	t := m.topics.byName(b.Name)
-	if !t.isCopyOf(link, b.SourceID) || t.ID != b.TargetID || b.Lowest > t.Next || t.Pins.IsFilling && b.Lowest < t.Pins.To {
+	if !t.isCopyOf(link, b.SourceID) || t.ID != b.TargetID {
+		return
+	}
+	if b.Lowest > t.Next || t.Pins.IsFilling && b.Lowest < t.Pins.To {
 		return
 	}
 	t = m.topics.byID.Edit(t.ID)
@@ -72,13 +78,14 @@ func (s *topics) doubt(link int) {
 	}
 }
 
-// ensureCopy returns the row of k's consumer, for editing. A missing queue, or one of another run, begins k's run.
+// ensureCopy returns the row of k's consumer, for editing. A missing queue, or one of another generation, begins k's generation.
 func (m *Machine) ensureCopy(link int, k *entry.CopiedConsumer, result *Result) (*Consumer, Verdict) {
 	s := m.topics
 	switch t := s.byName(k.Topic); {
 	case !t.isCopyOf(link, k.SourceID):
 		return nil, NotFound
 	case k.Next > t.Next:
+		// After a promotion, the consumer would skip this cluster's own records up to that offset.
 		return nil, NotDelivered
 	}
 	isNew := s.consumers.Get(k.Consumer) == nil
@@ -93,7 +100,8 @@ func (m *Machine) ensureCopy(link int, k *entry.CopiedConsumer, result *Result) 
 		c.Run, c.Next = k.Run, k.Run.First
 		s.startJobs(c)
 	}
-	c.Epoch, c.WindowEnd = m.Hash, 0
+	c.Epoch = m.Hash
+	c.WindowEnd = 0
 	if !c.Queue { // a former source's tokens and owners count no more
 		c.Term = 0
 	}
@@ -128,13 +136,18 @@ func (m *Machine) syncConsumer(link int, k *entry.CopiedConsumer, result *Result
 		s.replacePage(c, p)
 	}
 	c.Run = entry.Run{ID: k.Run.ID, First: min(k.Run.First, c.Next)}
-	c.MayRepeat = k.MayRepeat || isInDoubt && (c.Next != k.Next || c.Jobs.Sums().Total() != k.Sum)
+	c.MayRepeat = k.MayRepeat
+	if isInDoubt && !c.MayRepeat {
+		// Only jobs that equal the snapshot's show that no done is missing.
+		c.MayRepeat = c.Next != k.Next || c.Jobs.Sums().Total() != k.Sum
+	}
 	return v
 }
 
 // copyDone carries out the done of a copied batch that was just accepted. The records stay even if it fails.
 func (m *Machine) copyDone(link int, b *entry.Batch, result *Result) {
-	s, done := m.topics, b.Parts[0].Done
+	s := m.topics
+	done := b.Parts[0].Done
 	isUnknown := b.SourceIndex() == 0 || b.IsHole() // compaction removes a done with its outputs
 	if done == nil && !isUnknown {
 		return
@@ -149,12 +162,19 @@ func (m *Machine) copyDone(link int, b *entry.Batch, result *Result) {
 		s.doubt(link)
 		return
 	}
-	switch t, c := s.byName(done.Topic), s.consumers.Get(done.Consumer); {
+	t := s.byName(done.Topic)
+	c := s.consumers.Get(done.Consumer)
+	switch {
 	case !t.isCopyOf(link, b.InputID()), done.Queue && c == nil, !done.Queue && !isTimely:
 		s.doubt(link)
 	case done.Queue:
 		c = s.consumers.Edit(c.Consumer)
-		if !isTimely || done.Offset >= t.Next || !s.finishCopiedJob(c, b) || done.Epoch != c.Run.ID {
+		isFinished := false
+		// A late done could finish a job that a newer snapshot has reopened.
+		if isTimely && done.Offset < t.Next {
+			isFinished = s.finishCopiedJob(c, b)
+		}
+		if !isFinished || done.Epoch != c.Run.ID {
 			c.MayRepeat = true
 		}
 		result.touch(c)

@@ -17,7 +17,7 @@ var onceSeed = flag.Uint64("once-seed", 1, "first seed of the differential test 
 
 // history is a model of machine.decide that forgets nothing, and derives the window from the whole log. It
 // knows the most recent producers, ordered by their last batch, and the last record.Window batches of each in its
-// current epoch. It knows the most recent request keys, ordered by their first record.
+// current epoch. It knows the most recent request ids, ordered by their first record.
 type history struct {
 	producers, keys int // how many producers and keys the tables hold at most
 	next            record.Offset
@@ -182,7 +182,7 @@ func (s *script) next() legacyBatch {
 func TestDeduplicationMatchesItsModel(t *testing.T) {
 	const maxP, maxK = 4, 6
 	capped := func(m *Machine) *Machine {
-		m.producers.max, m.keys.max = maxP, maxK
+		m.producers.max, m.recent.max = maxP, maxK
 		return m
 	}
 	seen := map[Verdict]int{}
@@ -213,7 +213,7 @@ func TestDeduplicationMatchesItsModel(t *testing.T) {
 	}
 }
 
-// The machine remembers 4,096 producers with five batches each, and 65,536 request keys. The full tables fit into a
+// The machine remembers 4,096 producers with five batches each, and 65,536 request ids. The full tables fit into a
 // checkpoint.
 func TestDeduplicationWindowSizes(t *testing.T) {
 	m := New()

@@ -33,21 +33,28 @@ func (m *Machine) Rule(id uint64) manifest.Rule {
 	}
 	r := manifest.Rule{Floor: t.Floor}
 	if t.HasPins() {
+		// The rule outlives this entry. With the live tables, two passes over one batch could retain different records.
 		r = t.Rule(m.topics.frozenQueues(t))
 	}
 	r.Erased = m.topics.packs.Erasures.In(id, 0, t.Next)
-	r.Keys, r.KeysSince = t.Config.Keys, t.Keys.Since
+	r.Keys = t.Config.Keys
+	r.KeysSince = t.Keys.Since
 	return r
 }
 
 func (m *Machine) swap(s *manifest.Swap) Verdict {
-	if !m.topics.canCompact(s.Compacted) || !m.topics.packs.Apply(s, m.term, m.Next) {
+	if !m.topics.canCompact(s.Compacted) {
+		return Stale
+	}
+	if !m.topics.packs.Apply(s, m.term, m.Next) {
 		return Stale
 	}
 	for i := range s.Compacted {
 		if c := &s.Compacted[i]; m.topics.byID.Get(c.Topic) != nil {
 			k := &m.topics.byID.Edit(c.Topic).Keys
-			floor, lowest := max(k.Floor, c.Floor), max(k.Lowest, c.Lowest) // a trim may have overtaken the task
+			// A trim may have overtaken the task, whose older values would lower the topic's lowest offset again.
+			floor := max(k.Floor, c.Floor)
+			lowest := max(k.Lowest, c.Lowest)
 			k.Compaction = c.Compaction
 			k.Floor, k.Lowest = floor, lowest
 		}

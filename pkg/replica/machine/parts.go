@@ -33,12 +33,17 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 	r := rememberedBatch{at: uint64(m.Next), parts: uint8(len(b.Parts))}
 	for from, group := range record.Groups(b.Parts) {
 		to := from + len(group)
+		// The whole group is judged before anything changes, since nothing could undo its first parts (I31).
 		m.judgeGroup(b, from, to, o.Parts)
-		if done, v := b.Parts[from].Done, o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
-			m.applyDone(b, *done, o.Parts[from].Offset, result) // also for a known request key: the machine or the leader has compared the records (I32)
+		done := b.Parts[from].Done
+		if v := o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
+			// A duplicate finishes its input too, or that would be delivered for ever. Its output is in the log: the machine
+			// or the leader has compared the records (I32).
+			m.applyDone(b, *done, o.Parts[from].Offset, result)
 		}
 		for i := from; i < to; i++ {
 			if o.Parts[i].Verdict != Accepted {
+				// Without this bit, a resent batch would be acknowledged with the position of another part's records.
 				r.skipped |= 1 << i
 				continue
 			}
@@ -47,8 +52,9 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			if t == nil {
 				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
 			}
+			// The request id and the jobs need the part's first offset, so they come before accept moves t.Next.
 			if b.Parts[from].Key != (record.Key{}) {
-				m.rememberKey(keyIn(t, b.Parts[from:to], i-from), t.Next, b, i)
+				m.rememberID(requestIDIn(t, b.Parts[from:to], i-from), t.Next, b, i)
 			}
 			if p.Due != 0 {
 				m.schedule(p, t.Next, result)
@@ -56,6 +62,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			m.accept(t, b, i, index, result)
 		}
 	}
+	// The sequence advances even if every group was refused. Otherwise the producer's next batch would be a gap (I31).
 	m.producers.append(b, r, m.Next)
 	return o
 }
@@ -91,17 +98,20 @@ func (m *Machine) judgeRepeat(b *entry.Batch, first rememberedBatch, out []PartO
 				out[i] = PartOutcome{Verdict: Repeated, Position: at}
 				at += record.Position(b.Parts[i].Count)
 			case out[i].Verdict == Accepted, out[i].Verdict == Duplicate && done != nil && m.judgeMark(done) == Accepted:
+				// The part would pass now, but a resent batch appends nothing. Success would acknowledge what has not
+				// happened.
 				out[i] = PartOutcome{Verdict: RefusedBefore, Cause: from}
 			}
 		}
 	}
 }
 
-// judgeGroup fills in the outcomes of the group b.Parts[from:to], and changes nothing. It checks the request key
+// judgeGroup fills in the outcomes of the group b.Parts[from:to], and changes nothing. It checks the request id
 // before the mark and the conditions, so that a client that repeats a request gets its original offsets
 // instead of a refusal.
 func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
-	group, out := b.Parts[from:to], out[from:to]
+	group := b.Parts[from:to]
+	out = out[from:to]
 	refuse := func(v Verdict, cause int, next record.Offset) {
 		for i := range out {
 			out[i] = PartOutcome{Verdict: v, Cause: from + cause, Offset: next}
@@ -118,6 +128,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		case o.Verdict == OtherRecords:
 			refuse(OtherRecords, cause, o.Offset)
 		case known < len(group):
+			// Appending the group would repeat the known parts, and a Duplicate would acknowledge the missing ones.
 			refuse(KeyReused, cause, o.Offset)
 			out[cause].Verified = o.Verified
 		}
@@ -125,6 +136,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 	}
 	if done := group[0].Done; done != nil {
 		if v := m.judgeMark(done); v != Accepted {
+			// An input that is finished, or no longer the caller's, must not get another output (D3).
 			refuse(v, 0, 0)
 			return
 		}
@@ -154,10 +166,12 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 			v = NoKeys
 		case next > 0: // an earlier part creates it
 		case s.isDeleted(p.Topic, b.Timestamp):
+			// A producer that still runs would bring a deleted topic back at once.
 			v = Deleted
 		case s.Limits.NoCreate && b.Creator != 0:
 			v = NotCreated
 		default:
+			// The group's new topics count together, since none exists yet. One by one, they could pass the limit.
 			created = created.plus(topicUsage(p.Topic))
 			v = m.admit(created, b.Creator, b.Timestamp)
 		}
@@ -183,7 +197,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 }
 
 // FindDuplicates returns an outcome for each part of the group b.Parts[from:to]: that of FindKey, if the machine knows the
-// part by the group's request key.
+// part by the group's request id.
 func (m *Machine) FindDuplicates(b *entry.Batch, from, to int) []PartOutcome {
 	known := make([]PartOutcome, to-from)
 	if m.topics != nil {
@@ -201,20 +215,22 @@ func (m *Machine) markDuplicates(b *entry.Batch, from int, out []PartOutcome) (k
 	}
 	for i := 0; i < len(group) && out[last].Verdict != OtherRecords; i++ {
 		if t := m.topics.byName(group[i].Topic); t != nil {
-			if o, ok := m.FindKey(keyIn(t, group, i), b.Digest(from+i)); ok {
-				out[i], known, last = o, known+1, i
+			if o, ok := m.FindKey(requestIDIn(t, group, i), b.Digest(from+i)); ok {
+				out[i] = o
+				known++
+				last = i
 			}
 		}
 	}
 	return known, last
 }
 
-// keyIn returns the key under which the machine remembers group[i], a part for t. The key depends on the topic's id,
-// so a request id does not match in another topic, nor in a later topic of the same name. The key does not depend on
-// the order of the group's topics. The first part for the default topic gets the request key unchanged, as a legacy
-// batch does.
-func keyIn(t *Topic, group []record.Part, i int) record.Key {
-	key, n := group[0].Key, 0
+// requestIDIn returns the id under which the machine remembers group[i], a part for t. It depends on the topic's id, so a
+// request id does not match in another topic, nor in a later topic of the same name. It does not depend on the order of
+// the group's topics. The first part for the default topic gets the request id unchanged, as a legacy batch does.
+func requestIDIn(t *Topic, group []record.Part, i int) record.Key {
+	id := group[0].Key
+	n := 0
 	for j := range i {
 		if group[j].Topic == t.Name {
 			n++
@@ -222,9 +238,9 @@ func keyIn(t *Topic, group []record.Part, i int) record.Key {
 	}
 	if t.ID != record.DefaultTopicID || n > 0 {
 		le := binary.LittleEndian
-		le.PutUint64(key[:], le.Uint64(key[:])^mix(mix(0, t.ID), uint64(n)))
+		le.PutUint64(id[:], le.Uint64(id[:])^mix(mix(0, t.ID), uint64(n)))
 	}
-	return key
+	return id
 }
 
 // link appends an accepted batch with the given records to t's chain of batches. It sets a.Link and advances t.

@@ -106,10 +106,12 @@ func (m *Machine) pinsAt(t *Topic, floor entry.Boundary) (_ Pins, ok bool) {
 func (m *Machine) keep(k *entry.Keep) Verdict {
 	s := m.topics
 	t := s.byName(k.Topic)
+	restsOnConfig := k.Op == entry.RaiseFloor || k.Op == entry.SetFull
 	switch {
 	case t == nil || k.ID != 0 && k.ID != t.ID:
 		return NotFound
-	case (k.Op == entry.RaiseFloor || k.Op == entry.SetFull) && (k.Config != t.Config || !t.Config.KeepUnfinished):
+	case restsOnConfig && (k.Config != t.Config || !t.Config.KeepUnfinished):
+		// The settings have changed since the leader decided, and may now keep these records (I36).
 		return Stale
 	}
 	t = s.byID.Edit(t.ID)
@@ -129,7 +131,11 @@ func (m *Machine) keep(k *entry.Keep) Verdict {
 // raiseOverJobs carries out entry.RaiseFloor. A queue may have been created or rewound since the leader looked.
 func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary) Verdict {
 	p, ok := m.pinsAt(t, from)
-	if !ok || p.IsFilling || to.Offset < p.To || to.Offset > t.FloorLimit(m.topics.frozenQueues(t), p.To) {
+	if !ok || p.IsFilling || to.Offset < p.To {
+		return Stale
+	}
+	if to.Offset > t.FloorLimit(m.topics.frozenQueues(t), p.To) {
+		// The floor would pass a fresh job, or records that wait for the topic's first queue.
 		return Stale
 	}
 	p.Filled = to.Offset
@@ -146,6 +152,7 @@ func (m *Machine) beginFill(t *Topic, from entry.Boundary, until record.Offset) 
 	floor := t.Floor
 	switch {
 	case t.HasRecords() && !t.IsCopy():
+		// The fill would put the topic's own records below the floor.
 		return NotEmpty
 	case !ok:
 		return Stale
@@ -179,6 +186,7 @@ func (m *Machine) trim(t *Topic, to entry.Boundary) {
 
 // setPins raises the floor, and replaces the pins. It forgets a range that pins nothing.
 func (m *Machine) setPins(t *Topic, floor record.Position, p Pins) {
+	// During a fill the queues are not restored yet, so records without a job must stay too.
 	if !p.IsFilling && (!t.Config.KeepUnfinished || !m.topics.frozenQueues(t).Has(p.From, p.To)) {
 		p = Pins{}
 	}
@@ -196,10 +204,14 @@ func (t *Topic) canSkip(count uint32) bool {
 
 // refusesGroup reports whether the topic is too full for a group with that done. Whatever lets a queue drain still passes.
 func (t *Topic) refusesGroup(done *record.Mark) bool {
-	return t.IsFull && (done == nil || !done.Queue || done.Topic != t.Name && done.Action == record.Done)
+	if done == nil || !done.Queue {
+		return t.IsFull
+	}
+	helpsDrain := done.Topic == t.Name || done.Action != record.Done
+	return t.IsFull && !helpsDrain
 }
 
-// replaceJobs runs a change of c.Jobs within [from, to) that may reopen finished jobs. Below the floor those stay finished,
+// replaceJobs runs a change of c.Jobs within [from, to) that may reopen finished jobs. Below the floor they stay finished,
 // since their records may be gone (Q3). It returns their number.
 func (s *topics) replaceJobs(c *Consumer, from, to record.Offset, change func()) (refused uint64) {
 	defer s.noteJobs(c)

@@ -11,7 +11,7 @@ import (
 // the oldest in the log.
 const maxProducers = 4096
 
-// Outcome is the verdict on a batch, with the details for the answer to its producer.
+// Outcome is the verdict on a batch, with the details for the response to its producer.
 type Outcome struct {
 	Verdict Verdict
 	Count   uint32
@@ -79,16 +79,19 @@ func (t *producers) check(h *entry.Batch, parts int) (_ Outcome, first remembere
 	switch {
 	case p == nil:
 		if h.FirstSeq != 0 {
+			// The producer may have been forgotten, and this batch may be in the log already (I4).
 			return Outcome{Verdict: UnknownProducer}, first
 		}
 		return Outcome{Verdict: Accepted, Count: h.Count}, first
 	case p.principalHash != h.PrincipalHash:
-		// The answer is the same as for an unknown id: the id belongs to another principal.
+		// Another principal could otherwise fence the producer, or use up its sequences. The id looks unknown to it.
 		return Outcome{Verdict: UnknownProducer}, first
 	case h.Epoch < p.epoch:
+		// The producer has given this epoch up. A late batch would land behind its newer records.
 		return Outcome{Verdict: Fenced, Epoch: p.epoch}, first
 	case h.Epoch > p.epoch:
 		if h.FirstSeq != 0 {
+			// The epoch's first batch is missing, and this one would overtake it.
 			return Outcome{Verdict: Gap}, first
 		}
 		return Outcome{Verdict: Accepted, Count: h.Count}, first
@@ -96,6 +99,7 @@ func (t *producers) check(h *entry.Batch, parts int) (_ Outcome, first remembere
 		return Outcome{Verdict: Accepted, Count: h.Count}, first
 	}
 	for _, r := range p.window[:p.kept] {
+		// A batch of another shape has other records. As a duplicate, they would be acknowledged but not stored.
 		if r.firstSeq == h.FirstSeq && r.count == h.Count && int(r.parts) == parts {
 			return Outcome{Verdict: Duplicate, Count: r.count}, r
 		}
@@ -115,6 +119,7 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch, positionAfter reco
 		t.insert(p)
 	}
 	if h.Epoch > p.epoch {
+		// Sequences begin again, so a new batch could match a remembered one of the old epoch.
 		p.epoch = h.Epoch
 		p.nextSeq = 0
 		p.kept = 0

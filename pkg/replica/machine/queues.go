@@ -38,6 +38,8 @@ func (m *Machine) rules(c *Consumer, t *Topic) jobs.Rules {
 }
 
 func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules) Verdict {
+	// The marks of a batch share the rules. With the counts of the first, they would together pass the limit and the
+	// budget (M1).
 	rules.Rows = m.topics.JobRows
 	rules.Budget = rowBudget - m.rowsChanged
 	e := c.Jobs.Apply(mark, rules)
@@ -65,7 +67,8 @@ func (s *topics) startJobs(c *Consumer) {
 		c.Jobs = jobs.New(0)
 		c.Jobs.Replace(c.OpenPage(0))
 	})
-	c.Open, c.BacklogEnd = nil, s.byName(c.Topic).Next
+	c.Open = nil
+	c.BacklogEnd = s.byName(c.Topic).Next
 	if dead := s.byName(c.Topic + record.DeadSuffix); dead != nil {
 		c.FirstLetter = dead.Next
 	}
@@ -85,6 +88,7 @@ func (s *topics) scheduledRows(p *record.Part) int {
 	if p.Due == 0 {
 		return 0
 	}
+	// The extra row is for the fresh jobs before the part.
 	return len(s.queues.of(p.Topic)) * (int(p.Count) + 1)
 }
 
@@ -175,6 +179,7 @@ func (x jobSection) Sum() (sum uint64) {
 func (x jobSection) Snapshot() table.Rows {
 	var frozen []*Consumer
 	for c := range x.queues {
+		// The rows are written later, while the machine applies further entries.
 		frozen = append(frozen, c.Frozen())
 	}
 	return func(each func([]byte) error) error {
@@ -183,7 +188,8 @@ func (x jobSection) Snapshot() table.Rows {
 			r := jobRow{topic: c.Topic, queue: c.Name}
 			sum := uint64(0)
 			for j := range c.Jobs.All {
-				r.Job, sum = *j, sum+j.Hash()
+				r.Job = *j
+				sum += j.Hash()
 				b = row.Append(b[:0], &r, (*jobRow).fields)
 				if err := each(b); err != nil {
 					return err
@@ -191,6 +197,7 @@ func (x jobSection) Snapshot() table.Rows {
 				r = jobRow{}
 			}
 			if sum != c.Jobs.Summary().Sum {
+				// A row has changed in memory. A checkpoint would make that permanent (M2).
 				return ErrCorrupt
 			}
 		}

@@ -55,6 +55,7 @@ func (x runRows) Sum() (sum uint64) {
 }
 
 func isCopy(a, b *manifest.Run) bool {
-	return a.From == b.From && a.To == b.To && a.Index == b.Index && a.Keys == b.Keys &&
-		len(a.Packs) == len(b.Packs) && len(a.Packs) > 0 && &a.Packs[0] == &b.Packs[0]
+	sharesPacks := len(a.Packs) == len(b.Packs) && len(a.Packs) > 0 && &a.Packs[0] == &b.Packs[0]
+	hasSameFiles := sharesPacks && a.Index == b.Index && a.Keys == b.Keys
+	return hasSameFiles && a.From == b.From && a.To == b.To
 }

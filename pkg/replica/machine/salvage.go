@@ -30,7 +30,7 @@ type Salvage struct {
 }
 
 // NewSalvage continues with m. limits apply if it has to switch the format. names has the topics' names by id, and gets those
-// that entries reveal. So a second run with the same map knows a topic from its first record on, even if that entry is lost.
+// that entries reveal. So a second pass with the same map knows a topic from its first record on, even if that entry is lost.
 func NewSalvage(m *Machine, limits entry.Limits, names map[uint64]string) *Salvage {
 	return &Salvage{
 		m: m, limits: limits, names: names,
@@ -59,6 +59,7 @@ func (s *Salvage) Lost(index, term uint64, accepted []commitlog.Applied, records
 	s.begin(index, term)
 	s.m.producers = newProducers(maxProducers) // their sequences have a gap
 	if len(accepted) == 0 {
+		// An entry without records may have been any change, such as the creation of a topic, which takes an id.
 		s.HasLostChanges = true
 		s.useProvisionalIDs()
 		s.nextID++
@@ -102,7 +103,8 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 
 // applyPart carries out the accepted part i, whose group begins at the part from.
 func (s *Salvage) applyPart(b *entry.Batch, from, i int, a *commitlog.Applied) error {
-	m, p := s.m, &b.Parts[i]
+	m := s.m
+	p := &b.Parts[i]
 	s.names[a.Link.Topic] = p.Topic
 	t, err := s.append(a, p)
 	if t == nil {
@@ -110,9 +112,9 @@ func (s *Salvage) applyPart(b *entry.Batch, from, i int, a *commitlog.Applied) e
 	}
 	first := t.Next - record.Offset(p.Count)
 	if b.Parts[from].Key != (record.Key{}) {
-		key := keyIn(t, b.Parts[from:], i-from)
-		if _, isKnown := m.FindKey(key, 0); !isKnown { // a lost tick may have let it expire
-			m.rememberKey(key, first, b, i)
+		id := requestIDIn(t, b.Parts[from:], i-from)
+		if _, isKnown := m.FindKey(id, 0); !isKnown { // a lost tick may have let it expire
+			m.rememberID(id, first, b, i)
 		}
 	}
 	if p.Due != 0 {
@@ -131,6 +133,7 @@ func (s *Salvage) applyPart(b *entry.Batch, from, i int, a *commitlog.Applied) e
 func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 	m := s.m
 	if a.FirstOffset != uint64(m.Next) {
+		// Going on would give all later records other positions than they were acknowledged with.
 		return nil, fmt.Errorf("the offset index has position %d where %d must come next", a.FirstOffset, m.Next)
 	}
 	if a.Link.Topic == 0 {

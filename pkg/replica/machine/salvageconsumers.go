@@ -19,6 +19,7 @@ func (s *Salvage) changeConsumer(c *entry.ConsumerChange) {
 		s.needTopic(c.Topic)
 	}
 	if t := s.m.topics.byName(c.Topic); t != nil {
+		// The newest records may be lost, and the machine refuses a consumer beyond its topic's end.
 		c.Next = min(c.Next, t.Next)
 	}
 	before := s.m.Consumer(c.Consumer)
@@ -46,7 +47,10 @@ func (s *Salvage) applyDone(mark record.Mark, appended int64, first record.Offse
 func (s *Salvage) applyMark(mark record.Mark, isCurrent bool, letter record.Offset) {
 	m := s.m
 	t := m.topics.byName(mark.Topic)
-	if t == nil || mark.Offset > t.Next || !s.adoptEpoch(&mark, isCurrent) {
+	if t == nil || mark.Offset > t.Next {
+		return
+	}
+	if !s.adoptEpoch(&mark, isCurrent) {
 		return
 	}
 	c := m.topics.consumers.Edit(mark.Consumer)

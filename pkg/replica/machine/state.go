@@ -132,6 +132,7 @@ func readTables(r io.Reader) (*Machine, error) {
 		if i := slices.IndexFunc(sections, func(s section) bool { return s.number == number }); i >= 0 {
 			return sections[i].load(b)
 		}
+		// A node that skipped an unknown table would go on with a part of the state.
 		return errors.New("unexpected row")
 	})
 	switch {
@@ -140,6 +141,8 @@ func readTables(r io.Reader) (*Machine, error) {
 	case m.topics.ids[record.DefaultTopic] != record.DefaultTopicID || m.topics.Split > m.Next:
 		return nil, fmt.Errorf("%w: topics", ErrMalformed)
 	case m.Fingerprint() != fingerprint:
+		// The frames' checksums show only that the bytes are as written. A node that read another state from them would
+		// diverge (M2).
 		return nil, fmt.Errorf("%w: its rows do not have its fingerprint", ErrMalformed)
 	}
 	return m, nil

@@ -96,8 +96,10 @@ func (o *Origin) fields(c *row.Codec) {
 
 // restoreTopic checks and indexes a topic from a checkpoint of a log that ends at next.
 func (s *topics) restoreTopic(t *Topic, next record.Position) error {
-	if record.CheckTopic(t.Name) != nil || s.ids[t.Name] != 0 || t.ID == 0 || t.ID >= s.NextID || t.PositionAfter > next ||
-		t.Origin.ID != 0 && t.Origin.Link >= uint32(len(s.links)) {
+	hasNewName := record.CheckTopic(t.Name) == nil && s.ids[t.Name] == 0
+	fitsLog := t.ID != 0 && t.ID < s.NextID && t.PositionAfter <= next
+	lacksLink := t.Origin.ID != 0 && t.Origin.Link >= uint32(len(s.links))
+	if !hasNewName || !fitsLog || lacksLink {
 		return fmt.Errorf("topic %.140q", t.Name)
 	}
 	s.index(t)
@@ -161,7 +163,8 @@ func (l *Link) fields(c *row.Codec) {
 
 // restoreLink checks and adds a link from a checkpoint.
 func (s *topics) restoreLink(l Link) error {
-	if identity.CheckCluster(l.Peer) != nil || l.State < entry.Follow || l.State > entry.Unseal || l.Patterns.Check() != nil {
+	isState := entry.Follow <= l.State && l.State <= entry.Unseal
+	if identity.CheckCluster(l.Peer) != nil || !isState || l.Patterns.Check() != nil {
 		return fmt.Errorf("link to %.40q", l.Peer)
 	}
 	l.peerID = entry.PackUUID(l.Peer)

@@ -199,6 +199,7 @@ func (s *topics) remove(t *Topic, now int64) {
 func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	s := m.topics
 	t := s.byName(c.Name)
+	setsNewest := c.Op == entry.Update && c.Fields&record.SetsKeys != 0 && c.Config.Keys == record.KeysNewest
 	switch {
 	case c.Op == entry.Start:
 		return m.startTopic(c)
@@ -215,8 +216,10 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		t.Next = c.First
 		m.setConfig(t, c.Config)
 	case t == nil || c.ID != 0 && c.ID != t.ID:
+		// Without the id, a late deletion or trim would hit a new topic of the same name.
 		return NotFound
 	case c.Op == entry.Trim:
+		// A floor never passes the topic's end (I18).
 		to := entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First}
 		t = s.byID.Edit(t.ID)
 		t.noteFloor(to)
@@ -224,7 +227,8 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		s.Changes++
 	case c.Op == entry.Update && c.NeedsTables() && t.Config.With(c.Config, c.Fields).CheckWhole() != nil: // another update came first
 		return Stale
-	case c.Op == entry.Update && c.Fields&record.SetsKeys != 0 && c.Config.Keys == record.KeysNewest && (len(s.queues.of(t.Name)) > 0 || s.isDeadLetterTopic(t.Name)):
+	case setsNewest && (len(s.queues.of(t.Name)) > 0 || s.isDeadLetterTopic(t.Name)):
+		// Compaction would delete unfinished jobs, or dead letters.
 		return CompactsJobs
 	case c.Op == entry.Update:
 		m.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
@@ -235,6 +239,7 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		if t.IsCopy() { // its next copy catches up separately
 			s.doubt(int(t.Origin.Link))
 		}
+		// Consumers go by the topic's name. In a new topic of that name, their offsets would skip records.
 		s.removeConsumers(slices.Collect(s.consumersOf(t.Name)), result)
 		s.remove(t, c.Time)
 		if s.Format >= entry.FormatTables && t.Bytes > 0 {

@@ -135,8 +135,8 @@ func TestTheLargestStateFitsACheckpoint(t *testing.T) {
 			d.applyChange(entry.TopicChange{Op: entry.Delete, Name: longName(i)})
 		}
 	}
-	for i := range maxKeys {
-		d.keys.add(record.Key{1, byte(i), byte(i >> 8)}, requestid.Original{Offset: 0})
+	for i := range maxRecentIDs {
+		d.recent.add(record.Key{1, byte(i), byte(i >> 8)}, requestid.Original{Offset: 0})
 		d.producers.append(&entry.Batch{Producer: [16]byte{1, byte(i >> 3), byte(i >> 11)}}, rememberedBatch{parts: 1}, 0)
 	}
 	require.InDelta(t, 4<<20-4096, len(d.Encode()), 4096)

@@ -14,7 +14,7 @@ const (
 	Repeated      // the part was accepted when its batch was first applied; the offset index has its offset
 	RefusedBefore // the part was refused when its batch was first applied, for a reason that no longer holds
 	Refused       // the leader had refused the part
-	KeyReused     // the machine knows the request key for some parts of the group only
+	KeyReused     // the machine knows the request id for some parts of the group only
 	Conflict      // the part would not get the offset that it expects
 	NotFound      // the topic to change does not exist
 	Exists        // the topic to create exists
@@ -41,10 +41,10 @@ const (
 	TooManyCursors  // Limits.Cursors is reached
 	TooManyQueues   // Limits.Queues is reached
 	TopicShareFull  // the creator has as many topics as Limits.Share allows
-	CursorShareFull // likewise, cursors
-	QueueShareFull  // likewise, queues
+	CursorShareFull // the creator has as many cursors as Limits.Share allows
+	QueueShareFull  // the creator has as many queues as Limits.Share allows
 
-	OtherRecords // the request key belongs to records with another digest
+	OtherRecords // the request id belongs to records with another digest
 
 	KeyTaken    // the job is blocked instead of leased
 	TooManyJobs // Limits.Jobs permits no further row of this kind

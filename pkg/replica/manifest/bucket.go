@@ -50,6 +50,7 @@ func (b *Bucket) AddToken(current, next string) {
 	tokens := strings.Fields(b.Tokens)
 	tokens = append(tokens[max(slices.Index(tokens, current), 0):], next)
 	if len(tokens) > maxTokens {
+		// The first token stays: the head has it, and would otherwise look like another cluster's.
 		tokens = slices.Delete(tokens, 1, 2)
 	}
 	b.Tokens = strings.Join(tokens, " ")

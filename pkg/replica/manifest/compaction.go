@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/row"
 )
 
-// Compaction is the progress of a keyed topic's compaction. Times are unix ns on the leader's clock.
+// Compaction is the progress of a topic's compaction. Times are unix ns on the leader's clock.
 type Compaction struct {
 	// Each record that compaction has removed was replaced or deleted below Through. 0: it has removed none.
 	Through record.Offset
@@ -44,8 +44,9 @@ func (p *Compaction) Fields(c *row.Codec) {
 
 // Follows reports whether p may replace old in a topic with that next offset.
 func (p *Compaction) Follows(old *Compaction, next record.Offset) bool {
-	return old.Through <= p.Through && old.Clean <= p.Clean && old.Horizon <= p.Horizon &&
-		p.Horizon <= old.Clean && max(p.Through, p.Clean, p.Lowest) <= next
+	advances := old.Through <= p.Through && old.Clean <= p.Clean && old.Horizon <= p.Horizon
+	// A tombstone may go only after an earlier swap has removed the records that it deletes, or they would return (S9).
+	return advances && p.Horizon <= old.Clean && max(p.Through, p.Clean, p.Lowest) <= next
 }
 
 // LowestAt returns a topic's lowest offset, given its floor and the first offset from there on that has a record. Offsets

@@ -94,6 +94,7 @@ func (m *Manifest) Erase(e *Erase, index uint64, next record.Position) bool {
 	if len(m.Erasures)+len(e.Ranges) > MaxErasures {
 		return false
 	}
+	// Snapshots share the old slice, and a refusal must leave it unchanged.
 	all := slices.Clone(m.Erasures)
 	for _, r := range e.Ranges {
 		all = append(all, Erasure{r, e.Topic, index, e.KeepsKeys})
@@ -106,12 +107,14 @@ func (m *Manifest) Erase(e *Erase, index uint64, next record.Position) bool {
 				return false
 			}
 			joined[n].To = max(joined[n].To, x.To)
+			// With the older index, an earlier purge would end the erasure while files still hold the newer range.
 			joined[n].Index = max(joined[n].Index, x.Index)
 		} else {
 			joined = append(joined, x)
 		}
 	}
-	m.Erasures, m.Urgent = joined, index
+	m.Erasures = joined
+	m.Urgent = index
 	m.RequestPurge(index, next)
 	return true
 }

@@ -1,7 +1,7 @@
 // Package manifest is the replicated list of a cluster's packs, and the rules by which entries change it. It does no I/O.
 // The invariants S1 to S10 are in packer's DESIGN.md.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package manifest
 
 import (
@@ -186,12 +186,19 @@ func (s *Swap) String() string {
 	return fmt.Sprintf("last file %d-%d, purged up to entry %d", s.Last.Term, s.Last.Counter, s.Purged)
 }
 
-// Inputs returns the runs that s replaces and their place in m.Runs. ok is false unless s fits m (S4).
+// Inputs returns the runs that s replaces and their index in m.Runs. ok is false unless s fits m (S4).
 func (m *Manifest) Inputs(s *Swap) (inputs Runs, at int, ok bool) {
-	from, to, at := s.From, s.To, len(m.Runs)
+	from, to := s.From, s.To
+	at = len(m.Runs)
+	continuesPacks := s.Inputs == nil && from == m.Packed && from < to
 	switch {
-	case s.Last.Compare(m.Last) <= 0, s.Purged > m.Requested, s.IsFlush() && (s.Inputs != nil || from != m.Packed || to <= from),
-		s.Compacted != nil && (s.IsFlush() || len(s.Inputs) > 1):
+	case s.Last.Compare(m.Last) <= 0:
+		// The swap's files count as obsolete already, so nodes may have deleted them.
+		return nil, 0, false
+	case s.IsFlush() && !continuesPacks:
+		// After a gap, the log would drop records that no pack has.
+		return nil, 0, false
+	case s.Purged > m.Requested, s.Compacted != nil && (s.IsFlush() || len(s.Inputs) > 1):
 		return nil, 0, false
 	case s.Inputs != nil:
 		at = slices.IndexFunc(m.Runs, func(r Run) bool { return r.Index.Number == s.Inputs[0] })
@@ -203,9 +210,12 @@ func (m *Manifest) Inputs(s *Swap) (inputs Runs, at int, ok bool) {
 		to = inputs[len(inputs)-1].To
 	}
 	ok = slices.EqualFunc(inputs, s.Inputs, func(r Run, n Number) bool { return r.Index.Number == n })
+	// The output covers exactly the positions that it replaces. Records between runs count as deleted.
 	for i := range s.Output {
-		ok = ok && from < to && s.Output[i].From == from && s.Output[i].To == to
+		coversInputs := from < to && s.Output[i].From == from && s.Output[i].To == to
+		ok = ok && coversInputs
 	}
+	// A file that is neither new nor in an input may be obsolete, and deleted on some nodes.
 	for f := range s.Output.Files {
 		isNew := f.Term == s.Last.Term && f.Compare(m.Last) > 0 && f.Compare(s.Last) <= 0
 		ok = ok && (isNew || slices.ContainsFunc(inputs, func(r Run) bool { return f == r.Keys || slices.Contains(r.Packs, f) }))
@@ -220,11 +230,13 @@ func (m *Manifest) Apply(s *Swap, term uint64, next record.Position) bool {
 	if !ok || s.Last.Term != term || s.To > next {
 		return false
 	}
+	// Snapshots share the old slice, so it is replaced and not changed.
 	m.Runs = slices.Concat(m.Runs[:at], s.Output, m.Runs[at+len(inputs):])
 	m.Packed = max(m.Packed, s.To)
 	m.Last = s.Last
 	if s.Purged > m.Purged {
 		m.Purged = s.Purged
+		// Later erasures stay, since the files may still hold their records.
 		m.Erasures = slices.DeleteFunc(slices.Clone(m.Erasures), func(e Erasure) bool { return e.Index <= s.Purged })
 	}
 	return true

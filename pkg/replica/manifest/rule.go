@@ -53,6 +53,7 @@ func (r *Rule) CountPinned(within Range) (n uint64) {
 func (r *Rule) Retained(dst []Range, b *record.Batch) []Range {
 	floor := b.First + record.Offset(min(max(r.Floor, b.Position), b.PositionAfter())-b.Position)
 	if r.Pinned != nil && floor > b.First {
+		// Unfinished and dead jobs keep their records below the floor. A pack without them would lose these jobs.
 		dst = slices.AppendSeq(dst, r.Pinned(Range{b.First, floor}))
 	}
 	if n := len(dst) - 1; n >= 0 && dst[n].To == floor {

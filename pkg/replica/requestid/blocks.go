@@ -15,19 +15,19 @@ type ref uint32
 // block holds consecutive ids of one principal. The elements of its slices never change, so snapshots share them.
 type block struct {
 	ids   []id
-	runs  []run  // the first one contains ids[begin]
+	spans []span // the first one contains ids[begin]
 	begin uint32 // earlier ids are removed
 	next  uint32 // the principal's next block, if it has one
 }
 
-// run says which tick dates a block's ids, from begin up to the next run.
-type run struct{ begin, tick uint32 }
+// span says which tick dates a block's ids, from begin up to the next span.
+type span struct{ begin, tick uint32 }
 
 // dropFirst removes the oldest id, and reports whether that was the last one.
 func (b *block) dropFirst() (isEmpty bool) {
 	b.begin++
-	if len(b.runs) > 1 && b.runs[1].begin == b.begin {
-		b.runs = b.runs[1:]
+	if len(b.spans) > 1 && b.spans[1].begin == b.begin {
+		b.spans = b.spans[1:]
 	}
 	return int(b.begin) == len(b.ids)
 }
@@ -46,7 +46,7 @@ func (s *blocks) at(r ref) *id { return &s.all[r/blockIDs].ids[r%blockIDs] }
 // front returns the oldest id of a chain that has one.
 func (s *blocks) front(c chain) (_ ref, tick uint32) {
 	b := &s.all[c.head]
-	return ref(c.head*blockIDs + b.begin), b.runs[0].tick
+	return ref(c.head*blockIDs + b.begin), b.spans[0].tick
 }
 
 // push appends an id. A block that has lost ids takes no more, or a principal with few ids would keep many removed ones.
@@ -56,12 +56,14 @@ func (s *blocks) push(c *chain, tick uint32, x id) ref {
 		c.tail = c.head
 	} else if b := &s.all[c.tail]; len(b.ids) == blockIDs || b.begin > 0 {
 		next := s.allocate()
-		s.all[c.tail].next, c.tail = next, next
+		// allocate may have moved s.all, so b must not be used any more.
+		s.all[c.tail].next = next
+		c.tail = next
 	}
 	b := &s.all[c.tail]
 	i := uint32(len(b.ids))
-	if i == 0 || b.runs[len(b.runs)-1].tick != tick {
-		b.runs = append(b.runs, run{i, tick})
+	if i == 0 || b.spans[len(b.spans)-1].tick != tick {
+		b.spans = append(b.spans, span{i, tick})
 	}
 	b.ids = append(b.ids, x)
 	c.count++
@@ -84,6 +86,7 @@ func (s *blocks) pop(c *chain) {
 	if b := &s.all[c.head]; b.dropFirst() {
 		s.free = append(s.free, c.head)
 		c.head = b.next
+		// The slices are dropped and not reused, since snapshots share them.
 		*b = block{}
 	}
 }
@@ -92,7 +95,7 @@ func (s *blocks) pop(c *chain) {
 func (s *blocks) idsOf(c chain) iter.Seq2[*id, uint32] {
 	return func(yield func(*id, uint32) bool) {
 		b := s.all[c.head]
-		for n := c.count; n > 0 && yield(&b.ids[b.begin], b.runs[0].tick); n-- {
+		for n := c.count; n > 0 && yield(&b.ids[b.begin], b.spans[0].tick); n-- {
 			if b.dropFirst() {
 				b = s.all[b.next]
 			}

@@ -3,7 +3,7 @@ package requestid
 import "hash/maphash"
 
 // index is a hash table with linear probing. It takes 5 to 7 bytes for an id, a fraction of what a map would take, because
-// it leaves the keys in the blocks. Each shard is resized by itself, so growth causes no long pause.
+// it leaves the hashes in the blocks. Each shard is resized by itself, so growth causes no long pause.
 type index struct {
 	seed   maphash.Seed // random, so that no client can choose ids that collide
 	blocks *blocks
@@ -53,6 +53,7 @@ func (x *index) add(r ref) {
 	h := x.blocks.at(r).hash
 	s, _, _ := x.locate(h)
 	s.used++
+	// Probes end only at a free slot, so a shard must never fill up.
 	if 5*s.used > 4*len(s.slots) {
 		x.resize(s)
 	}
@@ -86,8 +87,10 @@ func (x *index) remove(r ref) {
 		}
 	}
 	for i := s.after(gap); s.slots[i] != 0; i = s.after(i) {
+		// An id must not move before its home slot, where no probe would find it.
 		if _, home, _ := x.locate(x.blocks.at(s.slots[i].ref()).hash); s.distance(home, i) >= s.distance(gap, i) {
-			s.slots[gap], gap = s.slots[i], i
+			s.slots[gap] = s.slots[i]
+			gap = i
 		}
 	}
 	s.slots[gap] = 0

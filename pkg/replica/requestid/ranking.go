@@ -42,17 +42,20 @@ func (r *ranking) Less(i, j int) bool {
 
 func (r *ranking) Swap(i, j int) {
 	r.all[i], r.all[j] = r.all[j], r.all[i]
-	r.all[i].rank[r.order], r.all[j].rank[r.order] = int32(i), int32(j)
+	r.all[i].rank[r.order] = int32(i)
+	r.all[j].rank[r.order] = int32(j)
 }
 
 func (r *ranking) Push(x any) {
 	p := x.(*principal)
-	p.rank[r.order], r.all = int32(len(r.all)), append(r.all, p)
+	p.rank[r.order] = int32(len(r.all))
+	r.all = append(r.all, p)
 }
 
 func (r *ranking) Pop() any {
 	last := len(r.all) - 1
 	p := r.all[last]
-	r.all[last], r.all = nil, r.all[:last]
+	r.all[last] = nil
+	r.all = r.all[:last]
 	return p
 }

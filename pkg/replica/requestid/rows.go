@@ -96,6 +96,7 @@ func (s *snapshot) rows(each func([]byte) error) error {
 		}
 	}
 	var header []byte
+	// The order of the heap depends on a node's history, and all nodes must write equal checkpoints.
 	for _, p := range slices.SortedFunc(slices.Values(s.principals), func(a, b principal) int { return cmp.Compare(a.name, b.name) }) {
 		for x, tick := range s.blocks.idsOf(p.chain) {
 			header = appendHeader(header[:0], p.name, tick)
@@ -122,13 +123,18 @@ func (t *Table) Loader() func(row []byte) error {
 		var ok bool
 		switch {
 		case t.isUsed():
-			ok = len(b) > headerBytes && b[0] == kindIDs && t.loadIDs(le.Uint64(b[1:]), le.Uint32(b[9:]), b[headerBytes:])
+			if len(b) > headerBytes && b[0] == kindIDs {
+				ok = t.loadIDs(le.Uint64(b[1:]), le.Uint32(b[9:]), b[headerBytes:])
+			}
 		case len(b) == dateBytes && b[0] == kindDate:
 			c.addDate(time.Duration(le.Uint64(b[1:])))
 			ok = true
 		case len(b) == clockBytes && b[0] == kindClock:
-			c.ticks, c.added, c.removed = le.Uint32(b[1:]), le.Uint32(b[5:]), le.Uint32(b[9:])
-			t.clock, ok = c, c.isValid()
+			c.ticks = le.Uint32(b[1:])
+			c.added = le.Uint32(b[5:])
+			c.removed = le.Uint32(b[9:])
+			t.clock = c
+			ok = c.isValid()
 		}
 		if !ok {
 			return errors.New("malformed row of request ids")
@@ -138,15 +144,16 @@ func (t *Table) Loader() func(row []byte) error {
 }
 
 func (c *clock) isValid() bool {
-	return c.isUsed() && c.ticks < 1<<31 && len(c.dates) <= int(c.ticks) &&
-		c.firstDated() <= max(c.removed, 1) && c.removed <= c.added && c.added <= c.ticks+1
+	hasDates := len(c.dates) <= int(c.ticks) && c.firstDated() <= max(c.removed, 1)
+	isInOrder := c.removed <= c.added && c.added <= c.ticks+1 && c.ticks < 1<<31
+	return c.isUsed() && hasDates && isInOrder
 }
 
 func (t *Table) loadIDs(principal uint64, tick uint32, ids []byte) bool {
 	lowest := t.firstDated()
 	if p := t.principals[principal]; p != nil {
-		runs := t.blocks.all[p.tail].runs
-		lowest = runs[len(runs)-1].tick
+		spans := t.blocks.all[p.tail].spans
+		lowest = spans[len(spans)-1].tick
 	} else if len(t.principals) > maxPrincipals {
 		return false
 	}
@@ -154,7 +161,10 @@ func (t *Table) loadIDs(principal uint64, tick uint32, ids []byte) bool {
 		return false
 	}
 	for b := range slices.Chunk(ids, idBytes) {
-		if len(b) < idBytes || t.count == Max || !t.push(principal, tick, id{hash(b), le.Uint32(b[12:]), record.Offset(le.Uint64(b[16:]))}) {
+		if len(b) < idBytes || t.count == Max {
+			return false
+		}
+		if !t.push(principal, tick, id{hash(b), le.Uint32(b[12:]), record.Offset(le.Uint64(b[16:]))}) {
 			return false
 		}
 	}

@@ -4,7 +4,7 @@
 // The table reads no clock. Its time is the sum of the ticks in the log, and the first tick after an id dates it. Equal
 // calls leave equal ids, sums and snapshots; only the layout in memory differs between nodes.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package requestid
 
 import (
@@ -44,10 +44,10 @@ type id struct {
 
 type hash [12]byte
 
-// shorten returns a hash that depends on every byte of the key.
-func shorten(key record.Key) hash {
-	le.PutUint64(key[:], le.Uint64(key[:])^xxhash.Sum64(key[8:]))
-	return hash(key[:])
+// shorten returns a hash that depends on every byte of the request id.
+func shorten(full record.Key) hash {
+	le.PutUint64(full[:], le.Uint64(full[:])^xxhash.Sum64(full[8:]))
+	return hash(full[:])
 }
 
 // Table is a set of request ids. It is not safe for concurrent use, but its snapshots are.
@@ -73,20 +73,23 @@ func New() *Table {
 // Len returns the number of ids.
 func (t *Table) Len() int { return t.count }
 
-// Find looks up an id by its key.
-func (t *Table) Find(key record.Key) (_ Original, known bool) {
-	if x := t.index.find(shorten(key)); x != nil {
+// Find looks up a request id.
+func (t *Table) Find(full record.Key) (_ Original, known bool) {
+	if x := t.index.find(shorten(full)); x != nil {
 		return Original{x.offset, x.digest}, true
 	}
 	return Original{}, false
 }
 
 // Add adds an id, unless it is known. Beyond the limit it evicts one id, so only ticks shrink the table to a lowered limit.
-func (t *Table) Add(principal uint64, key record.Key, o Original, limit uint32) {
+func (t *Table) Add(principal uint64, full record.Key, o Original, limit uint32) {
 	if len(t.principals) >= maxPrincipals && t.principals[principal] == nil {
 		principal = Shared
 	}
-	if t.push(principal, t.ticks+1, id{shorten(key), o.Digest, o.Offset}) && t.exceeds(limit) {
+	// The next tick dates the id. The last one may be long ago, and would make it expire early.
+	isNew := t.push(principal, t.ticks+1, id{shorten(full), o.Digest, o.Offset})
+	if isNew && t.exceeds(limit) {
+		// Evicting the oldest id of all would let one busy principal end the deduplication of the others (M3).
 		t.removeOldest(t.largest.first())
 	}
 }
@@ -111,6 +114,7 @@ func (t *Table) Tick(number uint32, elapsed time.Duration, limit uint32, age tim
 			break
 		}
 	}
+	// Status reads the dates of the newest removed id and of the oldest remaining one, so both must stay.
 	needed := t.removed
 	if t.count > 0 {
 		needed = min(needed, t.oldest.first().oldestTick)
@@ -143,6 +147,7 @@ func (t *Table) removeOldest(p *principal) {
 	t.count--
 	t.sum -= t.blocks.at(r).checksum(p.name, tick)
 	t.removed = max(t.removed, tick)
+	// The index reads the id from its block, so it goes first.
 	t.index.remove(r)
 	t.blocks.pop(&p.chain)
 	if p.count == 0 {

@@ -10,7 +10,7 @@
 // library does not promise that. Here fields appear in the order of their listing, and zero values are left out. So a new
 // field changes no existing row.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package row
 
 import (
@@ -71,6 +71,7 @@ func Int[T ~uint8 | ~uint32 | ~uint64 | ~int64](c *Codec, number protowire.Numbe
 	} else if c.takeTag(number, protowire.VarintType) {
 		u := c.takeVarint()
 		*v = T(u)
+		// A writer omits zeros, and a number that overflows T would be read as another value.
 		c.require(u != 0 && uint64(*v) == u)
 	}
 }
@@ -121,6 +122,7 @@ func List[S ~[]T, T any](c *Codec, number protowire.Number, list *S, limit int, 
 		}
 		return
 	}
+	// An empty message takes two bytes, so without the limit a small input could fill the memory.
 	for len(*list) < limit && c.takeTag(number, protowire.BytesType) {
 		var v T
 		c.require(Read(c.takeBytes(), &v, fields) == nil)
@@ -154,6 +156,7 @@ func (c *Codec) takeTag(number protowire.Number, typ protowire.Type) bool {
 
 func (c *Codec) takeVarint() uint64 {
 	u, n := protowire.ConsumeVarint(c.b)
+	// A padded number would give a row two encodings, and so two hashes.
 	if !c.require(n == protowire.SizeVarint(u)) {
 		return 0
 	}
@@ -162,7 +165,8 @@ func (c *Codec) takeVarint() uint64 {
 }
 
 func (c *Codec) takeBytes() (b []byte) {
-	if n := c.takeVarint(); c.require(n <= uint64(len(c.b))) {
+	n := c.takeVarint()
+	if c.require(n <= uint64(len(c.b))) {
 		b, c.b = c.b[:n], c.b[n:]
 	}
 	return b

@@ -61,6 +61,7 @@ func Write(w io.Writer, sections []Section) error {
 	for _, s := range sections {
 		err := s.Rows(func(row []byte) error {
 			if len(row) > MaxRow {
+				// Read could refuse the frame, and the node would not start from its own checkpoint.
 				return fmt.Errorf("a row of %d bytes exceeds the limit of %d", len(row), MaxRow)
 			}
 			frame = protowire.AppendBytes(frame, row)
@@ -76,6 +77,7 @@ func Write(w io.Writer, sections []Section) error {
 			return fmt.Errorf("write section %d: %w", s.Number, err)
 		}
 	}
+	// Without the last frame, a stream that was cut between two frames would look complete.
 	return flush(0)
 }
 
@@ -95,9 +97,11 @@ func Read(r io.Reader, each func(section uint8, row []byte) error) error {
 		case section < max(last, 1):
 			return fmt.Errorf("%w: section %d follows section %d", ErrMalformed, section, last)
 		}
-		for last = section; len(rows) > 0; {
+		last = section
+		for len(rows) > 0 {
 			row, n := protowire.ConsumeBytes(rows)
-			if err = protowire.ParseError(n); err == nil {
+			err = protowire.ParseError(n)
+			if err == nil {
 				err = each(section, row)
 			}
 			if err != nil {
@@ -129,6 +133,7 @@ func (f *frameReader) next() (section uint8, rows []byte, err error) {
 	}
 	n := binary.LittleEndian.Uint32(header[1:])
 	if n > maxFrame {
+		// The checksum is not verified yet, so a corrupt length could allocate 4 GiB.
 		return 0, nil, fmt.Errorf("%w: a frame of %d bytes", ErrMalformed, n)
 	}
 	f.buf = slices.Grow(f.buf[:0], int(n)+4)[:n+4]

@@ -1,7 +1,7 @@
 // Package table holds replicated state in sorted tables, and streams it to and from checkpoints. A snapshot or a
 // fingerprint costs time only for the rows that have changed since the last one.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package table
 
 import (
@@ -83,6 +83,7 @@ func (t *Table[K, R]) Insert(r R) *R { return t.edit(t.put(r, 0)) }
 func (t *Table[K, R]) Edit(key K) *R {
 	s, _ := t.tree.Get(slot[K, R]{key: key})
 	if s.cell.generation != t.generation {
+		// A snapshot shares the cell, and may be writing it right now.
 		s.cell = t.put(s.cell.row, s.cell.hash)
 	}
 	return t.edit(s.cell)
@@ -109,6 +110,7 @@ func (t *Table[K, R]) edit(c *cell[R]) *R {
 func (t *Table[K, R]) Delete(key K) {
 	if s, ok := t.tree.Delete(slot[K, R]{key: key}); ok {
 		t.sum -= s.cell.hash
+		// The next Sum would otherwise count the deleted row again.
 		delete(t.edited, s.cell)
 	}
 }
@@ -142,6 +144,7 @@ func (t *Table[K, R]) Snapshot() Rows {
 			}
 		}
 		if sum != frozen.sum {
+			// A row has changed without Edit. A checkpoint would make that permanent (M2).
 			return ErrCorrupt
 		}
 		return nil
@@ -155,6 +158,7 @@ func (t *Table[K, R]) Load(b []byte) (*R, error) {
 		return nil, err
 	}
 	if last, ok := t.tree.Max(); ok && t.schema.Compare(last.key, t.schema.Key(&r)) >= 0 {
+		// A repeated key would replace a row whose hash stays in the sum.
 		return nil, errors.New("rows are out of order")
 	}
 	c := t.put(r, xxhash.Sum64(b))
