@@ -13,7 +13,7 @@ const (
 	appendFirstSequence = 3
 	appendCount         = 4
 	appendRecords       = 5
-	appendKey           = 6
+	appendRequestID     = 6
 	appendTraceparent   = 7
 	appendParts         = 8
 )
@@ -31,7 +31,7 @@ type AppendRequest struct {
 	Epoch         uint32
 	FirstSequence uint64
 	Count         uint32
-	Key           Key    // the key of the only record's request id; zero: it has none
+	Key           Key    // the hash of the only record's request id; zero: it has none
 	Traceparent   []byte // the span that the batch belongs to; empty: it is not traced
 	Records       []byte // Count times {uvarint length, record}
 	Parts         []Part // in place of Key and Records; Count is the sum of their counts
@@ -62,7 +62,7 @@ func (r *AppendRequest) HeadOfParts() []byte {
 	b = protowire.AppendTag(b, appendCount, protowire.VarintType)
 	b = protowire.AppendVarint(b, uint64(r.Count))
 	if r.Key != (Key{}) {
-		b = protowire.AppendTag(b, appendKey, protowire.BytesType)
+		b = protowire.AppendTag(b, appendRequestID, protowire.BytesType)
 		b = protowire.AppendBytes(b, r.Key[:])
 	}
 	if len(r.Traceparent) > 0 {
@@ -80,7 +80,7 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 		f := firstField(b)
 		want := f.typ
 		switch f.num {
-		case appendProducer, appendRecords, appendKey, appendTraceparent, appendParts:
+		case appendProducer, appendRecords, appendRequestID, appendTraceparent, appendParts:
 			want = protowire.BytesType
 		case appendEpoch, appendFirstSequence, appendCount:
 			want = protowire.VarintType
@@ -100,7 +100,7 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 			r.Count, err = asUint32(value, "count")
 		case appendRecords:
 			r.Records, _ = protowire.ConsumeBytes(value)
-		case appendKey:
+		case appendRequestID:
 			r.Key, err = id16(value, "request_key")
 		case appendParts:
 			err = r.addPart(value)
@@ -143,6 +143,7 @@ func asID(b []byte, field string) (id [16]byte, err error) {
 	}
 	copy(id[:], b)
 	if id == [16]byte{} {
+		// Zero stands for no id, so the batch would silently lose its deduplication.
 		return id, &InvalidError{field, "all zero"}
 	}
 	return id, nil

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Batch is a run of consecutive records, as the log stores them.
+// Batch is consecutive records, as the log stores them.
 type Batch struct {
 	First     Offset   // the offset of the first record
 	Position  Position // the position of the first record
@@ -160,6 +160,7 @@ func appendStored(dst, rec []byte, f recordInfo, now int64) []byte {
 	}
 	dst = protowire.AppendVarint(dst, uint64(size))
 	if f.hasReserved {
+		// With these fields, a client could forge a due time or a tombstone.
 		dst = appendWithoutReserved(dst, rec)
 	} else {
 		dst = append(dst, rec...)
@@ -172,7 +173,11 @@ func appendStored(dst, rec []byte, f recordInfo, now int64) []byte {
 }
 
 func isReserved(num protowire.Number, typ protowire.Type) bool {
-	return num == fieldOffset || num == fieldTerm || num == fieldType || num == fieldTombstone && typ == protowire.VarintType
+	if num == fieldTombstone {
+		// With another wire type it is a client's own field, which must stay.
+		return typ == protowire.VarintType
+	}
+	return num == fieldOffset || num == fieldTerm || num == fieldType
 }
 
 func sizeWithoutReserved(rec []byte) (size int) {

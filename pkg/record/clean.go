@@ -29,6 +29,7 @@ func CleanSince(lowest *uint64) CleanOffset {
 func (c *CleanOffset) Admit(at Offset, read CleanState) bool {
 	c.hasKeys = c.hasKeys || read.HasKeys
 	if !c.isSet || read.Clean < c.lowest {
+		// The lowest value counts: a node that lags may have returned records that a tombstone below a higher one deletes.
 		c.lowest = read.Clean
 		c.isSet = true
 		c.isSent = false

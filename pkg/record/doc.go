@@ -1,5 +1,5 @@
 // Package record is the wire form of what clients, proxies and nodes exchange: records,
-// batches, the requests and responses that carry them, the names of metadata, and the key of
+// batches, the requests and responses that carry them, the names of metadata, and the hash of
 // a request id.
 //
 // A proxy or a node takes the record out of a client's request and checks it:

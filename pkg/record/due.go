@@ -1,6 +1,7 @@
 package record
 
 import (
+	"bytes"
 	"fmt"
 	"time"
 
@@ -43,12 +44,14 @@ func (p *Part) Schedule(due Millis) {
 
 // CutDue splits a stored record into its due time, or 0, and the rest.
 func CutDue(rec []byte) (Millis, []byte) {
-	if len(rec) > 0 && rec[0] == dueTag {
-		if due, n := protowire.ConsumeVarint(rec[1:]); n > 0 && len(rec) >= n+3 && rec[n+1] == dueTag && rec[n+2] == 0 {
-			return Millis(due), rec[n+3:]
-		}
+	if len(rec) == 0 || rec[0] != dueTag {
+		return 0, rec
 	}
-	return 0, rec
+	due, n := protowire.ConsumeVarint(rec[1:])
+	if n <= 0 || !bytes.HasPrefix(rec[1+n:], []byte{dueTag, 0}) {
+		return 0, rec
+	}
+	return Millis(due), rec[n+3:]
 }
 
 // DelayOf converts the milliseconds in a request's field. Beyond MaxDelay, the error is an *InvalidError.

@@ -133,7 +133,7 @@ func lastVarint(message []byte, field protowire.Number) (value uint64, ok bool) 
 }
 
 // parseBatch decodes a node.v1.Batch. It skips unknown fields that nodes of later versions may add, even protobuf
-// groups. That is safe because a node's answer is never stored.
+// groups. That is safe because a node's response is never stored.
 func parseBatch(v []byte) (b Batch, err error) {
 	hasPosition := false
 	for len(v) > 0 {
@@ -171,6 +171,7 @@ func parseBatch(v []byte) (b Batch, err error) {
 		b.Position = Position(b.First) // a node leaves it out if both are the same number
 	}
 	if b.Next() < b.First || b.PositionAfter() < b.Position {
+		// An offset that wraps around would send a reader back to the beginning.
 		return b, ErrMalformedFetch
 	}
 	return b, nil
@@ -184,7 +185,8 @@ func At(resp []byte, offset Offset) (found []byte, in Batch, err error) {
 		if ok || !b.Has(offset) {
 			return nil
 		}
-		ok, in = true, b
+		ok = true
+		in = b
 		for at, rest := b.First, b.Records; at <= offset && !b.IsHole(); at++ {
 			var err error
 			found, rest, err = Cut(rest)

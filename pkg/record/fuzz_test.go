@@ -123,7 +123,7 @@ func FuzzStoredBatch(f *testing.F) {
 	})
 }
 
-// The hand-written decoder reads a node's answer as protobuf does.
+// The hand-written decoder reads a node's response as protobuf does.
 func FuzzFetchResponse(f *testing.F) {
 	f.Add(record.CleanState{HasKeys: true, Clean: 300, Horizon: 7}.AddToFetch(nil)[0])
 	b, err := proto.Marshal(&nodev1.FetchResponse{

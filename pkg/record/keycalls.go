@@ -85,14 +85,14 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 	}
 	begin := len(b.records)
 	if p.Delete {
-		if err := b.addKeyed(nil, key); err != nil {
+		if err := b.addWithKey(nil, key); err != nil {
 			return p, &InvalidError{"key", err.Error()}
 		}
 		p.Count++
 	}
 	err = keyRecordsSchema.each(msg, func(num protowire.Number, data []byte, _ uint64) error {
 		if num == recordsRecords {
-			if err := b.addKeyed(data, key); err != nil {
+			if err := b.addWithKey(data, key); err != nil {
 				return &InvalidError{fmt.Sprintf("records[%d]", p.Count), err.Error()}
 			}
 			p.Count++
@@ -106,8 +106,8 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 	return p, p.checkComplete()
 }
 
-// addKeyed is add for a record that gets its part's key, unless that is empty.
-func (b *batchParser) addKeyed(rec, key []byte) error {
+// addWithKey is add for a record that gets its part's key, unless that is empty.
+func (b *batchParser) addWithKey(rec, key []byte) error {
 	if err := Check(rec); err != nil { // or the key could complete a truncated field
 		return err
 	}
@@ -118,6 +118,7 @@ func (b *batchParser) addKeyed(rec, key []byte) error {
 	case len(own) > 0:
 		return errors.New("its key differs from the part's; leave it empty, or use one part for each key")
 	default:
+		// rec is a slice of the request. Without the clip, the key would overwrite the fields that follow.
 		rec = appendKeyField(slices.Clip(rec), key)
 	}
 	return b.add(rec)
@@ -146,9 +147,11 @@ func (p *Part) mergeCondition(msg []byte) error {
 		case num == conditionNotErased:
 			c.NotErased = n != 0
 		case num == conditionOffset:
-			c.Expect, c.Offset = ExpectOffset, Offset(n)
+			c.Expect = ExpectOffset
+			c.Offset = Offset(n)
 		case n == 0:
-			c.Expect, c.Offset = ExpectAbsent, 0
+			c.Expect = ExpectAbsent
+			c.Offset = 0
 		default:
 			c.Expect = ExpectPresent
 			c.Offset = 0

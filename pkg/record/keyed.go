@@ -83,6 +83,7 @@ func appendKeyField(rec, key []byte) []byte {
 func KeyedPlaceholder(rec []byte) []byte {
 	switch key := KeyField(rec); {
 	case IsTombstone(rec):
+		// A placeholder instead of the tombstone would make a deleted key exist again.
 		return rec
 	case len(key) > 0:
 		return appendKeyField(slices.Clip(Placeholder), key)
@@ -127,7 +128,10 @@ type KeyLookup struct {
 
 // Holds reports whether the condition is met by a key's current state.
 func (c *KeyCondition) Holds(now KeyLookup) bool {
-	return now.Exists == (c.Expect != ExpectAbsent) && (c.Expect != ExpectOffset || now.Offset == c.Offset) && (c.TopicID == 0 || now.TopicID == c.TopicID)
+	fitsOffset := c.Expect != ExpectOffset || now.Offset == c.Offset
+	// Offsets begin again in a new topic of the same name, so an offset alone could match another record.
+	fitsTopic := c.TopicID == 0 || now.TopicID == c.TopicID
+	return now.Exists == (c.Expect != ExpectAbsent) && fitsOffset && fitsTopic
 }
 
 // FirstKey returns the key of the part's first record.

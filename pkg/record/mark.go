@@ -22,7 +22,8 @@ func RedriveCursor(queue string) string {
 
 // IsRedrive reports whether c has the form of a RedriveCursor on a topic of dead letters.
 func (c Consumer) IsRedrive() bool {
-	return !c.Queue && strings.HasSuffix(c.Topic, DeadSuffix) && (strings.HasPrefix(c.Name, "redrive.") || strings.HasPrefix(c.Name, "redrive-"))
+	hasPrefix := strings.HasPrefix(c.Name, "redrive.") || strings.HasPrefix(c.Name, "redrive-")
+	return !c.Queue && strings.HasSuffix(c.Topic, DeadSuffix) && hasPrefix
 }
 
 // Consumer names a cursor or a queue.
@@ -92,7 +93,7 @@ type Mark struct {
 	// Offset is the record's offset for a queue, and the offset after the record for a cursor.
 	Offset  Offset
 	Attempt uint8  // the number of the delivery, from 1
-	Term    uint64 // the number of the lease; released leaders use their Raft term
+	Term    uint64 // the number of the lease; leaders in format 2 used their Raft term
 
 	// These fields are not encoded in tokens.
 	Action Action
@@ -105,7 +106,7 @@ type JobChange struct {
 	Time     Millis // when a lease begins, a job dies, or a job is due; 0: it is due at once
 	Key      uint64 // a hash of the record's key; 0: it has none
 	Worker   uint64 // a hash of the worker's name; 0: it has none
-	Process  uint32 // likewise, of its process
+	Process  uint32 // a hash of the name of the worker's process; 0: it has none
 	Duration uint32 // of the lease, in milliseconds
 	Reason   string // at most MaxJobError bytes
 	Expired  bool   // Fail, Bury: the lease has expired. Cancel: the record is erased, so the job counts as skipped
@@ -120,6 +121,7 @@ const MaxJobError = 128
 // offset. A cursor's token has the check of the record before its offset.
 func CheckOf(appended int64) uint64 {
 	h := uint64(appended) * 0x9e3779b97f4a7c15
+	// A check of 0 would leave the plain epoch, which fits any record.
 	return max((h^h>>32)*0xbf58476d1ce4e5b9>>32, 1)
 }
 

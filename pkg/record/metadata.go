@@ -39,5 +39,5 @@ const (
 const HealthLeader = "leader"
 
 // MetadataRawRequestID is MetadataRequestID from a proxy to a node. An HTTP client's id can have bytes that gRPC sends only
-// under a binary key.
+// under a binary name.
 const MetadataRawRequestID = MetadataRequestID + "-bin"

@@ -14,7 +14,7 @@ const (
 	partCount
 	partRecords
 	partExpected
-	partKey
+	partRequestID
 	partJoined
 	partDone
 	partCondition
@@ -47,7 +47,7 @@ func AppendPartHead(b []byte, p *Part, size int) []byte {
 		h = protowire.AppendVarint(h, uint64(p.Expected))
 	}
 	if p.Key != (Key{}) {
-		h = protowire.AppendTag(h, partKey, protowire.BytesType)
+		h = protowire.AppendTag(h, partRequestID, protowire.BytesType)
 		h = protowire.AppendBytes(h, p.Key[:])
 	}
 	if p.Joined {
@@ -94,7 +94,7 @@ func (r *AppendRequest) addPart(value []byte) error {
 		case partExpected:
 			p.Expected = Offset(n)
 			p.Conditional = true
-		case partKey:
+		case partRequestID:
 			p.Key, err = asID(data, "request_key")
 		case partJoined:
 			p.Joined = n != 0
@@ -112,6 +112,7 @@ func (r *AppendRequest) addPart(value []byte) error {
 	case p.Joined && len(r.Parts) == 0:
 		err = &InvalidError{"joined", "the first part cannot be joined to an earlier one"}
 	case p.Joined && p.Key != Key{}:
+		// The state machine reads a group's request id and done from its first part, and would ignore them here.
 		err = &InvalidError{"request_key", "only the first part of a group may set it"}
 	case p.Joined && p.Done != nil:
 		err = &InvalidError{"done", "only the first part of a group may set it"}

@@ -52,7 +52,7 @@ type Part struct {
 	Count   uint32
 	Records []byte // Count times {uvarint length, record}
 
-	Key         Key           // the key of the group's request id, on its first part; zero: it has none
+	Key         Key           // the hash of the group's request id, on its first part; zero: it has none
 	Done        *Mark         // finishes a record of a cursor or queue, atomically with the group; only on its first part
 	If          *KeyCondition // nil: the part has none
 	Expected    Offset        // the offset that the first record must get, if Conditional

@@ -140,6 +140,7 @@ func (b *batchParser) part(msg []byte) (p Part, err error) {
 	if err != nil {
 		return p, err
 	}
+	// All parts share one buffer. With spare capacity, an append to this part would overwrite the next.
 	p.Records = b.records[begin:len(b.records):len(b.records)]
 	return p, p.checkComplete()
 }

@@ -9,13 +9,13 @@ import (
 // maxID is the length of the longest request id or session name, in bytes.
 const maxID = 512
 
-// Key identifies a record by its principal and request id. The zero Key means that the
-// record has no request id.
+// Key is the hash of a principal and its request id. It has nothing to do with a record's key.
+// The zero Key means that the record has no request id.
 type Key = [16]byte
 
-// KeyOf returns the key of the request id in ids, which are all values that a call carries
-// as MetadataRequestID. Without values the key is zero. Nodes and proxies compute the same
-// key, so a client may repeat a request through another proxy, or without one. The error is an *InvalidError.
+// KeyOf returns the hash of the request id in ids, which are all values that a call carries
+// as MetadataRequestID. Without values the hash is zero. Nodes and proxies compute the same
+// hash, so a client may repeat a request through another proxy, or without one. The error is an *InvalidError.
 func KeyOf(principal string, ids []string) (Key, error) {
 	if len(ids) == 0 {
 		return Key{}, nil
@@ -24,6 +24,7 @@ func KeyOf(principal string, ids []string) (Key, error) {
 	if err != nil {
 		return Key{}, &InvalidError{MetadataRequestID, err.Error()}
 	}
+	// Without the length, the principal "a" with the id "bc" would suppress the record of "ab" with "c".
 	b := strconv.AppendInt(make([]byte, 0, 128), int64(len(principal)), 10)
 	b = append(b, ':')
 	b = append(b, principal...)
