@@ -66,7 +66,8 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 // LimitTables sets how many producers and request ids the machine remembers, so that a short simulation fills both
 // tables. Verdicts depend on the sizes, so all machines of a cluster need the same ones.
 func (m *Machine) LimitTables(producers, requestIDs int) {
-	m.producers.max, m.recent.max = producers, requestIDs
+	m.producers.max = producers
+	m.recent.max = requestIDs
 }
 
 // Result collects the effects of applied entries. Apply appends to both slices.
