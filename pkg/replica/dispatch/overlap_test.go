@@ -129,3 +129,24 @@ func TestAQueueDrainsThoughItsFreshRowsFillALoweredLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestLookingForEvictedJobsDoesNotDeadlockWithACopyOfTheCatalog(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.receive(all, "")
+		l.schedule(0, 500)
+		l.log.SetLowest(500) // reads go to the packs, and fail
+		l.d.AssumeEvicted(l.state(mail))
+		ctx, stop := context.WithCancel(l.ctx)
+		defer stop()
+		go func() {
+			for ctx.Err() == nil {
+				_, _ = l.topics.Moment(ctx)
+			}
+		}()
+		for range 100 {
+			got, _, err := l.d.Receive(l.ctx, alice, mail, all)
+			require.Error(t, err)
+			require.Empty(t, got)
+		}
+	})
+}

@@ -150,12 +150,12 @@ func (p *pick) pickDue() {
 			continue
 		}
 		if p.summary.Counts[s] > 0 && p.wantsMore() {
-			due = p.appendDue(due, p.table.Oldest(s))
+			due = p.appendDue(due, p.tableToScan().Oldest(s))
 		}
 	}
 	if p.summary.Counts[jobs.Blocked] > 0 && !p.Consumer.ByKey {
 		// Switching by_key off changes no row, so these jobs would go on waiting for their keys.
-		due = p.appendDue(due, p.table.Rows(jobs.Blocked, 0))
+		due = p.appendDue(due, p.tableToScan().Rows(jobs.Blocked, 0))
 	}
 	slices.SortFunc(due, func(a, b *jobs.Job) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Offset, b.Offset)) })
 	for _, j := range append(due, p.rc.successors...) {
@@ -170,16 +170,30 @@ func (p *pick) pickDue() {
 	}
 }
 
+// mayPassEvicted reports whether the queue has met evicted jobs, and keeps no order that forbids passing them.
+func (p *pick) mayPassEvicted() bool {
+	return p.hasEvicted && !p.Consumer.ByKey && p.Consumer.MaxOpen > 1
+}
+
+// tableToScan returns the table over which appendDue may iterate.
+func (p *pick) tableToScan() *jobs.Table {
+	if p.mayPassEvicted() {
+		// The loop then calls the catalog, with the table locked. The catalog locks the queue's own table under its lock
+		// when it copies all consumers, so the two would deadlock.
+		return p.table.Clone()
+	}
+	return p.table
+}
+
 // appendDue appends enough of the due jobs to fill the response.
 func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
 	hasIsolated := p.hasIsolated(p.rc.process)
-	mayPassEvicted := p.hasEvicted && !p.Consumer.ByKey && p.Consumer.MaxOpen > 1
 	suspects := 0
 	limit := len(due) + max(p.rc.max, p.rc.lookAhead)
 	for j := range oldest {
 		switch {
 		case len(due) == limit || suspects == maxSuspects:
-			// The loop has the table's lock, so a long scan would stall the state machine.
+			// The loop may have the table's lock, so a long scan would stall the state machine.
 			return due
 		case j.State != jobs.Ready && j.Time > p.millis():
 			p.scheduleRescan(p.monotonic(j.Time))
@@ -191,7 +205,7 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 			suspects++
 			p.leavesJobs = true
 		default:
-			if mayPassEvicted {
+			if p.mayPassEvicted() {
 				if p.requestIfEvicted(j) {
 					suspects++
 					continue
