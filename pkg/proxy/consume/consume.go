@@ -136,17 +136,16 @@ func (a *answer) admit(t topic, offset record.Offset, clean *record.CleanOffset)
 // readOne reads the single record at offset from a node that has reached position. If the error is OUT_OF_RANGE, the
 // positions in the answer are still set.
 func (r *reader) readOne(ctx context.Context, offset record.Offset, position record.Position) (got answer, err error) {
-	// Without topics, every offset below the position exists. With them, the position says nothing
-	// about an offset, and a node gets the longer wait only after it has said that it lags.
-	hasTopics := r.topic.isNamed() || r.table.Topics
+	// The position does not say whether an offset exists, so a node gets the longer wait only after it has said that
+	// it lags.
 	wait := waitAtNext
-	if r.linearizable || !hasTopics && uint64(offset) < uint64(position) {
+	if r.linearizable {
 		wait = waitForPosition
 	}
 	err = r.svc.relay.FetchWithin(ctx, readBytes, false, func(limit grpc.CallOption) error {
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
 			got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, wait), limit)
-			if hasTopics && !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {
+			if !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {
 				got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, waitForPosition), limit)
 			}
 			return err

@@ -182,7 +182,7 @@ func TestCursorStreamEndsWithTheRightError(t *testing.T) {
 		"a revoked permission":     {func(s *cursorStream) { s.grant(s.a, 0, 0).End(denied) }, denied},
 		"a deleted topic":          {func(s *cursorStream) { s.grant(s.a, 0, 0); s.DeleteTopic("t"); s.FillTopic("t", 1) }, apierr.TopicNotFound{}},
 		"an overloaded leader":     {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(busy) }, busy},
-		"a leader without topics":  {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(status.Error(codes.Unimplemented, "")) }, relay.NoTopics("a")},
+		"a leader without topics":  {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(status.Error(codes.Unimplemented, "")) }, relay.TooOld("a")},
 		"a drain":                  {func(s *cursorStream) { s.grant(s.a, 0, 0); s.p.Forwarder.Drain() }, apierr.Draining{}},
 		"a drain before the grant": {func(s *cursorStream) { s.a.Next(&s.lastRequest); s.p.Forwarder.Drain() }, apierr.Draining{}},
 		"the client leaves":        {func(s *cursorStream) { s.grant(s.a, 0, 0); s.leave() }, status.Error(codes.Canceled, "")},

@@ -5,9 +5,7 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/rpc/recorderr"
@@ -45,7 +43,7 @@ func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, s
 	if err != nil {
 		return nil, err
 	}
-	t := topic{name: req.GetTopic()} // also "default", so that the reader passes over followers that are too old
+	t := topic{name: req.GetTopic()}
 	s, position, named, err := svc.readPosition(ctx, t, principal, req.GetLinearizable())
 	if err != nil {
 		return nil, err
@@ -89,10 +87,7 @@ func (r *reader) fetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*no
 			return err
 		})
 	})
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		err = relay.NoKeys(*r.servedBy)
-	case apierr.ReasonOf(err) == apierr.ReasonBehind:
+	if apierr.ReasonOf(err) == apierr.ReasonBehind {
 		err = cmp.Or(indexing, err)
 	}
 	return got, err

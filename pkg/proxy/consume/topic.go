@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// topic is the topic that a client reads. The zero value is "default", which nodes of every
-// version serve.
+// topic is the topic that a client reads. The zero value is "default", which always exists and never
+// changes its id.
 type topic struct {
 	name string
 	id   uint64 // the id that it must have; 0: any

@@ -221,17 +221,13 @@ func TestStreamOfATopicWaitsForNodes(t *testing.T) {
 func TestNodesWithoutTopics(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.b.Set(func() { w.b.NoTopics = true })
-		require.NoError(t, w.read("other", 0))
-		open := w.tail("other", 0)
-		forwardtest.Expect(t, open, 0, 100)
-
 		w.a.Set(func() { w.a.NoTopics = true })
 		for _, err := range []error{
-			w.read("other", 0), errOf(open.Recv()), errOf(w.tail("other", 0).Recv()),
+			w.read("other", 0), errOf(w.tail("other", 0).Recv()),
 			errOf(w.p.Topics.GetOffsets(w.ctx, &logv1.TopicOffsetsRequest{Topic: "other"})),
 		} {
 			require.Equal(t, codes.Unimplemented, status.Code(err))
-			require.ErrorContains(t, err, "the leader a runs a version of logd without topics")
+			require.ErrorContains(t, err, "too old for this call; upgrade all nodes")
 		}
 		_, failed := w.p.Hints.All()
 		require.Empty(t, failed)

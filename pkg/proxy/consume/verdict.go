@@ -50,15 +50,10 @@ func isBeyondEnd(err error) bool {
 	return errors.As(err, &outside) && outside.Next < outside.Offset
 }
 
-// isTooOldForTopic returns whether err comes from a node that is too old for r's topic.
-func (r *reader) isTooOldForTopic(err error) bool {
-	return r.topic.isNamed() && status.Code(err) == codes.Unimplemented
-}
-
 // refusal converts a node's error, whose verdict is returnToClient, to the error for the client.
 func (r *reader) refusal(up route.Upstream, err error) error {
-	if r.isTooOldForTopic(err) {
-		return relay.NoTopics(up.ID())
+	if status.Code(err) == codes.Unimplemented {
+		return relay.TooOld(up.ID())
 	}
 	return relay.Refusal(err)
 }
@@ -130,9 +125,6 @@ func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 		_ = r.svc.relay.ReportNotLeader(up.ID(), info) // the routing table supplies the next leader
 		return tryAnother
 	case apierr.ReasonDraining, apierr.ReasonOverloaded:
-		return tryAnother
-	}
-	if r.isTooOldForTopic(err) && !isLeader {
 		return tryAnother
 	}
 	if info.Reason == "" && info.Code == codes.DataLoss {

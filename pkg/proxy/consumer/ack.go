@@ -6,9 +6,7 @@ import (
 	"errors"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
@@ -102,9 +100,7 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if canGroup {
 			a, err = svc.acks.submit(ctx, queueKey{principal, conn}, request, wantsRecords)
-			if status.Code(err) != codes.Unimplemented {
-				return err
-			}
+			return err
 		}
 		memory := reserveForNext(svc.relay, principal, wantsRecords)
 		defer memory.Release()

@@ -96,16 +96,16 @@ func TestGroupedAcksHaveSeparateOutcomes(t *testing.T) {
 	})
 }
 
-func TestAnAckKeepsItsWorkerNameAtANewLeaderWithoutFinish(t *testing.T) {
+func TestAnAckKeepsItsWorkerNameAtANewLeader(t *testing.T) {
 	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		end := w.ack("a")
 		hanging := nextFinish(t, w.a, "a")
 		w.Lead("b")
-		nextFinish(t, w.b, "a").End(status.Error(codes.Unimplemented, ""))
-		var alone logv1.AckRequest
-		w.b.Next(&alone).Answer(&logv1.AckResponse{Deliveries: delivery(1).Deliveries}, 1)
-		requireReceipt(t, "r", end)
-		require.Equal(t, hanging.acks[0].Worker, alone.Worker)
+		again := nextFinish(t, w.b, "a")
+		require.Equal(t, hanging.acks[0].Worker, again.acks[0].Worker)
+		again.End(status.Error(codes.Unimplemented, ""))
+		_, err := end()
+		require.ErrorContains(t, err, "node b runs a version of logd that is too old")
 		<-hanging.Context().Done()
 	})
 }

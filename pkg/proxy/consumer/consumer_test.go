@@ -206,7 +206,7 @@ func TestRefusalsReachTheClient(t *testing.T) {
 
 		_, end = w.receive(1000)
 		w.a.Next(&w.lastRequest).End(status.Error(codes.Unimplemented, ""))
-		require.ErrorIs(t, end(), relay.NoTopics("a"))
+		require.ErrorIs(t, end(), relay.TooOld("a"))
 	})
 }
 

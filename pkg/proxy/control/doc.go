@@ -16,6 +16,7 @@
 //     Gossip affects neither term nor leader: discovery supplies only addresses.
 //   - A table without a leader means that none is known or reachable, and produces are held. A wrong leader
 //     only costs time: the node refuses the call, and Raft commits nothing that it should not.
+//   - A table has no leader until a view has shown whether the cluster's format has topics (X26 in ../DESIGN.md).
 //   - Ejection, and any other distrust, leaves at least one follower.
 //
 // When the leader dies, the views still name it until one with a higher term names another node. Every node

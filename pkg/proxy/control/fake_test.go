@@ -162,7 +162,7 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	}
 	for _, f := range r.nodes {
 		f.view = &nodev1.ClusterView{
-			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true,
+			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true, Topics: true,
 		}
 	}
 	r.pool = upstream.New(upstream.Config{

@@ -31,6 +31,7 @@ type loop struct {
 
 	cluster    string // the pinned uuid; only correctPin replaces it
 	isPinFinal bool   // the pinned uuid is configured, or a view has confirmed it
+	hasTopics  bool   // a view has shown a format with topics; a node that replays its log does not undo that
 	denial     string // from the newest view of the cluster
 	lead       leadership
 	peers      peers
@@ -202,6 +203,7 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and records written after those copies are lost",
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
+		l.hasTopics = false
 		l.lead = leadership{}
 		l.peers = peers{}
 		l.hinted = discovery.Node{}
@@ -240,6 +242,7 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 		l.log.Info("cluster found", "cluster", v.ClusterId, "node", v.NodeId)
 	}
 	l.isPinFinal = l.isPinFinal || confirmsCluster(v)
+	l.hasTopics = l.hasTopics || v.Topics
 	l.denial = v.Denial
 	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId

@@ -15,11 +15,15 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		ClusterID: l.cluster, Term: l.lead.term, Policy: l.c.cfg.Policy,
 		Nodes: make(map[string]route.Upstream, len(ms)),
 	}
+	// A leader of an older release in format 1 would switch the format for good at the first batch. Only a node that
+	// has caught up knows that the cluster lacks topics, so the table has no leader until the views show either case.
+	spec.NeedsUpgrade = !l.hasTopics && slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetReady() })
+	isFormatKnown := l.hasTopics || spec.NeedsUpgrade
 	leader := l.lead.current()
 	for _, m := range ms {
 		spec.Nodes[m.id] = m.node
 		spec.Topics = spec.Topics || m.view.GetTopics()
-		if m.id == leader && m.canTakeProduces() {
+		if m.id == leader && m.canTakeProduces() && isFormatKnown {
 			spec.Leader = m.node
 		}
 	}
@@ -29,7 +33,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 			spec.Local = append(spec.Local, f)
 		}
 	}
-	// Each node has its own copy of the policy, and an older node reports no denial. One that may allow calls is enough.
+	// Each node has its own copy of the policy. One that may allow calls is enough.
 	if !slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetClusterId() != "" && m.view.Denial == "" }) {
 		spec.Denial = l.denial
 	}
@@ -58,6 +62,9 @@ func (l *loop) publish(ms []*member, now time.Time) {
 			l.log.Warn("no leader can be reached; produces are held", "leader", leader, "term", spec.Term)
 		}
 	}
+	if spec.NeedsUpgrade && !old.NeedsUpgrade {
+		l.log.Error("the cluster's data is in format 1, so the proxy refuses produces; upgrade all nodes, and run logd operator upgrade")
+	}
 	switch spec.Denial {
 	case old.Denial:
 	case "":
@@ -77,7 +84,12 @@ func (l *loop) publish(ms []*member, now time.Time) {
 
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
-	return a.ClusterID == b.ClusterID && a.OtherID == b.OtherID && a.Term == b.Term && a.Leader == b.Leader &&
-		a.Topics == b.Topics && a.Denial == b.Denial && slices.Equal(a.Local, b.Local) &&
-		slices.Equal(a.Followers, b.Followers) && maps.Equal(a.Nodes, b.Nodes)
+	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID
+	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.Denial == b.Denial
+	if !sameCluster || !sameOffer {
+		return false
+	}
+	sameLeader := a.Term == b.Term && a.Leader == b.Leader
+	sameReaders := slices.Equal(a.Local, b.Local) && slices.Equal(a.Followers, b.Followers)
+	return sameLeader && sameReaders && maps.Equal(a.Nodes, b.Nodes)
 }

@@ -10,6 +10,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/control"
+	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
 // awaitReaders waits until exactly the given nodes get the reads that skip some nodes.
@@ -75,8 +76,32 @@ func TestADenialCountsOnlyIfEveryNodeReportsIt(t *testing.T) {
 		<-tab.Superseded()
 	}
 	awaitDenial(why)
-	r.nodes[2].updateView(func(v *nodev1.ClusterView) { v.Denial = "" }) // as from an older node
+	r.nodes[2].updateView(func(v *nodev1.ClusterView) { v.Denial = "" })
 	awaitDenial("")
 	r.nodes[2].stop()
 	awaitDenial(why)
+}
+
+// X26
+func TestATableHasNoLeaderUntilTheFormatIsKnown(t *testing.T) {
+	r := newRig(t, 1, nil)
+	await := func(term uint64, isReady, hasTopics bool) *route.Table {
+		r.updateAllViews(func(v *nodev1.ClusterView) { v.Term, v.Ready, v.Topics = term, isReady, hasTopics })
+		r.discoverSeeds(0)
+		r.eventually(func() error {
+			if s := r.holder.Load(); s.Term != term {
+				return fmt.Errorf("the term is %d", s.Term)
+			}
+			return nil
+		})
+		return r.holder.Load()
+	}
+	starting := await(1, false, false)
+	require.Nil(t, starting.Leader)
+	require.False(t, starting.NeedsUpgrade)
+	require.True(t, await(2, true, false).NeedsUpgrade)
+	switched := await(3, true, true)
+	require.NotNil(t, switched.Leader)
+	require.False(t, switched.NeedsUpgrade)
+	require.False(t, await(4, true, false).NeedsUpgrade, "the node replays its log")
 }

@@ -32,6 +32,9 @@ type indexingLeader struct {
 }
 
 func (l *indexingLeader) AppendKeys(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+	if err := s.SendHeader(nil); err != nil {
+		return err
+	}
 	for {
 		r, err := s.Recv()
 		if err != nil {

@@ -36,7 +36,8 @@ type Call struct {
 	// NoHoldTimeout makes the call wait for a leader until its context ends. Otherwise the call waits up to the
 	// hold timeout each time that it loses the leader.
 	NoHoldTimeout bool
-	NeedsJobs     bool // the call is one of log.v1.Jobs, which an older leader lacks
+	// Deprecated: NeedsJobs has no effect.
+	NeedsJobs bool
 
 	outcomeUnknown bool
 	damagedSince   time.Time // start of the first attempt that met corrupt data
@@ -66,10 +67,15 @@ const pageBytes = 1 << 20
 // InvokeAs is Invoke on behalf of principal.
 func InvokeAs[Resp any](ctx context.Context, c Call, principal, method string, req any) (*Resp, error) {
 	resp := new(Resp)
+	// A page that was too large is requested again, and must not get a second hold timeout.
+	bounded, cancel := c.Relay.Bounded(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.Relay.Ending(), cancel)()
 	invoke := func(limit grpc.CallOption) error {
-		return c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		err := c.Repeat(bounded, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			return conn.Invoke(ctx, method, req, resp, grpc.StaticMethod(), limit)
 		})
+		return relay.WithPushback(ctx, err)
 	}
 	var err error
 	if c.Kind == Read {
@@ -167,10 +173,8 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 	case errors.Is(err, ErrAgain):
 	case info.Reason == apierr.ReasonNotLeader:
 		_ = c.Relay.ReportNotLeader(leader.ID(), info) // the routing table supplies the next leader
-	case info.Code == codes.Unimplemented && c.NeedsJobs:
-		return relay.NoJobs(leader.ID())
 	case info.Code == codes.Unimplemented:
-		return relay.NoTopics(leader.ID())
+		return relay.TooOld(leader.ID())
 	case !isAPIError && info.Code == codes.Unavailable:
 		c.Relay.Hints.Failed(leader.ID(), err)
 	case info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "":

@@ -106,7 +106,7 @@ func TestAnswersOfTheLeader(t *testing.T) {
 	}{
 		"a list is repeated":                  {"list", []any{cut, apierr.Behind{}, list()}, nil},
 		"a leader repairs its data":           {"list", []any{damaged, damaged, list()}, nil},
-		"a leader without topics":             {"list", []any{status.Error(codes.Unimplemented, "")}, relay.NoTopics("a")},
+		"a leader without topics":             {"list", []any{status.Error(codes.Unimplemented, "")}, relay.TooOld("a")},
 		"a topic that exists":                 {"create", []any{apierr.NotLeader{}, exists}, exists},
 		"a repeat finds its own topic":        {"create", []any{unknown, busy, exists, cut, exists, list(empty)}, nil},
 		"a repeat finds a topic with records": {"create", []any{cut, exists, list(&logv1.Topic{Name: "t", Next: 1})}, exists},

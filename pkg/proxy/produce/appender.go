@@ -4,22 +4,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"net"
-	"strconv"
 	"sync"
-
-	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/relay"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // appender appends one principal's records to the log in order. It has a queue of records, and at most record.Window
-// batches without an outcome. A principal has up to four appenders (see kind). Records with a request id have their
-// own, because a node may refuse any of them for its id, and the outcomes of the batches after it then depend on their
-// ids too. Records that need topics have the third one, so that other records never wait for topics to be enabled.
-// The fourth uses a method that older leaders lack, so they refuse conditions and deletions, and nothing else.
+// batches without an outcome. A principal has up to two appenders (see appenderKey).
 //
 // While it has work, an appender has one goroutine that chooses the leader (run). With an open stream it has two more:
 // the sender (appendStream.send) and the receiver (appendStream.recv). An idle appender keeps its producer id.
@@ -33,7 +25,7 @@ type appender struct {
 	sweepAt      int                  // with this many clients, idle ones are removed; guarded by mu
 	inflight     []*batch             // frozen (see batch), oldest first, at most record.Window; guarded by mu
 	producer     [16]byte             // guarded by mu
-	epoch        uint32               // changes only while inflight is empty, unless the kind is keyed; guarded by mu
+	epoch        uint32               // changes only while inflight is empty; guarded by mu
 	seq          uint64               // the sequence number of the next batch's first record in epoch; guarded by mu
 	running      bool                 // the run goroutine has started and has not ended; guarded by mu
 	retired      bool                 // removed from Service.appenders: nothing may be queued; guarded by mu
@@ -100,14 +92,14 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	}
 	var c *client
 	if o.lane != nil {
-		c = o.lane.clientAt(a)
+		c = &o.lane.client
 	} else {
 		c = a.clientOf(from)
 	}
-	if c.closed {
+	if c.closed || c.truncated {
 		return nil, apierr.NotSent{}
 	}
-	if err := relay.OtherCluster(a.svc.relay.Tables.Load()); err != nil {
+	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
 		return nil, err
 	}
 	if a.isTooLarge(len(o.rec)) {
@@ -141,24 +133,6 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	a.wake()
 	return nil, nil
 }
-
-// noteMaxRecord reads the node's limit on record size from the header of the open stream. The proxy itself refuses
-// larger records, since a refusal by the node would end the stream for all clients.
-func (a *appender) noteMaxRecord(header metadata.MD) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.hasHeader = true
-	v := header.Get(record.MetadataMaxRecordSize)
-	if len(v) != 1 {
-		return // the node's version does not send it
-	}
-	if limit, err := strconv.Atoi(v[0]); err == nil {
-		a.maxRecord = limit
-	}
-}
-
-// isTooLarge returns whether the node is known to refuse a record of n bytes. mu is held.
-func (a *appender) isTooLarge(n int) bool { return a.maxRecord > 0 && n > a.maxRecord }
 
 // idleStream returns the open stream, with its sendMu locked, if the caller should send on it. Otherwise it returns
 // nil. The caller sends if no batch is in flight, and too few records are expected to fill a larger batch. A single
@@ -214,7 +188,7 @@ func (a *appender) abandon(o *op) (done bool, err error) {
 func (a *appender) abandonLane(l *lane) (inFlight bool) {
 	var res results
 	a.mu.Lock()
-	c := l.clientAt(a)
+	c := &l.client
 	c.closed = true
 	a.drop(c, &res)
 	inFlight = c.held.count > 0

@@ -42,7 +42,7 @@ func TestNothingExpiresBehindABatchBeingBuilt(t *testing.T) {
 	a.mu.Lock()
 	b.built, b.sent = true, true
 	a.mu.Unlock()
-	require.NoError(t, a.acknowledge(&nodev1.AppendResponse{Count: 1, FirstOffset: 7}, "a"))
+	require.NoError(t, a.acknowledge(&nodev1.AppendResponse{Count: 1, Parts: []*nodev1.PartResult{{Offset: 7}}}, "a"))
 	a.mu.Lock()
 	a.setStalled(1)
 	a.mu.Unlock()
@@ -58,7 +58,7 @@ func TestNothingExpiresBehindABatchBeingBuilt(t *testing.T) {
 func TestIdleTimeDoesNotCountTowardsTheAckTimeout(t *testing.T) {
 	a := newManualAppender(t, Config{})
 	a.lastAck = a.svc.now() - 2*int64(a.svc.cfg.AckTimeout)
-	s := &appendStream{a: a, began: a.lastAck, opened: true}
+	s := &appendStream{a: a, began: a.lastAck}
 	rec := []byte("r")
 	require.NoError(t, a.enqueue(&op{rec: rec, buf: mem.SliceBuffer(rec), size: len(rec), done: make(chan struct{}, 1)}, nil))
 	var res results
@@ -97,7 +97,7 @@ func TestALoneCallIsSentOnItsOwnGoroutine(t *testing.T) {
 	acknowledge := func() {
 		t.Helper()
 		b := a.inflight[0]
-		require.NoError(t, a.acknowledge(&nodev1.AppendResponse{FirstSequence: b.first, Count: b.count}, "a"))
+		require.NoError(t, a.acknowledge(&nodev1.AppendResponse{FirstSequence: b.first, Count: b.count, Parts: []*nodev1.PartResult{{}}}, "a"))
 	}
 	requireSent := func(sent int, woken bool) {
 		t.Helper()

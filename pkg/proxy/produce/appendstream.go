@@ -34,7 +34,6 @@ type appendStream struct {
 	ctx    context.Context //nolint:containedctx // ends with the stream
 	cancel context.CancelCauseFunc
 	began  int64
-	opened bool              // gRPC has opened the stream; guarded by a.mu
 	cs     grpc.ClientStream // valid once the stream is opened
 	sendMu sync.Mutex        // held from taking a batch until it is sent; taken before a.mu, or tried under it
 	done   chan struct{}     // closed when no goroutine sends or receives any more
@@ -53,7 +52,7 @@ func (a *appender) open(up route.Upstream) *appendStream {
 		// No batch depends on the old sequence numbers, and the log may have forgotten them.
 		a.renumber()
 	}
-	if len(a.inflight) > 0 && a.inflight[0].inDoubt && a.inflight[0].first == 0 && a.kind != keyed {
+	if len(a.inflight) > 0 && a.inflight[0].inDoubt && a.inflight[0].first == 0 {
 		// If the log has forgotten the producer, it would take this batch for a new one.
 		s.ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSentAt, strconv.FormatUint(uint64(a.inflight[0].sincePosition), 10))
 	}
@@ -68,12 +67,8 @@ func (s *appendStream) send() {
 	defer s.cancel(errBroken)
 	release := s.up.Acquire()
 	defer release()
-	s.err = s.enableTopics()
-	if s.err != nil {
-		return
-	}
 	method := nodev1.Node_Append_FullMethodName
-	if s.a.kind == withKeys {
+	if s.a.withKeys {
 		method = nodev1.Node_AppendKeys_FullMethodName
 	}
 	cs, err := s.up.Conn().NewStream(s.ctx, &appendDesc, method, relay.NodeCodec())
@@ -88,7 +83,8 @@ func (s *appendStream) send() {
 		s.cancel(errBroken)
 	}()
 	s.a.mu.Lock()
-	s.opened, s.cs, s.a.stream = true, cs, s
+	s.cs = cs
+	s.a.stream = s
 	s.a.mu.Unlock()
 	for s.ctx.Err() == nil {
 		sent, err := s.sendNext()
@@ -173,8 +169,8 @@ func (a *appender) unsent() *batch {
 
 // recv takes acknowledgements until the stream ends, and returns how it ended.
 func (s *appendStream) recv(cs grpc.ClientStream) error {
-	if md, err := cs.Header(); err == nil {
-		s.a.noteMaxRecord(md)
+	if md, err := cs.Header(); err == nil && md != nil { // nil: the stream has ended without a header
+		s.a.noteHeader(md)
 	}
 	var r nodev1.AppendResponse
 	for {

@@ -12,12 +12,10 @@ import (
 
 // batch holds records with consecutive sequence numbers, in one or more parts. A batch is frozen from the time it is
 // first sent until it has an outcome or no client waits for it: its bytes stay the same, and it is resent unchanged.
-// Only a batch of a keyed appender may get new sequence numbers, because the log recognises it by its request id.
 //
 //	AppendRequest = head (all fields but the parts) | parts
 type batch struct {
 	// Set once, by the sender that builds it.
-	isLegacy    bool // it is sent in the legacy form
 	parts       []part
 	records     mem.Buffer // the encoded parts
 	traceparent []byte     // the traceparent; empty: it is not traced
@@ -80,7 +78,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 		p.Records = nil
 		b.parts = append(b.parts, part{Part: p, size: size})
 	}
-	b.parts[o.location.part].Key = o.key
+	b.parts[o.location.part].Key = o.requestID
 	return true
 }
 
@@ -119,9 +117,7 @@ func (b *batch) build(producer [16]byte, epoch uint32) {
 	out := (*buf)[:0]
 	for i := range b.parts {
 		p := &b.parts[i]
-		if !b.isLegacy {
-			out = record.AppendPartHead(out, &p.Part, p.size)
-		}
+		out = record.AppendPartHead(out, &p.Part, p.size)
 		p.start = len(out)
 		out = out[:p.start+p.size] // the ops fill this space
 	}
@@ -137,14 +133,12 @@ func (b *batch) build(producer [16]byte, epoch uint32) {
 	}
 	*buf = out
 	b.records = mem.NewBuffer(buf, &buffers.Pool)
-	b.encodeHead(producer, epoch)
+	r := record.AppendRequest{Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Traceparent: b.traceparent}
+	b.head = r.HeadOfParts()
 }
 
 // maxPartHeads returns the most bytes that the heads of b's parts take.
 func (b *batch) maxPartHeads() (size int) {
-	if b.isLegacy {
-		return 0
-	}
 	for i := range b.parts {
 		size += record.MaxPartHead + len(b.parts[i].Topic)
 		if b.parts[i].Done != nil {
@@ -152,16 +146,6 @@ func (b *batch) maxPartHeads() (size int) {
 		}
 	}
 	return size
-}
-
-// encodeHead encodes the head of b, with its producer, epoch and sequence number.
-func (b *batch) encodeHead(producer [16]byte, epoch uint32) {
-	r := record.AppendRequest{Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Traceparent: b.traceparent}
-	if b.isLegacy {
-		b.head = legacyHead(r, &b.parts[0])
-	} else {
-		b.head = r.HeadOfParts()
-	}
 }
 
 // restoreOp points o's records at their bytes in b.

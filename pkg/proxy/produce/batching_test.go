@@ -14,8 +14,7 @@ import (
 )
 
 // Two batches in flight keep a leader busy. Later records wait, and are sent together when one of the two batches has
-// its outcome. They are sent sooner if they fill a batch and the window has room. A record with a request id is sent in
-// an additional batch of its own. (../DESIGN.md X16)
+// its outcome. They are sent sooner if they fill a batch and the window has room. (../DESIGN.md X16)
 func TestAtMostTwoSmallBatchesAreInFlight(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
@@ -55,12 +54,12 @@ func TestAtMostTwoSmallBatchesAreInFlight(t *testing.T) {
 	require.Equal(t, 3, batches(p))
 	produce(1, full/2) // this record does not fit, so the waiting ones become the third batch in flight
 	awaitBatches(4)
-	produce(1, 10, "logd-request-id", "x")
-	awaitBatches(5)
+	produce(1, 10, "logd-request-id", "x") // waits like any other small record
+	require.Equal(t, 4, batches(p))
 	produce(1, full) // this brings the batches in flight to five
-	awaitBatches(7)
+	awaitBatches(6)
 	produce(1, full) // waits: the window has no room for a sixth batch
-	require.Equal(t, 7, batches(p))
+	require.Equal(t, 6, batches(p))
 	close(step)
-	awaitBatches(8)
+	awaitBatches(7)
 }

@@ -22,6 +22,7 @@ type client struct {
 	listedAsLight  bool     // it is in appender.lightClients
 	protectedUntil int64    // until when batches stay small for it; 0: it is not in appender.protected
 	closed         bool     // it failed or left, so none of its records is sent; never false again
+	truncated      bool     // a ProduceStream that may queue no more records; its queued ones are still sent
 	refusal        *refusal // the first refusal of a ProduceStream's record; nil: the leader has refused none
 }
 

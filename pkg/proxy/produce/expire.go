@@ -6,14 +6,15 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
 // expireStep is the shortest time between two scans for expired records. It is needed because each scan visits all
 // waiting records, and every client may have a different deadline.
 const expireStep = 5 * time.Millisecond
 
-// expire ends the records that have waited too long for a leader, and all records if the nodes
-// belong to another cluster. It returns when to look again, or 0 if nothing can expire now.
+// expire ends the records that have waited too long for a leader, and all records if the cluster
+// takes none (see clusterRefusal). It returns when to look again, or 0 if nothing can expire now.
 func (a *appender) expire(now int64) (next int64) {
 	var res results
 	a.mu.Lock()
@@ -24,9 +25,9 @@ func (a *appender) expire(now int64) (next int64) {
 	if a.stalledSince == 0 {
 		return 0
 	}
-	otherCluster := relay.OtherCluster(a.svc.relay.Tables.Load()) != nil
+	isRefused := clusterRefusal(a.svc.relay.Tables.Load()) != nil
 	hasExpired := func(o *op) bool {
-		if otherCluster {
+		if isRefused {
 			return true
 		}
 		due := max(o.queuedAt, a.stalledSince) + int64(a.svc.relay.HoldTimeout)
@@ -105,11 +106,22 @@ func (a *appender) dropAbandoned() bool {
 // notSent returns the error for a record that was never sent, with the reason if it is
 // known. mu is held.
 func (a *appender) notSent() error {
-	if err := relay.OtherCluster(a.svc.relay.Tables.Load()); err != nil {
+	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
 		return err
 	}
 	if overloaded := a.overloaded; overloaded != nil {
 		return apierr.Overloaded{RetryAfter: pushback, Why: overloaded.Why, Limit: overloaded.Limit, IsDiskLow: overloaded.IsDiskLow}
 	}
 	return apierr.NotSent{Why: a.whyNotSent}
+}
+
+var errNeedsUpgrade = apierr.Precondition{Why: "the cluster's data is in format 1, and this proxy needs format 3; " +
+	"upgrade all nodes, and run logd operator upgrade"}
+
+// clusterRefusal returns the error of every produce, if waiting for a leader of t's cluster cannot help.
+func clusterRefusal(t *route.Table) error {
+	if t.NeedsUpgrade {
+		return errNeedsUpgrade
+	}
+	return relay.OtherCluster(t)
 }

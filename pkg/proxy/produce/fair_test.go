@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // batches returns how many batches the proxy has made.
@@ -170,7 +171,7 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 	require.GreaterOrEqual(t, shared, 15)
 }
 
-// Records with a request id travel in batches of their own, so their clients share the batches
+// Records with a request id travel in parts of their own, so their clients share the parts
 // evenly. A flood of such records costs another client one batch.
 func TestAFloodOfRequestIDs(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
@@ -179,14 +180,14 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 	c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { <-step; return nil }
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { withLongTimeouts(cfg); cfg.Produce.HoldRecords = 65536 })
 	flooder := p.NewClient()
-	for i := range 100 {
+	const calls = 10 * record.MaxParts
+	for i := range calls {
 		go func() {
 			ctx := metadata.AppendToOutgoingContext(context.Background(), "logd-request-id", fmt.Sprint(i))
 			_, _ = flooder.Produce(ctx, forwardtest.Request("x"))
 		}()
 	}
-	awaitHeld(t, p, 100)
-	require.Eventually(t, func() bool { return batches(p) == 5 }, 20*time.Second, time.Millisecond)
+	awaitHeld(t, p, calls)
 	got := make(chan uint64, 1) // has room for the one result
 	light := p.NewClient()
 	go func() {
@@ -196,7 +197,7 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 		}
 		got <- resp.GetOffset()
 	}()
-	awaitHeld(t, p, 100+1)
+	awaitHeld(t, p, calls+1)
 	close(step)
 	require.LessOrEqual(t, batchOf(c, <-got), 7)
 }
@@ -300,7 +301,7 @@ func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Produce.StreamRecords, cfg.Produce.StreamBytes = 1<<20, 1<<30 })
 		var largest int
 		c.Nodes["a"].OnAppend = func(r *nodev1.AppendRequest) error {
-			largest = max(largest, len(r.GetRecords()))
+			largest = max(largest, len(r.Parts[0].Records))
 			return nil
 		}
 		send := func(floods int, withLight bool) (largestBatch int) {

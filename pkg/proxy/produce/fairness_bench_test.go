@@ -38,6 +38,9 @@ const (
 )
 
 func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+	if err := s.SendHeader(nil); err != nil {
+		return err
+	}
 	reqs := make(chan *nodev1.AppendRequest, 8) // more than a window
 	var err error
 	go func() { // ends with the stream
@@ -59,7 +62,7 @@ func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, 
 		}
 		bytes := 0
 		for _, r := range together {
-			bytes += len(r.Records)
+			bytes += len(r.Parts[0].Records)
 		}
 		time.Sleep(syncTime + time.Duration(bytes)*time.Second/diskBytesPerSecond)
 		for _, r := range together {
@@ -67,7 +70,7 @@ func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, 
 			first := l.next
 			l.next += uint64(r.Count)
 			l.mu.Unlock()
-			if err := s.Send(&nodev1.AppendResponse{FirstSequence: r.FirstSequence, FirstOffset: first, Count: r.Count}); err != nil {
+			if err := s.Send(forwardtest.Acknowledgement(r, first)); err != nil {
 				return err
 			}
 		}

@@ -56,22 +56,29 @@ func (svc *Service) writeKeys(ctx context.Context, req *relay.ReceivedMessage, p
 	}
 	group := o.group
 	size := o.size
-	key := o.key
-	keyed := o.keyed
+	requestID := o.requestID
 	until := svc.now() + int64(svc.relay.HoldTimeout)
-	if due := svc.dueOf(ctx); due != 0 {
-		until = min(until, due)
+	if o.due != 0 {
+		until = min(until, o.due)
 	}
-	for round := 1; ; round, o = round+1, svc.ops.get() {
-		o.group, o.size, o.key, o.keyed = slices.Clone(group), size, key, keyed // an op drops the records of its parts
-		if err = svc.commit(ctx, principal, s, o, servedBy); err == nil {
+	for round := 1; ; round++ {
+		o.group = slices.Clone(group) // an op drops the records of its parts
+		err := svc.commit(ctx, principal, s, o, servedBy)
+		if err == nil {
 			return o, nil
 		}
 		// An attempt that the deadline cuts short would turn a clear refusal into an unknown outcome.
 		pause := relay.Backoff(round)
-		if !errors.As(err, new(apierr.NotSent)) || svc.now()+2*int64(pause) > until || !svc.sleep(ctx, pause, size) {
+		if !errors.As(err, new(apierr.NotSent)) || svc.now()+2*int64(pause) > until {
 			return nil, err
 		}
+		if !svc.sleep(ctx, pause, size) {
+			return nil, err
+		}
+		o = svc.ops.get()
+		o.size = size
+		o.requestID = requestID
+		o.due = until // otherwise each attempt could be held for a whole hold timeout
 	}
 }
 

@@ -11,8 +11,7 @@ import (
 // lane is one client's ProduceStream. Its ops finish in the order in which they were queued, and
 // none is sent after the first that fails.
 type lane struct {
-	// Each kind of appender keeps its own state for the lane, guarded by that appender's mu.
-	client, inParts client
+	client client // guarded by the appender's mu
 
 	mu          sync.Mutex
 	outcomes    []outcome       // finished, not yet taken by the handler; guarded by mu
@@ -38,14 +37,6 @@ type outcome struct {
 
 func newLane() *lane {
 	return &lane{ready: make(chan struct{}, 1), room: make(chan struct{}, 1)}
-}
-
-// clientAt returns the client that represents the lane in the given appender.
-func (l *lane) clientAt(a *appender) *client {
-	if a.kind == inParts {
-		return &l.inParts
-	}
-	return &l.client
 }
 
 // admit waits until a record of n bytes fits under the bounds, and returns whether it may still
@@ -78,6 +69,19 @@ func (l *lane) withdraw(n int) {
 	l.outstanding--
 	l.bytes -= n
 	l.mu.Unlock()
+}
+
+// truncate takes back the newest queued records, and admits no more. Unless an earlier record fails, the stream ends
+// with err, even if the client has closed its side meanwhile.
+func (l *lane) truncate(dropped load, err error) {
+	l.mu.Lock()
+	l.outstanding -= dropped.count
+	l.bytes -= int(dropped.bytes)
+	l.ended = true
+	l.endErr = err
+	l.mu.Unlock()
+	wait.Wake(l.ready)
+	wait.Wake(l.room)
 }
 
 // finish notes the outcome of the lane's oldest unfinished op.

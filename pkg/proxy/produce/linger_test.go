@@ -161,7 +161,7 @@ func TestLingerDuringFailuresAndShutdown(t *testing.T) {
 		a := l.nodes.Nodes["a"]
 		a.Set(func() {
 			a.OnAppend = func(r *nodev1.AppendRequest) error {
-				if bytes.Contains(r.GetRecords(), []byte("bad")) {
+				if bytes.Contains(r.Parts[0].Records, []byte("bad")) {
 					return apierr.Invalid{Field: "records"}
 				}
 				return nil

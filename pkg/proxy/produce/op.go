@@ -31,15 +31,14 @@ type op struct {
 
 	state     opState
 	abandoned bool       // no handler waits any more; the goroutine that ends the op recycles it
-	keyed     bool       // it has a request id
 	alone     bool       // gets a batch of its own, since a batch that contained it was refused as invalid
 	buf       mem.Buffer // holds rec; nil once rec was copied into a batch
 	rec       []byte     // the encoded Record; nil when buf is nil
-	key       [16]byte
-	client    *client // set from the time it is queued
-	lane      *lane   // nil for a unary produce
-	size      int     // the bytes that it counts against the bounds
-	cost      int     // what its client was charged for it in the queue
+	requestID record.Key // the hash of the principal and its request id; zero: none
+	client    *client    // set from the time it is queued
+	lane      *lane      // nil for a unary produce
+	size      int        // the bytes that it counts against the bounds
+	cost      int        // what its client was charged for it in the queue
 	// Times are nanoseconds since the Service was made. due is 0 if the client has no
 	// deadline.
 	queuedAt, due int64
@@ -103,36 +102,25 @@ func (o *op) stopTimer() {
 	}
 }
 
-// kind returns the kind of appender that o needs.
-func (o *op) kind() kind {
+// asksForKeys returns whether o has a condition on a key, or deletes a key.
+func (o *op) asksForKeys() bool {
 	for i := range o.group {
 		if o.group[i].AsksForKeys() {
-			return withKeys
+			return true
 		}
 	}
-	switch {
-	case o.group != nil || o.hasCondition() || o.topic != record.DefaultTopic:
-		return inParts
-	case o.keyed:
-		return keyed
-	}
-	return plain
+	return false
+}
+
+// canShare returns whether o may be in one part with other ops. The leader judges a part as a whole, so o must have no
+// reason of its own to be refused.
+func (o *op) canShare() bool {
+	return o.requestID == record.Key{} && !o.hasCondition() && o.group == nil
 }
 
 // hasCondition returns whether the leader appends the record only at an expected offset, or only if its input (o.input)
 // is not finished yet.
 func (o *op) hasCondition() bool { return o.conditional || o.input != nil }
-
-// topics returns the topics that o writes.
-func (o *op) topics() (topics []string) {
-	if o.group == nil {
-		return []string{o.topic}
-	}
-	for i := range o.group {
-		topics = append(topics, o.group[i].Topic)
-	}
-	return topics
-}
 
 // count returns the number of o's records.
 func (o *op) count() (n uint32) {

@@ -19,9 +19,6 @@ var errProtocol = errors.New("the leader's acknowledgement matches no batch that
 
 // acknowledge gives the oldest batch in flight its outcome from r, the response of the given node.
 func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error {
-	if a.kind.isLegacy() {
-		upgradeLegacyResponse(r)
-	}
 	refusals, err := refusalsOf(r)
 	if err != nil {
 		return err
@@ -88,7 +85,7 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 			continue
 		}
 		err := errs[i]
-		if b.parts[i].shared && b.parts[i].Count > 1 && errors.As(err, new(apierr.Invalid)) {
+		if b.parts[i].shared && b.parts[i].Count > 1 && isAboutOneRecord(err) {
 			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's
 			// record may have caused the refusal.
 			b.restoreOp(o)
@@ -126,20 +123,14 @@ func (a *appender) noteProgress() {
 // pop removes the oldest batch in flight. mu is held.
 func (a *appender) pop() { a.inflight = slices.Delete(a.inflight, 0, 1) }
 
-// renumber begins the next epoch, and gives the batches in flight its first sequence numbers. Only a keyed appender may
-// have batches in flight here: without a request id, a record with a second sequence number could be appended twice. mu
-// is held.
+// renumber begins the next epoch. No batch may be in flight: a record with a second sequence number could be appended
+// twice. mu is held.
 func (a *appender) renumber() {
-	if len(a.inflight) != 0 && a.kind != keyed {
+	if len(a.inflight) != 0 {
 		panic("produce: renumbering with batches of unknown outcome")
 	}
 	a.epoch++
 	a.seq = 0
-	for _, b := range a.inflight {
-		b.first = a.seq
-		a.seq += uint64(b.count)
-		b.encodeHead(a.producer, a.epoch)
-	}
 }
 
 // settle decides what happens to the batches in flight after the stream to the given node has ended with err. It
@@ -147,13 +138,18 @@ func (a *appender) renumber() {
 func (a *appender) settle(err error, servedBy string) verdict {
 	res := results{servedBy: servedBy}
 	a.mu.Lock()
+	v := verdictOf(err)
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		v = refusedPrincipal
+		err = relay.TooOld(servedBy)
+	case v == refusedContent && !a.hasHeader:
+		// The node has refused the stream, not a batch. If the records stayed queued, streams would open without a pause.
+		v = refusedPrincipal
+	}
 	a.senderIdle = false
 	a.hasHeader = false
 	a.maxRecord = 0
-	v := verdictOf(err)
-	if a.kind == withKeys && status.Code(err) == codes.Unimplemented {
-		v, err = refusedPrincipal, relay.NoKeys(servedBy)
-	}
 	a.overloaded = nil
 	if overloaded := new(apierr.Overloaded); v == refusedForNow && errors.As(relay.Refusal(err), overloaded) {
 		a.overloaded = overloaded
@@ -169,11 +165,6 @@ func (a *appender) settle(err error, servedBy string) verdict {
 		}
 		b.sent = false
 		inDoubt = inDoubt || b.inDoubt
-	}
-	if v == refusedContent && inDoubt && isUnderWay(err) {
-		// Another record with the same request id is in flight. It may turn out to be a duplicate of an appended
-		// record, so this refusal is not final.
-		v = refusedForNow
 	}
 	switch apierr.ReasonOf(err) {
 	case apierr.ReasonFenced, apierr.ReasonUnknownProducer:
@@ -193,9 +184,7 @@ func (a *appender) settle(err error, servedBy string) verdict {
 		if v == refusedContent {
 			a.refuseFirst(&res, err)
 		}
-		if a.kind != keyed {
-			a.failInDoubt(&res)
-		}
+		a.failInDoubt(&res)
 		a.recall(&res)
 	}
 	if v == refusedPrincipal {
@@ -218,7 +207,7 @@ func (a *appender) refuseFirst(res *results, err error) {
 				o.alone = true
 			}
 		}
-	case first.inDoubt && apierr.ReasonOf(err) != apierr.ReasonRequestIDReused:
+	case first.inDoubt:
 		a.fail(res, 1, apierr.OutcomeUnknown{}) // the node of an earlier attempt may have had other limits
 	default:
 		a.fail(res, 1, relay.Refusal(err))
@@ -256,12 +245,10 @@ func (a *appender) fail(res *results, n int, err error) {
 	}
 }
 
-// recall takes back the batches in flight that were certainly not appended: their records go
+// recall takes back the batches in flight, none of which may be in doubt: their records go
 // to the heads of their clients' queues, in order. It begins the next epoch. mu is held.
 func (a *appender) recall(res *results) {
-	i := len(a.inflight) - 1
-	for ; i >= 0 && !a.inflight[i].inDoubt; i-- {
-		b := a.inflight[i]
+	for _, b := range slices.Backward(a.inflight) {
 		for _, o := range slices.Backward(b.ops) {
 			switch {
 			case o == nil:
@@ -277,8 +264,7 @@ func (a *appender) recall(res *results) {
 			}
 		}
 		res.end(b)
-		a.inflight[i] = nil
 	}
-	a.inflight = a.inflight[:i+1]
+	a.inflight = nil
 	a.renumber()
 }

@@ -10,14 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func newManualPartsAppender(t *testing.T) *appender {
-	a := newManualAppender(t, Config{})
-	a.kind, a.hasHeader = inParts, true
-	return a
-}
-
 func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
-	a := newManualPartsAppender(t)
+	a := newManualAppender(t, Config{})
 	a.enqueueRecords(t, nil, nil, 1)
 	a.sendBatch()
 	for _, parts := range [][]*nodev1.PartResult{nil, {{}, {}}, {{Error: []byte{0xff}}}, {{Error: []byte{0x08, 0}}}} {
@@ -28,7 +22,7 @@ func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
 
 // A client's tiny records for many topics take few bytes, but must not use up all parts of a batch. (../DESIGN.md X17)
 func TestPartsAreSharedEvenly(t *testing.T) {
-	a := newManualPartsAppender(t)
+	a := newManualAppender(t, Config{})
 	for _, from := range []addr{newAddr(), newAddr()} {
 		for range 100 {
 			require.NoError(t, a.enqueue(&op{topic: strconv.Itoa(a.queue.n), size: opCost}, from))

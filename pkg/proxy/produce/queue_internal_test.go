@@ -194,7 +194,7 @@ func TestFairQueueIgnoresTheChargesOfAnEarlierQueue(t *testing.T) {
 func TestABatchTakesAtMostAboutTwiceItsSize(t *testing.T) {
 	for size := 1; size <= 1<<20; size += 1 + size/3 {
 		rec := make([]byte, size)
-		b := batch{isLegacy: true, ops: []*op{{rec: rec, buf: mem.SliceBuffer(rec)}}, bytes: record.SizeInBatch(size), count: 1}
+		b := batch{ops: []*op{{rec: rec, buf: mem.SliceBuffer(rec)}}, bytes: record.SizeInBatch(size), count: 1}
 		b.assign(b.ops[0], true)
 		b.build([16]byte{}, 0)
 		require.LessOrEqual(t, cap(b.records.ReadOnlyData()), 2*size+opCost, "a batch of %d bytes", size)

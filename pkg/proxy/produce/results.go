@@ -25,10 +25,7 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	o.duplicate = duplicate
 	o.err = err
 	o.servedBy = res.servedBy
-	all, streams := o.load()
-	res.all.add(all)
-	res.streams.add(streams)
-	o.client.held.sub(all)
+	res.release(o)
 	switch {
 	case o.lane != nil:
 		o.finishInLane()
@@ -38,6 +35,14 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	default:
 		res.unary.pushBack(o)
 	}
+}
+
+// release stops counting o against the bounds. The appender's mu is held.
+func (res *results) release(o *op) {
+	all, streams := o.load()
+	res.all.add(all)
+	res.streams.add(streams)
+	o.client.held.sub(all)
 }
 
 // refusal is the first refused part of a ProduceStream. To the client, a refusal means that no later record was

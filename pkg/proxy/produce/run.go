@@ -25,6 +25,9 @@ type leaderHint struct {
 
 // leader returns the node to append to, according to the hint and table t, or nil.
 func (h *leaderHint) leader(t *route.Table) route.Upstream {
+	if t.NeedsUpgrade {
+		return nil // a batch would make that leader switch the format, which only an operator should decide
+	}
 	if h.id == "" {
 		return t.Leader
 	}
@@ -81,7 +84,6 @@ func (a *appender) run() {
 		a.mu.Lock()
 		progress := a.acks > 0
 		a.mu.Unlock()
-		a.recheckTopicsAfter(err)
 		v := a.settle(err, up.ID())
 		if progress {
 			failures = 0
@@ -198,13 +200,11 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 	}
 	lastActive := max(s.began, a.lastAck)
 	switch {
-	case len(a.inflight) > 0, a.queue.n > 0 && !s.opened:
+	case len(a.inflight) > 0, a.queue.n > 0 && !a.hasHeader:
 		deadline := lastActive
 		if len(a.inflight) > 0 {
 			deadline = max(deadline, a.inflight[0].sentAt)
 			ack = max(ack, min(ack+int64(a.inflight[0].bytes>>10)*int64(sendTimePerKiB), int64(a.svc.relay.HoldTimeout/2)))
-		} else if a.kind == inParts && !a.svc.hasTopics.Load() {
-			ack += int64(extraEnableTimeout)
 		}
 		deadline += ack
 		if deadline <= now {

@@ -18,8 +18,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Schedule handles log.v1.Jobs/Schedule. It uses no appender: an older leader would ignore a due time in an append stream,
-// but it refuses an unknown method. A request id takes the place of the sequence numbers.
+// Schedule handles log.v1.Jobs/Schedule. It uses no appender: the parts of an append stream have no due time.
+// A request id takes the place of the sequence numbers.
 func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, servedBy *string) (*logv1.ProduceBatchResponse, error) {
 	message := req.Take()
 	defer message.Free()
@@ -33,7 +33,7 @@ func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, se
 	}
 	var resp logv1.ProduceBatchResponse
 	var trailer metadata.MD
-	c := leader.Call{Relay: svc.relay, Kind: leader.Repeatable, ServedBy: servedBy, NeedsJobs: true}
+	c := leader.Call{Relay: svc.relay, Kind: leader.Repeatable, ServedBy: servedBy}
 	err = c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		message.Ref() // gRPC frees what it sends
 		return conn.Invoke(metadata.AppendToOutgoingContext(ctx, record.MetadataRawRequestID, id), logv1.Jobs_Schedule_FullMethodName,

@@ -50,7 +50,7 @@ func TestScheduleThroughFailovers(t *testing.T) {
 		require.EqualValues(t, 42, p.Forwarder.Sessions.Shared().Position())
 
 		retryAfter(apierr.Draining{}).End(status.Error(codes.Unimplemented, "unknown service"))
-		require.ErrorContains(t, <-ended, "the leader b runs a version of logd without the service log.v1.Jobs")
+		require.ErrorContains(t, <-ended, "node b runs a version of logd that is too old")
 
 		retryAfter(apierr.OutcomeUnknown{}).End(apierr.PermissionDenied{})
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-ended)

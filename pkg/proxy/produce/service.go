@@ -2,7 +2,6 @@ package produce
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/logd-io/logd/internal/observe/events"
@@ -21,7 +20,7 @@ type Config struct {
 	IdleTimeout    time.Duration // an append stream without work closes after it; 60 s
 	BatchBytes     int           // bound of a batch, unless one record is larger; 256 KiB
 	MaxRecordBytes int           // 1 MiB less 4 KiB
-	MaxAppenders   int           // append streams at a time, up to four for each principal; 2,048
+	MaxAppenders   int           // append streams at a time, up to two for each principal; 2,048
 	StreamRecords  int           // records of one ProduceStream without an answer; 4,096
 	StreamBytes    int           // their bytes, which one more record may exceed; 1 MiB
 
@@ -56,16 +55,15 @@ const finalGrace = time.Second
 
 // Service answers the produces of clients.
 type Service struct {
-	cfg       Config
-	relay     *relay.Relay
-	sessions  *session.Store
-	metrics   *metrics
-	start     time.Time
-	limit     *limiter
-	holds     holdTracker
-	retries   *relay.Budget // for append streams; reads have a separate budget, so they cannot delay produces
-	ops       opPool
-	hasTopics atomic.Bool // a leader has said that the cluster has enabled topics
+	cfg      Config
+	relay    *relay.Relay
+	sessions *session.Store
+	metrics  *metrics
+	start    time.Time
+	limit    *limiter
+	holds    holdTracker
+	retries  *relay.Budget // for append streams; reads have a separate budget, so they cannot delay produces
+	ops      opPool
 
 	mu        sync.RWMutex
 	appenders map[appenderKey]*appender // guarded by mu
@@ -91,18 +89,10 @@ func (svc *Service) now() int64 { return int64(time.Since(svc.start)) + 1 }
 // appenderKey identifies the records that an appender takes.
 type appenderKey struct {
 	principal string
-	kind      kind
+	// withKeys selects Node.AppendKeys, the method for conditions on keys and deletions. The leader may read key files
+	// before it queues such a batch, so other records would wait behind it on a shared stream.
+	withKeys bool
 }
-
-// kind is the form in which an appender sends its records.
-type kind uint8
-
-const (
-	plain    kind = iota // records of the default topic, in the legacy form
-	keyed                // like plain, but with a request id, each in a batch of its own; only until topics are enabled
-	inParts              // records of any topic, conditions and ProduceBatches, with or without a request id
-	withKeys             // like inParts, for groups with a condition on a key or a deletion
-)
 
 // appenderOf returns the appender of k. The number of appenders is bounded: a new one takes
 // the place of an idle one, and without an idle one the caller is refused.

@@ -75,7 +75,7 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 	ctx := ss.Context()
 	due := svc.dueOf(ctx)
 	span := svc.relay.Span(ctx)
-	var g gate
+	g := newGate()
 	for {
 		o := svc.ops.get()
 		o.topic = g.topic
@@ -107,7 +107,7 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 			return apierr.NotSent{}
 		}
 		size := o.size // once o is queued it belongs to the appender
-		if err := svc.queueInLane(ctx, appenderKey{principal, g.kind}, o, current); err != nil {
+		if err := svc.queueInLane(ctx, appenderKey{principal: principal}, o, current); err != nil {
 			l.withdraw(size)
 			svc.ops.put(o)
 			return err

@@ -29,13 +29,15 @@ const (
 // is held.
 func (a *appender) nextAdmission() admission {
 	switch n := len(a.inflight); {
-	case a.paused || n >= record.Window || a.queue.n == 0:
+	case a.paused || !a.hasHeader:
+		return admitNone
+	case n >= record.Window || a.queue.n == 0:
 		return admitNone
 	case n < maxPartialBatches && !a.isGathering():
 		return admitAll
 	}
 	now := a.svc.now()
-	solo := a.isSolo(a.queue.first().waiting.head)
+	solo := a.queue.first().waiting.head.alone
 	if a.hasMixedLoad(now) {
 		switch {
 		case a.nextLight(now) != nil:
@@ -49,15 +51,6 @@ func (a *appender) nextAdmission() admission {
 		return admitAll
 	}
 	return admitNone
-}
-
-// isSolo returns whether o travels in a batch of its own.
-func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind.isLegacy() }
-
-// canShare returns whether o may be in one part with other ops. The node judges a part as a whole, so o must have no
-// reason of its own to be refused. All ops of a legacy batch share its one part. mu is held.
-func (a *appender) canShare(o *op) bool {
-	return a.kind.isLegacy() || !o.keyed && !o.hasCondition() && o.group == nil && a.hasHeader && !a.isTooLarge(len(o.rec))
 }
 
 // hasPartsWaiting returns whether the next batch is likely to be full by the number of its parts,
@@ -94,7 +87,7 @@ func (a *appender) takeBatch(admitted admission, res *results) *batch {
 	if a.hasMixedLoad(now) {
 		limit = min(limit, mixedBatchBytes)
 	}
-	b := &batch{isLegacy: a.kind.isLegacy(), first: a.seq, sentAt: now}
+	b := &batch{first: a.seq, sentAt: now}
 	a.hitPartLimit = false
 	room := limit / 2
 	if admitted == admitLight {
@@ -130,27 +123,26 @@ func (a *appender) addToBatch(b *batch, c *client, room, full int) bool {
 	n := o.bytes()
 	count := o.count()
 	cost := n
-	solo := a.isSolo(o)
-	if solo {
+	if o.alone {
 		cost = max(n, full)
 	}
 	switch {
 	case b.ops == nil:
 		b.ops = make([]*op, 0, min(a.queue.n, 1024))
-	case solo || a.isSolo(b.ops[0]) || b.bytes+n > room || b.count+count > maxBatchRecords:
+	case o.alone || b.ops[0].alone:
+		return false
+	case b.bytes+n > room || b.count+count > maxBatchRecords:
 		return false
 	}
 	before := len(b.parts)
 	if room < full && before >= record.MaxParts/2 {
 		return false // light clients get half of the parts, just as they get half of the bytes
 	}
-	if !b.assign(o, a.canShare(o)) {
+	if !b.assign(o, o.canShare()) {
 		a.hitPartLimit = true
 		return false
 	}
-	if !b.isLegacy { // which never runs out of parts
-		cost = max(cost, (len(b.parts)-before)*full/record.MaxParts)
-	}
+	cost = max(cost, (len(b.parts)-before)*full/record.MaxParts)
 	a.queue.serve(c, cost)
 	o.state = opInFlight
 	b.ops = append(b.ops, o)

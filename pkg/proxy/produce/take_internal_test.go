@@ -20,6 +20,7 @@ func newManualAppender(t *testing.T, cfg Config) *appender {
 	t.Cleanup(func() { require.NoError(t, r.Close()) })
 	a := newAppender(New(r, nil, cfg), appenderKey{principal: "p"})
 	a.running = true
+	a.hasHeader = true
 	return a
 }
 

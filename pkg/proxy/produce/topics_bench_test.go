@@ -20,11 +20,10 @@ type instantLeader struct {
 	batches atomic.Uint64
 }
 
-func (*instantLeader) EnableTopics(context.Context, *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
-	return &nodev1.EnableTopicsResponse{}, nil
-}
-
 func (l *instantLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+	if err := s.SendHeader(nil); err != nil {
+		return err
+	}
 	for {
 		r, err := s.Recv()
 		if err != nil {

@@ -303,7 +303,7 @@ func TestInvalidRequestsReachNoNode(t *testing.T) {
 			require.ErrorAs(t, s.call(parts...).wait(), &invalid)
 			require.Equal(t, field, invalid.Field)
 		}
-		require.Zero(t, s.a.Streams+s.a.Enables)
+		require.Zero(t, s.a.Streams)
 		offsets, err := s.stream(to("t", "v"), to("", "v")).end()
 		require.Len(t, offsets, 1)
 		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
@@ -375,4 +375,87 @@ func TestSessionsTrackPositionsNotOffsets(t *testing.T) {
 			require.Equal(t, end(), stream.Trailer().Get("logd-position"), r)
 		}
 	})
+}
+
+func TestAPrincipalHasOneProducer(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.call(to("default", "v")).requireOffsets(0)
+		s.callWithID("id", to("default", "v")).requireOffsets(1)
+		s.call(to("t", "v"), onlyAt(2, to("default", "v"))).requireOffsets(0, 2)
+		require.Len(t, s.Producers, 1)
+	})
+}
+
+// X26
+func TestAClusterInFormat1GetsNoBatch(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		began := time.Now()
+		s.Lead("")
+		held := s.call(to("default", "no"))
+		s.Enabled = false
+		s.Lead("a")
+		_, ofStream := s.stream(to("default", "no")).end()
+		for _, err := range []error{held.wait(), ofStream, s.callWithID("id", to("t", "no")).wait()} {
+			require.Equal(t, codes.FailedPrecondition, status.Code(err))
+			require.ErrorContains(t, err, "run logd operator upgrade")
+		}
+		require.Zero(t, time.Since(began))
+		require.Zero(t, s.a.Streams)
+
+		s.Enabled = true
+		s.Publish()
+		s.call(to("default", "v")).requireOffsets(0)
+	})
+}
+
+// The records are queued before the proxy knows the leader's limit, and earlier ones are in doubt. (../DESIGN.md X14)
+func TestAStreamEndsAtARecordTooLargeForTheNextLeader(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.b.Set(func() { s.b.MaxRecord = 100 })
+		s.a.Freeze()
+		stream := s.stream(to("default", "0"))
+		s.Lead("")
+		synctest.Wait()
+		stream.send(to("default", "1"), to("default", strings.Repeat("x", 200)), to("default", "no"))
+		require.NoError(t, stream.CloseSend())
+		synctest.Wait()
+		s.Lead("b")
+		offsets, err := stream.end()
+		require.Equal(t, []uint64{0, 1}, offsets)
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
+		require.ErrorContains(t, err, "bytes, the limit is 100")
+		require.Equal(t, []string{"0", "1"}, s.Values())
+	})
+}
+
+func TestEveryClientOfASharedPartLearnsWhyItsTopicIsRefused(t *testing.T) {
+	for _, topic := range []string{"default", "t"} {
+		for _, refusal := range []error{
+			errForbidden, apierr.Invalid{Field: "topic", Why: "it is sealed"},
+			apierr.Overloaded{RetryAfter: time.Second, Why: "it is full", Limit: "retain_size"},
+		} {
+			withFixture(t, nil, func(t *testing.T, s fixture) {
+				s.Refuse(topic, refusal)
+				parts := s.holdRecords()
+				call := s.call(to(topic, "no"))
+				stream := s.stream(to(topic, "no"), to(topic, "no"))
+				s.Lead("a")
+				require.Equal(t, refusal, call.wait())
+				_, err := stream.end()
+				require.Equal(t, refusal, relay.Refusal(err))
+				require.Equal(t, []int{1}, parts())
+			})
+		}
+	}
+}
+
+func TestAStreamThatIsRefusedBeforeItsHeaderFailsTheWaitingRecords(t *testing.T) {
+	for _, refusal := range []error{apierr.Invalid{Why: "no"}, status.Error(codes.Unimplemented, "")} {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
+			ends := make(chan error, 1)
+			ends <- refusal
+			s.a.Set(func() { s.a.OnStream = func(string) <-chan error { return ends } })
+			require.Equal(t, status.Code(refusal), status.Code(s.call(to("default", "no")).wait()))
+		})
+	}
 }

@@ -96,8 +96,8 @@ func (c *simClient) call() {
 	for c.rng.IntN(3) == 0 {
 		a.parts = append(a.parts, c.part(1+c.rng.IntN(4), 8))
 	}
-	base, keyed := context.Background(), c.id%2 == 0
-	if keyed {
+	base, hasID := context.Background(), c.id%2 == 0
+	if hasID {
 		base = metadata.AppendToOutgoingContext(base, "logd-request-id", fmt.Sprint(c.id, "-", c.sent))
 	}
 	for range 3 {
@@ -107,7 +107,7 @@ func (c *simClient) call() {
 		a.absent = a.absent && isDefiniteRefusal(a.err)
 		if info, _ := apierr.From(a.err); info.Reason == apierr.ReasonConflict && a.absent && len(a.parts) == 1 {
 			*a.parts[0].ExpectedOffset, _ = info.Uint(apierr.KeyNext)
-		} else if a.err == nil || a.absent || !keyed {
+		} else if a.err == nil || a.absent || !hasID {
 			break
 		}
 	}
@@ -160,7 +160,7 @@ func simulateTopics(t *testing.T, seed uint64, counts map[string]int, refusalEnd
 	c.RefusalEndsStream = refusalEndsStream
 	c.DeleteTopic("deleted")
 	if rng.IntN(2) == 0 {
-		c.Elect("") // topics are enabled during the failures
+		c.Elect("") // the first streams open during the failures
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

@@ -50,11 +50,11 @@ func (b *batch) noteSent(node string) {
 // endSpan ends the span of a batch that the given node has answered with r.
 func (b *batch) endSpan(node string, r *nodev1.AppendResponse) {
 	if b.span != nil {
-		where := attribute.Int64("logd.offset", int64(r.GetFirstOffset()))
-		if !b.isLegacy {
-			where = attribute.Int64("logd.position", int64(r.GetPosition()))
+		b.span.SetAttributes(attribute.String("logd.upstream", node), attribute.Int64("logd.position", int64(r.GetPosition())),
+			attribute.Bool("logd.duplicate", r.GetDuplicate()))
+		if first := r.GetParts()[0]; len(first.GetError()) == 0 {
+			b.span.SetAttributes(attribute.Int64("logd.offset", int64(first.GetOffset())))
 		}
-		b.span.SetAttributes(attribute.String("logd.upstream", node), where, attribute.Bool("logd.duplicate", r.GetDuplicate()))
 		b.span.End()
 		b.span = nil
 	}

@@ -86,6 +86,7 @@ func (svc *Service) produce(ctx context.Context, parse parser, o *op, servedBy *
 
 // admit fills o from its request, and returns the caller. After an error, o is recycled.
 func (svc *Service) admit(ctx context.Context, parse parser, o *op) (principal string, s *session.Session, err error) {
+	o.due = svc.dueOf(ctx)
 	principal, err = svc.relay.Principal(ctx)
 	if err == nil {
 		err = parse(svc, o)
@@ -98,7 +99,7 @@ func (svc *Service) admit(ctx context.Context, parse parser, o *op) (principal s
 		err = relay.RateLimitError(svc.relay.Rates.Produce(principal, n))
 	}
 	if err == nil {
-		err = o.setKey(ctx, principal)
+		err = o.setRequestID(ctx, principal)
 	}
 	if err == nil {
 		s, _, err = svc.sessions.Of(ctx, principal)
@@ -111,7 +112,7 @@ func (svc *Service) admit(ctx context.Context, parse parser, o *op) (principal s
 
 // commit queues o, waits for its outcome, and advances the session. After an error, o is no longer the caller's.
 func (svc *Service) commit(ctx context.Context, principal string, s *session.Session, o *op, servedBy *string) error {
-	o.due, o.span = svc.dueOf(ctx), svc.relay.Span(ctx)
+	o.span = svc.relay.Span(ctx)
 	a, err := svc.queue(principal, o, connectionOf(ctx))
 	if err != nil {
 		svc.ops.put(o)
@@ -166,12 +167,9 @@ func (svc *Service) await(ctx context.Context, o *op) bool {
 
 // queue gives o to the principal's appender. The address identifies the client's connection.
 func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, error) {
-	k := o.kind()
-	if k == keyed && svc.relay.Tables.Load().Topics {
-		k = inParts // many parts share a batch, and the log knows a request id in either form
-	}
+	k := appenderKey{principal, o.asksForKeys()}
 	for {
-		a, err := svc.appenderOf(appenderKey{principal, k})
+		a, err := svc.appenderOf(k)
 		if err != nil {
 			return nil, err
 		}
@@ -200,12 +198,12 @@ func (svc *Service) dueOf(ctx context.Context) int64 {
 	return svc.now() + int64(relay.LessMargin(time.Until(dl)))
 }
 
-// setKey gives o the key of the request id that the client sent, if it sent one.
-func (o *op) setKey(ctx context.Context, principal string) error {
-	key, err := record.KeyOf(principal, metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID))
+// setRequestID gives o the hash of the request id that the client sent, if it sent one.
+func (o *op) setRequestID(ctx context.Context, principal string) error {
+	id, err := record.KeyOf(principal, metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID))
 	if err != nil {
 		return recorderr.ToAPI(err)
 	}
-	o.key, o.keyed = key, key != record.Key{}
+	o.requestID = id
 	return nil
 }

@@ -141,7 +141,7 @@ func TestRefusedRecordFailsAlone(t *testing.T) {
 	c.Lead("a")
 	n := c.Nodes["a"]
 	n.OnAppend = func(r *nodev1.AppendRequest) error {
-		if strings.Contains(string(r.Records), "bad") {
+		if strings.Contains(string(r.Parts[0].Records), "bad") {
 			return apierr.Invalid{Field: "record", Why: "bad"}
 		}
 		return nil
@@ -169,7 +169,7 @@ func TestRefusedRecordFailsAlone(t *testing.T) {
 	require.Len(t, c.Values(), good)
 }
 
-func TestARequestIDGetsItsOwnBatch(t *testing.T) {
+func TestARequestIDHoldsThroughAnotherProxy(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	p1, p2 := forwardtest.NewProxy(t, c, nil), forwardtest.NewProxy(t, c, nil)
@@ -181,9 +181,6 @@ func TestARequestIDGetsItsOwnBatch(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for _, n := range c.Batches {
-		require.Equal(t, 1, n)
-	}
 	vs := c.Values()
 	require.Len(t, vs, 20)
 	for off, v := range vs {

@@ -6,7 +6,6 @@ import (
 	"io"
 
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
 // verdict is what the end of an append stream says about the batches on it. The node answers a
@@ -39,15 +38,8 @@ func verdictOf(err error) verdict {
 		return refusedForNow
 	case apierr.ReasonSequenceGap, apierr.ReasonUnknownProducer, apierr.ReasonFenced:
 		return refusedSequence
-	case apierr.ReasonInvalid, apierr.ReasonRequestIDReused, apierr.ReasonKeysDisabled:
+	case apierr.ReasonInvalid:
 		return refusedContent
 	}
 	return outcomeUnknown
-}
-
-// isUnderWay returns whether err refuses a record because another one with its request id has
-// no outcome yet.
-func isUnderWay(err error) bool {
-	reused := new(apierr.RequestIDReused)
-	return errors.As(relay.Refusal(err), reused) && reused.UnderWay
 }

@@ -102,21 +102,10 @@ func LessMargin(left time.Duration) time.Duration {
 	return left - min(left/10, 250*time.Millisecond)
 }
 
-// NoTopics returns the error for a call that needs topics, after the given leader has answered UNIMPLEMENTED.
-func NoTopics(leader string) error {
-	return status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without topics; upgrade all nodes first", leader)
-}
-
-// NoJobs is like NoTopics, for a call of log.v1.Jobs.
-func NoJobs(leader string) error {
+// TooOld returns the error for a call to which the given node has responded with UNIMPLEMENTED.
+func TooOld(node string) error {
 	return status.Errorf(codes.Unimplemented,
-		"the leader %s runs a version of logd without the service log.v1.Jobs, which schedules, releases and manages jobs; upgrade all nodes first", leader)
-}
-
-// NoKeys is like NoTopics, for a call of log.v1.Keys.
-func NoKeys(leader string) error {
-	return status.Errorf(codes.Unimplemented,
-		"the leader %s runs a version of logd without the service log.v1.Keys, which reads, checks and deletes keys; upgrade all nodes first", leader)
+		"node %s runs a version of logd that is too old for this call; upgrade all nodes first, then run logd operator upgrade", node)
 }
 
 // Bounded returns ctx with the timeout for a unary call: a little less than the time until the client's deadline, and

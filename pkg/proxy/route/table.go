@@ -36,6 +36,8 @@ type Spec struct {
 	OtherID string
 	// Topics is true if the cluster has enabled topics, so that offsets and positions differ.
 	Topics bool
+	// NeedsUpgrade is true if nodes of an older release serve the cluster in format 1. It gets no produces.
+	NeedsUpgrade bool
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.

@@ -41,12 +41,11 @@ type Cluster struct {
 	Records   [][]byte      // the records of all topics, encoded, by position
 	Grew      chan struct{} // closed and replaced when Records grows
 	Producers map[string]*Producer
-	keys      map[string]uint64 // request key → position
 	seen      map[string][]byte // (producer, epoch, sequence) → the batch, which must never change
 	Batches   []int             // the number of records of each batch, as appended
 	Lowest    uint64            // the oldest offset of the default topic that nodes serve
 
-	Enabled           bool // the cluster has enabled topics
+	Enabled           bool // the cluster has topics; false: it is in format 1
 	RefusalEndsStream bool // a planted bug: the refusal of a part ends the Append stream
 	topics            map[string]*topic
 	lastID            uint64
@@ -89,10 +88,8 @@ type Node struct {
 	OnFetch     func(*nodev1.FetchRequest) error
 	OnBatch     func(*nodev1.Batch) *nodev1.Batch // returns what a FetchStream sends; nil breaks the stream
 	NoHeartbeat bool
-	PassesTails bool // the test answers streams of fetches, through Next
-	NoTopics    bool // the node is of a version without topics
-	OnEnable    func(*nodev1.EnableTopicsRequest) error
-	Enables     int           // calls of EnableTopics
+	PassesTails bool          // the test answers streams of fetches, through Next
+	NoTopics    bool          // the node lacks the methods that read named topics
 	tailsEnd    *endSignal    // ends the open FetchStreams
 	Metadata    []metadata.MD // the metadata of each call
 	Fetches     []*nodev1.FetchRequest
@@ -114,8 +111,8 @@ var ErrCut = status.Error(codes.Unavailable, "connection cut")
 // NewCluster returns a cluster without a leader. It stops with the test.
 func NewCluster(t testing.TB, ids ...string) *Cluster {
 	c := &Cluster{
-		t: t, Nodes: map[string]*Node{}, Order: ids, Grew: make(chan struct{}),
-		Producers: map[string]*Producer{}, keys: map[string]uint64{}, seen: map[string][]byte{},
+		t: t, Nodes: map[string]*Node{}, Order: ids, Enabled: true, Grew: make(chan struct{}),
+		Producers: map[string]*Producer{}, seen: map[string][]byte{},
 		topics: map[string]*topic{defaultTopic: {id: defaultTopicID}}, lastID: defaultTopicID,
 		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]keyedGroup{}, finished: map[string]bool{},
 	}
@@ -223,7 +220,7 @@ func (c *Cluster) Elect(id string) {
 // Publish tells proxies which node leads.
 func (c *Cluster) Publish() {
 	c.Mu.Lock()
-	s := route.Spec{ClusterID: ClusterID, Topics: c.Enabled, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
+	s := route.Spec{ClusterID: ClusterID, Topics: c.Enabled, NeedsUpgrade: !c.Enabled, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
 	for _, id := range c.Order {
 		s.Nodes[id] = c.Nodes[id]
 		if id == c.Leader {

@@ -1,8 +1,7 @@
 package forwardtest
 
 import (
-	"bytes"
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -25,16 +23,10 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, maxRecord int) (*node
 	if c.Leader != n.id {
 		return nil, c.notLeader()
 	}
-	if len(r.Parts) > 0 && !c.Enabled {
-		return nil, apierr.NotSent{}
+	if !c.Enabled {
+		c.t.Error("a batch has made the leader switch the format")
 	}
-	if err := c.refused[defaultTopic]; err != nil && len(r.Parts) == 0 {
-		return nil, err
-	}
-	if at, ok := c.keys[string(r.RequestKey)]; ok && !bytes.Equal(r.Records, testutil.Batch(c.Records[at])) {
-		// This refusal comes before the batch uses up the producer's sequence numbers.
-		return nil, apierr.RequestIDReused{Offset: c.nextAt(c.topics[defaultTopic], at)}.AsInvalid()
-	}
+	c.checkParts(r)
 	p := c.Producers[string(r.ProducerId)]
 	id := fmt.Sprintf("%x/%d/%d", r.ProducerId, r.Epoch, r.FirstSequence)
 	raw, _ := proto.MarshalOptions{Deterministic: true}.Marshal(r)
@@ -67,34 +59,8 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, maxRecord int) (*node
 		return nil, apierr.SequenceGap{Want: p.Next, Got: r.FirstSequence}
 	}
 	resp := &nodev1.AppendResponse{FirstSequence: r.FirstSequence, Count: r.Count}
-	if at, ok := c.keys[string(r.RequestKey)]; ok {
-		p.Next += uint64(r.Count)
-		resp.FirstOffset = c.nextAt(c.topics[defaultTopic], at)
-		resp.Duplicate = true
-		if c.Enabled {
-			resp.Position = at + 1
-		}
-		return resp, nil
-	}
-	var refusal error
-	if len(r.Parts) > 0 {
-		c.checkParts(r)
-		resp.Parts, refusal = c.appendParts(r.Parts, maxRecord)
-	} else {
-		recs, ok := split(r.Records, r.Count)
-		if !ok {
-			return nil, apierr.Invalid{Field: "records", Why: "malformed"}
-		}
-		if len(r.RequestKey) > 0 {
-			c.keys[string(r.RequestKey)] = uint64(len(c.Records))
-			c.groups[groupKey(defaultTopic, r.RequestKey)] = keyedGroup{bytes.Clone(r.Records), []uint64{c.next(defaultTopic)}}
-		}
-		resp.FirstOffset = c.next(defaultTopic)
-		c.Records = append(c.Records, recs...)
-	}
-	if c.Enabled {
-		resp.Position = uint64(len(c.Records))
-	}
+	refusal := c.appendParts(resp, r.Parts, maxRecord)
+	resp.Position = uint64(len(c.Records))
 	p.Next += uint64(r.Count)
 	p.Last = append(p.Last, resp)
 	if len(p.Last) > 5 {
@@ -120,12 +86,11 @@ func (c *Cluster) notLeader() error {
 func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
 	md, _ := metadata.FromIncomingContext(s.Context())
 	var refused <-chan error
+	var header metadata.MD
 	n.Set(func() {
 		n.Metadata = append(n.Metadata, md)
 		n.Streams++
-		if n.MaxRecord > 0 {
-			_ = s.SendHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(n.MaxRecord)))
-		}
+		header = metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(cmp.Or(n.MaxRecord, record.MaxBytes)))
 		if n.OnStream != nil {
 			refused = n.OnStream(md.Get(record.MetadataPrincipal)[0])
 		}
@@ -134,6 +99,9 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 	case err := <-refused:
 		return err
 	default:
+	}
+	if err := s.SendHeader(header); err != nil {
+		return err
 	}
 	type received struct {
 		r   *nodev1.AppendRequest
@@ -181,13 +149,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 		after := n.OnAcked
 		maxRecord := n.MaxRecord
 		n.Appends++
-		if n.NoTopics {
-			q.r.Parts = nil // a version without topics does not know this field
-		}
 		n.Mu.Unlock()
-		if maxRecord > 0 && len(q.r.Records) > maxRecord+binary.MaxVarintLen16 {
-			return apierr.Invalid{Field: "records[0]", Why: "too large"}
-		}
 		if before != nil {
 			if err := before(q.r); err != nil {
 				return err

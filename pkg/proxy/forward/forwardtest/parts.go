@@ -48,15 +48,19 @@ func (c *Cluster) checkParts(r *nodev1.AppendRequest) {
 	}
 }
 
-// appendParts judges each group of parts by itself. It returns the results and the first refusal.
+// appendParts judges each group of parts by itself. It adds the results to resp, and returns the first refusal.
 // Mu is held.
-func (c *Cluster) appendParts(parts []*nodev1.Part, maxRecord int) (results []*nodev1.PartResult, refusal error) {
+func (c *Cluster) appendParts(resp *nodev1.AppendResponse, parts []*nodev1.Part, maxRecord int) (refusal error) {
 	for len(parts) > 0 {
 		n := 1
 		for n < len(parts) && parts[n].Joined {
 			n++
 		}
+		before := len(c.Records)
 		offsets, err := c.appendGroup(parts[:n], maxRecord)
+		if err == nil && len(c.Records) == before {
+			resp.Duplicate = true
+		}
 		for i := range n {
 			r := new(nodev1.PartResult)
 			if err == nil {
@@ -64,14 +68,14 @@ func (c *Cluster) appendParts(parts []*nodev1.Part, maxRecord int) (results []*n
 			} else {
 				r.Error, _ = proto.Marshal(status.Convert(err).Proto())
 			}
-			results = append(results, r)
+			resp.Parts = append(resp.Parts, r)
 		}
 		if refusal == nil {
 			refusal = err
 		}
 		parts = parts[n:]
 	}
-	return results, refusal
+	return refusal
 }
 
 // groupKey returns a key of Cluster.groups.

@@ -61,6 +61,9 @@ type Endless struct {
 
 // Append acknowledges at once, and keeps nothing.
 func (l *Endless) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+	if err := s.SendHeader(nil); err != nil {
+		return err
+	}
 	for {
 		r, err := s.Recv()
 		if errors.Is(err, io.EOF) {
@@ -70,10 +73,20 @@ func (l *Endless) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1
 			return err
 		}
 		first := l.Next.Add(uint64(r.Count)) - uint64(r.Count)
-		if err := s.Send(&nodev1.AppendResponse{FirstSequence: r.FirstSequence, FirstOffset: first, Count: r.Count}); err != nil {
+		if err := s.Send(Acknowledgement(r, first)); err != nil {
 			return err
 		}
 	}
+}
+
+// Acknowledgement returns the response that gives the records of r consecutive offsets, beginning at first.
+func Acknowledgement(r *nodev1.AppendRequest, first uint64) *nodev1.AppendResponse {
+	resp := &nodev1.AppendResponse{FirstSequence: r.FirstSequence, Count: r.Count, Position: first}
+	for _, p := range r.Parts {
+		resp.Parts = append(resp.Parts, &nodev1.PartResult{Offset: resp.Position})
+		resp.Position += uint64(p.Count)
+	}
+	return resp
 }
 
 // Produce acknowledges at once, and keeps nothing.

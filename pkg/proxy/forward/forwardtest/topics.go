@@ -1,7 +1,6 @@
 package forwardtest
 
 import (
-	"context"
 	"slices"
 	"sort"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
 // defaultTopic has the records that belong to no other topic.
@@ -60,7 +58,6 @@ func (c *Cluster) create(name string) *topic {
 	if c.topics[name] == nil {
 		c.lastID++
 		c.topics[name] = &topic{id: c.lastID, created: uint64(len(c.Records))}
-		c.Enabled = true
 		delete(c.deleted, name)
 	}
 	return c.topics[name]
@@ -148,38 +145,3 @@ func (c *Cluster) TopicValues(name string) []string {
 }
 
 var errNoTopics = status.Error(codes.Unimplemented, "unknown method for service node.v1.Node")
-
-func (n *Node) hasTopics() bool {
-	n.Mu.Lock()
-	defer n.Mu.Unlock()
-	return !n.NoTopics
-}
-
-func (n *Node) EnableTopics(ctx context.Context, r *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
-	if err := n.checkAlive(ctx); err != nil {
-		return nil, err
-	}
-	if !n.hasTopics() {
-		return nil, errNoTopics
-	}
-	var hook func(*nodev1.EnableTopicsRequest) error
-	n.Set(func() { hook = n.OnEnable; n.Enables++ })
-	if hook != nil {
-		if err := hook(r); err != nil {
-			return nil, err
-		}
-	}
-	c := n.c
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	if c.Leader != n.id {
-		return nil, c.notLeader()
-	}
-	for _, name := range r.Topics {
-		if err := c.refused[name]; err != nil {
-			return nil, err
-		}
-	}
-	c.Enabled = true
-	return &nodev1.EnableTopicsResponse{}, nil
-}
