@@ -45,7 +45,8 @@ func (p *consistentHashPicker) Pick(key string, skip func(id string) bool) (best
 	var top uint64
 	for i, seed := range p.seeds {
 		score := mix(h ^ seed)
-		if (!ok || score > top) && (skip == nil || !skip(p.candidates[i].ID())) {
+		isBest := !ok || score > top
+		if isBest && (skip == nil || !skip(p.candidates[i].ID())) {
 			best = i
 			top = score
 			ok = true

@@ -44,6 +44,7 @@ func (p *leastRequestPicker) Pick(_ string, skip func(id string) bool) (int, boo
 	// Two draws of 32 bits each. Their modulo bias is negligible.
 	a := int(r >> 32 % uint64(n))
 	b := int(r & (1<<32 - 1) % uint64(n-1))
+	// The second draw skips the first, so a loaded candidate is never compared with itself.
 	if b >= a {
 		b++
 	}

@@ -106,7 +106,7 @@ func TestProducerReportsProgressAfterAFailure(t *testing.T) {
 	require.EqualValues(t, 6, p.Progress().Last)
 }
 
-func TestUnansweredRecordsAreAnError(t *testing.T) {
+func TestRecordsWithoutAResponseAreAnError(t *testing.T) {
 	c := dial(t, &memlog.Log{DropAcks: true})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 0)

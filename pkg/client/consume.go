@@ -87,6 +87,7 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 			return errNoRecord
 		}
 		r.pass(res)
+		// After a gap of compacted records, the next record may lie beyond the range.
 		if res.GetRecord() != nil && r.next <= r.end {
 			if err := fn(res.GetRecord()); err != nil {
 				return err

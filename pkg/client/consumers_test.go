@@ -12,10 +12,10 @@ import (
 func TestCursorsAreListedOverAllPages(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		go func() {
-			s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Topic: "t", Name: "a"}}, More: true})
+			s.respond(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Topic: "t", Name: "a"}}, More: true})
 			c := <-s.calls
 			req := c.req.(*logv1.ListConsumersRequest)
-			c.answer <- &logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Name: req.GetAfterTopic() + req.GetAfterName()}}}
+			c.response <- &logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Name: req.GetAfterTopic() + req.GetAfterName()}}}
 		}()
 		all, err := s.client.Cursors(s.ctx, "")
 		require.NoError(s, err)

@@ -69,8 +69,8 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 
 // each is Each up to the first error. It also returns the done token of the last handled record.
 func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) (done string, _ error) {
-	for answered := false; ; answered = true {
-		res, err := retry(ctx, retryPredicate(answered), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
+	for hadResponse := false; ; hadResponse = true {
+		res, err := retry(ctx, retryPredicate(hadResponse), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
 			return c.Next(ctx, done, longPoll)
 		})
 		if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -82,14 +82,15 @@ func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 		if err := c.deliver(res, fn); err != nil {
 			return done, err
 		}
+		// The next call commits the token, so it moves only after fn has succeeded.
 		done = res.GetDone()
 	}
 }
 
 // retryPredicate returns a predicate for the errors that a loop retries. Once the loop has had a response, a missing
 // topic must have been deleted.
-func retryPredicate(answered bool) func(error) bool {
-	if answered {
+func retryPredicate(hadResponse bool) func(error) bool {
+	if hadResponse {
 		return canRetryCall
 	}
 	return isWorthWaiting
@@ -112,6 +113,7 @@ func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error
 	if done == "" {
 		return cause
 	}
+	// The end of ctx is the usual reason to stop. Without this commit, handled records would come again.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCallTimeout)
 	defer cancel()
 	if err := c.Commit(ctx, done); err != nil && !c.isMoved(err) {
@@ -173,6 +175,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 		var fnErr error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
 			done = res.GetDone()
+			// Two consumers that took over at each reconnection would keep replacing each other.
 			opt.TakeOver = false
 			backoff.Reset()
 			skipped += res.GetSkipped()
@@ -187,7 +190,9 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 			if err := c.checkExists(ctx); err != nil {
 				return err
 			}
-			done, opt.TakeOver = "", false
+			// The cluster refuses tokens from before the move, so the next stream begins at the cursor's offset.
+			done = ""
+			opt.TakeOver = false
 		case fnErr != nil, !retryPredicate(done != "")(err):
 			return cmp.Or(fnErr, ctx.Err(), err)
 		}
@@ -210,7 +215,9 @@ func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn 
 		res, err = stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return io.ErrUnexpectedEOF
-		} else if err = cmp.Or(err, ctx.Err()); err == nil {
+		}
+		err = cmp.Or(err, ctx.Err())
+		if err == nil {
 			err = fn(res)
 		}
 	}

@@ -25,29 +25,34 @@ type Batch struct {
 func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err
-	} else if limit < 1 {
+	}
+	if limit < 1 {
 		return apierr.Invalid{Field: "limit", Why: "must be at least 1"}
 	}
-	for backoff, answered := newBackoff(), false; ; {
+	backoff := newBackoff()
+	hadResponse := false
+	for {
 		var failed error // the error of fn or of its commit
 		err := c.streamBatches(ctx, limit, func(b Batch) error {
-			answered = true
+			hadResponse = true
 			backoff.Reset()
 			failed = fn(b)
 			if failed == nil || c.hasReason(failed, apierr.ReasonAlreadyDone) {
+				// The batch is handled. If the end of ctx stopped its commit, it would come again.
 				ctx, cancel := withGrace(ctx, finalCallTimeout)
 				defer cancel()
 				failed = c.Commit(ctx, b.Done)
 			}
 			return failed
 		})
-		if !c.isMoved(err) && (failed != nil || !retryPredicate(answered)(err)) {
+		if !c.isMoved(err) && (failed != nil || !retryPredicate(hadResponse)(err)) {
 			return cmp.Or(failed, ctx.Err(), err)
 		}
 		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return ctx.Err()
 		}
-		if answered || c.isMoved(err) {
+		// A new stream would create a deleted cursor again, and redeliver the whole topic.
+		if hadResponse || c.isMoved(err) {
 			if err := c.checkExists(ctx); err != nil {
 				return err
 			}
@@ -76,9 +81,12 @@ func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(Batch) er
 	for res := range arrived {
 		b.Skipped += res.GetSkipped()
 		if res.GetRecord() != nil {
-			b.Records, b.Done = append(b.Records, res.GetRecord()), res.GetDone()
+			b.Records = append(b.Records, res.GetRecord())
+			b.Done = res.GetDone()
 		}
-		if isReady := len(b.Records) == limit || len(b.Records) > 0 && len(arrived) == 0; isReady && ctx.Err() == nil {
+		isReady := len(b.Records) == limit || len(b.Records) > 0 && len(arrived) == 0
+		// After the stream has ended, a standby may own the cursor and get the same records.
+		if isReady && ctx.Err() == nil {
 			if err := fn(b); err != nil {
 				return err
 			}

@@ -20,11 +20,11 @@ func TestEachBatchDropsWhatItHasReadAheadWhenTheCursorMoves(t *testing.T) {
 				return <-results
 			})
 		}()
-		require.True(s, s.answer(&logv1.ConsumeResponse{HoleEnd: 9, Skipped: 3, Done: "hole"}).(*logv1.TopicConsumeRequest).Exclusive)
-		s.answer(withDone("a"))
+		require.True(s, s.respond(&logv1.ConsumeResponse{HoleEnd: 9, Skipped: 3, Done: "hole"}).(*logv1.TopicConsumeRequest).Exclusive)
+		s.respond(withDone("a"))
 		require.EqualValues(s, 3, (<-batches).Skipped)
 		for _, done := range []string{"b", "c", "d"} {
-			s.answer(withDone(done))
+			s.respond(withDone(done))
 		}
 		synctest.Wait()
 		results <- nil
@@ -33,9 +33,9 @@ func TestEachBatchDropsWhatItHasReadAheadWhenTheCursorMoves(t *testing.T) {
 		require.Len(s, b.Records, 2)
 		require.Equal(s, "c", b.Done)
 
-		s.answer(nil)
+		s.respond(nil)
 		results <- apierr.CursorMoved{Topic: "t", Cursor: "c"}
-		s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{}}})
+		s.respond(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{}}})
 		s.wantDone("", withDone("x"))
 		require.Equal(s, "x", (<-batches).Done)
 		results <- errUnavailable // of another server, so it is not retried

@@ -25,11 +25,11 @@ func TestCursorLoopsSurviveARewindAndEndAtADeletion(t *testing.T) {
 			go func() { s.ended <- loop(s.ctx, s.client.Topic("t").Cursor("c")) }()
 			s.wantDone("", apierr.TopicNotFound{})
 			s.wantDone("", withDone("1"))
-			s.answer(errUnavailable)
+			s.respond(errUnavailable)
 			s.wantDone("1", apierr.CursorMoved{})
-			s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{}}})
+			s.respond(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{}}})
 			s.wantDone("", apierr.CursorMoved{})
-			s.answer(&logv1.ListCursorsResponse{})
+			s.respond(&logv1.ListCursorsResponse{})
 			require.ErrorAs(s, <-s.ended, new(apierr.CursorNotFound))
 		})
 	}
@@ -44,7 +44,7 @@ func TestEachCommitsOnlyHandledRecords(t *testing.T) {
 				return map[string]error{"4": errors.Join(apierr.AlreadyDone{Topic: "t", Name: "c"}, nil), "5": io.EOF}[r.GetDone()]
 			})
 		}()
-		s.answer(&logv1.ConsumeResponse{Done: "0"})
+		s.respond(&logv1.ConsumeResponse{Done: "0"})
 		s.wantDone("0", &logv1.ConsumeResponse{Done: "3", Skipped: 3})
 		s.wantDone("0", &logv1.ConsumeResponse{Record: &logv1.Record{}, Done: "4", Skipped: 3}) // fn has not seen the gap yet
 		s.wantDone("4", withDone("5"))
@@ -64,9 +64,9 @@ func TestAnErrorAboutAnythingButTheCursorIsAFailure(t *testing.T) {
 	} {
 		withFixture(t, func(s *fixture) {
 			c, fn := s.client.Topic("t").Cursor("c"), func(*logv1.ConsumeResponse) error { return failure }
-			go s.answer(withDone("1"))
+			go s.respond(withDone("1"))
 			require.Equal(s, failure, c.Each(s.ctx, fn))
-			go s.answer(withDone("1"))
+			go s.respond(withDone("1"))
 			require.Equal(s, failure, c.Follow(s.ctx, client.FollowOptions{}, fn))
 		})
 	}
@@ -84,9 +84,9 @@ func TestEachPausesBeforeItRepeatsARecordAfterARewind(t *testing.T) {
 				return io.EOF
 			})
 		}()
-		s.answer(withDone("1"))
-		s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Topic: "t", Name: "c"}}})
-		s.answer(withDone("1"))
+		s.respond(withDone("1"))
+		s.respond(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Topic: "t", Name: "c"}}})
+		s.respond(withDone("1"))
 		require.Equal(s, io.EOF, <-s.ended)
 		require.Positive(s, handled[1].Sub(handled[0]))
 	})
@@ -102,10 +102,10 @@ func TestFollowTakesOverAtOnceOnlyOnce(t *testing.T) {
 			go func() {
 				s.ended <- s.client.Topic("t").Cursor("c").Follow(s.ctx, opt, func(*logv1.ConsumeResponse) error { return nil })
 			}()
-			s.answer(errUnavailable)
-			require.True(s, s.answer(replies[0]).(*logv1.TopicConsumeRequest).GetTakeOver())
-			s.answer(replies[1])
-			again := s.answer(apierr.PermissionDenied{}).(*logv1.TopicConsumeRequest)
+			s.respond(errUnavailable)
+			require.True(s, s.respond(replies[0]).(*logv1.TopicConsumeRequest).GetTakeOver())
+			s.respond(replies[1])
+			again := s.respond(apierr.PermissionDenied{}).(*logv1.TopicConsumeRequest)
 			require.False(s, again.GetTakeOver())
 			require.EqualValues(s, 60_000, again.GetTakeOverAfterMs())
 			require.Error(s, <-s.ended)

@@ -48,9 +48,13 @@ func (q *Queue) RedriveDead(ctx context.Context, opt RedriveOptions) (Redriven, 
 	if err != nil {
 		return Redriven{}, err
 	}
-	for backoff := newBackoff(); ; {
+	backoff := newBackoff()
+	for {
 		err := r.run(ctx)
-		if err == nil || !errors.Is(err, errReplan) && !canRetryCall(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
+		if err == nil || !errors.Is(err, errReplan) && !canRetryCall(err) {
+			return r.sent, err
+		}
+		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return r.sent, err
 		}
 	}
@@ -116,9 +120,11 @@ func (r *redrive) plan(ctx context.Context) error {
 		r.dead, err = r.queue.deadJobs(ctx)
 		if isJobsRefused(err) {
 			return nil
-		} else if err == nil {
+		}
+		if err == nil {
 			info, err = retry(ctx, canRetryCall, r.queue.Describe)
 		}
+		// The cursor would pass the letter of a job that the list lacks, and that job would stay dead.
 		if err == nil && uint64(len(r.dead)) < min(count, info.GetJobs().GetDead()) && r.shortLists < maxShortLists {
 			r.shortLists++
 			return errReplan
@@ -169,6 +175,7 @@ func (r *redrive) readLetters(ctx context.Context) error {
 	idle := time.AfterFunc(letterTimeout, cancel)
 	defer idle.Stop()
 	each := func(res *logv1.ConsumeResponse) (err error) {
+		// Handling a letter may take long, and must not count as a silent stream.
 		idle.Stop()
 		defer idle.Reset(letterTimeout)
 		if letter := res.GetRecord(); letter != nil && letter.GetOffset() < end {
@@ -184,7 +191,10 @@ func (r *redrive) readLetters(ctx context.Context) error {
 	}
 	err = r.cursor.stream(streamCtx, first.GetDone(), FollowOptions{}, each)
 	if streamCtx.Err() != nil {
-		return cmp.Or(r.flush(ctx), errReplan)
+		if err := r.flush(ctx); err != nil {
+			return err
+		}
+		return errReplan
 	}
 	return err
 }
@@ -195,7 +205,10 @@ func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error 
 		return err
 	}
 	isDead := len(r.dead) > 0 && r.dead[0].letter == letter
-	if !r.queue.hasGivenUp(res.GetRecord()) || isDead && !r.mustAppend || !isDead && letter >= r.firstTracked {
+	runsInPlace := isDead && !r.mustAppend
+	// The queue tracks this letter's job and does not list it as dead. Appending it would run a redriven or cancelled job.
+	isDealtWith := !isDead && letter >= r.firstTracked
+	if !r.queue.hasGivenUp(res.GetRecord()) || runsInPlace || isDealtWith {
 		r.done = res.GetDone()
 		return r.addBelow(ctx, letter+1)
 	}
@@ -210,16 +223,19 @@ func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error 
 }
 
 // addBelow moves the jobs whose letters lie below an offset to the batch.
-func (r *redrive) addBelow(ctx context.Context, letter uint64) (err error) {
-	for ; err == nil && len(r.dead) > 0 && r.dead[0].letter < letter && !r.isAtLimit(); r.dead = r.dead[1:] {
+func (r *redrive) addBelow(ctx context.Context, letter uint64) error {
+	for len(r.dead) > 0 && r.dead[0].letter < letter && !r.isAtLimit() {
 		if !r.mustAppend {
 			r.batch = append(r.batch, r.dead[0].offset)
 		}
+		r.dead = r.dead[1:]
 		if len(r.batch) == maxJobsPerCall {
-			err = r.flush(ctx)
+			if err := r.flush(ctx); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // flush redrives the batch in place, and then commits the cursor. An interrupt does not separate the two, since the
@@ -231,6 +247,7 @@ func (r *redrive) flush(ctx context.Context) error {
 	ctx, cancel := withGrace(ctx, finalCallTimeout)
 	defer cancel()
 	err := r.runBatch(ctx)
+	// The cursor moves only after the jobs are redriven, or a failure would leave them dead behind it.
 	if err == nil && r.done != "" {
 		err = r.cursor.Commit(ctx, r.done)
 	}

@@ -207,7 +207,7 @@ func TestRedriveDeadAppendsAJobThatRetentionHasJustDeleted(t *testing.T) {
 				&logv1.ConsumeResponse{Done: "d", Record: &logv1.Record{Headers: []*logv1.Header{{Key: "logd-dead-queue", Value: []byte("q")}}}},
 				&logv1.ProduceBatchResponse{Offsets: []uint64{9}},
 			} {
-				s.answer(reply)
+				s.respond(reply)
 			}
 		}()
 		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)

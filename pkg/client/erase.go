@@ -24,7 +24,7 @@ type Erasure struct {
 
 // Erase permanently replaces records by placeholders, and also their dead letters and redriven copies. It retries across a
 // failover, and is idempotent. It needs the same permission as SetRetention. If the topic has dead letters, Erase reads
-// both topics, and needs its permissions on both. The first erasure switches an upgraded cluster to format 3.
+// both topics, and needs its permissions on both.
 //
 // If dead letters remain that it may not read, or that may stem from an earlier topic of the same name, it returns the Erasure
 // together with an error that names them.

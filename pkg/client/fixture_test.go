@@ -31,10 +31,10 @@ type fixture struct {
 	ended  chan error
 }
 
-// call is a request that waits for its answer: a message or an error.
+// call is a request that waits for its response: a message or an error.
 type call struct {
-	req    any
-	answer chan any
+	req      any
+	response chan any
 }
 
 func withFixture(t *testing.T, test func(*fixture)) {
@@ -55,7 +55,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 	})
 }
 
-// scriptedCall asks the test for each of its answers.
+// scriptedCall asks the test for each of its responses.
 type scriptedCall struct {
 	grpc.ClientStream
 	ctx   context.Context
@@ -73,35 +73,35 @@ func (p *scriptedCall) RecvMsg(reply any) error {
 		select {
 		case calls <- c:
 		case <-p.ctx.Done():
-		case answer := <-c.answer:
-			if err, ok := answer.(error); ok {
+		case response := <-c.response:
+			if err, ok := response.(error); ok {
 				return err
 			}
-			proto.Merge(reply.(proto.Message), answer.(proto.Message))
+			proto.Merge(reply.(proto.Message), response.(proto.Message))
 			return nil
 		}
 	}
 	return status.FromContextError(p.ctx.Err()).Err()
 }
 
-// answer waits for the next call, sends it the given reply, and returns its request. A nil reply leaves the call
-// unanswered.
-func (s *fixture) answer(reply any) any {
+// respond waits for the next call, sends it the given reply, and returns its request. A nil reply leaves the call
+// without a response.
+func (s *fixture) respond(reply any) any {
 	c := <-s.calls
 	if reply != nil {
-		c.answer <- reply
+		c.response <- reply
 	}
 	return c.req
 }
 
 func (s *fixture) wantDone(done string, reply any) {
 	s.Helper()
-	require.Equal(s, done, s.answer(reply).(interface{ GetDone() string }).GetDone())
+	require.Equal(s, done, s.respond(reply).(interface{ GetDone() string }).GetDone())
 }
 
 func (s *fixture) ack(action logv1.AckAction, result logv1.AckResult) *logv1.AckRequest {
 	s.Helper()
-	req := s.answer(&logv1.AckResponse{Results: []logv1.AckResult{result}}).(*logv1.AckRequest)
+	req := s.respond(&logv1.AckResponse{Results: []logv1.AckResult{result}}).(*logv1.AckRequest)
 	require.Equal(s, action, req.GetAction())
 	return req
 }
@@ -109,7 +109,7 @@ func (s *fixture) ack(action logv1.AckAction, result logv1.AckResult) *logv1.Ack
 // accept responds to the next call, which must be an R with one receipt.
 func accept[R any](s *fixture) *R {
 	s.Helper()
-	req := s.answer(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}})
+	req := s.respond(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}})
 	require.IsType(s, new(R), req)
 	return req.(*R)
 }

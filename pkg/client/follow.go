@@ -88,6 +88,7 @@ func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) e
 	backoff := newBackoff()
 	for !r.isFinished() {
 		var fnErr error // the error of fn
+		// Without the id, a resumed stream could continue at the same offset of a new topic of that name.
 		pinned, err := t.Pin(ctx)
 		if err == nil {
 			t = pinned
@@ -101,12 +102,14 @@ func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) e
 		info, _ := apierr.From(err)
 		switch {
 		case fnErr != nil, err == nil:
+			// An error of fn may look transient, but resuming would skip the record that fn has failed on.
 			return fnErr
 		case errors.As(info.Err(), &invalid) && invalid.Field == record.MetadataPosition:
 			return fmt.Errorf("the followed log no longer exists: %s", invalid.Why)
 		case !isTransient(err):
 			return err
-		case pauseAfter(ctx, err, backoff.Next()) != nil:
+		}
+		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return ctx.Err()
 		}
 	}

@@ -38,7 +38,9 @@ type JobFilter struct {
 // the last element.
 func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, error] {
 	return func(yield func(*logv1.Job, error) bool) {
-		for from, count := f.From, uint64(0); f.Limit == 0 || count < f.Limit; {
+		from := f.From
+		var count uint64
+		for f.Limit == 0 || count < f.Limit {
 			req := &logv1.ListJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from}
 			if f.Limit > 0 {
 				req.Limit = uint32(min(f.Limit-count, maxJobsPerPage))
@@ -50,7 +52,7 @@ func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, err
 			}
 			for _, j := range page.GetJobs() {
 				from = j.GetOffset() + 1
-				count = count + 1
+				count++
 				if !yield(j, nil) {
 					return
 				}

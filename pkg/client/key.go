@@ -43,7 +43,9 @@ func (k Key) Get(ctx context.Context) (*logv1.Record, error) {
 		if res.GetScanBefore() == 0 {
 			return nil, errNoRecord
 		}
-		req.TopicId, req.ScanBefore = res.GetTopicId(), res.GetScanBefore()
+		// The scan must not continue in a new topic of the same name.
+		req.TopicId = res.GetTopicId()
+		req.ScanBefore = res.GetScanBefore()
 	}
 }
 
@@ -77,6 +79,7 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 		oldest := uint64(math.MaxUint64) // of the yielded records
 		for more := true; more; {
 			page, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ReadKeyResponse, error) { return k.topic.client.keys.Read(ctx, req) })
+			// The caller would otherwise build a state from records on both sides of a deletion.
 			if page.GetDeletedBefore() > oldest && !opt.WithDeleted {
 				err = ErrKeyDeleted
 			}
@@ -90,7 +93,10 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 					return
 				}
 			}
-			req.TopicId, req.Offset, more = page.GetTopicId(), page.GetNext(), page.GetMore()
+			// The next page must not come from a new topic of the same name.
+			req.TopicId = page.GetTopicId()
+			req.Offset = page.GetNext()
+			more = page.GetMore()
 		}
 	}
 }

@@ -115,14 +115,14 @@ func TestReadsByKeyFollowAScanInOneTopic(t *testing.T) {
 			_, err := key.Get(s.ctx)
 			s.ended <- err
 		}()
-		s.answer(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 50})
-		s.answer(errUnavailable)
-		read := s.answer(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}).(*logv1.ReadKeyRequest)
+		s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 50})
+		s.respond(errUnavailable)
+		read := s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}).(*logv1.ReadKeyRequest)
 		last := <-s.calls
 		require.Equal(s, []uint64{7, 61}, []uint64{read.TopicId, read.Offset})
-		last.answer <- &logv1.ReadKeyResponse{DeletedBefore: 60}
-		s.answer(&logv1.GetKeyResponse{TopicId: 7, ScanBefore: 90})
-		get := s.answer(&logv1.GetKeyResponse{Record: record(0)}).(*logv1.GetKeyRequest)
+		last.response <- &logv1.ReadKeyResponse{DeletedBefore: 60}
+		s.respond(&logv1.GetKeyResponse{TopicId: 7, ScanBefore: 90})
+		get := s.respond(&logv1.GetKeyResponse{Record: record(0)}).(*logv1.GetKeyRequest)
 		require.NoError(s, <-s.ended)
 		require.Equal(s, []uint64{7, 90}, []uint64{get.TopicId, get.ScanBefore})
 		require.Equal(s, []uint64{60}, got)
@@ -145,9 +145,9 @@ func TestAKeyConflictAfterALostResponse(t *testing.T) {
 				_, err := s.client.Topic("t").Key("k").IfNewest(expected).Append(s.ctx, "", own)
 				s.ended <- err
 			}()
-			s.answer(apierr.OutcomeUnknown{})
-			s.answer(apierr.KeyConflict{Topic: "t", Key: "k", Exists: true, Offset: 8})
-			s.answer(&logv1.ReadKeyResponse{Records: c.stored})
+			s.respond(apierr.OutcomeUnknown{})
+			s.respond(apierr.KeyConflict{Topic: "t", Key: "k", Exists: true, Offset: 8})
+			s.respond(&logv1.ReadKeyResponse{Records: c.stored})
 			require.Equal(s, c.want, apierr.ReasonOf(<-s.ended), name)
 		})
 	}
@@ -157,10 +157,10 @@ func TestFollowResumesAfterAHoleWithTheLowestCleanOffset(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		go func() { s.ended <- s.client.Topic("t").WithID(7).Follow(s.ctx, 0, nil) }()
 		for i, clean := range []*uint64{new(uint64(50)), new(uint64(40)), nil, new(uint64(60))} {
-			require.Nil(s, s.answer(&logv1.ConsumeResponse{HoleEnd: uint64(i + 1), CleanOffset: clean}).(*logv1.TopicConsumeRequest).CleanOffset)
+			require.Nil(s, s.respond(&logv1.ConsumeResponse{HoleEnd: uint64(i + 1), CleanOffset: clean}).(*logv1.TopicConsumeRequest).CleanOffset)
 		}
-		s.answer(errUnavailable)
-		req := s.answer(apierr.TombstonesMissed{}).(*logv1.TopicConsumeRequest)
+		s.respond(errUnavailable)
+		req := s.respond(apierr.TombstonesMissed{}).(*logv1.TopicConsumeRequest)
 		require.Equal(s, []uint64{4, 40}, []uint64{req.Offset, req.GetCleanOffset()})
 		require.Equal(s, apierr.ReasonTombstonesMissed, apierr.ReasonOf(<-s.ended))
 	})

@@ -91,6 +91,7 @@ func (c *Client) AppendKeys(ctx context.Context, requestID string, parts ...*log
 // CONFLICT the input is still unfinished, and its token is still valid.
 func (c *Client) AppendKeysDone(ctx context.Context, requestID, done string, parts ...*logv1.KeyRecords) ([]uint64, error) {
 	if done == "" {
+		// The server would append the output without finishing the input.
 		return nil, errNoDone
 	}
 	return c.appendKeys(ctx, requestID, &logv1.AppendKeysRequest{Parts: parts, Done: done})

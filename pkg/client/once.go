@@ -75,6 +75,7 @@ func (c *Client) ProduceBatch(ctx context.Context, requestID string, parts ...*l
 // ALREADY_DONE. So one call has to carry all outputs of an input.
 func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts ...*logv1.TopicRecords) ([]uint64, error) {
 	if done == "" {
+		// The server would take the call for a plain batch, and append the output without finishing the input.
 		return nil, errNoDone
 	}
 	return c.produceBatch(ctx, requestID, done, parts)
@@ -109,6 +110,7 @@ func produceOnce[T any](ctx context.Context, requestID string, produce func(cont
 		var none T
 		return none, apierr.Invalid{Field: record.MetadataRequestID, Why: "gRPC carries only printable ASCII"}
 	}
+	// All attempts carry one request id, by which the cluster recognises a record that it already has.
 	idCtx := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
 	var unknownErr error // the error of the newest attempt that may have appended the record
 	var sent bool        // such an attempt had a connection
@@ -117,19 +119,28 @@ func produceOnce[T any](ctx context.Context, requestID string, produce func(cont
 		var server peer.Peer
 		res, err := produce(idCtx, grpc.Peer(&server))
 		info, _ := apierr.From(err)
-		if err == nil || isInputGone(info) || info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "" {
+		// If the cluster knows only some parts by the request id, no retry changes that.
+		isPartlyKnown := info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != ""
+		if err == nil || isInputGone(info) || isPartlyKnown {
 			return res, err
 		}
 		if info.Reason == apierr.ReasonConflict && hasLost != nil {
+			// The conflict may be with this call's own lost attempt. After CONFLICT the caller would write the record
+			// again.
 			if sent && !hasLost(ctx, info) {
 				err = fmt.Errorf("%w: an earlier attempt had no response, and %s", apierr.OutcomeUnknown{}, info.Message)
 			}
 			return res, err
 		}
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
-			unknownErr, sent = err, sent || server.Addr != nil || apierr.Answered(err)
+			unknownErr = err
+			sent = sent || server.Addr != nil || apierr.Answered(err)
 		}
-		if !canRetryProduce(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
+		// A refusal says nothing about earlier attempts, so an unknown outcome takes precedence over it.
+		if !canRetryProduce(err) {
+			return res, cmp.Or(unknownErr, err)
+		}
+		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return res, cmp.Or(unknownErr, err)
 		}
 	}
@@ -141,7 +152,8 @@ func (c *Client) offsetTakenCheck(parts ...*logv1.TopicRecords) func(context.Con
 	return func(ctx context.Context, info apierr.Info) bool {
 		conflict, _ := errors.AsType[apierr.Conflict](info.Err())
 		i := slices.IndexFunc(parts, func(p *logv1.TopicRecords) bool {
-			return p.GetTopic() == conflict.Topic && p.ExpectedOffset != nil && p.GetExpectedOffset() == conflict.Expected && len(p.GetRecords()) > 0
+			expectsOffset := p.ExpectedOffset != nil && p.GetExpectedOffset() == conflict.Expected
+			return p.GetTopic() == conflict.Topic && expectsOffset && len(p.GetRecords()) > 0
 		})
 		if i < 0 || conflict.Next <= conflict.Expected {
 			return false

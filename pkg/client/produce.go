@@ -71,6 +71,7 @@ func (p *Producer) receive() {
 		p.mu.Lock()
 		switch {
 		case errors.Is(err, io.EOF) && p.progress.Acked < p.progress.Sent:
+			// A clean end must not make Close report success for records that may be missing from the log.
 			p.err = fmt.Errorf("the server ended the stream with %d records unanswered", p.progress.Sent-p.progress.Acked)
 		case errors.Is(err, io.EOF) && !p.closed:
 			p.err = errors.New("the server ended the stream")

@@ -110,7 +110,9 @@ func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResu
 
 // send fills in the topic and the queue of req, and sends it. It retries the call while canRetry accepts the error.
 func (q *Queue) send(ctx context.Context, canRetry func(error) bool, req *logv1.AckRequest) (*logv1.AckResponse, error) {
-	req.Topic, req.Queue, req.Reason = q.topic, q.name, cutReason(req.Reason)
+	req.Topic = q.topic
+	req.Queue = q.name
+	req.Reason = cutReason(req.Reason)
 	return sendReceipts(ctx, canRetry, q.client.topics.Ack, req)
 }
 
@@ -122,6 +124,7 @@ func sendReceipts[R interface{ GetReceipts() []string }](ctx context.Context, ca
 		return new(logv1.AckResponse), nil
 	}
 	res, err := retry(ctx, canRetry, func(ctx context.Context) (*logv1.AckResponse, error) { return call(ctx, req) })
+	// Callers find the result of a receipt by its index.
 	if err == nil && len(res.GetResults()) != len(req.GetReceipts()) {
 		return nil, fmt.Errorf("the server sent %d results for %d receipts", len(res.GetResults()), len(req.GetReceipts()))
 	}

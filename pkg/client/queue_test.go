@@ -18,7 +18,7 @@ func TestAckAndReceiveRetriesWithTheSameWorkerName(t *testing.T) {
 			_, err := s.client.Topic("t").Queue("q").AckAndReceive(s.ctx, client.ReceiveOptions{Max: 7}, "r")
 			s.ended <- err
 		}()
-		name := s.answer(errUnavailable).(*logv1.AckRequest).GetWorker()
+		name := s.respond(errUnavailable).(*logv1.AckRequest).GetWorker()
 		require.NotEmpty(s, name)
 		req := s.ack(ackDone, ackOK)
 		require.Equal(s, []any{name, uint32(7)}, []any{req.GetWorker(), req.GetNextRecords()})
@@ -54,7 +54,7 @@ func TestRedriveSkipsAlreadySentAndNewerLetters(t *testing.T) {
 				&logv1.ListQueuesResponse{Queues: []*logv1.Queue{{}}}, &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "t.dead", Next: 2}}},
 				letter(0), errUnavailable, apierr.AlreadyDone{}, errUnavailable, letter(1), &logv1.ProduceBatchResponse{Offsets: []uint64{9}}, letter(2),
 			} {
-				s.answer(reply)
+				s.respond(reply)
 			}
 		}()
 		sent, err := s.client.Topic("t").Queue(name).Redrive(s.ctx, 0)
@@ -75,12 +75,12 @@ func TestLongDelaysAndTimesAreNotCut(t *testing.T) {
 			_, err := topic.Queue("q").Release(s.ctx, year, "r")
 			s.ended <- err
 		}()
-		s.answer(apierr.OutcomeUnknown{})
-		require.EqualValues(s, year.Milliseconds(), s.answer(appended).(*logv1.ScheduleRequest).GetDelayMs())
-		require.Zero(s, s.answer(appended).(*logv1.ScheduleRequest).GetAt())
-		require.Equal(s, int64(1<<63-1), s.answer(appended).(*logv1.ScheduleRequest).GetAt(), "the server must refuse it")
+		s.respond(apierr.OutcomeUnknown{})
+		require.EqualValues(s, year.Milliseconds(), s.respond(appended).(*logv1.ScheduleRequest).GetDelayMs())
+		require.Zero(s, s.respond(appended).(*logv1.ScheduleRequest).GetAt())
+		require.Equal(s, int64(1<<63-1), s.respond(appended).(*logv1.ScheduleRequest).GetAt(), "the server must refuse it")
 		require.EqualValues(s, year.Milliseconds(), accept[logv1.RetryRequest](s).GetDelayMs())
-		s.answer(apierr.NotLeader{})
+		s.respond(apierr.NotLeader{})
 		require.EqualValues(s, year.Milliseconds(), accept[logv1.ReleaseRequest](s).GetDelayMs())
 		require.NoError(s, <-s.ended)
 	})

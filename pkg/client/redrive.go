@@ -42,6 +42,7 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 			return sent, err
 		}
 		letter := res.GetRecord()
+		// Jobs that die again add letters, so a redrive without this end could go on forever.
 		if letter == nil || letter.GetOffset() >= letters.GetNext() {
 			break
 		}
@@ -49,9 +50,11 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 		if !q.hasGivenUp(letter) {
 			continue
 		}
-		if ok, err := q.appendAgain(ctx, res); err != nil {
+		ok, err := q.appendAgain(ctx, res)
+		if err != nil {
 			return sent, err
-		} else if ok {
+		}
+		if ok {
 			sent++
 			progress(sent)
 		}

@@ -62,7 +62,10 @@ func retryEvery[T any](ctx context.Context, interval time.Duration, canRetry fun
 		attempt, cancel := context.WithTimeout(ctx, max(interval, minAttemptTimeout))
 		res, err := call(attempt)
 		cancel()
-		if err == nil || !canRetry(err) || pauseAfter(ctx, err, min(backoff.Next(), max(interval, minPause))) != nil {
+		if err == nil || !canRetry(err) {
+			return res, err
+		}
+		if pauseAfter(ctx, err, min(backoff.Next(), max(interval, minPause))) != nil {
 			return res, err
 		}
 	}

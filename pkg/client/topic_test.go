@@ -122,7 +122,7 @@ func TestTopicsAreListedOverAllPages(t *testing.T) {
 	require.Len(t, all, 3)
 }
 
-func TestTheClientChecksTopicArgumentsAndAnswers(t *testing.T) {
+func TestTheClientChecksTopicArgumentsAndResponses(t *testing.T) {
 	c := dialTopics(t, new(recreatingServer))
 	_, err := c.Topic("a").Describe(t.Context())
 	require.ErrorAs(t, err, new(apierr.TopicNotFound), "only longer names exist")

@@ -79,23 +79,26 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 	receiveCtx, p.stop = context.WithCancel(receiveCtx)
 	defer p.stop()
 	var cancel context.CancelFunc
-	p.leaseCtx, cancel = withGrace(receiveCtx, lateAnswerGrace)
+	p.leaseCtx, cancel = withGrace(receiveCtx, lateResponseGrace)
 	defer cancel()
 	p.runCtx, cancel = withGrace(receiveCtx, cmp.Or(opt.Grace, 30*time.Second))
 	defer cancel()
 	for range max(opt.Workers, 1) {
 		workers.Go(func() error { return p.work(receiveCtx) })
 	}
-	return cmp.Or(workers.Wait(), ctx.Err())
+	if err := workers.Wait(); err != nil {
+		return err
+	}
+	return ctx.Err()
 }
 
 // maxPolling is how many workers may wait in Receive at a time. Thousands of them would use up the connection's limit
 // of concurrent calls, and delay acknowledgements.
 const maxPolling = 64
 
-// lateAnswerGrace is how long after the end of Work's context a worker still waits for a record that is on its
+// lateResponseGrace is how long after the end of Work's context a worker still waits for a record that is on its
 // way, to release it. Dropping the record would cost it an attempt.
-const lateAnswerGrace = 250 * time.Millisecond
+const lateResponseGrace = 250 * time.Millisecond
 
 // processName is the same for all pools, since a job that crashes one crashes them all.
 var processName = sync.OnceValue(rand.Text)
@@ -107,7 +110,7 @@ type pool struct {
 	fn        func(context.Context, *logv1.Delivery) error
 	stop      context.CancelFunc // ends the receiving
 	leaseCtx  context.Context    //nolint:containedctx // for all calls that lease records, which thus share one timer for their grace
-	runCtx    context.Context    //nolint:containedctx // likewise for all calls of fn
+	runCtx    context.Context    //nolint:containedctx // for all calls of fn, which share one timer for WorkOptions.Grace
 	polling   chan struct{}      // has a token for each worker that receives
 	acking    chan struct{}      // has a token for each ackBatch in flight
 	exists    atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
@@ -124,6 +127,7 @@ type pool struct {
 func (p *pool) work(ctx context.Context) (err error) {
 	k := &keeper{pool: p}
 	var d *logv1.Delivery
+	// A record that is already leased is handled even after ctx has ended. Dropping it would cost it an attempt.
 	for err == nil && (d != nil || ctx.Err() == nil) {
 		if d == nil {
 			d, err = p.poll(ctx)
@@ -141,9 +145,11 @@ func (p *pool) poll(ctx context.Context) (*logv1.Delivery, error) {
 	opt := ReceiveOptions{Worker: rand.Text(), Wait: longPoll} // only the calls that ask for the same record share a name
 	for ctx.Err() == nil {
 		p.brake.await(ctx)
-		if got, err := p.receive(ctx, opt); err != nil {
+		got, err := p.receive(ctx, opt)
+		if err != nil {
 			return nil, err
-		} else if len(got) > 0 {
+		}
+		if len(got) > 0 {
 			return got[0], nil
 		}
 	}
@@ -157,7 +163,11 @@ func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delive
 	}
 	var existed bool // when the last call began
 	canRetry := p.withErrorReports(func(err error) bool {
-		return (canRetryCall(err) || !existed && isWorthWaiting(err)) && p.awaitRate(ctx)
+		mayPass := canRetryCall(err) || !existed && isWorthWaiting(err)
+		if !mayPass {
+			return false
+		}
+		return p.awaitRate(ctx)
 	})
 	got, err := retry(p.leaseCtx, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
 		ask := ReceiveOptions{Worker: opt.Worker, Process: processName(), Max: opt.Max}
@@ -180,7 +190,10 @@ func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delive
 // awaitRate blocks while the limit request_rate delays an acknowledgement or an extension. It returns false if ctx has
 // ended.
 func (p *pool) awaitRate(ctx context.Context) bool {
-	for p.throttled.Load() > 0 && wait.Sleep(ctx, minPause) == nil {
+	for p.throttled.Load() > 0 {
+		if wait.Sleep(ctx, minPause) != nil {
+			break
+		}
 	}
 	return ctx.Err() == nil
 }
@@ -201,6 +214,7 @@ func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1
 	o := outcome{offset: d.GetRecord().GetOffset(), attempt: d.GetAttempt(), receipt: d.GetReceipt()}
 	jobCtx, cancel := context.WithCancelCause(p.runCtx)
 	defer cancel(nil)
+	// If another worker of this pool still runs the job, it takes the new lease, and the job does not run twice.
 	if !k.begin(d, cancel) {
 		return nil, nil
 	}
@@ -216,6 +230,7 @@ func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1
 	o.err = p.fn(jobCtx, d)
 	isLeaseLost := errors.Is(context.Cause(jobCtx), ErrLeaseLost)
 	cancel(nil)
+	// The job may have been delivered again meanwhile, and only the newest receipt has the lease.
 	o.receipt = k.end()
 	switch {
 	case o.err == nil:
@@ -232,6 +247,10 @@ func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1
 // isShutdown reports whether fn has failed because the pool is stopping. Other failures count even then: a program that
 // stops after each failure would otherwise never get past a bad job.
 func (p *pool) isShutdown(ctx context.Context, err error) bool {
-	return ctx.Err() != nil && (p.runCtx.Err() != nil || errors.Is(err, ErrRelease) || errors.Is(err, ctx.Err()) ||
-		errors.Is(err, context.Cause(ctx)) || status.Code(err) == status.FromContextError(ctx.Err()).Code())
+	if ctx.Err() == nil {
+		return false
+	}
+	isFromContext := errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)) ||
+		status.Code(err) == status.FromContextError(ctx.Err()).Code()
+	return p.runCtx.Err() != nil || errors.Is(err, ErrRelease) || isFromContext
 }

@@ -82,6 +82,7 @@ func (p *pool) ackAndReceive(ctx context.Context, b *ackBatch, worker string) (_
 	p.acking <- struct{}{}
 	defer func() { <-p.acking }()
 	p.mu.Lock()
+	// The batch closes before it is sent. A receipt that joined later would never be acknowledged.
 	if p.batch == b {
 		p.batch = nil
 	}
@@ -145,6 +146,7 @@ func (p *pool) ack(req *logv1.AckRequest) ackCall {
 // report retries the call that ends an attempt. If the cluster has no disk space for a dead letter, it soon gives up, since the
 // worker can still finish other records.
 func (p *pool) report(ctx context.Context, o outcome, call ackCall) error {
+	// The attempt is over. If a shutdown stopped its report, a finished job would run again.
 	ctx, cancel := withGrace(ctx, finalCallTimeout)
 	defer cancel()
 	lowDiskAttempts := 0

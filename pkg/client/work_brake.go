@@ -23,14 +23,14 @@ const (
 )
 
 // brake slows the receiving of a pool whose jobs all fail. A broken pool fails faster than healthy ones succeed, so it would
-// use up the attempts of most jobs. But a run of bad jobs looks the same to a healthy pool, which must get through
+// use up the attempts of most jobs. But a series of bad jobs looks the same to a healthy pool, which must get through
 // them. The queue's progress tells the two apart: the pause is long only while other workers finish jobs.
 type brake struct {
 	queue  *Queue
 	streak atomic.Pointer[streak] // nil after a success
 }
 
-// streak is a run of failures.
+// streak is a series of failures.
 type streak struct {
 	failures    atomic.Int64
 	maxAttempts atomic.Uint32 // the queue's; 0: unknown
@@ -46,7 +46,12 @@ type streak struct {
 }
 
 func (b *brake) noteSuccess() {
-	if s := b.streak.Load(); s != nil && b.streak.CompareAndSwap(s, nil) {
+	s := b.streak.Load()
+	if s == nil {
+		return
+	}
+	// Several workers may succeed at once, and only one may close the channel.
+	if b.streak.CompareAndSwap(s, nil) {
 		close(s.ended)
 	}
 }

@@ -30,8 +30,12 @@ func (k *keeper) begin(d *logv1.Delivery, cancelJob context.CancelCauseFunc) boo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	holder := p.running[offset]
+	// After a rewind, the same offset is a new job, which the running one must not finish.
 	if holder == nil || !isSameEpoch(holder.receipt, d.GetReceipt()) {
-		holder, p.running[offset], k.offset, k.cancelJob = k, k, offset, cancelJob
+		holder = k
+		p.running[offset] = k
+		k.offset = offset
+		k.cancelJob = cancelJob
 	}
 	holder.receipt = d.GetReceipt()
 	holder.schedule(d.GetLeaseMs())
@@ -58,6 +62,7 @@ func (k *keeper) forget() {
 	k.timer.Stop()
 	k.endExtension()
 	k.cancelJob = nil
+	// A job of a later epoch may have taken the offset, and must stay registered.
 	if k.pool.running[k.offset] == k {
 		delete(k.pool.running, k.offset)
 	}
@@ -89,6 +94,7 @@ func (k *keeper) startExtension() {
 	if k.cancelJob == nil || k.interrupt != nil { // the timer was stopped too late
 		return
 	}
+	// A job may run on after its context has ended, and would go to another worker without its lease.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(p.runCtx))
 	k.interrupt = cancel
 	interval := k.interval

@@ -17,11 +17,11 @@ func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		reported := make(chan error, 2) // 2: the errors that the test causes below
 		s.work(client.WorkOptions{OnError: func(err error) { reported <- err }}, untilCancelled)
-		s.answer(delivery("r", 1))
+		s.respond(delivery("r", 1))
 		began := time.Now()
 		s.ack(ackExtend, ackOK)
 		require.Equal(s, time.Second, time.Since(began))
-		s.answer(errUnavailable)
+		s.respond(errUnavailable)
 		s.ack(ackExtend, ackStale)
 		require.Equal(s, client.ErrLeaseLost.Error(), accept[logv1.RetryRequest](s).GetReason())
 		require.Equal(s, errUnavailable, <-reported)
@@ -34,16 +34,16 @@ func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Workers: 2}, untilCancelled)
-		s.answer(delivery("r", 1))
+		s.respond(delivery("r", 1))
 		receive := <-s.calls
-		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{Limit: "request_rate"}))
+		require.IsType(s, &logv1.AckRequest{}, s.respond(apierr.Overloaded{Limit: "request_rate"}))
 		synctest.Wait()
-		receive.answer <- &logv1.ReceiveResponse{}
+		receive.response <- &logv1.ReceiveResponse{}
 		for range 3 {
-			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{Limit: "request_rate"}))
+			require.IsType(s, &logv1.AckRequest{}, s.respond(apierr.Overloaded{Limit: "request_rate"}))
 		}
 		s.ack(ackExtend, ackOK)
-		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		require.IsType(s, &logv1.ReceiveRequest{}, s.respond(nil))
 		s.stop()
 		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
 	})
@@ -52,8 +52,8 @@ func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
 func TestWorkExtendsSoonerOnceTheLeaseIsShortened(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, untilCancelled)
-		s.answer(delivery("r", 1))
-		s.answer(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}, LeaseMs: 300})
+		s.respond(delivery("r", 1))
+		s.respond(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}, LeaseMs: 300})
 		began := time.Now()
 		s.ack(ackExtend, ackStale)
 		require.Equal(s, 100*time.Millisecond, time.Since(began))
@@ -67,14 +67,14 @@ func TestWorkDoesNotRunARecordAgainForANewLeader(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		finish, runs := make(chan error), 0
 		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { runs++; return <-finish })
-		s.answer(delivery("t~q~1~0~1~1~q", 1))
+		s.respond(delivery("t~q~1~0~1~1~q", 1))
 		synctest.Wait()
-		s.answer(delivery("t~q~1~0~1~2~q", 1))
-		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.respond(delivery("t~q~1~0~1~2~q", 1))
+		require.IsType(s, &logv1.ReceiveRequest{}, s.respond(nil))
 		require.Equal(s, []string{"t~q~1~0~1~2~q"}, s.ack(ackExtend, ackOK).GetReceipts())
 		s.stop()
 		close(finish)
-		s.answer(apierr.OutcomeUnknown{})
+		s.respond(apierr.OutcomeUnknown{})
 		s.ack(ackDone, ackOK)
 		require.Equal(s, context.Canceled, <-s.ended)
 		require.Equal(s, 1, runs)
@@ -84,20 +84,20 @@ func TestWorkDoesNotRunARecordAgainForANewLeader(t *testing.T) {
 func TestWorkExtendsWithinTheShorterLeaseOfANewLeader(t *testing.T) {
 	for name, before := range map[string]func(*fixture){
 		"between extensions":         func(*fixture) {},
-		"an extension is unanswered": func(s *fixture) { s.answer(nil) },
+		"an extension is unanswered": func(s *fixture) { s.respond(nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, func(s *fixture) {
 				finish := make(chan error)
 				s.work(client.WorkOptions{Workers: 2, OnError: func(err error) { s.Error(err) }}, func(context.Context) error { return <-finish })
 				first, second := <-s.calls, <-s.calls
-				first.answer <- delivery("t~q~1~0~1~1~q", 1)
+				first.response <- delivery("t~q~1~0~1~1~q", 1)
 				synctest.Wait()
 				before(s)
 				again, began := delivery("t~q~1~0~1~2~q", 1), time.Now()
 				again.Deliveries[0].LeaseMs = 300
-				second.answer <- again
-				require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+				second.response <- again
+				require.IsType(s, &logv1.ReceiveRequest{}, s.respond(nil))
 				s.stop()
 				s.ack(ackExtend, ackOK)
 				receipts, took := s.ack(ackExtend, ackOK).GetReceipts(), time.Since(began)
@@ -118,10 +118,10 @@ func TestWorkRetriesAnExtensionWithinTheLease(t *testing.T) {
 			s.work(client.WorkOptions{}, untilCancelled)
 			res := delivery("r", 1)
 			res.Deliveries[0].LeaseMs = leaseMs
-			s.answer(res)
+			s.respond(res)
 			for range 10 {
 				began := time.Now()
-				s.answer(reply)
+				s.respond(reply)
 				require.Less(s, time.Since(began), time.Duration(leaseMs)*time.Millisecond/2)
 			}
 			s.stop()

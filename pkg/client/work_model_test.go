@@ -67,7 +67,7 @@ func (m *model) serveUntil(isOver func() bool) time.Duration {
 		if r, ok := res.(*logv1.ReceiveResponse); ok && len(r.GetDeliveries()) == 0 {
 			latency = time.Second
 		}
-		time.AfterFunc(latency, func() { c.answer <- res })
+		time.AfterFunc(latency, func() { c.response <- res })
 	}
 	return time.Since(began)
 }

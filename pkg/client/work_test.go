@@ -25,14 +25,14 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		reported := 0
 		s.work(client.WorkOptions{OnError: func(error) { reported++ }}, func(context.Context) error { return errors.New("bad \xff") })
-		name := s.answer(errUnavailable).(*logv1.ReceiveRequest).GetWorker()
+		name := s.respond(errUnavailable).(*logv1.ReceiveRequest).GetWorker()
 		require.NotEmpty(s, name)
 		for _, with := range []any{nil, apierr.TopicNotFound{}, apierr.ConsumerLimit{Limit: "creations_per_minute"}, &logv1.ReceiveResponse{}} {
-			require.Equal(s, name, s.answer(with).(*logv1.ReceiveRequest).GetWorker())
+			require.Equal(s, name, s.respond(with).(*logv1.ReceiveRequest).GetWorker())
 		}
 		for attempt, ms := range map[uint32]uint32{1: 1000, 3: 4000, 255: 600000} {
-			s.answer(delivery("r", attempt))
-			first := s.answer(errOldServer).(*logv1.RetryRequest)
+			s.respond(delivery("r", attempt))
+			first := s.respond(errOldServer).(*logv1.RetryRequest)
 			require.Nil(s, first.DelayMs, "the queue's backoff goes first")
 			require.EqualValues(s, ms, first.GetDefaultDelayMs())
 			require.Equal(s, "bad ?", first.GetReason())
@@ -40,7 +40,7 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 			require.Equal(s, ms, req.GetDelayMs())
 			require.Equal(s, "bad ?", req.GetReason())
 		}
-		s.answer(apierr.QueueNotFound{})
+		s.respond(apierr.QueueNotFound{})
 		require.ErrorAs(s, <-s.ended, new(apierr.QueueNotFound))
 		require.Equal(s, 4, reported)
 	})
@@ -51,9 +51,9 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 func TestWorkEndsWithItsTopic(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, untilCancelled)
-		s.answer(apierr.TopicNotFound{})
-		require.Zero(s, s.answer(&logv1.ReceiveResponse{}).(*logv1.ReceiveRequest).GetWaitMs())
-		require.NotZero(s, s.answer(apierr.TopicNotFound{}).(*logv1.ReceiveRequest).GetWaitMs())
+		s.respond(apierr.TopicNotFound{})
+		require.Zero(s, s.respond(&logv1.ReceiveResponse{}).(*logv1.ReceiveRequest).GetWaitMs())
+		require.NotZero(s, s.respond(apierr.TopicNotFound{}).(*logv1.ReceiveRequest).GetWaitMs())
 		require.ErrorAs(s, <-s.ended, new(apierr.TopicNotFound))
 	})
 }
@@ -64,15 +64,15 @@ func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
 		with := func(receipt string) *logv1.AckResponse {
 			return &logv1.AckResponse{Results: []logv1.AckResult{ackOK}, Deliveries: delivery(receipt, 1).GetDeliveries()}
 		}
-		s.answer(delivery("a", 1))
-		require.EqualValues(s, 1, s.answer(with("b")).(*logv1.AckRequest).GetNextRecords())
-		name := s.answer(errUnavailable).(*logv1.AckRequest).GetWorker()
+		s.respond(delivery("a", 1))
+		require.EqualValues(s, 1, s.respond(with("b")).(*logv1.AckRequest).GetNextRecords())
+		name := s.respond(errUnavailable).(*logv1.AckRequest).GetWorker()
 		require.Equal(s, []string{"b"}, s.ack(ackDone, ackOK).GetReceipts())
-		require.Equal(s, name, s.answer(delivery("c", 1)).(*logv1.ReceiveRequest).GetWorker(), "the worker reuses its name to get the record of the lost answer")
+		require.Equal(s, name, s.respond(delivery("c", 1)).(*logv1.ReceiveRequest).GetWorker(), "the worker reuses its name to get the record of the lost answer")
 
 		late := <-s.calls
 		s.stop()
-		late.answer <- with("d")
+		late.response <- with("d")
 		require.Equal(s, []string{"d"}, accept[logv1.ReleaseRequest](s).GetReceipts())
 		require.Equal(s, context.Canceled, <-s.ended)
 	})
@@ -81,8 +81,8 @@ func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
 func TestWorkStopsAskingForRecordsAfterCancellation(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
-		s.answer(delivery("a", 1))
-		s.answer(nil) // a proxy holds the acknowledgement
+		s.respond(delivery("a", 1))
+		s.respond(nil) // a proxy holds the acknowledgement
 		s.stop()
 		stopped := time.Now()
 		require.Zero(s, s.ack(ackDone, ackOK).GetNextRecords())
@@ -101,11 +101,11 @@ func TestOtherWorkersContinueWhileADeadLetterIsRefused(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { return client.ErrGiveUp })
 		first, second := <-s.calls, <-s.calls
-		first.answer <- delivery("r", 1)
-		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Minute}))
+		first.response <- delivery("r", 1)
+		require.IsType(s, &logv1.AckRequest{}, s.respond(apierr.Overloaded{RetryAfter: time.Minute}))
 		synctest.Wait()
-		second.answer <- &logv1.ReceiveResponse{}
-		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		second.response <- &logv1.ReceiveResponse{}
+		require.IsType(s, &logv1.ReceiveRequest{}, s.respond(nil))
 		s.stop()
 		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
 	})
@@ -114,11 +114,11 @@ func TestOtherWorkersContinueWhileADeadLetterIsRefused(t *testing.T) {
 func TestAWorkerContinuesIfLowDiskBlocksItsDeadLetter(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return client.ErrGiveUp })
-		s.answer(delivery("r", 1))
+		s.respond(delivery("r", 1))
 		for i := range 15 { // only the last five refusals, for low disk space, count towards the limit
-			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Second, IsDiskLow: i >= 10}))
+			require.IsType(s, &logv1.AckRequest{}, s.respond(apierr.Overloaded{RetryAfter: time.Second, IsDiskLow: i >= 10}))
 		}
-		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		require.IsType(s, &logv1.ReceiveRequest{}, s.respond(nil))
 		s.stop()
 		require.Equal(s, context.Canceled, <-s.ended)
 	})
@@ -130,21 +130,21 @@ func TestWorkRunsALateJobThatItCannotReleaseAndEndsWithoutAServer(t *testing.T) 
 		receive, began := <-s.calls, time.Now()
 		s.stop()
 		synctest.Wait()
-		receive.answer <- delivery("r", 1)
-		require.IsType(s, &logv1.ReleaseRequest{}, s.answer(errOldServer))
+		receive.response <- delivery("r", 1)
+		require.IsType(s, &logv1.ReleaseRequest{}, s.respond(errOldServer))
 		s.ack(ackExtend, ackOK)
 		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
 		require.Equal(s, 75*time.Second, time.Since(began))
 	})
 }
 
-func TestIdleWorkersLeaveRoomForOtherCalls(t *testing.T) {
+func TestIdleWorkersLeaveCapacityForOtherCalls(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Workers: 2000}, untilCancelled)
 		for range 63 {
-			s.answer(nil)
+			s.respond(nil)
 		}
-		s.answer(apierr.QueueNotFound{})
+		s.respond(apierr.QueueNotFound{})
 		select {
 		case <-s.calls:
 			s.Error("more than 64 workers called")
@@ -157,7 +157,7 @@ func TestIdleWorkersLeaveRoomForOtherCalls(t *testing.T) {
 func TestWorkOptionsOverrideTheQueuesBackoff(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Backoff: time.Minute}, func(context.Context) error { return errors.New("bad") })
-		s.answer(delivery("r", 2))
+		s.respond(delivery("r", 2))
 		require.EqualValues(s, 120000, accept[logv1.RetryRequest](s).GetDelayMs())
 		s.stop()
 		require.Equal(s, context.Canceled, <-s.ended)
@@ -187,8 +187,8 @@ func TestOnlyAJobsOwnFailureCostsAnAttempt(t *testing.T) {
 					}
 					return c.fn(ctx)
 				})
-				s.answer(delivery("r", 1))
-				req := s.answer(errOldServer)
+				s.respond(delivery("r", 1))
+				req := s.respond(errOldServer)
 				require.IsType(s, c.want, req)
 				require.Equal(s, c.delayMs, req.(interface{ GetDelayMs() uint64 }).GetDelayMs())
 				s.ack(ackRetry, ackOK)
@@ -202,10 +202,10 @@ func TestOnlyAJobsOwnFailureCostsAnAttempt(t *testing.T) {
 func TestPoolsShareTheirProcessName(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, untilCancelled)
-		name := s.answer(nil).(*logv1.ReceiveRequest).GetProcess()
+		name := s.respond(nil).(*logv1.ReceiveRequest).GetProcess()
 		require.NotEmpty(s, name)
 		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
-		require.Equal(s, name, s.answer(delivery("r", 1)).(*logv1.ReceiveRequest).GetProcess())
+		require.Equal(s, name, s.respond(delivery("r", 1)).(*logv1.ReceiveRequest).GetProcess())
 		require.Equal(s, name, s.ack(ackDone, ackOK).GetProcess())
 		s.stop()
 		require.Equal(s, []error{context.Canceled, context.Canceled}, []error{<-s.ended, <-s.ended})

@@ -158,8 +158,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// The end of the session removes the member, even if its creation succeeded without an
-	// answer.
+	// The end of the session removes the member, even if its creation succeeded without a response.
 	defer s.Close()
 	for {
 		ready, changed := r.readiness()
@@ -171,6 +170,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 			return err
 		}
 		r.onCreated(member)
+		// The old member goes after the new one exists, so that the process stays listed throughout.
 		if err := r.removeStale(ctx, s); err != nil {
 			return err
 		}
@@ -183,6 +183,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 				return err
 			}
 		case errors.Is(err, zk.ErrLost):
+			// A lost session keeps its member until it times out, so the next session removes it.
 			r.stale = member
 			return err
 		default:

@@ -33,18 +33,18 @@ const (
 
 // fakeZK is a ZooKeeper with one serverset.
 type fakeZK struct {
-	mu         sync.Mutex
-	next       int
-	members    map[string]string // data by path
-	owner      map[string]*fakeSession
-	touched    chan struct{} // closed and replaced when a member is removed
-	sessions   []*fakeSession
-	dialErr    error // the error of a dial
-	addErr     error // the error of Add
-	removeErr  error // the error of Remove
-	getErr     error // the error of Get
-	loseAnswer bool  // Add makes the member, and the answer is lost with the connection
-	dialled    int
+	mu           sync.Mutex
+	next         int
+	members      map[string]string // data by path
+	owner        map[string]*fakeSession
+	touched      chan struct{} // closed and replaced when a member is removed
+	sessions     []*fakeSession
+	dialErr      error // the error of a dial
+	addErr       error // the error of Add
+	removeErr    error // the error of Remove
+	getErr       error // the error of Get
+	loseResponse bool  // Add makes the member, and the response is lost with the connection
+	dialled      int
 }
 
 type fakeSession struct {
@@ -122,8 +122,8 @@ func (v *fakeSession) Add(_ context.Context, path, prefix string, data []byte) (
 	name := fmt.Sprintf("%s/%s%010d", path, prefix, v.next)
 	v.next++
 	v.members[name], v.owner[name] = string(data), v
-	if v.loseAnswer {
-		v.loseAnswer = false
+	if v.loseResponse {
+		v.loseResponse = false
 		return "", zk.ErrLost
 	}
 	return name, nil
@@ -357,10 +357,10 @@ func TestAnOldMemberThatMayNotBeRemoved(t *testing.T) {
 }
 
 // A member whose creation was not confirmed disappears with its session, so the node is not registered twice.
-func TestALostAnswerLeavesNoSecondMember(t *testing.T) {
+func TestALostResponseLeavesNoSecondMember(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newFakeZK())
-		k.z.loseAnswer = true
+		k.z.loseResponse = true
 		k.SetReady(true)
 		k.requireMemberAfter(time.Second, 1)
 	})

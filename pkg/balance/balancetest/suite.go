@@ -187,7 +187,9 @@ func (s Suite) checkConcurrent(t *testing.T) {
 			for k := range 200 {
 				cs[k%3].(Candidate).Load.Add(int64(k%5 - 2))
 				i, ok := p.Pick(keys[k%2], func(id string) bool { return id == skipped })
-				if ok == s.Empty || i < 0 || i >= len(cs) || ok && cs[i].ID() == skipped {
+				isInRange := 0 <= i && i < len(cs)
+				isSkipped := ok && isInRange && cs[i].ID() == skipped
+				if ok == s.Empty || !isInRange || isSkipped {
 					t.Errorf("picked %d, %v; %s was skipped", i, ok, skipped)
 					return
 				}

@@ -16,7 +16,7 @@ import (
 
 const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
-// The source handles the answers and errors that Go's own resolver returns from a server.
+// The source handles the responses and errors that Go's own resolver returns from a server.
 func TestWithTheStandardResolver(t *testing.T) {
 	s := dnstest.New(t)
 	src, err := dns.New(dns.Config{Name: "logd.test.", Port: 8400, Interval: 10 * time.Millisecond, Resolver: s.Resolver()})

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 var _ dns.Resolver = (*net.Resolver)(nil)
 
-// fakeResolver is a resolver whose answers the test sets.
+// fakeResolver is a resolver whose responses the test sets.
 type fakeResolver struct {
 	mu      sync.Mutex
 	addrs   []string
@@ -175,7 +175,7 @@ func TestAFirstFailureIsRetriedSoon(t *testing.T) {
 	})
 }
 
-func TestALargeAnswerIsTruncated(t *testing.T) {
+func TestALargeResponseIsTruncated(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := &fakeResolver{}
 		for i := range 1000 {
@@ -192,7 +192,7 @@ func TestNewRefusesAMissingNameOrAnInvalidPort(t *testing.T) {
 	}
 }
 
-// slowResolver takes 12 s to answer, which is longer than Go's resolver waits for a silent nameserver.
+// slowResolver takes 12 s to respond, which is longer than Go's resolver waits for a silent nameserver.
 type slowResolver struct{ fakeResolver }
 
 func (s *slowResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
@@ -209,7 +209,7 @@ func TestASlowResolverIsWaitedFor(t *testing.T) {
 	})
 }
 
-// hangingResolver is a resolver that never answers. The source must give up on it, and cancel the lookup when it stops.
+// hangingResolver is a resolver that never responds. The source must give up on it, and cancel the lookup when it stops.
 type hangingResolver struct{ fakeResolver }
 
 func (*hangingResolver) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {

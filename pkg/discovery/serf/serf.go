@@ -26,6 +26,7 @@ func New(g Gossip) *Source { return &Source{gossip: g} }
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	sender := discovery.NewSender(up)
 	for {
+		// The channel is taken before the members, or a change in between would be missed.
 		changed := s.gossip.Changes()
 		if err := sender.SendIfChanged(ctx, nodes(s.gossip.Members())); err != nil {
 			return err

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	maxAnswerBytes        = 1 << 20  // the largest response in bytes that is kept; a server's default limit
-	maxSkippedBytes       = 64 << 20 // the largest response in bytes that is skipped
-	maxConnectAnswerBytes = 1 << 10  // the largest response to connect in bytes; 41 are usual
-	closeTimeout          = time.Second
+	maxResponseBytes        = 1 << 20  // the largest response in bytes that is kept; a server's default limit
+	maxSkippedBytes         = 64 << 20 // the largest response in bytes that is skipped
+	maxConnectResponseBytes = 1 << 10  // the largest response to connect in bytes; 41 are usual
+	closeTimeout            = time.Second
 
 	minSessionTimeout, maxSessionTimeout = 500 * time.Millisecond, 2 * time.Minute
 )
@@ -155,7 +155,7 @@ func openSession(raw net.Conn, timeout time.Duration) (time.Duration, error) {
 	if err := writeFrame(raw, e); err != nil {
 		return 0, err
 	}
-	n, err := frameLen(raw, 0, maxConnectAnswerBytes)
+	n, err := frameLen(raw, 0, maxConnectResponseBytes)
 	if errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("it opens no session, so it may lack a quorum or expect TLS: %w", err)
 	} else if err != nil {
@@ -238,6 +238,7 @@ func (c *Conn) end(err error) {
 	c.err = fmt.Errorf("%w (%s): %w", ErrLost, c.server, err)
 	_ = c.raw.Close()
 	close(c.lost)
+	// No event can arrive any more, so the watchers would wait forever.
 	for path, changed := range c.watches {
 		close(changed)
 		delete(c.watches, path)
@@ -265,7 +266,7 @@ func (c *Conn) readOne() error {
 	if err != nil {
 		return err
 	}
-	frame := make([]byte, min(n, replyHeaderBytes+maxAnswerBytes))
+	frame := make([]byte, min(n, replyHeaderBytes+maxResponseBytes))
 	if n > len(frame) {
 		frame = frame[:replyHeaderBytes]
 	}
@@ -278,6 +279,7 @@ func (c *Conn) readOne() error {
 	r := reply{err: codeError(d.int32())}
 	r.body = d.rest
 	if n > len(frame) {
+		// The oversized body must be consumed, or its bytes would be read as the next frame.
 		if _, err := io.CopyN(io.Discard, c.raw, int64(n-len(frame))); err != nil {
 			return err
 		}
@@ -364,13 +366,14 @@ func (c *Conn) call(ctx context.Context, op int32, body []byte) ([]byte, error) 
 
 // do sends a request and waits for its response.
 func (c *Conn) do(ctx context.Context, xid, op int32, body []byte) ([]byte, error) {
-	answer := make(chan reply, 1) // capacity 1: Conn.read never blocks, even if the caller has gone
+	response := make(chan reply, 1) // capacity 1: Conn.read never blocks, even if the caller has gone
 	c.mu.Lock()
 	if c.err != nil {
 		defer c.mu.Unlock()
 		return nil, c.err
 	}
-	c.calls[xid] = answer
+	// The call is registered before it is written, or a quick response would find no caller.
+	c.calls[xid] = response
 	c.mu.Unlock()
 	defer func() {
 		c.mu.Lock()
@@ -378,17 +381,18 @@ func (c *Conn) do(ctx context.Context, xid, op int32, body []byte) ([]byte, erro
 		delete(c.calls, xid)
 	}()
 	if err := c.write(xid, op, body); err != nil {
+		// A part of the frame may have been written, so the connection cannot carry another request.
 		c.end(err)
 		return nil, c.Err()
 	}
 	select {
-	case r := <-answer:
+	case r := <-response:
 		return r.body, r.err
 	case <-c.lost:
-		if len(answer) == 0 {
+		if len(response) == 0 {
 			return nil, c.Err()
 		}
-		r := <-answer // the server responded before it closed, as it does when it refuses a password
+		r := <-response // the server responded before it closed, as it does when it refuses a password
 		return r.body, r.err
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)

@@ -63,8 +63,8 @@ func frame(parts ...any) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-// connectAnswer returns the answer to a connect request. It grants a session with a timeout of ten seconds.
-func connectAnswer() []byte {
+// connectResponse returns the response to a connect request. It grants a session with a timeout of ten seconds.
+func connectResponse() []byte {
 	return frame(int32(0), int32(10_000), int64(7), string(make([]byte, 16)), []byte{0})
 }
 
@@ -75,7 +75,7 @@ func dial(t testing.TB, cfg zk.Config) (*zk.Conn, error) {
 }
 
 func TestDialRefusesAServerThatIsNotZooKeeper(t *testing.T) {
-	for name, answer := range map[string]string{
+	for name, response := range map[string]string{
 		"HTTP":          "HTTP/1.1 400 Bad Request\r\n\r\n",
 		"nothing":       "",
 		"no session":    string(frame(int32(0), int32(0), int64(0), string(make([]byte, 16)))),
@@ -86,7 +86,7 @@ func TestDialRefusesAServerThatIsNotZooKeeper(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := server(t, func(c net.Conn) {
 				zkwiretest.Read(c)
-				_, _ = io.WriteString(c, answer)
+				_, _ = io.WriteString(c, response)
 			})
 			_, err := dial(t, cfg)
 			require.ErrorContains(t, err, "ZooKeeper at "+cfg.Servers[0])
@@ -105,7 +105,7 @@ func TestDialTimesOutOnASilentServer(t *testing.T) {
 }
 
 // The errors of all servers fit in one log line.
-func TestNoServerAnswers(t *testing.T) {
+func TestNoServerResponds(t *testing.T) {
 	_, err := dial(t, zk.Config{Servers: []string{"127.0.0.1:1", "127.0.0.1:2"}, Path: "/a"})
 	require.ErrorIs(t, err, syscall.ECONNREFUSED)
 	for _, server := range []string{"ZooKeeper at 127.0.0.1:1: ", "ZooKeeper at 127.0.0.1:2: "} {
@@ -117,7 +117,7 @@ func TestNoServerAnswers(t *testing.T) {
 func TestTheNextServerIsTried(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		_, _ = io.Copy(io.Discard, c)
 	})
 	cfg.Servers = append(cfg.Servers, "127.0.0.1:1", "127.0.0.1:2", "nowhere.invalid:2181")
@@ -130,7 +130,7 @@ func TestTheNextServerIsTried(t *testing.T) {
 func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
 	greet := func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		zkwiretest.Read(c) // the end of the session
 		_ = c.Close()
 	}
@@ -149,28 +149,28 @@ func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
 // closeConn closes c and ignores the error.
 func closeConn(c *zk.Conn) { _ = c.Close() }
 
-// answerHeader returns the header of an answer, with the given request id and error code.
-func answerHeader(xid, code int32) []byte { return frame(xid, int64(1), code)[4:] }
+// responseHeader returns the header of a response, with the given request id and error code.
+func responseHeader(xid, code int32) []byte { return frame(xid, int64(1), code)[4:] }
 
-func TestInvalidAnswersEndTheCallOrTheConnection(t *testing.T) {
-	for name, answer := range map[string][]byte{
+func TestInvalidResponsesEndTheCallOrTheConnection(t *testing.T) {
+	for name, response := range map[string][]byte{
 		"a truncated header":             frame(int32(1)),
 		"an empty frame":                 frame(),
-		"a list of negative length":      frame(answerHeader(1, 0), int32(-2)),
-		"a list longer than the frame":   frame(answerHeader(1, 0), int32(1<<31-1)),
-		"a missing list":                 frame(answerHeader(1, 0)),
-		"a string of negative size":      frame(answerHeader(1, 0), int32(1), int32(-7)),
-		"a string longer than the frame": frame(answerHeader(1, 0), int32(1), int32(1<<30), []byte("x")),
-		"a truncated event":              frame(answerHeader(-1, 0), int32(4)),
-		"an unknown request id":          frame(answerHeader(99, 0)),
+		"a list of negative length":      frame(responseHeader(1, 0), int32(-2)),
+		"a list longer than the frame":   frame(responseHeader(1, 0), int32(1<<31-1)),
+		"a missing list":                 frame(responseHeader(1, 0)),
+		"a string of negative size":      frame(responseHeader(1, 0), int32(1), int32(-7)),
+		"a string longer than the frame": frame(responseHeader(1, 0), int32(1), int32(1<<30), []byte("x")),
+		"a truncated event":              frame(responseHeader(-1, 0), int32(4)),
+		"an unknown request id":          frame(responseHeader(99, 0)),
 		"a frame of 4 GiB":               {0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := server(t, func(c net.Conn) {
 				zkwiretest.Read(c)
-				_, _ = c.Write(connectAnswer())
+				_, _ = c.Write(connectResponse())
 				zkwiretest.Read(c)
-				_, _ = c.Write(answer)
+				_, _ = c.Write(response)
 			})
 			c, err := dial(t, cfg)
 			require.NoError(t, err)
@@ -209,18 +209,18 @@ func (w *lateWriter) Close() error {
 	return w.Conn.Close()
 }
 
-func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
+func TestAResponseBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(answerHeader(1, 0), "last"))
+		_, _ = c.Write(frame(responseHeader(1, 0), "last"))
 	})
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		return &lateWriter{Conn: conn, closed: make(chan struct{})}, err
 	}
-	for range 40 { // Get finds both the answer and the closed connection, and could pick either
+	for range 40 { // Get finds both the response and the closed connection, and could pick either
 		c, err := dial(t, cfg)
 		require.NoError(t, err)
 		data, err := c.Get(t.Context(), "/a/b")
@@ -230,14 +230,14 @@ func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 	}
 }
 
-func TestAHugeAnswerIsSkipped(t *testing.T) {
+func TestAHugeResponseIsSkipped(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(answerHeader(1, 0), string(make([]byte, 2<<20))))
+		_, _ = c.Write(frame(responseHeader(1, 0), string(make([]byte, 2<<20))))
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(answerHeader(2, 0), "small"))
+		_, _ = c.Write(frame(responseHeader(2, 0), "small"))
 		_, _ = io.Copy(io.Discard, c)
 	})
 	c, err := dial(t, cfg)
@@ -255,9 +255,9 @@ func TestALostConnectionEndsCallsAndWatches(t *testing.T) {
 	end := make(chan struct{})
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(answerHeader(1, 0), int32(0)))
+		_, _ = c.Write(frame(responseHeader(1, 0), int32(0)))
 		<-end
 	})
 	c, err := dial(t, cfg)
@@ -282,7 +282,7 @@ func TestALostConnectionEndsCallsAndWatches(t *testing.T) {
 func TestACallEndsWithItsContext(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		_, _ = io.Copy(io.Discard, c)
 	})
 	c, err := dial(t, cfg)
@@ -366,19 +366,19 @@ func TestCheck(t *testing.T) {
 }
 
 func FuzzAnswers(f *testing.F) {
-	f.Add(frame(answerHeader(1, 0), int32(1), "member_0000000000"))
-	f.Add(frame(answerHeader(-1, 0), int32(4), int32(3), "/a/b"))
-	f.Add(frame(answerHeader(1, -101)))
-	f.Add(frame(answerHeader(1, 0), int32(1<<31-1)))
-	answers := make(chan []byte, 1) // holds the answer for the next connection
+	f.Add(frame(responseHeader(1, 0), int32(1), "member_0000000000"))
+	f.Add(frame(responseHeader(-1, 0), int32(4), int32(3), "/a/b"))
+	f.Add(frame(responseHeader(1, -101)))
+	f.Add(frame(responseHeader(1, 0), int32(1<<31-1)))
+	responses := make(chan []byte, 1) // holds the response for the next connection
 	cfg := server(f, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(connectAnswer())
+		_, _ = c.Write(connectResponse())
 		zkwiretest.Read(c)
-		_, _ = c.Write(<-answers)
+		_, _ = c.Write(<-responses)
 	})
 	f.Fuzz(func(t *testing.T, bytes []byte) {
-		answers <- bytes
+		responses <- bytes
 		c, err := dial(t, cfg)
 		require.NoError(t, err)
 		_, _ = c.Children(t.Context(), "/a/b", func(string) {})

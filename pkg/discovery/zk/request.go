@@ -11,6 +11,7 @@ import (
 // created.
 func (c *Conn) Children(ctx context.Context, path string, f func(name string)) (<-chan struct{}, error) {
 	for {
+		// The watch is registered before the request, since its event may arrive right after the response.
 		changed := c.watch(path)
 		body, err := c.call(ctx, opChildren, watchRequest(path))
 		if errors.Is(err, ErrNoNode) {

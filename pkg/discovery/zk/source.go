@@ -88,7 +88,8 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 		}
 		r.fail()
 		if r.causes.Add(err) {
-			r.failing, r.state = false, ""
+			r.failing = false
+			r.state = ""
 		}
 		r.logState(hclog.Warn, "the nodes cannot be read from ZooKeeper; the known ones stay in use", err.Error())
 		r.failing = true
@@ -138,8 +139,10 @@ func (r *runState) runSession(ctx context.Context) error {
 		poll.Reset(pollInterval)
 		select {
 		case <-steady.C:
+			// Only a session that lasts resets the backoff, or a server that drops each one would be flooded.
 			r.backoff.Reset()
-			r.failing, r.causes = false, errline.Causes{} // from now on, states are logged again
+			r.failing = false
+			r.causes = errline.Causes{} // from now on, states are logged again
 		case <-changed:
 			err = wait.Sleep(ctx, debounceDelay)
 		case <-poll.C:
@@ -183,6 +186,7 @@ func (r *runState) read(ctx context.Context, s session) (set []discovery.Node, c
 			continue // it was removed in between
 		case isAboutMember(err):
 		case err != nil:
+			// A partial set would make the proxy forget nodes that still exist.
 			return nil, nil, fmt.Errorf("read %s/%s: %w", r.path, name, err)
 		default:
 			m, err = ParseMember(data)
@@ -216,6 +220,6 @@ func (r *runState) read(ctx context.Context, s session) (set []discovery.Node, c
 // isAboutMember returns whether err is about one member. All other errors are about the session
 // or the connection.
 func isAboutMember(err error) bool {
-	var answer *ServerError
-	return errors.Is(err, ErrTooLarge) || errors.As(err, &answer) && !answer.isAboutSession()
+	var response *ServerError
+	return errors.Is(err, ErrTooLarge) || errors.As(err, &response) && !response.isAboutSession()
 }

@@ -40,7 +40,7 @@ func (c *chunk) from(cursor record.Offset) burst.Messages {
 	return c.msgs.From(c.msgs.Count() - int(c.offsetAfter()-cursor))
 }
 
-func (c *chunk) hold() { c.refs.Add(1) }
+func (c *chunk) retain() { c.refs.Add(1) }
 
 func (c *chunk) release() {
 	if c.refs.Add(-1) == 0 {
@@ -79,6 +79,6 @@ func holeChunk(account *membudget.Account, first, end record.Offset) *chunk {
 func newChunk(first record.Offset, b *burst.Builder) *chunk {
 	c := &chunk{first: first, msgs: b.Take()}
 	c.size = int64(chunkOverhead + c.msgs.Memory())
-	c.hold()
+	c.retain()
 	return c
 }

@@ -32,14 +32,14 @@ type request interface {
 	GetWithTimes() bool
 }
 
-// Consume answers Log.Consume. It sets *servedBy to the id of the node that was asked last.
+// Consume handles Log.Consume. It sets *servedBy to the id of the node that was asked last.
 func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, servedBy *string) (any, error) {
 	return awaitBucket(ctx, func() (any, error) {
 		return svc.consume(ctx, svc.listenerTopic(), req, record.CleanSince(req.CleanOffset), servedBy)
 	})
 }
 
-// TopicConsume answers Topics.Consume, and sets *servedBy as Consume does.
+// TopicConsume handles Topics.Consume, and sets *servedBy as Consume does.
 func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
 	t, err := topicOfRead(req, false)
 	if err != nil {
@@ -48,7 +48,7 @@ func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeReq
 	return awaitBucket(ctx, func() (any, error) { return svc.consume(ctx, t, req, record.CleanSince(req.CleanOffset), servedBy) })
 }
 
-// consume returns the answer to a client's read of one record.
+// consume returns the response to a client's read of one record.
 func (svc *Service) consume(ctx context.Context, t topic, req request, clean record.CleanOffset, servedBy *string) (any, error) {
 	offset := record.Offset(req.GetOffset())
 	linearizable := req.GetLinearizable()
@@ -75,6 +75,7 @@ func (svc *Service) consume(ctx context.Context, t topic, req request, clean rec
 		svc.relay.Rates.ChargeRead(principal, len(got.reply))
 		err = got.admit(t, offset, &clean)
 	case apierr.ReasonOf(err) == apierr.ReasonOutOfRange:
+		// The session may adopt only a position that a node has reached, or its later reads could never succeed.
 		position = min(position, got.nodePosition)
 	case t.isEmptyLog(err):
 		svc.sessions.SetHeader(ctx, s, position)
@@ -82,6 +83,7 @@ func (svc *Service) consume(ctx context.Context, t topic, req request, clean rec
 	default:
 		return nil, s.Explain(err)
 	}
+	// Only a linearizable read shows that the node had everything that any client has seen.
 	if linearizable {
 		s.Learn(got.nodePosition)
 	}
@@ -113,17 +115,17 @@ func (svc *Service) Read(ctx context.Context, principal string, offset record.Of
 	return resp.GetRecord(), nil
 }
 
-// answer is a node's answer to the read of one record.
-type answer struct {
+// response is a node's response to the read of one record.
+type response struct {
 	reply        []byte          // an encoded ConsumeResponse
-	seenPosition record.Position // the position up to which the client has seen the log after this answer
+	seenPosition record.Position // the position up to which the client has seen the log after this response
 	nodePosition record.Position // the node's position
 	holeEnd      record.Offset   // 0: the record exists
 	state        record.CleanState
 }
 
 // admit returns the error that the reader gets in place of the reply, if any.
-func (a *answer) admit(t topic, offset record.Offset, clean *record.CleanOffset) error {
+func (a *response) admit(t topic, offset record.Offset, clean *record.CleanOffset) error {
 	switch {
 	case !clean.Admit(offset, a.state):
 		return apierr.TombstonesMissed{Topic: t.String(), Offset: uint64(offset)}
@@ -134,8 +136,8 @@ func (a *answer) admit(t topic, offset record.Offset, clean *record.CleanOffset)
 }
 
 // readOne reads the single record at offset from a node that has reached position. If the error is OUT_OF_RANGE, the
-// positions in the answer are still set.
-func (r *reader) readOne(ctx context.Context, offset record.Offset, position record.Position) (got answer, err error) {
+// positions in the response are still set.
+func (r *reader) readOne(ctx context.Context, offset record.Offset, position record.Position) (got response, err error) {
 	// The position does not say whether an offset exists, so a node gets the longer wait only after it has said that
 	// it lags.
 	wait := waitAtNext
@@ -154,26 +156,27 @@ func (r *reader) readOne(ctx context.Context, offset record.Offset, position rec
 	return got, err
 }
 
-// readOneFrom sends the request for a single record to the given node, and returns its answer.
-func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest, limit grpc.CallOption) (answer, error) {
+// readOneFrom sends the request for a single record to the given node, and returns its response.
+func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest, limit grpc.CallOption) (response, error) {
 	req.Linearizable = r.linearizable
 	var m relay.ReceivedMessage
 	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec(), limit); err != nil {
 		next := nodePositionOf(err)
-		return answer{seenPosition: next, nodePosition: next}, err
+		return response{seenPosition: next, nodePosition: next}, err
 	}
 	defer m.Free()
 	offset := record.Offset(req.GetOffset())
 	state := record.CleanStateOf(m.Bytes())
 	rec, b, err := record.At(m.Bytes(), offset)
+	// Only compaction makes holes. In a topic without keys, a hole would hide missing records.
 	if err == nil && b.IsHole() && !state.HasKeys {
 		err = record.ErrMalformedFetch
 	}
 	if err != nil {
 		r.svc.relay.Logger.Error("a node sent an invalid response to a fetch", "node", up.ID(), "offset", offset, "err", err)
-		return answer{}, err
+		return response{}, err
 	}
-	got := answer{seenPosition: b.PositionOf(offset + 1), nodePosition: record.NextPosition(m.Bytes()), state: state}
+	got := response{seenPosition: b.PositionOf(offset + 1), nodePosition: record.NextPosition(m.Bytes()), state: state}
 	if b.IsHole() {
 		got.holeEnd = b.Next()
 	} else {

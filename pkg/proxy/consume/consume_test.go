@@ -102,8 +102,8 @@ func TestConsumeRetriesOnAnotherNode(t *testing.T) {
 	}
 }
 
-// A node with one damaged range goes on serving the others, and no client sees an error.
-func TestADamagedRangeIsReadElsewhere(t *testing.T) {
+// A node with one corrupt range goes on serving the others, and no client sees an error.
+func TestACorruptRangeIsReadElsewhere(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
@@ -161,7 +161,7 @@ func TestGetOffsets(t *testing.T) {
 	resp, err := p.GetOffsets(forwardtest.Context(t, 5*time.Second), &logv1.GetOffsetsRequest{Time: proto.Int64(7)})
 	require.NoError(t, err)
 	require.True(t, proto.Equal(&logv1.GetOffsetsResponse{Next: 10, AtTime: proto.Uint64(5)}, resp), "%v", resp)
-	// Without a leader a follower answers, but not a follower that lags behind the previous answer.
+	// Without a leader a follower responds, but not a follower that lags behind the previous response.
 	c.Lead("")
 	c.Nodes["a"].Kill()
 	for range 4 {

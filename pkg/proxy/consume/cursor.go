@@ -12,45 +12,49 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// holdFor returns the hold that the stream of req needs, or nil if req names no cursor.
-func (svc *Service) holdFor(req *logv1.TopicConsumeRequest) *hold {
+// ownershipFor returns the ownership that the stream of req needs, or nil if req names no cursor.
+func (svc *Service) ownershipFor(req *logv1.TopicConsumeRequest) *ownership {
 	if req.GetCursor() == "" {
 		return nil
 	}
-	return &hold{
+	return &ownership{
 		relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
 		asked: req, grantChanged: make(chan struct{}, 1),
 	}
 }
 
-// beginAtHold waits until the leader grants t's hold, and moves t to the start offset in the leader's answer. It sets
-// the topic's id in key. When the hold ends, it calls the given cancel function with the reason.
-func (t *tail) beginAtHold(ctx context.Context, cancel context.CancelCauseFunc, key *hubKey) error {
-	h, principal := t.hold, key.principal
-	if !h.relay.Go(func() { cancel(h.keep(ctx, principal)) }) {
+// beginAtCursor waits until the leader grants t's ownership, and moves t to the start offset in the leader's response. It sets
+// the topic's id in key. When the ownership ends, it calls the given cancel function with the reason.
+func (t *tail) beginAtCursor(ctx context.Context, cancel context.CancelCauseFunc, key *hubKey) error {
+	own, principal := t.ownership, key.principal
+	if !own.relay.Go(func() { cancel(own.keep(ctx, principal)) }) {
 		return apierr.Draining{}
 	}
-	if err := h.await(ctx); err != nil {
+	if err := own.await(ctx); err != nil {
 		return err
 	}
-	t.cursor, t.skipped = record.Offset(h.start.GetOffset()), h.start.GetSkipped()
-	t.startPosition = max(t.startPosition, record.Position(h.start.GetPosition()))
-	clean := h.start.GetCleanOffset()
+	t.cursor = record.Offset(own.start.GetOffset())
+	t.skipped = own.start.GetSkipped()
+	t.startPosition = max(t.startPosition, record.Position(own.start.GetPosition()))
+	clean := own.start.GetCleanOffset()
 	t.clean = record.CleanSince(&clean)
 	if uint64(t.cursor) < clean {
+		// A node that has compacted less could deliver a record whose tombstone this tail will never see (S9).
 		key.minClean = record.Offset(clean)
 	}
 	if key.topic.isNamed() {
-		key.topic.id = h.start.GetTopicId()
+		// The cursor's offset belongs to this topic, not to a later one of the same name.
+		key.topic.id = own.start.GetTopicId()
 	}
 	return nil
 }
 
-// skipToLowest moves a tail with a hold to the topic's lowest offset, if err says that retention has overtaken
+// skipToLowest moves a tail with a named cursor to the topic's lowest offset, if err says that retention has overtaken
 // it. It returns whether it did.
 func (t *tail) skipToLowest(err error) bool {
 	outside, ok := errors.AsType[apierr.OutOfRange](err)
-	if t.hold == nil || !ok || outside.Lowest <= uint64(t.cursor) {
+	// A plain stream cannot report skipped records, so it must end with the error instead (X27).
+	if t.ownership == nil || !ok || outside.Lowest <= uint64(t.cursor) {
 		return false
 	}
 	t.skipped += outside.Lowest - uint64(t.cursor)
@@ -59,10 +63,10 @@ func (t *tail) skipToLowest(err error) bool {
 }
 
 // deliverWithDone sends each message with its done token, which the client uses to commit the record. Before each
-// message it waits until t's hold allows delivery.
+// message it waits until t's ownership allows delivery.
 func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 	for response := range msgs.All() {
-		if err := t.hold.await(ctx); err != nil {
+		if err := t.ownership.await(ctx); err != nil {
 			response.Free()
 			return t.clientError(ctx, err)
 		}
@@ -73,11 +77,11 @@ func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 	return nil
 }
 
-// takeDone returns the encoded fields to append to the next record of a tail with a hold: the done token and the number
+// takeDone returns the encoded fields to append to the next record of a tail with a named cursor: the done token and the number
 // of skipped records. It resets that number.
 func (t *tail) takeDone() mem.Buffer {
-	done := t.hold.mark(t.cursor + 1)
-	if t.appended != 0 && t.hold.granted.Load().hasChecks {
+	done := t.ownership.mark(t.cursor + 1)
+	if t.appended != 0 && t.ownership.granted.Load().hasChecks {
 		done.Epoch ^= record.CheckOf(t.appended)
 	}
 	fields := record.AppendDone(make([]byte, 0, 64), &done, t.skipped)

@@ -81,14 +81,14 @@ func TestCursorStreamContinuesWithoutALeader(t *testing.T) {
 			w.FillTopic(topic, 5)
 			plain, s := w.tail(topic, 5), w.follow(topic, false)
 			s.expect(0)
-			hold := s.grant(w.a, 3, 2)
+			ownership := s.grant(w.a, 3, 2)
 			require.Equal(t, "sent", s.lastRequest.Done)
 			s.expect(2, 3, 4)
 			require.Equal(t, 105, w.position())
-			require.EqualValues(t, 1, w.a.InFlight(), "the only open call to the leader is the hold")
+			require.EqualValues(t, 1, w.a.InFlight(), "the only open call to the leader is the ownership")
 
 			w.Lead("")
-			hold.End(forwardtest.ErrCut)
+			ownership.End(forwardtest.ErrCut)
 			w.FillTopic(topic, 1)
 			s.expect(0, 5)
 			shared, err := plain.Recv()
@@ -104,11 +104,11 @@ func TestCursorStreamContinuesWithoutALeader(t *testing.T) {
 	}
 }
 
-func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
+func TestExclusiveStreamDeliversOnlyWhileItOwnsTheCursor(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.CreateTopic("t")
 		s := w.follow("t", true)
-		hold := s.grant(w.a, 0, 0)
+		ownership := s.grant(w.a, 0, 0)
 		require.True(t, s.lastRequest.TakeOver)
 		pauses := func() {
 			synctest.Wait()
@@ -116,9 +116,9 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 			s.expect(0)
 		}
 		for i, err := range []error{nil, forwardtest.ErrCut, apierr.NotLeader{}, apierr.Overloaded{}, status.Error(codes.Internal, "reset")} {
-			hold.End(err)
+			ownership.End(err)
 			pauses()
-			hold = s.grant(w.a, 0, 0)
+			ownership = s.grant(w.a, 0, 0)
 			require.True(t, s.lastRequest.Exclusive)
 			require.False(t, s.lastRequest.TakeOver, "the owner keeps its epoch")
 			s.expect(0, i)
@@ -197,7 +197,7 @@ func TestCursorStreamEndsWithTheRightError(t *testing.T) {
 				require.Equal(t, apierr.ReasonOf(tc.want), apierr.ReasonOf(err))
 				require.Empty(t, s.responses)
 				synctest.Wait()
-				require.Zero(t, w.a.InFlight(), "the hold is released")
+				require.Zero(t, w.a.InFlight(), "the ownership is released")
 			})
 		})
 	}

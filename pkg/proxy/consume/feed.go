@@ -65,6 +65,7 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 	}
 	ctx, cancel := context.WithCancel(relay.ForPrincipal(context.Background(), h.key.principal))
 	g := &feed{hub: h, account: account, minPosition: t.minPosition(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
+	// The cursor belongs to the tail's goroutine, so the fetch gets a copy.
 	offset := t.cursor
 	if !h.fan.svc.relay.Go(func() { defer memory.Release(); g.run(ctx, offset) }) {
 		memory.Release()
@@ -96,8 +97,14 @@ func (g *feed) lowest() record.Offset {
 // learn that the topic was deleted or the permission withdrawn. So once it has waited for staleAfter, a new tail must
 // get its first record from another feed. Nor does any fetch learn that a record in its ring was erased or trimmed.
 func (g *feed) canServe(t *tail) bool {
-	return g.lowest() <= t.cursor && t.cursor <= g.next && (t.started || g.waitingSince.IsZero() || time.Since(g.waitingSince) < staleAfter) &&
-		(t.cursor == g.next || time.Since(g.ring[g.search(t.cursor)].fetched) < staleAfter)
+	if t.cursor < g.lowest() || t.cursor > g.next {
+		return false
+	}
+	hasWaitedLong := !g.waitingSince.IsZero() && time.Since(g.waitingSince) >= staleAfter
+	if hasWaitedLong && !t.started {
+		return false
+	}
+	return t.cursor == g.next || time.Since(g.ring[g.search(t.cursor)].fetched) < staleAfter
 }
 
 // search returns the index of the chunk with the record at cursor, which is in the ring.
@@ -116,6 +123,7 @@ func (g *feed) chunkAt(cursor record.Offset) *chunk {
 	if g.ring[i].first > cursor {
 		i = g.search(cursor)
 	} else {
+		// Only a reader of the newest chunk asks for more, so the fetch stays one chunk ahead of the fastest (X30).
 		g.requestMore()
 	}
 	return g.ring[i]
@@ -168,7 +176,10 @@ func (g *feed) publish(c *chunk) {
 	g.bytes += c.size
 	total := g.hub.fan.bytes.Add(c.size)
 	limit := g.hub.fan.svc.cfg.ShareBytes
-	for len(g.ring) > 2 && g.bytes-g.ring[0].size >= minFeedBytes && (g.bytes > feedBytes || total > limit) {
+	for len(g.ring) > 2 && g.bytes-g.ring[0].size >= minFeedBytes {
+		if g.bytes <= feedBytes && total <= limit {
+			break
+		}
 		old := g.ring[0]
 		g.ring[0] = nil
 		g.ring = g.ring[1:]
@@ -197,6 +208,7 @@ func (g *feed) end(err error, lastMinPosition record.Position) {
 	defer g.hub.mu.Unlock()
 	g.err = err
 	g.lastMinPosition = lastMinPosition
+	// A tail that joined now would get an error from before it began.
 	g.hub.remove(g)
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated, codes.NotFound:

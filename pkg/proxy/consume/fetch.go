@@ -45,7 +45,8 @@ func (p *fetch) run(ctx context.Context) error {
 	log := svc.relay.Logger
 	name := p.hub.key.topic.String()
 	r := svc.reader(p.hub.key.topic, p.hub.key.routing)
-	for opened := false; ; {
+	opened := false
+	for {
 		up, isLeader, err := r.next()
 		if err != nil {
 			if err := r.backOff(ctx); err != nil {
@@ -60,6 +61,8 @@ func (p *fetch) run(ctx context.Context) error {
 		before := p.nextOffset
 		err = p.fetchFrom(ctx, r, up)
 		if p.nextOffset != before {
+			// Progress ends the series of failures. A long stream would otherwise run out of nodes, and reach the
+			// longest backoff.
 			r.tried = r.tried[:0]
 			r.leaderOnly = false
 			r.rounds = 0
@@ -77,6 +80,7 @@ func (p *fetch) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return clientError(ctx, context.Cause(ctx))
 		case errors.As(err, &resumeErr):
+			// Continuing after other offsets or malformed records could skip or repeat records unnoticed (X27).
 			svc.metrics.badResumes.Inc()
 			log.Error("consume streams end: the node did not continue at the cursor", "topic", name, "node", up.ID(), "offset", p.nextOffset, "err", err)
 			return resumeErr
@@ -124,14 +128,16 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		return causeOf(err)
 	}
 	req := r.topic.request(p.nextOffset, p.lastMinPosition, waitForPosition)
-	req.MaxBytes, req.HeartbeatMs = uint32(svc.cfg.FetchBytes), uint32(interval.Milliseconds())
+	req.MaxBytes = uint32(svc.cfg.FetchBytes)
+	req.HeartbeatMs = uint32(interval.Milliseconds())
 	// The first receive returns the reason of a failed send.
 	if err := cs.SendMsg(req); err == nil {
 		_ = cs.CloseSend()
 	}
 	var m relay.ReceivedMessage
 	defer func() { m.Free() }()
-	for first := true; ; {
+	first := true
+	for {
 		stall.restart()
 		if context.Cause(ctx) != nil {
 			return causeOf(context.Cause(ctx))
@@ -152,11 +158,12 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		before := p.nextOffset
 		state := record.CleanStateOf(m.Bytes())
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
+			// This node lacks a compaction that the hub's cursors rely on (see hubKey.minClean).
 			if max(p.nextOffset, state.Clean) < p.hub.key.minClean {
 				return apierr.Behind{}
 			}
 			if first {
-				up.Answered() // heartbeats alone do not count as an answer
+				up.Answered() // heartbeats alone do not count as a response
 			}
 			err := p.publishBatch(ctx, b, state, first)
 			first = false
@@ -165,6 +172,7 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if err != nil {
 			return err
 		}
+		// The chunks have copies, so the message need not take memory while the fetch waits for its readers (X32).
 		m.Free()
 		if p.nextOffset == before {
 			p.clearIfOverLimit()
@@ -202,11 +210,18 @@ func (p *fetch) publishBatch(ctx context.Context, b record.Batch, state record.C
 		var c *chunk
 		var err error
 		if b.IsHole() && state.HasKeys { // in any other topic it is malformed
-			c, b.Timestamp = holeChunk(p.account, p.nextOffset, end), 0 // its token has no record to check
-		} else if c, rest, err = nextChunk(p.account, rest, p.nextOffset, end, times); err != nil {
+			c = holeChunk(p.account, p.nextOffset, end)
+			b.Timestamp = 0 // its token has no record to check
+		} else {
+			c, rest, err = nextChunk(p.account, rest, p.nextOffset, end, times)
+		}
+		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
 		}
-		c.servedBy, c.endPosition, c.appended, c.state = p.servedBy, b.PositionOf(c.offsetAfter()), b.Timestamp, state
+		c.servedBy = p.servedBy
+		c.endPosition = b.PositionOf(c.offsetAfter())
+		c.appended = b.Timestamp
+		c.state = state
 		p.publish(c)
 		p.nextOffset = c.offsetAfter()
 		p.lastMinPosition = c.endPosition // a node has delivered these records, so the position exists

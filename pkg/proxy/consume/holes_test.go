@@ -15,7 +15,7 @@ import (
 
 const longHole = 4_000_000_000
 
-// withScript lets the test answer the fetches of the topic "t". The proxy tries the follower first.
+// withScript lets the test respond to the fetches of the topic "t". The proxy tries the follower first.
 func withScript(t *testing.T, test func(*testing.T, *topicFixture)) {
 	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.CreateTopic("t")

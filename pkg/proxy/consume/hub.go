@@ -49,6 +49,7 @@ func (o *fanout) leave(h *hub) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	h.tails--
+	// Clients choose topics and routing keys, so hubs without tails would accumulate without bound.
 	if h.tails == 0 {
 		delete(o.hubs, h.key)
 	}
@@ -120,12 +121,15 @@ func (h *hub) tryNext(t *tail) (c *chunk, changed <-chan struct{}, err error) {
 		}
 		switch {
 		case t.cursor < g.lowest():
+			// The ring has dropped the tail's next record. Reading on in this feed would skip records (X27).
 			h.leave(t)
 			h.fan.svc.metrics.fallsBehind.Inc()
 		case t.cursor < g.next:
 			c := g.chunkAt(t.cursor)
-			c.hold()
-			if h.key.topic.isNamed() && g.readers == 1 && len(h.feeds) == 1 && c.offsetAfter() == g.next {
+			// The tail sends without mu, while the ring may drop the chunk and its memory be reused.
+			c.retain()
+			isOnlyTail := g.readers == 1 && len(h.feeds) == 1
+			if h.key.topic.isNamed() && isOnlyTail && c.offsetAfter() == g.next {
 				g.clearRing() // no other tail could read the ring, and there may be thousands of topics
 			}
 			return c, nil, nil
@@ -135,7 +139,8 @@ func (h *hub) tryNext(t *tail) (c *chunk, changed <-chan struct{}, err error) {
 			// A node's error about offsets is valid only for the minimum position in the request. It may be out of date
 			// for a tail that joined later.
 			t.sawBeyondEnd = t.sawBeyondEnd || isBeyondEnd(err)
-			if minPosition == t.minPosition() && (t.started || t.ownsFeed) || !isAboutOffsets(err) {
+			isForThisTail := minPosition == t.minPosition() && (t.started || t.ownsFeed)
+			if isForThisTail || !isAboutOffsets(err) {
 				return nil, nil, err
 			}
 			t.needsOwnFeed = true
@@ -146,6 +151,7 @@ func (h *hub) tryNext(t *tail) (c *chunk, changed <-chan struct{}, err error) {
 				continue
 			}
 			g.requestMore()
+			// The channel is taken under mu, so a chunk published after the check cannot be missed.
 			return nil, g.changed.Next(), nil
 		}
 	}
@@ -177,6 +183,7 @@ func (h *hub) attach(t *tail) error {
 // betterFeed returns a feed that t, which has read all of g, should move to, or nil. If two feeds are at the same
 // offset, readers move to the one with more readers. mu is held.
 func (h *hub) betterFeed(g *feed, t *tail) (best *feed) {
+	// Only a request made after the tail began can say where the log ends for it (X29).
 	if t.needsOwnFeed {
 		return nil
 	}
@@ -194,7 +201,8 @@ func (h *hub) betterFeed(g *feed, t *tail) (best *feed) {
 
 // join makes t a reader of g. mu is held.
 func (h *hub) join(t *tail, g *feed) {
-	t.feed, t.ownsFeed = g, false
+	t.feed = g
+	t.ownsFeed = false
 	g.readers++
 	if t.span != nil {
 		if g.spans == nil {
@@ -231,7 +239,8 @@ func (h *hub) remove(g *feed) {
 	for i, o := range h.feeds {
 		if o == g {
 			last := len(h.feeds) - 1
-			h.feeds[i], h.feeds[last] = h.feeds[last], nil
+			h.feeds[i] = h.feeds[last]
+			h.feeds[last] = nil
 			h.feeds = h.feeds[:last]
 			return
 		}

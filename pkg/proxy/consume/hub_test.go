@@ -184,7 +184,7 @@ func TestStalledTailsPauseTheirFetch(t *testing.T) {
 		const size = 100 << 10
 		c.FillBig(210, size)
 		p := forwardtest.NewProxy(t, c, nil)
-		sent := make(chan struct{}, 1000) // room for every batch there is
+		sent := make(chan struct{}, 1000) // buffers every batch there is
 		a := c.Nodes["a"]
 		a.Set(func() { a.OnBatch = func(b *nodev1.Batch) *nodev1.Batch { sent <- struct{}{}; return b } })
 		var stalled []stream
@@ -289,7 +289,7 @@ func TestStreamFailsIfTheLogLosesDeliveredRecords(t *testing.T) {
 	}
 }
 
-// Streams come, go, and read slowly and fast while nodes fail, with hardly any room for shared
+// Streams come, go, and read slowly and fast while nodes fail, with hardly any capacity for shared
 // records. Each gets exactly its records, and no fetch or memory is left in the end. (../DESIGN.md
 // X27, X30)
 func TestTailsComeAndGo(t *testing.T) {

@@ -22,7 +22,7 @@ func (svc *Service) GetKey(ctx context.Context, req *logv1.GetKeyRequest, served
 	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKey(ctx, req, false, servedBy) })
 }
 
-// ReadKey handles Keys.Read likewise.
+// ReadKey handles Keys.Read, and sets *servedBy as Consume does.
 func (svc *Service) ReadKey(ctx context.Context, req *logv1.ReadKeyRequest, servedBy *string) (*relay.EncodedMessage, error) {
 	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKey(ctx, req, true, servedBy) })
 }
@@ -61,6 +61,7 @@ func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, s
 	if r.linearizable {
 		s.Learn(record.Position(got.GetPosition()))
 	}
+	// The session advances also for a missing key, or a lagging node could bring a deleted key back (X28).
 	s.Confirm(record.Position(got.GetPosition()), named, position)
 	svc.sessions.SetHeader(ctx, s, position)
 	if len(got.GetResponse()) == 0 {
@@ -82,7 +83,8 @@ func (r *reader) fetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*no
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) error {
 			err := up.Conn().Invoke(ctx, nodev1.Node_FetchKey_FullMethodName, req, got, grpc.StaticMethod(), limit)
 			if apierr.ReasonOf(err) == apierr.ReasonNotRead {
-				indexing, err = relay.Refusal(err), apierr.Behind{} // which is retried
+				indexing = relay.Refusal(err)
+				err = apierr.Behind{} // which is retried
 			}
 			return err
 		})

@@ -36,8 +36,10 @@ var (
 // sizeLimit returns the limit for the messages of the next stream. Without a reservation, a fetch follows small
 // records as they are appended.
 func (p *fetch) sizeLimit() grpc.CallOption {
-	if !p.isReserved() && !p.memory.TrySpare(fetchBytes) {
-		return relay.SmallOnly
+	if !p.isReserved() {
+		if !p.memory.TrySpare(fetchBytes) {
+			return relay.SmallOnly
+		}
 	}
 	p.turnStart = time.Now()
 	return relay.AnySize
@@ -62,11 +64,15 @@ func (p *fetch) checkTurn(isHeartbeat bool) error {
 func (p *fetch) awaitReaders(ctx context.Context) error {
 	for began := time.Now(); !p.isWanted(); {
 		waited := time.Since(began)
-		if waited >= pauseAfter || waited >= turnTime && (!p.isReserved() || p.account.IsShort(membudget.Streams)) {
+		mustYield := waited >= turnTime && (!p.isReserved() || p.account.IsShort(membudget.Streams))
+		if waited >= pauseAfter || mustYield {
 			return errPaused
 		}
 		if !p.hasAlarm.Swap(true) { // one timer serves many chunks
-			time.AfterFunc(turnTime, func() { p.hasAlarm.Store(false); wait.Wake(p.wake) })
+			time.AfterFunc(turnTime, func() {
+				p.hasAlarm.Store(false)
+				wait.Wake(p.wake)
+			})
 		}
 		if err := wait.For(ctx, p.wake); err != nil {
 			return err
@@ -84,7 +90,10 @@ func (p *fetch) reserveAfter(ctx context.Context, why error) bool {
 	case errors.Is(why, errIdle):
 	case errors.Is(why, errPaused):
 		p.dropRing()
-		for !p.isWanted() && wait.For(ctx, p.wake) == nil {
+		for !p.isWanted() {
+			if wait.For(ctx, p.wake) != nil {
+				break
+			}
 		}
 	case errors.Is(why, errNeedsTurn), !wasReserved && relay.IsTooLarge(why):
 		if !p.memory.Try(fetchBytes) {

@@ -178,7 +178,7 @@ func TestFetchLeavesANodeThatIsOutOfTheTable(t *testing.T) {
 	})
 }
 
-// Headers come at once: before there is a record, before a node answers, and before there is a
+// Headers come at once: before there is a record, before a node responds, and before there is a
 // node.
 func TestIdleTailHasHeaders(t *testing.T) {
 	for name, prepare := range map[string]func(c *forwardtest.Cluster){

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// GetOffsets answers Log.GetOffsets. It sets *servedBy to the id of the node that was asked last.
+// GetOffsets handles Log.GetOffsets. It sets *servedBy to the id of the node that was asked last.
 func (svc *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest, servedBy *string) (any, error) {
 	got, err := awaitBucket(ctx, func() (*logv1.TopicOffsetsResponse, error) {
 		return svc.getOffsets(ctx, svc.listenerTopic(), req.Time, servedBy)
@@ -24,7 +24,7 @@ func (svc *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest
 	return &logv1.GetOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime}, nil
 }
 
-// TopicOffsets answers Topics.GetOffsets, and sets *servedBy as GetOffsets does.
+// TopicOffsets handles Topics.GetOffsets, and sets *servedBy as GetOffsets does.
 func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest, servedBy *string) (any, error) {
 	t, err := requestedTopic(req.GetTopic(), 0)
 	if err != nil {
@@ -33,7 +33,7 @@ func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsReq
 	return awaitBucket(ctx, func() (*logv1.TopicOffsetsResponse, error) { return svc.getOffsets(ctx, t, req.Time, servedBy) })
 }
 
-// getOffsets returns the offsets of t for a client. If a time is given, the answer includes the offset at that time.
+// getOffsets returns the offsets of t for a client. If a time is given, the response includes the offset at that time.
 func (svc *Service) getOffsets(ctx context.Context, t topic, unixNano *int64, servedBy *string) (*logv1.TopicOffsetsResponse, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
@@ -87,10 +87,12 @@ func (r *reader) offsets(ctx context.Context, position record.Position, unixNano
 		if err := up.Conn().Invoke(ctx, r.topic.methods().offsets, req, &got, grpc.StaticMethod()); err != nil {
 			return err
 		}
+		// Offsets from below the session's position would show the client an older log (X28).
 		if record.Position(got.GetVisible()) >= position {
 			return nil
 		}
 		if isLeader {
+			// The table's leader may be deposed or catching up. Only a confirmed one may say that the log is shorter.
 			if next, err := r.leaderPosition(ctx, up, position); err == nil {
 				return apierr.PositionUnknown{Visible: uint64(next)}
 			}

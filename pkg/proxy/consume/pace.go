@@ -50,6 +50,7 @@ func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (interval time
 		w.fetches--
 		if w.fetches == 0 {
 			w.cancel()
+			// An ended watch may have been replaced, and its successor still has fetches.
 			if p.watches[up.ID()] == w {
 				delete(p.watches, up.ID())
 			}

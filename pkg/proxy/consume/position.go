@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// readPosition returns the session of a read, the position that a node must have reached to answer it, and whether the
+// readPosition returns the session of a read, the position that a node must have reached to respond to it, and whether the
 // client named the session. If the session may have seen more before this proxy started, readPosition first asks the
 // leader for its position. A linearizable read skips that step, since the read itself consults the leader.
 func (svc *Service) readPosition(ctx context.Context, t topic, principal string, linearizable bool) (s *session.Session, position record.Position, named bool, err error) {
@@ -27,7 +27,9 @@ func (svc *Service) readPosition(ctx context.Context, t topic, principal string,
 	if err != nil {
 		return nil, 0, false, err
 	}
-	if !s.IsKnown() && !(ok && named) && !linearizable {
+	// A new session is at position 0, so any lagging follower could serve a client that has seen more (X28).
+	bringsPosition := ok && named
+	if !s.IsKnown() && !bringsPosition && !linearizable {
 		svc.metrics.sessionAsks.Inc()
 		next, err := svc.askPosition(relay.ForPrincipal(ctx, principal), t)
 		if err != nil {
@@ -61,7 +63,7 @@ func (svc *Service) learnShared(t topic, principal string) {
 // unreachablePosition is a position beyond every record there can be.
 const unreachablePosition = record.Position(math.MaxUint64)
 
-// askPosition asks the leader for its position. It cannot use the Offsets call, which a deposed leader answers too, as
+// askPosition asks the leader for its position. It cannot use the Offsets call, which a deposed leader serves too, as
 // does a node that has just started and not caught up. Instead it requests an unreachable position: a node refuses that
 // with POSITION_UNKNOWN only after it has confirmed that it leads. The request names topic t, since the principal may
 // have no right on any other topic.
@@ -88,7 +90,7 @@ func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position
 	return nodePositionOf(err), nil
 }
 
-// nodePositionOf returns the position of the node that answered err, or 0 if err does not say. In a
+// nodePositionOf returns the position of the node that returned err, or 0 if err does not say. In a
 // cluster without topics, OUT_OF_RANGE has only the next offset, which is the same number.
 func nodePositionOf(err error) record.Position {
 	info, _ := apierr.From(err)

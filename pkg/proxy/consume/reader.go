@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// minAnswerTime is the least time that a node must have had to answer before an expired client deadline counts as a
+// minResponseTime is the least time that a node must have had to respond before an expired client deadline counts as a
 // failure of that node.
-const minAnswerTime = 250 * time.Millisecond
+const minResponseTime = 250 * time.Millisecond
 
 // deadlineSkew is how much earlier than the proxy a node may see a deadline expire. The node receives a rounded
 // deadline, and has its own clock.
@@ -30,15 +30,15 @@ var errNoNode = errors.New("no node to read from")
 // reader chooses the nodes for the attempts of one read. It tries the followers by policy and then the leader, and
 // starts again when there is a newer table or after a pause.
 type reader struct {
-	svc   *Service
-	topic topic
-	key   string
-	tried []string // ids of nodes not to be tried again with table
-	table *route.Table
-	// leaderOnly is set when a follower gave an answer that a client may get only from the leader.
+	svc        *Service
+	topic      topic
+	routingKey string
+	tried      []string // ids of nodes not to be tried again with table
+	table      *route.Table
+	// leaderOnly is set when a follower gave a response that a client may get only from the leader.
 	leaderOnly bool
-	// linearizable is set for a linearizable read. A node that answers it has reached the position that the leader
-	// had, so it may give answers that otherwise only the leader may give.
+	// linearizable is set for a linearizable read. A node that responds to it has reached the position that the leader
+	// had, so it may give responses that otherwise only the leader may give.
 	linearizable bool
 	withTimes    bool // for the response of readOne
 	rounds       int
@@ -48,8 +48,8 @@ type reader struct {
 	failingSince map[string]time.Time
 }
 
-func (svc *Service) reader(t topic, key string) *reader {
-	return &reader{svc: svc, topic: t, key: key, table: svc.relay.Tables.Load()}
+func (svc *Service) reader(t topic, routingKey string) *reader {
+	return &reader{svc: svc, topic: t, routingKey: routingKey, table: svc.relay.Tables.Load()}
 }
 
 // routingKey returns the key by which the client wants its reads kept together, or an empty
@@ -71,9 +71,10 @@ func (r *reader) next() (up route.Upstream, isLeader bool, err error) {
 		up, r.chosen = r.chosen, nil
 		ok = true
 	} else if r.leaderOnly {
-		up, ok = lead, lead != nil && !r.hasTried(lead.ID())
+		up = lead
+		ok = lead != nil && !r.hasTried(lead.ID())
 	} else {
-		up, ok = r.table.PickReader(r.key, r.hasTried)
+		up, ok = r.table.PickReader(r.routingKey, r.hasTried)
 	}
 	if !ok {
 		return nil, false, errNoNode
@@ -114,7 +115,7 @@ func (r *reader) backOff(ctx context.Context) error {
 func (r *reader) reload() { r.table = r.svc.relay.Tables.Load() }
 
 // hasToLeave returns whether a fetch must leave the given node, because the newest table lacks that node and offers
-// another. It also returns true if only nodes of another cluster answer. It is called for every message, and is cheap
+// another. It also returns true if only nodes of another cluster respond. It is called for every message, and is cheap
 // while the table stays the same.
 func (r *reader) hasToLeave(up route.Upstream) bool {
 	t := r.svc.relay.Tables.Load()
@@ -137,7 +138,7 @@ func (r *reader) hasToLeave(up route.Upstream) bool {
 	if r.leaderOnly {
 		return t.Leader != nil
 	}
-	_, another := t.PickReader(r.key, isCurrent)
+	_, another := t.PickReader(r.routingKey, isCurrent)
 	return another
 }
 
@@ -145,7 +146,8 @@ func (r *reader) hasToLeave(up route.Upstream) bool {
 // must go to the client, or when ctx ends.
 func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up route.Upstream, isLeader bool) error) error {
 	var lastErr error
-	for tries := 0; ; {
+	tries := 0
+	for {
 		up, isLeader, err := r.next()
 		if err != nil {
 			if err := r.backOff(ctx); err != nil {
@@ -158,7 +160,7 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 			r.svc.metrics.readRetries.Inc()
 		}
 		deadline, _ := ctx.Deadline() // there is one: ctx is bounded
-		hadEnoughTime := time.Until(deadline) >= minAnswerTime
+		hadEnoughTime := time.Until(deadline) >= minResponseTime
 		if r.servedBy != nil {
 			*r.servedBy = up.ID()
 		}
@@ -166,17 +168,20 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 		if status.Code(err) == codes.DeadlineExceeded && time.Until(deadline) <= deadlineSkew {
 			<-ctx.Done() // the node saw the client's deadline pass a little earlier
 		}
+		// The size limit is the proxy's own, so another node would not help, and this one has not failed.
 		if err == nil || relay.IsTooLarge(err) {
 			up.Answered()
 			r.svc.retries.Earn()
 			return err
 		}
 		if ctx.Err() != nil {
+			// A client with very short deadlines must not get healthy followers ejected.
 			if hadEnoughTime && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				r.svc.relay.Hints.Failed(up.ID(), err)
 			}
 			return r.finalError(context.Cause(ctx), lastErr)
 		}
+		// A node's refusal tells the client more than a later broken connection does.
 		if _, isAPIError := apierr.From(err); isAPIError || lastErr == nil {
 			lastErr = err
 		}
@@ -196,7 +201,7 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 var errAttemptTimeout = status.Error(codes.DeadlineExceeded, "the node did not respond in time")
 
 // attempt runs the given call against one node, and cancels it when the node is silent for AttemptTimeout. On a busy
-// link the call gets half of the remaining time, so that another node can still answer if the call is stuck.
+// link the call gets half of the remaining time, so that another node can still respond if the call is stuck.
 func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
 	defer cancel(nil)
@@ -210,7 +215,7 @@ func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(conte
 	return err
 }
 
-// finalError returns the error of a read that no node has answered in time. It prefers the error that the nodes
+// finalError returns the error of a read to which no node has responded in time. It prefers the error that the nodes
 // belong to another cluster, then a node's last error if that is from apierr. Otherwise the error says what was
 // missing.
 func (r *reader) finalError(err, lastErr error) error {

@@ -41,7 +41,8 @@ func (h *homeNode) moveTarget(r *reader, up route.Upstream) route.Upstream {
 		if h.currentID != up.ID() {
 			h.nextCheck = time.Time{}
 		}
-		h.table, h.currentID = r.table, up.ID()
+		h.table = r.table
+		h.currentID = up.ID()
 		if h.nextCheck.IsZero() && h.canRebalance(r.table, up) {
 			h.nextCheck = time.Now().Add(minRebalanceDelay + rand.N(maxRebalanceDelay-minRebalanceDelay))
 		}
@@ -57,7 +58,7 @@ func (h *homeNode) moveTarget(r *reader, up route.Upstream) route.Upstream {
 	if !h.isOutdated(r.table) {
 		except = func(id string) bool { return id != h.id }
 	}
-	if to, ok := r.table.PickReader(r.key, except); ok {
+	if to, ok := r.table.PickReader(r.routingKey, except); ok {
 		h.choose(r.table, to)
 		if to.ID() != up.ID() {
 			h.currentID = to.ID() // if the move fails, the next message schedules another

@@ -14,7 +14,7 @@ const DefaultShareBytes = 64 << 20
 // Config has the settings of reads. Zero values mean the defaults named beside them.
 type Config struct {
 	// PrefetchPosition makes the first consume stream ask a leader how far the clients that share a
-	// session may have seen the log. Followers can then answer the single reads of these
+	// session may have seen the log. Followers can then respond to the single reads of these
 	// clients too if the leader is lost.
 	PrefetchPosition bool
 
@@ -24,7 +24,7 @@ type Config struct {
 	ShareBytes     int64         // fetched records kept for streams that share a fetch; 64 MiB (plus 64 KiB per fetch)
 }
 
-// Service answers the reads of clients.
+// Service handles the reads of clients.
 type Service struct {
 	cfg      Config
 	relay    *relay.Relay

@@ -39,7 +39,8 @@ func startSilenceTimer(up route.Upstream, timeout, maxWait time.Duration, expire
 func (s *silenceTimer) restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.began, s.received = time.Now(), s.up.Received()
+	s.began = time.Now()
+	s.received = s.up.Received()
 	if s.timer == nil {
 		s.timer = time.AfterFunc(s.timeout, s.check)
 	} else {
@@ -59,7 +60,9 @@ func (s *silenceTimer) stop() {
 func (s *silenceTimer) check() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch received, waited := s.up.Received(), time.Since(s.began); {
+	received := s.up.Received()
+	waited := time.Since(s.began)
+	switch {
 	case s.began.IsZero() || waited < s.timeout: // the timer was stopped or restarted after it fired
 	case received-s.received >= busyBytes && waited < s.maxWait:
 		s.received = received

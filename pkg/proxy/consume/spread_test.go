@@ -255,7 +255,7 @@ func TestLeaderPolicyReadsFromTheLeader(t *testing.T) {
 	require.Equal(t, map[string]int{"a": 30}, streams)
 }
 
-// A follower that does not answer its calls gets no more of them.
+// A follower that does not respond to its calls gets no more of them.
 func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 	c, p, _ := newPolicyCluster(t, 100, balance.NameLeastRequest, "b", "c")
 	c.Nodes["b"].Freeze()
@@ -335,7 +335,7 @@ func waitUntil(t *testing.T, ok func() bool) {
 }
 
 // The data path reports a hanging node to package control, even if the clients' deadlines are shorter than the proxy's
-// own timeout. It does not report a node if the deadlines gave the node no time to answer.
+// own timeout. It does not report a node if the deadlines gave the node no time to respond.
 func TestANodeThatMissesDeadlinesIsReported(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, _ := newPolicyCluster(t, 10, balance.NameRoundRobin, "b")
@@ -359,20 +359,20 @@ func TestANodeThatMissesDeadlinesIsReported(t *testing.T) {
 	})
 }
 
-// After failures, only an answer counts in favour of a node. A call that its client abandoned does not count, and
+// After failures, only a response counts in favour of a node. A call that its client abandoned does not count, and
 // neither does another failure.
-func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
+func TestOnlyAResponseCountsInFavourOfANode(t *testing.T) {
 	cut := func(*nodev1.FetchRequest) error { return forwardtest.ErrCut }
 	for name, tc := range map[string]struct {
-		onFetch         func(*nodev1.FetchRequest) error
-		frozen          bool
-		offset          uint64
-		timeout         time.Duration
-		answers, failed int // the number of failures is a minimum
+		onFetch           func(*nodev1.FetchRequest) error
+		frozen            bool
+		offset            uint64
+		timeout           time.Duration
+		responses, failed int // the number of failures is a minimum
 	}{
-		"a record":                      {timeout: time.Minute, answers: 1},
-		"the end of the log":            {offset: 5, timeout: time.Minute, answers: 1},
-		"a refusal":                     {onFetch: func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no") }, timeout: time.Minute, answers: 1},
+		"a record":                      {timeout: time.Minute, responses: 1},
+		"the end of the log":            {offset: 5, timeout: time.Minute, responses: 1},
+		"a refusal":                     {onFetch: func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no") }, timeout: time.Minute, responses: 1},
 		"a broken connection":           {onFetch: cut, timeout: 100 * time.Millisecond, failed: 1},
 		"no answer":                     {frozen: true, timeout: 900 * time.Millisecond, failed: 1},
 		"no answer, short deadline":     {frozen: true, timeout: 200 * time.Millisecond},
@@ -404,7 +404,7 @@ func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 				}
 				_, _ = p.Consume(ctx, &logv1.ConsumeRequest{Offset: tc.offset})
 				synctest.Wait()
-				require.EqualValues(t, tc.answers, a.Answers.Load()-before)
+				require.EqualValues(t, tc.responses, a.Answers.Load()-before)
 				_, failed := p.Hints.All()
 				if tc.failed == 0 {
 					require.Empty(t, failed)

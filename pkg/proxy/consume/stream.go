@@ -37,28 +37,28 @@ type tail struct {
 	clean         record.CleanOffset
 	withHoles     bool // the client wants to hear of holes
 
-	hold     *hold  // nil unless the client names a cursor
-	skipped  uint64 // with a hold: the unread records that retention dropped just before the next record
-	appended int64  // as in the chunk that is being delivered
+	ownership *ownership // nil unless the client names a cursor
+	skipped   uint64     // with a named cursor: the unread records that retention dropped just before the next record
+	appended  int64      // as in the chunk that is being delivered
 }
 
-// ConsumeStream answers Log.ConsumeStream.
+// ConsumeStream handles Log.ConsumeStream.
 func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, downstream grpc.ServerStream) error {
 	return svc.stream(svc.listenerTopic(), req, record.CleanSince(req.CleanOffset), nil, downstream)
 }
 
-// TopicConsumeStream answers Topics.ConsumeStream.
+// TopicConsumeStream handles Topics.ConsumeStream.
 func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, downstream grpc.ServerStream) error {
 	source, err := topicOfRead(req, true)
 	if err != nil {
 		return err
 	}
-	return svc.stream(source, req, record.CleanSince(req.CleanOffset), svc.holdFor(req), downstream)
+	return svc.stream(source, req, record.CleanSince(req.CleanOffset), svc.ownershipFor(req), downstream)
 }
 
 // stream delivers records from the asked offset on for as long as the client listens,
-// whichever nodes they come from. If h is not nil, it says where the stream begins.
-func (svc *Service) stream(source topic, req request, clean record.CleanOffset, h *hold, downstream grpc.ServerStream) error {
+// whichever nodes they come from. If own is not nil, it says where the stream begins.
+func (svc *Service) stream(source topic, req request, clean record.CleanOffset, own *ownership, downstream grpc.ServerStream) error {
 	ctx := downstream.Context()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
@@ -84,10 +84,13 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 	if err := downstream.SendHeader(svc.sessions.Metadata(startPosition)); err != nil {
 		return err
 	}
-	t := &tail{downstream: downstream, session: s, startPosition: startPosition, hold: h, span: svc.relay.Span(ctx)}
-	t.cursor, t.clean, t.withHoles = record.Offset(req.GetOffset()), clean, req.GetWithHoles()
+	t := &tail{downstream: downstream, session: s, startPosition: startPosition, ownership: own, span: svc.relay.Span(ctx)}
+	t.cursor = record.Offset(req.GetOffset())
+	t.clean = clean
+	t.withHoles = req.GetWithHoles()
 	err = t.run(ctx, svc, hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes()})
-	if named && ok && t.started && t.seenPosition >= sent {
+	hasReachedSent := ok && t.started && t.seenPosition >= sent
+	if named && hasReachedSent {
 		s.Learn(sent) // a delivered record proves that the position exists
 	}
 	if md := svc.sessions.Metadata(max(s.Position(), startPosition)); md != nil {
@@ -101,11 +104,11 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	defer cancel(nil)
 	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(apierr.Draining{}) })
 	defer stop()
-	if t.hold != nil {
-		if err := t.beginAtHold(ctx, cancel, &key); err != nil {
+	if t.ownership != nil {
+		if err := t.beginAtCursor(ctx, cancel, &key); err != nil {
 			return t.clientError(ctx, err)
 		}
-		if t.hold.asked.GetExclusive() { // a standby may be waiting for this stream to end
+		if t.ownership.asked.GetExclusive() { // a standby may be waiting for this stream to end
 			defer netlimit.Watch(ctx)()
 		}
 	} else if key.topic.isNamed() && key.topic.id == 0 {
@@ -128,6 +131,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			}
 			return t.clientError(ctx, err)
 		}
+		// Compaction may have removed tombstones that this reader needs, and it would keep deleted keys unawares (S9).
 		if !t.clean.Admit(t.cursor, c.state) {
 			c.release()
 			return apierr.TombstonesMissed{Topic: key.topic.String(), Offset: uint64(t.cursor)}
@@ -167,7 +171,7 @@ func (t *tail) noteSource(c *chunk) {
 // deliver sends msgs, which begin at the cursor, and frees them.
 func (t *tail) deliver(ctx context.Context, msgs burst.Messages) error {
 	defer msgs.Free()
-	if t.hold != nil {
+	if t.ownership != nil {
 		return t.deliverWithDone(ctx, msgs)
 	}
 	if !t.clean.IsUnsent() {
@@ -190,7 +194,11 @@ func (t *tail) send(m any) error {
 	return nil
 }
 
-func (t *tail) advance(to record.Offset) { t.cursor, t.started, t.needsOwnFeed = to, true, false }
+func (t *tail) advance(to record.Offset) {
+	t.cursor = to
+	t.started = true
+	t.needsOwnFeed = false
+}
 
 // minPosition returns the position that a node must have reached to serve a fetch for t. Requiring the session's
 // position would delay records that a slow follower already has. So it is required only after a node has reported that
@@ -209,7 +217,8 @@ func (t *tail) clientError(ctx context.Context, err error) error {
 	}
 	var end apierr.OutOfRange
 	var unknown apierr.PositionUnknown
-	if t.started && (errors.As(err, &unknown) || errors.As(err, &end) && end.Next < uint64(t.cursor)) {
+	endsEarlier := errors.As(err, &unknown) || errors.As(err, &end) && end.Next < uint64(t.cursor)
+	if t.started && endsEarlier {
 		return apierr.ResumeFailed{Offset: uint64(t.cursor)} // the log has lost what was delivered
 	}
 	return err

@@ -83,7 +83,7 @@ func (t topic) request(offset record.Offset, position record.Position, wait time
 
 // resolveTopicID resolves the topic's name to its id, at the position of t's session or later, and stores the id in
 // key. Without the id, a feed or a slow follower could serve t a deleted topic of the same name. resolveTopicID waits
-// while no node answers, and while an implied topic does not exist.
+// while no node responds, and while an implied topic does not exist.
 func (svc *Service) resolveTopicID(ctx context.Context, t *tail, key *hubKey) error {
 	retry, err := svc.lookUpTopicID(ctx, t, key)
 	if !retry {
@@ -123,6 +123,7 @@ func (svc *Service) lookUpTopicID(ctx context.Context, t *tail, key *hubKey) (re
 		key.topic = topic{name: key.topic.name, id: found.GetTopicId()}
 		return false, nil
 	case key.topic.isEmptyLog(err):
+		// The missing topic counts as an empty log, in which a stream can wait only at offset 0.
 		return t.cursor == 0, apierr.OutOfRange{Offset: uint64(t.cursor)}
 	}
 	return errors.As(err, new(apierr.NotRead)) || errors.As(err, new(apierr.Behind)) || errors.As(err, new(apierr.Overloaded)), err

@@ -16,14 +16,14 @@ import (
 type verdict int
 
 const (
-	tryAnother     verdict = iota // another node may answer
+	tryAnother     verdict = iota // another node may respond
 	askLeader                     // the client may get this error only from the leader
-	returnToClient                // the error is the client's answer
+	returnToClient                // the error is the client's response
 )
 
-// isAnswer returns whether err is the node's answer to what it was asked. Otherwise the node
+// isResponse returns whether err is the node's response to what it was asked. Otherwise the node
 // has failed.
-func isAnswer(err error) bool {
+func isResponse(err error) bool {
 	info, ok := apierr.From(err)
 	if ok {
 		return true
@@ -58,7 +58,7 @@ func (r *reader) refusal(up route.Upstream, err error) error {
 	return relay.Refusal(err)
 }
 
-// prepareRetry prepares the next attempt after the given node has returned err. If no other node would answer
+// prepareRetry prepares the next attempt after the given node has returned err. If no other node would respond
 // differently, it returns the error for the client.
 func (r *reader) prepareRetry(up route.Upstream, isLeader bool, err error) error {
 	if r.isLost(up.ID(), err) {
@@ -87,6 +87,7 @@ func (r *reader) isLost(id string, err error) bool {
 	if r.failingSince[id].IsZero() {
 		r.failingSince[id] = time.Now()
 	}
+	// While one node has not reported the failure, it may have the records.
 	for node := range r.table.Nodes {
 		if since, ok := r.failingSince[node]; !ok || time.Since(since) < r.svc.relay.HoldTimeout/2 {
 			return false
@@ -101,7 +102,7 @@ func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 	switch {
 	case errors.Is(err, errClosed):
 		return tryAnother // a node may close its streams at will
-	case !isAnswer(err):
+	case !isResponse(err):
 		r.svc.relay.Hints.Failed(up.ID(), err)
 		return tryAnother
 	}
@@ -109,6 +110,7 @@ func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 	info, _ := apierr.From(err)
 	switch info.Reason {
 	case apierr.ReasonOutOfRange:
+		// A follower may merely lack the record, so only the leader says where the log ends (X29).
 		if isLeader || r.linearizable {
 			return returnToClient
 		}
@@ -128,7 +130,7 @@ func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 		return tryAnother
 	}
 	if info.Reason == "" && info.Code == codes.DataLoss {
-		// The node has damaged records there until it has repaired them. Its other records are
+		// The node has corrupt records there until it has repaired them. Its other records are
 		// good, so this does not count against the node.
 		return tryAnother
 	}

@@ -93,12 +93,12 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			c.Fill(5)
 			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 			a := c.Nodes["a"]
-			// The buffer has room for all fetches.
-			asked, answer := make(chan struct{}, 100), make(chan struct{})
+			// The buffer takes all fetches.
+			asked, response := make(chan struct{}, 100), make(chan struct{})
 			a.Set(func() {
 				a.OnFetch = func(r *nodev1.FetchRequest) error {
 					asked <- struct{}{}
-					<-answer
+					<-response
 					return tc.verdict(r)
 				}
 			})
@@ -106,7 +106,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			<-asked
 			y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.second...), 10)
 			p.AwaitMetric(t, "tails_sharing", 2)
-			close(answer)
+			close(response)
 			_, err := x.Recv()
 			forwardtest.RequireReason(t, tc.wantReason, err)
 			<-asked // y makes a fetch of its own, which succeeds once the node has the records
@@ -117,7 +117,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 	}
 }
 
-// The answer to a fetch from before a stream began does not decide where the log ends for that stream. Its
+// The response to a fetch from before a stream began does not decide where the log ends for that stream. Its
 // client may have heard of more records since.
 func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
@@ -125,11 +125,11 @@ func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	c.Fill(5)
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	a := c.Nodes["a"]
-	asked, answer := make(chan struct{}, 1), make(chan struct{}) // x's fetch
+	asked, response := make(chan struct{}, 1), make(chan struct{}) // x's fetch
 	a.Set(func() {
 		a.OnFetch = func(r *nodev1.FetchRequest) error {
 			asked <- struct{}{}
-			<-answer
+			<-response
 			return apierr.OutOfRange{Offset: r.Offset, Next: 5}
 		}
 	})
@@ -139,7 +139,7 @@ func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	a.Set(func() { a.OnFetch = nil })
 	y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 10)
 	p.AwaitMetric(t, "tails_sharing", 2)
-	close(answer)
+	close(response)
 	_, err := x.Recv()
 	forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
 	forwardtest.Expect(t, y, 10, 5)

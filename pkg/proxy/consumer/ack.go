@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// Ack answers Topics.Ack. It changes req.
+// Ack handles Topics.Ack. It changes req.
 func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, servedBy *string) (any, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
@@ -27,10 +27,10 @@ func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, servedBy *st
 		a, err := svc.ack(ctx, principal, req, servedBy)
 		return a.encoded(), err
 	}
-	return svc.inSession(ctx, principal, func() (answer, error) { return svc.ack(ctx, principal, req, servedBy) })
+	return svc.inSession(ctx, principal, func() (response, error) { return svc.ack(ctx, principal, req, servedBy) })
 }
 
-// AckStream answers Topics.AckStream. A drain ends the stream between two requests.
+// AckStream handles Topics.AckStream. A drain ends the stream between two requests.
 func (svc *Service) AckStream(stream grpc.ServerStream) error {
 	ctx := stream.Context()
 	principal, err := svc.relay.Principal(ctx)
@@ -87,12 +87,13 @@ func reserveForNext(r *relay.Relay, principal string, wantsRecords bool) membudg
 
 // ack sends req to the leader, grouped with other clients' acks if possible. A traced call is sent alone, so that its
 // trace continues on the node.
-func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckRequest, servedBy *string) (a answer, _ error) {
+func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckRequest, servedBy *string) (a response, _ error) {
 	request, err := proto.Marshal(req)
 	if err != nil {
 		return a, err
 	}
 	isDone := req.GetAction() == logv1.AckAction_ACK_ACTION_UNSPECIFIED || req.GetAction() == logv1.AckAction_ACK_ACTION_DONE
+	// A request above maxGroupBytes would fit no group, and would block the acks behind it.
 	canGroup := isDone && len(req.GetReceipts()) > 0 && len(request) <= maxGroupBytes && svc.relay.Span(ctx) == nil
 	wantsRecords := req.GetNextRecords() > 0
 	req.Reset() // the decoded request can take ten times the memory of the encoded one

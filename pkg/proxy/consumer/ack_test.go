@@ -53,8 +53,8 @@ func nextFinish(t *testing.T, n *forwardtest.Node, receipts ...string) finishCal
 	return f
 }
 
-// answer refuses the first acks with errs, and gives each of the others its own receipt back.
-func (f finishCall) answer(errs ...error) {
+// respond refuses the first acks with errs, and gives each of the others its own receipt back.
+func (f finishCall) respond(errs ...error) {
 	resp := &nodev1.FinishResponse{Position: 42}
 	for i, ack := range f.acks {
 		var a nodev1.FinishAnswer
@@ -80,11 +80,11 @@ func requireReceipt(t *testing.T, want string, end func() (string, error)) {
 func TestGroupedAcksHaveSeparateOutcomes(t *testing.T) {
 	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		a, refused, unknown, b, c := w.ack("a"), w.ack("refused"), w.ack("unknown"), w.ack("b"), w.ack("c")
-		nextFinish(t, w.a, "a").answer()
+		nextFinish(t, w.a, "a").respond()
 		second := nextFinish(t, w.a, "refused", "unknown", "b", "c")
 		require.NotEqual(t, second.acks[2].Worker, second.acks[3].Worker)
 		w.Lead("")
-		second.answer(apierr.QueueNotFound{}, apierr.OutcomeUnknown{})
+		second.respond(apierr.QueueNotFound{}, apierr.OutcomeUnknown{})
 		requireReceipt(t, "a", a)
 		requireReceipt(t, "b", b)
 		requireReceipt(t, "c", c)
@@ -123,7 +123,7 @@ func TestCancellingAnAckDoesNotCancelItsGroup(t *testing.T) {
 		first()
 		second := nextFinish(t, w.a, "sent", "stays")
 		sent()
-		second.answer()
+		second.respond()
 		requireReceipt(t, "stays", stays)
 	})
 }
@@ -136,7 +136,7 @@ func TestGroupsAreBoundedInNumberAndBytes(t *testing.T) {
 			}
 			last := w.ack(receipt)
 			for _, n := range []int{1, limit, 1} {
-				nextFinish(t, w.a, slices.Repeat([]string{receipt}, n)...).answer()
+				nextFinish(t, w.a, slices.Repeat([]string{receipt}, n)...).respond()
 			}
 			requireReceipt(t, receipt, last)
 		})
@@ -168,12 +168,12 @@ func TestAnAckStreamOutlivesALeaderAndEndsInADrain(t *testing.T) {
 		}
 		nextFinish(t, w.a, "a")
 		w.Lead("b")
-		nextFinish(t, w.b, "a").answer()
+		nextFinish(t, w.b, "a").respond()
 		inFlight := nextFinish(t, w.b, "b")
 		w.p.Forwarder.Drain()
 		_, err := idle.Recv()
 		forwardtest.RequireReason(t, apierr.ReasonDraining, err)
-		inFlight.answer()
+		inFlight.respond()
 		for _, want := range []string{"a", "b"} {
 			resp, err := busy.Recv()
 			require.NoError(t, err)

@@ -1,4 +1,4 @@
-// Package consumer answers the unary calls on cursors and queues for a proxy's clients. The leader has
+// Package consumer handles the unary calls on cursors and queues for a proxy's clients. The leader has
 // all their state, so any proxy goes on where another one has stopped. DESIGN.md has the rules.
 package consumer
 
@@ -14,14 +14,14 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/session"
 )
 
-// Service answers the calls. Each method sets *servedBy to the id of the node that was asked last.
+// Service handles the calls. Each method sets *servedBy to the id of the node that was asked last.
 type Service struct {
 	relay    *relay.Relay
 	sessions *session.Store
 	acks     gatherer
 }
 
-// New returns a Service. It has goroutines only while it answers calls.
+// New returns a Service. It has goroutines only while it responds to calls.
 func New(r *relay.Relay, sessions *session.Store) *Service {
 	return &Service{relay: r, sessions: sessions, acks: gatherer{relay: r, queues: make(map[queueKey]*ackQueue)}}
 }

@@ -67,7 +67,7 @@ func delivery(size int) *logv1.ReceiveResponse {
 	return &logv1.ReceiveResponse{Deliveries: []*logv1.Delivery{{Receipt: "r", Record: &logv1.Record{Value: make([]byte, size)}}}}
 }
 
-func TestLostAnswerAndMissingLeader(t *testing.T) {
+func TestLostResponseAndMissingLeader(t *testing.T) {
 	for method, tc := range map[string]struct {
 		repeats    bool
 		leaderless apierr.Reason
@@ -159,7 +159,7 @@ func TestWaitEndsEmptyBeforeTheDeadline(t *testing.T) {
 		var lastRequest logv1.TopicConsumeRequest
 		var resp logv1.ConsumeResponse
 		end := w.start("Consume", &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c", Done: "d", WaitMs: 20_000}, &resp)
-		w.a.Next(&lastRequest) // the leader does not answer, even after the shortened wait
+		w.a.Next(&lastRequest) // the leader does not respond, even after the shortened wait
 		require.EqualValues(t, 4500, lastRequest.WaitMs)
 		_, endLong := w.receive(20_000)
 		_, endShort := w.receive(100)
@@ -240,14 +240,14 @@ func TestDrainEndsAWaitAndLosesNoRecord(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonDraining, end())
 		require.Zero(t, time.Since(began))
 
-		w.Lead("b") // node b never answers
+		w.Lead("b") // node b never responds
 		_, end = w.receive(60_000)
 		forwardtest.RequireReason(t, apierr.ReasonDraining, end())
 		require.Equal(t, time.Second, time.Since(began))
 	})
 }
 
-func TestAnswersCountTowardsTheReadRate(t *testing.T) {
+func TestResponsesCountTowardsTheReadRate(t *testing.T) {
 	rated := func(cfg *forward.Config) {
 		cfg.Relay.Rates, _ = throttle.New(throttle.Config{Rates: throttle.Rates{Consume: 1 << 20}})
 	}

@@ -32,7 +32,7 @@ const (
 // errNoRecord says that the client's deadline is near, and no record has come.
 var errNoRecord = errors.New("no record arrived before the deadline")
 
-// Consume answers Topics.Consume with a cursor. It changes req.
+// Consume handles Topics.Consume with a cursor. It changes req.
 func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
 	req.WithHoles = true // the leader gives no tombstone to a proxy that omits it
 	f := fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
@@ -43,10 +43,10 @@ func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest,
 	return resp, err
 }
 
-// Receive answers Topics.Receive. It changes req.
+// Receive handles Topics.Receive. It changes req.
 func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, servedBy *string) (any, error) {
 	if req.GetWorker() == "" {
-		req.Worker = rand.Text() // with a worker name, a retry gets the records of a lost answer again
+		req.Worker = rand.Text() // with a worker name, a retry gets the records of a lost response again
 	}
 	f := fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Topics_Receive_FullMethodName, req: req, waitMs: &req.WaitMs}
 	resp, err := svc.read(ctx, &f)
@@ -69,17 +69,18 @@ type fetch struct {
 	trailer metadata.MD
 }
 
-// read returns the leader's answer to f as bytes.
+// read returns the leader's response to f as bytes.
 func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 	principal, err := svc.relay.AdmitRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer f.reply.Free()
-	return svc.inSession(ctx, principal, func() (answer, error) {
+	return svc.inSession(ctx, principal, func() (response, error) {
 		err := svc.relay.FetchWithin(ctx, responseBytes, *f.waitMs > 0, func(limit grpc.CallOption) error {
 			if f.sizeLimit != nil { // the first response was too large, so its records are there
-				*f.waitMs, f.waitUntil = 0, time.Time{}
+				*f.waitMs = 0
+				f.waitUntil = time.Time{}
 			}
 			f.sizeLimit = limit
 			wait := time.Duration(*f.waitMs) * time.Millisecond
@@ -89,30 +90,30 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 			return relay.WithPushback(ctx, f.await(ctx, principal, wait))
 		})
 		if err != nil {
-			return answer{}, err
+			return response{}, err
 		}
 		return f.take(), nil
 	})
 }
 
-// answer is the leader's encoded response.
-type answer struct {
-	response mem.Buffer
+// response is the leader's encoded response.
+type response struct {
+	message  mem.Buffer
 	position record.Position // the leader's position; 0: not reported
 }
 
-func (a answer) encoded() *relay.EncodedMessage {
-	return &relay.EncodedMessage{Data: mem.BufferSlice{a.response}}
+func (a response) encoded() *relay.EncodedMessage {
+	return &relay.EncodedMessage{Data: mem.BufferSlice{a.message}}
 }
 
-// take returns the answer to the last attempt, whose memory the caller has to free.
-func (f *fetch) take() answer {
+// take returns the response to the last attempt, whose memory the caller has to free.
+func (f *fetch) take() response {
 	position, _ := session.FromTrailer(f.trailer)
-	return answer{f.reply.Take(), position}
+	return response{f.reply.Take(), position}
 }
 
 // inSession runs the given function as a read in the client's session, and returns its encoded response.
-func (svc *Service) inSession(ctx context.Context, principal string, ask func() (answer, error)) (any, error) {
+func (svc *Service) inSession(ctx context.Context, principal string, ask func() (response, error)) (any, error) {
 	s, _, err := svc.sessions.Of(ctx, principal)
 	if err != nil {
 		return nil, err
@@ -130,20 +131,21 @@ func (svc *Service) inSession(ctx context.Context, principal string, ask func() 
 	return a.encoded(), nil
 }
 
-// noteRead counts the answer's bytes towards the principal's read rate, and advances the session.
-func (svc *Service) noteRead(principal string, s *session.Session, a answer) {
-	svc.relay.Rates.ChargeRead(principal, a.response.Len())
+// noteRead counts the response's bytes towards the principal's read rate, and advances the session.
+func (svc *Service) noteRead(principal string, s *session.Session, a response) {
+	svc.relay.Rates.ChargeRead(principal, a.message.Len())
 	if a.position > 0 {
 		s.Learn(a.position) // the node has made sure that it leads
 	}
 }
 
-// await repeats f until a leader has answered. The given duration bounds how long all attempts together wait for a
+// await repeats f until a leader has responded. The given duration bounds how long all attempts together wait for a
 // record.
 func (f *fetch) await(clientCtx context.Context, principal string, wait time.Duration) error {
 	timeout, granted := wait+f.Relay.HoldTimeout, wait
 	if deadline, ok := clientCtx.Deadline(); ok {
 		timeout = min(timeout, relay.LessMargin(time.Until(deadline)))
+		// The leader must respond before the client gives up, or it would lease records that nobody receives.
 		granted = min(wait, relay.LessMargin(timeout))
 	}
 	f.waitUntil = time.Now().Add(granted)
@@ -162,7 +164,7 @@ func (f *fetch) await(clientCtx context.Context, principal string, wait time.Dur
 	return err
 }
 
-// finalAttempt asks once more without a wait, since a drain may have cut off an answer with leased records.
+// finalAttempt asks once more without a wait, since a drain may have cut off a response with leased records.
 func (f *fetch) finalAttempt(ctx context.Context, principal string) error {
 	ctx, cancel := context.WithTimeout(ctx, finalAttemptTimeout)
 	defer cancel()

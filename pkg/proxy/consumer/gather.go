@@ -21,7 +21,7 @@ import (
 const (
 	// maxGroupBytes bounds the total size of the requests in a group.
 	maxGroupBytes = 256 << 10
-	// maxGatherTime bounds how long a group waits for the next acks of the workers that were just answered.
+	// maxGatherTime bounds how long a group waits for the next acks of the workers that just got their responses.
 	maxGatherTime = 4 * time.Millisecond
 )
 
@@ -64,18 +64,18 @@ type group struct {
 	err     error
 }
 
-// submit returns the node's answer to an encoded AckRequest, or the error that a separate call would have returned.
-func (g *gatherer) submit(ctx context.Context, key queueKey, request []byte, wantsRecords bool) (answer, error) {
+// submit returns the node's response to an encoded AckRequest, or the error that a separate call would have returned.
+func (g *gatherer) submit(ctx context.Context, key queueKey, request []byte, wantsRecords bool) (response, error) {
 	a := &ack{request: request, wantsRecords: wantsRecords, done: make(chan struct{})}
 	if !g.join(key, a) {
-		return answer{}, apierr.Draining{}
+		return response{}, apierr.Draining{}
 	}
 	select {
 	case <-a.done:
-		return a.group.answer(a.index)
+		return a.group.response(a.index)
 	case <-ctx.Done():
 		g.leave(key, a)
-		return answer{}, status.FromContextError(ctx.Err()).Err()
+		return response{}, status.FromContextError(ctx.Err()).Err()
 	}
 }
 
@@ -106,7 +106,11 @@ func (g *gatherer) leave(key queueKey, a *ack) {
 	if a.group == nil {
 		q := g.queues[key]
 		q.waiting = slices.DeleteFunc(q.waiting, func(other *ack) bool { return other == a })
-	} else if a.group.callers--; a.group.callers == 0 {
+		return
+	}
+	a.group.callers--
+	// The call also carries the acks of other clients, which must not fail with this one.
+	if a.group.callers == 0 {
 		a.group.cancel()
 	}
 }
@@ -128,7 +132,7 @@ func (g *gatherer) serve(key queueKey, q *ackQueue) {
 		gr.resp, gr.err = node.Finish(ctx, req)
 		memory.Release()
 		cancel()
-		g.answerAndGather(q, gr, time.Since(began))
+		g.respondAndGather(q, gr, time.Since(began))
 	}
 }
 
@@ -138,6 +142,7 @@ func (g *gatherer) fill(key queueKey, q *ackQueue, gr *group) *nodev1.FinishRequ
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(q.waiting) == 0 {
+		// The queue goes under the lock that join takes, or an ack could join a queue without a goroutine.
 		delete(g.queues, key)
 		return nil
 	}
@@ -152,7 +157,10 @@ func (g *gatherer) fill(key queueKey, q *ackQueue, gr *group) *nodev1.FinishRequ
 		gr.acks = append(gr.acks, a)
 		req.Acks = append(req.Acks, a.request)
 	}
-	gr.callers, q.target, q.waiting = len(gr.acks), 0, slices.Delete(q.waiting, 0, len(gr.acks))
+	gr.callers = len(gr.acks)
+	q.target = 0
+	q.waiting = slices.Delete(q.waiting, 0, len(gr.acks))
+	// A signal left over from this group would cut the next gathering short.
 	select {
 	case <-q.full:
 	default:
@@ -160,9 +168,9 @@ func (g *gatherer) fill(key queueKey, q *ackQueue, gr *group) *nodev1.FinishRequ
 	return req
 }
 
-// answerAndGather answers the acks of gr. It then waits briefly for their workers' next acks, at most as long as the
+// respondAndGather responds to the acks of gr. It then waits briefly for their workers' next acks, at most as long as the
 // group's call took. Otherwise two halves of the workers would take turns, and each would wait for the other's commit.
-func (g *gatherer) answerAndGather(q *ackQueue, gr *group, took time.Duration) {
+func (g *gatherer) respondAndGather(q *ackQueue, gr *group, took time.Duration) {
 	g.mu.Lock()
 	q.target = min(len(q.waiting)+len(gr.acks), record.MaxFinishes)
 	isFull := len(q.waiting) >= q.target
@@ -175,21 +183,22 @@ func (g *gatherer) answerAndGather(q *ackQueue, gr *group, took time.Duration) {
 	}
 }
 
-// answer returns the outcome of the ack with the given index in the group.
-func (gr *group) answer(index int) (answer, error) {
+// response returns the outcome of the ack with the given index in the group.
+func (gr *group) response(index int) (response, error) {
 	if gr.err != nil {
-		return answer{}, gr.err
+		return response{}, gr.err
 	}
 	all := gr.resp.GetAnswers()
 	if len(all) != len(gr.acks) {
-		return answer{}, status.Errorf(codes.Internal, "the leader sent %d responses for %d acks", len(all), len(gr.acks))
+		// Responses match acks by index, so a worker could get the leases of another.
+		return response{}, status.Errorf(codes.Internal, "the leader sent %d responses for %d acks", len(all), len(gr.acks))
 	}
 	if len(all[index].GetStatus()) == 0 {
-		return answer{mem.SliceBuffer(all[index].GetResponse()), record.Position(gr.resp.GetPosition())}, nil
+		return response{mem.SliceBuffer(all[index].GetResponse()), record.Position(gr.resp.GetPosition())}, nil
 	}
 	refusal, ok := relay.DecodeRefusal(all[index].GetStatus())
 	if !ok {
-		return answer{}, status.Error(codes.Internal, "the leader sent a malformed status")
+		return response{}, status.Error(codes.Internal, "the leader sent a malformed status")
 	}
-	return answer{}, refusal.Err()
+	return response{}, refusal.Err()
 }

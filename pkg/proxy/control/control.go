@@ -97,8 +97,8 @@ func New(cfg Config) (*Control, error) {
 	return c, nil
 }
 
-// NotLeader records that a node answered that it does not lead. nodeID is that node's id. The leader's id, its
-// address and the term come from the answer, and are empty or 0 if it gave none. NotLeader does not block.
+// NotLeader records that a node responded that it does not lead. nodeID is that node's id. The leader's id, its
+// address and the term come from the response, and are empty or 0 if it gave none. NotLeader does not block.
 func (c *Control) NotLeader(nodeID, leader, addr string, term uint64) {
 	c.hint(func(l *loop) { l.onNotLeader(nodeID, leader, addr, term) })
 }
@@ -132,6 +132,7 @@ func (c *Control) post(ctx context.Context, f func(*loop)) bool {
 func (c *Control) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
+	// Deferred calls run in reverse: the workers end only after the cancellation.
 	defer workers.Wait()
 	defer cancel()
 

@@ -271,7 +271,7 @@ func TestProxyDoesNotReadFromAnUnwatchedNodeOfAnotherCluster(t *testing.T) {
 	r.awaitTable(id(0), id(1), id(2), id(3))
 }
 
-// If every node that answers belongs to another cluster, the table says so and calls need not wait. One node
+// If every node that responds belongs to another cluster, the table says so and calls need not wait. One node
 // of our cluster is enough to clear that.
 func TestTheTableNamesAReplacementCluster(t *testing.T) {
 	r := newRig(t, 3, nil)

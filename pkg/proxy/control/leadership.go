@@ -17,14 +17,17 @@ type leadership struct {
 func (l *leadership) observe(from string, term uint64, leader string) (contradiction bool) {
 	switch {
 	case term < l.term:
+		// A late or partitioned node would bring a deposed leader back (X2).
 	case term > l.term:
 		*l = leadership{term: term, leader: leader, selfReported: leader != "" && from == leader}
 	case leader == "":
+		// A follower that knows no leader may only be cut off, and must not stop the produces.
 		if from == l.leader && from != "" {
 			l.resigned = true
 		}
 	case l.leader == "":
-		l.leader, l.selfReported = leader, from == leader
+		l.leader = leader
+		l.selfReported = from == leader
 	case leader != l.leader:
 		if from == leader && !l.selfReported {
 			l.leader = leader

@@ -35,7 +35,7 @@ type loop struct {
 	denial     string // from the newest view of the cluster
 	lead       leadership
 	peers      peers
-	hinted     discovery.Node // the leader of lead.term, if a NotLeader answer gave its address
+	hinted     discovery.Node // the leader of lead.term, if a NotLeader response gave its address
 
 	lastLeaderAt time.Time // when a table last had a leader, or Run began
 	leader       string    // lead.current() when reconcile ran last
@@ -104,6 +104,7 @@ func (l *loop) onStateChange(k *link, s connectivity.State) {
 	if s == connectivity.Ready {
 		k.retryAt = time.Time{} // a new connection, so the last watch's backoff does not apply
 	} else {
+		// The next connection to this address may reach another node (X3).
 		k.identified = false
 	}
 	if k.isBroken() {
@@ -122,6 +123,7 @@ func (l *loop) onWatchEnd(k *link, err error) {
 	k.stopWatch = nil
 	wasLive := k.live
 	k.live = false
+	// The loop has ended the watch itself, so a backoff would delay a healthy node.
 	if err == nil || k.ctx.Err() != nil {
 		return
 	}
@@ -144,11 +146,13 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 		l.onLateView(m, s, v)
 		return
 	}
+	// The pin is corrected first, or the view that proves it corrupt would be dismissed as foreign.
 	l.correctPin(v)
 	k.identified = false
 	k.otherCluster = ""
 	if l.isForeign(v) {
-		k.otherCluster, k.otherName = v.ClusterId, upstream.Name(v.NodeId)
+		k.otherCluster = v.ClusterId
+		k.otherName = upstream.Name(v.NodeId)
 	}
 	switch {
 	case m != nil:
@@ -157,6 +161,8 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 			if m.mismatch != why {
 				l.log.Error("a node reports an unexpected identity; the proxy sends it no requests", "node", m.id, "addr", m.node.Addr(), "err", why)
 			}
+			// Nothing of this view is learned: a foreign term or leader would displace those of the pinned cluster
+			// (X3).
 			m.mismatch = why
 			m.setView(nil, time.Time{})
 			return
@@ -207,6 +213,7 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 		l.lead = leadership{}
 		l.peers = peers{}
 		l.hinted = discovery.Node{}
+		// Each other node would otherwise report the same rewind, and reset the leadership again.
 		for _, other := range l.members {
 			other.term = 0
 		}
@@ -250,6 +257,7 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 	case len(v.Peers) == 0:
 	case v.Term < l.peers.term:
 	case v.Term == l.peers.term && l.peers.fromLeader && !fromLeader:
+		// A follower may lack the leader's newest change of members.
 	default:
 		l.peers = peers{term: v.Term, fromLeader: fromLeader, list: v.Peers}
 	}
@@ -257,6 +265,7 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 
 func (l *loop) observeLeader(from string, term uint64, leader string) {
 	if term > l.lead.term {
+		// The hinted address belongs to an earlier leader, and would keep a removed node known.
 		l.hinted = discovery.Node{}
 	}
 	if l.lead.observe(from, term, leader) {
@@ -264,14 +273,15 @@ func (l *loop) observeLeader(from string, term uint64, leader string) {
 	}
 }
 
-// onNotLeader records a node's NOT_LEADER answer.
+// onNotLeader records a node's NOT_LEADER response.
 func (l *loop) onNotLeader(from, leader, addr string, term uint64) {
 	m := l.members[from]
 	if m == nil || m.mismatch != "" {
 		return // the request used an outdated table
 	}
 	l.observeLeader(from, term, leader)
-	if leader != "" && addr != "" && leader == l.lead.leader && term == l.lead.term {
+	isCurrent := leader == l.lead.leader && term == l.lead.term
+	if leader != "" && addr != "" && isCurrent {
 		l.hinted = discovery.Node{ID: leader, RPCAddr: addr}
 	}
 }
@@ -326,6 +336,7 @@ func (l *loop) reconcile(now time.Time) (next time.Time) {
 	if leader := l.lead.current(); leader != l.leader {
 		l.leader = leader
 		for _, m := range ms {
+			// After a long election, every follower would otherwise count as cut off as soon as a leader is known.
 			m.restartLeaderless(now)
 		}
 	}
@@ -435,6 +446,7 @@ func (l *loop) reconcileMembers(now time.Time) {
 		}
 		next := &member{id: id, link: l.openLink(n), discoveredAddr: discovered, dialedAt: now}
 		if m != nil {
+			// A restored node often has a new address, and detectRewind needs its earlier term.
 			next.term = m.term
 			if m.discoveredAddr == discovered {
 				next.addressSwitches = m.addressSwitches + 1
@@ -476,7 +488,8 @@ func (l *loop) chooseWatched(sorted []*member) {
 	unidentified := 0
 	for i, m := range byRank {
 		m.shouldWatch = i < l.c.cfg.WatchLimit
-		if !m.shouldWatch && !m.identified && m.mismatch == "" && m.state == connectivity.Ready && unidentified < l.c.cfg.WatchLimit {
+		needsIdentity := !m.identified && m.mismatch == "" && m.state == connectivity.Ready
+		if !m.shouldWatch && needsIdentity && unidentified < l.c.cfg.WatchLimit {
 			m.shouldWatch = true
 			unidentified++
 		}

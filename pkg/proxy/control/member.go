@@ -43,8 +43,8 @@ func (k *link) isBroken() bool {
 // seed is an address that a source gave without a node id.
 type seed struct {
 	*link           // nil while its node is known and live
-	id       string // the id of the node that last answered at this address
-	mismatch string // why the node that answers there is ignored; empty: it is not
+	id       string // the id of the node that last responded at this address
+	mismatch string // why the node that responds there is ignored; empty: it is not
 }
 
 // member is a storage node with an id.
@@ -86,12 +86,13 @@ func (m *member) lag(newest record.Position) uint64 {
 	return uint64(newest - m.position())
 }
 
-// canServeReads reports whether m, by its own description, answers reads. It may still be behind.
+// canServeReads reports whether m, by its own description, responds to reads. It may still be behind.
 func (m *member) canServeReads() bool {
 	if m.mismatch != "" || m.isBroken() {
 		return false
 	}
 	if !m.shouldWatch && m.view == nil {
+		// A connection alone is not enough, since the address may lead to another cluster (X3).
 		return m.identified && m.state == connectivity.Ready
 	}
 	return m.view != nil && m.view.Ready && !m.view.Draining
@@ -129,7 +130,13 @@ func (m *member) isCutOff(now time.Time, after time.Duration) bool {
 
 // canTakeProduces reports whether m, the reported leader, can be sent produces.
 func (m *member) canTakeProduces() bool {
-	return m.mismatch == "" && !m.isBroken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
+	if m.mismatch != "" || m.isBroken() {
+		return false
+	}
+	if !m.live || m.view == nil {
+		return true // a stalled watch does not show that the data path fails
+	}
+	return !m.view.Draining && m.view.ClusterId != ""
 }
 
 // highestPosition returns the highest position in any member's view.
@@ -162,6 +169,7 @@ func followers(members []*member, leader string, haveLeader bool, maxLag uint64,
 	switch {
 	case len(good) > 0:
 	case len(distrusted) > 0:
+		// Distrust never removes the last follower, or failing requests could move all reads to the leader (X4).
 		good = append(good, slices.MinFunc(distrusted, func(a, b *member) int {
 			return cmp.Or(a.ejectedUntil.Compare(b.ejectedUntil), cmp.Compare(a.lag(top), b.lag(top)))
 		}).node)

@@ -29,7 +29,8 @@ type pace struct {
 func newPace(stall time.Duration, quiet bool) *pace {
 	p := &pace{heartbeat: max(time.Millisecond, stall/2), stall: stall}
 	if quiet {
-		p.heartbeat, p.stall = max(quietHeartbeat, p.heartbeat), max(2*quietHeartbeat, stall)
+		p.heartbeat = max(quietHeartbeat, p.heartbeat)
+		p.stall = max(2*quietHeartbeat, stall)
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
@@ -58,7 +59,8 @@ func (l *loop) updatePace(ms []*member, now time.Time) time.Time {
 	}
 	u := &l.usage
 	if u.quietAt.IsZero() || calls != u.calls || open > 0 {
-		u.calls, u.quietAt = calls, now.Add(l.c.cfg.QuietAfter)
+		u.calls = calls
+		u.quietAt = now.Add(l.c.cfg.QuietAfter)
 	}
 	if quiet := !now.Before(u.quietAt); quiet != u.quiet {
 		u.quiet = quiet

@@ -22,7 +22,10 @@ func confirmsCluster(v *nodev1.ClusterView) bool { return v.LeaderId != "" || v.
 // correctPin pins the uuid of v if the pinned one is a corrupt copy of it, and forgets what was judged by the corrupt
 // one. No call has been served under that uuid, since serving takes a view that makes the pin final.
 func (l *loop) correctPin(v *nodev1.ClusterView) {
-	if l.cluster == "" || l.isPinFinal || !confirmsCluster(v) || !IsCorruptCopy(l.cluster, v.ClusterId) {
+	if l.cluster == "" || l.isPinFinal {
+		return
+	}
+	if !confirmsCluster(v) || !IsCorruptCopy(l.cluster, v.ClusterId) {
 		return
 	}
 	l.log.Warn("the first node that responded has a corrupt cluster id; the proxy uses the leader's", "cluster", v.ClusterId, "corrupt", l.cluster)

@@ -61,7 +61,7 @@ type NodeStatus struct {
 	DiskLow      bool
 	Ejected      bool // suspended after requests failed on it
 	CutOff       bool // there is a leader, but this node has known none for a while
-	HasNoCluster bool // it answers, and is in no cluster yet
+	HasNoCluster bool // it responds, and is in no cluster yet
 	Readable     bool // among the followers of the table
 	Leader       bool // the leader of the table
 	Position     record.Position
@@ -131,7 +131,10 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 		if m.view != nil {
 			n.HasNoCluster = m.view.ClusterId == ""
 			n.OnlyDefault = m.view.OffsetsArePositions
-			n.HasView, n.Ready, n.Draining, n.Position = true, m.view.Ready, m.view.Draining, m.position()
+			n.HasView = true
+			n.Ready = m.view.Ready
+			n.Draining = m.view.Draining
+			n.Position = m.position()
 			n.DiskLow = m.view.DiskLow
 		}
 		st.Nodes = append(st.Nodes, n)

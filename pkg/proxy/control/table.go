@@ -37,6 +37,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	if !slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetClusterId() != "" && m.view.Denial == "" }) {
 		spec.Denial = l.denial
 	}
+	// OtherID fails every call, which a stray node must not cause while a node of the pinned cluster responds.
 	if !slices.ContainsFunc(ms, func(m *member) bool { return m.identified }) {
 		spec.OtherID = l.otherCluster(ms)
 	}
@@ -47,9 +48,12 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	if spec.Leader != nil || old.Leader != nil {
 		l.lastLeaderAt = now
 	}
-	l.addEvents(l.c.status.Swap(l.describe(ms, &spec, now)), l.c.status.Load())
+	after := l.describe(ms, &spec, now)
+	before := l.c.status.Swap(after)
+	l.addEvents(before, after)
 
 	if hasSameRoutes(&old.Spec, &spec) {
+		// A new table ends the backoff of every waiting call, so one for each heartbeat would defeat the backoff.
 		return
 	}
 	l.c.cfg.Holder.Publish(route.New(spec))

@@ -89,8 +89,8 @@ func TestATableHasNoLeaderUntilTheFormatIsKnown(t *testing.T) {
 		r.updateAllViews(func(v *nodev1.ClusterView) { v.Term, v.Ready, v.Topics = term, isReady, hasTopics })
 		r.discoverSeeds(0)
 		r.eventually(func() error {
-			if s := r.holder.Load(); s.Term != term {
-				return fmt.Errorf("the term is %d", s.Term)
+			if s := r.holder.Load(); s.Term != term || isReady && s.Leader == nil {
+				return fmt.Errorf("the term is %d, or there is no leader", s.Term)
 			}
 			return nil
 		})

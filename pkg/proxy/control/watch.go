@@ -24,7 +24,8 @@ const (
 func (c *Control) followState(k *link) {
 	for {
 		s := k.node.State()
-		if !c.post(k.ctx, func(l *loop) { l.onStateChange(k, s) }) || s == connectivity.Shutdown {
+		isPosted := c.post(k.ctx, func(l *loop) { l.onStateChange(k, s) })
+		if !isPosted || s == connectivity.Shutdown {
 			return
 		}
 		if !k.node.WaitForStateChange(k.ctx, s) {

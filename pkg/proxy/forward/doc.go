@@ -1,4 +1,4 @@
-// Package forward answers the services of log.v1 for a proxy's clients: it puts the data
+// Package forward handles the services of log.v1 for a proxy's clients: it puts the data
 // path together as gRPC services.
 //
 //	           ┌─▶ produce ──────────────┐

@@ -78,8 +78,8 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// A record that waits for room in the proxy was never sent, so it does not delay a drain.
-func TestDrainOfAStreamWithoutRoom(t *testing.T) {
+// A record that waits for capacity in the proxy was never sent, so it does not delay a drain.
+func TestDrainOfAStreamWithoutCapacity(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")

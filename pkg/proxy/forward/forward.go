@@ -29,13 +29,13 @@ type Config struct {
 	Addr       func() string // the proxy's address in GetServers; nil: it has none
 }
 
-// Forwarder answers the services of log.v1 for a proxy's clients.
+// Forwarder handles the services of log.v1 for a proxy's clients.
 type Forwarder struct {
 	Sessions  *session.Store    // what the clients have seen
-	Produces  *produce.Service  // answers Produce and ProduceStream
-	Reads     *consume.Service  // answers Consume, ConsumeStream and GetOffsets
+	Produces  *produce.Service  // handles Produce and ProduceStream
+	Reads     *consume.Service  // handles Consume, ConsumeStream and GetOffsets
 	Topics    *manage.Service   // lists, creates, sets and deletes topics
-	Consumers *consumer.Service // answers the unary calls on cursors and queues
+	Consumers *consumer.Service // handles the unary calls on cursors and queues
 
 	cfg   Config
 	relay *relay.Relay

@@ -94,7 +94,7 @@ func (f *Forwarder) keysService() *grpc.ServiceDesc {
 	return &desc
 }
 
-// topicConsume answers Topics.Consume. A request that names a cursor goes to the leader, since no other node can answer
+// topicConsume handles Topics.Consume. A request that names a cursor goes to the leader, since no other node can serve
 // it.
 func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
 	if req.GetCursor() != "" {
@@ -103,35 +103,35 @@ func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeReq
 	return f.Reads.TopicConsume(ctx, req, servedBy)
 }
 
-func consumeStream[Req any](answer func(*Req, grpc.ServerStream) error) grpc.StreamDesc {
+func consumeStream[Req any](handle func(*Req, grpc.ServerStream) error) grpc.StreamDesc {
 	return grpc.StreamDesc{StreamName: "ConsumeStream", ServerStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
 		req := new(Req)
 		if err := ss.RecvMsg(req); err != nil {
 			return err
 		}
-		return answer(req, ss)
+		return handle(req, ss)
 	}}
 }
 
-func bidiStream(name string, answer func(grpc.ServerStream) error) grpc.StreamDesc {
+func bidiStream(name string, handle func(grpc.ServerStream) error) grpc.StreamDesc {
 	return grpc.StreamDesc{StreamName: name, ServerStreams: true, ClientStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
-		return answer(ss)
+		return handle(ss)
 	}}
 }
 
-// unary returns the MethodDesc for a full method name, as generated code would. The function answer sets *servedBy
+// unary returns the MethodDesc for a full method name, as generated code would. The function handle sets *servedBy
 // to the id of the node that served the call.
-func unary[Req, Resp any](method string, answer func(ctx context.Context, req *Req, servedBy *string) (Resp, error)) grpc.MethodDesc {
+func unary[Req, Resp any](method string, handle func(ctx context.Context, req *Req, servedBy *string) (Resp, error)) grpc.MethodDesc {
 	handler := func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in := new(call[Req])
 		if err := decode(&in.req); err != nil {
 			return nil, err
 		}
 		if intercept == nil {
-			return answer(ctx, &in.req, &in.servedBy)
+			return handle(ctx, &in.req, &in.servedBy)
 		}
 		return intercept(ctx, in, &grpc.UnaryServerInfo{Server: srv, FullMethod: method},
-			func(ctx context.Context, _ any) (any, error) { return answer(ctx, &in.req, &in.servedBy) })
+			func(ctx context.Context, _ any) (any, error) { return handle(ctx, &in.req, &in.servedBy) })
 	}
 	return grpc.MethodDesc{MethodName: path.Base(method), Handler: handler}
 }

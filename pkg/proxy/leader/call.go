@@ -20,9 +20,9 @@ import (
 type Kind int
 
 const (
-	// Read calls are repeated. If no leader answers, they end with NOT_READ.
+	// Read calls are repeated. If no leader responds, they end with NOT_READ.
 	Read Kind = iota
-	// Repeatable calls are repeated. If no leader answers, they end with NOT_SENT or OUTCOME_UNKNOWN.
+	// Repeatable calls are repeated. If no leader responds, they end with NOT_SENT or OUTCOME_UNKNOWN.
 	Repeatable
 	// Once marks calls that are not repeated after an unknown outcome. They end with OUTCOME_UNKNOWN.
 	Once
@@ -40,7 +40,7 @@ type Call struct {
 	NeedsJobs bool
 
 	outcomeUnknown bool
-	damagedSince   time.Time // start of the first attempt that met corrupt data
+	corruptSince   time.Time // start of the first attempt that met corrupt data
 }
 
 // Attempt asks one leader. Its ctx ends when another node leads, or when the Attempt returns.
@@ -52,7 +52,7 @@ var ErrAgain = errors.New("ask the leader again")
 // IsOutcomeUnknown returns whether an attempt may have made the change.
 func (c *Call) IsOutcomeUnknown() bool { return c.outcomeUnknown }
 
-// Invoke returns the leader's answer to the client's request of a unary method.
+// Invoke returns the leader's response to the client's request of a unary method.
 func Invoke[Resp any](ctx context.Context, c Call, method string, req any) (*Resp, error) {
 	principal, err := c.Relay.Principal(ctx)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *Call) Run(ctx context.Context, principal string, try Attempt) error {
 	return relay.WithPushback(ctx, c.Repeat(ctx, principal, try))
 }
 
-// Repeat runs the given Attempt until a leader answers or ctx ends. The error is for the client.
+// Repeat runs the given Attempt until a leader responds or ctx ends. The error is for the client.
 func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error {
 	ctx = relay.ForPrincipal(ctx, principal)
 	since := time.Now() // start of the wait for a leader
@@ -112,14 +112,20 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			if err == nil {
 				return nil
 			}
-			if err := c.refusal(table.Leader, err); err != nil && !c.canAwaitRepair(err, began) {
-				return err
+			if err := c.refusal(table.Leader, err); err != nil {
+				if !c.canAwaitRepair(err, began) {
+					return err
+				}
 			}
-			c.outcomeUnknown = c.outcomeUnknown || c.Kind != Read && isUnknown(err)
+			if c.Kind != Read && isUnknown(err) {
+				c.outcomeUnknown = true
+			}
 			if c.outcomeUnknown && c.Kind == Once {
+				// The attempt may have made the change, and a second one could undo what others have done since.
 				break
 			}
 			if time.Since(began) > relay.MaxBackoff {
+				// The call had a leader for a while, as a long poll has. That time must not count as waiting for one.
 				since = time.Now()
 				round = 1
 			}
@@ -128,12 +134,13 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			break
 		}
 	}
-	return c.unansweredError(ctx)
+	return c.noResponseError(ctx)
 }
 
-// unansweredError returns the error of a call that no leader has answered.
-func (c *Call) unansweredError(ctx context.Context) error {
+// noResponseError returns the error of a call to which no leader has responded.
+func (c *Call) noResponseError(ctx context.Context) error {
 	switch {
+	// An unknown outcome comes first, since every other error says that nothing has changed.
 	case c.outcomeUnknown:
 		return apierr.OutcomeUnknown{}
 	case c.Relay.Ending().Err() != nil:
@@ -152,6 +159,7 @@ func (c *Call) ask(ctx context.Context, table *route.Table, try Attempt) error {
 	defer table.Leader.Acquire()()
 	ctx, cancel := context.WithCancel(c.Relay.ForCluster(ctx))
 	defer cancel()
+	// A deposed leader may hang with its connection open, and would keep the call until its deadline.
 	defer context.AfterFunc(table.Tenure(), cancel)()
 	return try(ctx, table.Leader.Conn())
 }
@@ -190,15 +198,15 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 
 // canAwaitRepair returns whether the call should continue because err reports corrupt data. It takes the start time of
 // the failed attempt. Within seconds, a leader with corrupt data repairs it or starts a handover, and no other node can
-// answer.
+// respond.
 func (c *Call) canAwaitRepair(err error, began time.Time) bool {
 	if c.Kind == Once || status.Code(err) != codes.DataLoss {
 		return false
 	}
-	if c.damagedSince.IsZero() {
-		c.damagedSince = began
+	if c.corruptSince.IsZero() {
+		c.corruptSince = began
 	}
-	return time.Since(c.damagedSince) < c.Relay.HoldTimeout/2
+	return time.Since(c.corruptSince) < c.Relay.HoldTimeout/2
 }
 
 // backOff waits for a newer table. If the table has a leader, it waits at most for this round's backoff. It returns

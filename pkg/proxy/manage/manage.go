@@ -22,7 +22,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// Service answers the calls. Each method sets *servedBy to the id of the node that was asked last.
+// Service handles the calls. Each method sets *servedBy to the id of the node that was asked last.
 type Service struct{ relay *relay.Relay }
 
 // New returns a Service. It has no goroutine between calls.
@@ -78,6 +78,7 @@ func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, se
 // TrimTopic returns the trimmed topic.
 func (svc *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest, servedBy *string) (*logv1.Topic, error) {
 	c := svc.call(leader.Once, servedBy)
+	// By name alone, a retry could trim a new topic that has taken the name.
 	if req.GetTopicId() != 0 {
 		c.Kind = leader.Repeatable
 	}
@@ -87,6 +88,7 @@ func (svc *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest, 
 // Erase returns the id of the erasure.
 func (svc *Service) Erase(ctx context.Context, req *logv1.EraseRequest, servedBy *string) (*logv1.EraseResponse, error) {
 	c := svc.call(leader.Once, servedBy)
+	// By name alone, a retry could erase the same offsets of a new topic.
 	if req.GetTopicId() != 0 || len(req.GetRanges()) == 0 {
 		c.Kind = leader.Repeatable
 	}
@@ -98,13 +100,14 @@ func (svc *Service) GetErasure(ctx context.Context, req *logv1.GetErasureRequest
 	return leader.Invoke[logv1.GetErasureResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_GetErasure_FullMethodName, req)
 }
 
-// DeleteTopic returns the leader's answer to a deletion.
+// DeleteTopic returns the leader's response to a deletion.
 func (svc *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest, servedBy *string) (*logv1.DeleteTopicResponse, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c := svc.call(leader.Once, servedBy)
+	// By name alone, a retry could delete a new topic that has taken the name.
 	if req.GetTopicId() != 0 {
 		c.Kind = leader.Repeatable
 	}
@@ -112,6 +115,7 @@ func (svc *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicReque
 	err = c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		err := conn.Invoke(ctx, logv1.Topics_DeleteTopic_FullMethodName, req, resp, grpc.StaticMethod())
 		if c.IsOutcomeUnknown() && apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
+			// The attempt without a response may have deleted it, and the topic with this id is gone either way.
 			return nil
 		}
 		return err
@@ -126,7 +130,9 @@ func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopic
 		return created, refusal
 	}
 	found, err := topiclist.Find(ctx, node, req.GetTopic())
-	if err == nil && (found == nil || found.GetNext() != 0 || apiconf.FromTopic(found) != apiconf.FromTopic(req)) {
+	// A topic with records or other settings may be someone else's, and success would hide that from the client.
+	isOurs := found != nil && found.GetNext() == 0 && apiconf.FromTopic(found) == apiconf.FromTopic(req)
+	if err == nil && !isOurs {
 		return nil, refusal
 	}
 	return found, err

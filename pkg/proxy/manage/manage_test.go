@@ -26,7 +26,7 @@ import (
 // errHangs in a script makes the node silent until the call is cancelled.
 var errHangs = errors.New("hangs")
 
-// node answers each call with the next error or message of its script.
+// node responds to each call with the next error or message of its script.
 type node struct {
 	forwardtest.BareNode
 	grpc.ClientConnInterface
@@ -94,7 +94,7 @@ func (w *fixture) call(ctx context.Context, verb string) (err error) {
 
 func list(topics ...*logv1.Topic) proto.Message { return &logv1.ListTopicsResponse{Topics: topics} }
 
-func TestAnswersOfTheLeader(t *testing.T) {
+func TestResponsesOfTheLeader(t *testing.T) {
 	cut, exists, unknown, empty := forwardtest.ErrCut, apierr.TopicExists{Topic: "t"}, apierr.OutcomeUnknown{}, &logv1.Topic{Name: "t"}
 	busy, denied := apierr.Overloaded{RetryAfter: time.Second}, apierr.PermissionDenied{Why: "no"}
 	gone := apierr.TopicNotFound{Topic: "t"}
@@ -132,7 +132,7 @@ func TestAnswersOfTheLeader(t *testing.T) {
 	}
 }
 
-func TestUnrepairedDamageIsReported(t *testing.T) {
+func TestUnrepairedCorruptionIsReported(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		w, began := newFixture(t), time.Now()
 		w.lead("a", slices.Repeat([]any{apierr.Corrupt{}}, 1000)...)

@@ -71,13 +71,14 @@ func newProducer() (id [16]byte) {
 var errRetired = errors.New("appender is retired")
 
 // enqueue takes ownership of o and queues it. The address identifies the client's connection. After an error, o still
-// belongs to the caller, and isNoRoom reports whether a bound was the cause. If the appender is idle, the caller's
+// belongs to the caller, and isAtCapacity reports whether a bound was the cause. If the appender is idle, the caller's
 // goroutine sends o, without blocking.
 func (a *appender) enqueue(o *op, from net.Addr) error {
 	o.queuedAt = a.svc.now()
 	a.mu.Lock()
 	s, err := a.push(o, from)
 	a.mu.Unlock()
+	// Sending takes mu again, so it cannot happen inside push.
 	if s != nil {
 		s.sendNow()
 	}
@@ -88,6 +89,7 @@ func (a *appender) enqueue(o *op, from net.Addr) error {
 // stream's sendMu locked. mu is held.
 func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if a.retired {
+		// The service has given this appender's slot away, so running it again would exceed MaxAppenders (X15).
 		return nil, errRetired
 	}
 	var c *client
@@ -97,12 +99,14 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 		c = a.clientOf(from)
 	}
 	if c.closed || c.truncated {
+		// An earlier record of the stream was not appended. This one would leave a gap in the client's records (X14).
 		return nil, apierr.NotSent{}
 	}
 	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
 		return nil, err
 	}
 	if a.isTooLarge(len(o.rec)) {
+		// The leader would refuse the whole part, with the records of other clients.
 		return nil, tooLarge(len(o.rec), a.maxRecord)
 	}
 	if err := a.svc.limit.take(c.held, o.size, o.lane != nil); err != nil {
@@ -110,6 +114,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	}
 	if !a.running {
 		if !a.svc.relay.Go(a.run) {
+			// The proxy has closed, so no goroutine would ever give o an outcome.
 			a.svc.limit.release(o.load())
 			return nil, apierr.Draining{}
 		}
@@ -123,6 +128,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	a.peakRecords.observe(int64(a.queue.n+a.recordsInFlight()), o.queuedAt)
 	if a.stalledSince != 0 {
 		a.svc.metrics.held.Inc()
+		// The run goroutine would sleep past o's deadline, and the client would get a timeout instead of an outcome.
 		if o.due != 0 && o.due < a.nextDue-int64(expireStep) {
 			wait.Wake(a.wakeRun)
 		}
@@ -136,12 +142,19 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 
 // idleStream returns the open stream, with its sendMu locked, if the caller should send on it. Otherwise it returns
 // nil. The caller sends if no batch is in flight, and too few records are expected to fill a larger batch. A single
-// call then saves the time that it takes to wake the sender. gRPC's send buffer has room in this case, so sending does
+// call then saves the time that it takes to wake the sender. gRPC's send buffer has free space in this case, so sending does
 // not block. mu is held.
 func (a *appender) idleStream(now int64) *appendStream {
 	s := a.stream
-	if !a.senderIdle || s == nil || s.ctx.Err() != nil || len(a.inflight) > 0 || a.nextAdmission() == admitNone ||
-		a.peakRecords.recent(now) >= gatherThreshold || !s.sendMu.TryLock() {
+	isIdle := a.senderIdle && s != nil && s.ctx.Err() == nil
+	if !isIdle || len(a.inflight) > 0 {
+		return nil
+	}
+	if a.nextAdmission() == admitNone || a.peakRecords.recent(now) >= gatherThreshold {
+		return nil
+	}
+	// The sender takes sendMu before mu, so waiting for sendMu here could deadlock.
+	if !s.sendMu.TryLock() {
 		return nil
 	}
 	return s
@@ -160,7 +173,7 @@ func (a *appender) wake() {
 }
 
 // abandon is called when the handler of o stops waiting for it. If done is true, o already has its outcome, and the
-// handler must still receive from o.done. Otherwise err is the answer for the client, and o belongs to the appender.
+// handler must still receive from o.done. Otherwise err is the response for the client, and o belongs to the appender.
 func (a *appender) abandon(o *op) (done bool, err error) {
 	a.mu.Lock()
 	switch o.state {
@@ -168,6 +181,7 @@ func (a *appender) abandon(o *op) (done bool, err error) {
 		a.mu.Unlock()
 		return true, nil
 	case opInFlight:
+		// The batch is frozen and may be appended. NOT_SENT would invite a retry that appends the record twice (X21).
 		o.abandoned = true
 		a.mu.Unlock()
 		return false, apierr.OutcomeUnknown{}
@@ -189,6 +203,7 @@ func (a *appender) abandonLane(l *lane) (inFlight bool) {
 	var res results
 	a.mu.Lock()
 	c := &l.client
+	// A recall would otherwise queue the records in flight again, for a client that has gone.
 	c.closed = true
 	a.drop(c, &res)
 	inFlight = c.held.count > 0
@@ -211,6 +226,7 @@ func (a *appender) drop(c *client, res *results) {
 func (a *appender) close() {
 	var res results
 	a.mu.Lock()
+	// Batches in flight may be in the log. Only waiting records may get DRAINING, which tells clients to send again.
 	a.fail(&res, len(a.inflight), apierr.OutcomeUnknown{})
 	a.failWaiting(&res, apierr.Draining{})
 	a.forgetLightClients()

@@ -69,6 +69,7 @@ func (s *appendStream) send() {
 	defer release()
 	method := nodev1.Node_Append_FullMethodName
 	if s.a.withKeys {
+		// A node that does not know conditions refuses this method. On Append it would ignore them, and append.
 		method = nodev1.Node_AppendKeys_FullMethodName
 	}
 	cs, err := s.up.Conn().NewStream(s.ctx, &appendDesc, method, relay.NodeCodec())
@@ -98,6 +99,7 @@ func (s *appendStream) send() {
 			}
 		}
 	}
+	// Closing s.done lets settle change the batches in flight, so no acknowledgement or send may still use them.
 	<-received
 	s.a.mu.Lock()
 	s.a.stream = nil
@@ -107,6 +109,7 @@ func (s *appendStream) send() {
 
 // sendNext sends one batch, if there is one to be sent now.
 func (s *appendStream) sendNext() (sent bool, err error) {
+	// Handlers send too. The lock spans SendMsg, or two batches could reach the leader out of sequence.
 	s.sendMu.Lock()
 	defer s.sendMu.Unlock()
 	m := s.next()
@@ -133,6 +136,7 @@ func (s *appendStream) next() *relay.EncodedMessage {
 	defer func() { res.deliver(a.svc) }()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	// Batches of an earlier stream go first. The leader would refuse a newer one for the gap in its sequence.
 	b := a.unsent()
 	if b != nil {
 		a.svc.metrics.resent.Inc()
@@ -144,15 +148,21 @@ func (s *appendStream) next() *relay.EncodedMessage {
 			a.senderIdle = true
 			return nil
 		}
+		// Copying the records under mu would stall all clients. Until b.built is set, expire leaves the ops alone.
 		producer, epoch := a.producer, a.epoch
 		a.mu.Unlock()
 		b.startSpan(a.svc.relay.Tracer)
 		b.build(producer, epoch)
 		a.svc.metrics.batchRecords.Observe(float64(b.count))
 		a.mu.Lock()
-		b.built, b.sincePosition = true, a.svc.relay.Tables.Position()
+		b.built = true
+		// The position is read before the first send. A later one could lie beyond the batch, and hide that the log has
+		// forgotten it.
+		b.sincePosition = a.svc.relay.Tables.Position()
 	}
-	b.sent, b.sentAt = true, a.svc.now()
+	// The mark precedes SendMsg: the acknowledgement may come first, and even a send that fails may arrive.
+	b.sent = true
+	b.sentAt = a.svc.now()
 	b.noteSent(s.up.ID())
 	return b.message()
 }

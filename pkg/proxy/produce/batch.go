@@ -32,7 +32,7 @@ type batch struct {
 	sent          bool            // on the open stream
 	inDoubt       bool            // an attempt ended without an outcome, so it may be appended
 	sentAt        int64           // when it was last sent; until the first send, when it was created
-	// kept counts the bytes of the records whose clients already have an answer. These bytes count against the
+	// kept counts the bytes of the records whose clients already have a response. These bytes count against the
 	// limiter's bounds for as long as the batch exists. keptOfStreams is the share of them that came from
 	// ProduceStreams.
 	kept, keptOfStreams load
@@ -52,7 +52,7 @@ type partLocation struct {
 	bytesBefore   int    // size of those records, in bytes
 }
 
-// assign gives o its place in b. It returns false if b would have too many parts.
+// assign gives o its location in b. It returns false if b would have too many parts.
 func (b *batch) assign(o *op, shared bool) bool {
 	i := -1
 	if shared {
@@ -65,6 +65,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 		p.size += o.bytes()
 		return true
 	}
+	// A group is atomic only within one batch, so all its parts must fit (X24).
 	if len(b.parts)+max(len(o.group), 1) > record.MaxParts {
 		return false
 	}
@@ -150,6 +151,7 @@ func (b *batch) maxPartHeads() (size int) {
 
 // restoreOp points o's records at their bytes in b.
 func (b *batch) restoreOp(o *op) {
+	// The batch is freed next. Without a reference, the pool would hand the op's bytes to another batch.
 	b.records.Ref()
 	o.buf = b.records
 	data := b.records.ReadOnlyData()

@@ -14,7 +14,7 @@ import (
 )
 
 // Two batches in flight keep a leader busy. Later records wait, and are sent together when one of the two batches has
-// its outcome. They are sent sooner if they fill a batch and the window has room. (../DESIGN.md X16)
+// its outcome. They are sent sooner if they fill a batch and the window has free capacity. (../DESIGN.md X16)
 func TestAtMostTwoSmallBatchesAreInFlight(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
@@ -58,7 +58,7 @@ func TestAtMostTwoSmallBatchesAreInFlight(t *testing.T) {
 	require.Equal(t, 4, batches(p))
 	produce(1, full) // this brings the batches in flight to five
 	awaitBatches(6)
-	produce(1, full) // waits: the window has no room for a sixth batch
+	produce(1, full) // waits: the window has no capacity for a sixth batch
 	require.Equal(t, 6, batches(p))
 	close(step)
 	awaitBatches(7)

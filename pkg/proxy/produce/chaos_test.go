@@ -136,7 +136,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 			return func(*nodev1.AppendRequest) error { c.Elect(next); once(); return err }
 		}
 		die := func(*nodev1.AppendRequest) error { c.Elect(next); old.Kill(); once(); return forwardtest.ErrCut }
-		namesSuccessor := false // whether the old leader answers the next batch with NOT_LEADER
+		namesSuccessor := false // whether the old leader responds to the next batch with NOT_LEADER
 		switch rng.IntN(7) {
 		case 0:
 			old.Set(func() { old.OnAppend = die })

@@ -38,6 +38,7 @@ func (a *appender) clientOf(from net.Addr) *client {
 		return c
 	}
 	if len(a.clients) >= a.sweepAt {
+		// A client with records stays. A second one for its connection would get a second share of the bounds (X19).
 		maps.DeleteFunc(a.clients, func(_ net.Addr, c *client) bool { return c.held.count == 0 })
 		a.sweepAt = 2*len(a.clients) + minSweepClients
 	}

@@ -28,7 +28,7 @@ func output(topic string, input int) *logv1.TopicProduceRequest {
 	return req
 }
 
-// Two workers produce an output for each input, mixed with ordinary records, and the leader's answers are lost.
+// Two workers produce an output for each input, mixed with ordinary records, and the leader's responses are lost.
 func TestEachInputHasOneOutputThroughAFailover(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
 		withFixture(t, nil, func(t *testing.T, s fixture) {

@@ -23,6 +23,7 @@ func (a *appender) expire(now int64) (next int64) {
 		res.deliver(a.svc)
 	}()
 	if a.stalledSince == 0 {
+		// The leader makes progress, so every queued record gets its turn.
 		return 0
 	}
 	isRefused := clusterRefusal(a.svc.relay.Tables.Load()) != nil
@@ -50,6 +51,8 @@ func (a *appender) expire(now int64) (next int64) {
 		}
 		for i, o := range b.ops {
 			if o != nil && hasExpired(o) {
+				// Only the op leaves. The batch keeps its bytes, since the log recognises a resend by its numbers
+				// alone (X11).
 				b.ops[i] = nil
 				res.add(o, 0, false, apierr.OutcomeUnknown{})
 				res.keep(b, o)
@@ -64,11 +67,13 @@ func (a *appender) expire(now int64) (next int64) {
 	var expired []*op
 	for _, c := range a.queue.heap {
 		for o := c.waiting.head; o != nil; o = o.next {
+			// No record of a stream may follow one that has failed, even if it has time left (X14).
 			if c.closed || hasExpired(o) {
 				expired = append(expired, o)
 			}
 		}
 	}
+	// Removing an op reorders the heap, so it cannot happen during the scan.
 	for _, o := range expired {
 		a.queue.remove(o)
 		res.add(o, 0, false, a.notSent())
@@ -96,6 +101,7 @@ func (a *appender) dropAbandoned() bool {
 	drops := len(a.inflight) > 0 && !slices.ContainsFunc(a.inflight, isAwaited)
 	if drops {
 		a.fail(&res, len(a.inflight), apierr.OutcomeUnknown{})
+		// The log may or may not have used the dropped sequence numbers, so no number in this epoch is safe.
 		a.renumber()
 	}
 	a.mu.Unlock()

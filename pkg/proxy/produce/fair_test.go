@@ -66,8 +66,8 @@ func awaitHeld(t *testing.T, p *forwardtest.Proxy, n int) {
 	p.AwaitMetric(t, "produce_records_held", float64(n))
 }
 
-// However much other clients have queued, a light client's record is in the next batch. If the window has room, the
-// record is sent at once. Heavy clients leave room for three batches in the window. (../DESIGN.md X17)
+// However much other clients have queued, a light client's record is in the next batch. If the window has free capacity, the
+// record is sent at once. Heavy clients leave capacity for three batches in the window. (../DESIGN.md X17)
 func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -188,7 +188,7 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 		}()
 	}
 	awaitHeld(t, p, calls)
-	got := make(chan uint64, 1) // has room for the one result
+	got := make(chan uint64, 1) // can buffer the one result
 	light := p.NewClient()
 	go func() {
 		resp, err := light.Produce(forwardtest.Context(t, 60*time.Second, "logd-request-id", "light"), forwardtest.Request("light"))
@@ -203,7 +203,7 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 }
 
 // The proxy holds at most as much for one client as it still has free, so a single client can fill only half of the
-// capacity, and other clients find room. (../DESIGN.md X19)
+// capacity, and other clients find capacity. (../DESIGN.md X19)
 func TestAClientIsLimitedToItsShare(t *testing.T) {
 	for name, tc := range map[string]struct {
 		edit func(*forward.Config)
@@ -237,7 +237,7 @@ func TestAClientIsLimitedToItsShare(t *testing.T) {
 			fill(second, 3)
 			fill(third, 2)
 			fill(first, 0)
-			// A stream counts as a separate client, and its records wait for room.
+			// A stream counts as a separate client, and its records wait for capacity.
 			s, err := first.ProduceStream(forwardtest.Context(t, 60*time.Second))
 			require.NoError(t, err)
 			for range 40 {
@@ -261,7 +261,7 @@ func TestAClientIsLimitedToItsShare(t *testing.T) {
 
 // Streams can be made to wait and unary calls cannot, so streams leave half of the proxy's capacity to unary calls.
 // (../DESIGN.md X19)
-func TestStreamsLeaveRoomForCalls(t *testing.T) {
+func TestStreamsLeaveCapacityForCalls(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { withLongTimeouts(cfg); cfg.Produce.HoldRecords = 24 })
 	var streams []logv1.Log_ProduceStreamClient

@@ -50,6 +50,7 @@ func (g *gate) add(topic string) bool {
 		return false
 	}
 	if len(g.seenTopics) == maxSeenTopics {
+		// Forgetting is safe: the next record of each topic merely travels alone again.
 		clear(g.seenTopics)
 	}
 	g.seenTopics[h] = struct{}{}

@@ -91,15 +91,15 @@ func TestHoldEnds(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 200 * time.Millisecond })
-		sent, answer := make(chan struct{}), make(chan struct{})
-		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { close(sent); <-answer; return nil }
+		sent, response := make(chan struct{}), make(chan struct{})
+		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { close(sent); <-response; return nil }
 		first := forwardtest.ProduceAsync(t, p, "first")
 		<-sent
 		c.Holder.Publish(route.New(route.Spec{ClusterID: forwardtest.ClusterID, Term: 2}))
 		require.Eventually(t, p.Forwarder.Produces.IsStalled, 10*time.Second, time.Millisecond)
 		second := forwardtest.ProduceAsync(t, p, "second")
 		require.Eventually(t, func() bool { return p.Metric("held_records_total") == 1 }, 10*time.Second, time.Millisecond)
-		close(answer)
+		close(response)
 		if err := <-first; err != nil {
 			forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
 		}
@@ -115,7 +115,7 @@ func TestHoldEnds(t *testing.T) {
 	})
 }
 
-// The proxy holds a bounded amount of records for all clients together, and tells a client that finds no room when to
+// The proxy holds a bounded amount of records for all clients together, and tells a client that finds no capacity when to
 // retry. When a client leaves, the proxy releases its records at once. (../DESIGN.md X18, X20)
 func TestHoldIsBounded(t *testing.T) {
 	for name, tc := range map[string]struct {
@@ -165,7 +165,7 @@ func TestHoldIsBounded(t *testing.T) {
 func TestFrozenBatchesAreCounted(t *testing.T) {
 	big := strings.Repeat("x", 4500)
 	for name, tc := range map[string]struct {
-		silent bool // the leader does not answer, and then refuses; else the stream breaks
+		silent bool // the leader does not respond, and then refuses; else the stream breaks
 		stream bool
 	}{
 		"appended":               {},
@@ -176,11 +176,11 @@ func TestFrozenBatchesAreCounted(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
 			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 50 * time.Millisecond })
-			a, answer := c.Nodes["a"], make(chan struct{})
+			a, response := c.Nodes["a"], make(chan struct{})
 			if tc.silent {
 				a.OnAppend = func(*nodev1.AppendRequest) error {
 					c.Holder.Publish(route.New(route.Spec{ClusterID: forwardtest.ClusterID, Term: 2}))
-					<-answer
+					<-response
 					return apierr.Draining{}
 				}
 			} else {
@@ -204,7 +204,7 @@ func TestFrozenBatchesAreCounted(t *testing.T) {
 			require.GreaterOrEqual(t, bytes, float64(len(big)), "the bytes of the sent record still count")
 			require.Less(t, bytes, float64(len(big)+100))
 			a.Set(func() { a.OnAcked, a.OnAppend = nil, nil })
-			close(answer)
+			close(response)
 			c.Lead("a")
 			require.Eventually(t, func() bool { return p.Metric("produce_bytes_held") == 0 }, 10*time.Second, time.Millisecond)
 			require.Zero(t, p.Metric("produce_records_held"))

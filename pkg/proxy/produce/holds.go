@@ -38,7 +38,9 @@ func (h *holdTracker) begin(svc *Service, at int64, records int) {
 	defer h.mu.Unlock()
 	h.stalled++
 	if h.stalled == 1 {
-		h.began, h.waiting, h.heldAtStart = at, 0, relay.Value(svc.metrics.held)
+		h.began = at
+		h.waiting = 0
+		h.heldAtStart = relay.Value(svc.metrics.held)
 	}
 	h.waiting += records
 }

@@ -84,6 +84,7 @@ func (svc *Service) writeKeys(ctx context.Context, req *relay.ReceivedMessage, p
 
 // sleep pauses a call that keeps size bytes. It returns false if the call must end instead.
 func (svc *Service) sleep(ctx context.Context, pause time.Duration, size int) bool {
+	// Between attempts the limiter does not count the records, so sleeping calls would have no bound.
 	memory := membudget.From(ctx).Reserve(membudget.Requests)
 	defer memory.Release()
 	if !memory.Try(size) {

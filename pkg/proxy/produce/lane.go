@@ -17,14 +17,14 @@ type lane struct {
 	outcomes    []outcome       // finished, not yet taken by the handler; guarded by mu
 	err         error           // ends the stream once the outcomes have been sent; guarded by mu
 	failedAt    record.Position // the position that came with err; guarded by mu
-	outstanding int             // records admitted and not yet answered; guarded by mu
+	outstanding int             // records admitted and still without a response; guarded by mu
 	bytes       int             // the size of these records; guarded by mu
 	ended       bool            // no record is admitted any more; guarded by mu
 	servedBy    string          // the node that decided the last outcome; guarded by mu
 	endErr      error           // how the stream ends if no record fails; guarded by mu
 
 	ready chan struct{} // capacity 1: signals a change of l.outcomes, l.err or l.ended
-	room  chan struct{} // capacity 1: signals that l.outstanding has decreased, or the lane has ended
+	freed chan struct{} // capacity 1: signals that l.outstanding has decreased, or the lane has ended
 }
 
 // outcome is the result for a record that was appended.
@@ -36,7 +36,7 @@ type outcome struct {
 }
 
 func newLane() *lane {
-	return &lane{ready: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	return &lane{ready: make(chan struct{}, 1), freed: make(chan struct{}, 1)}
 }
 
 // admit waits until a record of n bytes fits under the bounds, and returns whether it may still
@@ -56,7 +56,7 @@ func (l *lane) admit(ctx context.Context, n, maxCount, maxBytes int) bool {
 		}
 		l.mu.Unlock()
 		select {
-		case <-l.room:
+		case <-l.freed:
 		case <-ctx.Done():
 			return false
 		}
@@ -81,7 +81,7 @@ func (l *lane) truncate(dropped load, err error) {
 	l.endErr = err
 	l.mu.Unlock()
 	wait.Wake(l.ready)
-	wait.Wake(l.room)
+	wait.Wake(l.freed)
 }
 
 // finish notes the outcome of the lane's oldest unfinished op.
@@ -92,6 +92,7 @@ func (l *lane) finish(o outcome, servedBy string, err error) {
 	}
 	wake := false
 	switch {
+	// After a failure, the client would take a later offset for that of the failed record.
 	case l.err != nil:
 	case err != nil:
 		l.err = err
@@ -104,7 +105,7 @@ func (l *lane) finish(o outcome, servedBy string, err error) {
 	l.mu.Unlock()
 	if wake {
 		wait.Wake(l.ready)
-		wait.Wake(l.room)
+		wait.Wake(l.freed)
 	}
 }
 
@@ -119,11 +120,12 @@ func (l *lane) last() (servedBy string, failedAt record.Position) {
 func (l *lane) end(err error) {
 	l.mu.Lock()
 	if !l.ended {
-		l.ended, l.endErr = true, err
+		l.ended = true
+		l.endErr = err
 	}
 	l.mu.Unlock()
 	wait.Wake(l.ready)
-	wait.Wake(l.room)
+	wait.Wake(l.freed)
 }
 
 func (l *lane) hasEnded() bool {
@@ -142,9 +144,9 @@ func (l *lane) takeOutcomes(buf []outcome) (_ []outcome, err error) {
 	return got, l.err
 }
 
-// markAnswered records that the given outcomes were sent to the client. It returns whether they were the stream's last
+// markSent records that the given outcomes were sent to the client. It returns whether they were the stream's last
 // ones and, if so, the error with which the stream ends.
-func (l *lane) markAnswered(outcomes []outcome) (done bool, err error) {
+func (l *lane) markSent(outcomes []outcome) (done bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, o := range outcomes {
@@ -152,7 +154,8 @@ func (l *lane) markAnswered(outcomes []outcome) (done bool, err error) {
 	}
 	l.outstanding -= len(outcomes)
 	if len(outcomes) > 0 {
-		wait.Wake(l.room)
+		wait.Wake(l.freed)
 	}
+	// Ending with records outstanding would withhold the offsets of records that are appended.
 	return l.ended && l.outstanding == 0, l.endErr
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// These errors are the reasons why there is no room for a record.
+// These errors are the reasons why there is no capacity for a record.
 var (
 	errFull  = errors.New("the proxy has reached its limit of held produces")
 	errShare = errors.New("this client has too many produces waiting at the proxy")
 )
 
-// isNoRoom returns whether err means that a bound is reached.
-func isNoRoom(err error) bool { return errors.Is(err, errFull) || errors.Is(err, errShare) }
+// isAtCapacity returns whether err means that a bound is reached.
+func isAtCapacity(err error) bool { return errors.Is(err, errFull) || errors.Is(err, errShare) }
 
 // load is a number of records and their bytes.
 type load struct {
@@ -22,15 +22,21 @@ type load struct {
 	bytes int64
 }
 
-func (l *load) add(m load) { l.count += m.count; l.bytes += m.bytes }
-func (l *load) sub(m load) { l.count -= m.count; l.bytes -= m.bytes }
+func (l *load) add(m load) {
+	l.count += m.count
+	l.bytes += m.bytes
+}
+func (l *load) sub(m load) {
+	l.count -= m.count
+	l.bytes -= m.bytes
+}
 
 // limiter bounds the records without an outcome that the proxy holds for its clients.
 //
 // One client may hold at most as much as is still free. So a single client gets half of the bounds, two clients that
-// send at full speed get a third each, and there is always room for another client. (Dynamic thresholds: Choudhury and
+// send at full speed get a third each, and there is always capacity for another client. (Dynamic thresholds: Choudhury and
 // Hahne, IEEE/ACM ToN 1998, with factor 1.) Streams share half of the bounds in the same way. The proxy can make a
-// stream wait but not a unary call, so streams leave room for unary calls.
+// stream wait but not a unary call, so streams leave capacity for unary calls.
 type limiter struct {
 	capacity load
 
@@ -67,6 +73,7 @@ func checkFits(clientLoad, added, all, capacity load) error {
 	free.sub(all)
 	switch {
 	case all.count == 0:
+		// A record above the bound on bytes could otherwise never be sent.
 	case free.count < 1 || free.bytes < added.bytes:
 		return errFull
 	case free.count <= clientLoad.count || free.bytes-added.bytes < clientLoad.bytes:

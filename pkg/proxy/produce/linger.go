@@ -3,7 +3,7 @@ package produce
 import "time"
 
 // A batch lingers (waits for more records) only if the queue is short: the number of queued records must be below the
-// number of calls just answered, divided by lingerShare. The wait lasts at most lingerTrips times the previous batch's
+// number of calls just finished, divided by lingerShare. The wait lasts at most lingerTrips times the previous batch's
 // round trip, and never longer than maxLinger. lingerShare is above lingerTrips+1, so records that come at a steady
 // rate cannot make one batch after another linger.
 const (
@@ -20,11 +20,11 @@ const (
 	lingerSkips   = 32
 )
 
-// linger holds the next batch back until the callers that just got their answers have called again. Without it, the
+// linger holds the next batch back until the callers that just got their responses have called again. Without it, the
 // first of them gets a commit of its own, and the others wait for that commit and then for theirs.
 // The appender's mu guards it.
 type linger struct {
-	answered        int         // unary calls answered since the newest batch was made
+	finished        int         // unary calls finished since the newest batch was made
 	want            int         // the next batch waits for this many records; 0: it does not wait
 	start, deadline int64       // the start of that wait, and its latest end
 	arrival         int64       // when the newest record was queued
@@ -39,15 +39,15 @@ func (l *linger) end() {
 		l.timer.Stop()
 		l.loss = max(l.loss-1, 0)
 	}
-	l.answered, l.want = 0, 0
+	l.finished, l.want = 0, 0
 }
 
-// noteAnswered counts the unary calls that the acknowledgement of b has answered. If no batch is left in flight,
+// noteFinished counts the unary calls that the acknowledgement of b has finished. If no batch is left in flight,
 // it decides whether the next one lingers. mu is held.
-func (a *appender) noteAnswered(b *batch, calls int) {
+func (a *appender) noteFinished(b *batch, calls int) {
 	l := &a.linger
-	l.answered += calls
-	if len(a.inflight) > 0 || l.answered/lingerShare <= a.queue.n {
+	l.finished += calls
+	if len(a.inflight) > 0 || l.finished/lingerShare <= a.queue.n {
 		return
 	}
 	if l.skipsLeft > 0 {
@@ -56,7 +56,7 @@ func (a *appender) noteAnswered(b *batch, calls int) {
 	}
 	now := a.svc.now()
 	wait := min(lingerTrips*time.Duration(now-b.sentAt), maxLinger)
-	l.want = a.queue.n + l.answered
+	l.want = a.queue.n + l.finished
 	l.start = now
 	l.deadline = now + int64(wait)
 	if l.timer == nil {

@@ -58,7 +58,7 @@ type op struct {
 	err       error
 	span      trace.Span // the span of the client's call; nil: none is recorded
 	servedBy  string     // the node that decided the outcome; empty: none did
-	// done has room for the one signal that the op is done, so that sending it never blocks.
+	// done can buffer the one signal that the op is done, so that sending it never blocks.
 	// Lanes do not use it.
 	done  chan struct{}
 	timer *time.Timer // the handler's timer, recycled like the done channel; nil before its first use

@@ -19,6 +19,7 @@ var errProtocol = errors.New("the leader's acknowledgement matches no batch that
 
 // acknowledge gives the oldest batch in flight its outcome from r, the response of the given node.
 func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error {
+	// Decoding comes before any change, so that a malformed response leaves the batch in flight for a resend.
 	refusals, err := refusalsOf(r)
 	if err != nil {
 		return err
@@ -26,6 +27,7 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error 
 	res := results{servedBy: servedBy}
 	a.mu.Lock()
 	if len(a.inflight) == 0 || !a.inflight[0].isAcknowledgedBy(r) {
+		// The leader responds in order. Any other response would give clients the offsets of other records (X10).
 		a.mu.Unlock()
 		return errProtocol
 	}
@@ -34,7 +36,7 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error 
 	b.endSpan(servedBy, r)
 	a.settleParts(b, r, refusals, &res)
 	res.end(b)
-	a.noteAnswered(b, res.unary.n)
+	a.noteFinished(b, res.unary.n)
 	a.noteProgress()
 	if a.queue.n > 0 {
 		a.wake()
@@ -71,6 +73,7 @@ func refusalsOf(r *nodev1.AppendResponse) (errs []error, _ error) {
 func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error, res *results) {
 	var retry []*op
 	for _, o := range b.ops {
+		// An op that has expired already has its one outcome (X10).
 		if o == nil {
 			continue
 		}
@@ -101,6 +104,7 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 		}
 		res.refuse(o, err)
 	}
+	// Each op goes to the head of its queue, so the newest goes first to keep the order (X13).
 	for _, o := range slices.Backward(retry) {
 		o.state = opWaiting
 		o.alone = true
@@ -109,8 +113,9 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 	}
 }
 
-// noteProgress notes that the leader has answered. mu is held.
+// noteProgress notes that the leader has responded. mu is held.
 func (a *appender) noteProgress() {
+	// A paused appender sends nothing new. A late acknowledgement must not stop its waiting records from expiring.
 	if !a.paused {
 		a.setStalled(0)
 	}
@@ -149,6 +154,7 @@ func (a *appender) settle(err error, servedBy string) verdict {
 	}
 	a.senderIdle = false
 	a.hasHeader = false
+	// The next leader may accept larger records.
 	a.maxRecord = 0
 	a.overloaded = nil
 	if overloaded := new(apierr.Overloaded); v == refusedForNow && errors.As(relay.Refusal(err), overloaded) {
@@ -160,6 +166,7 @@ func (a *appender) settle(err error, servedBy string) verdict {
 	}
 	inDoubt := false
 	for _, b := range a.inflight {
+		// The doubt is never cleared: a refusal of a later attempt says nothing about an earlier one.
 		if b.sent && v == outcomeUnknown {
 			b.inDoubt = true
 		}
@@ -174,9 +181,11 @@ func (a *appender) settle(err error, servedBy string) verdict {
 	}
 	switch {
 	case len(a.inflight) == 0 || v == outcomeUnknown:
+		// Only a resend with the same numbers can learn the outcome without appending twice.
 	case inDoubt && v == refusedForNow:
 		// The batches stay frozen, and are sent again with the same sequence numbers.
 	case v == refusedPrincipal:
+		// The permission may have been withdrawn after an earlier attempt was appended (X21).
 		a.failInDoubt(&res)
 		a.fail(&res, len(a.inflight), relay.Refusal(err))
 		a.renumber()
@@ -184,6 +193,7 @@ func (a *appender) settle(err error, servedBy string) verdict {
 		if v == refusedContent {
 			a.refuseFirst(&res, err)
 		}
+		// Recalled records get new numbers, under which the log would append a batch in doubt again (X12).
 		a.failInDoubt(&res)
 		a.recall(&res)
 	}
@@ -253,6 +263,7 @@ func (a *appender) recall(res *results) {
 			switch {
 			case o == nil:
 			case o.abandoned || o.client.closed:
+				// Nobody waits for the record, or an earlier one of its stream has failed (X14, X20).
 				res.add(o, 0, false, apierr.NotSent{})
 				a.svc.metrics.dropped.Inc()
 			default:

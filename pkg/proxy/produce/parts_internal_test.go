@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
+func TestAMalformedResponseAcknowledgesNoPart(t *testing.T) {
 	a := newManualAppender(t, Config{})
 	a.enqueueRecords(t, nil, nil, 1)
 	a.sendBatch()

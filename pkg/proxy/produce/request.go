@@ -18,7 +18,9 @@ func parseProduce(svc *Service, o *op) error {
 	if err != nil {
 		return err
 	}
-	o.rec, o.buf, o.topic = rec, o.msg.Take(), svc.relay.Topic
+	o.rec = rec
+	o.buf = o.msg.Take()
+	o.topic = svc.relay.Topic
 	o.size = len(rec) + opCost
 	return nil
 }
@@ -33,7 +35,8 @@ func parseTopicProduce(svc *Service, o *op) error {
 		return err
 	}
 	o.size = len(o.msg.Bytes()) + opCost
-	o.rec, o.buf = r.Record, o.msg.Take()
+	o.rec = r.Record
+	o.buf = o.msg.Take()
 	o.topic = r.Topic
 	o.expected = r.Expected
 	o.conditional = r.Conditional
@@ -47,7 +50,8 @@ func parseBatch(svc *Service, o *op) error {
 	if err != nil {
 		return recorderr.Refusal("", err)
 	}
-	o.group, o.size = group, len(o.msg.Bytes())+len(group)*partCost+opCost
+	o.group = group
+	o.size = len(o.msg.Bytes()) + len(group)*partCost + opCost
 	o.msg.Free() // the group has a copy
 	return nil
 }

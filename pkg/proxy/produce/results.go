@@ -28,9 +28,11 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	res.release(o)
 	switch {
 	case o.lane != nil:
+		// The lane gets its outcome under mu, not in deliver, where two goroutines could swap a stream's outcomes.
 		o.finishInLane()
 		res.unawaited.pushBack(o)
 	case o.abandoned:
+		// No handler would receive from o.done, and the op's next user would find a stale signal.
 		res.unawaited.pushBack(o)
 	default:
 		res.unary.pushBack(o)
@@ -69,11 +71,13 @@ func isUnknown(err error) bool { return errors.As(err, new(apierr.OutcomeUnknown
 func (o *op) finishInLane() {
 	c, err := o.client, o.err
 	if err != nil {
+		// The stream's waiting records must not be appended after this failure (X14).
 		c.closed = true
 	}
 	if r := c.refusal; r != nil {
 		r.overtaken = r.overtaken || err == nil || isUnknown(err)
 		if c.held.count > c.waiting.n {
+			// Later records are in flight, and the refusal would tell the client that none of them is appended.
 			return
 		}
 		err = r.err
@@ -106,12 +110,14 @@ func (res *results) end(b *batch) {
 
 // deliver wakes the clients, and releases what the ops held. No mu is held.
 func (res *results) deliver(svc *Service) {
+	// Capacity is freed first, or a client that calls again at once could be refused for its own finished record.
 	svc.limit.release(res.all, res.streams)
 	for o := res.unawaited.head; o != nil; o = res.unawaited.head {
 		res.unawaited.remove(o)
 		svc.ops.put(o)
 	}
 	for o := res.unary.head; o != nil; o = res.unary.head {
+		// The op leaves the list before the signal, after which its handler may recycle it.
 		res.unary.remove(o)
 		o.done <- struct{}{}
 	}

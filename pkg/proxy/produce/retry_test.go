@@ -181,9 +181,9 @@ func TestACancelledStreamReleasesItsWaitingRecords(t *testing.T) {
 	})
 }
 
-// A stream waits for room in the proxy until the hold timeout. Then its client is told that there is no room, and when
+// A stream waits for capacity in the proxy until the hold timeout. Then its client is told that there is no capacity, and when
 // to retry. (../DESIGN.md X21)
-func TestAStreamThatFindsNoRoom(t *testing.T) {
+func TestAStreamThatFindsNoCapacity(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")

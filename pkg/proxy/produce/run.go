@@ -31,7 +31,8 @@ func (h *leaderHint) leader(t *route.Table) route.Upstream {
 	if h.id == "" {
 		return t.Leader
 	}
-	if t.Term > h.term || t.Term == h.term && t.Leader != nil && t.Leader.ID() == h.id {
+	isConfirmed := t.Term == h.term && t.Leader != nil && t.Leader.ID() == h.id
+	if t.Term > h.term || isConfirmed {
 		*h = leaderHint{}
 		return t.Leader
 	}
@@ -64,6 +65,7 @@ func (a *appender) run() {
 			a.hold(timer, t, -1)
 			continue
 		}
+		// Without news, an immediate retry would fail the same way, and all principals would flood the node (X22).
 		if failures > 0 && t == tried && !redirected {
 			pause := max(retryAfter, relay.Backoff(failures))
 			if !a.svc.retries.Spend() {
@@ -73,6 +75,7 @@ func (a *appender) run() {
 			tried = nil
 			continue
 		}
+		// No stream is open here, so this is the last chance to keep abandoned batches from being resent (X11).
 		if a.dropAbandoned() {
 			continue
 		}
@@ -102,7 +105,7 @@ func (a *appender) run() {
 			redirected, retryAfter = a.updateHint(up, err, &h)
 		}
 		if v == refusedPrincipal || v == refusedContent {
-			// The refusal was the final answer for its records. Sending the next records is not a retry, so it takes
+			// The refusal was the final response for its records. Sending the next records is not a retry, so it takes
 			// nothing from the retry budget.
 			failures = 0
 		}
@@ -127,6 +130,7 @@ func (a *appender) updateHint(up route.Upstream, err error, h *leaderHint) (redi
 			*h = leaderHint{} // the hinted node has not reached the term of the hint
 		}
 		next := leaderHint{nl.Leader, nl.Term}
+		// A redirect skips the backoff, so a repeated hint or one from an earlier term must not count as one.
 		redirected = next != *h && nl.Term >= h.term
 		if redirected {
 			*h = next
@@ -142,8 +146,8 @@ func (a *appender) updateHint(up route.Upstream, err error, h *leaderHint) (redi
 	if h.id == from {
 		*h = leaderHint{}
 	}
-	if info.Reason == "" && info.Code != codes.PermissionDenied && info.Code != codes.Unauthenticated && info.Code != codes.Unimplemented &&
-		!errors.Is(err, errClosing) {
+	isRefusal := info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated || info.Code == codes.Unimplemented
+	if info.Reason == "" && !isRefusal && !errors.Is(err, errClosing) {
 		a.svc.relay.Hints.Failed(from, err)
 	}
 	return false, 0
@@ -154,6 +158,7 @@ func (a *appender) updateHint(up route.Upstream, err error, h *leaderHint) (redi
 func (a *appender) watch(s *appendStream, t *route.Table, h *leaderHint, timer *time.Timer) error {
 	end := func(cause error) error {
 		s.cancel(cause)
+		// The receiver could otherwise acknowledge a batch while settle recalls it.
 		<-s.done
 		return cause
 	}
@@ -176,6 +181,8 @@ func (a *appender) watch(s *appendStream, t *route.Table, h *leaderHint, timer *
 			if up != nil && up.ID() != s.up.ID() {
 				return end(errLeaderChanged)
 			}
+			// Without a known leader the stream stays open for acknowledgements. New batches would only end up in
+			// doubt.
 			a.setPaused(up == nil)
 		case <-timer.C:
 		case <-a.wakeRun:
@@ -201,6 +208,7 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 	lastActive := max(s.began, a.lastAck)
 	switch {
 	case len(a.inflight) > 0, a.queue.n > 0 && !a.hasHeader:
+		// Records also wait for the header, and would wait forever for a leader that hangs before sending it.
 		deadline := lastActive
 		if len(a.inflight) > 0 {
 			deadline = max(deadline, a.inflight[0].sentAt)
@@ -208,6 +216,7 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 		}
 		deadline += ack
 		if deadline <= now {
+			// The stall began with the silence. Counting from now would add AckTimeout to the hold timeout (X18).
 			a.setStalled(deadline - ack)
 			return 0, errAckTimeout
 		}
@@ -255,7 +264,8 @@ func (a *appender) stall() {
 // the proxy closes.
 func (a *appender) awaitWork(timer *time.Timer) bool {
 	timer.Reset(a.svc.cfg.IdleTimeout)
-	for idle := false; ; {
+	idle := false
+	for {
 		if a.svc.relay.IsClosed() {
 			a.close()
 			return false
@@ -267,7 +277,9 @@ func (a *appender) awaitWork(timer *time.Timer) bool {
 			return true
 		}
 		if idle {
-			a.running, a.runIdle = false, false
+			// mu is held since the check of the queue. A record queued in between would have no goroutine to send it.
+			a.running = false
+			a.runIdle = false
 			clear(a.clients) // none has a record
 			a.sweepAt = minSweepClients
 			a.forgetLightClients()

@@ -58,9 +58,13 @@ func (svc *Service) admitSchedule(ctx context.Context, req []byte) (principal, i
 	if _, err := record.ParseSchedule(req, svc.cfg.MaxRecordBytes); err != nil {
 		return "", "", recorderr.Refusal("", err)
 	}
+	// Without a request id, a retry at the next leader could schedule the job twice.
 	if ids := metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID); len(ids) == 0 {
 		id = rand.Text()
-	} else if id, err = record.OneID(ids); err != nil {
+	} else {
+		id, err = record.OneID(ids)
+	}
+	if err != nil {
 		return "", "", apierr.Invalid{Field: record.MetadataRequestID, Why: err.Error()}
 	}
 	return principal, id, relay.RateLimitError(svc.relay.Rates.Produce(principal, len(req)))

@@ -16,12 +16,12 @@ import (
 type Config struct {
 	HoldRecords    int           // produces without an outcome, over all clients; defaults.MaxHeld
 	HoldBytes      int64         // their bytes; defaults.MaxHeldBytes
-	AckTimeout     time.Duration // a stream is opened again if its leader leaves batches unanswered for this long; 3 s
+	AckTimeout     time.Duration // a stream is opened again if its leader leaves batches without a response for this long; 3 s
 	IdleTimeout    time.Duration // an append stream without work closes after it; 60 s
 	BatchBytes     int           // bound of a batch, unless one record is larger; 256 KiB
 	MaxRecordBytes int           // 1 MiB less 4 KiB
 	MaxAppenders   int           // append streams at a time, up to two for each principal; 2,048
-	StreamRecords  int           // records of one ProduceStream without an answer; 4,096
+	StreamRecords  int           // records of one ProduceStream without a response; 4,096
 	StreamBytes    int           // their bytes, which one more record may exceed; 1 MiB
 
 	Events *events.Log // gets an event for each hold; may be nil
@@ -53,7 +53,7 @@ const pushback = 250 * time.Millisecond
 // with an unknown outcome.
 const finalGrace = time.Second
 
-// Service answers the produces of clients.
+// Service handles the produces of clients.
 type Service struct {
 	cfg      Config
 	relay    *relay.Relay
@@ -105,6 +105,7 @@ func (svc *Service) appenderOf(k appenderKey) (*appender, error) {
 	}
 	svc.mu.Lock()
 	defer svc.mu.Unlock()
+	// Another call may have made the appender between the locks, and a principal's records need one order.
 	if a := svc.appenders[k]; a != nil {
 		return a, nil
 	}
@@ -123,6 +124,7 @@ func (svc *Service) retireOne() bool {
 	for k, a := range svc.appenders {
 		a.mu.Lock()
 		retire := !a.running
+		// A caller may already have this appender from appenderOf. The flag makes it look again.
 		a.retired = retire
 		a.mu.Unlock()
 		if retire {

@@ -1,7 +1,6 @@
 package produce
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -20,16 +19,16 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// ProduceStream answers log.v1.Log/ProduceStream, whose records go to the listener's topic.
+// ProduceStream handles log.v1.Log/ProduceStream, whose records go to the listener's topic.
 func (svc *Service) ProduceStream(ss grpc.ServerStream) error { return svc.stream(ss, parseProduce) }
 
-// TopicProduceStream answers log.v1.Topics/ProduceStream.
+// TopicProduceStream handles log.v1.Topics/ProduceStream.
 func (svc *Service) TopicProduceStream(ss grpc.ServerStream) error {
 	return svc.stream(ss, parseTopicProduce)
 }
 
-// stream appends the records that the client streams, in their order, and answers in
-// that order. The handler's goroutine answers and a second one receives, since only the end of
+// stream appends the records that the client streams, in their order, and responds in
+// that order. The handler's goroutine responds and a second one receives, since only the end of
 // the handler interrupts a receive.
 func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 	ctx := ss.Context()
@@ -53,12 +52,13 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 		return apierr.Draining{}
 	}
 	defer func() {
+		// The lane ends before its appender is loaded, the reverse of queueInLane, so no record is queued unnoticed.
 		l.end(nil)
 		if a := current.Load(); a != nil {
 			a.abandonLane(l)
 		}
 	}()
-	err = svc.answer(ss, l, s, &current)
+	err = svc.respond(ss, l, s, &current)
 	servedBy, failedAt := l.last()
 	relay.NoteServed(ctx, servedBy)
 	s.Advance(failedAt)
@@ -100,6 +100,7 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 		o.span = span
 		maxRecords := svc.cfg.StreamRecords
 		if g.pass(o) {
+			// The leader appends the parts after a refused one, so this record may have no other in flight (X14).
 			maxRecords = 1
 		}
 		if !l.admit(ctx, o.size, maxRecords, svc.cfg.StreamBytes) {
@@ -115,7 +116,7 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 	}
 }
 
-// queueInLane is like svc.queue, for an op of a ProduceStream. If there is no room, it waits for up to HoldTimeout. It
+// queueInLane is like svc.queue, for an op of a ProduceStream. If there is no capacity, it waits for up to HoldTimeout. It
 // stores the appender in *current before it queues o there. So if the stream's handler returns concurrently, either the
 // handler finds the appender, or queueInLane sees that the lane has ended.
 func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, current *atomic.Pointer[appender]) error {
@@ -134,9 +135,10 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 		switch {
 		case errors.Is(err, errRetired):
 			continue
-		case !isNoRoom(err):
+		case !isAtCapacity(err):
 			return err
 		case released == nil:
+			// Capacity freed since the failed try has fired no channel of ours, so try again before waiting.
 			released = svc.limit.released()
 			continue
 		case timeout == nil:
@@ -157,8 +159,8 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 	}
 }
 
-// answer sends the lane's outcomes to the client until there are no more.
-func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, current *atomic.Pointer[appender]) error {
+// respond sends the lane's outcomes to the client until there are no more.
+func (svc *Service) respond(ss grpc.ServerStream, l *lane, s *session.Session, current *atomic.Pointer[appender]) error {
 	ctx := ss.Context()
 	draining := svc.relay.Draining().Done()
 	ending := svc.relay.Ending().Done()
@@ -177,26 +179,33 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, cu
 			grace.Reset(finalGrace)
 		case <-grace.C:
 			var end error = apierr.Draining{}
-			if a := current.Load(); a != nil && a.abandonLane(l) {
-				end = apierr.OutcomeUnknown{}
+			// DRAINING tells the client to send again, which is safe only if no record is in flight (X21).
+			if a := current.Load(); a != nil {
+				if inFlight := a.abandonLane(l); inFlight {
+					end = apierr.OutcomeUnknown{}
+				}
 			}
 			outcomes, failure := l.takeOutcomes(outcomes[:0])
 			if isUnknown(failure) { // a record has just expired
 				end = failure
 			}
-			return cmp.Or(sendOutcomes(ss, s, outcomes), end)
+			if err := sendOutcomes(ss, s, outcomes); err != nil {
+				return err
+			}
+			return end
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}
 		var err error
 		outcomes, err = l.takeOutcomes(outcomes[:0])
+		// The offsets precede the error, which the client attributes to its oldest record without a response.
 		if err := sendOutcomes(ss, s, outcomes); err != nil {
 			return err
 		}
 		if err != nil {
 			return err
 		}
-		if done, err := l.markAnswered(outcomes); done {
+		if done, err := l.markSent(outcomes); done {
 			return err
 		}
 	}

@@ -30,8 +30,11 @@ const (
 func (a *appender) nextAdmission() admission {
 	switch n := len(a.inflight); {
 	case a.paused || !a.hasHeader:
+		// Until the header tells the size limit, an oversized record could fail the others in its part.
 		return admitNone
 	case n >= record.Window || a.queue.n == 0:
+		// The log remembers only record.Window batches of a producer, and could not recognise the resend of an older
+		// one.
 		return admitNone
 	case n < maxPartialBatches && !a.isGathering():
 		return admitAll
@@ -57,7 +60,7 @@ func (a *appender) nextAdmission() admission {
 // as the last one was. mu is held.
 func (a *appender) hasPartsWaiting() bool { return a.hitPartLimit && a.queue.n >= record.MaxParts }
 
-// isGathering returns whether the next batch should wait for more records. Clients that each wait for an answer send
+// isGathering returns whether the next batch should wait for more records. Clients that each wait for a response send
 // their next records at about the same time. A batch for only the first client would cost proxy and leader as much as a
 // batch for half of the clients. So while batches are in flight, the next batch waits for half of the recent peak
 // number of records. With no batch in flight, it may linger (see linger). mu is held.
@@ -89,15 +92,19 @@ func (a *appender) takeBatch(admitted admission, res *results) *batch {
 	}
 	b := &batch{first: a.seq, sentAt: now}
 	a.hitPartLimit = false
-	room := limit / 2
+	maxBytes := limit / 2
 	if admitted == admitLight {
-		room = limit
+		maxBytes = limit
 	}
-	for c := a.nextLight(now); c != nil && a.addToBatch(b, c, room, limit); c = a.nextLight(now) {
+	for c := a.nextLight(now); c != nil; c = a.nextLight(now) {
+		if !a.addToBatch(b, c, maxBytes, limit) {
+			break
+		}
 		a.lightClients = append(a.lightClients[1:], c) // one record each, in turn
 	}
 	for c := a.queue.first(); admitted == admitAll && c != nil; c = a.queue.first() {
 		if c.closed {
+			// An earlier record of this stream has failed, or its client has gone (X14).
 			a.drop(c, res)
 			continue
 		}
@@ -114,11 +121,11 @@ func (a *appender) takeBatch(admitted admission, res *results) *batch {
 	return b
 }
 
-// addToBatch moves the oldest op of c to b, and returns false if the op does not fit. The parameter room is the size to
+// addToBatch moves the oldest op of c to b, and returns false if the op does not fit. The parameter maxBytes is the size to
 // which b may grow, and the parameter full is the size of a full batch, both in bytes. An op that needs a batch of its
 // own fits only into an empty batch. Since the number of batches in flight is limited, its client is charged for a full
 // one. The number of parts is limited too, so a new part costs at least its share of a full batch. mu is held.
-func (a *appender) addToBatch(b *batch, c *client, room, full int) bool {
+func (a *appender) addToBatch(b *batch, c *client, maxBytes, full int) bool {
 	o := c.waiting.head
 	n := o.bytes()
 	count := o.count()
@@ -128,14 +135,15 @@ func (a *appender) addToBatch(b *batch, c *client, room, full int) bool {
 	}
 	switch {
 	case b.ops == nil:
+		// The first op is taken whatever its size, or a record above BatchBytes would wait forever.
 		b.ops = make([]*op, 0, min(a.queue.n, 1024))
 	case o.alone || b.ops[0].alone:
 		return false
-	case b.bytes+n > room || b.count+count > maxBatchRecords:
+	case b.bytes+n > maxBytes || b.count+count > maxBatchRecords:
 		return false
 	}
 	before := len(b.parts)
-	if room < full && before >= record.MaxParts/2 {
+	if maxBytes < full && before >= record.MaxParts/2 {
 		return false // light clients get half of the parts, just as they get half of the bytes
 	}
 	if !b.assign(o, o.canShare()) {

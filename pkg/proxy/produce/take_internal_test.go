@@ -223,7 +223,7 @@ func TestPeakForgetsAValueAfterTwoPeriods(t *testing.T) {
 	require.Zero(t, p.recent(20*period))
 }
 
-// If many clients each wait for an answer before they send again, the appender gathers half of them into a batch. It
+// If many clients each wait for a response before they send again, the appender gathers half of them into a batch. It
 // does not send a batch for the first client that returns. If there are only a few clients, they do not wait for each
 // other. (../DESIGN.md X16)
 func TestManyCallersAreGatheredIntoABatch(t *testing.T) {

@@ -83,7 +83,7 @@ type pendingCall struct {
 	err     error
 }
 
-// call starts a call, and returns when it is answered or held.
+// call starts a call, and returns when it has a response or is held.
 func (s fixture) call(parts ...*logv1.TopicRecords) *pendingCall {
 	return s.callIn(s.t.Context(), parts...)
 }
@@ -147,7 +147,7 @@ func (s topicStream) send(records ...*logv1.TopicRecords) topicStream {
 	return s
 }
 
-// end returns all answers, and how the stream has ended.
+// end returns all responses, and how the stream has ended.
 func (s topicStream) end() (offsets []uint64, err error) {
 	_ = s.CloseSend()
 	for {
@@ -212,7 +212,7 @@ func TestAProduceBatchIsNeverSplit(t *testing.T) {
 	})
 }
 
-// The outcomes are the same if the batch is recalled, or is sent again after its answer was lost.
+// The outcomes are the same if the batch is recalled, or is sent again after its response was lost.
 func TestARefusalFailsOnlyItsRequest(t *testing.T) {
 	for _, fault := range []string{"none", "recalled", "answer lost"} {
 		withFixture(t, nil, func(t *testing.T, s fixture) {

@@ -46,8 +46,8 @@ func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {
 // The permission to write to "flaky" is repeatedly granted and revoked. Clients also write to "deleted" now and then.
 var simTopics = []string{"default", "orders", "audit", "events", "flaky"}
 
-// errUnanswered is the outcome of the records that follow a stream's failed record.
-var errUnanswered = errors.New("unanswered")
+// errNoResponse is the outcome of the records that follow a stream's failed record.
+var errNoResponse = errors.New("unanswered")
 
 // attempt is a request, and what its client was told.
 type attempt struct {
@@ -138,7 +138,7 @@ func (c *simClient) stream(t *testing.T) {
 	}
 	_ = s.CloseSend()
 	for _, p := range sent {
-		a := attempt{parts: []*logv1.TopicRecords{p}, err: errUnanswered}
+		a := attempt{parts: []*logv1.TopicRecords{p}, err: errNoResponse}
 		if err == nil {
 			var resp *logv1.ProduceResponse
 			resp, err = s.Recv()

@@ -37,7 +37,8 @@ func (b *batch) startSpan(tracer trace.Tracer) {
 		trace.WithAttributes(attribute.Int("logd.records", int(b.count)), attribute.Int("logd.bytes", b.bytes)))
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
-	b.span, b.traceparent = span, []byte(carrier["traceparent"])
+	b.span = span
+	b.traceparent = []byte(carrier["traceparent"])
 }
 
 // noteSent records on the span that the batch goes to a node now.
@@ -47,7 +48,7 @@ func (b *batch) noteSent(node string) {
 	}
 }
 
-// endSpan ends the span of a batch that the given node has answered with r.
+// endSpan ends the span of a batch to which the given node has responded with r.
 func (b *batch) endSpan(node string, r *nodev1.AppendResponse) {
 	if b.span != nil {
 		b.span.SetAttributes(attribute.String("logd.upstream", node), attribute.Int64("logd.position", int64(r.GetPosition())),

@@ -38,7 +38,7 @@ func handleCall(ctx context.Context, req any) (any, error) {
 func (c *call) ServedBy() string { return c.servedBy }
 
 // Produce is the [grpc.MethodHandler] of log.v1.Log/Produce. It appends one record to the
-// listener's topic, and answers with its offset.
+// listener's topic, and responds with its offset.
 func (svc *Service) Produce(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 	return svc.unary(ctx, logv1.Log_Produce_FullMethodName, parseProduce, srv, decode, intercept)
 }
@@ -123,6 +123,7 @@ func (svc *Service) commit(ctx context.Context, principal string, s *session.Ses
 		if !done {
 			return err
 		}
+		// The outcome came meanwhile. The op may be recycled only after deliver has signalled it.
 		<-o.done
 	}
 	*servedBy = o.servedBy
@@ -134,6 +135,7 @@ func (svc *Service) commit(ctx context.Context, principal string, s *session.Ses
 		}
 		return o.err
 	}
+	// The session advances before the client has its response, or its next read could miss the record (X28).
 	s.Appended(o.position, o.duplicate)
 	svc.sessions.SetHeader(ctx, s, 0)
 	return nil
@@ -181,14 +183,14 @@ func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, er
 
 // refusal converts an error of enqueue to the error for the client.
 func (svc *Service) refusal(err error) error {
-	if isNoRoom(err) {
+	if isAtCapacity(err) {
 		svc.metrics.refused.Inc()
 		return apierr.Overloaded{RetryAfter: pushback, Why: err.Error()}
 	}
 	return err
 }
 
-// dueOf returns the time at which the client must get its answer, or 0 without a deadline. That time is a
+// dueOf returns the time at which the client must get its response, or 0 without a deadline. That time is a
 // little before the deadline, so that the client gets an outcome instead of a timeout.
 func (svc *Service) dueOf(ctx context.Context) int64 {
 	dl, ok := ctx.Deadline()

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// verdict is what the end of an append stream says about the batches on it. The node answers a
+// verdict is what the end of an append stream says about the batches on it. The node responds to a
 // stream in order. So a refusal is about the oldest batch without an acknowledgement, and the
 // batches behind it were refused with it.
 type verdict int
@@ -31,6 +31,7 @@ func verdictOf(err error) verdict {
 		case apierr.Unauthenticated, apierr.PermissionDenied:
 			return refusedPrincipal
 		}
+		// An error of the transport does not show how far the batch got. Taking it for a refusal could append twice.
 		return outcomeUnknown
 	}
 	switch info.Reason {

@@ -34,7 +34,7 @@ func (r *bobPermission) stream(principal string) <-chan error {
 	if principal != "bob" {
 		return nil
 	}
-	c := make(chan error, 1) // has room for the one refusal
+	c := make(chan error, 1) // can buffer the one refusal
 	if r.denied {
 		c <- apierr.PermissionDenied{Why: "bob may not produce"}
 	} else {
@@ -111,14 +111,14 @@ func TestAllWaitingRecordsOfADeniedPrincipalAreRefused(t *testing.T) {
 		c.Nodes["a"].Freeze()
 		// Bob sends more than fits into a stream's window, and alice sends one record.
 		const calls = 200
-		errs := make(chan error, calls) // has room for each call's result
+		errs := make(chan error, calls) // can buffer each call's result
 		for i := range calls {
 			go func() {
 				_, err := p.Produce(asPrincipal("bob"), forwardtest.Request(fmt.Sprint(i, string(make([]byte, 100<<10)))))
 				errs <- err
 			}()
 		}
-		alice := make(chan error, 1) // has room for the one result
+		alice := make(chan error, 1) // can buffer the one result
 		go func() { _, err := p.Produce(asPrincipal("alice"), forwardtest.Request("x")); alice <- err }()
 		synctest.Wait()
 		r.set(false)

@@ -37,10 +37,20 @@ func IsTooLarge(err error) bool {
 func (r *Relay) FetchWithin(ctx context.Context, size int, isLongPoll bool, fetch func(limit grpc.CallOption) error) error {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	if isLongPoll && memory.TrySpare(size) || !isLongPoll && memory.Try(size) {
+	var isReserved bool
+	if isLongPoll {
+		isReserved = memory.TrySpare(size)
+	} else {
+		isReserved = memory.Try(size)
+	}
+	if isReserved {
 		return fetch(AnySize)
 	}
-	if isLongPoll || r.smallFetches.TryAcquire(1) {
+	canTrySmall := true
+	if !isLongPoll {
+		canTrySmall = r.smallFetches.TryAcquire(1)
+	}
+	if canTrySmall {
 		err := fetch(SmallOnly)
 		if !isLongPoll {
 			r.smallFetches.Release(1)

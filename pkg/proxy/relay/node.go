@@ -15,7 +15,7 @@ func ForPrincipal(ctx context.Context, principal string) context.Context {
 	return metadata.NewOutgoingContext(ctx, metadata.Pairs(record.MetadataPrincipal, HeaderSafe(principal)))
 }
 
-// ForCluster returns a context for one call to a node. The context names the cluster that the answer must come from.
+// ForCluster returns a context for one call to a node. The context names the cluster that the response must come from.
 // Call ForCluster when the call begins: the address may meanwhile belong to a node of another cluster, and that node
 // then refuses the call.
 func (r *Relay) ForCluster(ctx context.Context) context.Context {

@@ -29,10 +29,10 @@ type Tables interface {
 
 // Hints receives what the data path learns about the cluster. Its methods never block.
 type Hints interface {
-	// NotLeader records a NOT_LEADER answer. Its arguments are the id of the answering node, and the id, address and
-	// term of the leader that the answer names. The leader's id and address may be empty.
+	// NotLeader records a NOT_LEADER response. Its arguments are the id of the responding node, and the id, address and
+	// term of the leader that the response names. The leader's id and address may be empty.
 	NotLeader(from, leader, addr string, term uint64)
-	// Failed records that node id did not answer as a healthy node does.
+	// Failed records that node id did not respond as a healthy node does.
 	Failed(id string, err error)
 }
 
@@ -131,6 +131,7 @@ func (r *Relay) Close() error {
 func (r *Relay) Go(fn func()) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// Close closes under mu before it waits, so no goroutine can start that it would miss.
 	if r.IsClosed() {
 		return false
 	}

@@ -45,11 +45,13 @@ func (h *Holder) Publish(t *Table) {
 	if old == t {
 		return
 	}
+	// A table without a leader continues the tenure: calls at the last leader may still succeed.
 	t.tenure = old.tenure
 	if t.Leader != nil && (old.tenure == nil || old.tenure.leader != t.Leader.ID()) {
 		t.tenure = &tenure{leader: t.Leader.ID()}
 		t.tenure.ctx, t.tenure.end = context.WithCancel(context.Background())
 	}
+	// The table is stored before waiters wake, or they would load the old one again.
 	h.p.Store(t)
 	close(old.superseded)
 	if old.tenure != nil && old.tenure != t.tenure {

@@ -18,21 +18,21 @@ type Upstream interface {
 	Conn() grpc.ClientConnInterface
 	// Acquire counts a call as in flight until release is called. release may be called twice.
 	Acquire() (release func())
-	// Answered records that the node has answered a read, even if with an error.
+	// Answered records that the node has responded to a read, even if with an error.
 	Answered()
 	// Received returns how many bytes have come from the node.
 	Received() int64
 }
 
 // LongRunningOption marks a unary call as possibly long-running. Upstream.Conn limits the number of such
-// calls per connection, so that short calls still have room.
+// calls per connection, so that short calls still have capacity.
 type LongRunningOption struct{ grpc.EmptyCallOption }
 
 // Spec holds the contents of a Table.
 type Spec struct {
 	// ClusterID is the uuid of the cluster that the table describes. It is empty while no cluster is known.
 	ClusterID string
-	// OtherID is set if only nodes of another cluster answer. It is the uuid of that cluster.
+	// OtherID is set if only nodes of another cluster respond. It is the uuid of that cluster.
 	OtherID string
 	// Topics is true if the cluster has enabled topics, so that offsets and positions differ.
 	Topics bool
@@ -55,7 +55,7 @@ type Spec struct {
 	Policy balance.Policy
 }
 
-// Table is one immutable answer to "where does this request go".
+// Table is an immutable snapshot of where requests go.
 type Table struct {
 	Spec
 	picker      balance.Picker // over Followers

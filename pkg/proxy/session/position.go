@@ -23,6 +23,7 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	if !ok {
 		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: "write it as <cluster uuid>:<position>"}
 	}
+	// The same number means other records in another cluster.
 	if ours := s.cluster(); ours != "" && cluster != ours {
 		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: fmt.Sprintf(
 			"it is a position in cluster %.40q, and this proxy serves cluster %s; leave the position out to begin a new session", cluster, ours)}
@@ -30,7 +31,7 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	return position, true, nil
 }
 
-// FromTrailer returns the position in the trailer of a node's answer, and whether it has one.
+// FromTrailer returns the position in the trailer of a node's response, and whether it has one.
 func FromTrailer(trailer metadata.MD) (record.Position, bool) {
 	_, position, ok := parse(trailer[record.MetadataPosition])
 	return position, ok

@@ -27,8 +27,8 @@ import (
 type Session struct {
 	position atomic.Uint64 // a record.Position; never decreases
 	known    atomic.Bool   // position covers what was seen before this proxy started
-	// shrunk is the leader's answer that the log ends before position. It is nil if there was no such
-	// answer, or if a read has succeeded since.
+	// shrunk is the leader's response that the log ends before position. It is nil if there was no such
+	// response, or if a read has succeeded since.
 	shrunk atomic.Pointer[apierr.PositionUnknown]
 	// evictedFrom is set once the Store has dropped the session. Open calls may still advance it.
 	evictedFrom atomic.Pointer[storeSlot]
@@ -43,6 +43,7 @@ func (s *Session) IsKnown() bool { return s.known.Load() }
 
 // Advance notes that the client was told of every record below position.
 func (s *Session) Advance(position record.Position) {
+	// The client's next read uses the session that has replaced this one, and must not see an older log.
 	if p := s.evictedFrom.Load(); p != nil {
 		p.advance(position)
 	}
@@ -59,6 +60,7 @@ func (s *Session) Advance(position record.Position) {
 // readable when it was sent, so IsKnown becomes true.
 func (s *Session) Appended(position record.Position, duplicate bool) {
 	s.Advance(position)
+	// The position advances before the session is known, or a concurrent read could trust the old position.
 	if !duplicate && !s.known.Load() {
 		s.known.Store(true)
 	}
@@ -70,13 +72,14 @@ func (s *Session) Learn(position record.Position) {
 	s.known.Store(true)
 }
 
-// Confirm records that a node has served the client a read at the given position. That answer also confirms the
+// Confirm records that a node has served the client a read at the given position. That response also confirms the
 // position that the client sent (asked), which the session adopts only if the client has named the session.
 func (s *Session) Confirm(position record.Position, named bool, asked record.Position) {
 	s.Advance(position)
 	if s.shrunk.Load() != nil {
 		s.shrunk.Store(nil)
 	}
+	// Other clients may share an unnamed session, and one client's position does not cover what they have seen.
 	if named {
 		s.Learn(asked)
 	}

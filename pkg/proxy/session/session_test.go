@@ -128,7 +128,7 @@ func TestFirstReadAsksTheLeader(t *testing.T) {
 	forwardtest.RequireReason(t, apierr.ReasonNotRead, err)
 }
 
-// Without a leader, a follower answers clients whose position is known, if it has reached that
+// Without a leader, a follower responds to clients whose position is known, if it has reached that
 // position. A client that has only written so far is one of them.
 func TestReadsWithoutALeader(t *testing.T) {
 	for name, write := range map[string]func(p *forwardtest.Proxy, v string){

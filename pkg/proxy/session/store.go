@@ -68,6 +68,7 @@ func (s *Store) Of(ctx context.Context, principal string) (_ *Session, named boo
 		if err != nil {
 			return nil, false, apierr.Invalid{Field: record.MetadataSession, Why: err.Error()}
 		}
+		// The principal and the prefix keep a client from naming the session of another principal or of a connection.
 		return s.get(key{principal, "s" + id}), true, nil
 	}
 	if s.cfg.Scope == PerConnection {

@@ -13,7 +13,7 @@ import (
 )
 
 // maxStreamsPerConn is the most streams that one connection carries. A node limits the calls per connection (1,000
-// by default), and further calls wait. Without spare room, a client that opens many tails or uses many
+// by default), and further calls wait. Without spare capacity, a client that opens many tails or uses many
 // principals would make all other calls wait.
 const maxStreamsPerConn = 500
 
@@ -34,7 +34,7 @@ type countedConn struct {
 	streams int // guarded by connSet.mu
 }
 
-// NewStream opens a stream on a connection that has room. The stream counts until ctx ends.
+// NewStream opens a stream on a connection that has free capacity. The stream counts until ctx ends.
 func (c *connSet) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	cc, err := c.acquire()
 	if err != nil {
@@ -76,6 +76,7 @@ func (c *connSet) acquire() (*countedConn, error) {
 		}
 	}
 	if c.closed {
+		// Close has already listed the connections, so a new one would leak.
 		return nil, status.Error(codes.Canceled, "the node's connections are closing")
 	}
 	conn, err := c.dial()

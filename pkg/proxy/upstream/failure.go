@@ -32,7 +32,10 @@ func (f *failureTracker) record(err error) {
 	f.last = err
 	if err == nil {
 		f.causes = errline.Causes{}
-	} else if f.causes.Add(err) && f.report != nil {
+		return
+	}
+	isNew := f.causes.Add(err)
+	if isNew && f.report != nil {
 		f.report(err)
 	}
 }

@@ -45,14 +45,14 @@ const (
 
 // Node is one storage node and the connection to it.
 type Node struct {
-	id, addr string
-	conn     *connSet
-	failures failureTracker
-	inFlight atomic.Int64
-	calls    atomic.Int64
-	answers  atomic.Int64  // never decreases
-	received atomic.Int64  // bytes, on all its connections
-	idle     chan struct{} // capacity 1: signals that inFlight has dropped to 0
+	id, addr  string
+	conn      *connSet
+	failures  failureTracker
+	inFlight  atomic.Int64
+	calls     atomic.Int64
+	responses atomic.Int64  // never decreases
+	received  atomic.Int64  // bytes, on all its connections
+	idle      chan struct{} // capacity 1: signals that inFlight has dropped to 0
 }
 
 // Name returns the certificate name in a node id, which is the part before the last dot.
@@ -119,12 +119,12 @@ func (n *Node) Conn() grpc.ClientConnInterface { return n.conn }
 // InFlight returns the number of calls that are acquired and not yet released.
 func (n *Node) InFlight() int64 { return n.inFlight.Load() }
 
-// Answered records that the node has answered a call, even with a refusal. A call that its caller
+// Answered records that the node has responded to a call, even with a refusal. A call that its caller
 // gave up does not count.
-func (n *Node) Answered() { n.answers.Add(1) }
+func (n *Node) Answered() { n.responses.Add(1) }
 
 // Answers returns how often Answered was called.
-func (n *Node) Answers() int64 { return n.answers.Load() }
+func (n *Node) Answers() int64 { return n.responses.Load() }
 
 // Received returns how many bytes have come from the node.
 func (n *Node) Received() int64 { return n.received.Load() }

@@ -72,6 +72,8 @@ func (p *Pool) Ensure(id, addr string) (*Node, error) {
 	}
 	p.nodes[id] = n
 	if old != nil {
+		// Calls that loaded an earlier table still use the old connection. Closing it now would leave their outcomes
+		// unknown.
 		p.closeWhenDrained(old)
 	}
 	return n, nil
@@ -107,7 +109,8 @@ func (p *Pool) closeWhenDrained(n *Node) {
 func (p *Pool) Close() error {
 	p.mu.Lock()
 	nodes := p.nodes
-	p.nodes, p.closed = nil, true
+	p.nodes = nil
+	p.closed = true
 	p.mu.Unlock()
 	p.cancel()
 	var errs []error

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var _ route.Upstream = (*upstream.Node)(nil)
 
-// node is a server that answers Stats with its name and holds Offsets open.
+// node is a server that responds to Stats with its name and holds Offsets open.
 type node struct {
 	nodev1.UnimplementedNodeServer
 	name    string
@@ -154,7 +154,7 @@ func TestThePoolHasOneNodePerID(t *testing.T) {
 
 // More streams than a node allows on one connection do not block other calls. Freed slots are used before a
 // new connection is added.
-func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
+func TestStreamsLeaveCapacityForOtherCalls(t *testing.T) {
 	_, addr, _ := serve(t, "127.0.0.1:0", "n")
 	n, err := newPool(t, upstream.Config{}).Ensure("n.0000000a", addr)
 	require.NoError(t, err)
@@ -178,7 +178,7 @@ func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 	}
 }
 
-func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
+func TestLastingCallsLeaveCapacityForOthers(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
 	n, err := newPool(t, upstream.Config{}).Ensure("n.0000000a", addr)
 	require.NoError(t, err)

@@ -1,4 +1,4 @@
-// Package dnstest is a DNS server on loopback whose answers are set by a test. No program links
+// Package dnstest is a DNS server on loopback whose responses are set by a test. No program links
 // it.
 package dnstest
 
@@ -20,7 +20,7 @@ type SRV struct {
 	Port uint16
 }
 
-// Server answers over UDP. A name without a record does not exist.
+// Server responds over UDP. A name without a record does not exist.
 type Server struct {
 	conn net.PacketConn
 
@@ -30,7 +30,7 @@ type Server struct {
 	fail           bool                    // guarded by mu
 	mute           bool                    // guarded by mu
 	lossy          bool                    // guarded by mu
-	answered       int                     // guarded by mu
+	responded      int                     // guarded by mu
 	questionCounts map[string]int          // how often each question came; guarded by mu
 }
 
@@ -73,22 +73,22 @@ func (s *Server) SetSRV(name string, records ...SRV) {
 	s.srv[name] = records
 }
 
-// Fail makes the server answer SERVFAIL, or normally again.
+// Fail makes the server respond with SERVFAIL, or normally again.
 func (s *Server) Fail(fail bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fail = fail
 }
 
-// Mute makes the server ignore all questions, or answer again.
+// Mute makes the server ignore all questions, or respond again.
 func (s *Server) Mute(mute bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mute = mute
 }
 
-// Lose makes the server answer a question only when it is repeated, as if the first of two name
-// servers were gone. With false, it answers every question again.
+// Lose makes the server respond to a question only when it is repeated, as if the first of two name
+// servers were gone. With false, it responds to every question again.
 func (s *Server) Lose(lose bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,11 +96,11 @@ func (s *Server) Lose(lose bool) {
 	clear(s.questionCounts)
 }
 
-// Asked returns how many questions the server has answered.
+// Asked returns how many questions the server has responded.
 func (s *Server) Asked() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.answered
+	return s.responded
 }
 
 func (s *Server) serve() {
@@ -117,14 +117,14 @@ func (s *Server) serve() {
 		if s.hasToIgnore(m.Questions[0]) {
 			continue
 		}
-		answer := s.answer(m)
-		if packed, err := answer.Pack(); err == nil {
+		response := s.response(m)
+		if packed, err := response.Pack(); err == nil {
 			_, _ = s.conn.WriteTo(packed, from)
 		}
 	}
 }
 
-// hasToIgnore counts q, and reports whether the server must leave it unanswered.
+// hasToIgnore counts q, and reports whether the server must leave it without a response.
 func (s *Server) hasToIgnore(q dnsmessage.Question) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,10 +132,10 @@ func (s *Server) hasToIgnore(q dnsmessage.Question) bool {
 	return s.mute || s.lossy && s.questionCounts[q.GoString()]%2 == 1
 }
 
-func (s *Server) answer(m dnsmessage.Message) dnsmessage.Message {
+func (s *Server) response(m dnsmessage.Message) dnsmessage.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answered++
+	s.responded++
 	q := m.Questions[0]
 	m.Response = true
 	m.Authoritative = true

@@ -115,7 +115,7 @@ func (s *Server) accept() {
 	}
 }
 
-// serve answers requests until the connection ends.
+// serve responds to requests until the connection ends.
 func (s *Server) serve(v *session) {
 	defer s.disconnect(v)
 	hello := zkwiretest.Read(v.conn)
@@ -160,9 +160,9 @@ func (s *Server) endSession(v *session) {
 const noNode, noAuth, nodeExists = -101, -102, -110
 
 // do carries out one request. The caller holds mu.
-func (s *Server) do(v *session, op int32, body []byte) (code int32, answer []byte) {
+func (s *Server) do(v *session, op int32, body []byte) (code int32, response []byte) {
 	if op == -11 {
-		s.endSession(v) // before the answer, as ZooKeeper does
+		s.endSession(v) // before the response, as ZooKeeper does
 	}
 	if op == 11 || op == 100 || op == -11 {
 		return 0, nil

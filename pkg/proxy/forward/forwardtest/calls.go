@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Call is an open call of log.v1.Topics, HoldCursor or Finish, which the test answers by hand.
+// Call is an open call of log.v1.Topics, HoldCursor or Finish, which the test handles by hand.
 type Call struct {
 	grpc.ServerStream
 	request proto.Message

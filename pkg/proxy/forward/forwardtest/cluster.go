@@ -51,9 +51,9 @@ type Cluster struct {
 	lastID            uint64
 	namedPositions    []uint64 // the positions of the records outside the default topic
 	deleted           map[string]bool
-	refused           map[string]error      // by topic
-	groups            map[string]keyedGroup // by first topic and request key
-	finished          map[string]bool       // the inputs that have an output, by their Done token
+	refused           map[string]error           // by topic
+	groups            map[string]rememberedGroup // by first topic and request id
+	finished          map[string]bool            // the inputs that have an output, by their Done token
 }
 
 // Producer is what the log knows of a producer id.
@@ -84,11 +84,11 @@ type Node struct {
 	MaxRecord   int                                 // the largest record, in bytes; 0: no limit
 	OnStream    func(principal string) <-chan error // an error on the returned channel ends the Append stream; may be nil
 	OnAppend    func(*nodev1.AppendRequest) error   // before a batch is appended
-	OnAcked     func(*nodev1.AppendRequest) error   // after it was appended, before the answer
+	OnAcked     func(*nodev1.AppendRequest) error   // after it was appended, before the response
 	OnFetch     func(*nodev1.FetchRequest) error
 	OnBatch     func(*nodev1.Batch) *nodev1.Batch // returns what a FetchStream sends; nil breaks the stream
 	NoHeartbeat bool
-	PassesTails bool          // the test answers streams of fetches, through Next
+	PassesTails bool          // the test responds to streams of fetches, through Next
 	NoTopics    bool          // the node lacks the methods that read named topics
 	tailsEnd    *endSignal    // ends the open FetchStreams
 	Metadata    []metadata.MD // the metadata of each call
@@ -114,7 +114,7 @@ func NewCluster(t testing.TB, ids ...string) *Cluster {
 		t: t, Nodes: map[string]*Node{}, Order: ids, Enabled: true, Grew: make(chan struct{}),
 		Producers: map[string]*Producer{}, seen: map[string][]byte{},
 		topics: map[string]*topic{defaultTopic: {id: defaultTopicID}}, lastID: defaultTopicID,
-		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]keyedGroup{}, finished: map[string]bool{},
+		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]rememberedGroup{}, finished: map[string]bool{},
 	}
 	for _, id := range ids {
 		n := &Node{c: c, id: id, dead: make(chan struct{}), tailsEnd: newEndSignal(), calls: make(chan *Call)}

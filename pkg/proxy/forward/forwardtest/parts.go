@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// keyedGroup is what the log remembers of a group of parts with a request key.
-type keyedGroup struct {
+// rememberedGroup is what the log remembers of a group of parts with a request id.
+type rememberedGroup struct {
 	records []byte
 	offsets []uint64
 }
@@ -37,12 +37,17 @@ func (c *Cluster) checkParts(r *nodev1.AppendRequest) {
 	count := uint32(0)
 	size := 0
 	for i, p := range r.Parts {
-		if _, ok := split(p.Records, p.Count); !ok || p.Count == 0 || p.Topic == "" || p.Joined && (i == 0 || len(p.RequestKey) > 0) {
+		_, ok := split(p.Records, p.Count)
+		isComplete := ok && p.Count > 0 && p.Topic != ""
+		isBadlyJoined := p.Joined && (i == 0 || len(p.RequestKey) > 0)
+		if !isComplete || isBadlyJoined {
 			c.t.Errorf("part %d is malformed: %v", i, p)
 		}
-		count, size = count+p.Count, size+len(p.Records)+stamp*int(p.Count)
+		count += p.Count
+		size += len(p.Records) + stamp*int(p.Count)
 	}
-	if len(r.Parts) > maxParts || size > maxBytes || count != r.Count || len(r.Records)+len(r.RequestKey) > 0 {
+	isTooLarge := len(r.Parts) > maxParts || size > maxBytes
+	if isTooLarge || count != r.Count || len(r.Records)+len(r.RequestKey) > 0 {
 		c.t.Errorf("a batch of %d records has %d parts with %d records and %d bytes, and %d bytes outside them",
 			r.Count, len(r.Parts), count, size, len(r.Records)+len(r.RequestKey))
 	}
@@ -79,7 +84,7 @@ func (c *Cluster) appendParts(resp *nodev1.AppendResponse, parts []*nodev1.Part,
 }
 
 // groupKey returns a key of Cluster.groups.
-func groupKey(topic string, requestKey []byte) string { return fmt.Sprintf("%s/%x", topic, requestKey) }
+func groupKey(topic string, requestID []byte) string { return fmt.Sprintf("%s/%x", topic, requestID) }
 
 // appendGroup appends all parts of a group and returns their offsets, or appends none. Mu is held.
 func (c *Cluster) appendGroup(group []*nodev1.Part, maxRecord int) (offsets []uint64, err error) {
@@ -118,7 +123,7 @@ func (c *Cluster) appendGroup(group []*nodev1.Part, maxRecord int) (offsets []ui
 	}
 	c.finished[done] = true
 	if len(group[0].RequestKey) > 0 {
-		c.groups[key] = keyedGroup{records, offsets}
+		c.groups[key] = rememberedGroup{records, offsets}
 	}
 	return offsets, nil
 }

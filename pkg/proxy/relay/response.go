@@ -19,7 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// OtherCluster returns the error that every call gets while all nodes that answer belong to a cluster other than
+// OtherCluster returns the error that every call gets while all nodes that respond belong to a cluster other than
 // t.ClusterID. Otherwise it returns nil. Waiting does not help: only another proxy, or this one after a restart, can
 // serve that cluster.
 func OtherCluster(t *route.Table) error {
@@ -45,8 +45,8 @@ func DecodeRefusal(raw []byte) (*status.Status, bool) {
 	return status.FromProto(&st), true
 }
 
-// ReportNotLeader tells r.Hints which leader a node has named, and returns the decoded answer. It takes the node's id
-// and its answer, whose reason must be NOT_LEADER.
+// ReportNotLeader tells r.Hints which leader a node has named, and returns the decoded response. It takes the node's id
+// and its response, whose reason must be NOT_LEADER.
 func (r *Relay) ReportNotLeader(from string, info apierr.Info) apierr.NotLeader {
 	var nl apierr.NotLeader
 	if errors.As(info.Err(), &nl) {
@@ -97,7 +97,7 @@ func WithPushback(ctx context.Context, err error) error {
 	return err
 }
 
-// LessMargin returns the time that a client has left, less a margin in which the answer reaches it.
+// LessMargin returns the time that a client has left, less a margin in which the response reaches it.
 func LessMargin(left time.Duration) time.Duration {
 	return left - min(left/10, 250*time.Millisecond)
 }
