@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -58,8 +57,8 @@ func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
 
 // httpHandoff is the error that carries an HTTP client's connection out of the handshake.
 type httpHandoff struct {
-	conn   net.Conn
-	caller string // empty without a certificate
+	conn     net.Conn
+	certName string // empty without a certificate
 }
 
 func (*httpHandoff) Error() string { return "the client speaks HTTP, not gRPC" }
@@ -74,7 +73,7 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	isGRPC := strings.HasPrefix(string(prefix), preface)
 	switch isHTTP := g.http && !isGRPC && canBeginMethod(prefix); {
 	case isGRPC && g.tokens:
-		return conn, &tokenConn{lacksTLS: g.tls != nil}, nil
+		return conn, &grpcClient{lacksTLS: g.tls != nil}, nil
 	case g.tls != nil && isHTTP:
 		err := refuseProtocol(raw, "this listener has TLS: use https://")
 		if netlimit.CloseWrite(raw) == nil {
@@ -84,7 +83,7 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	case g.tls != nil:
 		return g.handshakeTLS(conn)
 	case isGRPC:
-		return insecure.NewCredentials().ServerHandshake(conn)
+		return conn, new(grpcClient), nil
 	case isHTTP:
 		return nil, nil, &httpHandoff{conn: conn}
 	case prefix[0] == tlsHandshakeRecord:
@@ -105,14 +104,11 @@ func (g protocolDetector) handshakeTLS(raw net.Conn) (net.Conn, credentials.Auth
 		return nil, nil, err
 	}
 	state := secure.ConnectionState()
-	var info credentials.AuthInfo = credentials.TLSInfo{State: state, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
-	if len(state.PeerCertificates) == 0 {
-		info = new(tokenConn)
-	}
+	id, _ := g.source.Peer(state) // empty without a certificate
+	info := &grpcClient{certName: id.Name}
 	if !mayBeHTTP {
 		return secure, info, nil
 	}
-	id, _ := g.source.Peer(state) // empty without a certificate
 	if state.NegotiatedProtocol != tlsconf.ALPNgRPC {
 		return nil, nil, &httpHandoff{secure, id.Name}
 	}

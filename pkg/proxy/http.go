@@ -55,8 +55,8 @@ func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 // door's guards, so that unidentified peers cannot use up the clients' connection limit.
 func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
 	p.door.Take(&httpdoor.Conn{
-		Conn: client.conn, Caller: client.caller, Patience: p.patienceFor(raw.RemoteAddr()),
+		Conn: client.conn, Caller: client.certName, Patience: p.patienceFor(raw.RemoteAddr()),
 		Abort: func() { _ = raw.Close() }, // the goroutine that uses the connection gets an error
-		Keep:  func(caller string) error { return p.keep(raw, caller) },
+		Keep:  func(name string) error { return p.keep(raw, name) },
 	})
 }

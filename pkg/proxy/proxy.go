@@ -39,6 +39,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/control"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -85,6 +86,7 @@ type Proxy struct {
 	server   *rpcserver.Server
 	door     *httpdoor.Door
 	tokens   *tokens.File // nil without listener.token_file
+	callers  caller.Listener
 	bounds   *bounds
 	lis      net.Listener
 	admin    *telemetry.Admin
@@ -317,13 +319,13 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 	return p.sources(reg)
 }
 
-// buildServer makes the data path and the server in front of it. sidecar is as for caller.
+// buildServer makes the data path and the server in front of it. sidecar is as for principalFunc.
 func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus.Registerer) (err error) {
 	scope := session.PerProxy
 	if p.cfg.Listener.IsAuthenticated() {
 		scope = session.PerConnection
 	}
-	principalOf := caller(down, sidecar)
+	principalOf := principalFunc(sidecar)
 	rateLimiter, err := throttle.New(throttle.Config{
 		Rates: rates(p.cfg.Limits), Namespace: "logproxy", Logger: p.log, Registerer: reg,
 	})
@@ -338,6 +340,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	if err != nil {
 		return err
 	}
+	p.callers = caller.Listener{IsAuthenticated: p.cfg.Listener.IsAuthenticated(), Tokens: p.tokens, Memory: p.bounds.memory}
 	holdBytes := int64(p.cfg.Produce.MaxHeldBytes)
 	if holdBytes == defaults.MaxHeldBytes {
 		holdBytes = p.bounds.capped(holdBytes, 4)

@@ -14,7 +14,3 @@ func notForClients(service string) error {
 func unknownMethod(method string) error {
 	return status.Errorf(codes.Unimplemented, "unknown method %q", method)
 }
-
-func noIdentity(why string) error {
-	return status.Errorf(codes.Unauthenticated, "no identity: %s", why)
-}

@@ -126,9 +126,9 @@ func (b *bounds) run(ctx context.Context) error {
 func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *rpcserver.Server {
 	limits, b := p.cfg.Limits, p.bounds
 	var failures netlimit.Failures
-	door := netlimit.Admission{
-		Gate: b.conns, Handshakes: b.turns, DefersAnonymous: p.tokens != nil,
-		Refused: m.countRefusedConn,
+	handshakes := netlimit.Admission{
+		Handshakes:      b.turns,
+		DefersAnonymous: true, // package caller decides when a connection counts, and for whom
 		Failed: func(remote net.Addr, err error) {
 			if _, ok := errors.AsType[*httpHandoff](err); ok || errors.Is(err, errUnused) {
 				return
@@ -137,12 +137,6 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 			failures.Log(p.log, remote, tlsconf.Explain(err))
 		},
 	}
-	if tls != nil {
-		door.Caller = func(info credentials.AuthInfo) string {
-			name, _ := nameOf(tls, info) // without a name, each call needs a token
-			return name
-		}
-	}
 	detector := p.newProtocolDetector(tls)
 	table := services.New(p.serviceConfig(m))
 	p.register(table)
@@ -150,23 +144,24 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 	return rpcserver.New(rpcserver.Config{
 		Services: table, Unknown: pass.handler(), Authenticate: p.authenticate,
 		Handshake: func(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-			conn, info, err := door.Admit(raw, detector.handshake)
+			conn, info, err := handshakes.Admit(raw, detector.handshake)
 			if client, ok := errors.AsType[*httpHandoff](err); ok {
 				p.takeHTTP(raw.(*netlimit.Conn), client)
 				return nil, nil, rpcserver.ErrTaken
 			}
-			return conn, info, err
+			if err != nil {
+				return nil, nil, err
+			}
+			if err := p.identifyConn(raw.(*netlimit.Conn), grpcClientOf(info)); err != nil {
+				return nil, nil, err
+			}
+			return conn, info, nil
 		},
 		HandshakeTimeout: limits.HandshakeTimeout,
 		MaxStreams:       limits.MaxConcurrentStreams, MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
 		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
 		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval, Patience: p.patienceFor,
-		Account: func(info credentials.AuthInfo) *membudget.Account {
-			if door.Caller == nil {
-				return b.memory.ForConn("")
-			}
-			return b.memory.ForConn(door.Caller(info))
-		},
+		Account:     func(info credentials.AuthInfo) *membudget.Account { return grpcClientOf(info).account() },
 		CallBytes:   membudget.ProxiedCallBytes,
 		IsEssential: func(method string) bool { return method == healthv1.Health_Check_FullMethodName },
 		Workers:     streamWorkers,

@@ -181,7 +181,7 @@ func (w burstWriter) Flush() {
 func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *connect.ServerStream[wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
 	x.memory.shrinkBody(*req.Msg)
-	ctx, cancel := x.untilDrain(ctx)
+	ctx, cancel := x.door.interruptible(ctx)
 	defer cancel(nil)
 	trailer, err := x.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
 		Header: func(md metadata.MD) error {

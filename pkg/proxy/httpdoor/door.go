@@ -25,7 +25,9 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/observe/series"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
 
@@ -64,6 +66,7 @@ type Config struct {
 // Door is an HTTP server for the connections that it is given.
 type Door struct {
 	cfg      Config
+	callers  caller.Listener
 	timeout  time.Duration // limits a whole request
 	server   *http.Server
 	listener *handoffListener
@@ -84,6 +87,7 @@ type Door struct {
 // New returns a Door, and adds gRPC's reflection to cfg.Services. It starts no goroutine.
 func New(cfg Config) (*Door, error) {
 	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout}
+	d.callers = caller.Listener{IsAuthenticated: cfg.IsAuthenticated, Tokens: cfg.Tokens, Memory: cfg.Memory}
 	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "http_refused_total",
 		Help: "HTTP requests refused for their host, origin or token, a missing header, or the memory limit for bodies.",
@@ -181,8 +185,9 @@ func (d *Door) Run() error {
 // Take passes c to the server, which serves it and then closes it. It blocks until Run has accepted c.
 func (d *Door) Take(c *Conn) {
 	c.door = d
-	c.watchedTimeout, c.account = d.timeout, d.cfg.Memory.ForConn("")
-	c.memory = c.account.Reserve(membudget.Calls)
+	c.watchedTimeout = d.timeout
+	c.callers = d.callers.NewConn(c.Caller, c.Keep)
+	c.memory = c.callers.Account().Reserve(membudget.Calls)
 	select {
 	case d.listener.conns <- c:
 	case <-d.draining.Done():
@@ -195,6 +200,19 @@ func (d *Door) Take(c *Conn) {
 func (d *Door) Drain() {
 	d.drain()
 	_ = d.server.Shutdown(d.closed) // fails only after Close
+}
+
+// interruptible returns the context for a response that may take long. A drain cancels it instead of waiting, and so
+// does the revocation of the caller's token.
+func (d *Door) interruptible(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stopDrain := context.AfterFunc(d.draining, func() { cancel(apierr.Draining{}) })
+	stopRevoke := caller.OnRevoke(ctx, func() { cancel(tokens.ErrRevoked) })
+	return ctx, func(err error) {
+		stopDrain()
+		stopRevoke()
+		cancel(err)
+	}
 }
 
 // Close ends all connections and waits for their handlers.
@@ -220,15 +238,13 @@ type Conn struct {
 	Patience netlimit.Patience
 
 	door           *Door
-	mayBeSending   atomic.Bool        // a request has begun, and is not known to be read to its end
-	account        *membudget.Account // for requests without an identity
+	mayBeSending   atomic.Bool // a request has begun, and is not known to be read to its end
+	callers        *caller.Conn
 	memory         membudget.Reservation
 	waitingBodies  atomic.Int32
 	watches        atomic.Int32
 	watchedTimeout time.Duration
 	cutOnce        sync.Once
-	keepOnce       sync.Once
-	keepErr        error // the result of Keep
 }
 
 type connKey struct{}

@@ -52,7 +52,7 @@ func (x *exchange) eraseKey(ctx context.Context) error {
 	}
 	conn := &localConn{x: x}
 	defer conn.streams.Wait()
-	ctx, cancel := x.untilDrain(ctx)
+	ctx, cancel := x.door.interruptible(ctx)
 	defer cancel(nil)
 	plan, err := (&erase.Cluster{Conn: conn, Timeout: x.door.timeout}).Find(ctx, selection)
 	if err != nil {

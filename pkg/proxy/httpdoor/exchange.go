@@ -18,12 +18,12 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -33,7 +33,7 @@ type exchange struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	conn   *Conn
-	caller string
+	caller *caller.Caller // set by the guards
 	memory exchangeMemory
 
 	method    protoreflect.MethodDescriptor // of a call that connect-go serves
@@ -55,11 +55,10 @@ var passedHeaders = [...]struct{ header, key string }{
 	{"Logd-Position", record.MetadataPosition}, {"Traceparent", "traceparent"}, {"Tracestate", "tracestate"},
 }
 
-// SharedSession is the session of a principal's HTTP requests, and of its gRPC calls with a token. A session for each
-// connection would not do, since HTTP clients and load balancers change connections from request to request.
-const SharedSession = "logd-http"
+// SharedSession is the session of a principal's HTTP requests, and of its gRPC calls with a token.
+const SharedSession = caller.SharedSession
 
-// callContext returns ctx with the peer and the metadata that the services expect.
+// callContext returns ctx with the caller, the peer and the metadata that the services expect.
 func (x *exchange) callContext(ctx context.Context) context.Context {
 	md := metadata.MD{}
 	for _, p := range passedHeaders {
@@ -67,13 +66,9 @@ func (x *exchange) callContext(ctx context.Context) context.Context {
 			md[p.key] = append(md[p.key], values...)
 		}
 	}
-	// The position that one client sends must not apply to the principal's other clients.
-	if x.door.cfg.IsAuthenticated && md[record.MetadataSession] == nil && md[record.MetadataPosition] == nil {
-		md[record.MetadataSession] = []string{SharedSession}
-	}
-	from := &peer.Peer{Addr: x.conn.RemoteAddr(), LocalAddr: x.conn.LocalAddr(), AuthInfo: Caller(x.caller)}
-	ctx = netlimit.WithWatcher(membudget.NewContext(ctx, x.memory.account), x.conn)
-	return metadata.NewIncomingContext(peer.NewContext(ctx, from), md)
+	from := &peer.Peer{Addr: x.conn.RemoteAddr(), LocalAddr: x.conn.LocalAddr(), AuthInfo: Caller(x.caller.Name)}
+	ctx = netlimit.WithWatcher(peer.NewContext(ctx, from), x.conn)
+	return x.caller.NewCallContext(ctx, md)
 }
 
 // call makes a unary call, and decodes its response into resp.
@@ -106,7 +101,7 @@ func (x *exchange) step(ctx context.Context, call func() error) error {
 	if x.steps == 1 {
 		return call()
 	}
-	ctx, cancel := x.untilDrain(ctx)
+	ctx, cancel := x.door.interruptible(ctx)
 	defer cancel(nil)
 	for deadline := time.Now().Add(x.door.timeout); x.door.draining.Err() == nil; {
 		err := call()

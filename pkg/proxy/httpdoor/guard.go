@@ -2,6 +2,7 @@ package httpdoor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -62,21 +63,8 @@ func (x *exchange) guard(ctx context.Context, h handler) error {
 	if err := x.checkHeader(); err != nil {
 		return x.refuse("header", err)
 	}
-	grant, err := x.findGrant()
-	if err != nil {
-		return x.refuse("token", err)
-	}
-	x.caller = x.conn.Caller
-	if grant != nil {
-		x.caller = grant.Principal
-		var cancel context.CancelCauseFunc
-		ctx, cancel = cancelWhen(ctx, grant.Valid, tokens.ErrRevoked)
-		defer cancel(nil)
-	}
-	x.conn.keepOnce.Do(func() { x.conn.keepErr = x.conn.Keep(x.caller) })
-	if x.conn.keepErr != nil {
-		x.w.Header().Set("Connection", "close")
-		return x.conn.keepErr
+	if err := x.identify(); err != nil {
+		return err
 	}
 	if err := x.admit(); err != nil {
 		return err
@@ -148,30 +136,22 @@ func (x *exchange) answerPreflight() {
 	x.w.WriteHeader(http.StatusNoContent)
 }
 
-// findGrant returns the grant of the request's token, or nil if the caller needs no token.
-func (x *exchange) findGrant() (*tokens.Grant, error) {
+// identify sets the request's caller.
+func (x *exchange) identify() error {
 	authorization := x.r.Header["Authorization"]
-	switch _, isBearer := tokens.Bearer(authorization); {
-	case x.conn.Caller != "":
-	case x.door.cfg.Tokens != nil:
-		return x.door.cfg.Tokens.Authenticate(authorization)
-	case isBearer:
-		return nil, apierr.Unauthenticated{Why: "this listener has no token_file, and accepts no tokens: leave out the Authorization header"}
+	_, isBearer := tokens.Bearer(authorization)
+	if isBearer && !x.door.cfg.IsAuthenticated {
+		// The client would believe that it acts as the token's principal, and act as the sidecar's.
+		return x.refuse("token", apierr.Unauthenticated{Why: "this listener has no token_file, and accepts no tokens: leave out the Authorization header"})
 	}
-	return nil, nil
-}
-
-// untilDrain returns the context for a long-lived answer. A drain cancels it instead of waiting for the answer.
-func (x *exchange) untilDrain(ctx context.Context) (context.Context, context.CancelCauseFunc) {
-	return cancelWhen(ctx, x.door.draining, apierr.Draining{})
-}
-
-// cancelWhen returns a child of ctx that is cancelled with the given cause when the second context ends.
-func cancelWhen(ctx, end context.Context, cause error) (context.Context, context.CancelCauseFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(end, func() { cancel(cause) })
-	return ctx, func(err error) {
-		stop()
-		cancel(err)
+	who, err := x.conn.callers.Identify(tokens.FromHeader(authorization))
+	if _, ok := errors.AsType[apierr.Unauthenticated](err); ok {
+		return x.refuse("token", err)
 	}
+	if err != nil {
+		x.w.Header().Set("Connection", "close") // the connection is beyond its caller's limit
+		return err
+	}
+	x.caller = who
+	return nil
 }

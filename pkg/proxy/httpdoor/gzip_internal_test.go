@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 )
 
 func TestCompressionTakesOnlySpareMemory(t *testing.T) {
-	door, compressed := &Door{cfg: Config{Memory: membudget.New(64<<20, nil)}}, 0
+	who := &caller.Caller{Account: membudget.New(64<<20, nil).For("a")}
+	compressed := 0
 	for range 100 {
-		x := &exchange{door: door, conn: new(Conn), caller: "a", w: httptest.NewRecorder(), r: httptest.NewRequest("GET", "/", nil)}
+		x := &exchange{conn: new(Conn), caller: who, w: httptest.NewRecorder(), r: httptest.NewRequest("GET", "/", nil)}
 		x.r.Header.Set("Accept-Encoding", "gzip")
 		require.NoError(t, x.admit())
 		if x.compressor() != nil {

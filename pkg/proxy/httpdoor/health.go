@@ -18,5 +18,5 @@ func (x *exchange) getHealth(context.Context) error {
 		Write     Availability `json:"write"`
 		Read      Availability `json:"read"`
 		Principal string       `json:"principal,omitempty"`
-	}{write, read, x.caller})
+	}{write, read, x.caller.Name})
 }

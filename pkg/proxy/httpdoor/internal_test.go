@@ -25,6 +25,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 )
 
 func TestOpenAPIHasTheRoutesAndTheirParameters(t *testing.T) {
@@ -85,9 +86,9 @@ func TestTailReportsThatRetentionOvertookIt(t *testing.T) {
 func TestABodyIsReadOnlyAfterItsReservation(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		budget := membudget.New(64<<20, nil)
-		read := func(caller string, size int, length int64) (_ *exchange, unread int, _ error) {
+		read := func(name string, size int, length int64) (_ *exchange, unread int, _ error) {
 			body := bytes.NewReader(make([]byte, size))
-			x := &exchange{door: &Door{cfg: Config{Memory: budget}}, conn: new(Conn), caller: caller, r: httptest.NewRequest("POST", "/", body)}
+			x := &exchange{conn: new(Conn), caller: &caller.Caller{Account: budget.For(name)}, r: httptest.NewRequest("POST", "/", body)}
 			x.r.ContentLength = length
 			require.NoError(t, x.admit())
 			got, err := x.readDecoded(maxLinesBytes)

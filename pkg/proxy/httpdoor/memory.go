@@ -32,10 +32,7 @@ type exchangeMemory struct {
 
 // admit reserves the memory of the request itself, or returns OVERLOADED.
 func (x *exchange) admit() error {
-	a := x.conn.account
-	if x.caller != "" {
-		a = x.door.cfg.Memory.For(x.caller) // tokens let several callers share a connection
-	}
+	a := x.caller.Account
 	x.memory = exchangeMemory{
 		account: a, call: a.Reserve(membudget.Calls), body: a.Reserve(membudget.Requests),
 		response: a.Reserve(membudget.Responses), encoding: a.Reserve(membudget.Encoding),

@@ -88,7 +88,7 @@ func (x *exchange) follow(ctx context.Context, req *logv1.TopicConsumeRequest, f
 
 // readExisting is like follow, for records that exist. It fails if they stall, or if the proxy drains.
 func (x *exchange) readExisting(ctx context.Context, req *logv1.TopicConsumeRequest, each func(response, ownFields []byte) error) error {
-	ctx, cancel := x.untilDrain(ctx)
+	ctx, cancel := x.door.interruptible(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
 	defer stalled.Stop()

@@ -106,7 +106,7 @@ func (x *exchange) tail(ctx context.Context) error {
 			return err
 		}
 	}
-	ctx, cancel := x.untilDrain(ctx)
+	ctx, cancel := x.door.interruptible(ctx)
 	defer cancel(nil)
 	t.out = startEvents(x.w, sel.form)
 	err = t.run(ctx)

@@ -81,10 +81,22 @@ func Bearer(authorization []string) (token string, ok bool) {
 	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
 }
 
-// Authenticate returns the grant for the values of an Authorization header, or the error for the client.
+// FromHeader returns the bearer token in the values of an Authorization header, or "".
+func FromHeader(authorization []string) string {
+	if token, ok := Bearer(authorization); ok {
+		return token
+	}
+	return ""
+}
+
+// Authenticate is Verify for the values of an Authorization header.
 func (f *File) Authenticate(authorization []string) (*Grant, error) {
-	token, ok := Bearer(authorization)
-	if !ok || token == "" {
+	return f.Verify(FromHeader(authorization))
+}
+
+// Verify returns the grant of token, or the error for the client.
+func (f *File) Verify(token string) (*Grant, error) {
+	if token == "" {
 		return nil, apierr.Unauthenticated{Why: "the request has no token: send the header Authorization: Bearer <token>"}
 	}
 	if grant := f.Find(token); grant != nil {
