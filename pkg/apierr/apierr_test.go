@@ -115,7 +115,7 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.RequestIDReused{Offset: 8}, codes.InvalidArgument, "REQUEST_ID_REUSED",
 			map[string]string{"field": "logd-request-id", "offset": "8"}, apierr.RetryNever,
 		},
-		"request id reused, and the other record is under way": {
+		"request id reused, and the other record is in flight": {
 			apierr.RequestIDReused{UnderWay: true}, codes.InvalidArgument, "REQUEST_ID_REUSED",
 			map[string]string{"field": "logd-request-id"}, apierr.RetryNever,
 		},
@@ -283,7 +283,7 @@ func TestAnswered(t *testing.T) {
 		errors.New("dial"):                         false,
 		context.DeadlineExceeded:                   false,
 		status.Error(codes.Unavailable, "x"):       false,
-		apierr.Draining{}:                          true, // a draining server has answered
+		apierr.Draining{}:                          true, // a draining server has responded
 		apierr.PermissionDenied{Why: "no"}:         true,
 		apierr.Unauthenticated{Why: "no identity"}: true,
 		status.Error(codes.Unimplemented, ""):      true,

@@ -79,7 +79,8 @@ func (e ConsumerLimit) GRPCStatus() *status.Status {
 
 // consumerErr returns the typed value of an error about a cursor or a queue, or nil for any other.
 func (i Info) consumerErr() error {
-	topic, name := i.Metadata[KeyTopic], i.Metadata[KeyName]
+	topic := i.Metadata[KeyTopic]
+	name := i.Metadata[KeyName]
 	switch i.Reason {
 	case ReasonCursorMoved:
 		return CursorMoved{Topic: topic, Cursor: name}

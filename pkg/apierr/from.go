@@ -34,7 +34,10 @@ func From(err error) (info Info, ok bool) {
 		case *errdetails.ErrorInfo:
 			// Only the first ErrorInfo counts, so details that a proxy adds do not change the reason.
 			if d.GetDomain() == Domain && !ok {
-				info.Reason, info.Metadata, ok = Reason(d.GetReason()), d.GetMetadata(), true
+				info.Reason = Reason(d.GetReason())
+				info.Metadata = d.GetMetadata()
+				ok = true
+				// A node sends this reason as INVALID, for the sake of released proxies: see AsInvalid.
 				if newer := Reason(info.Metadata[KeyReason]); newer == ReasonRequestIDReused {
 					info.Reason = newer
 				}
@@ -63,6 +66,7 @@ func (i Info) RetryAfter() time.Duration {
 	if i.retryAfter > 0 {
 		return i.retryAfter
 	}
+	// A huge number would overflow into a negative duration.
 	const maxMillis = uint64(24 * time.Hour / time.Millisecond)
 	ms, _ := i.Uint(KeyRetryAfterMS)
 	return time.Duration(min(ms, maxMillis)) * time.Millisecond
@@ -71,10 +75,14 @@ func (i Info) RetryAfter() time.Duration {
 // Err returns the typed value that was sent. Missing numbers are zero. A status without a logd reason, or
 // with one that this version does not know, becomes a plain status error. Err returns nil for codes.OK.
 func (i Info) Err() error {
+	// KeyConflict shares its reason with Conflict, and the switch below would drop its key.
 	if err := i.keysErr(); err != nil {
 		return err
 	}
-	u := func(key string) uint64 { n, _ := i.Uint(key); return n }
+	u := func(key string) uint64 {
+		n, _ := i.Uint(key)
+		return n
+	}
 	switch i.Reason {
 	case ReasonNotLeader:
 		return NotLeader{Leader: i.Metadata[KeyLeader], Address: i.Metadata[KeyAddress], Term: u(KeyTerm)}

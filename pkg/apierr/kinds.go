@@ -60,7 +60,9 @@ func (e OutOfRange) GRPCStatus() *status.Status { return e.status(map[string]str
 
 // status adds the range to md, and returns the status with that metadata.
 func (e OutOfRange) status(md map[string]string) *status.Status {
-	md[KeyOffset], md[KeyLowest], md[KeyNext] = num(e.Offset), num(e.Lowest), num(e.Next)
+	md[KeyOffset] = num(e.Offset)
+	md[KeyLowest] = num(e.Lowest)
+	md[KeyNext] = num(e.Next)
 	return build(codes.OutOfRange, ReasonOutOfRange, e.Error(), md, &errdetails.LocalizedMessage{
 		Locale:  "en-US",
 		Message: fmt.Sprintf("The requested offset is outside the log's range: %d", e.Offset),
@@ -235,7 +237,7 @@ type Overloaded struct {
 	// Limit names the setting of the rate that the principal has exceeded. It is empty for every other
 	// limit. If it is set, the caller caused the overload and not the server.
 	Limit string
-	// IsDiskLow is true if the disk reserve is the cause. Nodes of older versions never set it.
+	// IsDiskLow is true if the disk reserve is the cause.
 	IsDiskLow bool
 	// Bucket is set if the call needs records that only the bucket has.
 	Bucket BucketState

@@ -55,6 +55,7 @@ const (
 	KeyGot          = "got"            // the sequence number that was sent
 	KeyEpoch        = "epoch"          // the producer's current epoch
 	KeyField        = "field"          // the request field that is wrong
+	KeyTooLarge     = "too_large"      // with INVALID: "true" if a record exceeds the size limit
 	KeyRetryAfterMS = "retry_after_ms" // milliseconds
 	KeyLimit        = "limit"          // the name of the rate or other limit that the call has exceeded
 	KeyDisk         = "disk"           // "low" if the disk reserve refuses the call
@@ -104,6 +105,7 @@ func RetryOf(r Reason) Retry {
 		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed:
 		return RetryNever
 	default:
+		// A broken connection has no reason. Taking it for a refusal could append the batch twice.
 		return RetrySameSequence
 	}
 }

@@ -23,7 +23,7 @@ const overloadRetryAfter = 250 * time.Millisecond
 // Health and reflection calls are exempt: the proxy must always report its state, and they hold nothing.
 type admission struct {
 	gate        *netlimit.Gate
-	waitGate    *netlimit.Gate // counts calls that wait for records, so gate has room for produces and Ack
+	waitGate    *netlimit.Gate // counts calls that wait for records, so gate has capacity for produces and Ack
 	principalOf func(context.Context) (string, error)
 	m           *metrics
 	rates       *throttle.Throttle // limits each client's rates; nil: no limits
@@ -57,6 +57,7 @@ type guardedRegistrar struct {
 }
 
 func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	// desc belongs to the whole process. Changing it would put this limit on every other server too.
 	d := *desc
 	d.Methods = slices.Clone(d.Methods)
 	for i, m := range d.Methods {
@@ -77,6 +78,7 @@ func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (client stri
 	if err != nil {
 		return "", err
 	}
+	// The rate comes before the gate, so that a refused call takes no capacity that it would have to give back.
 	if err := a.rates.Call(client); err != nil {
 		var rateErr *throttle.Error
 		errors.As(err, &rateErr)
@@ -104,6 +106,7 @@ func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	}
 	gate := a.gate
 	if forward.CanWait(req) {
+		// Idle workers could otherwise use up the limit, and keep out the produces that they wait for.
 		gate = a.waitGate
 	}
 	client, err := a.enter(ctx, gate)

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxUpstreams bounds the values of the label upstream. Nodes that have left make room for new ones,
+	// maxUpstreams bounds the values of the label upstream. New nodes replace those that have left,
 	// since their ids never come back.
 	maxUpstreams = 64
 	// The label value "none" is for calls that no node is known to have served. The value "other" is for methods and
@@ -79,6 +79,7 @@ func (s *callSeries) of(method string, unary bool, code codes.Code, upstream str
 func (s *callSeries) add(key callKey, unary bool) callHandles {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Calls read the cache without a lock, so only a copy may change.
 	cache := maps.Clone(*s.cache.Load())
 	label := key.upstream
 	switch {
@@ -102,6 +103,7 @@ func (s *callSeries) add(key callKey, unary bool) callHandles {
 	if key.code == codes.ResourceExhausted {
 		h.rateLimited = s.rateLimited.WithLabelValues(key.method, label)
 	}
+	// Caching a node without a label of its own would let the cache grow without bound.
 	if label != labelOther {
 		cache[key] = h
 		s.cache.Store(&cache)
@@ -121,6 +123,7 @@ func (s *callSeries) dropRemovedNodes(cache map[callKey]callHandles) {
 		s.calls.DeletePartialMatch(prometheus.Labels{"upstream": id})
 		s.seconds.DeletePartialMatch(prometheus.Labels{"upstream": id})
 		s.rateLimited.DeletePartialMatch(prometheus.Labels{"upstream": id})
+		// A cached handle would go on counting into a series that is no longer exported.
 		maps.DeleteFunc(cache, func(k callKey, _ callHandles) bool { return k.upstream == id })
 	}
 }

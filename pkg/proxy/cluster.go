@@ -50,6 +50,7 @@ func (p *Proxy) writeClusterID(id string) {
 	if p.cfg.DataDir == "" || before == id {
 		return
 	}
+	// A corrupt file must not tell the operator that the offsets of all clients are invalid.
 	if before != "" && !control.IsCorruptCopy(before, id) {
 		p.formerClusterID.Store(&before)
 		p.log.Warn("this is another cluster than before the restart: it has other records, so offsets and positions from the former cluster are not valid in it",

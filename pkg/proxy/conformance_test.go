@@ -110,7 +110,7 @@ var playHandlers = map[string]func(*node, grpc.ServerStream) error{
 		}
 		return ss.SendMsg(text("enough"))
 	},
-	// Answers with as many bytes as asked for.
+	// Responds with as many bytes as asked for.
 	"/test.Play/Big": func(_ *node, ss grpc.ServerStream) error {
 		var m wrapperspb.StringValue
 		if err := ss.RecvMsg(&m); err != nil {
@@ -180,7 +180,7 @@ type outcome struct {
 	Code            codes.Code
 	Message         string
 	Details         []string
-	Compressed      string // how the answer's messages were compressed
+	Compressed      string // how the response's messages were compressed
 }
 
 // compressionRecorder records the compression of the only call on a client's connection.
@@ -228,7 +228,7 @@ func (o *outcome) recordEnd(s grpc.ClientStream, err error) {
 	}
 }
 
-// exchange sends messages, half-closes the stream, and reads the answers.
+// exchange sends messages, half-closes the stream, and reads the responses.
 func exchange(method string, sent []proto.Message, opts ...grpc.CallOption) func(context.Context, *grpc.ClientConn) outcome {
 	return func(ctx context.Context, cc *grpc.ClientConn) (o outcome) {
 		s, err := cc.NewStream(ctx, bidi, method, opts...)

@@ -120,12 +120,12 @@ func conformanceCases() []conformanceCase {
 			},
 		},
 		{
-			name:  "an answer larger than what clients may send",
+			name:  "a response larger than what clients may send",
 			do:    exchange("/test.Play/Big", texts("3000000")),
 			check: func(t *testing.T, _ *node, o outcome) { require.Equal(t, []string{"3000000 bytes"}, o.Got) },
 		},
 		{
-			name:  "an answer above the client's size limit",
+			name:  "a response above the client's size limit",
 			do:    exchange("/test.Play/Big", texts("5000000")),
 			check: func(t *testing.T, _ *node, o outcome) { require.Equal(t, codes.ResourceExhausted, o.Code) },
 		},
@@ -230,7 +230,7 @@ func conformanceCases() []conformanceCase {
 			do: exchange("/test.Play/Fail", nil),
 			check: func(t *testing.T, _ *node, o outcome) {
 				require.Equal(t, c, o.Code)
-				require.Nil(t, o.Header, "a trailers-only answer gains no header")
+				require.Nil(t, o.Header, "a trailers-only response gains no header")
 				require.Equal(t, []string{"yes"}, o.Trailer["late"])
 				require.Equal(t, []string{"7"}, o.Trailer["grpc-retry-pushback-ms"])
 				require.Equal(t, "100% \u00fcber\nnext", o.Message)

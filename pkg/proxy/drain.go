@@ -32,6 +32,7 @@ var errDraining = errors.New("the proxy is shutting down")
 func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 	p.draining.Store(true)
 	p.log.Info("draining", "drain_delay", p.cfg.DrainDelay, "drain_timeout", p.cfg.DrainTimeout)
+	// Health fails first, so that load balancers use the delay to move their clients.
 	p.health.Shutdown()
 	if p.cfg.DrainDelay > 0 {
 		p.events.Addf("drain", events.Warning, "", "the proxy drains: it accepts new calls for another %v, so that clients have time to notice", p.cfg.DrainDelay)
@@ -44,27 +45,34 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 		t.Stop()
 	}
 	p.events.Addf("drain", events.Warning, "", "the proxy drains: it refuses new calls, ends consume streams, and gives produces and single calls %v to finish", p.cfg.DrainTimeout)
+	// A health watch never ends by itself, and would keep its connection open.
 	p.drainer.endWatchers(errDraining)
 
 	done := make(chan struct{})
 	go func() { // Drain closes the listener, sends GOAWAY and waits for all calls; we wait for it
 		defer close(done)
-		var door sync.WaitGroup
-		door.Go(p.door.Drain)
+		var httpDrain sync.WaitGroup
+		httpDrain.Go(p.httpAPI.Drain)
 		p.server.Drain()
-		door.Wait()
+		httpDrain.Wait()
 	}()
 	// Clients that reconnect at once go elsewhere, since this proxy accepts no more connections.
 	p.forward.Drain()
 	ctx, cancel := context.WithTimeout(context.Background(), p.cfg.DrainTimeout)
 	defer cancel()
-	defer time.AfterFunc(p.leaderTimeout, func() {
-		if held, _ := p.forward.Produces.Holding(); held >= p.leaderTimeout || p.holder.Load().Leader == nil {
+	// Without a leader no held call can finish. Waiting out the whole timeout could get the process killed before the
+	// clients have their outcomes.
+	leaderless := time.AfterFunc(p.leaderTimeout, func() {
+		held, _ := p.forward.Produces.Holding()
+		if held >= p.leaderTimeout || p.holder.Load().Leader == nil {
 			cancel()
 		}
-	}).Stop()
+	})
+	defer leaderless.Stop()
 	for {
 		if !p.drainer.open.wait(ctx, p.abort) {
+			// Ending the calls first tells each client whether its record may be in the log. A closed connection would not
+			// (X21).
 			p.forward.EndStreams()
 			p.drainer.endPassedThrough(errDraining)
 			p.awaitServerDone(done)
@@ -76,9 +84,10 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 			break
 		}
 	}
-	p.door.Close()
+	p.httpAPI.Close()
 	p.server.Close()
 	<-done
+	// The handler of an unread stream outlives its call, and must end before the data path closes (X8).
 	p.bounds.unread.wait()
 }
 
@@ -149,6 +158,7 @@ func (e *drainer) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 		defer e.open.leave()
 		switch info.FullMethod {
 		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
+			// Package forward ends it after the outcomes. DRAINING from here would deny records that are in flight (X21).
 			return handler(srv, ss)
 		case logv1.Topics_AckStream_FullMethodName:
 			return handler(srv, repeatableStream{ss, &e.open})
@@ -156,7 +166,8 @@ func (e *drainer) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	}
 	ctx, cancel := context.WithCancelCause(ss.Context())
 	defer cancel(nil)
-	defer context.AfterFunc(end, func() { cancel(errDraining) })()
+	stop := context.AfterFunc(end, func() { cancel(errDraining) })
+	defer stop()
 	err := handler(srv, contextStream{ss, ctx})
 	if err != nil && errors.Is(context.Cause(ctx), errDraining) {
 		return apierr.Draining{}
@@ -172,7 +183,7 @@ type contextStream struct {
 func (e contextStream) Context() context.Context { return e.ctx }
 
 // repeatableStream is a stream whose requests the client may repeat. A drain therefore does not wait for the client to
-// read the answers.
+// read the responses.
 type repeatableStream struct {
 	grpc.ServerStream
 	open *openCalls

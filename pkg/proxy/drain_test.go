@@ -234,7 +234,7 @@ func TestDrainDoesNotWaitForALeader(t *testing.T) {
 		require.NoError(t, p.Drain(testutil.Context(t, bound)))
 		require.NoError(t, <-done)
 		if took := time.Since(began); took > 2*time.Second {
-			return fmt.Errorf("the drain took %v: a stall has used up the time for the last answers", took)
+			return fmt.Errorf("the drain took %v: a stall has used up the time for the last responses", took)
 		}
 		require.ElementsMatch(t, []apierr.Reason{apierr.ReasonDraining, apierr.ReasonNotSent},
 			[]apierr.Reason{apierr.ReasonOf(<-ended), apierr.ReasonOf(<-ended)})

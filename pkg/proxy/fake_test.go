@@ -101,6 +101,7 @@ func (n *node) WatchCluster(_ *nodev1.WatchClusterRequest, s grpc.ServerStreamin
 		n.mu.Unlock()
 		if err := s.Send(&nodev1.ClusterView{
 			ClusterId: cluster, Term: 1, LeaderId: leader, NodeId: n.id, Ready: cluster != "", Visible: next,
+			Topics: true, OffsetsArePositions: true,
 			Peers: append([]*nodev1.Peer{{Id: n.id, RpcAddr: n.addr, Voter: true}}, n.absentPeers...),
 		}); err != nil {
 			return err

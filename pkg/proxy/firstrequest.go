@@ -32,10 +32,11 @@ var errUnused = errors.New("the client has made no request")
 // acknowledgement, which net/http would refuse. gRPC ignores an acknowledgement that comes later.
 func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err error) {
 	var replay bytes.Buffer
+	// All that is read stays in memory, so a client that never makes a request needs a limit.
 	in := io.TeeReader(io.LimitReader(conn, maxEarlyBytes), &replay)
 	frames := http2.NewFramer(conn, in)
 	frames.SetMaxReadFrameSize(16 << 10)                 // HTTP/2's initial value
-	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // likewise
+	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // HTTP/2's initial table size
 	frames.MaxHeaderListSize = maxEarlyBytes
 	if err := frames.WriteSettings(http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: uint32(maxStreams)}); err != nil {
 		return nil, false, err
@@ -46,7 +47,9 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 	if replay.String() != preface {
 		return nil, false, fmt.Errorf("this is not HTTP/2: %q", replay.String())
 	}
-	for hasRequest, acked, pings := false, false, 0; !isGRPC && (!hasRequest || !acked); {
+	var hasRequest, acked bool
+	pings := 0
+	for !isGRPC && (!hasRequest || !acked) {
 		before := replay.Len()
 		frame, err := frames.ReadFrame()
 		if !hasRequest && (errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF)) {
@@ -56,7 +59,8 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 		switch f := frame.(type) {
 		case *http2.MetaHeadersFrame:
 			if err == nil && !hasRequest {
-				hasRequest, isGRPC = true, slices.ContainsFunc(f.Fields, isGRPCType)
+				hasRequest = true
+				isGRPC = slices.ContainsFunc(f.Fields, isGRPCType)
 			}
 		case *http2.SettingsFrame:
 			if f.IsAck() {
@@ -66,6 +70,7 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 		case *http2.PingFrame:
 			pings++
 			if !f.IsAck() && pings <= maxEarlyPings {
+				// The server would otherwise acknowledge the ping a second time.
 				replay.Truncate(before)
 				err = frames.WritePing(true, f.Data)
 			}

@@ -61,7 +61,7 @@ func TestCallersCannotCreateSeries(t *testing.T) {
 	t.Logf("%d series", before)
 }
 
-// The number of upstream series is bounded, and those of removed nodes make room.
+// The number of upstream series is bounded, and those of removed nodes are dropped.
 func TestSeriesOfRemovedNodesAreDropped(t *testing.T) {
 	for i, n := range proxy.UpstreamSeries(500) {
 		require.LessOrEqual(t, n, 66, "after %d nodes", i) // 64 nodes, and the labels "none" and "other"

@@ -36,7 +36,7 @@ type protocolDetector struct {
 	source  *tlsconf.Source // of tls
 	http    bool            // the HTTP API is enabled
 	tokens  bool            // clients need no certificate
-	streams int             // limit of concurrent streams on an HTTP/2 connection of the door
+	streams int             // limit of concurrent streams on an HTTP/2 connection of the HTTP API
 }
 
 // newProtocolDetector returns the handshake of the listener. If source is nil, it is plaintext.
@@ -71,8 +71,10 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	}
 	conn := &replayConn{raw, prefix}
 	isGRPC := strings.HasPrefix(string(prefix), preface)
-	switch isHTTP := g.http && !isGRPC && canBeginMethod(prefix); {
+	isHTTP := g.http && !isGRPC && canBeginMethod(prefix)
+	switch {
 	case isGRPC && g.tokens:
+		// On a TLS listener each call then fails with the cause. A closed connection would explain nothing.
 		return conn, &grpcClient{lacksTLS: g.tls != nil}, nil
 	case g.tls != nil && isHTTP:
 		err := refuseProtocol(raw, "this listener has TLS: use https://")
@@ -81,6 +83,7 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 		}
 		return nil, nil, err
 	case g.tls != nil:
+		// This case precedes those for plaintext, or a client could bypass TLS (X6).
 		return g.handshakeTLS(conn)
 	case isGRPC:
 		return conn, new(grpcClient), nil
@@ -93,6 +96,7 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 }
 
 func (g protocolDetector) handshakeTLS(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	// The callback writes a variable of this handshake, so concurrent ones cannot share the configuration.
 	conf := g.tls.Clone()
 	mayBeHTTP := false
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -150,7 +154,7 @@ func (a *replayConn) Read(b []byte) (int, error) {
 	n := copy(b, a.prefix)
 	a.prefix = a.prefix[n:]
 	if len(a.prefix) == 0 {
-		a.prefix = nil
+		a.prefix = nil // an empty slice would keep the buffer for as long as the connection lives
 	}
 	return n, nil
 }

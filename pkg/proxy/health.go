@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// newHealth returns a health service that answers NOT_SERVING. The library's own begins with SERVING, and a
+// newHealth returns a health service that reports NOT_SERVING. The library's own begins with SERVING, and a
 // client can ask before reportHealth has run.
 func newHealth() *health.Server {
 	h := health.NewServer()

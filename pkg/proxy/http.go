@@ -12,9 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// newDoor returns the HTTP API, in front of the services and interceptors of the gRPC server. With
+// newHTTPAPI returns the HTTP API, in front of the services and interceptors of the gRPC server. With
 // listener { http = false } it gets no connection.
-func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Registerer) (*httpdoor.Door, error) {
+func (p *Proxy) newHTTPAPI(tls *tlsconf.Source, m *metrics, reg prometheus.Registerer) (*httpdoor.Door, error) {
 	calls := inproc.New(p.serviceConfig(m))
 	p.register(calls)
 	l := p.cfg.Listener
@@ -33,7 +33,7 @@ func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Register
 	})
 }
 
-// httpStreams returns how many requests an HTTP/2 connection of the door may have open.
+// httpStreams returns how many requests an HTTP/2 connection of the HTTP API may have open.
 func (p *Proxy) httpStreams() int { return min(100, p.cfg.Limits.MaxConcurrentStreams) }
 
 // isOwnHost returns whether the operator has given the listener that name, in the configuration or in its
@@ -52,9 +52,9 @@ func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 }
 
 // takeHTTP passes a connection to the HTTP API. The connection counts as unidentified until a request has passed the
-// door's guards, so that unidentified peers cannot use up the clients' connection limit.
+// HTTP API's guards, so that unidentified peers cannot use up the clients' connection limit.
 func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
-	p.door.Take(&httpdoor.Conn{
+	p.httpAPI.Take(&httpdoor.Conn{
 		Conn: client.conn, Caller: client.certName, Patience: p.patienceFor(raw.RemoteAddr()),
 		Abort: func() { _ = raw.Close() }, // the goroutine that uses the connection gets an error
 		Keep:  func(name string) error { return p.keep(raw, name) },

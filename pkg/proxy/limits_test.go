@@ -158,7 +158,7 @@ func TestCallsAreBounded(t *testing.T) {
 	require.NoError(t, echo(ctx, b))
 }
 
-func TestWaitingCallsLeaveRoomForOthers(t *testing.T) {
+func TestWaitingCallsLeaveCapacityForOthers(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	n.setLeader("") // the proxy holds the calls

@@ -36,7 +36,11 @@ func listen(l config.Listener) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listener.address: %w", err)
 	}
-	if tcp, ok := lis.Addr().(*net.TCPAddr); ok && l.TLS.IsZero() && (!l.AllowPlaintext || l.TokenFile == "") && !tcp.IP.IsLoopback() {
+	tcp, isTCP := lis.Addr().(*net.TCPAddr)
+	isExposed := isTCP && !tcp.IP.IsLoopback()
+	// Without tokens, anyone on the network would act as the proxy's principal (X6).
+	allowsPlaintext := l.AllowPlaintext && l.TokenFile != ""
+	if isExposed && l.TLS.IsZero() && !allowsPlaintext {
 		return nil, errors.Join(&PlaintextError{Addr: lis.Addr().String()}, lis.Close())
 	}
 	return lis, nil
@@ -53,6 +57,7 @@ func removeStale(path string) error {
 	if err == nil {
 		return errors.Join(fmt.Errorf("%s: another process is listening on this socket", path), conn.Close())
 	}
+	// Only a refusal proves that nobody listens. After another error, the socket may be that of a busy proxy.
 	if !errors.Is(err, syscall.ECONNREFUSED) {
 		return err
 	}
@@ -97,7 +102,10 @@ func readAddrs(dir string) (a Addrs) {
 		return a
 	}
 	body, err := files.Read(filepath.Join(dir, addrsFile), files.MaxText)
-	if err != nil || json.Unmarshal(body, &a) != nil {
+	if err != nil {
+		return Addrs{}
+	}
+	if err := json.Unmarshal(body, &a); err != nil {
 		return Addrs{}
 	}
 	return a
@@ -144,7 +152,7 @@ func (a Addrs) write(dir string) error {
 	return nil
 }
 
-// replaceFile replaces the file at path atomically. It does not sync, so a power loss may undo or damage it.
+// replaceFile replaces the file at path atomically. It does not sync, so a power loss may undo or corrupt it.
 func replaceFile(path string, body []byte) error {
 	if err := os.WriteFile(path+".tmp", body, 0o600); err != nil {
 		return err

@@ -24,7 +24,7 @@ import (
 // there are 17 codes, and there are at most maxUpstreams upstreams.
 type metrics struct {
 	calls       *prometheus.CounterVec   // by method, code and upstream
-	seconds     *prometheus.HistogramVec // likewise; unary calls only
+	seconds     *prometheus.HistogramVec // by method, code and upstream; unary calls only
 	open        *prometheus.GaugeVec     // by method; streams only
 	methods     map[string]string        // full name to label; never changed
 	grpc        *telemetry.Calls
@@ -146,6 +146,7 @@ func (m *metrics) label(method string) string {
 	if l, ok := m.methods[method]; ok {
 		return l
 	}
+	// A client can invent method names, and each would add series.
 	return labelOther
 }
 
@@ -164,6 +165,7 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	s := m.series.of(l, true, code, servedBy)
 	s.count(err)
 	if forward.CanWait(req) {
+		// The client chooses how long it waits, so the duration would distort the latencies.
 		g.EndLongPoll(code)
 	} else {
 		g.EndUnary(code, took)

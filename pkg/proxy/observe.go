@@ -22,7 +22,7 @@ const (
 	observeInterval = time.Second
 	// rateWindowSeconds is the number of seconds over which rates and durations are computed.
 	rateWindowSeconds = 10
-	// minReportedHold is how long a hold must last before it is reported as ongoing. An election takes less.
+	// minReportedHold is how long produces must be held before that is reported. An election takes less.
 	minReportedHold = time.Second
 	// routineEventThreshold is how often per second something routine, such as a retried read, must happen to cause an
 	// event.
@@ -41,7 +41,7 @@ type observer struct {
 
 	rates        atomic.Pointer[observation]
 	samples      []sample // the newest last, at most rateWindowSeconds+1; only run uses it
-	holdReported bool     // the current hold has been reported; only run uses it
+	holdReported bool     // the produces that are held now have been reported; only run uses it
 	previous     tallies  // only run uses it
 }
 
@@ -205,6 +205,7 @@ func ratesOf(from, to sample) *observation {
 	r.perSecond = to.tallies.minus(from.tallies).perSecond(seconds)
 	for id, c := range to.nodes {
 		b := from.nodes[id] // zero if the node had served no call by then
+		// The counters of a node restart if its series were dropped, which would give negative rates.
 		n := nodeRates{calls: max(0, c.calls-b.calls) / seconds, errors: max(0, c.errors-b.errors) / seconds}
 		buckets := slices.Clone(c.buckets)
 		if slices.Equal(b.le, c.le) {
@@ -212,7 +213,8 @@ func ratesOf(from, to sample) *observation {
 				buckets[i] -= min(buckets[i], b.buckets[i])
 			}
 		}
-		n.p50, n.p99 = quantile(.5, c.le, buckets), quantile(.99, c.le, buckets)
+		n.p50 = quantile(.5, c.le, buckets)
+		n.p99 = quantile(.99, c.le, buckets)
 		r.nodes[id] = n
 		r.calls += n.calls
 		r.errors += n.errors

@@ -112,7 +112,7 @@ func leaderOf(st Status) adminpage.Answer {
 			return a
 		}
 	}
-	a.Why = a.Why + ", but it cannot be reached"
+	a.Why += ", but it cannot be reached"
 	a.Tone = adminpage.Bad
 	return a
 }
@@ -151,7 +151,7 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 		if n.Lag != nil {
 			lag.Text = formatCount(float64(*n.Lag))
 			if maxLag := p.cfg.Consume.MaxLag; maxLag > 0 && *n.Lag > uint64(maxLag) {
-				lag.Text = lag.Text + " (too far)"
+				lag.Text += " (too far)"
 				lag.Tone = adminpage.Warn
 			}
 		}

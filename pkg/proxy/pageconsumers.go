@@ -12,10 +12,8 @@ import (
 
 // consumersForPage returns the cursors and queues of all topics on which the proxy's own principal has a right.
 func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer, _ error) {
-	if !p.control.Status().Topics {
-		return nil, nil
-	}
-	for req, more := new(logv1.ListConsumersRequest), true; more; {
+	req := new(logv1.ListConsumersRequest)
+	for more := true; more; {
 		page, err := p.forward.Consumers.ListCursorsAs(ctx, p.principal(), req, new(string))
 		if err != nil {
 			return nil, errorForPage(err)
@@ -25,10 +23,12 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 			if !adminpage.IsRedrive(c.GetTopic(), c.GetName()) {
 				all = append(all, adminpage.Consumer{Topic: c.GetTopic(), Name: c.GetName(), Lag: c.GetLag(), Age: time.Duration(c.GetLagMs()) * time.Millisecond})
 			}
-			req.AfterTopic, req.AfterName = c.GetTopic(), c.GetName()
+			req.AfterTopic = c.GetTopic()
+			req.AfterName = c.GetName()
 		}
 	}
-	for req, more := new(logv1.ListConsumersRequest), true; more; {
+	req = new(logv1.ListConsumersRequest)
+	for more := true; more; {
 		page, err := p.forward.Consumers.ListQueuesAs(ctx, p.principal(), req, new(string))
 		if err != nil {
 			return nil, errorForPage(err)
@@ -40,7 +40,8 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 				Lag: q.GetLag(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
 				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()), Jobs: jobsForPage(q.GetJobs()),
 			})
-			req.AfterTopic, req.AfterName = q.GetTopic(), q.GetName()
+			req.AfterTopic = q.GetTopic()
+			req.AfterName = q.GetName()
 		}
 	}
 	return all, nil

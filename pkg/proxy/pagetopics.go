@@ -33,17 +33,12 @@ func (p *Proxy) highestPosition() (position record.Position) {
 	return position
 }
 
-// boundsForPage returns the id and the offsets [lowest, next) of the listener's topic. In a cluster with topics
-// it asks a node, if the position has moved since it last did.
+// boundsForPage returns the id and the offsets [lowest, next) of the listener's topic. It asks a node if
+// the position has moved since it last did.
 func (p *Proxy) boundsForPage() (id uint64, lowest, next record.Offset) {
 	position := p.highestPosition()
-	if !p.control.Status().Topics {
-		if p.topic() != record.DefaultTopic {
-			return 0, 0, 0
-		}
-		return record.DefaultTopicID, 0, record.Offset(position) // all records belong to "default"
-	}
 	e := &p.extent
+	// The lock covers the call, or each viewer of the page would make its own.
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.at == position {
@@ -51,11 +46,16 @@ func (p *Proxy) boundsForPage() (id uint64, lowest, next record.Offset) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), extentTimeout)
 	defer cancel()
-	switch got, err := p.forward.Reads.Extent(ctx, p.principal(), position); {
+	got, err := p.forward.Reads.Extent(ctx, p.principal(), position)
+	switch {
 	case err == nil:
-		e.at, e.id, e.lowest, e.next = position, got.GetTopicId(), record.Offset(got.GetLowest()), record.Offset(got.GetNext())
+		e.at = position
+		e.id = got.GetTopicId()
+		e.lowest = record.Offset(got.GetLowest())
+		e.next = record.Offset(got.GetNext())
 	case errors.As(err, new(apierr.PermissionDenied)):
-		e.at, e.next = position, max(e.next, 1) // the page then tries a read, and shows the refusal
+		e.at = position
+		e.next = max(e.next, 1) // the page then tries a read, and shows the refusal
 	}
 	return e.id, e.lowest, e.next
 }

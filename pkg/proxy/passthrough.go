@@ -23,8 +23,7 @@ import (
 // methodPattern matches the method names that may pass. It is strict, so that a node parses a name as the proxy did.
 var methodPattern = regexp.MustCompile(`^/([A-Za-z_][A-Za-z0-9_.]*)/[A-Za-z_][A-Za-z0-9_]*$`)
 
-// managedMethods are the methods of node.v1 that pass. A node allows them only with the permission manage, and one that
-// does not know it refuses them to every proxy.
+// managedMethods are the methods of node.v1 that pass. A node allows them only with the permission manage.
 var managedMethods = []string{
 	nodev1.Node_PlanBackup_FullMethodName, nodev1.Node_FetchBackup_FullMethodName, nodev1.Mirror_StartTopic_FullMethodName,
 	nodev1.Node_PlanBackupPages_FullMethodName, nodev1.Node_FetchBackupPages_FullMethodName,
@@ -70,7 +69,7 @@ func (p *passthrough) direct(ctx context.Context, method string, down *downstrea
 	return metadata.NewOutgoingContext(ctx, metadataForNode(in, principal, t.ClusterID)), &passthroughConn{leader, down}, nil
 }
 
-// checkMethod refuses methods that clients must not call on a node, and methods that only the proxy answers.
+// checkMethod refuses methods that clients must not call on a node, and methods that only the proxy serves.
 func checkMethod(method string) error {
 	m := methodPattern.FindStringSubmatch(method)
 	if m == nil {
@@ -78,6 +77,7 @@ func checkMethod(method string) error {
 	}
 	switch pkg, _, _ := strings.Cut(m[1], "."); pkg {
 	case "node":
+		// The node sees the proxy's certificate, so the client would get the permissions of a proxy (X7).
 		if !slices.Contains(managedMethods, method) {
 			return notForClients(m[1])
 		}
@@ -96,6 +96,7 @@ func (p *passthrough) awaitLeader(ctx context.Context) (*route.Table, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.holdTimeout)
 	defer cancel()
 	for ; t.Leader == nil; t = p.holder.Load() {
+		// Waiting would only hide the cause behind NOT_SENT.
 		if err := relay.OtherCluster(t); err != nil {
 			return nil, err
 		}
@@ -118,6 +119,7 @@ type passthroughConn struct {
 // cancels ctx, which it does whichever way the call ends.
 func (c *passthroughConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	if dl, ok := ctx.Deadline(); ok {
+		// Without a margin, the client's deadline would expire before the node's status reaches it.
 		shorter, cancel := context.WithTimeoutCause(ctx, relay.LessMargin(time.Until(dl)), context.DeadlineExceeded)
 		context.AfterFunc(ctx, cancel)
 		ctx = shorter
@@ -165,7 +167,7 @@ type nodeStream struct {
 }
 
 // RecvMsg waits for the header before it waits for a message, so that the client gets the header as soon as
-// the node sends it. A trailers-only answer has no header.
+// the node sends it. A trailers-only response has no header.
 func (o *nodeStream) RecvMsg(m any) error {
 	if !o.headerSent {
 		o.headerSent = true

@@ -20,6 +20,7 @@ const maxPeerCerts = 256
 func (p *peerCerts) watch(name string, conf *tls.Config) *tls.Config {
 	verify := conf.VerifyConnection
 	conf.VerifyConnection = func(cs tls.ConnectionState) error {
+		// Verification comes first, or any server at the node's address could put its certificate on the admin page.
 		if err := verify(cs); err != nil {
 			return err
 		}

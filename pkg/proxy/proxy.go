@@ -84,7 +84,7 @@ type Proxy struct {
 	health   *health.Server
 	drainer  *drainer
 	server   *rpcserver.Server
-	door     *httpdoor.Door
+	httpAPI  *httpdoor.Door
 	tokens   *tokens.File // nil without listener.token_file
 	callers  caller.Listener
 	bounds   *bounds
@@ -244,8 +244,10 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if p.gossip != nil {
 		p.addrs.Gossip = p.gossip.Addr()
 	}
-	switch err := p.addrs.write(cfg.DataDir); {
+	err = p.addrs.write(cfg.DataDir)
+	switch {
 	case files.IsDiskFull(err):
+		// The proxy stores no records, so a full disk must not keep it from serving.
 		p.log.Warn("the disk is full, so addrs.json may be out of date", "err", err)
 	case err != nil:
 		return nil, err
@@ -287,7 +289,7 @@ func (p *Proxy) openCertificates(reg prometheus.Registerer) (up, down *tlsconf.S
 // discover opens gossip if a source needs it, and makes the sources.
 func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]discovery.Source, error) {
 	if p.cfg.HasGossip() {
-		keys, err := p.cfg.GossipKeys()
+		gossipKeys, err := p.cfg.GossipKeys()
 		if err != nil {
 			return nil, err
 		}
@@ -308,7 +310,7 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 		}
 		p.gossip, err = membership.Open(membership.Config{
 			ID: p.id, Role: membership.RoleProxy, BindAddr: p.cfg.Gossip.Address, AdvertiseAddr: advertise,
-			Label: id.Cluster, Key: keys[0], OtherKeys: keys[1:], RetryJoin: p.cfg.Gossip.RetryJoin, Names: p.names,
+			Label: id.Cluster, Key: gossipKeys[0], OtherKeys: gossipKeys[1:], RetryJoin: p.cfg.Gossip.RetryJoin, Names: p.names,
 			Tags: membership.Tags{Version: p.version}, SnapshotPath: snapshot, ReadKeys: p.cfg.GossipKeys,
 			Logger: p.log.Named("gossip"), Registerer: reg,
 		})
@@ -323,6 +325,7 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus.Registerer) (err error) {
 	scope := session.PerProxy
 	if p.cfg.Listener.IsAuthenticated() {
+		// In one session, the reads of every client would wait for the writes of all others.
 		scope = session.PerConnection
 	}
 	principalOf := principalFunc(sidecar)
@@ -342,6 +345,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	}
 	p.callers = caller.Listener{IsAuthenticated: p.cfg.Listener.IsAuthenticated(), Tokens: p.tokens, Memory: p.bounds.memory}
 	holdBytes := int64(p.cfg.Produce.MaxHeldBytes)
+	// The default could exceed a small memory budget. Any other value is the choice of the operator.
 	if holdBytes == defaults.MaxHeldBytes {
 		holdBytes = p.bounds.capped(holdBytes, 4)
 	}
@@ -362,7 +366,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	}
 	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.highestPosition, metrics: m, throttle: rateLimiter}
 	pass := &passthrough{holder: p.holder, principal: principalOf, holdTimeout: p.cfg.Produce.HoldTimeout}
-	p.door, err = p.newDoor(down, m, reg)
+	p.httpAPI, err = p.newHTTPAPI(down, m, reg)
 	if err != nil {
 		return err
 	}

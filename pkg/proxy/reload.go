@@ -12,6 +12,7 @@ import (
 // tokens again. It applies everything, or nothing and returns the reason. It returns the changed settings,
 // and also logs the outcome.
 func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err error) {
+	// A signal and the admin port can ask at once, and the older configuration must not be applied last.
 	p.reloading.Lock()
 	defer p.reloading.Unlock()
 	parts := make([]reload.Part, 0, len(p.certs)+1)
@@ -22,7 +23,8 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 		parts = append(parts, p.tokens)
 	}
 	err = p.reloader.All(append(parts, reload.Settings(load, p.live.Changed, func(next config.Proxy, live []string) {
-		p.live, changed = next, live
+		p.live = next
+		changed = live
 		p.log.SetLevel(hclog.LevelFromString(next.LogLevel))
 		p.bounds.calls.rates.Set(rates(next.Limits))
 		if p.gossip != nil {

@@ -17,7 +17,10 @@ type part struct {
 }
 
 // stop ends the part and waits for it.
-func (p part) stop() { p.cancel(); <-p.done }
+func (p part) stop() {
+	p.cancel()
+	<-p.done
+}
 
 // Run serves until ctx ends or Drain is called, then drains and returns nil. If a part of the proxy fails,
 // Run also drains, and returns the error. Call it only once.
@@ -66,7 +69,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if p.tokens != nil {
 		watchers = append(watchers, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
 	}
-	door := start("http", func(context.Context) error { return p.door.Run() })
+	httpAPI := start("http", func(context.Context) error { return p.httpAPI.Run() })
 	listener := start("listener", func(context.Context) error {
 		limited := netlimit.Listener{Listener: p.lis, PendingConns: p.bounds.unidentified, Handshakes: p.bounds.turns}
 		if limited.Handshakes == nil {
@@ -92,7 +95,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	p.drainServer(listener.done)
 	registration.stop()
 	listener.stop()
-	door.stop()
+	httpAPI.stop()
 	health.stop()
 	cluster.stop()
 	limits.stop()
@@ -100,6 +103,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	for _, w := range watchers {
 		w.stop()
 	}
+	// The data path uses control and the connections until its goroutines have ended (X8).
 	errs := []error{err, p.forward.Close()}
 	control.stop()
 	errs = append(errs, p.pool.Close())
@@ -140,6 +144,7 @@ func (p *Proxy) Close() error {
 	p.closeOnce.Do(func() {
 		close(p.abort)
 		if p.started.Load() {
+			// Run closes the components in order. Releasing them now would take them from calls in flight (X8).
 			<-p.runDone
 		}
 		p.closeErr = p.release()
@@ -154,7 +159,7 @@ func (p *Proxy) release() error {
 		errs = append(errs, p.admin.Close())
 	}
 	if p.server != nil {
-		p.door.Close()
+		p.httpAPI.Close()
 		p.server.Close()
 		p.bounds.unread.wait()
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
-	_ "google.golang.org/grpc/encoding/gzip" // for clients that compress; their answers are compressed too
+	_ "google.golang.org/grpc/encoding/gzip" // for clients that compress; their responses are compressed too
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
@@ -65,6 +65,7 @@ func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, err
 	budget := netlimit.ClientBudget(netlimit.FileLimit())
 	memory := membudget.New(int(cfg.MemoryBudget()), m.refusedCalls.WithLabelValues("memory").Inc)
 	if limit := cmp.Or(cfg.Limits.MaxConnections, memory.MaxConns()); limit != 0 {
+		// A setting cannot exceed what the limit of open files allows, or clients would leave none for the nodes.
 		budget.Kept = min(limit, budget.Kept)
 	}
 	share := func(n int) int {
@@ -124,12 +125,14 @@ func (b *bounds) run(ctx context.Context) error {
 // newServer returns the gRPC server for clients, with the services that p has at this point. If tls is nil,
 // the server speaks plaintext.
 func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *rpcserver.Server {
-	limits, b := p.cfg.Limits, p.bounds
+	limits := p.cfg.Limits
+	b := p.bounds
 	var failures netlimit.Failures
 	handshakes := netlimit.Admission{
 		Handshakes:      b.turns,
 		DefersAnonymous: true, // package caller decides when a connection counts, and for whom
 		Failed: func(remote net.Addr, err error) {
+			// An HTTP client and an unused connection leave the handshake as errors, but nothing has failed.
 			if _, ok := errors.AsType[*httpHandoff](err); ok || errors.Is(err, errUnused) {
 				return
 			}
@@ -181,7 +184,8 @@ func (p *Proxy) serviceConfig(m *metrics) services.Config {
 	}
 	return services.Config{
 		Codec: relay.Codec(), Stats: p.tracing.ServerStats(),
-		Unary:  []grpc.UnaryServerInterceptor{unary},
+		Unary: []grpc.UnaryServerInterceptor{unary},
+		// The metrics precede admission and revocation, so that they count those statuses too.
 		Stream: []grpc.StreamServerInterceptor{b.calls.checkStreamEarly, m.stream, b.calls.stream, streamUntilRevoked, b.unread.stream, p.drainer.stream},
 	}
 }

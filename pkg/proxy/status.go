@@ -19,7 +19,7 @@ import (
 // Event is an entry of /api/events.
 type Event = events.Event
 
-// Status is what /api/status answers.
+// Status is what /api/status returns.
 type Status struct {
 	ID        string   `json:"id"`
 	Version   string   `json:"version"`
@@ -148,7 +148,8 @@ func (p *Proxy) Status() Status {
 		if n.HasView {
 			node.Position = &n.Position
 			node.Lag = &n.Lag
-			if !known.Topics || n.OnlyDefault {
+			// With other topics, the position counts their records too, and is no offset.
+			if n.OnlyDefault {
 				node.Next = new(record.Offset(n.Position))
 				node.Visible = (*uint64)(node.Next)
 			}
@@ -203,7 +204,7 @@ func (p *Proxy) canWrite() Availability {
 	return Availability{OK: true, Why: "produces go to " + upstream.Name(leader.ID())}
 }
 
-// canRead reports whether a read of a single record would be answered now.
+// canRead reports whether a read of a single record would be served now.
 func (p *Proxy) canRead() Availability {
 	t := p.holder.Load()
 	shrunk := p.forward.Sessions.Shared().Shrunk()
@@ -232,7 +233,7 @@ func (p *Proxy) canRead() Availability {
 	return Availability{Why: "no node can be read from" + p.clusterRemark()}
 }
 
-// canReadLeaderless is canRead while no leader is reachable. A follower can then answer only if the proxy
+// canReadLeaderless is canRead while no leader is reachable. A follower can then respond only if the proxy
 // knows how far the clients have seen the log, and the follower has reached that position.
 func (p *Proxy) canReadLeaderless(t *route.Table) Availability {
 	seen, known := p.forward.Sessions.Seen()
@@ -298,7 +299,7 @@ func (p *Proxy) clusterRemark() string {
 }
 
 // NotReady returns the reasons why the proxy can serve nothing now, or none if it is ready. Without a leader, the
-// proxy stays ready for the time that calls may wait for one. After that, it is ready only while nodes answer reads.
+// proxy stays ready for the time that calls may wait for one. After that, it is ready only while nodes serve reads.
 // NotReady does not block.
 func (p *Proxy) NotReady() []string {
 	reasons := []string{}
@@ -335,6 +336,7 @@ func (p *Proxy) notReadyReason(t *route.Table) string {
 	case len(t.Followers) == 0:
 		return "no node can be written to or read from" + p.clusterRemark()
 	case p.holdTimeLeft() > 0:
+		// Otherwise each election would take all proxies out of their load balancers at once.
 		return ""
 	}
 	if read := p.canReadLeaderless(t); !read.OK {
@@ -353,6 +355,7 @@ func (p *Proxy) holdTimeLeft() time.Duration {
 func (p *Proxy) follow(ctx context.Context, f func(*route.Table)) {
 	for ctx.Err() == nil {
 		t := p.holder.Load()
+		// The time is read before f. If it ran out just after f had looked, no timer would report the change.
 		timeLeft := p.holdTimeLeft()
 		f(t)
 		timer := time.NewTimer(timeLeft)

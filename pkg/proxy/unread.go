@@ -45,7 +45,7 @@ type watchedStream struct {
 	conn    *netlimit.Conn
 
 	lastSendSeq  uint64 // sendSeq at the last check; only unreadStreams.check uses it
-	lastProgress uint64 // likewise, of rpcserver.Progress
+	lastProgress uint64 // rpcserver.Progress at the last check; only unreadStreams.check uses it
 	stuckChecks  int    // checks that found the stream in the same send; only unreadStreams.check uses it
 }
 
@@ -82,7 +82,7 @@ func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 		return err
 	case <-s.end:
 		u.m.unreadEnded.Inc()
-		if info.IsClientStream { // requests without an answer may have taken effect
+		if info.IsClientStream { // requests without a response may have taken effect
 			return apierr.OutcomeUnknown{}
 		}
 		return overloaded()
@@ -101,6 +101,7 @@ func (u *unreadStreams) check() {
 		}
 		progress := rpcserver.Progress(s.Context())
 		waitsForMemory := progress == 0 && membudget.From(s.Context()).IsWaiting() // over HTTP, a send can do that
+		// A client that reads a large message slowly is not stuck, nor is one that waits for the proxy.
 		if sendSeq != s.lastSendSeq || progress != s.lastProgress || waitsForMemory {
 			s.lastSendSeq = sendSeq
 			s.lastProgress = progress
@@ -116,9 +117,15 @@ func (u *unreadStreams) check() {
 	}
 	slices.SortFunc(stuck, func(a, b *watchedStream) int { return cmp.Compare(b.stuckChecks, a.stuckChecks) })
 	for _, s := range stuck[:len(stuck)-u.limit] {
+		// The handler may stay blocked, and the next check would close the channel again.
 		delete(u.streams, s)
 		close(s.end)
-		if s.conn != nil && s.conn.Strike() == maxEndedPerConn {
+		if s.conn == nil {
+			continue
+		}
+		// An ended stream keeps its queued data, so a client could pile that up by opening new ones (X9).
+		strikes := s.conn.Strike()
+		if strikes == maxEndedPerConn {
 			u.m.refusedConns.WithLabelValues("unread").Inc()
 			_ = s.conn.Close() // gRPC notices when its read fails
 		}

@@ -26,34 +26,24 @@ type appendResult struct {
 
 // asAppend makes a drain wait for all of h.
 func asAppend(h handler) handler {
-	return func(x *exchange, ctx context.Context) error {
-		x.door.cfg.Enter()
-		defer x.door.cfg.Leave()
-		return h(x, ctx)
+	return func(ctx context.Context, x *exchange) error {
+		x.api.cfg.Enter()
+		defer x.api.cfg.Leave()
+		return h(ctx, x)
 	}
 }
 
-// doneToken returns the parameter done of an append.
-func (x *exchange) doneToken() string {
-	done := x.params.Get("done")
-	if done == "" && x.params.Has("done") {
-		x.params.refuse("done", "is empty; give the token of a cursor or a queue, or omit the parameter")
-	}
-	if x.r.Header["Logd-Done"] != nil || x.r.Header["Logd-Receipt"] != nil {
-		x.params.refuse("done", "belongs in the query, not in a header")
-	}
-	return done
-}
-
-func (x *exchange) appendRecords(ctx context.Context) error {
+func (h recordHandler) append(ctx context.Context, x *exchange) error {
 	expected := x.params.number("expected_offset")
 	done := x.doneToken()
+	// Ignoring the header would append without its condition.
 	if x.r.Header["Logd-Expected-Offset"] != nil {
 		x.params.refuse("expected_offset", "belongs in the query, not in a header")
 	}
-	format := x.bodyFormat()
+	format := h.bodyFormat(x)
 	rec, err := recordOfHeaders(x.r.Header)
-	if err := cmp.Or(x.params.err, err, x.parseDelay()); err != nil {
+	due, dueErr := parseDelay(x.r.Header)
+	if err := cmp.Or(x.params.err, err, dueErr); err != nil {
 		return err
 	}
 	if format != nil {
@@ -61,34 +51,37 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 			return apierr.Invalid{Why: "Logd-Key and Logd-Header-* describe a single record: JSON lines have their own keys and headers, and split has key_field"}
 		}
 		x.reportIgnored(func(name string) bool { return name == timeHeader || name == delayHeader })
-		body := &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), defaultDue: x.due, decoding: &x.door.decoding}
-		return x.appendMany(ctx, body, expected, done)
+		body := &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), defaultDue: due, decoding: &x.api.decoding}
+		return h.appendMany(ctx, x, body, expected, done)
 	}
 	x.reportIgnored(func(name string) bool { return describesRecord(name) || name == delayHeader })
 	rec.Value, err = x.readBody(record.MaxProduceBatch)
 	if err != nil {
 		return withHintFor(http.StatusRequestEntityTooLarge, err, "it is one record unless you add ?split=text, ?split=lines or ?split=array")
 	}
-	offset, err := x.produceOne(ctx, &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done})
+	offset, err := x.backend.produceOne(ctx, &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done}, due)
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, appendResult{Topic: x.topic, Offset: offset})
+	return x.respond(http.StatusOK, appendResult{Topic: x.topic, Offset: offset})
 }
 
 // appendMany reads the body and appends its records, batch after batch. It parses all before it appends any.
-func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uint64, done string) (err error) {
+func (h recordHandler) appendMany(ctx context.Context, x *exchange, body *bulkBody, expected *uint64, done string) (err error) {
 	body.text, err = x.readText(maxLinesBytes)
 	if err != nil {
 		return withHintFor(http.StatusRequestEntityTooLarge, err, "nothing was appended: "+body.ifTooLarge)
 	}
+	// A mistake in the last line must leave nothing appended (X37).
 	batches, err := body.check(ctx)
 	if err != nil {
 		return err
 	}
-	if body.hasTombstone && (expected != nil || x.due.IsSet) {
+	// Tombstones go through Keys.Append, where the request would lose its condition or its delay.
+	if body.hasTombstone && (expected != nil || body.defaultDue.IsSet) {
 		return apierr.Invalid{Field: "body", Why: "has a tombstone, which works neither with expected_offset nor with " + delayHeader}
 	}
+	// The first batch would finish the input record, and a failure after it would lose the other batches.
 	if done != "" && body.hasSeveralDues {
 		return apierr.Invalid{Field: "body", Why: "with done, the records are one batch, so all lines must have the same due"}
 	}
@@ -103,8 +96,9 @@ func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uin
 		if expected != nil {
 			at = new(*expected + uint64(result.Count))
 		}
-		first, err := x.appendBatch(ctx, i, b, at, done)
+		first, err := h.appendBatch(ctx, x, i, b, at, done)
 		if err != nil {
+			// The earlier batches stay in the log, so the client must learn where to resume (X21).
 			p := problemOf(err)
 			p.Count = &result.Count
 			return p
@@ -120,18 +114,21 @@ func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uin
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, result)
+	return x.respond(http.StatusOK, result)
 }
 
 // appendBatch appends batch number i of the body, and returns its first offset.
-func (x *exchange) appendBatch(ctx context.Context, i int, b batch, expected *uint64, done string) (first record.Offset, err error) {
-	if md, _ := metadata.FromIncomingContext(ctx); i > 0 && len(md[record.MetadataRequestID]) == 1 {
+func (recordHandler) appendBatch(ctx context.Context, x *exchange, i int, b batch, expected *uint64, done string) (first record.Offset, err error) {
+	md, _ := metadata.FromIncomingContext(ctx)
+	if i > 0 && len(md[record.MetadataRequestID]) == 1 {
+		// With the client's own id, a later batch would count as a reuse, or as a duplicate of the first. Every proxy must
+		// derive the id in this way, or a retry would append the batch again.
 		md.Set(record.MetadataRequestID, fmt.Sprintf("%x/%d", sha256.Sum256([]byte(md[record.MetadataRequestID][0])), i))
 		ctx = metadata.NewIncomingContext(ctx, md)
 	}
-	err = x.step(ctx, func() (err error) {
+	err = x.backend.step(ctx, func() (err error) {
 		if b.tombstones != 0 {
-			written, err := x.appendKeys(ctx, &logv1.AppendKeysRequest{Parts: b.keyParts(x.topic), Done: done})
+			written, err := appendKeys(ctx, x, &logv1.AppendKeysRequest{Parts: b.keyParts(x.topic), Done: done})
 			if err == nil {
 				first = record.Offset(written[0].Offset)
 			}
@@ -139,7 +136,7 @@ func (x *exchange) appendBatch(ctx context.Context, i int, b batch, expected *ui
 		}
 		part := &logv1.TopicRecords{Topic: x.topic, ExpectedOffset: expected}
 		part.ProtoReflect().SetUnknown(b.records) // Marshal writes unknown fields unchanged
-		first, err = x.producePart(ctx, part, done, b.due)
+		first, err = x.backend.producePart(ctx, part, done, b.due)
 		return err
 	})
 	return first, err

@@ -41,7 +41,7 @@ type bodyFormat struct {
 
 // bodyFormat returns the format of an append, or nil if its body is one value. The parameter split overrides the
 // Content-Type, since curl labels every body as a form.
-func (x *exchange) bodyFormat() *bodyFormat {
+func (recordHandler) bodyFormat(x *exchange) *bodyFormat {
 	const orParts = ", or post the parts that `split -C 15m FILE` makes"
 	p := &x.params
 	fields := recordjson.Fields{Key: p.Get("key_field"), Time: p.Get("time_field")}
@@ -132,9 +132,12 @@ type batch struct {
 func (b batch) takes(one batch) bool {
 	limit := batchRecords
 	if b.tombstones|one.tombstones != 0 {
+		// Each record of such a batch becomes a part.
 		limit = record.MaxParts
 	}
-	return b.count == 0 || b.count < limit && b.size+one.size <= record.MaxProduceBatch && b.due == one.due
+	fits := b.count < limit && b.size+one.size <= record.MaxProduceBatch
+	// Jobs.Schedule has one due time for all its records.
+	return b.count == 0 || fits && b.due == one.due
 }
 
 // keyParts returns a part for each record, since only the service Keys appends tombstones.
@@ -142,7 +145,7 @@ func (b batch) keyParts(topic string) []*logv1.KeyRecords {
 	parts := make([]*logv1.KeyRecords, b.count)
 	for i := range parts {
 		_, rec, rest, _ := nextField(b.records)
-		parts[i] = (&logv1.KeyRecords{Topic: topic})
+		parts[i] = &logv1.KeyRecords{Topic: topic}
 		if b.tombstones>>i&1 == 1 {
 			parts[i].Key = record.KeyField(rec)
 			parts[i].Delete = true
@@ -174,9 +177,9 @@ func (b *bulkBody) check(ctx context.Context) (batches int, _ error) {
 	err := b.parseBatches(func(next batch) error {
 		b.hasSeveralDues = b.hasSeveralDues || batches > 0 && next.due != lastDue
 		lastDue = next.due
-		batches = batches + 1
-		count = count + next.count
-		size = size + len(next.records) + batchOverhead
+		batches++
+		count += next.count
+		size += len(next.records) + batchOverhead
 		b.hasTombstone = b.hasTombstone || next.tombstones != 0
 		b.kept = append(b.kept, next)
 		if batches > 1 && size > len(b.text) {
@@ -190,6 +193,7 @@ func (b *bulkBody) check(ctx context.Context) (batches int, _ error) {
 	case count == 0:
 		return 0, apierr.Invalid{Field: "body", Why: fmt.Sprintf("has no %s; %s", b.item, b.ifInvalid)}
 	case count <= b.atomicItems && batches > 1 && !b.hasSeveralDues:
+		// Splitting would break the promise that so few lines are appended together or not at all.
 		return 0, tooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", b.atomicItems), record.MaxProduceBatch)
 	}
 	return batches, nil
@@ -229,14 +233,19 @@ func (b *bulkBody) parseBatches(use func(batch) error) error {
 			}
 			next = batch{}
 		}
-		next = batch{append(next.records, one.records...), next.count + 1, next.size + one.size, one.due, next.tombstones | one.tombstones<<next.count}
+		next.records = append(next.records, one.records...)
+		next.tombstones |= one.tombstones << next.count
+		next.count++
+		next.size += one.size
+		next.due = one.due
 	}
 	return use(next)
 }
 
 // encode returns a batch with the record of an item.
 func (b *bulkBody) encode(item []byte) (one batch, _ error) {
-	defer b.decoding.takeTurn(item)()
+	release := b.decoding.takeTurn(item)
+	defer release()
 	line, err := b.parse(item)
 	if err != nil {
 		return one, err
@@ -244,6 +253,7 @@ func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 	rec := line.Record
 	rec.Timestamp = cmp.Or(rec.GetTimestamp(), b.defaultTime)
 	size := proto.Size(rec)
+	// The service would refuse the record only after the earlier batches are appended.
 	if size > record.MaxBytes {
 		return one, recordjson.ErrTooLarge
 	}

@@ -21,20 +21,22 @@ const (
 
 // readBody returns the complete body, or an error if its size exceeds the limit.
 func (x *exchange) readBody(limit int) ([]byte, error) {
+	// readReserved allocates the length that the client announces.
 	if x.r.ContentLength > int64(limit) {
 		return nil, tooLarge("the body", limit)
 	}
-	if err := x.door.cfg.Admit(x.r.URL.Path); err != nil {
+	if err := x.api.cfg.Admit(x.r.URL.Path); err != nil {
 		return nil, err
 	}
+	// Without the extra byte, a longer body would be stored truncated (X37).
 	body, err := x.readDecoded(limit + 1)
 	_, isCut := errors.AsType[*http.MaxBytesError](err)
 	switch {
 	case apierr.ReasonOf(err) == apierr.ReasonOverloaded:
-		x.door.refused.WithLabelValues("bodies").Inc()
+		x.api.refused.WithLabelValues("bodies").Inc()
 		return nil, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, invalidAs(http.StatusRequestTimeout, "the request did not arrive within %v", x.door.timeout)
+		return nil, invalidAs(http.StatusRequestTimeout, "the request did not arrive within %v", x.api.timeout)
 	case len(body) > limit && x.isGzipped:
 		return nil, tooLarge("the decompressed body", limit)
 	case len(body) > limit, isCut:
@@ -53,11 +55,12 @@ func (x *exchange) readReserved(r io.Reader, length int64, limit int) (body []by
 	if length < 0 {
 		size = membudget.SmallBytes
 	}
-	for ; len(body) < limit; size = min(max(2*size, 1<<20+1), limit) {
+	for len(body) < limit {
 		if err := x.reserveBody(size, len(body)); err != nil {
 			return nil, err
 		}
-		for body = append(make([]byte, 0, size), body...); len(body) < size; {
+		body = append(make([]byte, 0, size), body...)
+		for len(body) < size {
 			n, err := r.Read(body[len(body):size])
 			body = body[:len(body)+n]
 			if errors.Is(err, io.EOF) {
@@ -66,6 +69,7 @@ func (x *exchange) readReserved(r io.Reader, length int64, limit int) (body []by
 				return nil, err
 			}
 		}
+		size = min(max(2*size, 1<<20+1), limit)
 	}
 	return body, nil
 }
@@ -99,7 +103,7 @@ func (x *exchange) readJSON(v any) error {
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return err
 	}
-	return x.door.decoding.run(body, func() error {
+	return x.api.decoding.run(body, func() error {
 		if err := recordjson.Decode(body, v); err != nil {
 			return apierr.Invalid{Field: "body", Why: err.Error()}
 		}

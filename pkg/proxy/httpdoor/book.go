@@ -23,13 +23,17 @@ type (
 	}
 )
 
-func (x *exchange) bookProduce(ctx context.Context) error {
+// bookHandler serves the book's JSON service on the listener's topic.
+type bookHandler struct{}
+
+func (bookHandler) produce(ctx context.Context, x *exchange) error {
 	x.reportIgnored(func(name string) bool { return name == delayHeader })
-	if err := x.parseDelay(); err != nil {
+	due, err := parseDelay(x.r.Header)
+	if err != nil {
 		return err
 	}
 	var req bookEnvelope
-	err := x.readJSON(&req)
+	err = x.readJSON(&req)
 	if err == nil && req.Record == nil {
 		err = apierr.Invalid{Field: "record", Why: "is missing"}
 	}
@@ -39,25 +43,25 @@ func (x *exchange) bookProduce(ctx context.Context) error {
 	if req.Record.Tombstone {
 		return errTombstone
 	}
-	offset, err := x.produceOne(ctx, &logv1.TopicProduceRequest{Record: &logv1.Record{Value: req.Record.Value}})
+	offset, err := x.backend.produceOne(ctx, &logv1.TopicProduceRequest{Record: &logv1.Record{Value: req.Record.Value}}, due)
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, bookOffset{uint64(offset)})
+	return x.respond(http.StatusOK, bookOffset{uint64(offset)})
 }
 
-func (x *exchange) bookConsume(ctx context.Context) error {
+func (bookHandler) consume(ctx context.Context, x *exchange) error {
 	var req bookOffset
 	if err := x.readJSON(&req); err != nil {
 		return err
 	}
 	var resp logv1.ConsumeResponse
-	err := x.call(ctx, logv1.Log_Consume_FullMethodName, &logv1.ConsumeRequest{Offset: req.Offset}, &resp)
+	err := x.backend.call(ctx, logv1.Log_Consume_FullMethodName, &logv1.ConsumeRequest{Offset: req.Offset}, &resp)
 	if apierr.ReasonOf(err) == apierr.ReasonOutOfRange {
 		return withStatus(http.StatusNotFound, err) // as the book's clients expect
 	} else if err != nil {
 		return err
 	}
 	value := append([]byte{}, resp.GetRecord().GetValue()...) // nil would be null
-	return x.answer(http.StatusOK, bookEnvelope{&bookRecord{value, resp.GetRecord().GetOffset(), resp.GetRecord().GetTombstone()}})
+	return x.respond(http.StatusOK, bookEnvelope{&bookRecord{value, resp.GetRecord().GetOffset(), resp.GetRecord().GetTombstone()}})
 }

@@ -20,73 +20,77 @@ import (
 // resource is what If-Match and If-None-Match of a write refer to, unless that is a key. It has no ETag.
 type resource struct {
 	name   string // for messages
-	exists func(context.Context) (bool, error)
+	exists func(context.Context, *exchange) (bool, error)
 }
 
 // permanent returns a resource that always exists.
 func permanent(name string) resource {
-	return resource{name, func(context.Context) (bool, error) { return true, nil }}
+	return resource{name, func(context.Context, *exchange) (bool, error) { return true, nil }}
 }
 
 // resourceOf goes by the path, so that a new route needs no code for its conditions.
-func (x *exchange) resourceOf(r route) resource {
+func resourceOf(x *exchange, r route) resource {
 	switch {
 	case strings.HasPrefix(r.path, queuePath):
-		return resource{fmt.Sprintf("queue %q", x.name()), x.hasQueue}
+		return resource{fmt.Sprintf("queue %q", x.name()), hasQueue}
 	case strings.HasPrefix(r.path, cursorPath):
-		return resource{fmt.Sprintf("cursor %q", x.name()), x.hasCursor}
+		return resource{fmt.Sprintf("cursor %q", x.name()), hasCursor}
 	case strings.HasPrefix(r.path, topicPath), r.path == "/":
-		name := cmp.Or(x.topic, x.door.cfg.Topic)
-		return resource{fmt.Sprintf("topic %q", name), func(ctx context.Context) (bool, error) { return x.hasTopic(ctx, name) }}
+		name := cmp.Or(x.topic, x.api.cfg.Topic)
+		return resource{fmt.Sprintf("topic %q", name), func(ctx context.Context, x *exchange) (bool, error) { return hasTopic(ctx, x, name) }}
 	}
 	return permanent(r.path)
 }
 
 // hasTopic uses a list, as hasQueue and hasCursor do. A list comes from the leader, and any permission on the topic allows it.
-func (x *exchange) hasTopic(ctx context.Context, name string) (bool, error) {
-	found, err := topiclist.Find(ctx, logv1.NewTopicsClient(&localConn{x: x}), name)
+func hasTopic(ctx context.Context, x *exchange, name string) (bool, error) {
+	found, err := topiclist.Find(ctx, logv1.NewTopicsClient(&localConn{backend: &x.backend}), name)
 	return found != nil, err
 }
 
-func (x *exchange) hasQueue(ctx context.Context) (bool, error) {
+func hasQueue(ctx context.Context, x *exchange) (bool, error) {
 	var resp logv1.ListQueuesResponse
-	err := x.call(ctx, logv1.Topics_ListQueues_FullMethodName, &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name()}, &resp)
+	err := x.backend.call(ctx, logv1.Topics_ListQueues_FullMethodName, &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name()}, &resp)
 	return len(resp.GetQueues()) > 0, err
 }
 
-func (x *exchange) hasCursor(ctx context.Context) (bool, error) {
+func hasCursor(ctx context.Context, x *exchange) (bool, error) {
 	var resp logv1.ListCursorsResponse
-	err := x.call(ctx, logv1.Topics_ListCursors_FullMethodName, &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name()}, &resp)
+	err := x.backend.call(ctx, logv1.Topics_ListCursors_FullMethodName, &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name()}, &resp)
 	return len(resp.GetCursors()) > 0, err
 }
 
 // checkWrite returns an error if a header forbids the write of a plain route.
-func (x *exchange) checkWrite(ctx context.Context, r route) error {
-	if err := checkContentRange(x.r); err != nil || !x.hasPreconditions() {
+func checkWrite(ctx context.Context, x *exchange, r route) error {
+	if err := checkContentRange(x.r); err != nil {
 		return err
+	}
+	if !x.hasPreconditions() {
+		return nil
 	}
 	switch {
 	case r.path == keysPath, r.path == keysPath+"/{key}":
-		return nil // writeKey makes the conditions a part of the append
+		return nil // keyHandler.write makes the conditions a part of the append
 	case r.path == batchesPath:
 		return apierr.Invalid{Why: "a batch has its conditions in the fields if_match and if_none_match of its parts, not in headers"}
 	case r.path == recordsPath && x.r.Header[keyHeader] != nil:
+		// The client means the key, but the condition would be checked against the topic.
 		return apierr.Invalid{Why: "If-Match and If-None-Match need PUT /v1/topics/{topic}/keys/{key}"}
 	case r.path == topicPath && r.method == http.MethodPut && x.isCreateOnly():
-		return nil // createTopic checks that atomically
+		return nil // topicHandler.create checks that atomically
 	}
-	return x.checkPreconditions(ctx, x.resourceOf(r))
+	return checkPreconditions(ctx, x, resourceOf(x, r))
 }
 
 // checkRPC is checkWrite for Connect and gRPC-Web. In gRPC, headers are metadata and have no such meaning.
-func (x *exchange) checkRPC(ctx context.Context) error {
+func checkRPC(ctx context.Context, x *exchange) error {
 	if IsGRPCType(mediaTypeOf(x.r)) {
 		return nil
 	}
 	if err := checkContentRange(x.r); err != nil {
 		return err
 	}
-	return x.checkPreconditions(ctx, permanent("the method"))
+	return checkPreconditions(ctx, x, permanent("the method"))
 }
 
 // isCreateOnly returns whether the request's only condition is If-None-Match: *.
@@ -96,7 +100,7 @@ func (x *exchange) isCreateOnly() bool {
 }
 
 // checkPreconditions follows RFC 9110, 13.1. No tag matches a resource without an ETag, and * matches one that exists.
-func (x *exchange) checkPreconditions(ctx context.Context, target resource) error {
+func checkPreconditions(ctx context.Context, x *exchange, target resource) error {
 	p, err := x.preconditions()
 	switch {
 	case err != nil:
@@ -106,9 +110,10 @@ func (x *exchange) checkPreconditions(ctx context.Context, target resource) erro
 	case p.match == nil && !p.noneMatch.hasAny():
 		return nil
 	}
-	exists, err := target.exists(ctx)
+	exists, err := target.exists(ctx, x)
 	switch {
 	case err != nil && apierr.ReasonOf(err) != apierr.ReasonTopicNotFound:
+		// A failed lookup must not count as an absence, which would let If-None-Match pass.
 		return err
 	case !exists && p.match.hasAny():
 		return preconditionFailed("If-Match is *, but %s does not exist, or you have no permission on it", target.name)

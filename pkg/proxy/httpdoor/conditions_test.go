@@ -58,7 +58,7 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 			"{done}", s.post(topic+"/cursors/n/next", "").field("done"), "{receipt}", s.post(topic+"/queues/n/receive", "").field("receipt"))
 		valid := validWrites[strings.Replace(route, "/v1/topics/{topic}", "", 1)]
 		body := fill.Replace(valid.body)
-		send := func(headers ...string) answer {
+		send := func(headers ...string) response {
 			return s.do(method, fill.Replace(path+valid.query), body, append(headers, asJSON)...)
 		}
 

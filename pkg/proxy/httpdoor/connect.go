@@ -29,7 +29,14 @@ import (
 // minCompressBytes is the size of the smallest response that is worth compressing.
 const minCompressBytes = 4 << 10
 
-type exchangeKey struct{}
+// rpcCall is a call that connect-go serves. It reaches the library's callbacks in their context.
+type rpcCall struct {
+	x         *exchange
+	method    protoreflect.MethodDescriptor
+	isInBurst bool // streamRPC is writing a message, and will flush by itself
+}
+
+type rpcCallKey struct{}
 
 // addRPCs serves every method of the services to Connect and gRPC-Web clients.
 func (d *Door) addRPCs(mux *http.ServeMux) {
@@ -52,7 +59,7 @@ func (d *Door) addRPCs(mux *http.ServeMux) {
 		}
 	}
 	for service, methods := range byService {
-		mux.Handle(service+"/{method}", d.guarded(func(x *exchange, _ context.Context) error {
+		mux.Handle(service+"/{method}", d.guarded(func(_ context.Context, x *exchange) error {
 			return withStatus(http.StatusNotFound, status.Errorf(codes.Unimplemented, "unknown method %.100q; the service has %s", x.r.URL.Path, strings.Join(methods, ", ")))
 		}, fail))
 	}
@@ -81,7 +88,7 @@ func IsGRPCType(contentType string) bool {
 // isGRPC returns whether gRPC's own server would have taken the request, had it been the first on
 // its connection.
 func (x *exchange) isGRPC() bool {
-	return x.r.ProtoMajor == 2 && x.conn.Caller != "" && x.door.cfg.Services.Has(x.r.URL.Path) &&
+	return x.r.ProtoMajor == 2 && x.conn.Caller != "" && x.api.cfg.Services.Has(x.r.URL.Path) &&
 		IsGRPCType(x.r.Header.Get("Content-Type"))
 }
 
@@ -100,14 +107,15 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 	default:
 		h = connect.NewUnaryHandler(name, d.unaryRPC, options)
 	}
-	return func(x *exchange, ctx context.Context) error {
-		x.method = method
+	return func(ctx context.Context, x *exchange) error {
+		c := &rpcCall{x: x, method: method}
 		switch {
 		case x.r.Method != http.MethodPost:
 			return x.wrongMethod(http.MethodPost)
 		case method.IsStreamingClient() && x.isGRPC():
+			// The time limit of a request would end a healthy stream.
 			x.setReadDeadline(time.Time{})
-			r := x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
+			r := x.r.WithContext(context.WithValue(ctx, rpcCallKey{}, c))
 			r.Body = streamedBody{r.Body, x}
 			h.ServeHTTP(x.w, r)
 			return nil
@@ -120,13 +128,14 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 			return invalidAs(http.StatusUnsupportedMediaType, "%s is a stream: send application/connect+json with Connect's framing, "+
 				"or GET /v1/topics/{topic}/records with Accept: text/event-stream", method.Name())
 		}
-		if err := x.refuseDelay(); err != nil {
+		if err := c.refuseDelay(); err != nil {
 			return err
 		}
-		if err := x.checkRPC(ctx); err != nil {
+		if err := checkRPC(ctx, x); err != nil {
 			return err
 		}
 		x.reportIgnored(nil)
+		// connect-go would read the body without a reservation (X9).
 		body, err := x.readBody(maxJSONBytes)
 		if err == nil && isCompressed(x.r) { // the size after decompression is unknown
 			err = x.reserveBody(maxJSONBytes, len(body))
@@ -134,19 +143,20 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		if err != nil {
 			return err
 		}
-		r := x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
+		r := x.r.WithContext(context.WithValue(ctx, rpcCallKey{}, c))
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		w := x.w
 		if x.isHTTP10() && isUnaryType(r) { // the other protocols mark their own end
 			w = sizedWriter{w}
 		}
-		h.ServeHTTP(burstWriter{w, x}, r)
+		h.ServeHTTP(burstWriter{w, c}, r)
 		return nil
 	}
 }
 
 func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) (*connect.Response[wireMessage], error) {
-	x := ctx.Value(exchangeKey{}).(*exchange)
+	c := ctx.Value(rpcCallKey{}).(*rpcCall)
+	x := c.x
 	x.memory.shrinkBody(*req.Msg)
 	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
 	if err != nil {
@@ -155,7 +165,8 @@ func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) 
 		return nil, failed
 	}
 	x.memory.holdResponse(reply.Message)
-	if err := x.memory.encoding.Wait(ctx, x.connectCost(reply.Message)); err != nil {
+	// The call has had its effect, so it waits for memory. OVERLOADED would tell the client to repeat it.
+	if err := x.memory.encoding.Wait(ctx, c.connectCost(reply.Message)); err != nil {
 		return nil, err
 	}
 	resp := connect.NewResponse(new(wireMessage(reply.Message)))
@@ -168,32 +179,34 @@ func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) 
 // header and the trailer.
 type burstWriter struct {
 	http.ResponseWriter
-	x *exchange
+	call *rpcCall
 }
 
 func (w burstWriter) Flush() {
-	if !w.x.isInBurst {
+	if !w.call.isInBurst {
 		_ = http.NewResponseController(w.ResponseWriter).Flush() // the next write fails too
 	}
 }
 
 // streamRPC serves a server stream, and flushes once for each burst.
 func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *connect.ServerStream[wireMessage]) error {
-	x := ctx.Value(exchangeKey{}).(*exchange)
+	c := ctx.Value(rpcCallKey{}).(*rpcCall)
+	x := c.x
 	x.memory.shrinkBody(*req.Msg)
-	ctx, cancel := x.door.interruptible(ctx)
+	ctx, cancel := x.api.interruptible(ctx)
 	defer cancel(nil)
-	trailer, err := x.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
+	trailer, err := x.backend.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
 		Header: func(md metadata.MD) error {
 			addMetadata(out.ResponseHeader(), md)
 			return out.Send(nil)
 		},
 		Message: func(message mem.BufferSlice) error {
-			x.isInBurst = true
-			defer func() { x.isInBurst = false }()
-			return x.sendMessage(ctx, message, out.Send)
+			c.isInBurst = true
+			defer func() { c.isInBurst = false }()
+			return c.sendMessage(ctx, message, out.Send)
 		},
 		Flush: http.NewResponseController(x.w).Flush,
+		Abort: x.abort,
 	})
 	addMetadata(out.ResponseTrailer(), trailer)
 	if err != nil {
@@ -204,8 +217,9 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 
 // duplexRPC serves a client stream. In a drain, the service itself ends the stream after its last responses.
 func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wireMessage]) error {
-	x := ctx.Value(exchangeKey{}).(*exchange)
-	trailer, err := x.door.cfg.Services.Stream(ctx, stream.Spec().Procedure, inproc.Source{
+	c := ctx.Value(rpcCallKey{}).(*rpcCall)
+	x := c.x
+	trailer, err := x.api.cfg.Services.Stream(ctx, stream.Spec().Procedure, inproc.Source{
 		Next: func() ([]byte, error) {
 			x.memory.body.Release()
 			x.memory.streamed = 0
@@ -225,7 +239,7 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 			addMetadata(stream.ResponseHeader(), md)
 			return stream.Send(nil)
 		},
-		Message: func(message mem.BufferSlice) error { return x.sendMessage(ctx, message, stream.Send) },
+		Message: func(message mem.BufferSlice) error { return c.sendMessage(ctx, message, stream.Send) },
 		Abort:   x.abort,
 	})
 	addMetadata(stream.ResponseTrailer(), trailer)
@@ -236,12 +250,12 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 }
 
 // sendMessage passes a copy of a stream's message to connect-go, which takes over its memory.
-func (x *exchange) sendMessage(ctx context.Context, message mem.BufferSlice, send func(*wireMessage) error) error {
-	memory := x.memory.account.Reserve(membudget.Copies)
+func (c *rpcCall) sendMessage(ctx context.Context, message mem.BufferSlice, send func(*wireMessage) error) error {
+	memory := c.x.memory.account.Reserve(membudget.Copies)
 	cost := 0
 	defer memory.Release()
 	for _, piece := range message { // each has whole fields
-		cost += x.connectCost(piece.ReadOnlyData())
+		cost += c.connectCost(piece.ReadOnlyData())
 	}
 	if err := memory.Wait(ctx, cost); err != nil {
 		return err
@@ -249,10 +263,29 @@ func (x *exchange) sendMessage(ctx context.Context, message mem.BufferSlice, sen
 	return send(new(wireMessage(message.Materialize())))
 }
 
+// connectCost returns the memory in which connect-go encodes, compresses and frames a response.
+func (c *rpcCall) connectCost(message []byte) int {
+	cost := decodedCost(message, c.method.Output())
+	if len(message) > membudget.SmallBytes {
+		cost += 6 * len(message)
+	}
+	return cost
+}
+
+// refuseDelay refuses Logd-Delay on an RPC that appends. Ignoring the header would deliver the records too early.
+func (c *rpcCall) refuseDelay() error {
+	name := string(c.method.Name())
+	isAppend := strings.HasPrefix(name, "Produce") || name == "Schedule"
+	if !isAppend || c.x.r.Header[delayHeader] == nil {
+		return nil
+	}
+	return apierr.Invalid{Field: delayHeader, Why: "only the plain routes take this header; omit it, and call log.v1.Jobs/Schedule with delay_ms or at"}
+}
+
 func addMetadata(h http.Header, md metadata.MD) {
-	for key, values := range md {
+	for name, values := range md {
 		for _, value := range values {
-			h.Add(key, value)
+			h.Add(name, value)
 		}
 	}
 }
@@ -276,7 +309,7 @@ type wireMessage []byte
 type codec struct {
 	name   string // "proto", or one of the names of the JSON codec
 	method protoreflect.MethodDescriptor
-	door   *Door
+	api    *Door
 }
 
 func (c codec) Name() string { return c.name }
@@ -307,7 +340,7 @@ func (c codec) Unmarshal(data []byte, v any) (err error) {
 	} else {
 		*message, err = c.fromJSON(data)
 	}
-	if limit := c.door.cfg.MaxMessageBytes; len(*message) > limit {
+	if limit := c.api.cfg.MaxMessageBytes; len(*message) > limit {
 		return tooLarge("the request", limit)
 	}
 	return err
@@ -324,11 +357,12 @@ func (c codec) fromJSON(text []byte) (message wireMessage, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = c.door.decoding.run(text, func() (err error) {
+	err = c.api.decoding.run(text, func() (err error) {
 		m := kind.New().Interface()
-		if err = protojson.Unmarshal(text, m); err == nil {
-			message, err = proto.MarshalOptions{Deterministic: true}.Marshal(m)
+		if err := protojson.Unmarshal(text, m); err != nil {
+			return err
 		}
+		message, err = proto.MarshalOptions{Deterministic: true}.Marshal(m)
 		return err
 	})
 	return message, err

@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"context"
 	"net/http/httptest"
 	"regexp"
 	"strings"
@@ -48,7 +49,8 @@ func TestAServerStreamFlushesOnceForABurst(t *testing.T) {
 
 		r := httptest.NewRequest("POST", "/test/Letters", strings.NewReader("\x00\x00\x00\x00\x00"))
 		r.Header.Set("Content-Type", "application/"+protocol)
-		require.NoError(t, d.rpc(r.URL.Path, method)(&exchange{door: d, w: w, r: r, conn: new(Conn)}, t.Context()))
+		r = r.WithContext(context.WithValue(t.Context(), connKey{}, new(Conn)))
+		require.NoError(t, d.rpc(r.URL.Path, method)(t.Context(), d.newExchange(w, r)))
 		require.Equal(t, []string{"|abc|", "|abc|d|"}, sent, protocol)
 	}
 }

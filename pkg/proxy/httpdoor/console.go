@@ -10,12 +10,13 @@ import (
 // The connection stays unknown (X36), and a request that is refused here meets the guards next.
 func (d *Door) serveConsole(w http.ResponseWriter, r *http.Request) (isServed bool) {
 	name, isBelow := strings.CutPrefix(r.URL.Path, "/ui/")
-	if !d.cfg.HasConsole || !isBelow && name != "/" && name != "/ui" {
+	isConsolePath := isBelow || name == "/" || name == "/ui"
+	if !d.cfg.HasConsole || !isConsolePath {
 		return false
 	}
-	x := &exchange{door: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
+	x := d.newExchange(w, r)
 	switch file := d.console()[name]; {
-	case !x.isPlainGet() || x.checkHost() != nil:
+	case !x.isPlainGet() || d.guards.checkHost(x) != nil:
 		return false
 	case file != nil:
 		file.ServeHTTP(w, r)

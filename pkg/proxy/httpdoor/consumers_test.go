@@ -64,7 +64,7 @@ func testQueues(w fixture) {
 		return got.header.Get("Logd-Receipt")
 	}
 	a, b, c := receive("a", "1"), receive("b", "1"), receive("c", "1")
-	ack := func(query string) answer { return s.post(queue+"/ack?receipts="+query, "") }
+	ack := func(query string) response { return s.post(queue+"/ack?receipts="+query, "") }
 	for _, query := range []string{"", a + "&action=", a + "&action=retri", a + "&action=retry&delay=x"} {
 		ack(query).expect(400)
 	}
@@ -95,7 +95,7 @@ func testQueues(w fixture) {
 	ack(c).expect(404, "QUEUE_NOT_FOUND")
 }
 
-// awaitBody repeats a GET until the body of the answer contains the given text.
+// awaitBody repeats a GET until the body of the response contains the given text.
 func (s proxyClient) awaitBody(path, part string, headers ...string) {
 	s.t.Helper()
 	testutil.Eventually(s.t, bound, func() error {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -28,47 +27,18 @@ func cursorToJSON(c *logv1.Cursor) cursorJSON {
 	return cursorJSON{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned()}
 }
 
-// name returns the cursor or the queue in the path.
-func (x *exchange) name() string { return x.r.PathValue("name") }
+// cursorHandler reads through cursors, and manages them.
+type cursorHandler struct{}
 
-// listRequest returns the request for the consumer named in the path, or else for a page of the consumers of one or all topics.
-func (x *exchange) listRequest() *logv1.ListConsumersRequest {
-	req := &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name(), Contains: x.params.Get("contains"), Limit: valueOr(x.params.count("n"), 0)}
-	switch after := x.params.Get("after"); {
-	case after == "":
-	case x.topic != "":
-		req.AfterTopic = x.topic
-		req.AfterName = after
-	default:
-		req.AfterTopic, req.AfterName, _ = strings.Cut(after, "/")
-		if req.GetAfterTopic() == "" || req.GetAfterName() == "" {
-			x.params.refuse("after", "%.40q: write the last topic and name of the previous page, like orders/billing", after)
-		}
-	}
-	return req
-}
-
-func (x *exchange) getCursors(ctx context.Context) error {
+func (cursorHandler) describe(ctx context.Context, x *exchange) error {
 	var resp logv1.ListCursorsResponse
-	if err := x.call(ctx, logv1.Topics_ListCursors_FullMethodName, x.listRequest(), &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_ListCursors_FullMethodName, listRequest(x), &resp); err != nil {
 		return err
 	}
-	return answerConsumers(x, "cursors", convertAll(resp.GetCursors(), cursorToJSON), resp.GetMore(), apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()})
+	return sendConsumers(x, "cursors", convertAll(resp.GetCursors(), cursorToJSON), resp.GetMore(), apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()})
 }
 
-// answerConsumers writes the result of a listRequest: a page under the given JSON key, or the one consumer named in the
-// path. It returns notFound if that consumer does not exist.
-func answerConsumers[T any](x *exchange, key string, page []T, more bool, notFound error) error {
-	switch {
-	case x.name() == "":
-		return x.answer(http.StatusOK, map[string]any{key: page, "more": more})
-	case len(page) == 0:
-		return notFound
-	}
-	return x.answer(http.StatusOK, page[0])
-}
-
-func (x *exchange) nextRecord(ctx context.Context) error {
+func (h cursorHandler) next(ctx context.Context, x *exchange) error {
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done"), WaitMs: valueOr(x.params.millis("wait"), 0), WithTimes: true}
 	n := x.params.number("n")
 	form := x.params.lineForm()
@@ -79,7 +49,7 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 		x.params.refuse("n", "a response in %s has one record", valueType)
 	}
 	var resp logv1.ConsumeResponse
-	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
 	}
 	if x.isValueWanted() {
@@ -88,9 +58,9 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 		return x.sendTimedValue(resp.GetRecord())
 	}
 	if n != nil {
-		return x.sendBatch(ctx, &resp, min(*n, batchRecords), form)
+		return h.sendBatch(ctx, x, &resp, min(*n, batchRecords), form)
 	}
-	return x.answer(http.StatusOK, struct {
+	return x.respond(http.StatusOK, struct {
 		Record  *recordJSON `json:"record,omitempty"`
 		Done    string      `json:"done"`
 		Skipped uint64      `json:"skipped,omitempty"`
@@ -99,7 +69,7 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 
 // sendBatch responds with up to n records of a cursor, and with the done token of the last one. first is the response of
 // the Consume that has committed the previous batch and waited for a record.
-func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, n uint64, form valueForm) error {
+func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.ConsumeResponse, n uint64, form valueForm) error {
 	page := recordPage{x: x, form: form}
 	done := first.GetDone()
 	page.text.WriteString(`{"records":[`)
@@ -108,7 +78,7 @@ func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, 
 			return err
 		}
 		if n > 1 {
-			done, _ = x.extendBatch(ctx, &page, first, n-1) // a shorter batch is valid, and the next call meets an error that lasts
+			done, _ = h.extendBatch(ctx, x, &page, first, n-1) // a shorter batch is valid, and the next call meets an error that lasts
 		}
 	}
 	page.joinLines()
@@ -122,27 +92,30 @@ func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, 
 
 // extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also
 // with an error. It uses a stream, since another Consume would commit records that the client has not seen.
-func (x *exchange) extendBatch(ctx context.Context, page *recordPage, first *logv1.ConsumeResponse, n uint64) (string, error) {
+func (cursorHandler) extendBatch(ctx context.Context, x *exchange, page *recordPage, first *logv1.ConsumeResponse, n uint64) (string, error) {
 	next := first.GetRecord().GetOffset() + 1
 	done := first.GetDone()
 	topic, err := topicSource{x}.Offsets(ctx, nil)
+	// At the end of the topic, the stream would wait and delay the record that the page has.
 	if err != nil || topic.GetNext() <= next {
 		return first.GetDone(), err
 	}
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: done, WithHoles: true, WithTimes: true}
 	rest := scan.Span{First: next, Next: topic.GetNext()}
-	err = x.readExisting(ctx, req, func(response, ownFields []byte) error {
+	err = topicSource{x}.readExisting(ctx, req, func(response, ownFields []byte) error {
 		var own logv1.ConsumeResponse
 		if err := proto.Unmarshal(ownFields, &own); err != nil || own.GetSkipped() > 0 { // the next call reports what retention has skipped
 			return scan.ErrStop
 		}
 		if _, rec, _ := cutField(response, recordField); rec != nil {
-			err := x.withRecord(ctx, response, func(r *logv1.Record) error { return page.add(ctx, r) })
+			err := x.memory.withRecord(ctx, response, func(r *logv1.Record) error { return page.add(ctx, r) })
 			if err != nil {
 				return err
 			}
 		}
-		rest, done = rest.After(response), own.GetDone()
+		// The token advances only once the page has the record. Otherwise the client would commit one that it never got.
+		rest = rest.After(response)
+		done = own.GetDone()
 		if rest.Len() == 0 || page.count > n {
 			return scan.ErrStop
 		}
@@ -151,26 +124,26 @@ func (x *exchange) extendBatch(ctx context.Context, page *recordPage, first *log
 	return done, err
 }
 
-func (x *exchange) commit(ctx context.Context) error {
-	return x.callNoContent(ctx, logv1.Topics_Commit_FullMethodName, &logv1.CommitRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done")})
+func (cursorHandler) commit(ctx context.Context, x *exchange) error {
+	return callNoContent(ctx, x, logv1.Topics_Commit_FullMethodName, &logv1.CommitRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done")})
 }
 
-func (x *exchange) rewindCursor(ctx context.Context) error {
+func (cursorHandler) rewind(ctx context.Context, x *exchange) error {
 	to := x.params.start("to", "")
 	if !to.Exact {
-		s, err := x.locate(ctx, scan.Query{From: to})
+		s, err := topicSource{x}.locate(ctx, scan.Query{From: to})
 		if err != nil {
 			return err
 		}
 		to.Offset = s.First
 	}
 	var resp logv1.Cursor
-	if err := x.call(ctx, logv1.Topics_RewindCursor_FullMethodName, &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_RewindCursor_FullMethodName, &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, cursorToJSON(&resp))
+	return x.respond(http.StatusOK, cursorToJSON(&resp))
 }
 
-func (x *exchange) deleteCursor(ctx context.Context) error {
-	return x.callNoContent(ctx, logv1.Topics_DeleteCursor_FullMethodName, &logv1.DeleteCursorRequest{Topic: x.topic, Cursor: x.name()})
+func (cursorHandler) delete(ctx context.Context, x *exchange) error {
+	return callNoContent(ctx, x, logv1.Topics_DeleteCursor_FullMethodName, &logv1.DeleteCursorRequest{Topic: x.topic, Cursor: x.name()})
 }

@@ -25,9 +25,12 @@ type pendingMemberJSON struct {
 	Reason string `json:"reason"`
 }
 
-func (x *exchange) eraseRecords(ctx context.Context) error {
+// erasureHandler begins erasures and compactions, and reports their progress.
+type erasureHandler struct{}
+
+func (h erasureHandler) eraseRecords(ctx context.Context, x *exchange) error {
 	if x.params.Has("key") || x.r.Header[keyHeader] != nil {
-		return x.eraseKey(ctx)
+		return h.eraseKey(ctx, x)
 	}
 	offsets := param(&x.params, "offsets", "1 to 1,000 offsets and ascending ranges, like 3,17,20-29", func(text string) (erase.Offsets, error) {
 		if strings.Count(text, ",") >= maxListItems {
@@ -38,11 +41,11 @@ func (x *exchange) eraseRecords(ctx context.Context) error {
 	if offsets == nil {
 		x.params.refuse("offsets", "give the offsets to erase, like 3,17,20-29, or a key")
 	}
-	return x.erase(ctx, &logv1.EraseRequest{Topic: x.topic, Ranges: valueOr(offsets, nil).ToAPI(), TopicId: valueOr(x.params.number("topic_id"), 0)})
+	return h.erase(ctx, x, &logv1.EraseRequest{Topic: x.topic, Ranges: valueOr(offsets, nil).ToAPI(), TopicId: valueOr(x.params.number("topic_id"), 0)})
 }
 
 // eraseKey does what logd erase -key does, so it also finds dead letters.
-func (x *exchange) eraseKey(ctx context.Context) error {
+func (erasureHandler) eraseKey(ctx context.Context, x *exchange) error {
 	selection := erase.Selection{Topic: x.topic, Key: x.key(), TopicID: valueOr(x.params.number("topic_id"), 0)}
 	if x.params.Has("offsets") {
 		x.params.refuse("offsets", "give either offsets or a key")
@@ -50,11 +53,12 @@ func (x *exchange) eraseKey(ctx context.Context) error {
 	if x.params.err != nil {
 		return x.params.err
 	}
-	conn := &localConn{x: x}
+	conn := &localConn{backend: &x.backend}
+	// This is deferred first so that it runs after cancel, without which the streams would not end.
 	defer conn.streams.Wait()
-	ctx, cancel := x.door.interruptible(ctx)
+	ctx, cancel := x.api.interruptible(ctx)
 	defer cancel(nil)
-	plan, err := (&erase.Cluster{Conn: conn, Timeout: x.door.timeout}).Find(ctx, selection)
+	plan, err := (&erase.Cluster{Conn: conn, Timeout: x.api.timeout}).Find(ctx, selection)
 	if err != nil {
 		return withCancelReason(ctx, err)
 	}
@@ -69,42 +73,42 @@ func (x *exchange) eraseKey(ctx context.Context) error {
 	for _, found := range plan.Found() {
 		count += found.Offsets.Count()
 	}
-	return x.answer(http.StatusOK, map[string]uint64{"erasure_id": resp.GetErasureId(), "count": count})
+	return x.respond(http.StatusOK, map[string]uint64{"erasure_id": resp.GetErasureId(), "count": count})
 }
 
-func (x *exchange) compactTopic(ctx context.Context) error {
+func (erasureHandler) compact(ctx context.Context, x *exchange) error {
 	id := valueOr(x.params.number("topic_id"), 0)
 	if x.params.err != nil {
 		return x.params.err
 	}
-	resp, err := (&erase.Cluster{Conn: &localConn{x: x}, Timeout: x.door.timeout}).Compact(ctx, x.topic, id)
+	resp, err := (&erase.Cluster{Conn: &localConn{backend: &x.backend}, Timeout: x.api.timeout}).Compact(ctx, x.topic, id)
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, map[string]uint64{"erasure_id": resp.GetErasureId()})
+	return x.respond(http.StatusOK, map[string]uint64{"erasure_id": resp.GetErasureId()})
 }
 
-func (x *exchange) eraseDeleted(ctx context.Context) error {
-	return x.erase(ctx, &logv1.EraseRequest{})
+func (h erasureHandler) eraseDeleted(ctx context.Context, x *exchange) error {
+	return h.erase(ctx, x, &logv1.EraseRequest{})
 }
 
-func (x *exchange) erase(ctx context.Context, req *logv1.EraseRequest) error {
+func (erasureHandler) erase(ctx context.Context, x *exchange, req *logv1.EraseRequest) error {
 	var resp logv1.EraseResponse
-	if err := x.call(ctx, logv1.Topics_Erase_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_Erase_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, erasedJSON{resp.GetErasureId(), resp.GetHasDeadLetters()})
+	return x.respond(http.StatusOK, erasedJSON{resp.GetErasureId(), resp.GetHasDeadLetters()})
 }
 
-func (x *exchange) getErasure(ctx context.Context) error {
+func (erasureHandler) get(ctx context.Context, x *exchange) error {
 	x.params.Set("id", x.r.PathValue("id"))
 	var resp logv1.GetErasureResponse
-	if err := x.call(ctx, logv1.Topics_GetErasure_FullMethodName, &logv1.GetErasureRequest{ErasureId: *x.params.number("id")}, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_GetErasure_FullMethodName, &logv1.GetErasureRequest{ErasureId: *x.params.number("id")}, &resp); err != nil {
 		return err
 	}
 	out := erasureJSON{Done: resp.GetDone(), Pending: []pendingMemberJSON{}}
 	for _, m := range resp.GetPending() {
 		out.Pending = append(out.Pending, pendingMemberJSON{m.GetNodeId(), m.GetReason()})
 	}
-	return x.answer(http.StatusOK, out)
+	return x.respond(http.StatusOK, out)
 }

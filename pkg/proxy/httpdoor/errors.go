@@ -70,9 +70,7 @@ func problemOf(err error) *problem {
 		status: cmp.Or(statusByReason[info.Reason], statusByCode[info.Code], http.StatusInternalServerError), cause: err,
 	}
 	maps.DeleteFunc(p.Metadata, func(_, value string) bool { return value == "" })
-	// A record that is too large has no reason of its own, and a node with a lower limit says so only in its text.
-	if info.Reason == apierr.ReasonInvalid && strings.Contains(info.Metadata[apierr.KeyField], "record") &&
-		(strings.Contains(info.Message, "bytes, the limit is") || strings.Contains(info.Message, "bytes, at most")) {
+	if info.Metadata[apierr.KeyTooLarge] != "" || isLegacyTooLarge(info) {
 		p.status = http.StatusRequestEntityTooLarge
 	}
 	return p
@@ -125,5 +123,5 @@ func (x *exchange) fail(err error) {
 	case p.status == http.StatusUnauthorized:
 		x.w.Header().Set("WWW-Authenticate", `Bearer realm="logd"`)
 	}
-	_ = x.answer(p.status, p) // never fails
+	_ = x.respond(p.status, p) // never fails
 }

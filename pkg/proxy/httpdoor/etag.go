@@ -34,12 +34,12 @@ func (t etag) String() string {
 	return text
 }
 
-func (x *exchange) tagOf(topicID, offset uint64) *etag {
-	return &etag{offset: offset, topicID: topicID, cluster: x.servedCluster()}
+func (b *backend) tagOf(topicID, offset uint64) *etag {
+	return &etag{offset: offset, topicID: topicID, cluster: b.servedCluster()}
 }
 
-func (x *exchange) tagOfRecord(topicID uint64, r *logv1.Record) *etag {
-	t := x.tagOf(topicID, r.GetOffset())
+func (b *backend) tagOfRecord(topicID uint64, r *logv1.Record) *etag {
+	t := b.tagOf(topicID, r.GetOffset())
 	t.isErased = erase.IsPlaceholder(r)
 	return t
 }
@@ -141,14 +141,17 @@ func (p preconditions) condition(cluster string) (*logv1.KeyCondition, error) {
 	case p.match == nil:
 		return expect(nil), nil
 	case p.noneMatch != nil:
+		// No KeyCondition expresses both headers. This one always fails, and its conflict names the newest record.
 		return expect(&foreignTag), nil
 	case p.match.isAny:
 		return &logv1.KeyCondition{Expected: &logv1.KeyCondition_Exists{Exists: true}}, nil
 	case p.match.tags[0].topicID == 0, p.match.tags[0].cluster == cluster:
 		return expect(&p.match.tags[0]), nil
 	case cluster == "":
+		// The tag may be right, so 412 would be a guess.
 		return nil, apierr.NotSent{Why: "the proxy has not reached its cluster yet"}
 	}
+	// The tag is from another cluster, where the topic id and the offset may name another record.
 	return expect(&foreignTag), nil
 }
 

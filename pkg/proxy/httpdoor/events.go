@@ -34,12 +34,17 @@ type eventWriter struct {
 // startEvents returns an event writer that sends periodic keepalive comments until its stop method is called.
 func startEvents(w http.ResponseWriter, form valueForm) *eventWriter {
 	e := &eventWriter{w: w, form: form}
+	// The callback takes a nil timer for a stopped one, so it must not run before the assignment.
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.keepalive = time.AfterFunc(maxHeaderDelay, func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		if e.keepalive != nil && e.comment("") == nil {
+		// The timer may have fired during stop, and a write after the handler has returned is not allowed.
+		if e.keepalive == nil {
+			return
+		}
+		if err := e.comment(""); err == nil {
 			e.keepalive.Reset(keepaliveInterval)
 		}
 	})

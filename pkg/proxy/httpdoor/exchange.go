@@ -5,51 +5,45 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/recordjson"
-	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// exchange is one request with its response.
+// exchange reads one request and writes its response. What the request does is up to a handler.
 type exchange struct {
-	door   *Door
-	w      http.ResponseWriter
-	r      *http.Request
-	conn   *Conn
-	caller *caller.Caller // set by the guards
-	memory exchangeMemory
-
-	method    protoreflect.MethodDescriptor // of a call that connect-go serves
-	isInBurst bool                          // streamRPC is writing a message, and will flush by itself
+	api     *Door
+	w       http.ResponseWriter
+	r       *http.Request
+	conn    *Conn
+	caller  *caller.Caller // set by the guards
+	memory  exchangeMemory
+	backend backend
 
 	// Only a plain route sets these fields:
 	topic     string
 	params    params
-	due       recordjson.Due // from Logd-Delay
-	steps     int            // how often step was called
-	isGzipped bool           // the body needs decompression
-	position  []string       // the logd-position of the last call that reported one
+	isGzipped bool // the body needs decompression
+}
+
+func (d *Door) newExchange(w http.ResponseWriter, r *http.Request) *exchange {
+	x := &exchange{api: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
+	x.backend = backend{api: d, params: &x.params, memory: &x.memory}
+	return x
 }
 
 // passedHeaders are the headers that become metadata of a call. No other header reaches a service.
-var passedHeaders = [...]struct{ header, key string }{
+var passedHeaders = [...]struct{ header, metadata string }{
 	{"Idempotency-Key", record.MetadataRequestID}, {"Logd-Request-Id", record.MetadataRequestID},
 	{"Logd-Session", record.MetadataSession}, {"Logd-Routing-Key", record.MetadataRoutingKey},
 	{"Logd-Position", record.MetadataPosition}, {"Traceparent", "traceparent"}, {"Tracestate", "tracestate"},
@@ -63,7 +57,7 @@ func (x *exchange) callContext(ctx context.Context) context.Context {
 	md := metadata.MD{}
 	for _, p := range passedHeaders {
 		if values := x.r.Header[p.header]; values != nil {
-			md[p.key] = append(md[p.key], values...)
+			md[p.metadata] = append(md[p.metadata], values...)
 		}
 	}
 	from := &peer.Peer{Addr: x.conn.RemoteAddr(), LocalAddr: x.conn.LocalAddr(), AuthInfo: Caller(x.caller.Name)}
@@ -71,81 +65,19 @@ func (x *exchange) callContext(ctx context.Context) context.Context {
 	return x.caller.NewCallContext(ctx, md)
 }
 
-// call makes a unary call, and decodes its response into resp.
-func (x *exchange) call(ctx context.Context, method string, req, resp proto.Message) error {
-	if x.params.err != nil {
-		return x.params.err
-	}
-	message, err := proto.Marshal(req)
-	if err != nil {
-		return apierr.Invalid{Why: err.Error()}
-	}
-	if len(message) > x.door.cfg.MaxMessageBytes {
-		return tooLarge("the request", x.door.cfg.MaxMessageBytes)
-	}
-	x.memory.holdResponse(nil)
-	reply, err := x.door.cfg.Services.Unary(ctx, method, message)
-	if position := reply.Header[record.MetadataPosition]; position != nil {
-		x.position = position
-	}
-	if err != nil {
-		return withCancelReason(ctx, err)
-	}
-	return x.memory.decodeResponse(ctx, reply.Message, resp)
-}
-
-// step runs one of the many calls of a long append or list. If a limit refuses a call after the first, it waits and
-// retries, as a stream does. Otherwise a request larger than a rate limit's burst could never succeed.
-func (x *exchange) step(ctx context.Context, call func() error) error {
-	x.steps++
-	if x.steps == 1 {
-		return call()
-	}
-	ctx, cancel := x.door.interruptible(ctx)
-	defer cancel(nil)
-	for deadline := time.Now().Add(x.door.timeout); x.door.draining.Err() == nil; {
-		err := call()
-		info, _ := apierr.From(err)
-		if info.Reason != apierr.ReasonOverloaded || info.RetryAfter() > time.Until(deadline) {
-			return err
-		}
-		if err := wait.Sleep(ctx, max(info.RetryAfter(), time.Millisecond)); err != nil {
-			return err
-		}
-	}
-	return apierr.Draining{}
-}
-
 // callNoContent makes a unary call whose response is empty, and responds with 204.
-func (x *exchange) callNoContent(ctx context.Context, method string, req proto.Message) error {
-	if err := x.call(ctx, method, req, new(emptypb.Empty)); err != nil {
+func callNoContent(ctx context.Context, x *exchange, method string, req proto.Message) error {
+	if err := x.backend.call(ctx, method, req, new(emptypb.Empty)); err != nil {
 		return err
 	}
 	return x.sendValue(nil)
 }
 
-// stream makes a call that responds with a stream.
-func (x *exchange) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
-	sink.Abort = x.abort
-	x.memory.holdResponse(nil)
-	trailer, err := x.door.cfg.Services.Stream(ctx, method, inproc.Single(req), sink)
-	return trailer, withCancelReason(ctx, err)
-}
-
-// withCancelReason returns a call's error unchanged, unless the door has cancelled the call. It then returns the door's
-// reason.
-func withCancelReason(ctx context.Context, err error) error {
-	if st, ok := status.FromError(context.Cause(ctx)); ok && st != nil && status.Code(err) == codes.Canceled {
-		return st.Err()
-	}
-	return err
-}
-
 // writeHeader writes the status and the headers of the response.
 func (x *exchange) writeHeader(code int, contentType string) {
 	x.w.Header().Set("Content-Type", contentType)
-	if x.position != nil {
-		x.w.Header()["Logd-Position"] = x.position
+	if x.backend.position != nil {
+		x.w.Header()["Logd-Position"] = x.backend.position
 	}
 	x.w.WriteHeader(code)
 }
@@ -172,8 +104,8 @@ func (x *exchange) sendAs(code int, contentType string, body []byte) error {
 	return nil
 }
 
-// answer responds with v as JSON.
-func (x *exchange) answer(code int, v any) error {
+// respond sends v as JSON.
+func (x *exchange) respond(code int, v any) error {
 	// The call has had its effect, so OVERLOADED would be wrong here.
 	if err := x.memory.encoding.Wait(x.r.Context(), x.memory.jsonCost); err != nil {
 		return err
@@ -210,4 +142,25 @@ func convertAll[T, S any](items []T, convert func(T) S) []S {
 		converted[i] = convert(item)
 	}
 	return converted
+}
+
+// name returns the cursor or the queue in the path.
+func (x *exchange) name() string { return x.r.PathValue("name") }
+
+func (x *exchange) setNextLink(query url.Values) {
+	// A link without a path stays right behind a reverse proxy that adds a prefix.
+	x.w.Header().Set("Link", "<?"+query.Encode()+`>; rel="next"`)
+}
+
+// doneToken returns the parameter done of an append.
+func (x *exchange) doneToken() string {
+	done := x.params.Get("done")
+	// A script's unset variable must not append the output and leave the input record unfinished.
+	if done == "" && x.params.Has("done") {
+		x.params.refuse("done", "is empty; give the token of a cursor or a queue, or omit the parameter")
+	}
+	if x.r.Header["Logd-Done"] != nil || x.r.Header["Logd-Receipt"] != nil {
+		x.params.refuse("done", "belongs in the query, not in a header")
+	}
+	return done
 }

@@ -29,7 +29,7 @@ const bound = time.Minute // only detects a hang; it is no claim about speed
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 // The tests share one real node. Each has topics of its own, and starts the proxies that it needs.
-func TestDoor(t *testing.T) {
+func TestHTTPAPI(t *testing.T) {
 	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Heartbeat, o.Logger = 1, 0, nil })
 	for name, test := range map[string]func(fixture){
 		"value round trip":          testValuesRoundTrip,
@@ -161,8 +161,8 @@ func (s proxyClient) awaitAdminLine(path, pattern string) {
 	})
 }
 
-// answer is an HTTP response. Its body has already been read, unless the answer comes directly from proxyClient.send.
-type answer struct {
+// response is an HTTP response. Its body has already been read, unless the response comes directly from proxyClient.send.
+type response struct {
 	t      *testing.T
 	status int
 	header http.Header
@@ -172,7 +172,7 @@ type answer struct {
 }
 
 // send makes a request with headers of the form "Name: value".
-func (s proxyClient) send(method, path, body string, headers ...string) (answer, error) {
+func (s proxyClient) send(method, path, body string, headers ...string) (response, error) {
 	req, err := http.NewRequest(method, s.url+path, strings.NewReader(body))
 	require.NoError(s.t, err)
 	for _, h := range headers {
@@ -184,13 +184,13 @@ func (s proxyClient) send(method, path, body string, headers ...string) (answer,
 	}
 	resp, err := s.client.Do(req)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	s.t.Cleanup(func() { _ = resp.Body.Close() })
-	return answer{s.t, resp.StatusCode, resp.Header, "", bufio.NewReader(resp.Body), func() { _ = resp.Body.Close() }}, nil
+	return response{s.t, resp.StatusCode, resp.Header, "", bufio.NewReader(resp.Body), func() { _ = resp.Body.Close() }}, nil
 }
 
-func (s proxyClient) do(method, path, body string, headers ...string) answer {
+func (s proxyClient) do(method, path, body string, headers ...string) response {
 	s.t.Helper()
 	a, err := s.send(method, path, body, headers...)
 	require.NoError(s.t, err)
@@ -198,11 +198,11 @@ func (s proxyClient) do(method, path, body string, headers ...string) answer {
 	return a
 }
 
-func (s proxyClient) get(path string, headers ...string) answer {
+func (s proxyClient) get(path string, headers ...string) response {
 	return s.do("GET", path, "", headers...)
 }
 
-func (s proxyClient) post(path, body string, headers ...string) answer {
+func (s proxyClient) post(path, body string, headers ...string) response {
 	return s.do("POST", path, body, headers...)
 }
 
@@ -213,8 +213,8 @@ func readAll(t *testing.T, r io.Reader) string {
 	return string(all)
 }
 
-// expect requires that the answer has the given status, and that its body contains each of the parts.
-func (a answer) expect(status int, parts ...string) answer {
+// expect requires that the response has the given status, and that its body contains each of the parts.
+func (a response) expect(status int, parts ...string) response {
 	a.t.Helper()
 	require.Equal(a.t, status, a.status, "%.300s", a.body)
 	for _, part := range parts {
@@ -224,7 +224,7 @@ func (a answer) expect(status int, parts ...string) answer {
 }
 
 // values returns the values of a list, joined.
-func (a answer) values() (all string) {
+func (a response) values() (all string) {
 	a.t.Helper()
 	for line := range strings.Lines(a.expect(200).body) {
 		var r struct{ Value string }
@@ -240,7 +240,7 @@ const (
 	asEvents = "Accept: text/event-stream"
 )
 
-func (s proxyClient) tail(path string, headers ...string) answer {
+func (s proxyClient) tail(path string, headers ...string) response {
 	s.t.Helper()
 	a, err := s.send("GET", path, "", append(headers, asEvents)...)
 	require.NoError(s.t, err)
@@ -249,7 +249,7 @@ func (s proxyClient) tail(path string, headers ...string) answer {
 }
 
 // next requires that the next event matches pattern, with a space in place of each line end. It returns the event's id.
-func (a answer) next(pattern string) (id string) {
+func (a response) next(pattern string) (id string) {
 	a.t.Helper()
 	for event := ""; ; {
 		line, err := a.rest.ReadString('\n')

@@ -11,19 +11,21 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
 
-// Caller is the credentials.AuthInfo of a call that came through the door. It is the name from a
+// Caller is the credentials.AuthInfo of a call that came through the HTTP API. It is the name from a
 // certificate or a token, and empty on a listener without authentication.
 type Caller string
 
 // AuthType returns "http".
 func (Caller) AuthType() string { return "http" }
 
-// A handler answers a request that has passed the guards, or returns the error to answer with.
-type handler func(*exchange, context.Context) error
+// A handler responds to a request that has passed the guards, or returns the error to respond with.
+type handler func(context.Context, *exchange) error
 
 // refusedBodyTimeout is how long net/http may wait for the body of a request that a guard has refused.
 const refusedBodyTimeout = time.Second
@@ -32,63 +34,76 @@ const refusedBodyTimeout = time.Second
 // client.
 func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		x := &exchange{door: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
+		x := d.newExchange(w, r)
 		defer x.memory.release()
 		header := w.Header()
+		// No cache may keep an erased value, and no browser may run a producer's bytes as a page of this origin (X38).
 		header.Set("Cache-Control", "no-store")
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Content-Security-Policy", "sandbox; default-src 'none'; frame-ancestors 'none'")
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")
-		if err := x.guard(r.Context(), h); err != nil {
+		if err := d.guards.run(r.Context(), x, h); err != nil {
+			// Discarding the body of a slow client takes long, and other requests may wait for this memory.
 			x.memory.release()
 			x.deliverRefusal(func() { fail(x, err) })
 		}
 	}
 }
 
-// guard runs h if the request passes every guard.
-func (x *exchange) guard(ctx context.Context, h handler) error {
-	if err := x.checkHost(); err != nil {
-		return x.refuse("host", err)
+// guards decide whether a request reaches its handler.
+type guards struct {
+	cfg     *Config
+	origins http.CrossOriginProtection
+	refused *prometheus.CounterVec // by guard
+}
+
+// run runs h if the request passes every guard.
+func (g *guards) run(ctx context.Context, x *exchange, h handler) error {
+	// After DNS rebinding, a foreign page has the origin of the proxy, so only the host reveals it.
+	if err := g.checkHost(x); err != nil {
+		return g.refuse(x, "host", err)
 	}
-	if origin := x.r.Header.Get("Origin"); slices.Contains(x.door.cfg.Origins, origin) {
-		x.allowOrigin(origin)
+	if origin := x.r.Header.Get("Origin"); slices.Contains(g.cfg.Origins, origin) {
+		allowOrigin(x, origin)
+		// A browser sends neither the token nor the required header in a preflight, so the later guards would refuse it.
 		if x.r.Method == http.MethodOptions {
-			x.answerPreflight()
+			respondToPreflight(x)
 			return nil
 		}
-	} else if err := x.checkOrigin(); err != nil {
-		return x.refuse("origin", err)
+	} else if err := g.checkOrigin(x); err != nil {
+		return g.refuse(x, "origin", err)
 	}
-	if err := x.checkHeader(); err != nil {
-		return x.refuse("header", err)
+	if err := g.checkHeader(x); err != nil {
+		return g.refuse(x, "header", err)
 	}
-	if err := x.identify(); err != nil {
+	// Identifying makes the connection count. Any earlier, a foreign page could use up the connections (X36).
+	if err := g.identify(x); err != nil {
 		return err
 	}
 	if err := x.admit(); err != nil {
 		return err
 	}
-	return h(x, x.callContext(ctx))
+	return h(x.callContext(ctx), x)
 }
 
-// refuse counts the refusal of a guard, and returns err. The connection ends after the answer.
-func (x *exchange) refuse(guard string, err error) error {
-	x.door.refused.WithLabelValues(guard).Inc()
-	x.door.cfg.Logger.Debug("request refused", "remote", x.r.RemoteAddr, "err", err)
+// refuse counts the refusal of a guard, and returns err. The connection ends after the response.
+func (g *guards) refuse(x *exchange, guard string, err error) error {
+	g.refused.WithLabelValues(guard).Inc()
+	g.cfg.Logger.Debug("request refused", "remote", x.r.RemoteAddr, "err", err)
 	x.w.Header().Set("Connection", "close")
-	x.setReadDeadline(time.Now().Add(min(refusedBodyTimeout, x.door.timeout)))
+	// A stranger must not keep a handler busy by sending its body slowly.
+	x.setReadDeadline(time.Now().Add(min(refusedBodyTimeout, x.api.timeout)))
 	return err
 }
 
 // checkHost refuses a host name that an attacker could have pointed at this machine (DNS rebinding). It never resolves
 // a name.
-func (x *exchange) checkHost() error {
+func (g *guards) checkHost(x *exchange) error {
 	name := strings.TrimSuffix(strings.ToLower((&url.URL{Host: x.r.Host}).Hostname()), ".")
 	if x.r.Host == "" || name == "localhost" { // HTTP/1.0 needs no host, and every browser sends one
 		return nil
 	}
-	if _, err := netip.ParseAddr(name); err == nil || x.door.cfg.IsOwnHost(name) || x.isGRPC() {
+	if _, err := netip.ParseAddr(name); err == nil || g.cfg.IsOwnHost(name) || x.isGRPC() {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy does not answer to the name %.100q: use localhost or an IP address, or add the name to listener { hosts }", name)}
@@ -96,9 +111,9 @@ func (x *exchange) checkHost() error {
 
 // checkOrigin refuses every request that a page of another origin causes, except a link to the index page. It checks
 // reads as strictly as writes: their timing alone leaks information, and a tail counts towards the limit of open calls.
-func (x *exchange) checkOrigin() error {
+func (g *guards) checkOrigin(x *exchange) error {
 	asWrite := http.Request{Method: http.MethodPost, Host: x.r.Host, URL: x.r.URL, Header: x.r.Header}
-	if x.isForIndex() || x.door.origins.Check(&asWrite) == nil {
+	if x.isForIndex() || g.origins.Check(&asWrite) == nil {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("a page of another origin (%.100q) may not call this proxy (%.100q): add its origin to listener { origins }, "+
@@ -106,16 +121,20 @@ func (x *exchange) checkOrigin() error {
 }
 
 // checkHeader refuses a request without the required header, unless our own page or a gRPC client sends it.
-func (x *exchange) checkHeader() error {
-	name := x.door.cfg.RequireHeader
-	if name == "" || x.r.Header.Get(name) != "" || x.isForIndex() || x.r.Header.Get("Sec-Fetch-Site") == "same-origin" || x.isGRPC() {
+func (g *guards) checkHeader(x *exchange) error {
+	name := g.cfg.RequireHeader
+	if name == "" || x.r.Header.Get(name) != "" {
+		return nil
+	}
+	isOwnPage := x.r.Header.Get("Sec-Fetch-Site") == "same-origin"
+	if x.isForIndex() || isOwnPage || x.isGRPC() {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy requires the header %s, with any value", name)}
 }
 
-// allowOrigin lets a page of origin read the answer.
-func (x *exchange) allowOrigin(origin string) {
+// allowOrigin lets a page of origin read the response.
+func allowOrigin(x *exchange, origin string) {
 	h := x.w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Credentials", "true") // otherwise a browser sends no client certificate
@@ -128,7 +147,7 @@ func (x *exchange) allowOrigin(origin string) {
 
 const exposeHeaders = "Access-Control-Expose-Headers"
 
-func (x *exchange) answerPreflight() {
+func respondToPreflight(x *exchange) {
 	h := x.w.Header()
 	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, PATCH, DELETE")
 	h["Access-Control-Allow-Headers"] = x.r.Header["Access-Control-Request-Headers"]
@@ -137,16 +156,16 @@ func (x *exchange) answerPreflight() {
 }
 
 // identify sets the request's caller.
-func (x *exchange) identify() error {
+func (g *guards) identify(x *exchange) error {
 	authorization := x.r.Header["Authorization"]
 	_, isBearer := tokens.Bearer(authorization)
-	if isBearer && !x.door.cfg.IsAuthenticated {
+	if isBearer && !g.cfg.IsAuthenticated {
 		// The client would believe that it acts as the token's principal, and act as the sidecar's.
-		return x.refuse("token", apierr.Unauthenticated{Why: "this listener has no token_file, and accepts no tokens: leave out the Authorization header"})
+		return g.refuse(x, "token", apierr.Unauthenticated{Why: "this listener has no token_file, and accepts no tokens: leave out the Authorization header"})
 	}
 	who, err := x.conn.callers.Identify(tokens.FromHeader(authorization))
 	if _, ok := errors.AsType[apierr.Unauthenticated](err); ok {
-		return x.refuse("token", err)
+		return g.refuse(x, "token", err)
 	}
 	if err != nil {
 		x.w.Header().Set("Connection", "close") // the connection is beyond its caller's limit

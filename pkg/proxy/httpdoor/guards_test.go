@@ -34,7 +34,7 @@ func testForeignHostsAndOriginsAreRefused(w fixture) {
 		"Host: rebound.example", "Host: localhost.example", "Host: 127.0.0.1.example",
 		"Origin: https://other.example", "Origin: null", "Origin: " + allowedOrigin + ".example", "Sec-Fetch-Site: same-site", "Sec-Fetch-Site: cross-site",
 	} {
-		for _, got := range []answer{
+		for _, got := range []response{
 			s.post(records, "x", header), s.get(records, header), s.get(records, header, asEvents), s.do("OPTIONS", records, "", header),
 			s.do("GET", "/", "{}", header), s.post("/log.v1.Topics/Produce", `{"topic":"guarded"}`, asJSON, header),
 		} {
@@ -58,7 +58,7 @@ func testSlowAndHugeRequestsEnd(w fixture) {
 	const records = "/v1/topics/slow/records"
 	const head = "POST " + records + " HTTP/1.1\r\nHost: localhost\r\n"
 	s, shortTimeout := w.start(), w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = 100 * time.Millisecond })
-	var live answer
+	var live response
 	testutil.Eventually(w, bound, func() (err error) { live, err = shortTimeout.send("GET", records, "", asEvents); return err })
 	live.next("id: -1 ")
 	for _, conn := range []net.Conn{shortTimeout.sendRaw("P"), shortTimeout.sendRaw(head), shortTimeout.sendRaw(head + "Content-Length: 2\r\n\r\nx"), shortTimeout.sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")} {
@@ -117,7 +117,7 @@ func testUnreadTailsEnd(w fixture) {
 	for range 3 { // each value is six times as large in JSON, so a list fills the connection's buffers
 		s.post(records, string(make([]byte, 900_000))).expect(200)
 	}
-	var lists []answer
+	var lists []response
 	for range 2 {
 		list, err := s.send("GET", records, "")
 		require.NoError(w, err)

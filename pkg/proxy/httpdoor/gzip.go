@@ -89,8 +89,10 @@ var gzipWriters = sync.Pool{New: func() any {
 //
 // Compression is optional, so it takes only spare memory. HTTP/1.0 gets none, because it needs a Content-Length.
 func (x *exchange) compressor() *gzip.Writer {
-	if x.isHTTP10() || x.r.Method == http.MethodHead || !prefersGzip(strings.Join(x.r.Header["Accept-Encoding"], ",")) ||
-		!x.memory.call.TrySpare(x.memory.call.Size()+gzipWriterBytes) {
+	if x.isHTTP10() || x.r.Method == http.MethodHead || !prefersGzip(strings.Join(x.r.Header["Accept-Encoding"], ",")) {
+		return nil
+	}
+	if !x.memory.call.TrySpare(x.memory.call.Size() + gzipWriterBytes) {
 		return nil
 	}
 	x.w.Header().Set("Content-Encoding", "gzip")

@@ -11,10 +11,10 @@ type Availability struct {
 	Why string `json:"why"`
 }
 
-// getHealth asks no node, so it responds at once while other requests wait for a leader.
-func (x *exchange) getHealth(context.Context) error {
-	write, read := x.door.cfg.Health()
-	return x.answer(http.StatusOK, struct {
+// health asks no node, so it responds at once while other requests wait for a leader.
+func (infoHandler) health(_ context.Context, x *exchange) error {
+	write, read := x.api.cfg.Health()
+	return x.respond(http.StatusOK, struct {
 		Write     Availability `json:"write"`
 		Read      Availability `json:"read"`
 		Principal string       `json:"principal,omitempty"`

@@ -13,14 +13,14 @@ import (
 )
 
 // likeNginx makes a request in HTTP/1.0. It requires that the response has a length, and headers that nginx accepts.
-func (s proxyClient) likeNginx(method, path, body string, headers ...string) answer {
+func (s proxyClient) likeNginx(method, path, body string, headers ...string) response {
 	s.t.Helper()
 	headers = append(headers, fmt.Sprint("Content-Length: ", len(body)))
 	raw := readAll(s.t, s.sendRaw(fmt.Sprintf("%s %s HTTP/1.0\r\n%s\r\n\r\n%s", method, path, strings.Join(headers, "\r\n"), body)))
 	resp, err := http.ReadResponse(bufio.NewReader(strings.NewReader(raw)), nil)
 	require.NoError(s.t, err)
 	defer resp.Body.Close()
-	a := answer{t: s.t, status: resp.StatusCode, header: resp.Header, body: readAll(s.t, resp.Body)}
+	a := response{t: s.t, status: resp.StatusCode, header: resp.Header, body: readAll(s.t, resp.Body)}
 	require.EqualValues(s.t, len(a.body), resp.ContentLength)
 	require.LessOrEqual(s.t, len(raw)-len(a.body), 4096)
 	return a

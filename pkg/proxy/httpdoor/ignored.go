@@ -13,7 +13,11 @@ const maxIgnoredBytes = 256
 func (x *exchange) reportIgnored(isUsed func(name string) bool) {
 	var names []string
 	for name := range x.r.Header {
-		if (strings.HasPrefix(name, "Logd-") || isAttribute(name)) && !x.isUsedEverywhere(name) && (isUsed == nil || !isUsed(name)) {
+		if !strings.HasPrefix(name, "Logd-") && !isAttribute(name) {
+			continue
+		}
+		isUsedHere := isUsed != nil && isUsed(name)
+		if !isUsedHere && !x.isUsedEverywhere(name) {
 			names = append(names, name)
 		}
 	}
@@ -34,5 +38,5 @@ func (x *exchange) isUsedEverywhere(name string) bool {
 			return true
 		}
 	}
-	return strings.EqualFold(name, x.door.cfg.RequireHeader)
+	return strings.EqualFold(name, x.api.cfg.RequireHeader)
 }

@@ -19,9 +19,12 @@ func (x *exchange) isPlainGet() bool {
 	return x.r.ContentLength == 0 && (x.r.Method == http.MethodGet || x.r.Method == http.MethodHead)
 }
 
-func (x *exchange) getRoot(ctx context.Context) error {
+// infoHandler describes the proxy and its routes.
+type infoHandler struct{}
+
+func (infoHandler) root(ctx context.Context, x *exchange) error {
 	if !x.isForIndex() {
-		return x.bookConsume(ctx)
+		return bookHandler{}.consume(ctx, x)
 	}
 	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
@@ -32,4 +35,6 @@ func (x *exchange) getRoot(ctx context.Context) error {
 	return x.send("text/plain; charset=utf-8", text.Bytes())
 }
 
-func (x *exchange) getOpenAPI(context.Context) error { return x.send("application/json", openAPI) }
+func (infoHandler) openAPI(_ context.Context, x *exchange) error {
+	return x.send("application/json", openAPI)
+}

@@ -72,6 +72,17 @@ func TestStatusOfErrorsThatNeedABrokenCluster(t *testing.T) {
 	}
 }
 
+func TestOnlyARecordThatIsTooLargeGets413(t *testing.T) {
+	const released = "the record has 9 bytes, the limit is 8" // from a node of 60640dff
+	for err, want := range map[apierr.Invalid]int{
+		{Field: "records[0]", Why: released}: 413,
+		{Field: "topic", Why: released}:      400,
+		{Field: "record", Why: "malformed"}:  400,
+	} {
+		require.Equal(t, want, problemOf(err).status, err)
+	}
+}
+
 func TestTailReportsThatRetentionOvertookIt(t *testing.T) {
 	w := httptest.NewRecorder()
 	tail := &liveTail{out: &eventWriter{w: w}, sel: selection{Query: scan.Query{From: syntax.Start{Offset: 3, Exact: true}, TopicID: 7}}}

@@ -58,18 +58,21 @@ func (f valueForm) jobToJSON(j *logv1.Job) jobJSON {
 	}
 }
 
-func (x *exchange) getJob(ctx context.Context) error {
+// jobHandler inspects and changes a queue's jobs.
+type jobHandler struct{}
+
+func (jobHandler) get(ctx context.Context, x *exchange) error {
 	x.params.Set("offset", x.r.PathValue("offset"))
 	req := &logv1.GetJobRequest{Topic: x.topic, Queue: x.name(), Offset: *x.params.number("offset")}
 	form := x.params.valueForm()
 	var resp logv1.Job
-	if err := x.call(ctx, logv1.Jobs_Get_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Jobs_Get_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, form.jobToJSON(&resp))
+	return x.respond(http.StatusOK, form.jobToJSON(&resp))
 }
 
-func (x *exchange) listJobs(ctx context.Context) error {
+func (jobHandler) list(ctx context.Context, x *exchange) error {
 	p := &x.params
 	form := x.params.valueForm()
 	state := p.choice("state", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
@@ -77,81 +80,90 @@ func (x *exchange) listJobs(ctx context.Context) error {
 		Topic: x.topic, Queue: x.name(), State: logv1.JobState(logv1.JobState_value[statePrefix+strings.ToUpper(state)]), Limit: valueOr(p.count("n"), 100),
 	}
 	if after := p.number("after"); after != nil {
+		// An overflow would restart the list at 0.
 		req.Offset = min(*after, math.MaxUint64-1) + 1
 	}
 	jobs := []jobJSON{}
 	n := min(cmp.Or(req.GetLimit(), maxListItems), maxListItems)
-	for read, kept := 0, 0; ; {
+	var read, kept int
+	for {
 		var resp logv1.ListJobsResponse
-		if err := x.step(ctx, func() error { return x.call(ctx, logv1.Jobs_List_FullMethodName, req, &resp) }); err != nil {
+		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Jobs_List_FullMethodName, req, &resp) }); err != nil {
 			return err
 		}
 		size := proto.Size(&resp)
 		omitted := 0
 		for _, j := range resp.GetJobs() {
-			jobs, omitted = append(jobs, form.jobToJSON(j)), omitted+form.omitted(j.GetRecord())
+			jobs = append(jobs, form.jobToJSON(j))
+			omitted += form.omitted(j.GetRecord())
 			req.Offset = j.GetOffset() + 1
 			req.Limit = n - uint32(len(jobs))
 			kept += keptHeaderBytes * len(j.GetRecord().GetHeaders())
 		}
+		read += size
+		kept += size - omitted
 		// A node ends its page by the size of whole values, so cut ones leave space for more.
-		read, kept = read+size, kept+size-omitted
-		hasSpace := omitted > 0 && req.GetLimit() > 0 && read < scan.PageScanBytes && kept < pageBytes
-		if !resp.GetMore() || !hasSpace || !x.memory.body.Try(keptJobCost*kept) {
-			return x.answer(http.StatusOK, map[string]any{"jobs": jobs, "more": resp.GetMore()})
+		wantsMore := resp.GetMore() && omitted > 0 && req.GetLimit() > 0
+		continues := wantsMore && read < scan.PageScanBytes && kept < pageBytes
+		if continues {
+			// The next call releases this response's memory, while its jobs stay.
+			continues = x.memory.body.Try(keptJobCost * kept)
+		}
+		if !continues {
+			return x.respond(http.StatusOK, map[string]any{"jobs": jobs, "more": resp.GetMore()})
 		}
 	}
 }
 
-func (x *exchange) cancelJobs(ctx context.Context) error {
-	return x.changeJobs(ctx, logv1.Jobs_Cancel_FullMethodName, &logv1.CancelJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: x.params.numbers("offsets")})
+func (h jobHandler) cancel(ctx context.Context, x *exchange) error {
+	return h.change(ctx, x, logv1.Jobs_Cancel_FullMethodName, &logv1.CancelJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: x.params.numbers("offsets")})
 }
 
-func (x *exchange) redriveJobs(ctx context.Context) error {
+func (h jobHandler) redrive(ctx context.Context, x *exchange) error {
 	req := &logv1.RedriveJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: x.params.numbers("offsets"), AllDead: valueOr(x.params.flag("all_dead"), false)}
 	if req.GetOffsets() == nil && !req.GetAllDead() {
 		x.params.refuse("offsets", "choose jobs with offsets=3,17, or all dead ones with all_dead=true")
 	}
-	return x.changeJobs(ctx, logv1.Jobs_Redrive_FullMethodName, req)
+	return h.change(ctx, x, logv1.Jobs_Redrive_FullMethodName, req)
 }
 
-func (x *exchange) purgeQueue(ctx context.Context) error {
-	return x.changeJobs(ctx, logv1.Jobs_Purge_FullMethodName, &logv1.PurgeQueueRequest{Topic: x.topic, Queue: x.name(), Before: x.params.number("before")})
+func (h jobHandler) purge(ctx context.Context, x *exchange) error {
+	return h.change(ctx, x, logv1.Jobs_Purge_FullMethodName, &logv1.PurgeQueueRequest{Topic: x.topic, Queue: x.name(), Before: x.params.number("before")})
 }
 
-func (x *exchange) changeJobs(ctx context.Context, method string, req proto.Message) error {
+func (jobHandler) change(ctx context.Context, x *exchange, method string, req proto.Message) error {
 	var resp logv1.ChangeJobsResponse
-	if err := x.call(ctx, method, req, &resp); err != nil {
+	if err := x.backend.call(ctx, method, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, map[string]uint64{"count": resp.GetCount()})
+	return x.respond(http.StatusOK, map[string]uint64{"count": resp.GetCount()})
 }
 
-func (x *exchange) rewindQueue(ctx context.Context) error {
+func (jobHandler) rewind(ctx context.Context, x *exchange) error {
 	to := x.params.start("to", "")
 	if !to.Exact {
-		if _, err := x.locate(ctx, scan.Query{}); err != nil { // only a read gives the response its Logd-Position
+		if _, err := (topicSource{x}).locate(ctx, scan.Query{}); err != nil { // only a read gives the response its Logd-Position
 			return err
 		}
-		point, err := jobrange.Locate(ctx, x.call, x.topic, to)
+		point, err := jobrange.Locate(ctx, x.backend.call, x.topic, to)
 		if err != nil {
 			return err
 		}
 		to.Offset = point.Offset
 	}
-	q, err := jobrange.Rewind(ctx, x.call, x.topic, x.name(), to.Offset, to.Exact)
+	q, err := jobrange.Rewind(ctx, x.backend.call, x.topic, x.name(), to.Offset, to.Exact)
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, queueToJSON(q))
+	return x.respond(http.StatusOK, queueToJSON(q))
 }
 
-func (x *exchange) locateJobs(ctx context.Context) error {
-	point, err := jobrange.Locate(ctx, x.call, x.topic, x.params.start("at", ""))
+func (jobHandler) locate(ctx context.Context, x *exchange) error {
+	point, err := jobrange.Locate(ctx, x.backend.call, x.topic, x.params.start("at", ""))
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, struct {
+	return x.respond(http.StatusOK, struct {
 		offsetsJSON
 		Offset uint64 `json:"offset"`
 	}{offsetsJSON{x.topic, point.TopicID, record.Offset(point.Lowest), record.Offset(point.Next)}, point.Offset})

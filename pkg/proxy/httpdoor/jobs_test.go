@@ -20,7 +20,7 @@ func testEveryAppendCanBeScheduled(w fixture) {
 
 	const id = "Idempotency-Key: grüße 100%"
 	tomorrow := time.Now().UTC().Add(24 * time.Hour)
-	for _, got := range []answer{
+	for _, got := range []response{
 		s.post(records, "a", id, "Logd-Time: 2020-01-01", "Logd-Delay: "+tomorrow.Format(http.TimeFormat)),
 		s.post(records, "a", id, later),
 		s.post(records, "a", id),

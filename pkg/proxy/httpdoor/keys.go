@@ -48,9 +48,12 @@ func (x *exchange) key() []byte {
 	return []byte(key)
 }
 
-func (x *exchange) getKey(ctx context.Context) error {
+// keyHandler reads and writes records by their key.
+type keyHandler struct{}
+
+func (keyHandler) get(ctx context.Context, x *exchange) error {
 	p := &x.params
-	p.valueForm() // as in readRecord
+	p.valueForm() // as in recordHandler.get
 	req := &logv1.GetKeyRequest{Topic: x.topic, Key: x.key(), TopicId: valueOr(p.number("topic_id"), 0), Linearizable: valueOr(p.flag("linearizable"), false)}
 	req.WithTimes = true
 	conditions, err := x.preconditions()
@@ -58,13 +61,18 @@ func (x *exchange) getKey(ctx context.Context) error {
 		return err
 	}
 	var resp logv1.GetKeyResponse
-	for hasMore := true; hasMore; hasMore = req.GetScanBefore() > 0 {
-		if err := x.step(ctx, func() error { return x.call(ctx, logv1.Keys_Get_FullMethodName, req, &resp) }); err != nil {
+	for {
+		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Keys_Get_FullMethodName, req, &resp) }); err != nil {
 			return err
 		}
-		req.TopicId, req.ScanBefore = resp.GetTopicId(), resp.GetScanBefore()
+		// Without the id, the scan could continue in a recreated topic, and miss its newest records.
+		req.TopicId = resp.GetTopicId()
+		req.ScanBefore = resp.GetScanBefore()
+		if req.GetScanBefore() == 0 {
+			break
+		}
 	}
-	current := x.tagOfRecord(resp.GetTopicId(), resp.GetRecord())
+	current := x.backend.tagOfRecord(resp.GetTopicId(), resp.GetRecord())
 	x.setETag(current)
 	switch {
 	case conditions.match != nil && !conditions.match.matches(current):
@@ -78,8 +86,8 @@ func (x *exchange) getKey(ctx context.Context) error {
 	return x.sendTimedValue(resp.GetRecord())
 }
 
-// getHistory responds with a page of a key's records as JSON lines.
-func (x *exchange) getHistory(ctx context.Context) error {
+// history responds with a page of a key's records as JSON lines.
+func (h keyHandler) history(ctx context.Context, x *exchange) error {
 	p := &x.params
 	page := recordPage{x: x, form: p.lineForm()}
 	req := &logv1.ReadKeyRequest{
@@ -90,16 +98,16 @@ func (x *exchange) getHistory(ctx context.Context) error {
 	if req.GetLimit() == 0 {
 		p.refuse("n", "must be at least 1")
 	}
-	resp, last, err := x.readHistory(ctx, req, &page)
+	resp, last, err := h.readHistory(ctx, x, req, &page)
 	if err != nil {
 		return err
 	}
-	h := x.w.Header()
+	header := x.w.Header()
 	next := strconv.FormatUint(resp.GetNext(), 10)
 	id := strconv.FormatUint(resp.GetTopicId(), 10)
-	h.Set("Logd-Topic-Id", id)
-	h.Set("Logd-Next", next)
-	h.Set("Logd-Deleted-Before", strconv.FormatUint(resp.GetDeletedBefore(), 10))
+	header.Set("Logd-Topic-Id", id)
+	header.Set("Logd-Next", next)
+	header.Set("Logd-Deleted-Before", strconv.FormatUint(resp.GetDeletedBefore(), 10))
 	if resp.GetMore() {
 		query := maps.Clone(p.Values)
 		query.Set("from", next)
@@ -107,35 +115,42 @@ func (x *exchange) getHistory(ctx context.Context) error {
 		x.setNextLink(query)
 	}
 	if page.count > 0 { // not an ETag, since compaction changes a page and leaves its last record
-		h.Set("Logd-Last-Tag", last.String())
+		header.Set("Logd-Last-Tag", last.String())
 	}
 	return x.send(linesType, page.text.Bytes())
 }
 
 // readHistory fills page. It returns a response that says where the page ends, and the tag of the page's last record.
-func (x *exchange) readHistory(ctx context.Context, req *logv1.ReadKeyRequest, page *recordPage) (resp *logv1.ReadKeyResponse, last *etag, _ error) {
+func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadKeyRequest, page *recordPage) (resp *logv1.ReadKeyResponse, last *etag, _ error) {
 	resp = new(logv1.ReadKeyResponse)
-	for read := 0; ; {
-		if err := x.step(ctx, func() error { return x.call(ctx, logv1.Keys_Read_FullMethodName, req, resp) }); err != nil {
+	read := 0
+	for {
+		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Keys_Read_FullMethodName, req, resp) }); err != nil {
 			return nil, nil, err
 		}
 		omitted := 0
 		for _, r := range resp.GetRecords() {
 			if err := page.add(ctx, r); errors.Is(err, scan.ErrStop) {
-				resp.More, resp.Next = true, r.GetOffset()
+				// The node's own Next lies past the records that did not fit, and the client would skip them.
+				resp.More = true
+				resp.Next = r.GetOffset()
 				return resp, last, nil
 			} else if err != nil {
 				return nil, nil, err
 			}
-			last = x.tagOfRecord(resp.GetTopicId(), r)
+			last = x.backend.tagOfRecord(resp.GetTopicId(), r)
 			omitted += page.form.omitted(r)
 			req.Limit--
 		}
-		// A client would take the empty page of a scan for a key without records. Cut values leave space for more.
 		read += proto.Size(resp)
-		if wantsMore := page.count == 0 || omitted > 0 && req.GetLimit() > 0 && read < scan.PageScanBytes; !wantsMore || !resp.GetMore() {
+		// Cut values leave space for more.
+		hasSpace := omitted > 0 && req.GetLimit() > 0 && read < scan.PageScanBytes
+		// A client would take the empty page of a scan for a key without records.
+		wantsMore := page.count == 0 || hasSpace
+		if !wantsMore || !resp.GetMore() {
 			return resp, last, nil
 		}
-		req.TopicId, req.Offset = resp.GetTopicId(), resp.GetNext()
+		req.TopicId = resp.GetTopicId()
+		req.Offset = resp.GetNext()
 	}
 }

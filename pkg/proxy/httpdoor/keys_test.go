@@ -12,14 +12,14 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-func (s proxyClient) put(path, body string, headers ...string) answer {
+func (s proxyClient) put(path, body string, headers ...string) response {
 	return s.do("PUT", path, body, headers...)
 }
 
-func (a answer) etag() string { return a.header.Get("ETag") }
+func (a response) etag() string { return a.header.Get("ETag") }
 
 // field returns the first string or number of that name in a JSON body.
-func (a answer) field(name string) string {
+func (a response) field(name string) string {
 	a.t.Helper()
 	return regexp.MustCompile(`"` + name + `":"?([^",}]*)`).FindStringSubmatch(a.expect(200, name).body)[1]
 }

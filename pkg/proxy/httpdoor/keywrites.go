@@ -23,7 +23,7 @@ type writtenJSON struct {
 	ETag   string `json:"etag,omitempty"` // a deleted key has none
 }
 
-func (x *exchange) putKey(ctx context.Context) error {
+func (h keyHandler) put(ctx context.Context, x *exchange) error {
 	key := x.key()
 	x.reportIgnored(describesRecord)
 	rec, err := recordOfHeaders(x.r.Header)
@@ -35,34 +35,35 @@ func (x *exchange) putKey(ctx context.Context) error {
 		return err
 	}
 	rec.Key = nil // so that a retry is the same, wherever it has the key
-	return x.writeKey(ctx, &logv1.KeyRecords{Topic: x.topic, Key: key, Records: []*logv1.Record{rec}})
+	return h.write(ctx, x, &logv1.KeyRecords{Topic: x.topic, Key: key, Records: []*logv1.Record{rec}})
 }
 
-func (x *exchange) deleteKey(ctx context.Context) error {
-	return x.writeKey(ctx, &logv1.KeyRecords{Topic: x.topic, Key: x.key(), Delete: true})
+func (h keyHandler) delete(ctx context.Context, x *exchange) error {
+	return h.write(ctx, x, &logv1.KeyRecords{Topic: x.topic, Key: x.key(), Delete: true})
 }
 
-// writeKey appends part if the request's preconditions hold. A KeyCondition cannot express a list of tags, but its
+// write appends part if the request's preconditions hold. A KeyCondition cannot express a list of tags, but its
 // conflict names the key's newest record. If the list allows that one, the next attempt expects it.
-func (x *exchange) writeKey(ctx context.Context, part *logv1.KeyRecords) error {
+func (keyHandler) write(ctx context.Context, x *exchange, part *logv1.KeyRecords) error {
 	conditions, err := x.preconditions()
 	if err != nil {
 		return err
 	}
-	part.Condition, err = conditions.condition(x.servedCluster())
+	part.Condition, err = conditions.condition(x.backend.servedCluster())
 	if err != nil {
 		return err
 	}
 	req := &logv1.AppendKeysRequest{Parts: []*logv1.KeyRecords{part}, Done: x.doneToken()}
 	for range maxTags + 1 {
-		written, err := x.appendKeys(ctx, req)
+		written, err := appendKeys(ctx, x, req)
 		if err == nil {
 			if tag := written[0].ETag; tag != "" {
 				x.w.Header().Set("ETag", `"`+tag+`"`)
 			}
-			return x.answer(http.StatusOK, written[0])
+			return x.respond(http.StatusOK, written[0])
 		}
-		current, isConflict := x.conflictOf(err)
+		current, isConflict := x.backend.conflictOf(err)
+		// After any other error the record may be in the log, and another attempt could append it twice.
 		if !isConflict {
 			return err
 		}
@@ -70,30 +71,32 @@ func (x *exchange) writeKey(ctx context.Context, part *logv1.KeyRecords) error {
 			x.setETag(current)
 			return withStatus(http.StatusPreconditionFailed, err)
 		}
+		// Without a condition, the next attempt could overwrite a record that arrives meanwhile.
 		part.Condition = expect(current)
 	}
 	return apierr.NotSent{Why: "the key changes faster than If-None-Match can be checked"}
 }
 
 // conflictOf returns the key's newest record, or nil, if err says that a condition on the key has failed.
-func (x *exchange) conflictOf(err error) (current *etag, ok bool) {
+func (b *backend) conflictOf(err error) (current *etag, ok bool) {
 	info, _ := apierr.From(err)
 	conflict, ok := errors.AsType[apierr.KeyConflict](info.Err())
 	if conflict.Exists {
-		current = x.tagOf(conflict.TopicID, conflict.Offset)
+		current = b.tagOf(conflict.TopicID, conflict.Offset)
 		current.isErased = conflict.IsErased
 	}
 	return current, ok
 }
 
-func (x *exchange) appendKeys(ctx context.Context, req *logv1.AppendKeysRequest) (written []writtenJSON, _ error) {
+func appendKeys(ctx context.Context, x *exchange, req *logv1.AppendKeysRequest) (written []writtenJSON, _ error) {
+	// Ignoring these headers would write too early, or without the condition.
 	for _, name := range []string{delayHeader, "Logd-Expected-Offset"} {
 		if x.r.Header[name] != nil {
 			x.params.refuse(name, "does not apply to a write by key")
 		}
 	}
 	var resp logv1.AppendKeysResponse
-	if err := x.call(ctx, logv1.Keys_Append_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Keys_Append_FullMethodName, req, &resp); err != nil {
 		if info, _ := apierr.From(err); info.Reason == apierr.ReasonKeysDisabled {
 			method := http.MethodPatch
 			if info.Metadata[apierr.KeyMissing] != "" {
@@ -106,7 +109,7 @@ func (x *exchange) appendKeys(ctx context.Context, req *logv1.AppendKeysRequest)
 	for i, part := range req.GetParts() {
 		w := writtenJSON{Topic: part.GetTopic(), Offset: resp.GetOffsets()[i]}
 		if id := resp.GetTopicIds()[i]; id != 0 && !part.GetDelete() {
-			w.ETag = x.tagOf(id, w.Offset).String()
+			w.ETag = x.backend.tagOf(id, w.Offset).String()
 		}
 		written = append(written, w)
 	}
@@ -123,29 +126,29 @@ type partJSON struct {
 	Delete      bool              `json:"delete"`
 }
 
-// appendParts appends to several keys and topics, atomically.
-func (x *exchange) appendParts(ctx context.Context) error {
+// writeBatch appends to several keys and topics, atomically.
+func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	text, err := x.readText(maxJSONBytes)
 	if err != nil {
 		return err
 	}
 	req := &logv1.AppendKeysRequest{Done: x.doneToken()}
-	err = x.door.decoding.run(text, func() (err error) {
-		req.Parts, err = parseParts(text, x.servedCluster())
+	err = x.api.decoding.run(text, func() (err error) {
+		req.Parts, err = parseParts(text, x.backend.servedCluster())
 		return err
 	})
 	if err != nil {
 		return withHint(err, `a batch looks like {"parts":[{"topic":"t","key":"k","if_none_match":"*","records":[{"value":"v"}]}]}`)
 	}
-	written, err := x.appendKeys(ctx, req)
-	if current, _ := x.conflictOf(err); current != nil {
+	written, err := appendKeys(ctx, x, req)
+	if current, _ := x.backend.conflictOf(err); current != nil {
 		p := problemOf(err)
 		p.Metadata["etag"] = current.String()
 		return p
 	} else if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, map[string][]writtenJSON{"parts": written})
+	return x.respond(http.StatusOK, map[string][]writtenJSON{"parts": written})
 }
 
 func parseParts(text []byte, cluster string) (parts []*logv1.KeyRecords, _ error) {
@@ -182,7 +185,8 @@ func (in partJSON) parse() (_ *logv1.KeyRecords, p preconditions, _ error) {
 	if err := cmp.Or(err, noneErr, record.CheckTopic(in.Topic)); err != nil {
 		return nil, p, err
 	}
-	p = (preconditions{match, noneMatch})
+	p = preconditions{match, noneMatch}
+	// A batch gets one attempt, so a KeyCondition must express all that the client asks for.
 	if !p.isSimple() {
 		return nil, p, errors.New(`give either one tag in if_match, or "if_none_match":"*"`)
 	}

@@ -57,18 +57,23 @@ func nextField(message []byte) (_ protowire.Number, content, rest []byte, ok boo
 }
 
 // withRecord passes the record of an encoded ConsumeResponse to use. Its value points into message.
-func (x *exchange) withRecord(ctx context.Context, message []byte, use func(*logv1.Record) error) error {
+func (m *exchangeMemory) withRecord(ctx context.Context, message []byte, use func(*logv1.Record) error) error {
 	_, encoded, _ := cutField(message, recordField)
 	before, value, after := cutField(encoded, valueField)
-	memory := x.memory.account.Reserve(membudget.Copies) // for a large key or large headers
+	memory := m.account.Reserve(membudget.Copies) // for a large key or large headers
 	defer memory.Release()
 	if err := memory.Wait(ctx, decodedCost(encoded, recordKind)+jsonCost(before)+jsonCost(after)); err != nil {
 		return err
 	}
 	r := &logv1.Record{Value: value}
 	merge := proto.UnmarshalOptions{Merge: true}
-	if encoded == nil || merge.Unmarshal(before, r) != nil || merge.Unmarshal(after, r) != nil {
+	if encoded == nil {
 		return apierr.Corrupt{}
+	}
+	for _, fields := range [][]byte{before, after} {
+		if err := merge.Unmarshal(fields, r); err != nil {
+			return apierr.Corrupt{}
+		}
 	}
 	return use(r)
 }
@@ -105,7 +110,8 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 		closing = "\"}\n"
 		addPiece = addStringPiece
 	}
-	for text.WriteString(opening); len(value) > 0; {
+	text.WriteString(opening)
+	for len(value) > 0 {
 		value = addPiece(&text, value)
 		if len(value) == 0 {
 			text.WriteString(closing)
@@ -136,6 +142,7 @@ func writeEmbedded(w io.Writer, head, value []byte) error {
 
 // addBase64Piece adds the start of value to text, and returns the rest.
 func addBase64Piece(text *bytes.Buffer, value []byte) []byte {
+	// Any length but a multiple of three would put padding into the middle of the text.
 	n := min(len(value), pieceBytes/3*3)
 	text.Write(base64.StdEncoding.AppendEncode(text.AvailableBuffer(), value[:n]))
 	return value[n:]
@@ -145,6 +152,7 @@ func addBase64Piece(text *bytes.Buffer, value []byte) []byte {
 func addStringPiece(text *bytes.Buffer, value []byte) []byte {
 	n := min(len(value), pieceBytes)
 	at := text.Len()
+	// The encoder would replace both halves of a split character with U+FFFD.
 	for n < len(value) && !utf8.RuneStart(value[n]) {
 		n--
 	}

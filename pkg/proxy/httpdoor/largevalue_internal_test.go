@@ -18,7 +18,7 @@ import (
 func requireSameLine(t *testing.T, encodedRecord []byte) {
 	var want, got bytes.Buffer
 	message := protowire.AppendBytes(protowire.AppendTag(nil, recordField, protowire.BytesType), encodedRecord)
-	err := new(exchange).withRecord(t.Context(), message, func(r *logv1.Record) error { return asStrings.writeRecord(&got, r) })
+	err := new(exchangeMemory).withRecord(t.Context(), message, func(r *logv1.Record) error { return asStrings.writeRecord(&got, r) })
 	var r logv1.Record
 	if proto.Unmarshal(encodedRecord, &r) != nil {
 		require.Error(t, err)

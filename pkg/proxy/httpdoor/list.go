@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/url"
 	"strconv"
 	"sync"
 	"time"
@@ -20,12 +19,12 @@ import (
 // defaultListRecords is how many records a list has unless the client asks for another number.
 const defaultListRecords = 100
 
-// listRecords responds with one page of a range as JSON lines, or with a live tail.
-func (x *exchange) listRecords(ctx context.Context) error {
+// list responds with one page of a range as JSON lines, or with a live tail.
+func (h recordHandler) list(ctx context.Context, x *exchange) error {
 	if x.isTail() {
-		return x.tail(ctx)
+		return h.tail(ctx, x)
 	}
-	sel, err := x.selection("earliest", defaultListRecords)
+	sel, err := x.params.selection("earliest", defaultListRecords)
 	if err != nil {
 		return err
 	}
@@ -40,20 +39,21 @@ func (x *exchange) listRecords(ctx context.Context) error {
 		return err
 	}
 	if !x.isHTTP10() && sel.Filter.IsZero() {
-		if err := x.streamList(ctx, s, sel); !errors.Is(err, errUnknownEnd) {
+		if err := h.streamList(ctx, x, s, sel); !errors.Is(err, errUnknownEnd) {
 			return err
 		}
 	}
 	// The headers depend on the records: HTTP/1.0 needs their length, and a filter or holes decide where the page ends.
 	page := recordPage{x: x, form: sel.form}
 	err = s.Read(ctx, scan.Page{Records: sel.n, ScanBytes: scan.PageScanBytes}, func(response []byte) error {
-		return x.withRecord(ctx, response, func(r *logv1.Record) error { return page.add(ctx, r) })
+		return x.memory.withRecord(ctx, response, func(r *logv1.Record) error { return page.add(ctx, r) })
 	})
 	if err != nil {
 		return err
 	}
+	// A slow client must not keep the memory of the finished scan.
 	window.Release()
-	x.setListHeaders(sel, s.Rest())
+	h.setListHeaders(x, sel, s.Rest())
 	return x.send(linesType, page.text.Bytes())
 }
 
@@ -66,13 +66,14 @@ func resumesAlike(a, b scan.Span) bool {
 }
 
 // streamList sends each record as it arrives, so the list can have any length.
-func (x *exchange) streamList(ctx context.Context, s *scan.Scan, sel selection) (err error) {
+func (h recordHandler) streamList(ctx context.Context, x *exchange, s *scan.Scan, sel selection) (err error) {
 	var w io.Writer // nil until the headers are written
 	var z *gzip.Writer
 	var announced scan.Span
+	// The headers wait for the first record, so that an earlier failure still gets its own status.
 	begin := sync.OnceFunc(func() {
 		announced = s.RestAfter(sel.n)
-		x.setListHeaders(sel, announced)
+		h.setListHeaders(x, sel, announced)
 		w = x.w
 		if s.Rest().Len() > 0 {
 			z = x.compressor()
@@ -88,17 +89,20 @@ func (x *exchange) streamList(ctx context.Context, s *scan.Scan, sel selection) 
 		} else if x.r.Method == http.MethodHead {
 			return scan.ErrStop
 		}
-		return x.withRecord(ctx, response, func(r *logv1.Record) error {
+		return x.memory.withRecord(ctx, response, func(r *logv1.Record) error {
 			begin()
 			return sel.form.writeRecord(w, r)
 		})
 	})
-	if err == nil && w != nil && s.MayHaveHoles() && !resumesAlike(announced, s.Rest()) {
+	isSent := err == nil && w != nil
+	// The headers have named the next page. If the list ends elsewhere, the client would skip or repeat records.
+	if isSent && s.MayHaveHoles() && !resumesAlike(announced, s.Rest()) {
 		err = errUnknownEnd // the topic has got keys meanwhile, or a node that is less compacted has taken over
 	}
 	switch {
 	case err == nil:
 		begin()
+		// Only a complete list gets gzip's trailer, which would make a partial one look whole (X39).
 		if z != nil {
 			closeCompressor(z)
 		}
@@ -111,15 +115,15 @@ func (x *exchange) streamList(ctx context.Context, s *scan.Scan, sel selection) 
 }
 
 // setListHeaders sets the headers of a page after which rest is unread.
-func (x *exchange) setListHeaders(sel selection, rest scan.Span) {
-	h := x.w.Header()
+func (recordHandler) setListHeaders(x *exchange, sel selection, rest scan.Span) {
+	header := x.w.Header()
 	first := strconv.FormatUint(rest.First, 10)
 	id := strconv.FormatUint(rest.TopicID, 10)
-	h.Set("Logd-Topic-Id", id)
+	header.Set("Logd-Topic-Id", id)
 	clean := strconv.FormatUint(valueOr(rest.Clean, 0), 10) // 0 protects a reader of a topic that gets keys later
 	if !sel.Newest {
-		h.Set("Logd-Clean-Offset", clean)
-		h.Set("Logd-Next", first)
+		header.Set("Logd-Clean-Offset", clean)
+		header.Set("Logd-Next", first)
 	}
 	if rest.Len() == 0 {
 		return
@@ -138,9 +142,4 @@ func (x *exchange) setListHeaders(sel selection, rest scan.Span) {
 		}
 	}
 	x.setNextLink(query)
-}
-
-func (x *exchange) setNextLink(query url.Values) {
-	// A link without a path stays right behind a reverse proxy that adds a prefix.
-	x.w.Header().Set("Link", "<?"+query.Encode()+`>; rel="next"`)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // nextQuery returns the query of a list's next page, or "".
-func (a answer) nextQuery() string {
+func (a response) nextQuery() string {
 	return strings.TrimSuffix(strings.TrimPrefix(a.header.Get("Link"), "<"), `>; rel="next"`)
 }
 

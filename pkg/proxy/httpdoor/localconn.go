@@ -15,12 +15,12 @@ import (
 
 // localConn lets a gRPC client make the calls of a request, one at a time. It has no client streams.
 type localConn struct {
-	x       *exchange
+	backend *backend
 	streams sync.WaitGroup // each ends with its context
 }
 
 func (c *localConn) Invoke(ctx context.Context, method string, req, resp any, _ ...grpc.CallOption) error {
-	return c.x.call(ctx, method, req.(proto.Message), resp.(proto.Message))
+	return c.backend.call(ctx, method, req.(proto.Message), resp.(proto.Message))
 }
 
 func (c *localConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -48,9 +48,9 @@ func (s *localStream) SendMsg(req any) error {
 		defer close(s.messages)
 		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
-		_, s.err = s.conn.x.door.cfg.Services.Stream(ctx, s.method, inproc.Single(encoded), inproc.Sink{Abort: cancel, Message: func(m mem.BufferSlice) error {
+		_, s.err = s.conn.backend.api.cfg.Services.Stream(ctx, s.method, inproc.Single(encoded), inproc.Sink{Abort: cancel, Message: func(m mem.BufferSlice) error {
 			select {
-			case s.messages <- m.Materialize():
+			case s.messages <- m.Materialize(): // a copy, since m is valid only during this call
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
@@ -65,5 +65,5 @@ func (s *localStream) RecvMsg(resp any) error {
 	if !ok {
 		return cmp.Or(s.err, io.EOF)
 	}
-	return s.conn.x.memory.decodeResponse(s.ctx, message, resp.(proto.Message))
+	return s.conn.backend.memory.decodeResponse(s.ctx, message, resp.(proto.Message))
 }

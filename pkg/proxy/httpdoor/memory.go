@@ -62,10 +62,13 @@ func (x *exchange) reserveBody(size, held int) error {
 	if m.body.Try(cost) {
 		return nil
 	}
+	waiting := x.conn.waitingBodies.Add(1)
 	defer x.conn.waitingBodies.Add(-1)
-	if x.conn.waitingBodies.Add(1) > maxWaitingBodies {
+	if waiting > maxWaitingBodies {
+		// More unread bodies would fill the connection's window, and stall the requests whose memory they wait for.
 		return m.body.Require(cost)
 	}
+	// A waiting request has buffers too. Uncounted, many of them would exceed the budget (X9).
 	buffered := m.account.Reserve(membudget.Windows)
 	defer buffered.Release()
 	if err := buffered.Require(held + min(size, waitingBodyBytes)); err != nil {
@@ -94,7 +97,7 @@ func (s streamedBody) Read(b []byte) (int, error) {
 	n, err := s.ReadCloser.Read(b)
 	s.x.memory.streamed += n
 	if s.x.memory.streamed > membudget.SmallBytes {
-		if err := s.x.reserveBody(s.x.door.cfg.MaxMessageBytes, 0); err != nil {
+		if err := s.x.reserveBody(s.x.api.cfg.MaxMessageBytes, 0); err != nil {
 			return 0, err
 		}
 	}
@@ -160,15 +163,6 @@ func jsonCost(message []byte) int {
 		if c < ' ' {
 			cost += 10
 		}
-	}
-	return cost
-}
-
-// connectCost returns the memory in which connect-go encodes, compresses and frames a response.
-func (x *exchange) connectCost(message []byte) int {
-	cost := decodedCost(message, x.method.Output())
-	if len(message) > membudget.SmallBytes {
-		cost += 6 * len(message)
 	}
 	return cost
 }

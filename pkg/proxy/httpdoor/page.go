@@ -31,8 +31,11 @@ func (p *recordPage) add(ctx context.Context, r *logv1.Record) error {
 	if size := p.text.Len() + proto.Size(r) - p.form.omitted(r); size > membudget.SmallBytes {
 		memory := &p.x.memory.body
 		cost := 2*size + jsonCost(p.form.shown(r.GetValue()))
-		if p.count > 0 && !memory.Try(cost) {
-			return scan.ErrStop
+		if p.count > 0 {
+			// Pages that wait while they have memory could block each other, and a shorter page is valid.
+			if !memory.Try(cost) {
+				return scan.ErrStop
+			}
 		}
 		if err := memory.WaitBriefly(ctx, cost); err != nil {
 			return err

@@ -19,7 +19,7 @@ import (
 )
 
 // params are the parameters of a request. A getter returns nil for an absent parameter, and records an invalid one in
-// err. Once err is set, exchange.call returns it and makes no call.
+// err. Once err is set, backend.call returns it and makes no call.
 type params struct {
 	url.Values
 	known string // the names that the route takes, separated by spaces
@@ -97,6 +97,7 @@ func (p *params) millis(name string) *uint32 { return capTo32(p.longMillis(name)
 func (p *params) longMillis(name string) *uint64 {
 	return param(p, name, "a duration like 20s or 500ms", func(text string) (uint64, error) {
 		d, err := syntax.ParseDuration(text)
+		// A negative duration would wrap around to a huge one.
 		if d < 0 {
 			return 0, strconv.ErrRange
 		}
@@ -170,7 +171,7 @@ func valueOr[T any](v *T, fallback T) T {
 
 // withBody wraps h for a route whose parameters may also be the fields of a JSON body.
 func withBody(h handler) handler {
-	return func(x *exchange, ctx context.Context) error {
+	return func(ctx context.Context, x *exchange) error {
 		var fields map[string]json.RawMessage
 		if err := x.readJSON(&fields); err != nil {
 			return withHint(err, "give the parameters in the query, or as a JSON object")
@@ -196,6 +197,18 @@ func withBody(h handler) handler {
 				x.params.add(name, string(raw))
 			}
 		}
-		return h(x, ctx)
+		return h(ctx, x)
 	}
+}
+
+// seconds returns a duration, or nil if the parameter is absent. ifZero says what 0 means.
+func (p *params) seconds(name, ifZero string) *uint64 {
+	return param(p, name, "a duration in whole seconds like 7d or 12h, or 0 for "+ifZero, func(text string) (uint64, error) {
+		age, err := syntax.ParseDuration(text)
+		// Rounding down would shorten the period, or turn it into 0, which has its own meaning.
+		if age < 0 || age%time.Second != 0 {
+			return 0, strconv.ErrRange
+		}
+		return uint64(age / time.Second), err
+	})
 }

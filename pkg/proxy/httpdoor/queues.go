@@ -7,9 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -31,7 +28,6 @@ type queueJSON struct {
 	Dead        uint64        `json:"dead"`
 	Skipped     uint64        `json:"skipped"`
 
-	// An older leader reports none of these.
 	BackoffMs    *uint64     `json:"backoff_ms,omitempty"`
 	MaxBackoffMs *uint64     `json:"max_backoff_ms,omitempty"`
 	MaxBlocked   *uint32     `json:"max_blocked,omitempty"`
@@ -59,30 +55,34 @@ func (f valueForm) deliveryToJSON(d *logv1.Delivery) deliveryJSON {
 	return deliveryJSON{f.recordToJSON(d.GetRecord()), d.GetReceipt(), d.GetAttempt(), d.GetLeaseMs()}
 }
 
-func (x *exchange) getQueues(ctx context.Context) error {
+// queueHandler serves workers, and manages queues.
+type queueHandler struct{}
+
+func (queueHandler) describe(ctx context.Context, x *exchange) error {
 	var resp logv1.ListQueuesResponse
-	if err := x.call(ctx, logv1.Topics_ListQueues_FullMethodName, x.listRequest(), &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_ListQueues_FullMethodName, listRequest(x), &resp); err != nil {
 		return err
 	}
-	return answerConsumers(x, "queues", convertAll(resp.GetQueues(), queueToJSON), resp.GetMore(), apierr.QueueNotFound{Topic: x.topic, Queue: x.name()})
+	return sendConsumers(x, "queues", convertAll(resp.GetQueues(), queueToJSON), resp.GetMore(), apierr.QueueNotFound{Topic: x.topic, Queue: x.name()})
 }
 
-func (x *exchange) receive(ctx context.Context) error {
+func (queueHandler) receive(ctx context.Context, x *exchange) error {
 	p := &x.params
 	form := x.params.valueForm()
 	req := &logv1.ReceiveRequest{
 		Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), Process: p.Get("process"), MaxRecords: valueOr(p.count("n"), 1), WaitMs: valueOr(p.millis("wait"), 0),
 	}
+	// The other jobs would be leased and never shown, and each would lose an attempt.
 	if x.isValueWanted() && req.GetMaxRecords() > 1 {
 		p.refuse("n", "a response in %s has one record", valueType)
 	}
 	var resp logv1.ReceiveResponse
-	if err := x.call(ctx, logv1.Topics_Receive_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_Receive_FullMethodName, req, &resp); err != nil {
 		return err
 	}
 	switch {
 	case !x.isValueWanted():
-		return x.answer(http.StatusOK, map[string]any{"deliveries": convertAll(resp.GetDeliveries(), form.deliveryToJSON)})
+		return x.respond(http.StatusOK, map[string]any{"deliveries": convertAll(resp.GetDeliveries(), form.deliveryToJSON)})
 	case len(resp.GetDeliveries()) == 0:
 		return x.sendValue(nil)
 	}
@@ -93,7 +93,7 @@ func (x *exchange) receive(ctx context.Context) error {
 	return x.sendValue(d.GetRecord())
 }
 
-func (x *exchange) ack(ctx context.Context) error {
+func (h queueHandler) ack(ctx context.Context, x *exchange) error {
 	p := &x.params
 	form := x.params.valueForm()
 	action := logv1.AckAction(logv1.AckAction_value["ACK_ACTION_"+strings.ToUpper(p.Get("action"))])
@@ -107,7 +107,7 @@ func (x *exchange) ack(ctx context.Context) error {
 		NextRecords: valueOr(p.count("n"), 0), Worker: p.Get("worker"), Process: p.Get("process"),
 	}
 	var resp logv1.AckResponse
-	if err := x.sendAck(ctx, req, isRelease, &resp); err != nil {
+	if err := h.sendAck(ctx, x, req, isRelease, &resp); err != nil {
 		return err
 	}
 	body := map[string]any{"results": convertAll(resp.GetResults(), func(r logv1.AckResult) string {
@@ -119,30 +119,29 @@ func (x *exchange) ack(ctx context.Context) error {
 	if req.GetNextRecords() > 0 {
 		body["deliveries"] = convertAll(resp.GetDeliveries(), form.deliveryToJSON)
 	}
-	return x.answer(http.StatusOK, body)
+	return x.respond(http.StatusOK, body)
 }
 
-// sendAck uses the service Jobs only for what Topics.Ack cannot express, since an older leader lacks it.
-func (x *exchange) sendAck(ctx context.Context, req *logv1.AckRequest, isRelease bool, resp *logv1.AckResponse) error {
+// sendAck uses the service Jobs for what Topics.Ack cannot express.
+func (queueHandler) sendAck(ctx context.Context, x *exchange, req *logv1.AckRequest, isRelease bool, resp *logv1.AckResponse) error {
 	delay := x.params.longMillis("delay")
 	isRetry := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY
+	// Topics.Ack takes 0 for the queue's backoff, and refuses a delay beyond the longest lease.
+	needsJobs := delay != nil && (*delay == 0 || *delay > uint64(record.MaxLease.Milliseconds()))
 	switch {
 	case (isRelease || isRetry) && req.GetNextRecords() > 0:
 		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}
 	case isRelease:
 		release := &logv1.ReleaseRequest{Topic: x.topic, Queue: x.name(), Receipts: req.GetReceipts(), DelayMs: valueOr(delay, 0)}
-		return x.call(ctx, logv1.Jobs_Release_FullMethodName, release, resp)
-	case isRetry && delay != nil && (*delay == 0 || *delay > uint64(record.MaxLease.Milliseconds())):
+		return x.backend.call(ctx, logv1.Jobs_Release_FullMethodName, release, resp)
+	case isRetry && needsJobs:
 		retry := &logv1.RetryRequest{Topic: x.topic, Queue: x.name(), Receipts: req.GetReceipts(), DelayMs: delay, Reason: req.GetReason()}
-		// An older leader has no backoff, so its Ack takes 0 literally.
-		if err := x.call(ctx, logv1.Jobs_Retry_FullMethodName, retry, resp); *delay > 0 || status.Code(err) != codes.Unimplemented {
-			return err
-		}
+		return x.backend.call(ctx, logv1.Jobs_Retry_FullMethodName, retry, resp)
 	}
-	return x.call(ctx, logv1.Topics_Ack_FullMethodName, req, resp)
+	return x.backend.call(ctx, logv1.Topics_Ack_FullMethodName, req, resp)
 }
 
-func (x *exchange) setQueue(ctx context.Context) error {
+func (queueHandler) set(ctx context.Context, x *exchange) error {
 	p := &x.params
 	// Neither a PATCH nor If-Match may bring back a deleted queue, which would run all jobs again.
 	create := x.r.Method == http.MethodPut && x.r.Header["If-Match"] == nil
@@ -151,12 +150,12 @@ func (x *exchange) setQueue(ctx context.Context) error {
 		BackoffMs: p.longMillis("backoff"), MaxBackoffMs: p.longMillis("max_backoff"), MaxBlocked: p.count("max_blocked"), DeadAgeMs: p.longMillis("dead_age"),
 	}}
 	var resp logv1.Queue
-	if err := x.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, queueToJSON(&resp))
+	return x.respond(http.StatusOK, queueToJSON(&resp))
 }
 
-func (x *exchange) deleteQueue(ctx context.Context) error {
-	return x.callNoContent(ctx, logv1.Topics_DeleteQueue_FullMethodName, &logv1.DeleteQueueRequest{Topic: x.topic, Queue: x.name()})
+func (queueHandler) delete(ctx context.Context, x *exchange) error {
+	return callNoContent(ctx, x, logv1.Topics_DeleteQueue_FullMethodName, &logv1.DeleteQueueRequest{Topic: x.topic, Queue: x.name()})
 }

@@ -9,14 +9,17 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-func (x *exchange) readRecord(ctx context.Context) error {
+// recordHandler appends, reads, lists and follows a topic's records.
+type recordHandler struct{}
+
+func (recordHandler) get(ctx context.Context, x *exchange) error {
 	p := &x.params
 	p.valueForm() // a bare value is never escaped, so both forms are the same
 	p.Set("offset", x.r.PathValue("offset"))
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: valueOr(p.number("topic_id"), 0), Offset: *p.number("offset"), Linearizable: valueOr(p.flag("linearizable"), false)}
 	req.WithTimes = true
 	var resp logv1.ConsumeResponse
-	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
 	}
 	return x.sendTimedValue(resp.GetRecord())
@@ -39,7 +42,7 @@ func (x *exchange) sendValue(r *logv1.Record) error {
 	return x.send(valueType, r.GetValue())
 }
 
-// sendTimedValue is sendValue for a record that was read with_times. An older node may not have sent them.
+// sendTimedValue is sendValue for a record that was read with_times. Behind a node of 60640dff they may be missing.
 func (x *exchange) sendTimedValue(r *logv1.Record) error {
 	if r.GetAppendTime() != 0 {
 		x.w.Header().Set("Logd-Append-Time", timeOf(r.GetAppendTime()).Format(time.RFC3339Nano))
@@ -55,8 +58,7 @@ type selection struct {
 }
 
 // selection returns what the query selects, with these defaults.
-func (x *exchange) selection(from string, n uint64) (selection, error) {
-	p := &x.params
+func (p *params) selection(from string, n uint64) (selection, error) {
 	sel := selection{n: valueOr(p.number("n"), n), form: p.lineForm(), Query: scan.Query{
 		TopicID: valueOr(p.number("topic_id"), 0),
 		From:    p.start("from", from),

@@ -85,6 +85,7 @@ func recordOfHeaders(h http.Header) (*logv1.Record, error) {
 			r.Headers = append(r.Headers, &logv1.Header{Key: name, Value: []byte(value)})
 		}
 	}
+	// A map's order is random. A retry with a request id would otherwise be another record, and be refused.
 	slices.SortStableFunc(r.Headers, func(a, b *logv1.Header) int { return strings.Compare(a.GetKey(), b.GetKey()) })
 	return r, nil
 }
@@ -161,7 +162,12 @@ func (s *headerSpace) addAll(r *logv1.Record, field func(*logv1.Header) (name, v
 // escapeValue returns b as the value of a header. Clients trim outer spaces and join the values of
 // a name with commas, so those are encoded too.
 func escapeValue(b []byte) string {
-	return escape(b, func(i int, c byte) bool { return '!' <= c && c <= '~' && c != ',' || c == ' ' && 0 < i && i < len(b)-1 })
+	return escape(b, func(i int, c byte) bool {
+		if c == ' ' {
+			return 0 < i && i < len(b)-1
+		}
+		return '!' <= c && c <= '~' && c != ','
+	})
 }
 
 // escape percent-encodes % and each byte of b that is not plain.

@@ -77,7 +77,8 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 	f.addTimes(out, r)
 	switch value := r.GetValue(); {
 	case f.cuts(value):
-		out.Size, out.Preview = len(value), bytesToJSON(bytes.Clone(f.shown(value))) // so that the value can be freed
+		out.Size = len(value)
+		out.Preview = bytesToJSON(bytes.Clone(f.shown(value))) // so that the value can be freed
 	case f.embeds(value):
 		out.JSON = value
 	default:

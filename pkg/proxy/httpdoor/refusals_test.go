@@ -33,7 +33,7 @@ func (u *upload) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// HTTP/2 resets a stream whose body is unread, and curl then drops the answer.
+// HTTP/2 resets a stream whose body is unread, and curl then drops the response.
 func testRefusalsFollowTheBody(w fixture) {
 	const records = "/v1/topics/refused/records"
 	s := w.withBothProtocols(w.start(enableTLS))

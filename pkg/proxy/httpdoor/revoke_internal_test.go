@@ -36,7 +36,7 @@ func (s slowTopics) Produce(ctx context.Context, _ *logv1.TopicProduceRequest) (
 	return &logv1.ProduceResponse{Offset: 7}, status.FromContextError(ctx.Err()).Err()
 }
 
-// After 401, the client would send the appended record again with its next token.
+// An interrupted append would leave its client without the outcome.
 func TestAnAppendInFlightOutlivesItsToken(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "tokens")

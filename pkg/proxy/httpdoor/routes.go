@@ -38,56 +38,67 @@ func routes() []route {
 	const get, history = "topic_id linearizable values", "from n with_deleted topic_id linearizable values preview with_times"
 	const settings = "retain_age retain_size keep_unfinished keys tombstone_age"
 	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age"
+	var (
+		records  recordHandler
+		keys     keyHandler
+		topics   topicHandler
+		erasures erasureHandler
+		cursors  cursorHandler
+		queues   queueHandler
+		jobs     jobHandler
+		book     bookHandler
+		info     infoHandler
+	)
 	return []route{
-		{"POST", topic + "/records", "expected_offset done split key_field time_field", "Append a record, or JSON lines", asAppend((*exchange).appendRecords)},
-		{"GET", topic + "/records/{offset}", get, "Read one value", (*exchange).readRecord},
-		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset values preview with_times", "List records, or follow them live", (*exchange).listRecords},
-		{"GET", topic + "/keys/{key}", get, "Read a key's newest value", (*exchange).getKey},
-		{"PUT", topic + "/keys/{key}", "done", "Append a value to a key", asAppend((*exchange).putKey)},
-		{"DELETE", topic + "/keys/{key}", "done", "Delete a key", asAppend((*exchange).deleteKey)},
-		{"GET", topic + "/history/{key}", history, "List a key's records", (*exchange).getHistory},
-		{"GET", topic + "/keys", "key " + get, "Read the newest value of ?key=", (*exchange).getKey},
-		{"PUT", topic + "/keys", "key done", "Append a value to ?key=", asAppend((*exchange).putKey)},
-		{"DELETE", topic + "/keys", "key done", "Delete ?key=", asAppend((*exchange).deleteKey)},
-		{"GET", topic + "/history", "key " + history, "List the records of ?key=", (*exchange).getHistory},
-		{"POST", "/v1/batches", "done", "Write to several keys and topics atomically", asAppend((*exchange).appendParts)},
-		{"GET", "/v1/topics", "prefix contains after n", "List the topics", (*exchange).listTopics},
-		{"GET", topic, "", "Tell where a topic begins and ends", (*exchange).getOffsets},
-		{"PUT", topic, settings, "Create a topic", withBody((*exchange).createTopic)},
-		{"PATCH", topic, settings, "Change a topic's settings", withBody((*exchange).setTopic)},
-		{"GET", topic + "/preview", settings, "Tell what a change of settings would delete", (*exchange).previewTopic},
-		{"GET", topic + "/locate", "at", "Find an offset for a purge or a queue's rewind", (*exchange).locateJobs},
-		{"POST", topic + "/trim", "before topic_id", "Delete a topic's oldest records", withBody((*exchange).trimTopic)},
-		{"DELETE", topic, "topic_id", "Delete a topic with its records", withBody((*exchange).deleteTopic)},
-		{"POST", topic + "/compact", "topic_id", "Compact a topic with keys now", withBody((*exchange).compactTopic)},
-		{"POST", topic + "/erase", "offsets key topic_id", "Erase records by offset or key", withBody((*exchange).eraseRecords)},
-		{"POST", "/v1/erasures", "", "Remove all deleted records from the disks", withBody((*exchange).eraseDeleted)},
-		{"GET", "/v1/erasures/{id}", "", "Tell whether erased records have left the disks", (*exchange).getErasure},
-		{"POST", cursor + "/next", "done wait n values with_times", "Commit, and fetch the next record", withBody((*exchange).nextRecord)},
-		{"PUT", cursor, "done", "Commit durably", withBody((*exchange).commit)},
-		{"POST", cursor + "/rewind", "to", "Move a cursor", withBody((*exchange).rewindCursor)},
-		{"GET", cursor, "", "Tell where a cursor stands", (*exchange).getCursors},
-		{"DELETE", cursor, "", "Delete a cursor", (*exchange).deleteCursor},
-		{"GET", topic + "/cursors", "after n", "List the cursors", (*exchange).getCursors},
-		{"GET", "/v1/cursors", "contains after n", "List the cursors of all topics", (*exchange).getCursors},
-		{"POST", queue + "/receive", "wait n worker process values", "Lease records to a worker", withBody((*exchange).receive)},
-		{"POST", queue + "/ack", "receipts action delay reason n worker process values", "Finish, retry, release, give up or extend", withBody((*exchange).ack)},
-		{"PUT", queue, queueSettings + " offset", "Create a queue or change its settings", withBody((*exchange).setQueue)},
-		{"PATCH", queue, queueSettings, "Change a queue's settings", withBody((*exchange).setQueue)},
-		{"GET", queue, "", "Describe a queue", (*exchange).getQueues},
-		{"DELETE", queue, "", "Delete a queue", (*exchange).deleteQueue},
-		{"GET", topic + "/queues", "after n", "List the queues", (*exchange).getQueues},
-		{"GET", "/v1/queues", "contains after n", "List the queues of all topics", (*exchange).getQueues},
-		{"GET", queue + "/jobs", "state after n values preview", "List unfinished and dead jobs", (*exchange).listJobs},
-		{"GET", queue + "/jobs/{offset}", "values", "Describe a job", (*exchange).getJob},
-		{"POST", queue + "/cancel", "offsets", "Cancel jobs", withBody((*exchange).cancelJobs)},
-		{"POST", queue + "/redrive", "offsets all_dead", "Run dead, scheduled or delayed jobs now", withBody((*exchange).redriveJobs)},
-		{"POST", queue + "/purge", "before", "Cancel all unfinished jobs", withBody((*exchange).purgeQueue)},
-		{"POST", queue + "/rewind", "to", "Restart a queue at an offset", withBody((*exchange).rewindQueue)},
-		{"GET", "/v1/health", "", "Tell whether this proxy can write and read", (*exchange).getHealth},
-		{"POST", "/", "", "Append a record in base64", (*exchange).bookProduce},
-		{"GET", "/", "", "Show the routes; with a body, read a record in base64", (*exchange).getRoot},
-		{"GET", "/openapi.json", "", "Describe the routes in OpenAPI", (*exchange).getOpenAPI},
+		{"POST", topic + "/records", "expected_offset done split key_field time_field", "Append a record, or JSON lines", asAppend(records.append)},
+		{"GET", topic + "/records/{offset}", get, "Read one value", records.get},
+		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset values preview with_times", "List records, or follow them live", records.list},
+		{"GET", topic + "/keys/{key}", get, "Read a key's newest value", keys.get},
+		{"PUT", topic + "/keys/{key}", "done", "Append a value to a key", asAppend(keys.put)},
+		{"DELETE", topic + "/keys/{key}", "done", "Delete a key", asAppend(keys.delete)},
+		{"GET", topic + "/history/{key}", history, "List a key's records", keys.history},
+		{"GET", topic + "/keys", "key " + get, "Read the newest value of ?key=", keys.get},
+		{"PUT", topic + "/keys", "key done", "Append a value to ?key=", asAppend(keys.put)},
+		{"DELETE", topic + "/keys", "key done", "Delete ?key=", asAppend(keys.delete)},
+		{"GET", topic + "/history", "key " + history, "List the records of ?key=", keys.history},
+		{"POST", "/v1/batches", "done", "Write to several keys and topics atomically", asAppend(keys.writeBatch)},
+		{"GET", "/v1/topics", "prefix contains after n", "List the topics", topics.list},
+		{"GET", topic, "", "Tell where a topic begins and ends", topics.get},
+		{"PUT", topic, settings, "Create a topic", withBody(topics.create)},
+		{"PATCH", topic, settings, "Change a topic's settings", withBody(topics.set)},
+		{"GET", topic + "/preview", settings, "Tell what a change of settings would delete", topics.preview},
+		{"GET", topic + "/locate", "at", "Find an offset for a purge or a queue's rewind", jobs.locate},
+		{"POST", topic + "/trim", "before topic_id", "Delete a topic's oldest records", withBody(topics.trim)},
+		{"DELETE", topic, "topic_id", "Delete a topic with its records", withBody(topics.delete)},
+		{"POST", topic + "/compact", "topic_id", "Compact a topic with keys now", withBody(erasures.compact)},
+		{"POST", topic + "/erase", "offsets key topic_id", "Erase records by offset or key", withBody(erasures.eraseRecords)},
+		{"POST", "/v1/erasures", "", "Remove all deleted records from the disks", withBody(erasures.eraseDeleted)},
+		{"GET", "/v1/erasures/{id}", "", "Tell whether erased records have left the disks", erasures.get},
+		{"POST", cursor + "/next", "done wait n values with_times", "Commit, and fetch the next record", withBody(cursors.next)},
+		{"PUT", cursor, "done", "Commit durably", withBody(cursors.commit)},
+		{"POST", cursor + "/rewind", "to", "Move a cursor", withBody(cursors.rewind)},
+		{"GET", cursor, "", "Tell where a cursor stands", cursors.describe},
+		{"DELETE", cursor, "", "Delete a cursor", cursors.delete},
+		{"GET", topic + "/cursors", "after n", "List the cursors", cursors.describe},
+		{"GET", "/v1/cursors", "contains after n", "List the cursors of all topics", cursors.describe},
+		{"POST", queue + "/receive", "wait n worker process values", "Lease records to a worker", withBody(queues.receive)},
+		{"POST", queue + "/ack", "receipts action delay reason n worker process values", "Finish, retry, release, give up or extend", withBody(queues.ack)},
+		{"PUT", queue, queueSettings + " offset", "Create a queue or change its settings", withBody(queues.set)},
+		{"PATCH", queue, queueSettings, "Change a queue's settings", withBody(queues.set)},
+		{"GET", queue, "", "Describe a queue", queues.describe},
+		{"DELETE", queue, "", "Delete a queue", queues.delete},
+		{"GET", topic + "/queues", "after n", "List the queues", queues.describe},
+		{"GET", "/v1/queues", "contains after n", "List the queues of all topics", queues.describe},
+		{"GET", queue + "/jobs", "state after n values preview", "List unfinished and dead jobs", jobs.list},
+		{"GET", queue + "/jobs/{offset}", "values", "Describe a job", jobs.get},
+		{"POST", queue + "/cancel", "offsets", "Cancel jobs", withBody(jobs.cancel)},
+		{"POST", queue + "/redrive", "offsets all_dead", "Run dead, scheduled or delayed jobs now", withBody(jobs.redrive)},
+		{"POST", queue + "/purge", "before", "Cancel all unfinished jobs", withBody(jobs.purge)},
+		{"POST", queue + "/rewind", "to", "Restart a queue at an offset", withBody(jobs.rewind)},
+		{"GET", "/v1/health", "", "Tell whether this proxy can write and read", info.health},
+		{"POST", "/", "", "Append a record in base64", book.produce},
+		{"GET", "/", "", "Show the routes; with a body, read a record in base64", info.root},
+		{"GET", "/openapi.json", "", "Describe the routes in OpenAPI", info.openAPI},
 	}
 }
 
@@ -102,27 +113,28 @@ func (d *Door) newMux() *http.ServeMux {
 			path = "/{$}"
 		}
 		path = strings.Replace(path, "{key}", "{key...}", 1) // a plain wildcard does not match the key "/"
-		mux.Handle(path, d.guarded(func(x *exchange, ctx context.Context) error { return x.dispatch(ctx, pathRoutes) }, (*exchange).fail))
+		mux.Handle(path, d.guarded(func(ctx context.Context, x *exchange) error { return dispatch(ctx, x, pathRoutes) }, (*exchange).fail))
 	}
 	d.addRPCs(mux)
-	mux.Handle("/", d.guarded((*exchange).noRoute, (*exchange).fail))
+	mux.Handle("/", d.guarded(noRoute, (*exchange).fail))
 	return mux
 }
 
 // dispatch runs the route that has the request's method, out of the routes that have its path.
-func (x *exchange) dispatch(ctx context.Context, pathRoutes []route) error {
+func dispatch(ctx context.Context, x *exchange, pathRoutes []route) error {
 	var allowed []string
 	for _, r := range pathRoutes {
 		if r.method == x.r.Method || r.method == http.MethodGet && x.r.Method == http.MethodHead {
 			if err := x.parse(r); err != nil {
 				return err
 			}
+			// The conditions are checked here, so that no route can forget them and write anyway.
 			if r.method != http.MethodGet {
-				if err := x.checkWrite(ctx, r); err != nil {
+				if err := checkWrite(ctx, x, r); err != nil {
 					return err
 				}
 			}
-			return r.handle(x, ctx)
+			return r.handle(ctx, x)
 		}
 		allowed = append(allowed, r.method)
 		if r.method == http.MethodGet {
@@ -163,7 +175,7 @@ func (x *exchange) wrongMethod(allowed ...string) error {
 	return invalidAs(http.StatusMethodNotAllowed, "this path takes %s, not %.20s", list, x.r.Method)
 }
 
-func (x *exchange) noRoute(context.Context) error {
+func noRoute(_ context.Context, x *exchange) error {
 	p := problemOf(status.Errorf(codes.NotFound, "no route has the path %.200q", x.r.URL.Path))
 	for _, r := range routes() {
 		p.Routes = append(p.Routes, r.method+" "+r.path)

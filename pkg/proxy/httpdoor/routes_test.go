@@ -177,7 +177,7 @@ func testTailsOutliveTheirTopic(w fixture) {
 	pinned.next("event: failure .*TOPIC_NOT_FOUND")
 	s.do("PUT", "/v1/topics/twice", "").expect(201)
 	s.post(records, linesOf("bc"), asLines).expect(200)
-	for _, tail := range []answer{live, s.tail(records, "Last-Event-ID: "+old)} {
+	for _, tail := range []response{live, s.tail(records, "Last-Event-ID: "+old)} {
 		tail.next("event: reset id: -1 data: .*TOPIC_NOT_FOUND")
 		tail.next(`id: -1@\d+\.\w{8} $`)
 		tail.next(`id: 0@.*"b"`)

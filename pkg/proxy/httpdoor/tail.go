@@ -38,12 +38,6 @@ func (t *liveTail) eventID(next uint64) string {
 	return id
 }
 
-// servedCluster returns the cluster's uuid up to the first hyphen, or "" until the proxy knows it.
-func (x *exchange) servedCluster() string {
-	tag, _, _ := strings.Cut(x.door.cfg.Cluster(), "-")
-	return tag
-}
-
 // resume makes the tail begin after the event with that id. It also accepts a bare offset as an id.
 func (t *liveTail) resume(id string) error {
 	sel := &t.sel
@@ -71,7 +65,10 @@ func (t *liveTail) resume(id string) error {
 }
 
 // restart makes sel begin at the earliest record, for a client that has read nothing.
-func (sel *selection) restart() { sel.From, sel.Clean = syntax.Start{}, nil }
+func (sel *selection) restart() {
+	sel.From = syntax.Start{}
+	sel.Clean = nil
+}
 
 // isTail returns whether the client asks for server-sent events. A client generated from the OpenAPI description
 // accepts both events and JSON lines, and expects the lines.
@@ -81,7 +78,8 @@ func (x *exchange) isTail() bool {
 
 // liveTail is the state of a live tail.
 type liveTail struct {
-	*exchange
+	x           *exchange
+	source      topicSource
 	out         *eventWriter
 	sel         selection // the records that remain to be sent
 	cluster     string    // the cluster that the offsets of sel belong to; "": any
@@ -92,24 +90,25 @@ type liveTail struct {
 }
 
 // tail responds with the selected records as events, for as long as the client listens.
-func (x *exchange) tail(ctx context.Context) error {
-	sel, err := x.selection("latest", math.MaxUint64)
+func (recordHandler) tail(ctx context.Context, x *exchange) error {
+	sel, err := x.params.selection("latest", math.MaxUint64)
 	if err != nil {
 		return err
 	}
 	if sel.Until != nil || sel.Newest {
 		return apierr.Invalid{Why: "until and order=newest apply only to lists: omit them, or omit Accept: " + eventsType}
 	}
-	t := &liveTail{exchange: x, sel: sel, matcher: sel.Filter.Matcher(), began: time.Now(), pinned: sel.TopicID != 0}
+	t := &liveTail{x: x, source: topicSource{x}, sel: sel, matcher: sel.Filter.Matcher(), began: time.Now(), pinned: sel.TopicID != 0}
 	if id := x.r.Header.Get("Last-Event-ID"); id != "" {
 		if err := t.resume(id); err != nil {
 			return err
 		}
 	}
-	ctx, cancel := x.door.interruptible(ctx)
+	ctx, cancel := x.api.interruptible(ctx)
 	defer cancel(nil)
 	t.out = startEvents(x.w, sel.form)
 	err = t.run(ctx)
+	// The keepalive stops first, or it could send status 200 after the check below.
 	t.out.stop()
 	if err != nil && t.out.isOpen() {
 		_ = t.out.send(eventFailure, "", problemOf(err)) // fails only when the client has gone
@@ -140,20 +139,20 @@ func (t *liveTail) run(ctx context.Context) error {
 
 // deliver sends the records of one stream.
 func (t *liveTail) deliver(ctx context.Context) error {
-	s, err := t.locate(ctx, t.sel.Query)
-	if served := t.servedCluster(); served != "" {
+	s, err := t.source.locate(ctx, t.sel.Query)
+	if served := t.x.backend.servedCluster(); served != "" {
 		former := t.cluster
-		// A restored cluster keeps the ids of topics, and may have other records at their offsets.
 		t.cluster = served
+		// A restored cluster keeps the ids of topics, and may have other records at their offsets.
 		if former != "" && former != served {
-			return apierr.TopicNotFound{Topic: t.topic, Why: "the last event is from another cluster"}
+			return apierr.TopicNotFound{Topic: t.x.topic, Why: "the last event is from another cluster"}
 		}
 	}
 	if err == nil && t.sel.From == (syntax.Start{FromEnd: true}) && t.out.isOpen() {
 		// The client was already listening before any node reported the topic's next offset. It expects the records
 		// appended since it connected.
 		t.sel.From = syntax.Start{Time: t.began}
-		s, err = t.locate(ctx, t.sel.Query)
+		s, err = t.source.locate(ctx, t.sel.Query)
 	}
 	if err != nil {
 		return err
@@ -173,8 +172,8 @@ func (t *liveTail) deliver(ctx context.Context) error {
 // their first calls would use up the entire rate.
 func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
-		req := &logv1.TopicConsumeRequest{Topic: t.topic, TopicId: t.sel.TopicID, Offset: t.sel.From.Offset, CleanOffset: t.sel.Clean, WithTimes: true}
-		err := t.follow(ctx, req, t.out.flush, func(response, ownFields []byte) error {
+		req := &logv1.TopicConsumeRequest{Topic: t.x.topic, TopicId: t.sel.TopicID, Offset: t.sel.From.Offset, CleanOffset: t.sel.Clean, WithTimes: true}
+		err := t.source.follow(ctx, req, t.out.flush, func(response, ownFields []byte) error {
 			// Without one it is 0, since the topic may get keys later.
 			t.sel.Clean = cmp.Or(scan.Span{Clean: t.sel.Clean}.After(ownFields).Clean, new(uint64))
 			return t.sendRecord(ctx, response)
@@ -204,9 +203,10 @@ func (t *liveTail) sendRecord(ctx context.Context, response []byte) error {
 		}
 		return t.out.add("", t.eventID(t.sel.From.Offset), nil)
 	}
-	err := t.withRecord(ctx, response, func(r *logv1.Record) error {
+	err := t.x.memory.withRecord(ctx, response, func(r *logv1.Record) error {
+		// A retry resumes here, and would otherwise send the record again.
 		t.sel.From.Offset = r.GetOffset() + 1
-		t.sel.n = t.sel.n - 1
+		t.sel.n--
 		return t.out.add("", t.eventID(t.sel.From.Offset), r)
 	})
 	if err == nil && t.sel.n == 0 {
@@ -223,12 +223,15 @@ func (t *liveTail) prepareRetry(err error) error {
 	outside, isOutside := errors.AsType[apierr.OutOfRange](info.Err())
 	switch reason := apierr.Reason(p.Reason); {
 	case isOutside && outside.Offset < outside.Lowest && t.fromEventID:
+		// Retention has overtaken the tail. After a refusal, a browser would never connect again.
 		t.sel.restart()
 		return t.out.send(eventReset, "", p)
 	case reason == apierr.ReasonTombstonesMissed:
+		// A client that continued would keep keys that are deleted.
 		t.sel.restart()
 		return t.out.send(eventReset, earliestID, p)
 	case reason == apierr.ReasonTopicNotFound && !t.pinned:
+		// The old offset would skip the first records of the next topic with this name.
 		if t.sel.TopicID != 0 {
 			t.sel.restart()
 			t.sel.TopicID = 0

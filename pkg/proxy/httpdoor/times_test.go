@@ -51,7 +51,7 @@ func testReadsHaveAppendTimes(w fixture) {
 	const ownTimes = `{"topic":"stamped","record":{"key":"aw==","timestamp":1,"appendTime":2,"due":"9000000000000000000"}}`
 	s.post("/log.v1.Topics/Produce", ownTimes, asJSON).expect(200)
 	appended := s.get("/v1/topics?prefix=stamped").field("last_write")
-	for _, single := range []answer{s.get(topic + "/records/0"), s.get(topic + "/keys/k"), s.post(topic+"/cursors/c/next", "", asValue)} {
+	for _, single := range []response{s.get(topic + "/records/0"), s.get(topic + "/keys/k"), s.post(topic+"/cursors/c/next", "", asValue)} {
 		require.Equal(w, appended, single.expect(200).header.Get("Logd-Append-Time"))
 	}
 	for path, method := range map[string]string{"/records": "GET", "/history/k": "GET", "/cursors/c/next": "POST"} {

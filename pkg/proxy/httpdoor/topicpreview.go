@@ -19,14 +19,14 @@ type topicPreviewJSON struct {
 	ClusterSize   uint64 `json:"cluster_bytes"`
 }
 
-func (x *exchange) previewTopic(ctx context.Context) error {
+func (h topicHandler) preview(ctx context.Context, x *exchange) error {
 	var resp logv1.Topic
-	if err := x.call(ctx, logv1.Topics_SetTopic_FullMethodName, apiconf.PreviewRequest(x.topicSettings()), &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_SetTopic_FullMethodName, apiconf.PreviewRequest(h.settings(x)), &resp); err != nil {
 		return err
 	}
 	p := resp.GetPreview()
-	if p == nil {
+	if p == nil { // a leader of 60640dff; zeros would say that the change deletes nothing
 		return status.Error(codes.Unimplemented, "the leader runs a version of logd that cannot preview a change; upgrade all nodes first")
 	}
-	return x.answer(http.StatusOK, topicPreviewJSON{p.GetRetainSeconds(), p.GetRecords(), p.GetScheduledJobs(), p.GetAtMost(), p.GetClusterBytes()})
+	return x.respond(http.StatusOK, topicPreviewJSON{p.GetRetainSeconds(), p.GetRecords(), p.GetScheduledJobs(), p.GetAtMost(), p.GetClusterBytes()})
 }

@@ -3,7 +3,6 @@ package httpdoor
 import (
 	"context"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -52,97 +51,89 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 	}
 }
 
-func (x *exchange) listTopics(ctx context.Context) error {
+// topicHandler describes and manages topics.
+type topicHandler struct{}
+
+func (topicHandler) list(ctx context.Context, x *exchange) error {
 	req := &logv1.ListTopicsRequest{
 		Prefix: x.params.Get("prefix"), Contains: x.params.Get("contains"), After: x.params.Get("after"), Limit: valueOr(x.params.count("n"), 0),
 	}
 	var resp logv1.ListTopicsResponse
-	if err := x.call(ctx, logv1.Topics_ListTopics_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_ListTopics_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, struct {
+	return x.respond(http.StatusOK, struct {
 		Topics []topicJSON `json:"topics"`
 		More   bool        `json:"more"`
 	}{convertAll(resp.GetTopics(), topicToJSON), resp.GetMore()})
 }
 
-func (x *exchange) getOffsets(ctx context.Context) error {
+func (topicHandler) get(ctx context.Context, x *exchange) error {
 	var resp logv1.TopicOffsetsResponse
-	if err := x.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic}, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic}, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, offsetsJSON{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())})
+	return x.respond(http.StatusOK, offsetsJSON{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())})
 }
 
-func (x *exchange) createTopic(ctx context.Context) error {
-	s := x.topicSettings()
+func (h topicHandler) create(ctx context.Context, x *exchange) error {
+	s := h.settings(x)
 	req := &logv1.CreateTopicRequest{
 		Topic: x.topic, RetainSeconds: s.GetRetainSeconds(), RetainBytes: s.GetRetainBytes(), KeepUnfinished: s.GetKeepUnfinished(),
 		Keys: s.GetKeys(), TombstoneSeconds: s.GetTombstoneSeconds(),
 	}
 	var resp logv1.Topic
-	err := x.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp)
+	err := x.backend.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp)
 	if apierr.ReasonOf(err) == apierr.ReasonTopicExists && x.isCreateOnly() {
 		return withStatus(http.StatusPreconditionFailed, err)
 	}
 	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusCreated, topicToJSON(&resp))
+	return x.respond(http.StatusCreated, topicToJSON(&resp))
 }
 
-func (x *exchange) setTopic(ctx context.Context) error {
-	req := x.topicSettings()
+func (h topicHandler) set(ctx context.Context, x *exchange) error {
+	req := h.settings(x)
 	if apiconf.TopicFields(req) == 0 {
 		x.params.refuse("", "give the setting to change, like retain_age=7d")
 	}
 	var resp logv1.Topic
-	if err := x.call(ctx, logv1.Topics_SetTopic_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_SetTopic_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, topicToJSON(&resp))
+	return x.respond(http.StatusOK, topicToJSON(&resp))
 }
 
-func (x *exchange) trimTopic(ctx context.Context) error {
+func (topicHandler) trim(ctx context.Context, x *exchange) error {
 	before := x.params.number("before")
 	if before == nil {
 		x.params.refuse("before", "give the offset of the first record to keep")
 	}
 	req := &logv1.TrimTopicRequest{Topic: x.topic, Before: valueOr(before, 0), TopicId: valueOr(x.params.number("topic_id"), 0)}
 	var resp logv1.Topic
-	if err := x.call(ctx, logv1.Topics_TrimTopic_FullMethodName, req, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_TrimTopic_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, topicToJSON(&resp))
+	return x.respond(http.StatusOK, topicToJSON(&resp))
 }
 
-func (x *exchange) deleteTopic(ctx context.Context) error {
+func (topicHandler) delete(ctx context.Context, x *exchange) error {
 	if path, _, _ := strings.Cut(x.r.RequestURI, "?"); strings.HasSuffix(path, "/") { // clients make this path out of keys/..
 		return apierr.Invalid{Why: `to delete the topic, omit the slash at the end of the path; to delete the key "..", use /keys?key=..`}
 	}
 	req := &logv1.DeleteTopicRequest{Topic: x.topic, TopicId: valueOr(x.params.number("topic_id"), 0)}
-	return x.callNoContent(ctx, logv1.Topics_DeleteTopic_FullMethodName, req)
+	return callNoContent(ctx, x, logv1.Topics_DeleteTopic_FullMethodName, req)
 }
 
-func (x *exchange) topicSettings() *logv1.SetTopicRequest {
+func (topicHandler) settings(x *exchange) *logv1.SetTopicRequest {
 	return &logv1.SetTopicRequest{
-		Topic: x.topic, RetainSeconds: x.seconds("retain_age", "the cluster's retention"), KeepUnfinished: x.params.flag("keep_unfinished"),
+		Topic: x.topic, RetainSeconds: x.params.seconds("retain_age", "the cluster's retention"), KeepUnfinished: x.params.flag("keep_unfinished"),
 		RetainBytes: param(&x.params, "retain_size", "a size like 512MiB or 10GiB, or 0 for none", syntax.ParseSize),
 		Keys: param(&x.params, "keys", "history (keep every record of a key) or newest (keep only the newest)", func(text string) (logv1.KeyMode, error) {
 			mode, err := record.ParseKeyMode(text)
 			return logv1.KeyMode(mode), err
 		}),
-		TombstoneSeconds: x.seconds("tombstone_age", "a day"),
+		TombstoneSeconds: x.params.seconds("tombstone_age", "a day"),
 	}
-}
-
-// seconds returns a duration, or nil if the parameter is absent. ifZero says what 0 means.
-func (x *exchange) seconds(name, ifZero string) *uint64 {
-	return param(&x.params, name, "a duration in whole seconds like 7d or 12h, or 0 for "+ifZero, func(text string) (uint64, error) {
-		age, err := syntax.ParseDuration(text)
-		if age < 0 || age%time.Second != 0 {
-			return 0, strconv.ErrRange
-		}
-		return uint64(age / time.Second), err
-	})
 }

@@ -57,7 +57,7 @@ func (x *exchange) deliverRefusal(respond func()) {
 
 // deliverOnStream calls respond, and keeps the HTTP/2 stream open while its client sends.
 func (x *exchange) deliverOnStream(respond func()) {
-	ctx, cancel := x.door.discardContext()
+	ctx, cancel := x.api.discardContext()
 	defer cancel()
 	// The first read may send "100 Continue", which must not follow the response. A small body also ends here.
 	hasMore := discard(ctx, io.LimitReader(x.r.Body, streamWindowBytes), x.setReadDeadline, streamPause) == streamWindowBytes
@@ -70,14 +70,14 @@ func (x *exchange) deliverOnStream(respond func()) {
 // Close closes the connection. If the client may still be sending a request, Close first ends the response and blocks
 // until the client stops (RFC 9112, 9.6). That also covers the refusals that net/http sends by itself, such as 431.
 func (c *Conn) Close() error {
-	if c.mayBeSending.Swap(false) && c.door.draining.Err() == nil {
+	if c.mayBeSending.Swap(false) && c.api.draining.Err() == nil {
 		c.linger()
 	}
 	return c.Conn.Close()
 }
 
 func (c *Conn) linger() {
-	ctx, cancel := c.door.discardContext()
+	ctx, cancel := c.api.discardContext()
 	defer cancel()
 	stop := context.AfterFunc(ctx, c.Abort)
 	defer stop()

@@ -29,7 +29,7 @@ func TestUnwantedBodiesTakeBoundedTime(t *testing.T) {
 					_, err = client.Write([]byte("x"))
 				}
 			})
-			conn := &Conn{Conn: server, door: &Door{draining: draining, timeout: time.Minute}, Abort: func() { _ = server.Close() }}
+			conn := &Conn{Conn: server, api: &Door{draining: draining, timeout: time.Minute}, Abort: func() { _ = server.Close() }}
 			conn.mayBeSending.Store(true)
 			start := time.Now()
 			require.NoError(t, conn.Close())

@@ -1,7 +1,7 @@
 // Package inproc calls gRPC services inside the process. A call passes the same handlers,
 // interceptors and stats handler as one that package rpcserver has read from a connection.
 //
-// Requests and answers are passed as encoded bytes. The caller puts the peer and the incoming metadata into the
+// Requests and responses are passed as encoded bytes. The caller puts the peer and the incoming metadata into the
 // context.
 package inproc
 
@@ -30,7 +30,7 @@ func (s *Server) Has(name string) bool {
 	return ok
 }
 
-// Reply is the answer to a unary call. A call that failed has metadata too.
+// Reply is the response to a unary call. A call that failed has metadata too.
 type Reply struct {
 	Message         []byte
 	Header, Trailer metadata.MD
@@ -45,11 +45,11 @@ func (s *Server) Unary(ctx context.Context, name string, request []byte) (reply 
 	}
 	c := &call{name: name}
 	err = s.Observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
-		answer, err := s.CallUnary(ctx, m, func(into any) error { return s.decode(request, into) })
+		response, err := s.CallUnary(ctx, m, func(into any) error { return s.decode(request, into) })
 		if err != nil {
 			return err
 		}
-		message, err := s.encode(answer)
+		message, err := s.encode(response)
 		if err == nil {
 			reply.Message = message.Materialize()
 			message.Free()
@@ -80,7 +80,7 @@ func unknownMethod(name string) error {
 	return status.Errorf(codes.Unimplemented, "unknown method %q", name)
 }
 
-// call is a grpc.ServerTransportStream that gathers the metadata of an answer.
+// call is a grpc.ServerTransportStream that gathers the metadata of a response.
 type call struct {
 	name string
 

@@ -18,7 +18,7 @@ import (
 // ErrEnough is the error with which a Sink ends its stream as a success.
 var ErrEnough = errors.New("the caller has all the messages that it wants")
 
-// Sink takes the answers of a stream. Header, Message and Flush may run on another goroutine, but one at
+// Sink takes the responses of a stream. Header, Message and Flush may run on another goroutine, but one at
 // a time, and never after Stream has returned.
 type Sink struct {
 	Header  func(metadata.MD) error     // called once, before the first message; may be nil
@@ -40,17 +40,19 @@ type Source struct {
 
 // Single returns the Source of one request.
 func Single(request []byte) Source {
-	var end error
-	return Source{Stop: func() {}, Next: func() (next []byte, err error) {
-		next = request
-		err = end
-		request = nil
-		end = io.EOF
-		return next, err
+	isTaken := false
+	return Source{Stop: func() {}, Next: func() ([]byte, error) {
+		if isTaken {
+			return nil, io.EOF
+		}
+		isTaken = true
+		next := request
+		request = nil // a long stream must not keep its request in memory
+		return next, nil
 	}}
 }
 
-// Stream calls the method with that full name, which answers with a stream. It blocks until the
+// Stream calls the method with that full name, which responds with a stream. It blocks until the
 // stream ends, and returns the trailer. The error is a status.
 func (s *Server) Stream(ctx context.Context, name string, source Source, sink Sink) (metadata.MD, error) {
 	m, _ := s.Find(name)
@@ -58,6 +60,7 @@ func (s *Server) Stream(ctx context.Context, name string, source Source, sink Si
 	if handler == nil {
 		return nil, unknownMethod(name)
 	}
+	// ErrEnough ends below the interceptors, or the metrics would count each complete list as a failure.
 	m.Stream = func(service any, ss grpc.ServerStream) error {
 		if err := handler(service, ss); !errors.Is(err, ErrEnough) {
 			return err
@@ -69,6 +72,7 @@ func (s *Server) Stream(ctx context.Context, name string, source Source, sink Si
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		ss := &stream{server: s, ctx: ctx, call: c, source: source, sink: sink}
+		// An interceptor may return while the handler runs on, which must not touch the caller's finished response.
 		defer ss.end()
 		return s.CallStream(name, m, ss)
 	})
@@ -123,7 +127,8 @@ func (s *stream) SendMsg(m any) error {
 	defer message.Free()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err = s.begin(); err == nil {
+	err = s.begin()
+	if err == nil {
 		err = s.sink.Message(message)
 	}
 	if err == nil && s.sink.Flush != nil && !hasNext(m) {
@@ -153,6 +158,8 @@ func (s *stream) begin() error {
 
 // end returns once neither the source nor the sink is running.
 func (s *stream) end() {
+	// A source or a sink that waits for its client would keep its mutex indefinitely. Only a running one is interrupted,
+	// since that breaks off the request or the response.
 	if !s.receiving.TryLock() {
 		s.source.Stop()
 		s.receiving.Lock()

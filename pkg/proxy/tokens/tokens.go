@@ -66,7 +66,7 @@ func (f *File) Find(token string) (found *Grant) {
 	sum := sha256.Sum256([]byte(token))
 	for _, g := range *f.grants.Load() {
 		if subtle.ConstantTimeCompare(sum[:], g.hash[:]) == 1 {
-			found = g
+			found = g // returning here would make the duration depend on the token
 		}
 	}
 	return found
@@ -134,7 +134,12 @@ func (f *File) Run(ctx context.Context, log hclog.Logger) error {
 		}
 		f.mu.Lock() // held during the read, so that these lines cannot replace newer ones from a reload
 		lines, err := read(f.path)
-		changed := err == nil && previous != nil && maps.Equal(lines, previous) && f.apply(lines)
+		// An empty file equals a nil map, and would revoke every token at its first reading.
+		isStable := err == nil && previous != nil && maps.Equal(lines, previous)
+		changed := false
+		if isStable {
+			changed = f.apply(lines)
+		}
 		f.mu.Unlock()
 		previous = lines
 		if changed {
@@ -155,6 +160,7 @@ func (f *File) apply(lines map[hash]string) (changed bool) {
 	var grants []*Grant
 	for _, g := range *f.grants.Load() {
 		if lines[g.hash] == g.Principal {
+			// Open calls watch this grant. If a copy replaced it, a later revocation would miss them.
 			grants = append(grants, g)
 			delete(added, g.hash)
 		} else {
@@ -190,6 +196,7 @@ func read(path string) (map[hash]string, error) {
 		case len(words) != 2 || err != nil || len(sum) != sha256.Size:
 			mistake = "write the token's SHA-256 as 64 hex digits, a space, and the principal"
 		case hash(sum) == sha256.Sum256(nil):
+			// A script with an unset variable writes such a line.
 			mistake = "this is the hash of an empty token"
 		case tlsconf.CheckName(words[1]) != nil:
 			mistake = "a principal has up to 100 letters, digits and, after the first one, . _ -"

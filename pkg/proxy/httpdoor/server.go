@@ -36,10 +36,10 @@ type Config struct {
 	Services *inproc.Server
 	Topic    string        // the topic of log.v1.Log
 	Cluster  func() string // returns the uuid of the proxy's cluster, or "" until it is known
-	// Admit returns an error if the proxy is too loaded to accept a new call of that path. The door calls it before it
+	// Admit returns an error if the proxy is too loaded to accept a new call of that path. The Door calls it before it
 	// reads a body.
 	Admit func(path string) error
-	// The door calls Enter before an append and Leave after it. A drain then waits for the complete append, including
+	// The Door calls Enter before an append and Leave after it. A drain then waits for the complete append, including
 	// the time before and between its gRPC calls.
 	Enter, Leave func()
 	Health       func() (write, read Availability)
@@ -74,7 +74,7 @@ type Door struct {
 	handlers sync.RWMutex          // each handler holds a read lock: on HTTP/2, handlers outlive their connection
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	console  func() map[string]*console.File
-	origins  http.CrossOriginProtection
+	guards   guards
 	decoding decodeBudget
 	refused  *prometheus.CounterVec // by guard
 
@@ -98,6 +98,7 @@ func New(cfg Config) (*Door, error) {
 	if err := series.Register(cfg.Registerer, d.refused); err != nil {
 		return nil, err
 	}
+	d.guards = guards{cfg: &d.cfg, refused: d.refused}
 	reflection.Register(cfg.Services) // for gRPC on a connection that began with another request
 	d.closed, d.close = context.WithCancel(context.Background())
 	d.draining, d.drain = context.WithCancel(d.closed)
@@ -140,10 +141,12 @@ func (d *Door) noteState(conn net.Conn, state http.ConnState) {
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	d.handlers.RLock()
 	defer d.handlers.RUnlock()
+	// Close has stopped waiting for handlers, so this one could outlive the services (X8).
 	if d.closed.Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
 	defer func() {
+		// net/http would report the panic only at the debug level of its ErrorLog.
 		if bug := recover(); bug != nil {
 			d.cfg.Logger.Error("a request has caused a panic", "panic", bug, "stack", string(debug.Stack()))
 			panic(http.ErrAbortHandler)
@@ -159,16 +162,18 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	if d.serveConsole(w, r) {
 		return
 	}
-	if keyed := withOpaqueKey(r); keyed != nil {
-		d.mux().ServeHTTP(w, keyed)
+	// Trimming or cleaning the path would turn one key into another.
+	if opaque := withOpaqueKey(r); opaque != nil {
+		d.mux().ServeHTTP(w, opaque)
 		return
 	}
 	if escaped := r.URL.EscapedPath(); len(escaped) > len("//") && strings.HasSuffix(escaped, "/") {
 		r = r.Clone(r.Context())
-		r.URL.Path, r.URL.RawPath = strings.TrimSuffix(r.URL.Path, "/"), strings.TrimSuffix(r.URL.RawPath, "/")
+		r.URL.Path = strings.TrimSuffix(r.URL.Path, "/")
+		r.URL.RawPath = strings.TrimSuffix(r.URL.RawPath, "/")
 	}
 	if r.URL.Path != path.Clean(r.URL.Path) { // the mux would redirect, which curl takes for a success
-		d.guarded((*exchange).noRoute, (*exchange).fail).ServeHTTP(w, r)
+		d.guarded(noRoute, (*exchange).fail).ServeHTTP(w, r)
 		return
 	}
 	d.mux().ServeHTTP(w, r)
@@ -184,13 +189,14 @@ func (d *Door) Run() error {
 
 // Take passes c to the server, which serves it and then closes it. It blocks until Run has accepted c.
 func (d *Door) Take(c *Conn) {
-	c.door = d
+	c.api = d
 	c.watchedTimeout = d.timeout
 	c.callers = d.callers.NewConn(c.Caller, c.Keep)
 	c.memory = c.callers.Account().Reserve(membudget.Calls)
 	select {
 	case d.listener.conns <- c:
 	case <-d.draining.Done():
+		// The server accepts no more, so nobody else would close the connection.
 		c.Abort()
 	}
 }
@@ -230,14 +236,14 @@ type Conn struct {
 	net.Conn
 	Caller string // the name in the client's certificate; empty: it showed none
 	// Keep counts the connection towards the given caller's connection limit, or returns an error if it is refused. The
-	// door calls it for the first request that passes the guards.
+	// Door calls it for each request that passes the guards, until it succeeds.
 	Keep func(caller string) error
 	// Abort closes the connection without sending anything more.
 	Abort func()
 	// Patience limits each write.
 	Patience netlimit.Patience
 
-	door           *Door
+	api            *Door
 	mayBeSending   atomic.Bool // a request has begun, and is not known to be read to its end
 	callers        *caller.Conn
 	memory         membudget.Reservation
@@ -266,6 +272,7 @@ func (c *Conn) AddWatches(n int) { c.watches.Add(int32(n)) }
 
 func (c *Conn) writeTimeout() time.Duration {
 	if c.watches.Load() > 0 {
+		// The client owns an exclusive cursor, which its standby cannot take while the write blocks.
 		return c.watchedTimeout
 	}
 	return c.Patience.Timeout
@@ -302,5 +309,9 @@ func (a *handoffListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (a *handoffListener) Close() error   { a.close(); return nil }
+func (a *handoffListener) Close() error {
+	a.close()
+	return nil
+}
+
 func (a *handoffListener) Addr() net.Addr { return new(net.TCPAddr) }
