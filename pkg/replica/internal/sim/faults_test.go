@@ -48,11 +48,11 @@ func (w *world) startClients(proxies int) {
 		producers++
 		return producers
 	}
-	keyed := make([]*simKeys, proxies)
-	for i := range keyed {
-		keyed[i] = &simKeys{}
+	withID := make([]*recentRequests, proxies)
+	for i := range withID {
+		withID[i] = &recentRequests{}
 		w.spawn(func(rng *rand.Rand) {
-			(&simProxy{w: w, rng: rng, keyed: keyed[i/2*2], next: next}).run()
+			(&simProxy{w: w, rng: rng, withID: withID[i/2*2], next: next}).run()
 		})
 	}
 	w.spawn(w.produceAnonymously)
@@ -252,7 +252,7 @@ func (w *world) injectDiskFaults(rng *rand.Rand) {
 			n.disk.syncTime *= 20
 			n.disk.mu.Unlock()
 		case 5:
-			w.damagePack(rng, n)
+			w.corruptPack(rng, n)
 		}
 		if rng.IntN(2) == 0 {
 			w.restartAfter(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // in case it stops, or has stopped

@@ -108,8 +108,8 @@ func (c *simClient) oversleep(ctx context.Context, n *simNode) {
 	}
 }
 
-// damageKeyFiles damages one key file or all, on one node or all.
-func (w *world) damageKeyFiles(rng *rand.Rand) {
+// corruptKeyFiles corrupts one key file or all, on one node or all.
+func (w *world) corruptKeyFiles(rng *rand.Rand) {
 	for w.pause(time.Duration(rng.IntN(16000)) * time.Millisecond) {
 		w.o.mu.Lock()
 		names := slices.DeleteFunc(namesOf(w.o.packs.Runs), func(name string) bool { return !isKeyFile(name) })
@@ -129,7 +129,7 @@ func (w *world) damageKeyFiles(rng *rand.Rand) {
 		for _, h := range hosts {
 			for _, name := range names {
 				if isIntact(w.diskOf(h.id), name) {
-					w.damageFile(rng, h.id, name)
+					w.corruptFile(rng, h.id, name)
 				}
 			}
 		}

@@ -30,28 +30,28 @@ type openBatch struct {
 // simProxy produces as a proxy does. It keeps a window of batches in flight, and resends each with the same
 // sequence through the current leader until it is decided.
 type simProxy struct {
-	w          *world
-	rng        *rand.Rand
-	number     uint64
-	id         [16]byte
-	epoch      uint32
-	seq        uint64
-	made       int
-	open       []openBatch
-	inFlight   []*replica.PendingBatch
-	target     *simNode // the node to which p.inFlight was submitted, in the order of p.open
-	keyed      *simKeys
-	keyedGroup []record.Part // the newest group with a request key
-	next       func() uint64 // numbers for producer ids
+	w           *world
+	rng         *rand.Rand
+	number      uint64
+	id          [16]byte
+	epoch       uint32
+	seq         uint64
+	made        int
+	open        []openBatch
+	inFlight    []*replica.PendingBatch
+	target      *simNode // the node to which p.inFlight was submitted, in the order of p.open
+	withID      *recentRequests
+	groupWithID []record.Part // the newest group with a request id
+	next        func() uint64 // numbers for producer ids
 }
 
-// simKeys holds recent records with a request key, which a client may retry through another proxy.
-type simKeys struct {
+// recentRequests holds recent records with a request id, which a client may retry through another proxy.
+type recentRequests struct {
 	mu     sync.Mutex
 	recent []openBatch // guarded by mu
 }
 
-func (k *simKeys) add(b openBatch) {
+func (k *recentRequests) add(b openBatch) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.recent = append(k.recent, b)
@@ -61,7 +61,7 @@ func (k *simKeys) add(b openBatch) {
 }
 
 // pick returns a random recent record, if there is any.
-func (k *simKeys) pick(rng *rand.Rand) (b openBatch, ok bool) {
+func (k *recentRequests) pick(rng *rand.Rand) (b openBatch, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.recent) == 0 {
@@ -83,7 +83,7 @@ func (p *simProxy) addBatch(n *simNode) {
 	b := openBatch{since: p.w.o.nextAcked()}
 	b.batch = replica.Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: n.stamp()}
 	b.batch.Principal = []string{"busy", "busy", "busy", "busy", "steady", "steady", "quiet"}[p.rng.IntN(7)]
-	again, known := p.keyed.pick(p.rng)
+	again, known := p.withID.pick(p.rng)
 	switch k := p.rng.IntN(12); {
 	case k >= 6:
 		p.makeParts(n, &b.batch)
@@ -137,7 +137,7 @@ func (p *simProxy) send(n *simNode) bool {
 	return true
 }
 
-// submitDuplicate submits a batch that is already in flight. Both copies must get the same answer.
+// submitDuplicate submits a batch that is already in flight. Both copies must get the same response.
 func (p *simProxy) submitDuplicate(n *simNode, b *openBatch) {
 	x, err := p.submit(n, b)
 	if err != nil {
@@ -181,7 +181,7 @@ func (p *simProxy) awaitOldest() bool {
 	case err == nil:
 		p.checkResult(p.target, first, res)
 		if first.key != [16]byte{} {
-			p.keyed.add(*first)
+			p.withID.add(*first)
 		}
 		p.open, p.inFlight = p.open[1:], p.inFlight[1:]
 		return true

@@ -40,7 +40,7 @@ func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 		if seed%3 > 0 && rng.IntN(100) == 0 {
 			data = entry.SetFormat(replica.Format, tinyLimits(rng, 2+rng.Uint32N(2)))
 		}
-		m.LimitTables(model.maxProducers, model.maxKeys)
+		m.LimitTables(model.maxProducers, model.maxNewestIDs)
 		var made machine.Result
 		_, err := m.Apply(index, 1, false, data, &made)
 		require.NoError(t, err)

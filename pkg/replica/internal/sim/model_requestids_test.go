@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// simKey is a request id of the model.
-type simKey struct {
+// simRequestID is a request id of the model.
+type simRequestID struct {
 	key       record.Key
 	topic     *simTopic
 	part      int // the part's index among its group's parts for the topic
@@ -24,15 +24,15 @@ type simKey struct {
 	applied   time.Time     // by the simulation's clock
 }
 
-// keyOf returns the request id that h.Parts[i] would get now. Its group begins at from.
-func (m *simModel) keyOf(h *entry.Batch, from, i int) simKey {
+// requestIDOf returns the request id that h.Parts[i] would get now. Its group begins at from.
+func (m *simModel) requestIDOf(h *entry.Batch, from, i int) simRequestID {
 	name := h.Parts[i].Topic
-	return simKey{key: h.Parts[from].Key, topic: m.topic(name), part: partsFor(name, h.Parts[from:i]), digest: h.Digest(i), principal: h.Principal}
+	return simRequestID{key: h.Parts[from].Key, topic: m.topic(name), part: partsFor(name, h.Parts[from:i]), digest: h.Digest(i), principal: h.Principal}
 }
 
-// findKey returns the outcome of a part whose request id is known.
-func (m *simModel) findKey(want simKey) (machine.PartOutcome, bool) {
-	for _, keys := range [][]simKey{m.keys, m.ids} {
+// findID returns the outcome of a part whose request id is known.
+func (m *simModel) findID(want simRequestID) (machine.PartOutcome, bool) {
+	for _, keys := range [][]simRequestID{m.keys, m.ids} {
 		for _, k := range keys {
 			switch {
 			case k.key != want.key || k.topic != want.topic || k.part != want.part:
@@ -49,14 +49,14 @@ func (m *simModel) findKey(want simKey) (machine.PartOutcome, bool) {
 }
 
 // remember notes the request id, if there is one, of the part that its topic gets next.
-func (m *simModel) remember(index uint64, k simKey) {
+func (m *simModel) remember(index uint64, k simRequestID) {
 	if k.key == (record.Key{}) {
 		return
 	}
 	k.offset, k.applied = record.Offset(len(k.topic.records)), time.Now()
 	m.keys = append(m.keys, k)
-	if len(m.keys) > m.maxKeys {
-		m.evictedKeys[m.keys[0].key] = index
+	if len(m.keys) > m.maxNewestIDs {
+		m.forgottenIDs[m.keys[0].key] = index
 		m.keys = m.keys[1:]
 	}
 	if m.hasSwitched {
@@ -73,7 +73,7 @@ func (m *simModel) evict(n int) {
 			held[k.principal]++
 		}
 		largest := slices.MaxFunc(slices.Sorted(maps.Keys(held)), func(a, b uint64) int { return held[a] - held[b] })
-		i := slices.IndexFunc(m.ids, func(k simKey) bool { return k.principal == largest })
+		i := slices.IndexFunc(m.ids, func(k simRequestID) bool { return k.principal == largest })
 		m.ids = slices.Delete(m.ids, i, i+1)
 		m.evictedIDs++
 	}
@@ -84,7 +84,7 @@ func (m *simModel) tick(t entry.Tick) {
 		return
 	}
 	m.ticks++
-	var kept []simKey
+	var kept []simRequestID
 	for _, k := range m.ids {
 		if k.isDated {
 			k.age += t.Elapsed
@@ -114,7 +114,7 @@ func (m *simModel) compareIDs(actual *machine.Machine) error {
 }
 
 // checkExpiry checks that the ticks count no more time than has passed; mu is held.
-func (o *oracle) checkExpiry(k simKey) {
+func (o *oracle) checkExpiry(k simRequestID) {
 	o.counts.ExpiredIDs++
 	if lived := time.Since(k.applied); lived < k.age {
 		o.violateLocked("request ids", "%x expires after %v, and the ticks say %v", k.key, lived, k.age)

@@ -13,24 +13,24 @@ import (
 type simModel struct {
 	entry            simEntry // of the current batch
 	next             record.Position
-	topics           []*simTopic // all that ever existed, by id
-	log              []simPlace  // by position
-	tagged           map[string][]simPlace
+	topics           []*simTopic   // all that ever existed, by id
+	log              []simLocation // by position
+	tagged           map[string][]simLocation
 	hasSwitched      bool
 	switchedAt       record.Position   // where the log ended at the switch to format 3
 	erasures         manifest.Erasures // that await their purge, as the state machine has them
 	limits           entry.Limits
 	producers        []*simProducer // least recently appended first
-	keys             []simKey       // the newest request ids, oldest first
+	keys             []simRequestID // the newest request ids, oldest first
 	evictedProducers map[[16]byte]uint64
-	evictedKeys      map[[16]byte]uint64 // request key → entry at which it left keys
+	forgottenIDs     map[[16]byte]uint64 // request id → entry at which it left keys
 	maxProducers     int
-	maxKeys          int
+	maxNewestIDs     int
 
-	ids        []simKey // the request ids that are kept by age, oldest first
+	ids        []simRequestID // the request ids that are kept by age, oldest first
 	evictedIDs int
 	ticks      uint32
-	onExpiry   func(simKey) // may be nil
+	onExpiry   func(simRequestID) // may be nil
 
 	consumers map[record.Consumer]*simConsumer
 	epochs    map[uint64]*simConsumer                                 // all that ever existed
@@ -54,10 +54,10 @@ type simBatch struct {
 	positions map[int]record.Position // the position of each accepted part, by its index in the batch
 }
 
-func newSimModel(maxProducers, maxKeys int) *simModel {
-	m := &simModel{maxProducers: maxProducers, maxKeys: maxKeys, evictedProducers: map[[16]byte]uint64{}, evictedKeys: map[[16]byte]uint64{}}
+func newSimModel(maxProducers, maxNewestIDs int) *simModel {
+	m := &simModel{maxProducers: maxProducers, maxNewestIDs: maxNewestIDs, evictedProducers: map[[16]byte]uint64{}, forgottenIDs: map[[16]byte]uint64{}}
 	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[uint64]*simConsumer{}
-	m.tagged = map[string][]simPlace{}
+	m.tagged = map[string][]simLocation{}
 	m.create(record.DefaultTopic, record.TopicConfig{}, 0)
 	return m
 }
@@ -88,12 +88,12 @@ func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 	case !h.Legacy:
 		o.Parts, positions = m.decideParts(index, h)
 	default:
-		part, known := m.findKey(m.keyOf(h, 0, 0))
+		part, known := m.findID(m.requestIDOf(h, 0, 0))
 		if known {
 			o.Verdict = machine.Duplicate
 		} else {
 			part.Offset = record.Offset(len(m.topics[0].records))
-			m.remember(index, m.keyOf(h, 0, 0))
+			m.remember(index, m.requestIDOf(h, 0, 0))
 			m.append(m.topics[0], &h.Parts[0], h.Timestamp)
 		}
 		o.Parts, offset = []machine.PartOutcome{part}, part.Offset
@@ -136,7 +136,7 @@ func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool
 			parts := []machine.PartOutcome{{Verdict: machine.Duplicate, Offset: b.offset}}
 			if !h.Legacy {
 				parts = m.repeatParts(h, b.positions)
-			} else if o, ok := m.findKey(m.keyOf(h, 0, 0)); ok && o.Offset == b.offset {
+			} else if o, ok := m.findID(m.requestIDOf(h, 0, 0)); ok && o.Offset == b.offset {
 				parts[0] = o
 			}
 			return machine.Outcome{Verdict: machine.Duplicate, Count: b.count, Parts: parts}, true

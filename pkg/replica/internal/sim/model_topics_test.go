@@ -46,14 +46,14 @@ type simEntry uint64
 
 func (e simEntry) isBy(index uint64) bool { return e != 0 && uint64(e) <= index }
 
-// simPlace says which record has a position.
-type simPlace struct {
+// simLocation says which record has a position.
+type simLocation struct {
 	topic  *simTopic
 	offset int
 	latest int64 // append time, of all records up to this one
 }
 
-func (p simPlace) record() *simRecord { return &p.topic.records[p.offset] }
+func (p simLocation) record() *simRecord { return &p.topic.records[p.offset] }
 
 // newest returns the last topic that had the name, or nil.
 func (m *simModel) newest(name string) *simTopic {
@@ -84,15 +84,15 @@ func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
 			offset := record.Offset(len(t.records))
 			c.jobs[offset], c.top = simJob{state: jobs.Scheduled, due: p.Due}, offset+1
 		}
-		place := simPlace{t, len(t.records), now}
+		location := simLocation{t, len(t.records), now}
 		if m.next > 0 {
-			place.latest = max(now, m.log[m.next-1].latest)
+			location.latest = max(now, m.log[m.next-1].latest)
 		}
 		for tag := range tags(text) {
-			m.tagged[tag] = append(m.tagged[tag], place)
+			m.tagged[tag] = append(m.tagged[tag], location)
 		}
-		m.log, t.records = append(m.log, place), append(t.records, simRecord{text: text, position: m.next, appended: now, due: p.Due, appendedBy: m.entry})
-		t.index(record.Offset(place.offset))
+		m.log, t.records = append(m.log, location), append(t.records, simRecord{text: text, position: m.next, appended: now, due: p.Due, appendedBy: m.entry})
+		t.index(record.Offset(location.offset))
 		m.next++
 	}
 }
@@ -149,7 +149,7 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		}
 	}
 	for i := range group {
-		if o, ok := m.findKey(m.keyOf(h, from, from+i)); o.Verdict == machine.OtherRecords {
+		if o, ok := m.findID(m.requestIDOf(h, from, from+i)); o.Verdict == machine.OtherRecords {
 			return refusal(o.Verdict, i, o.Offset)
 		} else if ok {
 			out, last = append(out, o), i
@@ -218,7 +218,7 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 				m.create(p.Topic, record.TopicConfig{}, h.Creator)
 			}
 			placed[i] = m.next
-			m.remember(index, m.keyOf(h, from, i))
+			m.remember(index, m.requestIDOf(h, from, i))
 			m.append(m.topic(p.Topic), &p, h.Timestamp)
 		}
 	}

@@ -185,7 +185,7 @@ func (n *simNet) remember(s sentRPC) {
 	n.nextSlot = (n.nextSlot + 1) % len(n.sent)
 }
 
-// replayRPC replays an old RPC to its original receiver, if that node still listens. It discards the answer.
+// replayRPC replays an old RPC to its original receiver, if that node still listens. It discards the response.
 func (n *simNet) replayRPC(cluster string) bool {
 	n.mu.Lock()
 	if len(n.sent) == 0 {

@@ -40,7 +40,7 @@ type packHistory struct {
 	manifest.Manifest                 // of the newest state
 	lowest            record.Position // of the newest state
 
-	harmed   map[string][]string // by node, the files that a fault has damaged or taken
+	harmed   map[string][]string // by node, the files that a fault has corrupt or taken
 	storedIn map[string]uint64   // by tag, the highest entry that any node has stored with it
 	moving   chan *simNode       // nodes on which records are changing their place
 	point    []string            // the objects of the restore point
@@ -122,7 +122,7 @@ func votersIn(c raft.Configuration) (ids []string) {
 	return ids
 }
 
-// checkDurable checks that a majority of the nodes would have each file after a power loss, but for injected damage; mu is held.
+// checkDurable checks that a majority of the nodes would have each file after a power loss, but for injected corruption; mu is held.
 func (o *oracle) checkDurable(w *world, names, ids []string) {
 	holders := map[string][]string{}
 	for _, id := range ids {
@@ -231,7 +231,7 @@ func (o *oracle) checkPurged(n *simNode, purge uint64, decoder *zstd.Decoder) {
 	}
 	o.counts.Purges++
 	o.logEventLocked(n.id, "reports the purge up to entry", purge)
-	mayRemain := func(p simPlace) bool {
+	mayRemain := func(p simLocation) bool {
 		r := p.record() // a pass skips what a later trim has deleted; the next purge removes that
 		return !r.deletedBy.isBy(purge) && !r.erasedBy.isBy(purge) && (!r.compactedBy.isBy(purge) || r.hiddenBy != 0)
 	}
@@ -269,7 +269,7 @@ func filesBelow(disk *memfs.FS, dir string) (files []string) {
 // scrub makes a node check its packs, as its scrubber does in time.
 func (n *simNode) scrub() {
 	for f := range n.r.Topics().View().Runs.Files {
-		_ = n.r.Topics().Packs.CopyTo(io.Discard, f) // the node notes the damage
+		_ = n.r.Topics().Packs.CopyTo(io.Discard, f) // the node notes the corruption
 	}
 }
 

@@ -226,7 +226,7 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 			pub = pub[1:]
 			for _, msg := range texts(p.Records) {
 				if key != (record.Key{}) && o.positions[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
-					delete(o.positions, msg) // a request key does not count for a later topic of the same name
+					delete(o.positions, msg) // a request id does not count for a later topic of the same name
 				}
 				// A redriven job may die again. And the token of a deleted record also counts after a rewind.
 				if done != nil && !strings.HasPrefix(msg, fmt.Sprintf("output %x/", done.Epoch)) {
@@ -246,10 +246,10 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 func (o *oracle) addRecord(id string, h *entry.Batch, key record.Key, index uint64, msg string) {
 	if off, ok := o.positions[msg]; ok {
 		since := o.entryIndexes[off]
-		forgotten := o.model.evictedProducers[h.Producer] > since || key != record.Key{} && o.model.evictedKeys[key] >= since
+		forgotten := o.model.evictedProducers[h.Producer] > since || key != record.Key{} && o.model.forgottenIDs[key] >= since
 		if !forgotten && o.unknown[msg] == 0 {
 			o.violateLocked("once", "%s appends %.20q at position %d, entry %d, it is at %d already, entry %d; producer %x forgotten at %d, key %x at %d", id, msg, len(o.content), index, off, since,
-				h.Producer[8:], o.model.evictedProducers[h.Producer], key, o.model.evictedKeys[key])
+				h.Producer[8:], o.model.evictedProducers[h.Producer], key, o.model.forgottenIDs[key])
 		}
 		if o.unknown[msg] > 0 {
 			o.unknown[msg]--

@@ -106,7 +106,7 @@ func (n *simNode) watchStorage() {
 	}
 }
 
-// injectPackFaults damages packs, fills disks, and interrupts tasks.
+// injectPackFaults corrupts packs, fills disks, and interrupts tasks.
 func (w *world) injectPackFaults(rng *rand.Rand) {
 	for w.pause(time.Duration(rng.IntN(3000)) * time.Millisecond) {
 		up := w.up()
@@ -117,7 +117,7 @@ func (w *world) injectPackFaults(rng *rand.Rand) {
 			}
 			switch k := rng.IntN(8); {
 			case k < 3:
-				w.damagePack(rng, n)
+				w.corruptPack(rng, n)
 			case k < 5:
 				w.fillDisk(rng, n)
 			case k < 7:
@@ -178,10 +178,10 @@ func (w *world) isSpare(id, name string) bool {
 	return len(slices.DeleteFunc(voters, func(v string) bool { return v == id || !isIntact(w.diskOf(v), name) })) >= 2
 }
 
-// damagePack damages one file of a running node.
-func (w *world) damagePack(rng *rand.Rand, n *simNode) {
+// corruptPack corrupts one file of a running node.
+func (w *world) corruptPack(rng *rand.Rand, n *simNode) {
 	for _, x := range w.up() {
-		x.scrub() // earlier damage must not add up
+		x.scrub() // earlier corruption must not add up
 	}
 	disk, names := n.disk.mem, namesOf(n.r.Topics().View().Runs)
 	if names == nil {
@@ -189,12 +189,12 @@ func (w *world) damagePack(rng *rand.Rand, n *simNode) {
 	}
 	name := names[rng.IntN(len(names))]
 	if isIntact(disk, name) && w.isSpare(n.id, name) {
-		w.damageFile(rng, n.id, name)
+		w.corruptFile(rng, n.id, name)
 	}
 }
 
-// damageFile removes, shortens, zeroes or corrupts a file.
-func (w *world) damageFile(rng *rand.Rand, id, name string) {
+// corruptFile removes, shortens, zeroes or corrupts a file.
+func (w *world) corruptFile(rng *rand.Rand, id, name string) {
 	disk := w.diskOf(id)
 	w.o.noteHarm(id, name)
 	// The node may remove the file at any time, so errors mean nothing.

@@ -17,7 +17,7 @@ import (
 // probe returns the hooks through which a node reports to the oracle until the node dies.
 func (h *simHost) probe(n *simNode) *probe.Probe {
 	o := h.w.o
-	limitTables := func(m *machine.Machine) { m.LimitTables(o.model.maxProducers, o.model.maxKeys) }
+	limitTables := func(m *machine.Machine) { m.LimitTables(o.model.maxProducers, o.model.maxNewestIDs) }
 	return &probe.Probe{
 		Transport: func(opt *raftnet.Options) {
 			opt.MaxBytes = h.w.opt.maxAppendBytes

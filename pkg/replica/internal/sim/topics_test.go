@@ -23,7 +23,7 @@ func (w *world) startTopicClients() {
 	w.spawn(w.erase)
 	if w.opt.keys {
 		w.spawn(w.administerKeys)
-		w.spawn(w.damageKeyFiles)
+		w.spawn(w.corruptKeyFiles)
 	}
 	w.spawn(w.administer)
 	if w.opt.consumers {
@@ -65,7 +65,7 @@ func (w *world) administer(rng *rand.Rand) {
 func (p *simProxy) makeParts(n *simNode, b *replica.Batch) {
 	b.Creator = p.number % 3
 	for range 1 + p.rng.IntN(3) {
-		group := p.keyedGroup
+		group := p.groupWithID
 		if group == nil || p.rng.IntN(8) > 0 {
 			group = p.makeGroup(n, p.seq+uint64(b.Count))
 		}
@@ -94,7 +94,7 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 	if p.rng.IntN(4) == 0 {
 		group[0].Key = record.Key{10, byte(p.epoch)}
 		binary.BigEndian.PutUint64(group[0].Key[8:], p.number<<24+seq)
-		p.keyedGroup = group
+		p.groupWithID = group
 	}
 	return group
 }
@@ -107,9 +107,9 @@ func (o *oracle) checkPartAcks(n *simNode, b *replica.Batch, res replica.Result)
 	if !n.alive.Load() {
 		return
 	}
-	keyed := false
+	withID := false
 	for i, p := range b.Parts {
-		keyed = p.Joined && keyed || p.Key != record.Key{}
+		withID = p.Joined && withID || p.Key != record.Key{}
 		r, want := res.Parts[i], texts(p.Records)
 		switch {
 		case r.Err == nil:
@@ -124,7 +124,7 @@ func (o *oracle) checkPartAcks(n *simNode, b *replica.Batch, res replica.Result)
 			}
 		default:
 			o.counts.PartsRefused++
-			if _, there := o.positions[want[0]]; there && !keyed && o.model.evictedProducers[b.Producer] == 0 {
+			if _, there := o.positions[want[0]]; there && !withID && o.model.evictedProducers[b.Producer] == 0 {
 				o.violateLocked("acknowledged", "%s refuses %q, which is in the log: %v", n.id, want, r.Err)
 			}
 		}

@@ -107,7 +107,7 @@ func (o *oracle) tail(n int) string {
 func (w *world) traceSettings() {
 	w.o.file.printf("", "the cluster has faults for %v: %+v", w.opt.length, w.opt)
 	w.o.file.printf("", "the time is %v; heartbeat %v, commit timeout %v, at most %d producers and %d newest request ids",
-		time.Now().UTC(), w.heartbeat, w.commitTimeout, w.o.model.maxProducers, w.o.model.maxKeys)
+		time.Now().UTC(), w.heartbeat, w.commitTimeout, w.o.model.maxProducers, w.o.model.maxNewestIDs)
 }
 
 func (h *simHost) traceSettings() {
