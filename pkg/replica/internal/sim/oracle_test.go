@@ -147,6 +147,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		}
 	}
 	o.appliedStates[l.Index], o.applied = now, l.Index
+	o.checkBeforeSwitch(l)
 	switch {
 	case l.Type == raft.LogConfiguration:
 		o.checkVoters(n.host.w, raft.DecodeConfiguration(l.Data))

@@ -17,6 +17,7 @@ func TestSearch(t *testing.T) {
 		"faults":    {length: 30 * time.Second},
 		"long":      {length: 6 * time.Minute},
 		"consumers": {length: 30 * time.Second, consumers: true},
+		"switch":    {length: time.Second, oldLogs: true},
 		"stalls":    {length: 30 * time.Second, consumers: true, stalls: true},
 		"failovers": {length: 30 * time.Second, consumers: true, failovers: true},
 		"packs":     {length: 30 * time.Second, consumers: true, packs: true},

@@ -98,6 +98,7 @@ func (s *simStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 func (s *simStore) StoreLogs(logs []*raft.Log) error {
 	s.n.disk.wait()
+	s.n.host.w.crashAroundSwitch(s.n, logs)
 	s.o.beforeStore(s.n, logs)
 	err := s.Store.StoreLogs(logs)
 	if err == nil {

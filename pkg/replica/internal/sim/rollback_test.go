@@ -307,7 +307,7 @@ func TestRollbacks(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute, rollbacks: true, consumers: seed < 3})
+			res := simulate(t, simOptions{seed: seed, oldLogs: beginsOnOldLogs(seed), length: time.Minute, rollbacks: true, consumers: seed < 3})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
 			require.Positive(t, res.counts.Rollbacks)

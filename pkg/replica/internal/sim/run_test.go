@@ -31,7 +31,7 @@ func TestSimulation(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			opt := simOptions{seed: seed, length: time.Minute, consumers: true, keys: seed == 1, maxAppendBytes: appendBytesOf(seed)}
+			opt := simOptions{seed: seed, oldLogs: beginsOnOldLogs(seed), length: time.Minute, consumers: true, keys: seed == 1, maxAppendBytes: appendBytesOf(seed)}
 			res := simulate(t, opt)
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
@@ -143,6 +143,7 @@ func simulateInChild(t *testing.T, seed uint64) {
 		opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
 	}
 	opt.keys = seed%13%2 == 1
+	opt.oldLogs = beginsOnOldLogs(seed)
 	opt.bucket = seed%11 == 10
 	res := simulate(t, opt)
 	line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}

@@ -25,7 +25,7 @@ type counts struct {
 	VoterChanges, Harmed, LowDisks, Interrupted, Behind         int
 	SizeCuts, FullTopics, PinnedReads                           int
 	Conditions, KeyConflicts, FailedLookups, KeyReads, Holes    int
-	Points, Evictions, Swept                                    int
+	Points, Evictions, Swept, SwitchCrashes                     int
 	LateKeys, ModeChanges, LostKeyFiles                         int
 	Compactions, ExpiredTombstones, StoppedCursors              int
 }

@@ -37,6 +37,7 @@ type simOptions struct {
 	consumers bool // clients use cursors and queues too
 	bucket    bool // with packs: nodes evict to a bucket that has faults
 	keys      bool // topics have keys
+	oldLogs   bool // the nodes begin on logs of format 1, and crash around the switch
 
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
 }
@@ -58,6 +59,9 @@ type world struct {
 
 	streams      uint64      // how many random sources world.spawn has created
 	holdsReplays atomic.Bool // world.replayRPCs sends nothing
+
+	oldRecords    uint64       // how many records all old logs have
+	switchCrashes atomic.Int64 // how many more nodes crash when they store the switch
 
 	heartbeat     time.Duration
 	commitTimeout time.Duration
@@ -332,7 +336,18 @@ func (w *world) boot(n int) {
 		ids = append(ids, simID(i+1, 1))
 	}
 	for _, id := range ids {
-		w.add(id).start()
+		w.add(id)
+		w.o.mu.Lock()
+		w.o.config.Servers = append(w.o.config.Servers, raft.Server{ID: raft.ServerID(id)})
+		w.o.mu.Unlock()
+	}
+	if w.opt.oldLogs {
+		w.writeOldLogs()
+		w.playSwitch()
+		return
+	}
+	for _, h := range w.all() {
+		h.start()
 	}
 	for i, h := range w.all() {
 		node := w.running(h)
@@ -349,11 +364,6 @@ func (w *world) boot(n int) {
 			w.o.violate("opens", "%s: %v", h.id, err)
 		}
 	}
-	w.o.mu.Lock()
-	for _, id := range ids {
-		w.o.config.Servers = append(w.o.config.Servers, raft.Server{ID: raft.ServerID(id)})
-	}
-	w.o.mu.Unlock()
 }
 
 // simResult is the outcome of a simulation.
