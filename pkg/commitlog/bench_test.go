@@ -48,22 +48,22 @@ func BenchmarkAppend(b *testing.B) {
 // rawFile is the least that a log must do: one write to a preallocated file and one
 // fdatasync for each batch.
 type rawFile struct {
-	dir   string
-	n     int
-	f     vfs.File
-	place int64
+	dir        string
+	n          int
+	f          vfs.File
+	byteOffset int64
 }
 
 const rawBytes = commitlog.DefaultSegmentBytes
 
 func newRawFile(b *testing.B) *rawFile {
-	r := &rawFile{dir: b.TempDir(), place: rawBytes}
+	r := &rawFile{dir: b.TempDir(), byteOffset: rawBytes}
 	b.Cleanup(func() { require.NoError(b, r.f.Close()) })
 	return r
 }
 
 func (r *rawFile) append(b *testing.B, p []byte) {
-	if r.place+int64(len(p)) > rawBytes {
+	if r.byteOffset+int64(len(p)) > rawBytes {
 		if r.f != nil {
 			require.NoError(b, r.f.Close())
 		}
@@ -72,15 +72,15 @@ func (r *rawFile) append(b *testing.B, p []byte) {
 		require.NoError(b, err)
 		require.NoError(b, f.Allocate(rawBytes))
 		require.NoError(b, f.Sync())
-		r.f, r.place = f, 0
+		r.f, r.byteOffset = f, 0
 	}
-	if _, err := r.f.WriteAt(p, r.place); err != nil {
+	if _, err := r.f.WriteAt(p, r.byteOffset); err != nil {
 		b.Fatal(err)
 	}
 	if err := r.f.Sync(); err != nil {
 		b.Fatal(err)
 	}
-	r.place += int64(len(p))
+	r.byteOffset += int64(len(p))
 }
 
 // BenchmarkRead reads 1 KiB records in sequence: older ones from the page cache, and the

@@ -75,7 +75,7 @@ func TestReadsWhileClosing(t *testing.T) {
 }
 
 // A reader sees the offset index as it is before a rewind or after it, never in between: a
-// node answers reads while it restores its newest checkpoint.
+// node serves reads while it restores its newest checkpoint.
 func TestReadsWhileRewinding(t *testing.T) {
 	mem := memfs.New()
 	l := open(t, smallOptions(mem))
@@ -170,10 +170,10 @@ func TestReadsWhileCutting(t *testing.T) {
 	requireEntries(t, l, es[:29])
 }
 
-// The log examines how far damage reaches, while a new leader cuts the damaged entries off and stores others
-// in their place. The new entries must not count as damaged. The test puts the cut at each read of the
+// The log examines how far corruption reaches, while a new leader cuts the corrupt entries off and stores others
+// in their place. The new entries must not count as corrupt. The test puts the cut at each read of the
 // examination in turn.
-func TestTruncationWhileDamageIsExamined(t *testing.T) {
+func TestTruncationWhileCorruptionIsExamined(t *testing.T) {
 	for n := int64(1); ; n++ {
 		mem := memfs.New()
 		var on, hit atomic.Bool
@@ -196,12 +196,12 @@ func TestTruncationWhileDamageIsExamined(t *testing.T) {
 			require.NoError(t, l.TruncateSuffix(8))
 			require.NoError(t, l.Append(want[7:]))
 		}
-		var place int64 // where the data of entry 9 begins in the file; all frames have the same length
+		var byteOffset int64 // where the data of entry 9 begins in the file; all frames have the same length
 		first, err := vfs.ReadFile(mem, dir+"/"+segments(t, mem)[0])
 		require.NoError(t, err)
-		place = int64(bytes.Index(first, es[8].Data))
-		require.Positive(t, place)
-		require.NoError(t, mem.Corrupt(dir+"/"+segments(t, mem)[0], place, 1))
+		byteOffset = int64(bytes.Index(first, es[8].Data))
+		require.Positive(t, byteOffset)
+		require.NoError(t, mem.Corrupt(dir+"/"+segments(t, mem)[0], byteOffset, 1))
 		on.Store(true)
 		_, err = l.Entry(9)
 		if !hit.Load() {

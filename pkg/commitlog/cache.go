@@ -28,8 +28,8 @@ type cache struct {
 type chunk [chunkEntries]cachedEntry
 
 type cachedEntry struct {
-	entry Entry
-	place int64 // the byte at which its frame begins in the segment
+	entry      Entry
+	byteOffset int64 // the byte at which its frame begins in the segment
 }
 
 // get returns the entry at index. It is valid while the cache is not changed.
@@ -46,7 +46,7 @@ func (c *cache) chunk(index uint64) **chunk {
 }
 
 // push adds e, which follows the newest entry, and drops the oldest ones that no longer fit.
-func (c *cache) push(e *Entry, place int64) {
+func (c *cache) push(e *Entry, byteOffset int64) {
 	if c.n == 0 {
 		c.first = e.Index
 	}
@@ -61,7 +61,7 @@ func (c *cache) push(e *Entry, place int64) {
 		}
 		c.spare = nil
 	}
-	(*slot)[e.Index%chunkEntries] = cachedEntry{*e, place}
+	(*slot)[e.Index%chunkEntries] = cachedEntry{*e, byteOffset}
 	c.n++
 	c.bytes += cacheCost(e)
 	c.evict(0)

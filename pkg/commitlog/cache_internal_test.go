@@ -53,7 +53,7 @@ func TestCacheAgainstAList(t *testing.T) {
 			it, ok := c.get(held[i].Index)
 			require.True(t, ok, "seed %d", seed)
 			require.Equal(t, held[i], it.entry)
-			require.Equal(t, int64(held[i].Index)*8, it.place)
+			require.Equal(t, int64(held[i].Index)*8, it.byteOffset)
 			want[held[i].Index>>chunkBits] = true
 		}
 		_, ok := c.get(next)

@@ -162,7 +162,7 @@ func (l *topicLog) scrub() {
 	require.NoError(l.t, l.Scrub(l.t.Context(), 0, noPacing))
 }
 
-// requireIntact compares all topics and positions with the lists, and requires that the log reports no damage.
+// requireIntact compares all topics and positions with the lists, and requires that the log reports no corruption.
 func (l *topicLog) requireIntact() {
 	t := l.t
 	require.Equal(t, l.next, l.Visible())

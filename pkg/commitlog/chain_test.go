@@ -35,11 +35,11 @@ func (w *watchedFS) Create(name string) (vfs.File, error) {
 	return watchedFile{f, w, path.Ext(name) == ".off"}, err
 }
 
-func (f watchedFile) ReadAt(b []byte, place int64) (int, error) {
+func (f watchedFile) ReadAt(b []byte, byteOffset int64) (int, error) {
 	if f.fs.onRead != nil {
 		f.fs.onRead(f.isIndex, len(b))
 	}
-	return f.File.ReadAt(b, place)
+	return f.File.ReadAt(b, byteOffset)
 }
 
 // readCounts counts what a call has read: the index records, and the number and total bytes of its reads from segments.
@@ -63,7 +63,7 @@ func watchedLog(t *testing.T) (*topicLog, *watchedFS) {
 	return newTopicLog(t, commitlog.Options{FS: fs, Dir: dir, SegmentBytes: 1 << 20, CacheBytes: 1, OffsetBatches: 64}, 1), fs
 }
 
-// I16: lookups stay cheap in a topic that retains 2,000 batches while ten times as many are written to it.
+// L16: lookups stay cheap in a topic that retains 2,000 batches while ten times as many are written to it.
 func TestLookupsStayLogarithmicUnderRetention(t *testing.T) {
 	testutil.Heavy(t)
 	l, fs := watchedLog(t)
@@ -90,7 +90,7 @@ func TestLookupsStayLogarithmicUnderRetention(t *testing.T) {
 	}
 }
 
-// I16
+// L16
 func TestPublishAndTailReadLookAtFewRecords(t *testing.T) {
 	l, fs := watchedLog(t)
 	topics := make([]uint64, 10_000)
@@ -135,7 +135,7 @@ func TestReadChainMergesNearbyBatchesIntoOneRead(t *testing.T) {
 	}
 }
 
-// I8: retention removes the files at each point of a read.
+// L8: retention removes the files at each point of a read.
 func TestRetentionOvertakesAReadOfATopic(t *testing.T) {
 	for n, overtaken := 1, true; overtaken; n++ {
 		fs := &watchedFS{FS: memfs.New()}
@@ -163,7 +163,7 @@ func TestRetentionOvertakesAReadOfATopic(t *testing.T) {
 	}
 }
 
-// I8
+// L8
 func TestTopicsAreReadDuringWrites(t *testing.T) {
 	l := newMixedLog(t, smallOptions(memfs.New()), 30)
 	type readCase struct {

@@ -27,7 +27,7 @@ func contents(t *testing.T, fs vfs.FS) map[string]string {
 	return files
 }
 
-// I2: Open reports a flipped bit in any frame below the durable end and in any segment
+// L2: Open reports a flipped bit in any frame below the durable end and in any segment
 // header, and changes nothing because of it.
 func TestFlippedBitIsCorruption(t *testing.T) {
 	mem := memfs.New()
@@ -43,21 +43,21 @@ func TestFlippedBitIsCorruption(t *testing.T) {
 		b, err := vfs.ReadFile(mem, dir+"/"+name)
 		require.NoError(t, err)
 		used := usedBytes(b)
-		for place := 0; place < used; place++ {
-			if place >= 52 && place < 64 {
+		for byteOffset := 0; byteOffset < used; byteOffset++ {
+			if byteOffset >= 52 && byteOffset < 64 {
 				continue // unused padding in the header
 			}
 			fs := mem.Kill()
-			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
+			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(byteOffset), 1<<(byteOffset%8)))
 			before := contents(t, fs)
 			_, err := commitlog.Open(smallOptions(fs))
 			var corrupt *commitlog.CorruptError
-			require.ErrorAs(t, err, &corrupt, "%s at %d", name, place)
+			require.ErrorAs(t, err, &corrupt, "%s at %d", name, byteOffset)
 			require.NotEmpty(t, corrupt.Path)
 			after := contents(t, fs)
 			for n, c := range before {
 				if strings.HasSuffix(n, ".seg") {
-					require.Equal(t, c, after[n], "%s at %d: Open must not change a segment", name, place)
+					require.Equal(t, c, after[n], "%s at %d: Open must not change a segment", name, byteOffset)
 				}
 			}
 			flipped++
@@ -67,8 +67,8 @@ func TestFlippedBitIsCorruption(t *testing.T) {
 }
 
 // withUnsyncedTail creates a log whose second Append, of count entries, is on the disk but not known to be
-// durable, as after a power loss. It returns the place of each of its frames.
-func withUnsyncedTail(t *testing.T, count int) (mem *memfs.FS, path string, places []int64) {
+// durable, as after a power loss. It returns the byte offset of each of its frames.
+func withUnsyncedTail(t *testing.T, count int) (mem *memfs.FS, path string, byteOffsets []int64) {
 	t.Helper()
 	mem = memfs.New()
 	o := smallOptions(mem)
@@ -86,24 +86,24 @@ func withUnsyncedTail(t *testing.T, count int) (mem *memfs.FS, path string, plac
 	require.NoError(t, f.Close())
 	const frame = 48 + 104
 	for i := range count {
-		places = append(places, 64+int64(2+i)*frame)
+		byteOffsets = append(byteOffsets, 64+int64(2+i)*frame)
 	}
-	return mem, dir + "/" + segments(t, mem)[0], places
+	return mem, dir + "/" + segments(t, mem)[0], byteOffsets
 }
 
-// I3: damage above the durable end in the newest write is a torn tail, even if a later frame of the same write is
-// intact. Everything before the damage stays.
+// L3: corruption above the durable end in the newest write is a torn tail, even if a later frame of the same write is
+// intact. Everything before the corruption stays.
 func TestTornTailIsCut(t *testing.T) {
 	for torn := range 4 {
 		for _, within := range []int64{0, 8, 30, 47, 48, 90, 147} {
-			mem, path, places := withUnsyncedTail(t, 4)
-			require.NoError(t, mem.Corrupt(path, places[torn]+within, 0xff))
+			mem, path, byteOffsets := withUnsyncedTail(t, 4)
+			require.NoError(t, mem.Corrupt(path, byteOffsets[torn]+within, 0xff))
 			o := smallOptions(mem)
 			o.SegmentBytes = 1 << 16
 			l := open(t, o)
 			want := entries(1, uint64(2+torn), 1, 100)
 			requireEntries(t, l, want)
-			// I5: the later frames, which were cut, never come back.
+			// L5: the later frames, which were cut, never come back.
 			next := entry(uint64(3+torn), 2, 100, 9)
 			require.NoError(t, l.Append([]commitlog.Entry{next}))
 			require.NoError(t, l.Close())
@@ -112,8 +112,8 @@ func TestTornTailIsCut(t *testing.T) {
 	}
 }
 
-// I2: each of three facts proves that damage is not a torn tail.
-func TestDamageThatIsNotATornTail(t *testing.T) {
+// L2: each of three facts proves that corruption is not a torn tail.
+func TestCorruptionThatIsNotATornTail(t *testing.T) {
 	big := func(fs vfs.FS) commitlog.Options {
 		o := smallOptions(fs)
 		o.SegmentBytes = 1 << 16
@@ -128,23 +128,23 @@ func TestDamageThatIsNotATornTail(t *testing.T) {
 		require.Equal(t, uint64(3), corrupt.Index)
 	}
 	t.Run("a later write is intact", func(t *testing.T) {
-		mem, path, places := withUnsyncedTail(t, 1)
+		mem, path, byteOffsets := withUnsyncedTail(t, 1)
 		l := open(t, big(mem))
 		require.NoError(t, l.Append(entries(4, 4, 1, 100)))
 		require.NoError(t, l.Close())
 		require.NoError(t, mem.Remove(dir+"/durable-end"))
-		require.NoError(t, mem.Corrupt(path, places[0], 1))
+		require.NoError(t, mem.Corrupt(path, byteOffsets[0], 1))
 		requireRefused(t, big(mem), "was written after it")
 	})
 	t.Run("below the durable end", func(t *testing.T) {
-		mem, path, places := withUnsyncedTail(t, 1)
+		mem, path, byteOffsets := withUnsyncedTail(t, 1)
 		require.NoError(t, open(t, big(mem)).Close()) // raises the durable end
-		require.NoError(t, mem.Corrupt(path, places[0], 1))
+		require.NoError(t, mem.Corrupt(path, byteOffsets[0], 1))
 		requireRefused(t, big(mem), "below the durable end")
 	})
 	t.Run("a checkpoint says that the entry is committed", func(t *testing.T) {
-		mem, path, places := withUnsyncedTail(t, 1)
-		require.NoError(t, mem.Corrupt(path, places[0], 1))
+		mem, path, byteOffsets := withUnsyncedTail(t, 1)
+		require.NoError(t, mem.Corrupt(path, byteOffsets[0], 1))
 		o := big(mem)
 		o.KnownCommit = 3
 		requireRefused(t, o, "committed")
@@ -177,10 +177,10 @@ func TestDamageThatIsNotATornTail(t *testing.T) {
 	})
 }
 
-// I7: Open does not verify entries at or below the checkpoint. The log never serves them
-// damaged.
-func TestDamageBelowTheCheckpoint(t *testing.T) {
-	for name, place := range map[string]int64{"header": 64 + 152 + 9, "payload": 64 + 152 + 60} {
+// L7: Open does not verify entries at or below the checkpoint. The log never serves them
+// corrupt.
+func TestCorruptionBelowTheCheckpoint(t *testing.T) {
+	for name, byteOffset := range map[string]int64{"header": 64 + 152 + 9, "payload": 64 + 152 + 60} {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
 			l := open(t, smallOptions(mem))
@@ -192,7 +192,7 @@ func TestDamageBelowTheCheckpoint(t *testing.T) {
 			names := segments(t, mem)
 			for _, n := range []string{names[0], names[len(names)-1]} {
 				fs := mem.Kill()
-				require.NoError(t, fs.Corrupt(dir+"/"+n, place, 4))
+				require.NoError(t, fs.Corrupt(dir+"/"+n, byteOffset, 4))
 				o := smallOptions(fs)
 				o.VerifiedTo = 30
 				l := open(t, o)
@@ -221,8 +221,8 @@ func TestDamageBelowTheCheckpoint(t *testing.T) {
 	}
 }
 
-// I9: the offset index is never trusted.
-func TestDamagedOffsetIndex(t *testing.T) {
+// L9: the offset index is never trusted.
+func TestCorruptedOffsetIndex(t *testing.T) {
 	mem := memfs.New()
 	l := open(t, smallOptions(mem))
 	es := entries(1, 10, 1, 60)
@@ -234,16 +234,16 @@ func TestDamagedOffsetIndex(t *testing.T) {
 		if !strings.HasSuffix(name, ".off") {
 			continue
 		}
-		for place := range len(body) {
-			if within := place % 56; within >= 52 || place < 56 && within >= 28 {
+		for byteOffset := range len(body) {
+			if within := byteOffset % 56; within >= 52 || byteOffset < 56 && within >= 28 {
 				continue // unused padding
 			}
 			fs := mem.Kill()
-			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 0x10))
+			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(byteOffset), 0x10))
 			l, err := commitlog.Open(smallOptions(fs))
 			require.NoError(t, err)
 			if l.Visible() == 10 {
-				// Damage inside a sealed file shows when a reader comes to it.
+				// Corruption inside a sealed file shows when a reader comes to it.
 				failed := 0
 				for off := range uint64(10) {
 					got, err := l.Read(off, 1)
@@ -285,22 +285,22 @@ func TestOpenWarnsOfSegmentsWithoutADurableEnd(t *testing.T) {
 	require.Len(t, log.With("[WARN]", "no durable end"), 1)
 }
 
-func TestADamagedHeaderOfTheNewestExpiredFrame(t *testing.T) {
-	// damage returns a log that starts after entry 3. Its durable end is old.
-	damage := func(t *testing.T, retained int, headers ...int) *memfs.FS {
-		fs, path, places := withUnsyncedTail(t, 1+retained)
+func TestACorruptedHeaderOfTheNewestExpiredFrame(t *testing.T) {
+	// corruption returns a log that starts after entry 3. Its durable end is old.
+	corruption := func(t *testing.T, retained int, headers ...int) *memfs.FS {
+		fs, path, byteOffsets := withUnsyncedTail(t, 1+retained)
 		end := readFile(t, fs, dir+"/durable-end")
 		l := open(t, smallOptions(fs))
 		require.NoError(t, l.SetStart(commitlog.Start{Index: 3, Term: 1}))
 		require.NoError(t, l.Close())
 		writeFile(t, fs, dir+"/durable-end", end)
 		for _, index := range headers {
-			require.NoError(t, fs.Corrupt(path, places[index-3], 1))
+			require.NoError(t, fs.Corrupt(path, byteOffsets[index-3], 1))
 		}
 		return fs
 	}
 	t.Run("lets the log cut the entries after it", func(t *testing.T) {
-		fs := damage(t, 2, 3)
+		fs := corruption(t, 2, 3)
 		l := open(t, smallOptions(fs))
 		requireEntries(t, l, entries(4, 5, 1, 100))
 		require.NoError(t, l.TruncateSuffix(4))
@@ -312,7 +312,7 @@ func TestADamagedHeaderOfTheNewestExpiredFrame(t *testing.T) {
 		requireEntries(t, open(t, smallOptions(fs.Crash(1))), later)
 	})
 	t.Run("stops Open if no frame follows, since it may hide an entry", func(t *testing.T) {
-		for _, fs := range []*memfs.FS{damage(t, 0, 3), damage(t, 1, 3, 4)} {
+		for _, fs := range []*memfs.FS{corruption(t, 0, 3), corruption(t, 1, 3, 4)} {
 			_, err := commitlog.Open(smallOptions(fs))
 			var corrupt *commitlog.CorruptError
 			require.ErrorAs(t, err, &corrupt)

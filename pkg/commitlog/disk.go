@@ -14,7 +14,7 @@ import (
 )
 
 // disk is the directory of a log. It remembers the first failure of any of its operations. From then on,
-// nothing in the directory is trusted until the log is opened again (I4).
+// nothing in the directory is trusted until the log is opened again (L4).
 //
 // An operation that fails returns the *FatalError to its caller, which holds locks. The exported method of Log
 // releases those locks and then passes the error to disk.report. Only disk.report notifies the operator.
@@ -77,6 +77,7 @@ func (d *disk) lockUnlessHung(mu *sync.Mutex) bool {
 // The caller must not hold a lock that readers take.
 func (d *disk) fail(op, path string, err error) error {
 	f := &FatalError{Op: op, Path: path, Err: err}
+	// Only the first failure counts, so all calls return one error and OnFatal runs once (L4).
 	if !d.failed.CompareAndSwap(nil, f) {
 		return d.failed.Load()
 	}
@@ -132,9 +133,9 @@ func (d *disk) discard(name string, h *handle) error {
 	return nil
 }
 
-// write writes all of b at place in f. Any error marks the disk as failed, even a full disk.
-func (d *disk) write(f vfs.File, path string, b []byte, place int64) error {
-	if n, err := f.WriteAt(b, place); err != nil || n < len(b) {
+// write writes all of b at byteOffset in f. Any error marks the disk as failed, even a full disk.
+func (d *disk) write(f vfs.File, path string, b []byte, byteOffset int64) error {
+	if n, err := f.WriteAt(b, byteOffset); err != nil || n < len(b) {
 		return d.fail("write", path, shortWriteError(err))
 	}
 	return nil
@@ -144,6 +145,7 @@ func (d *disk) write(f vfs.File, path string, b []byte, place int64) error {
 func (d *disk) syncEntries(f vfs.File, path string) error {
 	begin := time.Now()
 	if err := f.Sync(); err != nil {
+		// A retry could succeed without the data, because a failed sync may mark its pages clean.
 		return d.fail("sync", path, err)
 	}
 	took := time.Since(begin)

@@ -1,9 +1,9 @@
 // Package commitlog stores the entries of one replicated log on one node. It finds the records in them by their offset
 // in the log, or by their offset in a topic ([Link]). Where topics are concerned, the log's own offsets are called
-// positions. A field or variable named "place" holds a byte offset in a file.
+// positions. A field named Place holds a byte offset in a file.
 //
 // The invariant: every entry that [Log.Append] acknowledged survives any crash unchanged, and no read returns data
-// that was not appended. DESIGN.md beside this file numbers the parts of this invariant (I1…), says what each failure
+// that was not appended. DESIGN.md beside this file numbers the parts of this invariant (L1…), says what each failure
 // leads to, and lists the files of the package in the order to read them. docs/format.md lists the files on disk.
 //
 // The package raftstore appends, truncates and reads entries by index. The state

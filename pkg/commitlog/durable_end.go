@@ -13,12 +13,12 @@ import (
 //
 //	 0        8       16     24     32      40      48    52      64
 //	+--------+-------+------+------+-------+-------+-----+-------+
-//	| magic  | index | term | id   | place | cut   | crc | zeros |
+//	| magic  | index | term | id   | byte  | cut   | crc | zeros |
 //	+--------+-------+------+------+-------+-------+-----+-------+
 //
 // The log overwrites this file in place after every sync of a segment, without syncing it. It syncs the file before
 // any operation that shortens the log. A file that does not verify counts as absent. The field cut is 1 if the log
-// truncated the segment at place; some or all of the truncated bytes may still be on disk.
+// truncated the segment at the stored byte offset; some or all of the truncated bytes may still be on disk.
 const (
 	durableMagic = "LOGDEND1"
 	durableFile  = "durable-end"
@@ -28,8 +28,8 @@ const (
 type durableEnd struct {
 	index, term uint64 // the index and term of the newest entry
 	id          uint64 // the id of its segment
-	place       int64  // after the entry's frame
-	cut         uint64 // 1: the segment's bytes after place are invalid
+	byteOffset  int64  // after the entry's frame
+	cut         uint64 // 1: the segment's bytes after byteOffset are invalid
 }
 
 // durableEndFile writes the durable end. The log's writing lock guards it.
@@ -57,7 +57,7 @@ func (f *durableEndFile) open() (d durableEnd, ok bool, err error) {
 		return d, false, nil //nolint:nilerr // a file that is too short counts as absent
 	}
 	v, ok := decodeSmall(f.buf[:], durableMagic)
-	return durableEnd{index: v[0], term: v[1], id: v[2], place: int64(v[3]), cut: v[4]}, ok, nil
+	return durableEnd{index: v[0], term: v[1], id: v[2], byteOffset: int64(v[3]), cut: v[4]}, ok, nil
 }
 
 func (f *durableEndFile) create() error {
@@ -67,6 +67,7 @@ func (f *durableEndFile) create() error {
 		return fmt.Errorf("create %s: %w", p, err)
 	}
 	f.file = file
+	// Append overwrites this file after its entries are durable. A full disk would be fatal there.
 	if err := file.Allocate(smallFileBytes); err != nil {
 		return fmt.Errorf("allocate %s: %w", p, err)
 	}
@@ -78,11 +79,11 @@ func (f *durableEndFile) create() error {
 
 // write writes d and does not sync it.
 func (f *durableEndFile) write(d durableEnd) error {
-	encodeSmall(f.buf[:], durableMagic, [5]uint64{d.index, d.term, d.id, uint64(d.place), d.cut})
+	encodeSmall(f.buf[:], durableMagic, [5]uint64{d.index, d.term, d.id, uint64(d.byteOffset), d.cut})
 	return f.flush()
 }
 
-// lower makes d durable. It must be called before the log is shortened to d (I10).
+// lower makes d durable. It must be called before the log is shortened to d (L10).
 func (f *durableEndFile) lower(d durableEnd) error {
 	if err := f.write(d); err != nil {
 		return err

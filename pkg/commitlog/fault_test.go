@@ -26,7 +26,7 @@ func openFaulty(t *testing.T, fs vfs.FS, fatal *[]error) *commitlog.Log {
 	return l
 }
 
-// I4: if any operation of a write fails, the log fails, once, and acknowledges nothing.
+// L4: if any operation of a write fails, the log fails, once, and acknowledges nothing.
 func TestFailedWriteIsFatal(t *testing.T) {
 	errIO := syscall.EIO
 	for name, tc := range map[string]struct {
@@ -100,7 +100,7 @@ func retain(l *commitlog.Log) error {
 	return l.SetStart(commitlog.Start{Index: 1, Term: 1, Offset: 1})
 }
 
-// I4: the log detects a full disk before it writes anything, and the error is not fatal.
+// L4: the log detects a full disk before it writes anything, and the error is not fatal.
 func TestFullDisk(t *testing.T) {
 	for name, kind := range map[string]faultfs.Kind{"no inode": faultfs.Create, "no space": faultfs.Allocate} {
 		t.Run(name, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// I3: after a failed sync, entries may be readable and not durable. The next process writes
+// L3: after a failed sync, entries may be readable and not durable. The next process writes
 // them again.
 func TestTailIsWrittenAgain(t *testing.T) {
 	var on faultfs.Switch
@@ -152,7 +152,7 @@ func TestTailIsWrittenAgain(t *testing.T) {
 	}
 }
 
-// I4: when a write hangs and Fail was called, Close returns, and the write is never
+// L4: when a write hangs and Fail was called, Close returns, and the write is never
 // acknowledged.
 func TestFailWhileAWriteHangs(t *testing.T) {
 	var on faultfs.Switch

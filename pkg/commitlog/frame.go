@@ -20,7 +20,7 @@ import (
 //	+----------------+----------------+------------------+----------------+
 //
 // Both CRCs are crc32c. The header CRC covers bytes 0–4 and 8–48. It is seeded with the segment's id and the frame's
-// byte offset, so a header verifies only where it was written (I5). The payload has its own CRC, stored in the header, so
+// byte offset, so a header verifies only where it was written (L5). The payload has its own CRC, stored in the header, so
 // index and term are known even if the payload is corrupt.
 //
 // The ordinal counts the frames before this one in the same write. A power loss may leave any subset of a write's
@@ -61,20 +61,20 @@ func crc(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 // headerSeedMultiplier spreads the upper half of an id over the seed of headerCRC.
 const headerSeedMultiplier = 0x9e3779b1
 
-// headerCRC returns the CRC of the frame header b at place in the segment id. Its initial value
+// headerCRC returns the CRC of the frame header b at byteOffset in the segment id. Its initial value
 // differs for any two byte offsets in a segment, and for two segments except for one chance in 2^32.
 // Every such difference changes the CRC.
-func headerCRC(b []byte, id uint64, place int64) uint32 {
+func headerCRC(b []byte, id uint64, byteOffset int64) uint32 {
 	seed := uint32(id) ^ uint32(id>>32)*headerSeedMultiplier
-	seed += uint32(place / frameAlign)
+	seed += uint32(byteOffset / frameAlign)
 	seed = crc32.Update(seed, castagnoli, b[0:4])
 	return crc32.Update(seed, castagnoli, b[8:frameHeaderBytes])
 }
 
 var zeros [frameHeaderBytes]byte
 
-// appendFrame appends e to buf, encoded as the frame at place in the segment id.
-func appendFrame(buf []byte, e *Entry, id uint64, place int64, ordinal uint16, commit uint64) []byte {
+// appendFrame appends e to buf, encoded as the frame at byteOffset in the segment id.
+func appendFrame(buf []byte, e *Entry, id uint64, byteOffset int64, ordinal uint16, commit uint64) []byte {
 	begin := len(buf)
 	buf = append(buf, zeros[:]...)
 	h := buf[begin:]
@@ -87,15 +87,15 @@ func appendFrame(buf []byte, e *Entry, id uint64, place int64, ordinal uint16, c
 	le.PutUint32(h[28:], crc(e.Data))
 	le.PutUint64(h[32:], uint64(e.AppendedAt))
 	le.PutUint64(h[40:], commit)
-	le.PutUint32(h[4:], headerCRC(h, id, place))
+	le.PutUint32(h[4:], headerCRC(h, id, byteOffset))
 	buf = append(buf, e.Data...) // a copy, so that frames are written together, with one call
 	pad := frameBytes(len(e.Data)) - frameHeaderBytes - int64(len(e.Data))
 	return append(buf, zeros[:pad]...)
 }
 
-// decodeHeader decodes the frame header that b begins with. b is at place in the segment id. ok
+// decodeHeader decodes the frame header that b begins with. b is at byteOffset in the segment id. ok
 // is false if no header verifies there.
-func decodeHeader(b []byte, id uint64, place int64) (h frameHeader, ok bool) {
+func decodeHeader(b []byte, id uint64, byteOffset int64) (h frameHeader, ok bool) {
 	if len(b) < frameHeaderBytes {
 		return h, false
 	}
@@ -114,7 +114,7 @@ func decodeHeader(b []byte, id uint64, place int64) (h frameHeader, ok bool) {
 	if h.index == 0 || h.length > MaxEntryBytes || b[25] != 0 {
 		return h, false
 	}
-	return h, le.Uint32(b[4:]) == headerCRC(b, id, place)
+	return h, le.Uint32(b[4:]) == headerCRC(b, id, byteOffset)
 }
 
 // hasValidPayload reports whether b, a whole frame with the header h, holds the payload that was

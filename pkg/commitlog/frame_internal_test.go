@@ -20,10 +20,10 @@ func TestFrameVerifiesOnlyWhereItWasWritten(t *testing.T) {
 	require.Equal(t, uint16(3), h.ordinal)
 	require.Equal(t, uint64(6), h.commit)
 	for name, at := range map[string]struct {
-		id    uint64
-		place int64
+		id         uint64
+		byteOffset int64
 	}{"another place": {1<<32 | 5, 648}, "another segment": {2<<32 | 5, 640}, "another segment's random half": {1<<32 | 6, 640}} {
-		_, ok := decodeHeader(b, at.id, at.place)
+		_, ok := decodeHeader(b, at.id, at.byteOffset)
 		require.False(t, ok, name)
 	}
 	for bit := range 8 * len(b) {

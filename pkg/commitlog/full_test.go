@@ -17,7 +17,7 @@ import (
 )
 
 // On a full disk the offset index grows in memory, by any number of files, and records stay
-// readable. When there is room again, the log writes the missing records. Meanwhile
+// readable. When there is space again, the log writes the missing records. Meanwhile
 // SyncOffsets refuses, since a checkpoint must not cover unwritten records.
 func TestOffsetIndexOnAFullDisk(t *testing.T) {
 	for _, kind := range []faultfs.Kind{faultfs.Create, faultfs.Write} {
@@ -92,7 +92,7 @@ func TestRewindOnAFullDisk(t *testing.T) {
 	require.Empty(t, fatal)
 }
 
-// On a full disk SetStart is refused and changes nothing. DropSpare makes room for it.
+// On a full disk SetStart is refused and changes nothing. DropSpare frees space for it.
 func TestSetStartOnAFullDisk(t *testing.T) {
 	q, err := faultfs.NewQuota(memfs.New(), dir, 1<<20)
 	require.NoError(t, err)
@@ -133,8 +133,8 @@ func requireOffsets(t *testing.T, l *commitlog.Log, want []commitlog.Applied) {
 	}
 }
 
-// If the directory has no room for a segment's name, the append that needs it is refused.
-// The next one succeeds when there is room.
+// If the directory has no space for a segment's name, the append that needs it is refused.
+// The next one succeeds when there is space.
 func TestRollOnAFullDisk(t *testing.T) {
 	var on faultfs.Switch
 	mem := memfs.New()

@@ -14,11 +14,11 @@ func FuzzFrame(f *testing.F) {
 	f.Add(appendFrame(nil, &e, 9, 64, 0, 0), uint64(9), uint32(8))
 	f.Add(appendFrame(nil, &Entry{Index: 1}, 1<<32, 64, 9, 1), uint64(1)<<32, uint32(8))
 	f.Fuzz(func(t *testing.T, b []byte, id uint64, at uint32) {
-		place := int64(at) * frameAlign
+		byteOffset := int64(at) * frameAlign
 		if len(b) >= frameHeaderBytes {
-			binary.LittleEndian.PutUint32(b[4:], headerCRC(b, id, place))
+			binary.LittleEndian.PutUint32(b[4:], headerCRC(b, id, byteOffset))
 		}
-		h, ok := decodeHeader(b, id, place)
+		h, ok := decodeHeader(b, id, byteOffset)
 		if !ok {
 			return
 		}
@@ -27,19 +27,19 @@ func FuzzFrame(f *testing.F) {
 		if int64(len(b)) >= h.bytes() {
 			end := frameHeaderBytes + int(h.length)
 			binary.LittleEndian.PutUint32(b[28:], crc(b[frameHeaderBytes:end]))
-			binary.LittleEndian.PutUint32(b[4:], headerCRC(b, id, place))
-			h, ok = decodeHeader(b, id, place)
+			binary.LittleEndian.PutUint32(b[4:], headerCRC(b, id, byteOffset))
+			h, ok = decodeHeader(b, id, byteOffset)
 			require.True(t, ok)
 			if h.hasValidPayload(b) {
 				got := h.entry(b)
-				require.Equal(t, b[:h.bytes()], appendFrame(nil, &got, id, place, h.ordinal, h.commit), "the encoding must be canonical")
+				require.Equal(t, b[:h.bytes()], appendFrame(nil, &got, id, byteOffset, h.ordinal, h.commit), "the encoding must be canonical")
 			}
 		}
 	})
 }
 
 func FuzzOffsetRecord(f *testing.F) {
-	f.Add(plainFormat.append(nil, &batch{Applied: Applied{FirstOffset: 1, Count: 2, Index: 3, Pos: 4, Len: 5, Timestamp: 6}, newest: 7, place: 64}))
+	f.Add(plainFormat.append(nil, &batch{Applied: Applied{FirstOffset: 1, Count: 2, Index: 3, Pos: 4, Len: 5, Timestamp: 6}, newest: 7, byteOffset: 64}))
 	f.Add(linkedFormat.append(nil, &batch{Applied: Applied{Count: 1, Link: Link{2, 3, 4, 5, 6}}, shortcuts: shortcuts{7, 8, 9, 10}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, format := range []offsetFormat{plainFormat, linkedFormat} {

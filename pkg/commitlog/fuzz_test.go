@@ -41,7 +41,7 @@ var healthy = sync.OnceValue(func() (h struct {
 	return h
 })
 
-// I2, I5, I14: a part of a file is overwritten, or the file is cut. Opening the log then
+// L2, L5, L14: a part of a file is overwritten, or the file is cut. Opening the log then
 // neither panics nor allocates memory for data that is not there, and every entry and
 // record that can be read is the one that was written.
 func FuzzDamagedDirectory(f *testing.F) {
@@ -49,7 +49,7 @@ func FuzzDamagedDirectory(f *testing.F) {
 	f.Add(uint8(3), uint32(0), []byte("LOGDSEG1"), false)
 	f.Add(uint8(5), uint32(64), []byte{}, true)
 	f.Add(uint8(9), uint32(20), []byte{1, 2, 3}, true)
-	f.Fuzz(func(t *testing.T, which uint8, place uint32, patch []byte, cut bool) {
+	f.Fuzz(func(t *testing.T, which uint8, byteOffset uint32, patch []byte, cut bool) {
 		h := healthy()
 		fs := h.fs.Kill()
 		p := path.Join(dir, h.names[int(which)%len(h.names)])
@@ -57,7 +57,7 @@ func FuzzDamagedDirectory(f *testing.F) {
 		require.NoError(t, err)
 		size, err := file.Size()
 		require.NoError(t, err)
-		at := int64(place) % (size + 1)
+		at := int64(byteOffset) % (size + 1)
 		patch = patch[:min(len(patch), 4096)]
 		_, err = file.WriteAt(patch, at)
 		require.NoError(t, err)

@@ -27,6 +27,7 @@ func (h *handle) acquire() bool {
 	for {
 		n := h.refs.Load()
 		if n == 0 {
+			// The last holder has closed the file, and may have unmapped it.
 			return false
 		}
 		if h.refs.CompareAndSwap(n, n+1) {

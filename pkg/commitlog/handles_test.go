@@ -66,7 +66,7 @@ func (l *countedLock) Close() error {
 	return l.Closer.Close()
 }
 
-// I4: whichever operation fails, Close leaves no file open. This matters because a process with several logs keeps
+// L4: whichever operation fails, Close leaves no file open. This matters because a process with several logs keeps
 // running after one has failed.
 func TestNothingStaysOpenAfterAFault(t *testing.T) {
 	runSteps := func(l *commitlog.Log) error {

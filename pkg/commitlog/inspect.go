@@ -12,7 +12,7 @@ import (
 )
 
 // Inspection reads the files of a log that is not open, as they are. It opens no file for
-// writing (I14). It reports corruption and does not say what Open would do about it.
+// writing (L14). It reports corruption and does not say what Open would do about it.
 type Inspection struct {
 	Start Start
 	Floor uint64      // segments with a lower id belong to a log that was emptied
@@ -150,8 +150,8 @@ func Inspect(fsys vfs.FS, dir string, onFinding func(Finding)) (_ *Inspection, e
 
 func (n *Inspection) path(name string) string { return n.dir + "/" + name }
 
-func (n *Inspection) report(kind FindingKind, name string, place int64, index uint64, what string) {
-	n.onFinding(Finding{Kind: kind, Path: n.path(name), Place: place, Index: index, What: what})
+func (n *Inspection) report(kind FindingKind, name string, byteOffset int64, index uint64, what string) {
+	n.onFinding(Finding{Kind: kind, Path: n.path(name), Place: byteOffset, Index: index, What: what})
 }
 
 // readSmallFiles reads the start record, its copy, and the durable end.

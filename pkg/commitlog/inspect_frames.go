@@ -65,62 +65,66 @@ func (n *Inspection) walk(s *segment, active bool, each func(*Frame) error) (tai
 	w := newWindow(s, size)
 	defer w.free()
 	prev := tail{s.prevIndex, s.prevTerm}
-	for place := int64(segmentHeaderBytes); place < size; {
-		h, ok, err := w.header(s.id, place)
+	for byteOffset := int64(segmentHeaderBytes); byteOffset < size; {
+		h, ok, err := w.header(s.id, byteOffset)
 		if err != nil {
 			return prev, err
 		}
 		if !ok {
-			clean, err := w.isZero(place)
+			clean, err := w.isZero(byteOffset)
 			if err != nil {
 				return prev, err
 			}
 			if clean && active {
 				break
 			}
-			at, next, more, err := w.search(s.id, place+frameAlign)
+			at, next, more, err := w.search(s.id, byteOffset+frameAlign)
 			// Skip frames that cannot belong there: there must be space for the entries before.
-			for more && err == nil && (at.index <= prev.index || at.index-prev.index-1 > uint64(next-place)/frameHeaderBytes || next+at.bytes() > size) {
+			for more && err == nil {
+				isPlausible := at.index > prev.index && at.index-prev.index-1 <= uint64(next-byteOffset)/frameHeaderBytes
+				if isPlausible && next+at.bytes() <= size {
+					break
+				}
 				at, next, more, err = w.search(s.id, next+frameAlign)
 			}
 			switch {
 			case err != nil:
 				return prev, err
 			case !more:
-				n.report(FindHeader, s.name, place, prev.index+1, "no frame verifies from here to the end of the segment, and it is not empty")
+				n.report(FindHeader, s.name, byteOffset, prev.index+1, "no frame verifies from here to the end of the segment, and it is not empty")
 				return prev, nil
 			}
 			first := prev.index + 1
 			if at.index > n.Start.Index+1 {
 				first = max(first, n.Start.Index+1) // an index up to the start would say that no needed entry is affected
 			}
-			n.report(FindHeader, s.name, place, first, fmt.Sprintf("frame header checksum mismatch; the next good frame is entry %d at %d", at.index, next))
-			h, place = at, next
+			n.report(FindHeader, s.name, byteOffset, first, fmt.Sprintf("frame header checksum mismatch; the next good frame is entry %d at %d", at.index, next))
+			h, byteOffset = at, next
 			prev.index = h.index - 1
 		}
 		if h.index != prev.index+1 {
-			n.report(FindHeader, s.name, place, h.index, fmt.Sprintf("entry %d follows entry %d", h.index, prev.index))
+			n.report(FindHeader, s.name, byteOffset, h.index, fmt.Sprintf("entry %d follows entry %d", h.index, prev.index))
 		}
 		if h.term < prev.term {
-			n.report(FindHeader, s.name, place, h.index, fmt.Sprintf("term %d follows term %d", h.term, prev.term))
+			n.report(FindHeader, s.name, byteOffset, h.index, fmt.Sprintf("term %d follows term %d", h.term, prev.term))
 		}
-		b, err := w.at(place, h.bytes())
+		b, err := w.at(byteOffset, h.bytes())
 		if err != nil {
 			return prev, err
 		}
 		intact := h.hasValidPayload(b)
 		if !intact {
-			n.report(FindPayload, s.name, place, h.index, "payload checksum mismatch")
+			n.report(FindPayload, s.name, byteOffset, h.index, "payload checksum mismatch")
 		}
 		err = each(&Frame{
-			Entry: h.entry(b), Segment: s.name, Place: place, Ordinal: h.ordinal,
+			Entry: h.entry(b), Segment: s.name, Place: byteOffset, Ordinal: h.ordinal,
 			Commit: h.commit, PayloadCRC: h.payloadCRC, Damaged: !intact,
 		})
 		if err != nil {
 			return prev, err
 		}
 		prev = tail{h.index, h.term}
-		place += h.bytes()
+		byteOffset += h.bytes()
 	}
 	return prev, nil
 }

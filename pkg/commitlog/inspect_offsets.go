@@ -62,8 +62,8 @@ func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*Of
 		f.newest = v.sealed[len(v.sealed)-1].newest
 	}
 	size := f.format.bytes()
-	for slot := 0; f.place(slot) < int64(len(b)); slot++ {
-		at := f.place(slot)
+	for slot := 0; f.byteOffset(slot) < int64(len(b)); slot++ {
+		at := f.byteOffset(slot)
 		var r batch
 		switch rest := b[at:]; {
 		case len(rest) < size || !f.format.decode(rest, slot, &r) || !isAllZeros(rest[f.format.checksummedBytes()+4:size]):
@@ -73,7 +73,9 @@ func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*Of
 			n.report(FindOffsets, f.name, at, r.Index, fmt.Sprintf("record of offset %d where %d must come next", r.FirstOffset, v.next))
 			return false, nil
 		}
-		v.recent, v.next, f.newest = append(v.recent, r), r.next(), r.newest
+		v.recent = append(v.recent, r)
+		v.next = r.next()
+		f.newest = r.newest
 		if r.isFiller() {
 			continue
 		}
@@ -83,7 +85,7 @@ func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*Of
 		} else if err != nil {
 			return false, err
 		}
-		if err := each(&OffsetRecord{Applied: r.Applied, Newest: r.newest, Place: r.place, File: f.name, FilePlace: at}); err != nil {
+		if err := each(&OffsetRecord{Applied: r.Applied, Newest: r.newest, Place: r.byteOffset, File: f.name, FilePlace: at}); err != nil {
 			return false, err
 		}
 	}

@@ -11,12 +11,13 @@ import (
 func (n *Inspection) CorrectedFrames(from uint64, each func(f *Frame, guess []byte) error) error {
 	var next point // where the frame after the last one begins, unless it begins a segment
 	correctHeaders := func(before uint64) error {
-		for next.index = max(next.index, 1); next.index < before; next.index++ {
+		next.index = max(next.index, 1)
+		for ; next.index < before; next.index++ {
 			f, err := n.frameWithCorrectedHeader(next)
 			if f == nil {
 				return err
 			}
-			next.place = f.Place + frameBytes(len(f.Data))
+			next.byteOffset = f.Place + frameBytes(len(f.Data))
 			if err := each(f, nil); err != nil {
 				return err
 			}
@@ -60,24 +61,24 @@ func (n *Inspection) frameWithCorrectedHeader(at point) (*Frame, error) {
 		return nil, nil
 	}
 	if s.first == at.index {
-		at.place = segmentHeaderBytes
+		at.byteOffset = segmentHeaderBytes
 	}
-	header, err := s.bytesAt(at.place, frameHeaderBytes)
+	header, err := s.bytesAt(at.byteOffset, frameHeaderBytes)
 	if err != nil {
 		return nil, err
 	}
 	for i, stored := range header {
 		for change := 1; change <= 0xff; change++ {
 			header[i] = stored ^ byte(change)
-			h, ok := decodeHeader(header, s.id, at.place)
+			h, ok := decodeHeader(header, s.id, at.byteOffset)
 			if !ok || h.index != at.index {
 				continue
 			}
-			b, err := s.bytesAt(at.place, h.bytes())
+			b, err := s.bytesAt(at.byteOffset, h.bytes())
 			if err != nil || !h.hasValidPayload(b) {
 				return nil, err
 			}
-			return &Frame{Entry: h.entry(b), Segment: s.name, Place: at.place, Ordinal: h.ordinal, Commit: h.commit, PayloadCRC: h.payloadCRC}, nil
+			return &Frame{Entry: h.entry(b), Segment: s.name, Place: at.byteOffset, Ordinal: h.ordinal, Commit: h.commit, PayloadCRC: h.payloadCRC}, nil
 		}
 		header[i] = stored
 	}
@@ -85,12 +86,12 @@ func (n *Inspection) frameWithCorrectedHeader(at point) (*Frame, error) {
 }
 
 // bytesAt returns nil if the file ends before the last of the bytes.
-func (s *segment) bytesAt(place, size int64) ([]byte, error) {
-	if place+size > s.size {
+func (s *segment) bytesAt(byteOffset, size int64) ([]byte, error) {
+	if byteOffset+size > s.size {
 		return nil, nil
 	}
 	b := make([]byte, size)
-	return b, readFull(s.handle.file, b, place)
+	return b, readFull(s.handle.file, b, byteOffset)
 }
 
 // correctOneByte returns a copy of data that differs in one byte and has the wanted checksum, or nil unless there is exactly one.
@@ -107,6 +108,7 @@ func correctOneByte(data []byte, want uint32) (corrected []byte) {
 		row := rowOf[difference>>24]
 		if difference == castagnoli[row] {
 			if corrected != nil {
+				// Two corrections fit, and picking one could invent a record.
 				return nil
 			}
 			corrected = bytes.Clone(data)

@@ -17,15 +17,15 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// While a log is written, read and scrubbed, its sealed segments are damaged and repaired
+// While a log is written, read and scrubbed, its sealed segments are corrupt and repaired
 // all the time. No wrong entry is read, no append waits for a repair, and in the end all
 // entries are there.
 func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 	const rounds = 300
 	mem := memfs.New()
 	o := smallOptions(mem)
-	damage := make(chan struct{}, 1) // signals new damage
-	o.OnDamage = func(commitlog.Damage) { wait.Wake(damage) }
+	corruption := make(chan struct{}, 1) // signals new corruption
+	o.OnDamage = func(commitlog.Damage) { wait.Wake(corruption) }
 	l, err := commitlog.Open(o)
 	require.NoError(t, err)
 	all := &model{entries: entries(1, 60+rounds, 2, 60)}
@@ -56,7 +56,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 			if _, err := m.checkRecords(l); err != nil {
 				return err
 			}
-			// The damage may not be listed yet: this goroutine only reads.
+			// The corruption may not be listed yet: this goroutine only reads.
 			for range 20 {
 				i := 1 + rng.Uint64N(n)
 				e, err := l.Entry(i)
@@ -84,7 +84,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 		return nil
 	}
 	run(func(*rand.Rand) error {
-		<-damage
+		<-corruption
 		return repair()
 	})
 	rng := rand.New(rand.NewPCG(4, 4))
@@ -107,7 +107,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 		default:
 		}
 	}
-	// On a busy machine the writer may end before much damage was done, or found.
+	// On a busy machine the writer may end before much corruption was done, or found.
 	for until := time.Now().Add(time.Minute); repaired.Load() <= 20 && len(fail) == 0; time.Sleep(time.Millisecond) {
 		require.True(t, time.Now().Before(until), "%d entries repaired, damaged: %v", repaired.Load(), l.Damage())
 		if len(l.Damage()) == 0 {
@@ -115,7 +115,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 		}
 	}
 	done.Store(true)
-	o.OnDamage(commitlog.Damage{}) // wakes the goroutine that waits for damage
+	o.OnDamage(commitlog.Damage{}) // wakes the goroutine that waits for corruption
 	wg.Wait()
 	close(fail)
 	require.NoError(t, <-fail)
@@ -128,7 +128,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 	all.requireMatches(t, l, mem, "after the last repair")
 }
 
-// A full disk stops a repair, which continues when there is room. An I/O error is fatal to the log. In both cases
+// A full disk stops a repair, which continues when there is space. An I/O error is fatal to the log. In both cases
 // intact entries stay intact.
 func TestRepairOnAFullOrFailingDisk(t *testing.T) {
 	mem, m := buildLog(t, 40, 60)

@@ -33,28 +33,28 @@ type Log struct {
 	scrubber scrubber
 	repairs  repairer
 
-	writing  sync.Mutex     // held by all calls that change entries; guards this group
-	starts   startFiles     //
-	durable  durableEndFile //
-	spares   spares         // preallocated segments
-	active   *segment       // gets the next frame; nil: the next write begins a new segment
-	zeros    zerosAhead     // in the active segment
-	buf      []byte         // encode buffer of Append, reused
-	places   []int64        // byte offsets of the frames of one Append, reused
-	points   []point        // index and byte offset of the frames that are not written yet
-	released bool           // the files are closed
+	writing     sync.Mutex     // held by all calls that change entries; guards this group
+	starts      startFiles     //
+	durable     durableEndFile //
+	spares      spares         // preallocated segments
+	active      *segment       // gets the next frame; nil: the next write begins a new segment
+	zeros       zerosAhead     // in the active segment
+	buf         []byte         // encode buffer of Append, reused
+	byteOffsets []int64        // byte offsets of the frames of one Append, reused
+	points      []point        // index and byte offset of the frames that are not written yet
+	released    bool           // the files are closed
 
 	sweeping sync.Mutex // held by Sweep, across I/O; Close takes it while holding l.writing, which Sweep never takes
 
-	mu         sync.RWMutex // guards this group; a call that changes these fields holds l.writing, too
-	closed     bool         // Close may set it without holding l.writing
-	start      startRecord  // the log begins after it
-	last       tail         // the newest durable entry; start if there is none
-	segments   []*segment   // ascending; replaced, never changed in place
-	expired    []*segment   // below the start, until Sweep removes them; Sweep does not hold l.writing
-	cache      cache        // the newest entries
-	generation uint64       // incremented when entries are removed or repaired
-	damage     damageList   // the scrubber changes it without holding l.writing
+	mu         sync.RWMutex   // guards this group; a call that changes these fields holds l.writing, too
+	closed     bool           // Close may set it without holding l.writing
+	start      startRecord    // the log begins after it
+	last       tail           // the newest durable entry; start if there is none
+	segments   []*segment     // ascending; replaced, never changed in place
+	expired    []*segment     // below the start, until Sweep removes them; Sweep does not hold l.writing
+	cache      cache          // the newest entries
+	generation uint64         // incremented when entries are removed or repaired
+	corruption corruptionList // the scrubber changes it without holding l.writing
 
 	committed atomic.Uint64 // highest commit index known; never falls
 }
@@ -87,6 +87,7 @@ func Open(o Options) (_ *Log, err error) {
 	if err := o.FS.MkdirAll(o.Dir); err != nil {
 		return nil, fmt.Errorf("make directory %s: %w", o.Dir, err)
 	}
+	// Recovery cuts and removes files, which would destroy the writes of another process.
 	l.lock, err = o.FS.Lock(l.disk.path(lockFile))
 	if err != nil {
 		return nil, fmt.Errorf("lock log: %w", err)
@@ -102,8 +103,8 @@ func Open(o Options) (_ *Log, err error) {
 	if err := l.offsets.recover(l.start); err != nil {
 		return nil, fmt.Errorf("open offset index %s: %w", o.Dir, err)
 	}
-	for _, d := range l.damage.runs {
-		l.scrubber.reportDamage(d)
+	for _, d := range l.corruption.runs {
+		l.scrubber.reportCorruption(d)
 	}
 	return l, nil
 }
@@ -114,12 +115,12 @@ func newLog(o Options, m *metrics) *Log {
 	l := &Log{
 		disk: d, options: o, logger: o.Logger, metrics: m,
 		starts: startFiles{d}, durable: durableEndFile{disk: d}, spares: spares{disk: d},
-		cache: cache{limit: o.CacheBytes}, damage: damageList{metrics: m},
+		cache: cache{limit: o.CacheBytes}, corruption: corruptionList{metrics: m},
 	}
 	l.scrubber.log, l.repairs.log = l, l
 	l.offsets = &offsetIndex{
-		disk: d, logger: o.Logger, metrics: m, placeOf: l.placeOf, misplacementReason: l.misplacementReason,
-		perFile: o.OffsetBatches, onDamage: o.OnOffsetDamage,
+		disk: d, logger: o.Logger, metrics: m, byteOffsetOf: l.byteOffsetOf, misplacementReason: l.misplacementReason,
+		perFile: o.OffsetBatches, onCorruption: o.OnOffsetDamage,
 	}
 	d.wake = l.offsets.diskFailed
 	return l
@@ -138,6 +139,7 @@ func (l *Log) Fail(cause error) {
 // SetCommitted tells the log that the entries up to index are committed. Frames written later record this commit
 // index, and no truncation removes these entries. An index below the known commit index is ignored.
 func (l *Log) SetCommitted(index uint64) {
+	// A plain store could lower the index after a concurrent call, and let a cut drop a committed entry (L6).
 	for {
 		c := l.committed.Load()
 		if index <= c || l.committed.CompareAndSwap(c, index) {
@@ -182,8 +184,8 @@ func (l *Log) Stats() Stats {
 		LastSync:      time.Duration(l.disk.lastSync.Load()),
 		SlowSyncs:     l.disk.slowSyncs.Load(),
 		OffsetBatches: offsets.batches,
-		Damaged:       l.damage.entries(),
-		Quarantined:   l.damage.quarantined,
+		Damaged:       l.corruption.entries(),
+		Quarantined:   l.corruption.quarantined,
 		Scrub:         l.scrubber.progress,
 	}
 	for _, seg := range l.expired {
@@ -209,7 +211,10 @@ func (l *Log) Close() error {
 	l.closed = true
 	l.offsets.close()
 	l.mu.Unlock()
-	if wasClosed || !l.disk.lockUnlessHung(&l.writing) {
+	if wasClosed {
+		return nil
+	}
+	if !l.disk.lockUnlessHung(&l.writing) {
 		return nil
 	}
 	defer l.writing.Unlock()

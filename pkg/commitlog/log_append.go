@@ -12,7 +12,7 @@ import (
 const maxKeptBuffer = 8 << 20
 
 // Append stores the entries, which must follow the last one, in one write and one sync
-// (I1), and returns when they are durable. If they cross the end of a segment, it first
+// (L1), and returns when they are durable. If they cross the end of a segment, it first
 // syncs that segment. The log keeps the entries' data, not the slice.
 //
 // *GapError, *TermError, *TooLargeError, *DamagedError and *NoSpaceError change nothing.
@@ -35,6 +35,7 @@ func (l *Log) append(entries []Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
+	// Recovery has not finished in a quarantined log, so its end may be unknown (L12).
 	if err := l.repairs.checkQuarantine(); err != nil {
 		return err
 	}
@@ -42,6 +43,7 @@ func (l *Log) append(entries []Entry) error {
 	if err := checkAppendable(prev, entries); err != nil {
 		return err
 	}
+	// A full disk is fatal once a frame is written, so all space is allocated first.
 	mustRoll, err := l.mustRoll()
 	if err == nil {
 		err = l.reserve(entries, mustRoll)
@@ -54,18 +56,21 @@ func (l *Log) append(entries []Entry) error {
 	if err != nil {
 		return err
 	}
+	// Fail may have been called while the sync hung. A failed log must write nothing more (L4).
 	if err := l.disk.failure(); err != nil {
 		return err
 	}
+	// The durable end follows the sync. If it were ahead, Open would take a torn write for corruption (L10).
 	if err := l.durable.write(end); err != nil {
 		return err
 	}
 	if err := l.disk.failure(); err != nil {
 		return err
 	}
+	// Readers see the entries only now, because whatever Last reports must survive a crash (L2).
 	l.mu.Lock()
 	for i := range entries {
-		l.cache.push(&entries[i], l.places[i])
+		l.cache.push(&entries[i], l.byteOffsets[i])
 	}
 	l.last = tail{end.index, end.term}
 	l.mu.Unlock()
@@ -97,22 +102,22 @@ func checkAppendable(prev tail, entries []Entry) error {
 // reserve preallocates every segment that the entries need, so that a full disk shows
 // before anything is written.
 func (l *Log) reserve(entries []Entry, mustRoll bool) error {
-	var place, size int64
+	var byteOffset, size int64
 	if l.active != nil && !mustRoll {
-		place, size = l.active.end, l.active.size
+		byteOffset, size = l.active.end, l.active.size
 	}
 	need := 0
 	for i := range entries {
 		n := frameBytes(len(entries[i].Data))
-		if place+n > size {
+		if byteOffset+n > size {
 			size = max(l.options.SegmentBytes, segmentHeaderBytes+n)
 			if err := l.spares.allocate(need, size); err != nil {
 				return err
 			}
 			need++
-			place = segmentHeaderBytes
+			byteOffset = segmentHeaderBytes
 		}
-		place += n
+		byteOffset += n
 	}
 	return nil
 }
@@ -148,36 +153,39 @@ func (l *Log) write(prev tail, entries []Entry, mustRoll bool) (durableEnd, erro
 	commit := min(l.committed.Load(), prev.index)
 	l.buf = l.buf[:0]
 	l.points = l.points[:0]
-	l.places = l.places[:0]
-	var place int64
+	l.byteOffsets = l.byteOffsets[:0]
+	var byteOffset int64
 	if l.active != nil {
-		place = l.active.end
+		byteOffset = l.active.end
 	}
 	for i := range entries {
 		e := &entries[i]
 		n := frameBytes(len(e.Data))
+		fits := l.active != nil && byteOffset+n <= l.active.size
 		switch {
-		case l.active == nil || place+n > l.active.size || i == 0 && mustRoll:
-			if err := l.seal(place); err != nil {
+		case !fits || i == 0 && mustRoll:
+			// Recovery accepts a torn write only in the last segment, so the old one is synced before the next exists.
+			if err := l.seal(byteOffset); err != nil {
 				return durableEnd{}, err
 			}
 			if err := l.roll(prev); err != nil {
 				return durableEnd{}, err
 			}
-			place = segmentHeaderBytes
+			byteOffset = segmentHeaderBytes
 		case len(l.points) > maxOrdinal:
-			if err := l.flush(place); err != nil {
+			// An ordinal that wrapped would look like a later write, and Open would take a torn write for corruption.
+			if err := l.flush(byteOffset); err != nil {
 				return durableEnd{}, err
 			}
 		}
-		l.buf = appendFrame(l.buf, e, l.active.id, place, uint16(len(l.points)), commit)
-		l.points = append(l.points, point{e.Index, place})
-		l.places = append(l.places, place)
-		place += n
+		l.buf = appendFrame(l.buf, e, l.active.id, byteOffset, uint16(len(l.points)), commit)
+		l.points = append(l.points, point{e.Index, byteOffset})
+		l.byteOffsets = append(l.byteOffsets, byteOffset)
+		byteOffset += n
 		prev = tail{e.Index, e.Term}
 	}
-	err := l.flush(place)
-	return durableEnd{index: prev.index, term: prev.term, id: l.active.id, place: place}, err
+	err := l.flush(byteOffset)
+	return durableEnd{index: prev.index, term: prev.term, id: l.active.id, byteOffset: byteOffset}, err
 }
 
 // flush writes the encoded frames, which reach up to end, and syncs the segment.
@@ -219,6 +227,7 @@ func (l *Log) seal(end int64) error {
 	if err := l.writeBuf(end, 0); err != nil {
 		return err
 	}
+	// Without free bytes at its end, the segment cannot take entries again after an Open.
 	if end < s.size {
 		if err := s.handle.file.Truncate(end); err != nil {
 			return l.disk.fail("truncate", s.path, err)
@@ -243,6 +252,7 @@ func (l *Log) roll(prev tail) error {
 	if err := l.disk.write(sp.file, free, encodeSegmentHeader(first, prev.index, prev.term, sp.id), 0); err != nil {
 		return err
 	}
+	// The header is durable before the name. Otherwise a power loss could leave a segment that looks corrupt.
 	if err := sp.file.Sync(); err != nil {
 		return l.disk.fail("sync", free, err)
 	}
@@ -253,6 +263,7 @@ func (l *Log) roll(prev tail) error {
 	case err != nil:
 		return l.disk.fail("rename", free, err)
 	}
+	// Without a durable name, a power loss would take the segment with its acknowledged entries.
 	if err := l.disk.syncDir(); err != nil {
 		return err
 	}
@@ -264,6 +275,7 @@ func (l *Log) roll(prev tail) error {
 	l.spares.take()
 	l.active = s
 	l.mu.Lock()
+	// Readers use the old slice without the lock.
 	l.segments = append(slices.Clone(l.segments), s)
 	l.mu.Unlock()
 	l.metrics.segments.Inc()

@@ -8,17 +8,17 @@ import (
 
 // ReadChain returns complete consecutive batches of a topic, beginning with the batch that contains offset, which is
 // an offset in the topic. It returns at least one batch, and more while they fit in maxBytes, but may stop earlier.
-// The fields of an *OutOfRangeError are offsets in the topic, too. The function room provides memory as for ReadInto;
+// The fields of an *OutOfRangeError are offsets in the topic, too. The function alloc provides memory as for ReadInto;
 // if it is nil, ReadChain allocates.
 //
 // ReadChain reads only the topic's parts of entries, and verifies them against Link.CRC. It reports
 // corruption as Read does, and never waits for a writer.
-func (l *Log) ReadChain(c Chain, offset uint64, maxBytes int, room func(int) []byte) ([]RecordBatch, error) {
+func (l *Log) ReadChain(c Chain, offset uint64, maxBytes int, alloc func(int) []byte) ([]RecordBatch, error) {
 	if err := l.check(); err != nil {
 		return nil, err
 	}
-	if room == nil {
-		room = allocOnHeap
+	if alloc == nil {
+		alloc = allocOnHeap
 	}
 	list := batchPool.Get().(*[]batch)
 	defer batchPool.Put(list)
@@ -28,10 +28,10 @@ func (l *Log) ReadChain(c Chain, offset uint64, maxBytes int, room func(int) []b
 		if err != nil {
 			return nil, err
 		}
-		if out := l.readParts(found, room); len(out) > 0 {
+		if out := l.readParts(found, alloc); len(out) > 0 {
 			return out, nil
 		}
-		out, err := l.readWithEntry(&found[0], offset, room)
+		out, err := l.readWithEntry(&found[0], offset, alloc)
 		var expired *OutOfRangeError
 		if !errors.As(err, &expired) {
 			return out, err
@@ -74,13 +74,13 @@ func (l *Log) BatchAt(position uint64) (Applied, error) {
 // readWithEntry is the fallback for a batch b whose records could not be read on their own. It reads b's complete
 // entry, which shows whether the entry or the offset index is corrupt, and records that corruption. offset is a topic
 // offset within b.
-func (l *Log) readWithEntry(b *batch, offset uint64, room func(int) []byte) ([]RecordBatch, error) {
-	out, err := l.ReadInto(b.FirstOffset+offset-b.Link.Offset, 0, room)
+func (l *Log) readWithEntry(b *batch, offset uint64, alloc func(int) []byte) ([]RecordBatch, error) {
+	out, err := l.ReadInto(b.FirstOffset+offset-b.Link.Offset, 0, alloc)
 	if err != nil {
 		return nil, err
 	}
 	if crc(out[0].Records) != b.Link.CRC {
-		return nil, l.offsets.reportDamagedRecord(b, fmt.Sprintf("the records at position %d have another checksum than their link", b.FirstOffset))
+		return nil, l.offsets.reportCorruptedRecord(b, fmt.Sprintf("the records at position %d have another checksum than their link", b.FirstOffset))
 	}
 	return out[:1], nil
 }
@@ -93,7 +93,7 @@ const maxPartGap = 4 << 10
 type span struct {
 	segment    *segment // its handle is acquired
 	batches    []batch
-	begin, end int64 // places
+	begin, end int64 // byte offsets
 	records    int64 // bytes that belong to the batches
 }
 
@@ -109,17 +109,17 @@ func (s *span) memory() int64 {
 	return s.records
 }
 
-// recordsPlace returns where in its segment the records of b begin.
-func (b *batch) recordsPlace() int64 { return b.place + frameHeaderBytes + int64(b.Pos) }
+// recordsByteOffset returns where in its segment the records of b begin.
+func (b *batch) recordsByteOffset() int64 { return b.byteOffset + frameHeaderBytes + int64(b.Pos) }
 
 // readParts returns the batches with their records, up to the first one that it cannot read or
 // verify, for whatever reason.
-func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
+func (l *Log) readParts(found []batch, alloc func(int) []byte) []RecordBatch {
 	out := make([]RecordBatch, 0, len(found))
 	l.mu.RLock()
 	out, _ = l.appendCached(out, found) // stops at a batch that reaches beyond its entry's data
 	segments := l.segments
-	damage := l.damage
+	corruption := l.corruption
 	start := l.start.Index
 	l.mu.RUnlock()
 	if len(out) > 0 {
@@ -128,7 +128,7 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	}
 	l.metrics.misses.Inc()
 	for i := range found {
-		if index := found[i].Index; index <= start || len(damage.runs) > 0 && damage.at(index) != nil {
+		if index := found[i].Index; index <= start || len(corruption.runs) > 0 && corruption.at(index) != nil {
 			found = found[:i]
 			break
 		}
@@ -137,7 +137,7 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	if len(spans) == 0 {
 		return nil
 	}
-	memory := room(int(size))
+	memory := alloc(int(size))
 	intact := true
 	for i := range spans {
 		s := &spans[i]
@@ -155,30 +155,38 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 func planSpans(segments []*segment, found []batch) (spans []span, size int64) {
 	for len(found) > 0 {
 		n := segmentsUpTo(segments, found[0].Index)
-		if n == 0 || found[0].Len > MaxEntryBytes || !segments[n-1].handle.acquire() {
+		if n == 0 || found[0].Len > MaxEntryBytes {
+			break
+		}
+		if !segments[n-1].handle.acquire() {
 			break
 		}
 		nextSegment := uint64(math.MaxUint64)
 		if n < len(segments) {
 			nextSegment = segments[n].first
 		}
-		s := span{segment: segments[n-1], begin: found[0].recordsPlace(), end: found[0].recordsPlace()}
+		s := span{segment: segments[n-1], begin: found[0].recordsByteOffset(), end: found[0].recordsByteOffset()}
 		taken := 0
-		for taken < len(found) && found[taken].Index < nextSegment && s.tryExtend(&found[taken]) {
+		for taken < len(found) && found[taken].Index < nextSegment {
+			if !s.tryExtend(&found[taken]) {
+				break
+			}
 			taken++
 		}
 		s.batches = found[:taken]
 		found = found[taken:]
-		spans, size = append(spans, s), size+s.memory()
+		spans = append(spans, s)
+		size += s.memory()
 	}
 	return spans, size
 }
 
 // tryExtend extends the span to the end of b, and reports false if b is too far away for that.
 func (s *span) tryExtend(b *batch) bool {
-	gap := b.recordsPlace() - s.end
-	longer := span{begin: s.begin, end: b.recordsPlace() + int64(b.Len), records: s.records + int64(b.Len)}
-	if gap < 0 || gap > maxPartGap || !longer.isDense() && longer.end-longer.begin > windowBytes {
+	gap := b.recordsByteOffset() - s.end
+	longer := span{begin: s.begin, end: b.recordsByteOffset() + int64(b.Len), records: s.records + int64(b.Len)}
+	fitsBuffer := longer.isDense() || longer.end-longer.begin <= windowBytes
+	if gap < 0 || gap > maxPartGap || !fitsBuffer {
 		return false
 	}
 	s.end = longer.end
@@ -201,7 +209,8 @@ func (s *span) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intact b
 	}
 	for i := range s.batches {
 		b := &s.batches[i]
-		records := buf[b.recordsPlace()-s.begin:][:b.Len:b.Len]
+		records := buf[b.recordsByteOffset()-s.begin:][:b.Len:b.Len]
+		// This read skips the frame's checksums, so only the link's checksum keeps wrong bytes from a client (L9).
 		if crc(records) != b.Link.CRC {
 			return out, false
 		}

@@ -20,10 +20,11 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 			l.mu.RUnlock()
 			return e, nil
 		}
-		if d := l.damage.at(index); d != nil {
+		if d := l.corruption.at(index); d != nil {
 			l.mu.RUnlock()
 			return Entry{}, d.corruptError(index)
 		}
+		// The handle is acquired under the lock, or retention could close the file before the read (L8).
 		s := l.acquireSegment(index)
 		generation := l.generation
 		l.mu.RUnlock()
@@ -78,7 +79,7 @@ func (l *Log) termOf(index uint64) (term uint64, known bool) {
 		defer l.mu.RUnlock()
 		return l.start.Term, true
 	}
-	if d := l.damage.at(index); d != nil {
+	if d := l.corruption.at(index); d != nil {
 		defer l.mu.RUnlock()
 		return d.Term, d.Pinned
 	}
@@ -93,8 +94,8 @@ func (l *Log) termOf(index uint64) (term uint64, known bool) {
 	return h.term, err == nil
 }
 
-// placeOf returns the byte offset of the entry's frame in its segment, for the offset index.
-func (l *Log) placeOf(index uint64) (int64, error) {
+// byteOffsetOf returns the byte offset of the entry's frame in its segment, for the offset index.
+func (l *Log) byteOffsetOf(index uint64) (int64, error) {
 	for {
 		l.mu.RLock()
 		if index <= l.start.Index || index > l.last.index || l.closed {
@@ -102,11 +103,11 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 			return 0, ErrNotFound
 		}
 		if cached, ok := l.cache.get(index); ok {
-			place := cached.place
+			byteOffset := cached.byteOffset
 			l.mu.RUnlock()
-			return place, nil
+			return byteOffset, nil
 		}
-		if d := l.damage.at(index); d != nil && !d.Pinned {
+		if d := l.corruption.at(index); d != nil && !d.Pinned {
 			l.mu.RUnlock()
 			return 0, d.corruptError(index)
 		}
@@ -116,13 +117,13 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 		p, _, err := s.find(index)
 		s.handle.drop()
 		if err == nil || !l.hasChanged(generation) {
-			return p.place, err
+			return p.byteOffset, err
 		}
 	}
 }
 
-// misplacementReason checks that b.place points to the frame of b's entry. If it does not, misplacementReason returns
-// the reason. It returns "" if b.place is correct, or if the frame itself is corrupt.
+// misplacementReason checks that b.byteOffset points to the frame of b's entry. If it does not, misplacementReason returns
+// the reason. It returns "" if b.byteOffset is correct, or if the frame itself is corrupt.
 func (l *Log) misplacementReason(b *batch) string {
 	l.mu.RLock()
 	if b.Index <= l.start.Index || l.closed {
@@ -133,7 +134,7 @@ func (l *Log) misplacementReason(b *batch) string {
 		l.mu.RUnlock()
 		return fmt.Sprintf("there is no entry %d", b.Index)
 	}
-	if l.damage.at(b.Index) != nil || l.segments[0].first > b.Index {
+	if l.corruption.at(b.Index) != nil || l.segments[0].first > b.Index {
 		l.mu.RUnlock()
 		return ""
 	}
@@ -141,10 +142,10 @@ func (l *Log) misplacementReason(b *batch) string {
 	l.mu.RUnlock()
 	defer s.handle.drop()
 	var raw [frameHeaderBytes]byte
-	if b.place < segmentHeaderBytes || readFull(s.handle.file, raw[:], b.place) != nil {
+	if b.byteOffset < segmentHeaderBytes || readFull(s.handle.file, raw[:], b.byteOffset) != nil {
 		return "it leads outside its segment"
 	}
-	h, ok := decodeHeader(raw[:], s.id, b.place)
+	h, ok := decodeHeader(raw[:], s.id, b.byteOffset)
 	switch {
 	case !ok:
 		if _, _, err := s.find(b.Index); err != nil {

@@ -24,6 +24,7 @@ func (l *Log) setStart(s Start) error {
 		return &GapError{Want: l.last.index, Got: s.Index}
 	}
 	r := startRecord{Start: s, floor: l.start.floor}
+	// The start is durable before Sweep can remove a file. Otherwise Open would report missing entries.
 	if err := l.starts.write(r); err != nil {
 		return err
 	}
@@ -39,10 +40,11 @@ func (l *Log) setStart(s Start) error {
 	l.offsets.setStart(r)
 	var obsoleteFiles []*offsetFile
 	if s.Offset > l.offsets.nextOffset() {
+		// The index must not have a gap, and the entries that could fill it have just left the log.
 		obsoleteFiles = l.offsets.reset(r)
 	}
-	l.damage.forget(s, ^uint64(0))
-	isQuarantined := l.damage.quarantined
+	l.corruption.forget(s, ^uint64(0))
+	isQuarantined := l.corruption.quarantined
 	l.generation++
 	l.mu.Unlock()
 	l.SetCommitted(s.Index)
@@ -54,6 +56,7 @@ func (l *Log) setStart(s Start) error {
 	if !isQuarantined {
 		return nil
 	}
+	// The new start may have passed all corruption that blocked the log, and then no repair would end the quarantine.
 	if l.repairs.endAtOpen.index < s.Index {
 		l.repairs.endAtOpen = durableEnd{}
 	}

@@ -86,7 +86,7 @@ func (l *Log) TimeAt(off uint64) (unixNano int64, ok bool) {
 }
 
 // DamagedOffsets returns the files of the offset index known to be corrupt, in offset order.
-func (l *Log) DamagedOffsets() []OffsetDamage { return l.offsets.damage() }
+func (l *Log) DamagedOffsets() []OffsetDamage { return l.offsets.corruption() }
 
 // RepairOffsets durably rewrites the sealed file of the offset index that begins at the given offset. The caller
 // passes the file's batches as they were published before; it gets them by replaying from a checkpoint at or below

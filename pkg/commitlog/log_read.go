@@ -29,16 +29,16 @@ func (l *Log) Read(off uint64, maxBytes int) ([]RecordBatch, error) {
 
 func allocOnHeap(n int) []byte { return make([]byte, n) }
 
-// ReadInto is like Read, but reads into memory that the caller provides. For each disk read it calls room(n), which
+// ReadInto is like Read, but reads into memory that the caller provides. For each disk read it calls alloc(n), which
 // returns n bytes that need not be zeroed. That usually happens once, and never for entries in the tail cache. The
 // batches' records are in that memory, or in memory that never changes. The caller may reuse its memory when it no
 // longer needs the batches.
-func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
-	return l.readInto(false, off, maxBytes, room)
+func (l *Log) ReadInto(off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
+	return l.readInto(false, off, maxBytes, alloc)
 }
 
 // readInto is ReadInto, or with entries ReadEntries.
-func (l *Log) readInto(entries bool, off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
+func (l *Log) readInto(entries bool, off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
 	if err := l.check(); err != nil {
 		return nil, err
 	}
@@ -52,10 +52,11 @@ func (l *Log) readInto(entries bool, off uint64, maxBytes int, room func(n int) 
 		l.mu.RLock()
 		generation := l.generation
 		l.mu.RUnlock()
-		out, err := l.read(entries, off, maxBytes, found, room)
+		out, err := l.read(entries, off, maxBytes, found, alloc)
 		if err == nil {
 			return out, nil
 		}
+		// A read that overlapped a cut or a repair may fail on an intact log, and must not report corruption.
 		if !l.hasChanged(generation) {
 			var corrupt *CorruptError
 			if errors.As(err, &corrupt) && corrupt.Index != 0 {
@@ -68,7 +69,7 @@ func (l *Log) readInto(entries bool, off uint64, maxBytes int, room func(n int) 
 }
 
 // read is one attempt of ReadInto. list is a reusable buffer for the batches that it finds.
-func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, room func(int) []byte) ([]RecordBatch, error) {
+func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, alloc func(int) []byte) ([]RecordBatch, error) {
 	found, err := l.offsets.findAbove(entries, off, maxBytes, (*list)[:0])
 	for i := range found {
 		found[i].withEntry = entries
@@ -98,7 +99,7 @@ func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, room f
 		l.mu.RUnlock()
 		return nil, l.noRecordsError(&found[0])
 	}
-	if d := l.damage.at(first); d != nil {
+	if d := l.corruption.at(first); d != nil {
 		l.mu.RUnlock()
 		return nil, d.corruptError(first)
 	}
@@ -111,7 +112,7 @@ func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, room f
 	l.mu.RUnlock()
 	defer s.handle.drop()
 	l.metrics.misses.Inc()
-	return l.readFrames(s, withinOneRead(found, int64(maxBytes)), out, room)
+	return l.readFrames(s, withinOneRead(found, int64(maxBytes)), out, alloc)
 }
 
 // appendCached appends the given batches to out, with their records from the tail cache. It stops at the first batch
@@ -136,35 +137,35 @@ func (l *Log) appendCached(out []RecordBatch, found []batch) ([]RecordBatch, err
 // is read whole anyway, so its batches stay.
 func withinOneRead(found []batch, maxBytes int64) []batch {
 	n := len(found)
-	for found[n-1].Index != found[0].Index && found[n-1].frameEnd()-found[0].place > 2*maxBytes+readSlack {
+	for found[n-1].Index != found[0].Index && found[n-1].frameEnd()-found[0].byteOffset > 2*maxBytes+readSlack {
 		n--
 	}
 	return found[:n]
 }
 
 // frameEnd returns a lower bound for the byte offset where the frame of b's entry ends.
-func (b *batch) frameEnd() int64 { return b.place + frameBytes(int(b.Pos)+int(b.Len)) }
+func (b *batch) frameEnd() int64 { return b.byteOffset + frameBytes(int(b.Pos)+int(b.Len)) }
 
 // readFrames appends to out the records of the batches, whose entries are in s. It reads s once, and again
 // only if the first frame is longer than its batches suggest.
-func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func(int) []byte) ([]RecordBatch, error) {
-	begin := point{found[0].Index, found[0].place}
+func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, alloc func(int) []byte) ([]RecordBatch, error) {
+	begin := point{found[0].Index, found[0].byteOffset}
 	last := &found[len(found)-1]
 	limit := s.frameEnd()
 	end := min(last.frameEnd(), limit)
-	if begin.place < segmentHeaderBytes || end < begin.place+frameHeaderBytes {
-		end = begin.place
+	if begin.byteOffset < segmentHeaderBytes || end < begin.byteOffset+frameHeaderBytes {
+		end = begin.byteOffset
 	}
 	var buf []byte
-	if end > begin.place {
-		buf = room(int(end - begin.place))
+	if end > begin.byteOffset {
+		buf = alloc(int(end - begin.byteOffset))
 	}
-	n, err := s.handle.file.ReadAt(buf, begin.place)
+	n, err := s.handle.file.ReadAt(buf, begin.byteOffset)
 	if n < len(buf) && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.place, shortReadError(n, len(buf), err))
+		return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.byteOffset, shortReadError(n, len(buf), err))
 	}
 	clear(buf[n:]) // the file is too short: zeros do not verify
-	h, ok := decodeHeader(buf, s.id, begin.place)
+	h, ok := decodeHeader(buf, s.id, begin.byteOffset)
 	if !ok || h.index != begin.index {
 		// Either the offset index or the frame is corrupt. Reading the entry by its index shows which.
 		e, err := s.entry(begin.index)
@@ -174,21 +175,21 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 		return l.appendFromEntry(out, found, e)
 	}
 	if n := h.bytes(); n > int64(len(buf)) {
-		frame := room(int(n))
-		if err := readFull(s.handle.file, frame[copy(frame, buf):], begin.place+int64(len(buf))); errors.Is(err, io.EOF) {
+		frame := alloc(int(n))
+		if err := readFull(s.handle.file, frame[copy(frame, buf):], begin.byteOffset+int64(len(buf))); errors.Is(err, io.EOF) {
 			return nil, s.corruptError(begin, "the file is too short")
 		} else if err != nil {
-			return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.place, err)
+			return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.byteOffset, err)
 		}
 		buf = frame
 	}
 	for len(found) > 0 {
-		p := point{found[0].Index, found[0].place}
-		at := p.place - begin.place
+		p := point{found[0].Index, found[0].byteOffset}
+		at := p.byteOffset - begin.byteOffset
 		if at < 0 || at+frameHeaderBytes > int64(len(buf)) {
 			break
 		}
-		h, ok := decodeHeader(buf[at:], s.id, p.place)
+		h, ok := decodeHeader(buf[at:], s.id, p.byteOffset)
 		if !ok || at+h.bytes() > int64(len(buf)) {
 			if ok || len(out) > 0 {
 				break // buf has only a part of the frame; the next Read begins with it
@@ -206,7 +207,8 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 		if err != nil {
 			return nil, err
 		}
-		for found = found[1:]; len(found) > 0 && found[0].Index == e.Index; {
+		found = found[1:]
+		for len(found) > 0 && found[0].Index == e.Index {
 			found = found[1:]
 		}
 	}

@@ -38,6 +38,8 @@ func (l *Log) recover() error {
 	if l.durable.isNew && len(names) > 0 {
 		l.logger.Warn("the log has segments but no durable end; if it is an incomplete copy, its newest records are missing", "dir", l.disk.dir)
 	}
+	// These ids may have no file any more. A new segment below the floor would be removed by the next Open, and one below
+	// the durable end's id could not show that the durable end is outdated.
 	l.spares.noteID(l.start.floor)
 	l.spares.noteID(d.id)
 	if r := l.options.Reset; r != nil && l.start.Index < r.Index {
@@ -47,6 +49,7 @@ func (l *Log) recover() error {
 		}
 		hasEnd = hasEnd && d.id >= l.start.floor
 	}
+	// The commit index is set before the tail is recovered, which might otherwise cut a committed entry (L6).
 	l.SetCommitted(max(l.options.KnownCommit, l.options.VerifiedTo, l.start.Index))
 	l.last = tail{l.start.Index, l.start.Term}
 	if err := l.openSegments(names); err != nil {
@@ -182,7 +185,7 @@ func (l *Log) openFiles(names []string) error {
 	return err
 }
 
-// recoverSegments verifies the segments that have entries above the newest checkpoint (I7),
+// recoverSegments verifies the segments that have entries above the newest checkpoint (L7),
 // and recovers the end of the last one.
 func (l *Log) recoverSegments(d durableEnd) error {
 	verifiedTo := l.verifiedTo()
@@ -201,8 +204,9 @@ func (l *Log) recoverSegments(d durableEnd) error {
 		if err != nil {
 			return err
 		}
-		if v.damage != "" {
-			return s.corruptError(v.next, v.damage+", and a later segment exists")
+		if v.corruption != "" {
+			// A segment is synced before the next one exists, so this is no torn write, and a cut would lose entries (L3).
+			return s.corruptError(v.next, v.corruption+", and a later segment exists")
 		}
 		if v.last.index != next.prevIndex || v.last.term != next.prevTerm && !next.headless {
 			return next.corruptError(point{next.first, 0}, "does not follow the segment before it")
@@ -244,11 +248,11 @@ func (l *Log) checkReaches(last uint64, d durableEnd) error {
 
 // walkResult is the result of Log.walk.
 type walkResult struct {
-	last    tail
-	next    point  // where the frame after the last good one is, or would be
-	damage  string // why no frame is at next, although the file continues there; "": a clean end
-	commit  uint64 // highest in any frame
-	rewrite int64  // byte offset of the first frame that may not be durable yet
+	last       tail
+	next       point  // where the frame after the last good one is, or would be
+	corruption string // why no frame is at next, although the file continues there; "": a clean end
+	commit     uint64 // highest in any frame
+	rewrite    int64  // byte offset of the first frame that may not be durable yet
 }
 
 // walk verifies the frames of s in order, up to the index limit. It checks all headers, and the payloads above the
@@ -260,27 +264,28 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
 	v := walkResult{last: tail{s.prevIndex, s.prevTerm}, next: point{s.first, segmentHeaderBytes}, rewrite: segmentHeaderBytes}
 	var found []point
 	for v.next.index <= limit {
-		h, ok, err := w.header(s.id, v.next.place)
+		h, ok, err := w.header(s.id, v.next.byteOffset)
 		if err != nil {
 			return v, err
 		}
 		if !ok {
-			v.damage, err = w.tailDamage(v.next.place)
+			v.corruption, err = w.tailCorruption(v.next.byteOffset)
 			if err != nil {
 				return v, err
 			}
-			if v.damage == "" || v.next.index > verifiedTo {
+			if v.corruption == "" || v.next.index > verifiedTo {
 				break
 			}
-			at, place, more, err := w.search(s.id, v.next.place+frameAlign)
+			at, byteOffset, more, err := w.search(s.id, v.next.byteOffset+frameAlign)
 			if err != nil {
 				return v, err
 			}
+			// Skipping is safe only if the checkpoint covers all skipped entries. Raft replays the later ones.
 			if !more || at.index <= v.next.index || at.index > verifiedTo+1 {
 				break
 			}
-			v.damage = ""
-			v.next = point{at.index, place}
+			v.corruption = ""
+			v.next = point{at.index, byteOffset}
 			h = at
 		}
 		if h.index != v.next.index || h.term < v.last.term {
@@ -288,28 +293,28 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
 		}
 		v.commit = max(v.commit, h.commit)
 		if h.index > verifiedTo {
-			b, err := w.at(v.next.place, h.bytes())
+			b, err := w.at(v.next.byteOffset, h.bytes())
 			if err != nil {
 				return v, err
 			}
 			if !h.hasValidPayload(b) {
-				v.damage = "payload checksum mismatch"
+				v.corruption = "payload checksum mismatch"
 				break
 			}
 		}
-		if len(found) == 0 || v.next.place >= found[len(found)-1].place+pointSpacing {
+		if len(found) == 0 || v.next.byteOffset >= found[len(found)-1].byteOffset+pointSpacing {
 			found = append(found, v.next)
 		}
 		v.last = tail{h.index, h.term}
-		v.next = point{h.index + 1, v.next.place + h.bytes()}
+		v.next = point{h.index + 1, v.next.byteOffset + h.bytes()}
 		if h.index <= verifiedTo {
-			v.rewrite = v.next.place
+			v.rewrite = v.next.byteOffset
 		}
 	}
 	if d.id == s.id {
-		v.rewrite = min(max(v.rewrite, d.place), v.next.place)
+		v.rewrite = min(max(v.rewrite, d.byteOffset), v.next.byteOffset)
 	}
-	s.extend(v.next.place, found)
+	s.extend(v.next.byteOffset, found)
 	return v, nil
 }
 
@@ -325,7 +330,7 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 		// Corruption up to the start loses nothing, and the durable end shows that it hides no later entry.
 		v.next.index = l.start.Index + 1
 	}
-	if v.damage != "" {
+	if v.corruption != "" {
 		if err := l.checkTornWrite(s, v, d); err != nil {
 			return err
 		}
@@ -342,9 +347,9 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	l.mu.Lock()
 	l.last = v.last
 	l.mu.Unlock()
-	end := durableEnd{index: v.last.index, term: v.last.term, id: s.id, place: v.next.place}
+	end := durableEnd{index: v.last.index, term: v.last.term, id: s.id, byteOffset: v.next.byteOffset}
 	switch {
-	case v.next.place == segmentHeaderBytes:
+	case v.next.byteOffset == segmentHeaderBytes:
 		// No entry is left in the segment. Remove it even if it is intact: it may be too short for the next
 		// entry, and then a second segment would begin with that entry.
 		if err := l.lowerBeforeCut(s, d); err != nil {
@@ -360,19 +365,21 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 			return err
 		}
 		return l.durable.write(end)
-	case v.damage == "":
+	case v.corruption == "":
 		l.active = s
 	default:
+		// l.active stays nil. New frames in this segment could make stale ones behind them verify again (L5).
 		if err := l.lowerBeforeCut(s, d); err != nil {
 			return err
 		}
-		l.logger.Warn("cutting a torn tail", "segment", s.name, "place", v.next.place, "last", v.last.index)
-		if err := s.handle.file.Truncate(v.next.place); err != nil {
+		l.logger.Warn("cutting a torn tail", "segment", s.name, "place", v.next.byteOffset, "last", v.last.index)
+		if err := s.handle.file.Truncate(v.next.byteOffset); err != nil {
 			return l.disk.fail("truncate", s.path, err)
 		}
-		s.cut(v.next.index, v.next.place)
+		s.cut(v.next.index, v.next.byteOffset)
 	}
-	if err := l.rewrite(s, v.rewrite, v.next.place); err != nil {
+	// A sync alone would skip pages that a failed sync has marked clean, and Last would report volatile entries.
+	if err := l.rewrite(s, v.rewrite, v.next.byteOffset); err != nil {
 		return err
 	}
 	if err := l.disk.syncEntries(s.handle.file, s.path); err != nil {
@@ -406,7 +413,7 @@ func (l *Log) removeLeftover(s *segment, d durableEnd) error {
 // the durable end to the segments before s.
 func (l *Log) lowerBeforeCut(s *segment, d durableEnd) error {
 	if d.id != s.id {
-		d = durableEnd{index: s.prevIndex, term: s.prevTerm, id: s.id, place: segmentHeaderBytes}
+		d = durableEnd{index: s.prevIndex, term: s.prevTerm, id: s.id, byteOffset: segmentHeaderBytes}
 	}
 	return l.durable.lower(d)
 }
@@ -422,29 +429,29 @@ func (l *Log) checkTornWrite(s *segment, v walkResult, d durableEnd) error {
 	index := v.next.index
 	switch {
 	case d.index >= index:
-		return s.corruptError(v.next, v.damage+" below the durable end")
+		return s.corruptError(v.next, v.corruption+" below the durable end")
 	case l.committed.Load() >= index:
-		return s.corruptError(v.next, v.damage+" in a committed entry")
+		return s.corruptError(v.next, v.corruption+" in a committed entry")
 	case v.commit >= index:
-		return s.corruptError(v.next, v.damage+" in an entry that an earlier frame says is committed")
-	case d.cut != 0 && d.id == s.id && d.place <= v.next.place:
+		return s.corruptError(v.next, v.corruption+" in an entry that an earlier frame says is committed")
+	case d.cut != 0 && d.id == s.id && d.byteOffset <= v.next.byteOffset:
 		return nil // a crash interrupted a truncation, which zeroes the rest of its block first
 	}
 	w := newWindow(s, s.size)
 	defer w.free()
-	for place := v.next.place; ; {
-		h, at, ok, err := w.search(s.id, place)
+	for byteOffset := v.next.byteOffset; ; {
+		h, at, ok, err := w.search(s.id, byteOffset)
 		switch {
 		case err != nil:
 			return err
 		case !ok:
 			return nil
 		case h.index-min(uint64(h.ordinal), h.index) > index:
-			return s.corruptError(v.next, fmt.Sprintf("%s, and entry %d was written after it", v.damage, h.index))
+			return s.corruptError(v.next, fmt.Sprintf("%s, and entry %d was written after it", v.corruption, h.index))
 		case h.commit >= index:
-			return s.corruptError(v.next, fmt.Sprintf("%s in an entry that a later frame says is committed", v.damage))
+			return s.corruptError(v.next, fmt.Sprintf("%s in an entry that a later frame says is committed", v.corruption))
 		}
-		place = at + frameAlign
+		byteOffset = at + frameAlign
 	}
 }
 

@@ -24,7 +24,8 @@ func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, e
 	}
 	slices.SortFunc(segments, func(a, b *segment) int { return cmp.Compare(a.id, b.id) })
 	id, err := firstSegmentAfter(s, segments)
-	if len(segments) == 0 && d.id >= l.start.floor && d.index > s.Index && d.term >= s.Term {
+	endsAfterReset := d.id >= l.start.floor && d.index > s.Index && d.term >= s.Term
+	if len(segments) == 0 && endsAfterReset {
 		id = d.id // the entries after s are lost; keep the durable end valid, so that recovery reports the loss
 	}
 	switch {
@@ -85,6 +86,7 @@ func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
 	case old == nil:
 		return unknown.id, nil
 	}
+	// A guess could either drop acknowledged entries, or join two different logs.
 	return 0, unknown.corruptError(point{unknown.first, 0},
 		fmt.Sprintf("no start record tells whether this segment is older or newer than the checkpoint that was installed at entry %d", s.Index))
 }

@@ -8,8 +8,8 @@ import "context"
 func (l *Log) Damage() []Damage {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	out := make([]Damage, 0, len(l.damage.runs))
-	for _, d := range l.damage.runs {
+	out := make([]Damage, 0, len(l.corruption.runs))
+	for _, d := range l.corruption.runs {
 		out = append(out, d.Damage)
 	}
 	return out
@@ -20,7 +20,7 @@ func (l *Log) Damage() []Damage {
 func (l *Log) Quarantined() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.damage.quarantined
+	return l.corruption.quarantined
 }
 
 // Scrub reads and verifies everything the log has on disk once: segment headers, every

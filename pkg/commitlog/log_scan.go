@@ -18,8 +18,8 @@ func (l *Log) Batches(dst []Applied, off uint64, maxBytes int) ([]Applied, error
 }
 
 // ReadEntries is like ReadInto, but the Records of each batch are all the data of its entry.
-func (l *Log) ReadEntries(off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
-	return l.readInto(true, off, maxBytes, room)
+func (l *Log) ReadEntries(off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
+	return l.readInto(true, off, maxBytes, alloc)
 }
 
 // OffsetOfEntry returns the lowest readable offset in the entry at index or a later one, or Visible. Where the offset
@@ -43,6 +43,7 @@ func (l *Log) EndSegment(index uint64) { l.endSegmentAt.Store(index) }
 
 // mustRoll reports whether Append begins with a new segment because of EndSegment. The caller holds l.writing.
 func (l *Log) mustRoll() (bool, error) {
+	// An empty segment stays active, or two segments would begin at the same entry.
 	if l.active == nil || l.active.first > min(l.endSegmentAt.Load(), l.last.index) {
 		return false, nil
 	}

@@ -58,7 +58,7 @@ func TestAppendRefusesAndChangesNothing(t *testing.T) {
 	requireEntries(t, l, want)
 }
 
-// I1: a call makes one write and one sync.
+// L1: a call makes one write and one sync.
 func TestAppendIsOneWriteAndOneSync(t *testing.T) {
 	fs := memfs.New()
 	o := smallOptions(fs)
@@ -97,7 +97,7 @@ func TestTruncateSuffix(t *testing.T) {
 			require.NoError(t, l.TruncateSuffix(from))
 			want = want[:from-1]
 			requireEntries(t, l, want)
-			// I5: the log returns the entries that replaced the truncated entries.
+			// L5: the log returns the entries that replaced the truncated entries.
 			again := []commitlog.Entry{entry(from, 2, 100, 7), entry(from+1, 2, 100, 7)}
 			if from <= 30 {
 				require.NoError(t, l.Append(again))
@@ -110,7 +110,7 @@ func TestTruncateSuffix(t *testing.T) {
 	}
 }
 
-// I6: a committed entry is never cut.
+// L6: a committed entry is never cut.
 func TestTruncateRefusesCommitted(t *testing.T) {
 	fs := memfs.New()
 	l := open(t, smallOptions(fs))

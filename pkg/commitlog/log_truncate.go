@@ -23,6 +23,7 @@ func (l *Log) truncateSuffix(from uint64) error {
 		return nil
 	}
 	if c := l.committed.Load(); from <= c {
+		// A correct leader never asks for this, and obeying would lose acknowledged records (L6).
 		return &CommittedError{From: from, Committed: c}
 	}
 	if err := l.repairs.checkQuarantine(); err != nil {
@@ -50,12 +51,13 @@ func (l *Log) endBefore(s *segment, cutIndex uint64) (durableEnd, error) {
 		return end, err
 	}
 	p, _, err := s.find(cutIndex)
-	return durableEnd{index: l.start.Index, term: l.start.Term, id: s.id, place: p.place}, err
+	return durableEnd{index: l.start.Index, term: l.start.Term, id: s.id, byteOffset: p.byteOffset}, err
 }
 
 // cutAt drops the entries at or above cutIndex. end is the new durable end, and lies in l.segments[n]. n is -1 if no
 // segment begins at or below cutIndex. The caller holds l.writing.
 func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
+	// If the files shrank first, a crash would leave a log that ends below its durable end, which Open refuses (L10).
 	if err := l.durable.lower(end); err != nil {
 		return err
 	}
@@ -71,15 +73,17 @@ func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 	l.mu.Lock()
 	l.cache.truncate(cutIndex)
 	l.last = tail{end.index, end.term}
-	l.damage.forget(l.start.Start, cutIndex)
+	l.corruption.forget(l.start.Start, cutIndex)
 	l.segments = slices.Clone(l.segments[:keep])
 	if keep > n && s != nil {
 		// Cut the segment in the same step that shortens l.segments. A reader that begins after it
 		// reads no further than the file will reach. One that began before looks again.
-		s.cut(cutIndex, end.place)
+		s.cut(cutIndex, end.byteOffset)
 	}
+	// A reader of the removed frames would otherwise report them as corrupt.
 	l.generation++
 	l.mu.Unlock()
+	// The next entry begins a segment with a new id, in which no frame from before the cut can verify (L5).
 	l.active = nil
 
 	// Remove the newest segment first, and make each removal durable before the next. A crash in between then leaves a
@@ -97,7 +101,7 @@ func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 	if keep == n || s == nil {
 		return nil
 	}
-	if err := s.handle.file.Truncate(end.place); err != nil {
+	if err := s.handle.file.Truncate(end.byteOffset); err != nil {
 		return l.disk.fail("truncate", s.path, err)
 	}
 	if err := l.disk.syncEntries(s.handle.file, s.path); err != nil {
@@ -152,6 +156,7 @@ func (l *Log) reset(s Start) error {
 		return err
 	}
 	l.active = nil
+	// Entries and offsets change under one lock, so no reader finds an offset whose entry is gone.
 	l.mu.Lock()
 	segments := l.segments
 	files := l.offsets.reset(r)
@@ -182,6 +187,7 @@ func (l *Log) invalidateFiles(s Start) (startRecord, error) {
 	err := l.starts.write(r)
 	var full *NoSpaceError
 	if errors.As(err, &full) {
+		// The old log stays. Without its durable end, Open could not notice the loss of its last segments.
 		if err := l.durable.restore(savedEnd); err != nil {
 			return startRecord{}, err
 		}

@@ -8,17 +8,17 @@ import (
 
 // metrics are the log's metrics. They count even if the log has no registerer.
 type metrics struct {
-	entries        prometheus.Counter
-	bytes          prometheus.Counter
-	sync           prometheus.Histogram
-	append         prometheus.Histogram
-	segments       prometheus.Gauge
-	noSpace        prometheus.Counter
-	hits           prometheus.Counter
-	misses         prometheus.Counter
-	damaged        prometheus.Gauge
-	damagedOffsets prometheus.Gauge
-	repaired       prometheus.Counter
+	entries          prometheus.Counter
+	bytes            prometheus.Counter
+	sync             prometheus.Histogram
+	append           prometheus.Histogram
+	segments         prometheus.Gauge
+	noSpace          prometheus.Counter
+	hits             prometheus.Counter
+	misses           prometheus.Counter
+	corrupted        prometheus.Gauge
+	corruptedOffsets prometheus.Gauge
+	repaired         prometheus.Counter
 
 	scrubBytes  prometheus.Counter
 	scrubPasses prometheus.Counter
@@ -30,17 +30,17 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		return prometheus.Opts{Namespace: "logd", Subsystem: "commitlog", Name: n, Help: help}
 	}
 	m := &metrics{
-		entries:        prometheus.NewCounter(prometheus.CounterOpts(name("entries_total", "Entries appended."))),
-		bytes:          prometheus.NewCounter(prometheus.CounterOpts(name("written_bytes_total", "Bytes of frames written."))),
-		segments:       prometheus.NewGauge(prometheus.GaugeOpts(name("segments", "Segment files."))),
-		noSpace:        prometheus.NewCounter(prometheus.CounterOpts(name("no_space_total", "Times a full disk prevented a new segment."))),
-		hits:           prometheus.NewCounter(prometheus.CounterOpts(name("reads_cached_total", "Reads by offset served from the tail cache."))),
-		misses:         prometheus.NewCounter(prometheus.CounterOpts(name("reads_disk_total", "Reads by offset served from segments."))),
-		damaged:        prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_entries", "Unreadable entries that await repair."))),
-		damagedOffsets: prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_offset_files", "Unreadable offset index files that await repair."))),
-		repaired:       prometheus.NewCounter(prometheus.CounterOpts(name("repaired_entries_total", "Corrupt entries rewritten."))),
-		scrubBytes:     prometheus.NewCounter(prometheus.CounterOpts(name("scrub_bytes_total", "Bytes that the scrub has read and verified."))),
-		scrubPasses:    prometheus.NewCounter(prometheus.CounterOpts(name("scrub_passes_total", "Passes of the scrub over the whole log."))),
+		entries:          prometheus.NewCounter(prometheus.CounterOpts(name("entries_total", "Entries appended."))),
+		bytes:            prometheus.NewCounter(prometheus.CounterOpts(name("written_bytes_total", "Bytes of frames written."))),
+		segments:         prometheus.NewGauge(prometheus.GaugeOpts(name("segments", "Segment files."))),
+		noSpace:          prometheus.NewCounter(prometheus.CounterOpts(name("no_space_total", "Times a full disk prevented a new segment."))),
+		hits:             prometheus.NewCounter(prometheus.CounterOpts(name("reads_cached_total", "Reads by offset served from the tail cache."))),
+		misses:           prometheus.NewCounter(prometheus.CounterOpts(name("reads_disk_total", "Reads by offset served from segments."))),
+		corrupted:        prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_entries", "Unreadable entries that await repair."))),
+		corruptedOffsets: prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_offset_files", "Unreadable offset index files that await repair."))),
+		repaired:         prometheus.NewCounter(prometheus.CounterOpts(name("repaired_entries_total", "Corrupt entries rewritten."))),
+		scrubBytes:       prometheus.NewCounter(prometheus.CounterOpts(name("scrub_bytes_total", "Bytes that the scrub has read and verified."))),
+		scrubPasses:      prometheus.NewCounter(prometheus.CounterOpts(name("scrub_passes_total", "Passes of the scrub over the whole log."))),
 		sync: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "commitlog", Name: "sync_seconds",
 			Help:    "Duration of a segment's fdatasync.",
@@ -63,8 +63,8 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	m.noSpace, err = register(r, m.noSpace, err)
 	m.hits, err = register(r, m.hits, err)
 	m.misses, err = register(r, m.misses, err)
-	m.damaged, err = register(r, m.damaged, err)
-	m.damagedOffsets, err = register(r, m.damagedOffsets, err)
+	m.corrupted, err = register(r, m.corrupted, err)
+	m.corruptedOffsets, err = register(r, m.corruptedOffsets, err)
 	m.repaired, err = register(r, m.repaired, err)
 	m.scrubBytes, err = register(r, m.scrubBytes, err)
 	m.scrubPasses, err = register(r, m.scrubPasses, err)

@@ -154,7 +154,7 @@ func (r relocatedFS) SyncDir(dir string) error             { return r.OS.SyncDir
 func (r relocatedFS) Lock(name string) (io.Closer, error)  { return r.OS.Lock(r.root + name) }
 func (r relocatedFS) Map(name string) (vfs.Mapping, error) { return r.OS.Map(r.root + name) }
 
-// I8: readers see every visible record, intact and in order, while entries are appended, uncommitted ones cut, and old
+// L8: readers see every visible record, intact and in order, while entries are appended, uncommitted ones cut, and old
 // ones removed.
 func TestReadersWhileWriting(t *testing.T) {
 	for name, cacheBytes := range map[string]int64{"no cache": 1, "a small cache": 2000, "a large cache": 1 << 20} {

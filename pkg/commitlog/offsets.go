@@ -17,25 +17,25 @@ import (
 // offsetIndex finds records by offset: it knows which batch has which offsets, and
 // in which entry the batch is. The log tells it what the state machine applied
 // (publish), asks it where an offset is (find), and names the offset to go back to
-// (rewind). The index asks the log only where an entry is, by placeOf and misplacementReason.
+// (rewind). The index asks the log only where an entry is, by byteOffsetOf and misplacementReason.
 //
-// Its files are derived from the entries and never trusted (I9). offsets_format.go shows their layout.
+// Its files are derived from the entries and never trusted (L9). offsets_format.go shows their layout.
 //
 // There are two locks. Every call that changes the index holds the publishing lock, even across
 // I/O. mu guards what readers see and is never held across I/O. No lock is taken
 // under mu, so the log may call the methods that take only mu while it holds a lock
 // of its own: retention and Reset change entries and index in one step.
 type offsetIndex struct {
-	disk     *disk
-	logger   hclog.Logger
-	metrics  *metrics
-	perFile  int                // batches that a full file holds
-	onDamage func(OffsetDamage) // Options.OnOffsetDamage; may be nil
+	disk         *disk
+	logger       hclog.Logger
+	metrics      *metrics
+	perFile      int                // batches that a full file holds
+	onCorruption func(OffsetDamage) // Options.OnOffsetDamage; may be nil
 
 	// The log supplies these two functions. Do not call them with a lock held that readers take.
 	//
-	// placeOf returns the byte offset of the entry's frame in its segment.
-	placeOf func(index uint64) (int64, error)
+	// byteOffsetOf returns the byte offset of the entry's frame in its segment.
+	byteOffsetOf func(index uint64) (int64, error)
 	// misplacementReason returns why the batch is not where its byte offset says. It returns "" if the
 	// batch is there, or if the frame there is corrupt itself.
 	misplacementReason func(b *batch) string
@@ -47,16 +47,16 @@ type offsetIndex struct {
 	// by publishing.
 	unwritten int
 
-	mu      sync.RWMutex
-	closed  bool
-	start   startRecord    // where the log begins; changed with both locks held
-	sealed  []*offsetFile  // full files, ascending; replaced, never changed in place
-	recent  []batch        // the current file's batches, then the unwritten ones; changed with both locks held
-	next    uint64         // offset that the next record gets; changed with both locks held
-	lowest  uint64         // lowest readable offset
-	expired []*offsetFile  // below the start, until takeExpired
-	damaged []OffsetDamage // ascending; replaced, never changed in place
-	changed wait.Signal    // fired when next or closed changes, or the disk fails
+	mu        sync.RWMutex
+	closed    bool
+	start     startRecord    // where the log begins; changed with both locks held
+	sealed    []*offsetFile  // full files, ascending; replaced, never changed in place
+	recent    []batch        // the current file's batches, then the unwritten ones; changed with both locks held
+	next      uint64         // offset that the next record gets; changed with both locks held
+	lowest    uint64         // lowest readable offset
+	expired   []*offsetFile  // below the start, until takeExpired
+	corrupted []OffsetDamage // ascending; replaced, never changed in place
+	changed   wait.Signal    // fired when next or closed changes, or the disk fails
 
 	applied atomic.Uint64 // see lastApplied
 }
@@ -105,11 +105,12 @@ func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 		end = x.current.first // if that is below next, the file's first record does not verify
 	}
 	if f := x.current; f != nil {
-		if err := f.handle.file.Truncate(f.place(keep)); err != nil {
+		if err := f.handle.file.Truncate(f.byteOffset(keep)); err != nil {
 			return 0, x.disk.fail("truncate", f.path, err)
 		}
 	}
 	x.mu.Lock()
+	// Views share the array. The limit on its capacity keeps new batches from overwriting what they read.
 	x.recent = x.recent[:keep:keep]
 	x.next = min(end, next)
 	x.mu.Unlock()
@@ -150,7 +151,7 @@ func (x *offsetIndex) unseal() error {
 	}
 	x.mu.Lock()
 	x.sealed = slices.Clone(x.sealed[:len(x.sealed)-1])
-	x.forgetDamage(sealed.first, ^uint64(0))
+	x.forgetCorruption(sealed.first, ^uint64(0))
 	x.recent = recs
 	x.next = max(f.next, x.start.Offset)
 	x.mu.Unlock()
@@ -184,6 +185,7 @@ func (x *offsetIndex) sync() error {
 		return nil // sealed files are synced
 	}
 	isNameDurable := f.isNameDurable
+	// The sync runs without the lock, or each checkpoint would stall the state machine's Publish.
 	x.publishing.Unlock()
 	err := f.handle.file.Sync()
 	if err != nil {
@@ -214,6 +216,7 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 			x.mu.Unlock()
 			return ErrClosed
 		}
+		// The channel is taken under the lock, or a publish after the check above could be missed.
 		changed := x.changed.Next()
 		x.mu.Unlock()
 		// A failure from here on closes the channel. This check catches a failure from before the channel existed.
@@ -278,7 +281,7 @@ func (x *offsetIndex) setStart(start startRecord) {
 	x.sealed = slices.Clone(x.sealed[n:])
 	x.lowest = max(x.lowest, start.Offset)
 	if n > 0 {
-		x.forgetDamage(0, below[n-1].next)
+		x.forgetCorruption(0, below[n-1].next)
 	}
 	x.expired = append(slices.Clone(x.expired), below...)
 }
@@ -298,7 +301,7 @@ func (x *offsetIndex) reset(start startRecord) []*offsetFile {
 	x.recent = nil
 	x.next = start.Offset
 	x.lowest = start.Offset
-	x.setDamaged(nil)
+	x.setCorrupted(nil)
 	x.changed.Fire()
 	return files
 }
@@ -312,7 +315,7 @@ func (x *offsetIndex) takeExpired(size int64) (files []*offsetFile, more bool) {
 		f := x.expired[0]
 		x.expired = x.expired[1:]
 		files = append(files, f)
-		taken += f.place(f.count)
+		taken += f.byteOffset(f.count)
 	}
 	return files, len(x.expired) > 0
 }
@@ -332,7 +335,7 @@ func (x *offsetIndex) stats() offsetStats {
 		s.batches += uint64(f.count)
 	}
 	for _, f := range x.expired {
-		s.expiredBytes += f.place(f.count)
+		s.expiredBytes += f.byteOffset(f.count)
 	}
 	return s
 }

@@ -51,6 +51,7 @@ func (v *view) shortcutsOf(b *batch) shortcuts {
 // hop reads into dst the batch that ends at the given position, and verifies that it is an earlier batch of src's
 // topic.
 func (v *view) hop(src *batch, end uint64, slot int, dst *batch) error {
+	// A pointer that does not lead backwards could make a search loop for ever (L15).
 	if end <= src.FirstOffset {
 		if err := v.locate(end-1, slot, dst); err != nil {
 			return err
@@ -59,7 +60,7 @@ func (v *view) hop(src *batch, end uint64, slot int, dst *batch) error {
 			return nil
 		}
 	}
-	return v.markDamaged(src.FirstOffset, src.slot,
+	return v.markCorrupted(src.FirstOffset, src.slot,
 		fmt.Sprintf("the batch at position %d points to %d, where no earlier batch of its topic ends", src.FirstOffset, end))
 }
 
@@ -72,7 +73,8 @@ func (v *view) previous(src *batch, slot int, dst *batch) error {
 		return err
 	}
 	if dst.topicNext() != src.Link.Offset {
-		return v.markDamaged(src.FirstOffset, src.slot,
+		// A reader that followed this link would silently skip records of the topic.
+		return v.markCorrupted(src.FirstOffset, src.slot,
 			fmt.Sprintf("the batch at position %d has offset %d of its topic, but the one before it ends at %d", src.FirstOffset, src.Link.Offset, dst.topicNext()))
 	}
 	return nil
@@ -101,7 +103,7 @@ func (v *view) head(c Chain, b *batch) error {
 		return err
 	}
 	if b.next() != c.End || b.Link.Topic != c.Topic || b.topicNext() != c.Next {
-		return v.markDamaged(b.FirstOffset, b.slot, fmt.Sprintf("no batch of topic %d ends at position %d and offset %d", c.Topic, c.End, c.Next))
+		return v.markCorrupted(b.FirstOffset, b.slot, fmt.Sprintf("no batch of topic %d ends at position %d and offset %d", c.Topic, c.End, c.Next))
 	}
 	return nil
 }
@@ -211,15 +213,20 @@ func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batc
 func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 	first := dst[0]
 	readLimit := goal{first.Link.Offset + readRecords, first.FirstOffset + readPositions, first.Link.Bytes + uint64(maxBytes)}
-	if readLimit.isReached(b) && v.descend(b, first.next(), readLimit) != nil {
-		return dst
+	if readLimit.isReached(b) {
+		if v.descend(b, first.next(), readLimit) != nil {
+			return dst
+		}
 	}
-	for dst = append(dst, *b); b.Link.Previous > first.next(); dst = append(dst, *b) {
+	dst = append(dst, *b)
+	for b.Link.Previous > first.next() {
 		if v.previous(&dst[len(dst)-1], int(b.previousSlot), b) != nil {
 			return dst[:1]
 		}
+		dst = append(dst, *b)
 	}
 	if b.Link.Offset != first.topicNext() {
+		// The walk has not arrived at the first batch, so the result would have a hole.
 		return dst[:1]
 	}
 	slices.Reverse(dst[1:])
@@ -251,8 +258,8 @@ func (x *offsetIndex) seekChain(c Chain, position uint64) (offset, bytes uint64,
 	return offset, bytes, err
 }
 
-// reportDamagedRecord marks the index record b as corrupt, since b's entry contradicts it, and returns the error
+// reportCorruptedRecord marks the index record b as corrupt, since b's entry contradicts it, and returns the error
 // for the reader. The caller holds no lock.
-func (x *offsetIndex) reportDamagedRecord(b *batch, reason string) error {
-	return x.withView(func(v *view) error { return v.markDamaged(b.FirstOffset, b.slot, reason) })
+func (x *offsetIndex) reportCorruptedRecord(b *batch, reason string) error {
+	return x.withView(func(v *view) error { return v.markCorrupted(b.FirstOffset, b.slot, reason) })
 }

@@ -42,8 +42,8 @@ func parseOffsetFileName(name string) (first uint64, ok bool) {
 	return first, err == nil && offsetFileName(first) == name
 }
 
-// place returns where in the file record n is.
-func (f *offsetFile) place(n int) int64 { return int64(n+1) * int64(f.format.bytes()) }
+// byteOffset returns where in the file record n is.
+func (f *offsetFile) byteOffset(n int) int64 { return int64(n+1) * int64(f.format.bytes()) }
 
 // at returns record n of a sealed file.
 func (f *offsetFile) at(n int) (b batch, err error) {
@@ -55,15 +55,15 @@ func (f *offsetFile) at(n int) (b batch, err error) {
 func (f *offsetFile) read(n int, b *batch) error {
 	var r []byte
 	if f.data != nil {
-		r = f.data[f.place(n):]
+		r = f.data[f.byteOffset(n):]
 	} else {
 		r = make([]byte, f.format.bytes())
-		if err := readFull(f.handle.file, r, f.place(n)); err != nil {
+		if err := readFull(f.handle.file, r, f.byteOffset(n)); err != nil {
 			return fmt.Errorf("read %s: %w", f.path, err)
 		}
 	}
 	if !f.format.decode(r, n, b) {
-		return &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record"}
+		return &CorruptError{Path: f.path, Place: f.byteOffset(n), Reason: "offset record"}
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (f *offsetFile) atChecked(n int) (b batch, err error) {
 		err = f.read(n, &b)
 	}
 	if err == nil && b.FirstOffset != begin {
-		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record does not follow the one before it"}
+		err = &CorruptError{Path: f.path, Place: f.byteOffset(n), Reason: "offset record does not follow the one before it"}
 	}
 	return b, err
 }
@@ -116,9 +116,9 @@ func (f *offsetFile) load() (recs []batch, err error) {
 	}
 	f.next, f.newest = f.first, 0
 	recs = make([]batch, 0, len(b)/f.format.bytes())
-	for n := 0; f.place(n+1) <= size; n++ {
+	for n := 0; f.byteOffset(n+1) <= size; n++ {
 		var r batch
-		ok := f.format.decode(b[f.place(n):], n, &r)
+		ok := f.format.decode(b[f.byteOffset(n):], n, &r)
 		if !ok || r.FirstOffset != f.next {
 			break
 		}
@@ -139,7 +139,8 @@ func (f *offsetFile) mapInto(fsys vfs.FS) error {
 	if err != nil {
 		return fmt.Errorf("map %s: %w", f.path, err)
 	}
-	f.handle.mapping, f.data = mm, mm.Bytes()
+	f.handle.mapping = mm
+	f.data = mm.Bytes()
 	return nil
 }
 
@@ -154,6 +155,7 @@ func (x *offsetIndex) createFile(first uint64, format offsetFormat) (*offsetFile
 	f.handle = newHandle(file)
 	n, err := file.WriteAt(f.header(x.start.floor), 0)
 	if vfs.IsFull(err) {
+		// The next attempt creates the file again, which fails if it exists.
 		if rerr := errors.Join(f.handle.release(), x.disk.fs.Remove(f.path)); rerr != nil {
 			return nil, x.disk.fail("remove", f.path, rerr)
 		}

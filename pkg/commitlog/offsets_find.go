@@ -52,24 +52,25 @@ func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []
 	defer f.handle.drop()
 	i, err := f.search(func(b *batch) bool { return b.FirstOffset > off })
 	if err != nil {
-		return dst, x.noteIfDamaged(f, err)
+		return dst, x.noteIfCorrupted(f, err)
 	}
 	for i = max(i-1, 0); i < f.count; i++ {
 		b, err := f.at(i)
 		if err == nil && (off < b.FirstOffset || off >= b.next()) { // a misdirected write, see atChecked
-			err = &CorruptError{Path: f.path, Place: f.place(i), Reason: "offset record is misplaced"}
+			err = &CorruptError{Path: f.path, Place: f.byteOffset(i), Reason: "offset record is misplaced"}
 		}
 		if err != nil && len(dst) > 0 {
 			break // the next call returns the error
 		}
 		if err != nil {
-			return dst, x.noteIfDamaged(f, err)
+			return dst, x.noteIfCorrupted(f, err)
 		}
 		maxBytes -= int(b.Len)
 		if maxBytes < 0 && len(dst) > 0 {
 			break
 		}
-		dst, off = append(dst, b), b.next()
+		dst = append(dst, b)
+		off = b.next()
 	}
 	return dst, nil
 }
@@ -78,6 +79,7 @@ func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []
 // after unixNano, or x.next if there is none. Where the index cannot be read, it returns
 // an offset that may be lower, and the error.
 func (x *offsetIndex) findTime(unixNano int64) (uint64, error) {
+	// Timestamps may go back, so a binary search needs the highest one so far.
 	isAtOrAfter := func(b *batch) bool { return b.newest >= unixNano }
 	x.mu.RLock()
 	lowest := x.lowest
@@ -120,7 +122,7 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 }
 
 // canBeginWith reports whether the first batch of a sealed file matches or cannot be read. A search thus errs towards
-// lower offsets, so corruption never makes retention delete more (I17). canBeginWith records the corruption. The caller holds
+// lower offsets, so corruption never makes retention delete more (L17). canBeginWith records the corruption. The caller holds
 // no lock.
 func (x *offsetIndex) canBeginWith(f *offsetFile, matches func(*batch) bool) bool {
 	if !f.handle.acquire() {
@@ -128,7 +130,7 @@ func (x *offsetIndex) canBeginWith(f *offsetFile, matches func(*batch) bool) boo
 	}
 	defer f.handle.drop()
 	b, err := f.atChecked(0)
-	return x.noteIfDamaged(f, err) != nil || matches(&b)
+	return x.noteIfCorrupted(f, err) != nil || matches(&b)
 }
 
 // findIn returns the first offset of the first batch in a sealed file that matches. ok is false if there
@@ -145,9 +147,9 @@ func (x *offsetIndex) findIn(f *offsetFile, matches func(*batch) bool) (off uint
 		b, err = f.atChecked(n)
 	}
 	if err == nil && (b.FirstOffset < f.first || b.FirstOffset > f.next) {
-		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record belongs to another file"}
+		err = &CorruptError{Path: f.path, Place: f.byteOffset(n), Reason: "offset record belongs to another file"}
 	}
-	if x.noteIfDamaged(f, err) != nil {
+	if x.noteIfCorrupted(f, err) != nil {
 		return f.first, true, err
 	}
 	return b.FirstOffset, n < f.count, nil
@@ -171,7 +173,7 @@ const maxScanFiles = 16
 
 // findExpired is Log.Expired.
 func (x *offsetIndex) findExpired(cutoff, future int64, prev Expiry) (Expiry, error) {
-	below, _ := x.findTime(cutoff) // too low after an error (I17)
+	below, _ := x.findTime(cutoff) // too low after an error (L17)
 	expiry := Expiry{Below: max(prev.Below, below)}
 	expiry.Scanned = max(prev.Scanned, expiry.Below)
 	var found []batch
@@ -190,6 +192,7 @@ func (x *offsetIndex) findExpired(cutoff, future int64, prev Expiry) (Expiry, er
 			b := &found[i]
 			switch {
 			case b.Timestamp > future:
+				// A timestamp from a wrong clock must not stop retention until that time comes.
 			case b.Timestamp >= cutoff:
 				return expiry, nil
 			default:

@@ -15,11 +15,11 @@ import (
 //	+--------+-------+--------+-----+-------+
 //	 0        8       16      24         32     36    40    44      48    52   56
 //	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
-//	| first  | entry | time  | newest   | count| pos | len | place | crc | zero |    LOGDOFF1
+//	| first  | entry | time  | newest   | count| pos | len | frame | crc | zero |    LOGDOFF1
 //	| offset | index | i64   | time i64 | u32  | u32 | u32 | /8 u32| u32 | u32  |
 //	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
 //
-// "newest time" is the highest time of this and all earlier records, which allows a binary search by time. "place" is
+// "newest time" is the highest time of this and all earlier records, which allows a binary search by time. "frame" is
 // where the entry's frame begins in its segment. "pos" and "len" say where the batch's records are in the entry's
 // data. "floor" is the floor that the start record had when the file was created.
 //
@@ -34,7 +34,7 @@ import (
 // The types Link and shortcuts describe these fields. A file never mixes formats, so the last LOGDOFF1 file may be
 // sealed before it is full. The name of the next file says where it ends.
 //
-// These files are derived from the entries and never trusted (I9). They are written in place and synced late. A record
+// These files are derived from the entries and never trusted (L9). They are written in place and synced late. A record
 // that does not verify ends the index. A reader accepts a byte offset only if the frame there has the expected entry index,
 // or if the records there match Link.CRC.
 const (
@@ -72,9 +72,9 @@ func (f offsetFormat) magic() string {
 type batch struct {
 	Applied
 	shortcuts
-	newest int64 // highest Timestamp of this and all earlier batches
-	place  int64 // the byte at which the entry's frame begins in its segment
-	slot   int   // number of the record in its file; not stored
+	newest     int64 // highest Timestamp of this and all earlier batches
+	byteOffset int64 // the byte at which the entry's frame begins in its segment
+	slot       int   // number of the record in its file; not stored
 
 	withEntry bool // a read returns the entry's data in place of the records; not stored
 }
@@ -86,7 +86,7 @@ func (b *batch) next() uint64 { return b.FirstOffset + uint64(b.Count) }
 func (b *batch) topicNext() uint64 { return b.Link.Offset + uint64(b.Count) }
 
 // isFiller reports whether b is a placeholder that a repair wrote for a batch below the log's start.
-func (b *batch) isFiller() bool { return b.place == 0 }
+func (b *batch) isFiller() bool { return b.byteOffset == 0 }
 
 // format returns the format of the files that can hold b.
 func (b *batch) format() offsetFormat {
@@ -110,7 +110,7 @@ func (f offsetFormat) append(buf []byte, b *batch) []byte {
 	le.PutUint32(r[32:], b.Count)
 	le.PutUint32(r[36:], b.Pos)
 	le.PutUint32(r[40:], b.Len)
-	le.PutUint32(r[44:], uint32(b.place/frameAlign))
+	le.PutUint32(r[44:], uint32(b.byteOffset/frameAlign))
 	if f == linkedFormat {
 		le.PutUint64(r[48:], b.Link.Topic)
 		le.PutUint64(r[56:], b.Link.Offset)
@@ -137,7 +137,7 @@ func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
 	b.Count = le.Uint32(r[32:])
 	b.Pos = le.Uint32(r[36:])
 	b.Len = le.Uint32(r[40:])
-	b.place = int64(le.Uint32(r[44:])) * frameAlign
+	b.byteOffset = int64(le.Uint32(r[44:])) * frameAlign
 	b.slot = slot
 	b.Link = Link{}
 	b.shortcuts = shortcuts{}

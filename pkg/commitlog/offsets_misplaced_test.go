@@ -11,7 +11,7 @@ import (
 )
 
 // A misdirected write puts index records with valid checksums into the wrong place. A read then returns the right
-// batches or reports the damage, whether the write happens before or after Open.
+// batches or reports the corruption, whether the write happens before or after Open.
 func TestMisplacedIndexRecordsNeverCauseAWrongRead(t *testing.T) {
 	testutil.Heavy(t)
 	const recordBytes = 104
@@ -25,14 +25,14 @@ func TestMisplacedIndexRecordsNeverCauseAWrongRead(t *testing.T) {
 				old := readFile(t, mem, file)
 				for _, source := range []string{files[2], file, files[len(files)-2]} {
 					stray := readFile(t, mem, source)[recordBytes : 3*recordBytes]
-					for place := recordBytes; place+len(stray) <= len(old); place += recordBytes {
+					for byteOffset := recordBytes; byteOffset+len(stray) <= len(old); byteOffset += recordBytes {
 						fs := mem.Kill()
 						var l *topicLog
 						if !beforeOpen {
 							l = intact.openOn(unmapped(fs))
 						}
 						for i := range stray {
-							require.NoError(t, fs.Corrupt(file, int64(place+i), old[place+i]^stray[i]))
+							require.NoError(t, fs.Corrupt(file, int64(byteOffset+i), old[byteOffset+i]^stray[i]))
 						}
 						if beforeOpen {
 							l = intact.openOn(unmapped(fs))
@@ -48,7 +48,7 @@ func TestMisplacedIndexRecordsNeverCauseAWrongRead(t *testing.T) {
 	}
 }
 
-// readEveryOffset checks that each read begins at its offset and has no gap. It returns how many reads report damage.
+// readEveryOffset checks that each read begins at its offset and has no gap. It returns how many reads report corruption.
 func readEveryOffset(t *testing.T, l *commitlog.Log) (refused int) {
 	for off := range l.Visible() {
 		got, err := l.Read(off, 1<<20)

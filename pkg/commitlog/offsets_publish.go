@@ -25,6 +25,7 @@ func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {
 	for i := range batches {
 		b := &batches[i]
 		applied = max(applied, b.Index)
+		// A replay publishes batches again, and they must not get a second record.
 		if b.Count == 0 || b.FirstOffset+uint64(b.Count) <= v.next {
 			continue
 		}
@@ -32,6 +33,7 @@ func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {
 			return 0, err
 		}
 	}
+	// Readers see the batches only after all are derived, so a gap changes nothing.
 	if len(v.recent) > len(x.recent) {
 		if err := x.add(v.recent); err != nil {
 			return 0, err
@@ -50,7 +52,7 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 		return &OffsetGapError{Want: v.next, Got: a.FirstOffset}
 	}
 	b := batch{Applied: *a}
-	b.place, err = x.placeOf(b.Index)
+	b.byteOffset, err = x.byteOffsetOf(b.Index)
 	if err != nil {
 		return fmt.Errorf("publish offset %d in entry %d: %w", b.FirstOffset, b.Index, err)
 	}
@@ -67,7 +69,8 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 	if b.Link.Topic != 0 {
 		b.shortcuts = v.shortcutsOf(&b)
 	}
-	v.recent, v.next = append(v.recent, b), b.next()
+	v.recent = append(v.recent, b)
+	v.next = b.next()
 	return nil
 }
 
@@ -107,6 +110,7 @@ func (x *offsetIndex) write() error {
 			}
 			x.current = f
 		case written == 0 && format != x.current.format:
+			// The file in the new format needs the name of the empty one.
 			empty := x.current
 			x.current = nil
 			if err := x.remove(empty); err != nil {
@@ -137,7 +141,7 @@ func (x *offsetIndex) writeBatches(batches []batch, n int) error {
 	for i := range batches {
 		x.buf = f.format.append(x.buf, &batches[i])
 	}
-	switch n, err := f.handle.file.WriteAt(x.buf, f.place(n)); {
+	switch n, err := f.handle.file.WriteAt(x.buf, f.byteOffset(n)); {
 	case vfs.IsFull(err):
 		return &NoSpaceError{Err: err} // the next call writes all of them again
 	case err != nil || n < len(x.buf):
@@ -150,6 +154,7 @@ func (x *offsetIndex) writeBatches(batches []batch, n int) error {
 // The next batch begins another file. The caller holds x.publishing.
 func (x *offsetIndex) seal(n int) error {
 	f := x.current
+	// SyncOffsets syncs only the current file, and Open reads only both ends of a sealed one.
 	if err := f.handle.file.Sync(); err != nil {
 		return x.disk.fail("sync", f.path, err)
 	}
@@ -162,7 +167,9 @@ func (x *offsetIndex) seal(n int) error {
 		return x.disk.fail("map", f.path, err)
 	}
 	last := &x.recent[n-1]
-	f.count, f.next, f.newest = n, last.next(), last.newest
+	f.count = n
+	f.next = last.next()
+	f.newest = last.newest
 	x.current = nil
 	// The next file is likely to get n batches, too. The extra capacity is for the call that overflows it.
 	rest := append(make([]batch, 0, n+n/16), x.recent[n:]...)

@@ -14,7 +14,9 @@ func (x *offsetIndex) recover(start startRecord) error {
 		return fmt.Errorf("list %s: %w", x.disk.dir, err)
 	}
 	names = sortOffsetNames(names)
-	x.start, x.next, x.lowest = start, start.Offset, start.Offset
+	x.start = start
+	x.next = start.Offset
+	x.lowest = start.Offset
 	for i, name := range names {
 		usable, err := x.recoverFile(name, names[i+1:])
 		if err != nil {
@@ -71,7 +73,7 @@ func (x *offsetIndex) recoverFile(name string, laterNames []string) (usable bool
 	}
 	sealed := false
 	if len(laterNames) > 0 {
-		if err = x.openSealed(f, laterNames[0]); err != nil && !errors.Is(err, errDamagedFile) {
+		if err = x.openSealed(f, laterNames[0]); err != nil && !errors.Is(err, errCorruptedFile) {
 			return giveUp()
 		}
 		sealed = err == nil
@@ -88,7 +90,8 @@ func (x *offsetIndex) recoverFile(name string, laterNames []string) (usable bool
 	if err != nil || f.next < x.start.Offset {
 		return giveUp()
 	}
-	if err := f.handle.file.Truncate(f.place(len(recs))); err != nil {
+	// Records behind a torn one may verify, and must not rejoin the index when the gap is written again.
+	if err := f.handle.file.Truncate(f.byteOffset(len(recs))); err != nil {
 		f.handle.drop()
 		return false, x.disk.fail("truncate", f.path, err)
 	}
@@ -102,7 +105,7 @@ func (x *offsetIndex) recoverFile(name string, laterNames []string) (usable bool
 // reads nothing else, so that a long log opens as fast as a short one. That suffices: the file was synced before the
 // next one began, and a read or a scrub detects later corruption.
 //
-// It returns errDamagedFile if the file is corrupt or incomplete. A file that is not full still counts as complete if
+// It returns errCorruptedFile if the file is corrupt or incomplete. A file that is not full still counts as complete if
 // the following file begins where it ends, as after a change of format, or if it lies entirely below the log's start.
 func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	size, err := f.handle.file.Size()
@@ -111,19 +114,19 @@ func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	}
 	f.count = min(x.perFile, int(size)/f.format.bytes()-1)
 	if f.count < 1 {
-		return errDamagedFile
+		return errCorruptedFile
 	}
 	last, err := f.at(f.count - 1)
 	if err != nil {
-		return orDamagedFile(err)
+		return orCorruptedFile(err)
 	}
 	first, err := f.at(0)
 	if err != nil {
-		return orDamagedFile(err)
+		return orCorruptedFile(err)
 	}
-	if first.FirstOffset != f.first ||
-		f.count < x.perFile && last.next() > x.start.Offset && offsetFileName(last.next()) != following {
-		return errDamagedFile
+	isComplete := f.count >= x.perFile || last.next() <= x.start.Offset || offsetFileName(last.next()) == following
+	if first.FirstOffset != f.first || !isComplete {
+		return errCorruptedFile
 	}
 	if err := f.mapInto(x.disk.fs); err != nil {
 		return err
@@ -133,14 +136,14 @@ func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	return nil
 }
 
-// errDamagedFile ends the usable part of the index.
-var errDamagedFile = errors.New("corrupt offset file")
+// errCorruptedFile ends the usable part of the index.
+var errCorruptedFile = errors.New("corrupt offset file")
 
-// orDamagedFile returns errDamagedFile for corruption, and err if the disk cannot be
+// orCorruptedFile returns errCorruptedFile for corruption, and err if the disk cannot be
 // read.
-func orDamagedFile(err error) error {
+func orCorruptedFile(err error) error {
 	if isCorrupt(err) {
-		return errDamagedFile
+		return errCorruptedFile
 	}
 	return err
 }

@@ -15,57 +15,57 @@ type OffsetDamage struct {
 	Reason      string
 }
 
-// damage returns the files known to be corrupt, in offset order. The caller owns the slice.
-func (x *offsetIndex) damage() []OffsetDamage {
+// corruption returns the files known to be corrupt, in offset order. The caller owns the slice.
+func (x *offsetIndex) corruption() []OffsetDamage {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	list := slices.Clone(x.damaged)
+	list := slices.Clone(x.corrupted)
 	for i := range list {
 		list[i].First = max(list[i].First, x.start.Offset)
 	}
 	return list
 }
 
-// noteIfDamaged notes f as corrupt if err, from a read of f, reports corruption. It returns err. The caller holds
+// noteIfCorrupted notes f as corrupt if err, from a read of f, reports corruption. It returns err. The caller holds
 // no lock.
-func (x *offsetIndex) noteIfDamaged(f *offsetFile, err error) error {
+func (x *offsetIndex) noteIfCorrupted(f *offsetFile, err error) error {
 	if isCorrupt(err) {
-		x.noteDamage(f, err.Error())
+		x.noteCorruption(f, err.Error())
 	}
 	return err
 }
 
-// noteDamage adds f to the list of corrupt files and notifies the operator. It does nothing if f is listed already,
+// noteCorruption adds f to the list of corrupt files and notifies the operator. It does nothing if f is listed already,
 // lies entirely below the start, or has left the index. The caller holds no lock.
-func (x *offsetIndex) noteDamage(f *offsetFile, reason string) {
+func (x *offsetIndex) noteCorruption(f *offsetFile, reason string) {
 	d := OffsetDamage{First: f.first, Next: f.next, Path: f.path, Reason: reason}
 	x.mu.Lock()
-	known := slices.ContainsFunc(x.damaged, func(o OffsetDamage) bool { return o.First == f.first })
+	known := slices.ContainsFunc(x.corrupted, func(o OffsetDamage) bool { return o.First == f.first })
 	if known || f.next <= x.start.Offset || !slices.Contains(x.sealed, f) {
 		x.mu.Unlock()
 		return
 	}
-	list := append(slices.Clone(x.damaged), d)
+	list := append(slices.Clone(x.corrupted), d)
 	slices.SortFunc(list, func(a, b OffsetDamage) int { return cmp.Compare(a.First, b.First) })
-	x.setDamaged(list)
+	x.setCorrupted(list)
 	d.First = max(d.First, x.start.Offset)
 	x.mu.Unlock()
 	x.logger.Error("offset file is corrupt", "file", d.Path, "first", d.First, "next", d.Next, "reason", d.Reason)
-	if x.onDamage != nil {
-		x.onDamage(d)
+	if x.onCorruption != nil {
+		x.onCorruption(d)
 	}
 }
 
-// setDamaged replaces the list of corrupt files; mu is held.
-func (x *offsetIndex) setDamaged(list []OffsetDamage) {
-	x.damaged = list
-	x.metrics.damagedOffsets.Set(float64(len(list)))
+// setCorrupted replaces the list of corrupt files; mu is held.
+func (x *offsetIndex) setCorrupted(list []OffsetDamage) {
+	x.corrupted = list
+	x.metrics.corruptedOffsets.Set(float64(len(list)))
 }
 
-// forgetDamage takes the files that begin in [from, to) off the list of corrupt
+// forgetCorruption takes the files that begin in [from, to) off the list of corrupt
 // ones; mu is held.
-func (x *offsetIndex) forgetDamage(from, to uint64) {
-	x.setDamaged(slices.DeleteFunc(slices.Clone(x.damaged), func(d OffsetDamage) bool { return from <= d.First && d.First < to }))
+func (x *offsetIndex) forgetCorruption(from, to uint64) {
+	x.setCorrupted(slices.DeleteFunc(slices.Clone(x.corrupted), func(d OffsetDamage) bool { return from <= d.First && d.First < to }))
 }
 
 // repair durably rewrites the sealed file that contains the given offset, from the batches that were published for
@@ -90,6 +90,7 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	for j := range records {
 		b = old.format.append(b, &records[j])
 	}
+	// Readers may have the old file mapped, so it is replaced and not overwritten.
 	if err := vfs.WriteFileAtomic(x.disk.fs, old.path, b); err != nil {
 		return x.disk.failUnlessFull("write", old.path, err)
 	}
@@ -106,7 +107,7 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	x.mu.Lock()
 	x.sealed = slices.Clone(x.sealed)
 	x.sealed[i] = f
-	x.forgetDamage(f.first, f.next)
+	x.forgetCorruption(f.first, f.next)
 	x.mu.Unlock()
 	old.handle.drop()
 	x.logger.Info("offset file repaired", "file", f.path)
@@ -128,7 +129,8 @@ func (x *offsetIndex) rederive(i int, batches []Applied) ([]batch, error) {
 		for left := old.count - len(batches); left > 0 && v.next+uint64(left) <= end; left-- {
 			count := uint32((end - v.next) / uint64(left))
 			b := batch{Applied: Applied{FirstOffset: v.next, Count: count, Index: x.start.Index}, slot: len(v.recent)}
-			v.recent, v.next = append(v.recent, b), b.next()
+			v.recent = append(v.recent, b)
+			v.next = b.next()
 		}
 	}
 	for j := range batches {

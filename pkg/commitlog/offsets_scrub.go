@@ -45,7 +45,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 		return fmt.Errorf("read %s: %w", f.path, err)
 	}
 	if !bytes.HasPrefix(f.header(floor), header) {
-		x.noteDamage(f, "header")
+		x.noteCorruption(f, "header")
 		return nil
 	}
 	next := f.first
@@ -58,22 +58,22 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 			if err := step(int64(len(buf))); err != nil {
 				return err
 			}
-			if err := readFull(f.handle.file, buf, f.place(n)); err != nil && !errors.Is(err, io.EOF) {
+			if err := readFull(f.handle.file, buf, f.byteOffset(n)); err != nil && !errors.Is(err, io.EOF) {
 				return fmt.Errorf("read %s: %w", f.path, err)
 			}
 		}
 		ok := f.format.decode(buf[n%recordsPerRead*size:], n, &b)
 		switch {
 		case !ok:
-			x.noteDamage(f, fmt.Sprintf("record %d does not verify", n))
+			x.noteCorruption(f, fmt.Sprintf("record %d does not verify", n))
 			return nil
 		case b.FirstOffset != next:
-			x.noteDamage(f, fmt.Sprintf("record %d begins at offset %d, not %d", n, b.FirstOffset, next))
+			x.noteCorruption(f, fmt.Sprintf("record %d begins at offset %d, not %d", n, b.FirstOffset, next))
 			return nil
 		}
 		next = b.next()
 		if reason := x.misplacementReason(&b); reason != "" {
-			x.noteDamage(f, fmt.Sprintf("record %d: %s", n, reason))
+			x.noteCorruption(f, fmt.Sprintf("record %d: %s", n, reason))
 			return nil
 		}
 		if f.format == linkedFormat {
@@ -92,11 +92,12 @@ func (x *offsetIndex) scrubCurrent(step func(int64) error) error {
 	x.publishing.Lock()
 	f := x.current
 	n := len(x.recent) - x.unwritten
+	// The step may block for long, and Publish needs the lock.
 	x.publishing.Unlock()
 	if f == nil {
 		return nil
 	}
-	if err := step(f.place(n)); err != nil {
+	if err := step(f.byteOffset(n)); err != nil {
 		return err
 	}
 	x.publishing.Lock()

@@ -21,12 +21,12 @@ type view struct {
 	start        uint64 // the log's first offset; the index need not have anything below it
 	lowest, next uint64
 
-	held    *offsetFile  // the file that was read last; the view holds its handle
-	damaged []fileDamage // the corruption that lookups found, at most once for each file
+	held      *offsetFile      // the file that was read last; the view holds its handle
+	corrupted []fileCorruption // the corruption that lookups found, at most once for each file
 }
 
-// fileDamage says why a sealed file is corrupt.
-type fileDamage struct {
+// fileCorruption says why a sealed file is corrupt.
+type fileCorruption struct {
 	file   *offsetFile
 	reason string
 }
@@ -56,8 +56,8 @@ func (x *offsetIndex) withView(f func(*view) error) error {
 		}
 		err = f(&v)
 		v.release()
-		for _, d := range v.damaged {
-			x.noteDamage(d.file, d.reason)
+		for _, d := range v.corrupted {
+			x.noteCorruption(d.file, d.reason)
 		}
 		if !errors.Is(err, errStaleView) {
 			return err
@@ -96,16 +96,16 @@ func (v *view) fileOf(position uint64) *offsetFile {
 	return v.sealed[n]
 }
 
-// markDamaged records in the view that the file covering position has a corrupt record in the given slot. It returns
+// markCorrupted records in the view that the file covering position has a corrupt record in the given slot. It returns
 // the *CorruptError for that record.
-func (v *view) markDamaged(position uint64, slot int, reason string) error {
+func (v *view) markCorrupted(position uint64, slot int, reason string) error {
 	f := v.fileOf(position)
 	if f == nil {
 		return &CorruptError{Path: "offset index", Reason: reason}
 	}
-	err := &CorruptError{Path: f.path, Place: f.place(slot), Reason: reason}
-	if !slices.ContainsFunc(v.damaged, func(d fileDamage) bool { return d.file == f }) {
-		v.damaged = append(v.damaged, fileDamage{f, err.Error()})
+	err := &CorruptError{Path: f.path, Place: f.byteOffset(slot), Reason: reason}
+	if !slices.ContainsFunc(v.corrupted, func(d fileCorruption) bool { return d.file == f }) {
+		v.corrupted = append(v.corrupted, fileCorruption{f, err.Error()})
 	}
 	return err
 }
@@ -123,7 +123,7 @@ func (v *view) locate(position uint64, slot int, b *batch) error {
 	}
 	f := v.fileOf(position)
 	if f == nil {
-		return v.markDamaged(position, 0, fmt.Sprintf("no record has position %d", position))
+		return v.markCorrupted(position, 0, fmt.Sprintf("no record has position %d", position))
 	}
 	if f != v.held {
 		v.release()
@@ -135,13 +135,13 @@ func (v *view) locate(position uint64, slot int, b *batch) error {
 	for s := newSlotSearch(position, f.first, f.next, f.count, slot); ; {
 		switch err := f.read(s.slot, b); {
 		case err != nil && isCorrupt(err):
-			return v.markDamaged(position, s.slot, "offset record")
+			return v.markCorrupted(position, s.slot, "offset record")
 		case err != nil:
 			return err
 		case s.isAt(b):
 			return nil
 		case !s.narrow(b):
-			return v.markDamaged(position, s.slot, fmt.Sprintf("no record has position %d", position))
+			return v.markCorrupted(position, s.slot, fmt.Sprintf("no record has position %d", position))
 		}
 	}
 }
@@ -176,7 +176,8 @@ func (s *slotSearch) narrow(b *batch) bool {
 		s.high = s.slot
 		s.next = b.FirstOffset
 	} else {
-		s.low, s.first = s.slot+1, b.next()
+		s.low = s.slot + 1
+		s.first = b.next()
 	}
 	if s.low >= s.high {
 		return false

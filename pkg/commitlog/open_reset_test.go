@@ -36,9 +36,9 @@ func withoutStart(t *testing.T, later []commitlog.Entry) (fs, before *memfs.FS) 
 	return fs, before
 }
 
-// I2: a finished Reset is not repeated, whatever the terms of the later entries are.
+// L2: a finished Reset is not repeated, whatever the terms of the later entries are.
 func TestEntriesAfterAResetOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
-	for name, damage := range map[string]func(*memfs.FS, string) error{
+	for name, corruption := range map[string]func(*memfs.FS, string) error{
 		"removed":  (*memfs.FS).Remove,
 		"headless": func(fs *memfs.FS, p string) error { return fs.Corrupt(p, 20, 1) },
 		"empty":    func(fs *memfs.FS, p string) error { return vfs.WriteFileAtomic(fs, p, nil) },
@@ -47,7 +47,7 @@ func TestEntriesAfterAResetOutliveTheStartRecordAndTheFirstSegment(t *testing.T)
 			t.Run(fmt.Sprintf("%s, to entry %d of term %d", name, c.last, c.term), func(t *testing.T) {
 				later := entries(51, c.last, c.term, 100)
 				fs, _ := withoutStart(t, later)
-				require.NoError(t, damage(fs, path.Join(dir, segments(t, fs)[0])))
+				require.NoError(t, corruption(fs, path.Join(dir, segments(t, fs)[0])))
 				want := segments(t, fs)
 				require.NoError(t, open(t, afterReset(fs)).Close())
 				require.Equal(t, want, segments(t, fs))

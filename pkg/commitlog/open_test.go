@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// I7: Open reads a fixed part of a sealed offset file, however long that is. Of the other
+// L7: Open reads a fixed part of a sealed offset file, however long that is. Of the other
 // files it reads the part above the checkpoint.
 func TestOpenReadsAFixedPart(t *testing.T) {
 	for _, perFile := range []int{8, 64} {
@@ -60,9 +60,9 @@ func TestOpenRemovesNeitherOfTwoFirstSegments(t *testing.T) {
 	foreign, err := vfs.ReadFile(other, name)
 	require.NoError(t, err)
 	require.NoError(t, vfs.WriteFileAtomic(fs, name, foreign))
-	for _, allowDamage := range []bool{false, true} {
+	for _, allowCorruption := range []bool{false, true} {
 		o := smallOptions(fs)
-		o.AllowDamage = allowDamage
+		o.AllowDamage = allowCorruption
 		_, err = commitlog.Open(o)
 		require.ErrorContains(t, err, "two segments begin at this entry")
 		require.Len(t, segments(t, fs), 2)

@@ -8,7 +8,7 @@ import (
 )
 
 // repairer replaces corrupt entries with a peer's copies, once it has proved them correct (see Damage,
-// I12). repair_quarantine.go decides whether the log may take entries meanwhile, and repair_write.go does
+// L12). repair_quarantine.go decides whether the log may take entries meanwhile, and repair_write.go does
 // the writing.
 //
 // Log.writing is held for all methods unless their comment says otherwise, so only the repairer changes entries.
@@ -35,7 +35,7 @@ func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err erro
 	}
 	r.locateClipped(entries, committed)
 	l.mu.RLock()
-	runs := l.damage.runs
+	runs := l.corruption.runs
 	l.mu.RUnlock()
 	matched, err := matchedTo(runs, entries)
 	if err != nil {
@@ -48,6 +48,7 @@ func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err erro
 		l.metrics.repaired.Add(float64(m))
 		var proof *ProofError
 		if errors.As(err, &proof) && proof.Unproven {
+			// A later run may have a proof of its own, such as an intact header.
 			if unproven == nil {
 				unproven = err
 			}
@@ -66,7 +67,7 @@ func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err erro
 // matchedTo returns the index up to which the peer's entries certainly equal this log's, by Raft's Log Matching. That
 // is the highest Damage.After anchor among the entries. A *ProofError means that the peer's entry at an anchor has a
 // different term.
-func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
+func matchedTo(runs []*corruption, entries []Entry) (matched uint64, err error) {
 	for _, d := range runs {
 		a := d.After
 		if !a.Known || a.Index < entries[0].Index || a.Index > entries[len(entries)-1].Index {
@@ -84,10 +85,11 @@ func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
 // repairRun replaces the corrupt entries of d with the peer's entries, and returns how many it replaced. matched is
 // the result of matchedTo, and committed is the peer's commit index. A *ProofError means that the peer's entries
 // contradict this log, or that no proof covers them.
-func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint64) (uint64, error) {
+func (r *repairer) repairRun(d *corruption, entries []Entry, matched, committed uint64) (uint64, error) {
 	head := entries[0].Index
 	end := entries[len(entries)-1].Index
-	if d.First < head || d.First > end || d.Last < d.First && !d.Open {
+	isEmpty := d.Last < d.First && !d.Open
+	if d.First < head || d.First > end || isEmpty {
 		return 0, nil
 	}
 	last := min(d.Last, end)
@@ -125,6 +127,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 		return 1, r.writePayload(d, e)
 	}
 	if matched < last {
+		// An entry that neither matches nor is committed may be another leader's, and could replace an acknowledged one.
 		n := 0
 		for n < len(part) && part[n].Index <= max(matched, committed) {
 			n++
@@ -134,7 +137,9 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 			return 0, &ProofError{Damage: d.Damage, Unproven: true, Reason: "nothing proves that they equal the corrupt entries"}
 		}
 	}
-	if d.seg != nil && d.seg.headless && d.First == d.seg.first && !known {
+	needsHeader := d.seg != nil && d.seg.headless && d.First == d.seg.first
+	if needsHeader && !known {
+		// The segment's new header would have a valid checksum and a guessed term.
 		return refuse("the corruption before it must be repaired first")
 	}
 	if err := r.writeFrames(d, part, prevTerm); err != nil {
@@ -152,17 +157,18 @@ func (r *repairer) dropTail(from uint64) error {
 		return err
 	}
 	if c := max(l.committed.Load(), l.start.Index); from <= c {
+		// Whatever the peers have said, this log knows that the cut would lose a committed entry (L12).
 		return &CommittedError{From: from, Committed: c}
 	}
 	l.mu.RLock()
-	runs := l.damage.runs
-	last, quarantined := l.last.index, l.damage.quarantined
+	runs := l.corruption.runs
+	last, quarantined := l.last.index, l.corruption.quarantined
 	l.mu.RUnlock()
-	isDamageStart := slices.ContainsFunc(runs, func(d *damage) bool { return d.First == from })
+	isCorruptionStart := slices.ContainsFunc(runs, func(d *corruption) bool { return d.First == from })
 	switch {
-	case !isDamageStart && !quarantined:
-		return errNotDamaged
-	case !isDamageStart && from > last:
+	case !isCorruptionStart && !quarantined:
+		return errNotCorrupted
+	case !isCorruptionStart && from > last:
 		return nil
 	}
 	term, known := l.termOf(from - 1)
@@ -175,19 +181,21 @@ func (r *repairer) dropTail(from uint64) error {
 	case n < 0: // the entries are in no file
 	case l.segments[n].first == from, from == l.start.Index+1: // the frames below the start are not needed, and may be corrupt
 		end.id = l.segments[n].id
-		end.place = segmentHeaderBytes
+		end.byteOffset = segmentHeaderBytes
 	default:
 		s := l.segments[n]
 		p, h, err := s.find(from - 1)
 		if err != nil {
 			return err
 		}
-		end.id, end.place = s.id, p.place+h.bytes()
+		end.id = s.id
+		end.byteOffset = p.byteOffset + h.bytes()
 	}
 	if err := l.cutAt(n, from, end); err != nil {
 		return err
 	}
 	if quarantined {
+		// With the old durable end, recovery would report the dropped entries as missing.
 		r.endAtOpen = end
 	}
 	return r.endQuarantine()
@@ -216,6 +224,7 @@ func (r *repairer) restoreHeaders() error {
 			continue // the name or the first frame is wrong as well
 		}
 		if !ok && max(r.endAtOpen.index, l.committed.Load(), l.options.VerifiedTo) > s.prevIndex {
+			// The segment should have entries, and no frame confirms its name.
 			continue
 		}
 		term := uint64(0)

@@ -6,7 +6,7 @@ import "slices"
 // sizes, or where the first entry after them was. This file finds that byte offset from the run's other end.
 
 // clippedAt returns the part of d that lies above the start of the log.
-func (d *damage) clippedAt(start Start) *damage {
+func (d *corruption) clippedAt(start Start) *corruption {
 	if d.First > start.Index {
 		return d
 	}
@@ -28,7 +28,7 @@ func (r *repairer) locateClipped(entries []Entry, committed uint64) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	runs := slices.Clone(l.damage.runs)
+	runs := slices.Clone(l.corruption.runs)
 	if len(runs) == 0 || !runs[0].NeedsWholeRun {
 		return
 	}
@@ -42,12 +42,12 @@ func (r *repairer) locateClipped(entries []Entry, committed uint64) {
 	located.isClipped = false
 	located.NeedsWholeRun = false
 	runs[0] = &located
-	l.damage.set(runs)
+	l.corruption.set(runs)
 }
 
 // firstFrameOffset returns the byte offset for the first entry of a clipped run. It uses the peer's entries up to the index
 // proven. ok is false if they are too few.
-func (d *damage) firstFrameOffset(entries []Entry, proven uint64) (offset int64, ok bool) {
+func (d *corruption) firstFrameOffset(entries []Entry, proven uint64) (offset int64, ok bool) {
 	if entries[0].Index > d.First {
 		return 0, false
 	}
@@ -71,7 +71,7 @@ func (d *damage) firstFrameOffset(entries []Entry, proven uint64) (offset int64,
 
 // replaceFirstSegment repairs a clipped run that reaches the end of its file. That file has nothing that the log needs, so
 // the entries go into new segments. If a failure leaves the file, the next Open or SetStart drops it.
-func (r *repairer) replaceFirstSegment(d *damage, part []Entry, prevTerm uint64) error {
+func (r *repairer) replaceFirstSegment(d *corruption, part []Entry, prevTerm uint64) error {
 	if err := r.writeSegments(d, part, prevTerm); err != nil {
 		return err
 	}

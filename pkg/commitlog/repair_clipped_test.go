@@ -47,7 +47,7 @@ func clippedLogs(t *testing.T) (logs []clippedLog) {
 			}
 			writeFile(t, disk, dir+"/durable-end", readFile(t, disk, dir+"/durable-end")) // so that no power loss reverts it
 			require.NoError(t, disk.SyncDir(dir))
-			l, err := openDamaged(disk.Kill(), 0)
+			l, err := openCorrupted(disk.Kill(), 0)
 			require.NoError(t, err)
 			for _, d := range l.Damage() {
 				for _, e := range whole.slice(d.First, d.Last-1) {
@@ -64,7 +64,7 @@ func clippedLogs(t *testing.T) (logs []clippedLog) {
 
 // open opens the log, lets it find its corruption, and moves its start.
 func (c *clippedLog) open(t *testing.T, fs vfs.FS, verified uint64) *commitlog.Log {
-	l, err := openDamaged(fs, verified)
+	l, err := openCorrupted(fs, verified)
 	require.NoError(t, err, c.what)
 	_, err = c.checkEntries(l)
 	require.NoError(t, err, c.what)
@@ -115,7 +115,7 @@ func TestACrashWhileALogStartsWithinCorruption(t *testing.T) {
 			for n := range fs.Ops() + 1 {
 				what := fmt.Sprintf("%s, drops %t, crash after operation %d", c.what, dropsTail, n)
 				crashed := fs.CrashAt(n, uint64(n))
-				l, err := openDamaged(crashed, 0)
+				l, err := openCorrupted(crashed, 0)
 				require.NoError(t, err, what)
 				require.NoError(t, l.SetStart(c.start), what)
 				want := c.model
@@ -135,14 +135,14 @@ func TestCorruptionBelowTheStartOfAnEmptyLogIsIgnored(t *testing.T) {
 		fs, whole := buildLog(t, 27, 50)
 		last := whole.entries[len(whole.entries)-1]
 		empty := model{start: commitlog.Start{Index: last.Index, Term: last.Term}}
-		l, err := openDamaged(fs, 0)
+		l, err := openCorrupted(fs, 0)
 		require.NoError(t, err)
 		require.NoError(t, l.SetStart(empty.start))
 		require.NoError(t, l.Close())
 		path := dir + "/" + slices.Max(segments(t, fs))
 		writeFile(t, fs, path, corrupt(readFile(t, fs, path)))
 
-		l, err = openDamaged(fs, last.Index)
+		l, err = openCorrupted(fs, last.Index)
 		require.NoError(t, err, how)
 		empty.requireMatches(t, l, fs, how)
 	}

@@ -54,6 +54,7 @@ func renameSegments(d *disk) error {
 	if len(moved) == 0 {
 		return nil
 	}
+	// The temporary names must be durable first, or a power loss could let one segment replace another.
 	if err := d.syncDir(); err != nil {
 		return err
 	}

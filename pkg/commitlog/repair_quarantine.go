@@ -8,7 +8,7 @@ import (
 // This file is the part of the repairer that decides, when a log is opened and after
 // each repair, whether corruption keeps the log from taking entries.
 
-var errNotDamaged = errors.New("the log is not quarantined")
+var errNotCorrupted = errors.New("the log is not quarantined")
 
 // quarantine lists the corruption above the newest checkpoint and changes no file. end is
 // the durable end, zero if none is known. cause is the error of the recovery that met
@@ -20,10 +20,10 @@ func (r *repairer) quarantine(end durableEnd, cause error) error {
 		return err
 	}
 	l.mu.Lock()
-	l.damage.set(runs)
+	l.corruption.set(runs)
 	l.last = last
-	l.damage.quarantined = slices.ContainsFunc(runs, r.isBlocking)
-	quarantined := l.damage.quarantined
+	l.corruption.quarantined = slices.ContainsFunc(runs, r.isBlocking)
+	quarantined := l.corruption.quarantined
 	l.mu.Unlock()
 	r.endAtOpen = end
 	if !quarantined {
@@ -34,7 +34,7 @@ func (r *repairer) quarantine(end durableEnd, cause error) error {
 
 // survey returns the corruption above the newest checkpoint, and the newest entry that was certainly stored. A torn write
 // at the end does not count as corruption.
-func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error) {
+func (r *repairer) survey(end durableEnd) (runs []*corruption, last tail, err error) {
 	l := r.log
 	verifiedTo := l.verifiedTo()
 	last = tail{l.start.Index, l.start.Term}
@@ -57,7 +57,7 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 			}
 		}
 		s.forgetEnd()
-		var found []*damage
+		var found []*corruption
 		if next != nil {
 			found, err = s.surveySealed(next, nil)
 		} else {
@@ -69,7 +69,7 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 		runs = append(runs, found...)
 	}
 	// The start can lie within a segment. Corruption below the start does not matter.
-	runs = slices.DeleteFunc(runs, func(d *damage) bool { return !d.Open && d.Last <= l.start.Index })
+	runs = slices.DeleteFunc(runs, func(d *corruption) bool { return !d.Open && d.Last <= l.start.Index })
 	for i, d := range runs {
 		runs[i] = d.clippedAt(l.start.Start)
 	}
@@ -78,17 +78,17 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 
 // surveyTail returns the corruption of the last segment, not counting a torn write, and the newest entry that was
 // certainly stored.
-func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, error) {
+func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*corruption, tail, error) {
 	l := r.log
 	v, err := s.survey(^uint64(0), s.length(), nil)
 	if err != nil {
 		return nil, tail{}, err
 	}
-	for i, d := range v.damage {
-		err := l.checkTornWrite(s, walkResult{next: point{d.First, d.Place}, damage: d.Reason, commit: v.commit}, end)
+	for i, d := range v.corruption {
+		err := l.checkTornWrite(s, walkResult{next: point{d.First, d.Place}, corruption: d.Reason, commit: v.commit}, end)
 		switch {
 		case err == nil:
-			return v.damage[:i], tail{d.Before.Index, d.Before.Term}, nil
+			return v.corruption[:i], tail{d.Before.Index, d.Before.Term}, nil
 		case !isCorrupt(err):
 			return nil, tail{}, err
 		}
@@ -96,18 +96,19 @@ func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, erro
 	last := v.last
 	l.SetCommitted(min(v.commit, last.index))
 	if known := max(end.index, l.options.VerifiedTo, l.committed.Load()); known > last.index {
+		// These entries were durable. Without a run for them, the node would go on as if it had never acknowledged them.
 		after := end.anchor(known)
-		place := int64(0)
+		byteOffset := int64(0)
 		if after.Known && end.id == s.id {
-			place = end.place
+			byteOffset = end.byteOffset
 		}
-		d := v.remainingDamage(s, known, after, place)
+		d := v.remainingCorruption(s, known, after, byteOffset)
 		d.Open = !after.Known
-		d.endsCleanly = d.endsCleanly && v.next.place == s.length()
-		v.damage = append(v.damage, d)
+		d.endsCleanly = d.endsCleanly && v.next.byteOffset == s.length()
+		v.corruption = append(v.corruption, d)
 		last = tail{known, after.Term}
 	}
-	return v.damage, last, nil
+	return v.corruption, last, nil
 }
 
 // noteMissingHead lists the entries that are missing before the first segment. All of
@@ -121,16 +122,16 @@ func (r *repairer) noteMissingHead() {
 	d := r.missingSegments(s.prevIndex, s.anchorBefore())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.damage.at(d.First) == nil {
-		l.damage.set(append([]*damage{d}, l.damage.runs...))
+	if l.corruption.at(d.First) == nil {
+		l.corruption.set(append([]*corruption{d}, l.corruption.runs...))
 	}
 }
 
 // missingSegments returns the corrupt run for a log that has no segment file for the entries from its start up to the given
 // index.
-func (r *repairer) missingSegments(last uint64, after Anchor) *damage {
+func (r *repairer) missingSegments(last uint64, after Anchor) *corruption {
 	start := r.log.start
-	return &damage{endsCleanly: true, Damage: Damage{
+	return &corruption{endsCleanly: true, Damage: Damage{
 		First: start.Index + 1, Last: last, After: after,
 		Before: Anchor{Index: start.Index, Term: start.Term, Known: true},
 		Path:   r.log.disk.dir, Reason: "the segment is missing",
@@ -148,7 +149,7 @@ func (d durableEnd) anchor(index uint64) Anchor {
 // isBlocking reports whether d keeps the log in quarantine. It does if it reaches above the newest
 // checkpoint, or to the end of the log, since no entry can follow a missing end. Log.writing or Log.mu is
 // held.
-func (r *repairer) isBlocking(d *damage) bool {
+func (r *repairer) isBlocking(d *corruption) bool {
 	l := r.log
 	return d.Open || d.Last > l.verifiedTo() || d.Last >= l.last.index
 }
@@ -159,10 +160,10 @@ func (r *repairer) checkQuarantine() error {
 	l := r.log
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if !l.damage.quarantined {
+	if !l.corruption.quarantined {
 		return nil
 	}
-	for _, d := range l.damage.runs {
+	for _, d := range l.corruption.runs {
 		if r.isBlocking(d) {
 			return &DamagedError{Damage: d.Damage}
 		}
@@ -175,8 +176,8 @@ func (r *repairer) checkQuarantine() error {
 func (r *repairer) endQuarantine() error {
 	l := r.log
 	l.mu.RLock()
-	blocked := slices.ContainsFunc(l.damage.runs, r.isBlocking)
-	quarantined := l.damage.quarantined
+	blocked := slices.ContainsFunc(l.corruption.runs, r.isBlocking)
+	quarantined := l.corruption.quarantined
 	l.mu.RUnlock()
 	if blocked || !quarantined {
 		return r.restoreHeaders()
@@ -186,8 +187,8 @@ func (r *repairer) endQuarantine() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.damage.quarantined = slices.ContainsFunc(l.damage.runs, r.isBlocking)
-	if !l.damage.quarantined {
+	l.corruption.quarantined = slices.ContainsFunc(l.corruption.runs, r.isBlocking)
+	if !l.corruption.quarantined {
 		r.endAtOpen = durableEnd{}
 		l.logger.Info("the log is repaired and accepts entries again", "last", l.last.index)
 	}
@@ -196,7 +197,7 @@ func (r *repairer) endQuarantine() error {
 
 // reset forgets all corruption. The log is empty now; Log.writing and Log.mu are held.
 func (r *repairer) reset() {
-	r.log.damage.set(nil)
-	r.log.damage.quarantined = false
+	r.log.corruption.set(nil)
+	r.log.corruption.quarantined = false
 	r.endAtOpen = durableEnd{}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// openDamaged opens a log that may be damaged, and allows a quarantine.
-func openDamaged(fs vfs.FS, verified uint64) (*commitlog.Log, error) {
+// openCorrupted opens a log that may be corrupt, and allows a quarantine.
+func openCorrupted(fs vfs.FS, verified uint64) (*commitlog.Log, error) {
 	o := smallOptions(fs)
 	o.AllowDamage, o.VerifiedTo = true, verified
 	return commitlog.Open(o)
@@ -39,7 +39,7 @@ func (m *model) slice(from, to uint64) []commitlog.Entry {
 }
 
 // checkEntries checks that the log returns every entry as it was, or refuses it and knows that it
-// is damaged. It returns how many are damaged.
+// is corrupt. It returns how many are corrupt.
 func (m *model) checkEntries(l *commitlog.Log) (bad int, err error) {
 	for _, want := range m.entries {
 		got, err := l.Entry(want.Index)
@@ -47,7 +47,7 @@ func (m *model) checkEntries(l *commitlog.Log) (bad int, err error) {
 		switch {
 		case errors.As(err, &c):
 			bad++
-			if !isDamaged(l.Damage(), want.Index) {
+			if !isCorrupted(l.Damage(), want.Index) {
 				return bad, fmt.Errorf("entry %d is refused (%w), but not in %v", want.Index, err, l.Damage())
 			}
 		case err != nil:
@@ -59,7 +59,7 @@ func (m *model) checkEntries(l *commitlog.Log) (bad int, err error) {
 	return bad, nil
 }
 
-func isDamaged(list []commitlog.Damage, index uint64) bool {
+func isCorrupted(list []commitlog.Damage, index uint64) bool {
 	for _, d := range list {
 		if d.First <= index && index <= d.Last {
 			return true
@@ -68,7 +68,7 @@ func isDamaged(list []commitlog.Damage, index uint64) bool {
 	return false
 }
 
-// repairLog repairs l with the model's entries, which stand in for a peer's. It drops a damaged tail that follows the
+// repairLog repairs l with the model's entries, which stand in for a peer's. It drops a corrupt tail that follows the
 // last entry.
 func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
 	for range len(m.entries) + 2 {
@@ -83,9 +83,9 @@ func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
 			}
 			continue
 		}
-		// Also pass the entries after the damage, up to one whose term is known for sure.
+		// Also pass the entries after the corruption, up to one whose term is known for sure.
 		last := d.Last + 1
-		for isDamaged(list, last) && last < m.last() {
+		for isCorrupted(list, last) && last < m.last() {
 			last++
 		}
 		if _, err := l.Repair(m.slice(d.First, last), committed); err != nil {
@@ -134,7 +134,7 @@ func buildLog(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 	return mem, m
 }
 
-// I12: Open finds every flipped bit in every segment. The log does not serve the damaged
+// L12: Open finds every flipped bit in every segment. The log does not serve the corrupt
 // entry until it is repaired from a peer, and serves the others all the time.
 func TestFlippedBitIsRepaired(t *testing.T) {
 	testutil.Heavy(t)
@@ -147,20 +147,20 @@ func TestFlippedBitIsRepaired(t *testing.T) {
 			b, err := vfs.ReadFile(mem, dir+"/"+name)
 			require.NoError(t, err)
 			used := usedBytes(b)
-			for place := i; place < used; place += 2 {
-				if place > 256 && place%5 > 1 {
+			for byteOffset := i; byteOffset < used; byteOffset += 2 {
+				if byteOffset > 256 && byteOffset%5 > 1 {
 					continue // the frames are alike
 				}
 				fs := mem.Kill()
-				require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
-				what := fmt.Sprintf("%s at %d", name, place)
-				l, err := openDamaged(fs, 0)
+				require.NoError(t, fs.Corrupt(dir+"/"+name, int64(byteOffset), 1<<(byteOffset%8)))
+				what := fmt.Sprintf("%s at %d", name, byteOffset)
+				l, err := openCorrupted(fs, 0)
 				require.NoError(t, err, what)
 				require.Equal(t, m.last(), l.Last(), what)
 				bad, err := m.checkEntries(l)
 				require.NoError(t, err, what)
 				require.LessOrEqual(t, bad, 1, what)
-				if place >= 64 {
+				if byteOffset >= 64 {
 					require.Equal(t, 1, bad, what)
 					require.True(t, l.Quarantined(), what)
 					var refused *commitlog.DamagedError
@@ -174,14 +174,14 @@ func TestFlippedBitIsRepaired(t *testing.T) {
 	}
 }
 
-// I12: Repair replaces an entry only with one of the three proofs.
+// L12: Repair replaces an entry only with one of the three proofs.
 func TestRepairNeedsAProof(t *testing.T) {
 	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
-	damagedLog := func(t *testing.T, place int64) (*commitlog.Log, commitlog.Damage) {
+	corruptedLog := func(t *testing.T, byteOffset int64) (*commitlog.Log, commitlog.Damage) {
 		fs := mem.Kill()
-		require.NoError(t, fs.Corrupt(dir+"/"+names[1], place, 1))
-		l, err := openDamaged(fs, 0)
+		require.NoError(t, fs.Corrupt(dir+"/"+names[1], byteOffset, 1))
+		l, err := openCorrupted(fs, 0)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, l.Close()) })
 		require.Len(t, l.Damage(), 1)
@@ -204,7 +204,7 @@ func TestRepairNeedsAProof(t *testing.T) {
 		return es
 	}
 	t.Run("a payload", func(t *testing.T) {
-		l, d := damagedLog(t, 64+60)
+		l, d := corruptedLog(t, 64+60)
 		require.True(t, d.Pinned)
 		require.Equal(t, d.First, d.Last)
 		es := m.slice(d.First, d.Last)
@@ -217,7 +217,7 @@ func TestRepairNeedsAProof(t *testing.T) {
 		require.False(t, l.Quarantined())
 	})
 	t.Run("a header", func(t *testing.T) {
-		l, d := damagedLog(t, 64+9)
+		l, d := corruptedLog(t, 64+9)
 		require.False(t, d.Pinned)
 		require.Equal(t, commitlog.Anchor{Index: d.First - 1, Term: m.slice(d.First-1, d.First-1)[0].Term, Known: true}, d.Before)
 		require.Equal(t, commitlog.Anchor{Index: d.Last + 1, Term: m.slice(d.Last+1, d.Last+1)[0].Term, Known: true}, d.After)
@@ -231,12 +231,12 @@ func TestRepairNeedsAProof(t *testing.T) {
 		var gap *commitlog.GapError
 		_, err := l.Repair([]commitlog.Entry{es[0], es[2]}, 99)
 		require.ErrorAs(t, err, &gap)
-		n, err := l.Repair(es[1:], 0) // includes the entry after the damage, which is the proof
+		n, err := l.Repair(es[1:], 0) // includes the entry after the corruption, which is the proof
 		require.NoError(t, err)
 		require.EqualValues(t, 1, n)
 	})
 	t.Run("a header, committed", func(t *testing.T) {
-		l, d := damagedLog(t, 64+9)
+		l, d := corruptedLog(t, 64+9)
 		n, err := l.Repair(m.slice(d.First, d.Last), d.Last)
 		require.NoError(t, err)
 		require.EqualValues(t, 1, n)
@@ -252,7 +252,7 @@ func TestRepairInPieces(t *testing.T) {
 		for _, n := range gone {
 			require.NoError(t, fs.Remove(dir+"/"+n))
 		}
-		l, err := openDamaged(fs, 0)
+		l, err := openCorrupted(fs, 0)
 		require.NoError(t, err)
 		require.Len(t, l.Damage(), 1)
 		first, steps := l.Damage()[0].First, 0
@@ -273,14 +273,14 @@ func TestRepairInPieces(t *testing.T) {
 	}
 }
 
-// DropDamagedTail drops a damaged tail when the caller asks, but never entries that are known to be committed
+// DropDamagedTail drops a corrupt tail when the caller asks, but never entries that are known to be committed
 // here.
 func TestDropDamagedTail(t *testing.T) {
 	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
 	last := dir + "/" + names[len(names)-1]
 	end := int64(usedBytes(readFile(t, mem, last)))
-	damagedLog := func(t *testing.T, commit uint64) (*memfs.FS, *commitlog.Log) {
+	corruptedLog := func(t *testing.T, commit uint64) (*memfs.FS, *commitlog.Log) {
 		fs := mem.Kill()
 		require.NoError(t, fs.Corrupt(last, end-80, 1)) // the header of the last entry
 		o := smallOptions(fs)
@@ -292,25 +292,25 @@ func TestDropDamagedTail(t *testing.T) {
 		return fs, l
 	}
 	t.Run("committed", func(t *testing.T) {
-		_, l := damagedLog(t, m.last())
+		_, l := corruptedLog(t, m.last())
 		defer l.Close()
 		var committed *commitlog.CommittedError
 		require.ErrorAs(t, l.DropDamagedTail(m.last()), &committed)
 		require.True(t, l.Quarantined())
 	})
 	t.Run("not known to be committed", func(t *testing.T) {
-		fs, l := damagedLog(t, 0)
+		fs, l := corruptedLog(t, 0)
 		require.NoError(t, l.DropDamagedTail(m.last()))
 		(&model{entries: m.slice(1, m.last()-1)}).requireMatches(t, l, fs, "after dropping the tail")
 	})
 	t.Run("from an intact entry before the damage", func(t *testing.T) { // an uncommitted fork, with intact entries
-		fs, l := damagedLog(t, 0)
+		fs, l := corruptedLog(t, 0)
 		from := m.last() - 5
 		require.NoError(t, l.DropDamagedTail(from))
 		(&model{entries: m.slice(1, from-1)}).requireMatches(t, l, fs, "after dropping the tail")
 	})
 	t.Run("refused in an intact log", func(t *testing.T) {
-		l, err := openDamaged(mem.Kill(), 0)
+		l, err := openCorrupted(mem.Kill(), 0)
 		require.NoError(t, err)
 		defer l.Close()
 		require.Error(t, l.DropDamagedTail(m.last()))
@@ -345,7 +345,7 @@ func TestDropDamagedTail(t *testing.T) {
 }
 
 // A peer has the same entries, but not the same files: its segments may have other sizes,
-// or it was cut or joined later. Each segment of a log, lost or with a damaged header, is
+// or it was cut or joined later. Each segment of a log, lost or with a corrupt header, is
 // repaired from such a peer.
 func TestRepairFromALogWithOtherSegments(t *testing.T) {
 	mem, m := buildLog(t, 24, 50)
@@ -374,7 +374,7 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 					case "cut":
 						writeFile(t, fs, p, readFile(t, fs, p)[:200])
 					}
-					l, err := openDamaged(fs, 0)
+					l, err := openCorrupted(fs, 0)
 					require.NoError(t, err)
 					for len(l.Damage()) > 0 {
 						d := l.Damage()[0]
@@ -398,12 +398,12 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 	}
 }
 
-// Open does not sync the segments below the checkpoint (I7), so a power loss can undo a killed repair there.
-func TestAScrubFindsTheDamageOfAnUndoneRepair(t *testing.T) {
+// Open does not sync the segments below the checkpoint (L7), so a power loss can undo a killed repair there.
+func TestAScrubFindsTheCorruptionOfAnUndoneRepair(t *testing.T) {
 	fs, m := buildLog(t, 24, 50)
 	require.NoError(t, fs.Corrupt(dir+"/"+segments(t, fs)[0], 64, 1))
 	scrubbed := func(fs vfs.FS) *commitlog.Log {
-		l, err := openDamaged(fs, m.last())
+		l, err := openCorrupted(fs, m.last())
 		require.NoError(t, err)
 		require.NoError(t, l.Scrub(t.Context(), 0, noPacing))
 		return l

@@ -16,7 +16,7 @@ import (
 const repairWriteBytes = 1 << 20
 
 // writePayload rewrites the payload of the single entry of d, which is pinned.
-func (r *repairer) writePayload(d *damage, e *Entry) error {
+func (r *repairer) writePayload(d *corruption, e *Entry) error {
 	b := make([]byte, d.header.bytes()-frameHeaderBytes)
 	copy(b, e.Data)
 	if err := r.overwrite(d.seg, b, d.Place+frameHeaderBytes); err != nil {
@@ -31,7 +31,7 @@ func (r *repairer) writePayload(d *damage, e *Entry) error {
 
 // writeFrames writes the given entries, which are the first ones of d, to their old byte offsets. prevTerm is the term of
 // the entry before them.
-func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
+func (r *repairer) writeFrames(d *corruption, part []Entry, prevTerm uint64) error {
 	l := r.log
 	need := int64(0)
 	for i := range part {
@@ -54,7 +54,12 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	if d.end != 0 {
 		// There is space for exactly the frames that were there.
 		left := int64(d.Last-min(d.Last, last.Index)) * frameHeaderBytes
-		if isComplete && end != d.end || !isComplete && end+left > d.end {
+		fits := end+left <= d.end
+		if isComplete {
+			fits = end == d.end
+		}
+		if !fits {
+			// Longer frames would overwrite the next intact one, and shorter ones would leave a gap.
 			return &ProofError{Damage: d.Damage, Reason: fmt.Sprintf("they need %d bytes, but the corrupt range has %d", need, d.end-d.Place)}
 		}
 	}
@@ -65,24 +70,26 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	}
 	commit := min(l.committed.Load(), d.First-1)
 	buf := []byte(nil)
-	place := d.Place
+	byteOffset := d.Place
 	for i := range part {
-		buf = appendFrame(buf, &part[i], s.id, place+int64(len(buf)), 0, commit)
+		buf = appendFrame(buf, &part[i], s.id, byteOffset+int64(len(buf)), 0, commit)
 		if len(buf) >= repairWriteBytes || i+1 == len(part) {
-			if err := r.overwrite(s, buf, place); err != nil {
+			if err := r.overwrite(s, buf, byteOffset); err != nil {
 				return err
 			}
-			place = place + int64(len(buf))
+			byteOffset += int64(len(buf))
 			buf = buf[:0]
 		}
 	}
 	s.growTo(end)
-	if isComplete && d.end == 0 && l.segments[len(l.segments)-1] != s && s.length() > end {
+	endsSealedSegment := isComplete && d.end == 0 && l.segments[len(l.segments)-1] != s
+	if endsSealedSegment && s.length() > end {
 		if err := s.handle.file.Truncate(end); err != nil {
 			return l.disk.fail("truncate", s.path, err)
 		}
 		s.setSize(end)
 	}
+	// The entries count as corrupt until they are durable, because the node may then vouch for them again.
 	if err := l.disk.syncEntries(s.handle.file, s.path); err != nil {
 		return err
 	}
@@ -90,10 +97,10 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	return nil
 }
 
-// overwrite writes b at place in s. A full disk is not fatal here, because a partial write only touches a range that
+// overwrite writes b at byteOffset in s. A full disk is not fatal here, because a partial write only touches a range that
 // is corrupt already.
-func (r *repairer) overwrite(s *segment, b []byte, place int64) error {
-	n, err := s.handle.file.WriteAt(b, place)
+func (r *repairer) overwrite(s *segment, b []byte, byteOffset int64) error {
+	n, err := s.handle.file.WriteAt(b, byteOffset)
 	if vfs.IsFull(err) {
 		return &NoSpaceError{Err: err}
 	}
@@ -114,21 +121,21 @@ func (r *repairer) writeHeader(s *segment, prevTerm uint64) error {
 	return nil
 }
 
-// noteRepaired removes the entries of d up to last.index from the damageList. If d has more entries, place is where
+// noteRepaired removes the entries of d up to last.index from the corruptionList. If d has more entries, byteOffset is where
 // the next one's frame begins.
-func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
+func (r *repairer) noteRepaired(d *corruption, last tail, byteOffset int64) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var kept []*damage
-	for _, o := range l.damage.runs {
+	var kept []*corruption
+	for _, o := range l.corruption.runs {
 		switch {
 		case o.First != d.First && (o.Last < d.First || o.First > last.index):
 			kept = append(kept, o)
 		case o.Last > last.index || o.Open:
 			c := *o
 			c.First = last.index + 1
-			c.Place = place
+			c.Place = byteOffset
 			c.Last = max(o.Last, last.index)
 			c.Before = Anchor{Index: last.index, Term: last.term, Known: true}
 			c.endsCleanly = d.endsCleanly && d.seg != nil
@@ -140,13 +147,14 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 	if last.index >= l.last.index {
 		l.last = last
 	}
-	l.damage.set(kept)
+	l.corruption.set(kept)
+	// A survey that began before the repair would otherwise list the entries as corrupt again.
 	l.generation++
 }
 
 // writeSegments writes the given entries into new segments that take the place of
 // missing ones.
-func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error {
+func (r *repairer) writeSegments(d *corruption, part []Entry, prevTerm uint64) error {
 	l := r.log
 	at := 0              // where the next segment belongs in the list
 	var low, high uint64 // its id is between these
@@ -165,20 +173,21 @@ func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error
 	}
 	prev := tail{d.First - 1, prevTerm}
 	for len(part) > 0 {
+		// Open refuses a log whose segment ids do not rise with their entries.
 		id, err := r.idBetween(low, high)
 		if err != nil {
 			return err
 		}
 		n := 0
-		place := int64(segmentHeaderBytes)
+		byteOffset := int64(segmentHeaderBytes)
 		buf := encodeSegmentHeader(prev.index+1, prev.index, prev.term, id)
 		for n < len(part) {
 			need := frameBytes(len(part[n].Data))
-			if n > 0 && place+need > l.options.SegmentBytes {
+			if n > 0 && byteOffset+need > l.options.SegmentBytes {
 				break
 			}
-			buf = appendFrame(buf, &part[n], id, place, 0, min(l.committed.Load(), prev.index))
-			place += need
+			buf = appendFrame(buf, &part[n], id, byteOffset, 0, min(l.committed.Load(), prev.index))
+			byteOffset += need
 			n++
 		}
 		s, err := r.createSegment(prev, id, buf)
@@ -191,10 +200,11 @@ func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error
 		l.metrics.segments.Inc()
 		rest := *d
 		rest.seg = s
-		low, at = id, at+1
+		low = id
+		at++
 		prev = tail{part[n-1].Index, part[n-1].Term}
-		r.noteRepaired(&rest, prev, place)
-		r.moveDamage(prev.index+1, s, place)
+		r.noteRepaired(&rest, prev, byteOffset)
+		r.moveCorruption(prev.index+1, s, byteOffset)
 		d = &rest
 		d.First = prev.index + 1
 		part = part[n:]
@@ -202,25 +212,25 @@ func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error
 	return nil
 }
 
-// moveDamage records that the corrupt run that starts at the given index begins at place, the end of the new segment
+// moveCorruption records that the corrupt run that starts at the given index begins at byteOffset, the end of the new segment
 // s.
-func (r *repairer) moveDamage(first uint64, s *segment, place int64) {
+func (r *repairer) moveCorruption(first uint64, s *segment, byteOffset int64) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	runs := slices.Clone(l.damage.runs)
+	runs := slices.Clone(l.corruption.runs)
 	for i, o := range runs {
 		if o.First == first {
 			c := *o
 			c.seg = s
 			c.endsCleanly = true
 			c.Path = s.path
-			c.Place = place
+			c.Place = byteOffset
 			c.end = 0
 			runs[i] = &c
 		}
 	}
-	l.damage.set(runs)
+	l.corruption.set(runs)
 }
 
 // idBetween returns a segment id strictly between low and high. If high is 0, it returns an id above all used ones.
@@ -246,6 +256,7 @@ func (r *repairer) createSegment(prev tail, id uint64, b []byte) (*segment, erro
 	disk := r.log.disk
 	free := freeName(id)
 	name := segmentName(prev.index+1, id)
+	// Open removes a file with this name, so a crash leaves no partial segment.
 	f, err := disk.fs.Create(disk.path(free))
 	if err != nil {
 		return nil, disk.failUnlessFull("create", disk.path(free), err)

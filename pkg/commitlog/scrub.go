@@ -18,7 +18,7 @@ type Scrubbed struct {
 	LastPass time.Time // when the newest one finished
 }
 
-// scrubber finds corruption in a log that is in use, and records it in the log's damageList. The method examine surveys
+// scrubber finds corruption in a log that is in use, and records it in the log's corruptionList. The method examine surveys
 // one segment after a read has hit corruption. The method scrub reads everything.
 //
 // Its two locks are taken before all locks of the log.
@@ -67,8 +67,11 @@ func (c *scrubber) examine(index uint64, err error) error {
 	l := c.log
 	for {
 		l.mu.RLock()
-		if l.closed || l.damage.at(index) != nil || index <= l.start.Index || index > l.last.index ||
-			len(l.segments) == 0 || l.segments[0].first > index {
+		isInLog := index > l.start.Index && index <= l.last.index
+		hasSegment := len(l.segments) > 0 && l.segments[0].first <= index
+		isKnown := l.corruption.at(index) != nil
+		canSurvey := !l.closed && isInLog && hasSegment
+		if isKnown || !canSurvey {
 			l.mu.RUnlock()
 			return err
 		}
@@ -79,32 +82,32 @@ func (c *scrubber) examine(index uint64, err error) error {
 		if serr != nil {
 			return err // serr only means that the disk cannot be read or the log is closed
 		}
-		if c.recordDamage(&s, found) {
+		if c.recordCorruption(&s, found) {
 			return err
 		}
 	}
 }
 
-// recordDamage replaces the known corruption of s with the result of a survey, and tells the operator of new corruption. It
+// recordCorruption replaces the known corruption of s with the result of a survey, and tells the operator of new corruption. It
 // reports false, and changes nothing, if entries were cut or repaired since the survey began, because the result
 // may then be out of date. The caller holds no lock of the log.
-func (c *scrubber) recordDamage(s *storedSegment, found []*damage) bool {
+func (c *scrubber) recordCorruption(s *storedSegment, found []*corruption) bool {
 	l := c.log
 	l.mu.Lock()
 	if l.generation != s.generation {
 		l.mu.Unlock()
 		return false
 	}
-	fresh := l.damage.replace(s.first, s.lastIndex(), found, l.start.Start)
+	fresh := l.corruption.replace(s.first, s.lastIndex(), found, l.start.Start)
 	l.mu.Unlock()
 	for _, d := range fresh {
-		c.reportDamage(d)
+		c.reportCorruption(d)
 	}
 	return true
 }
 
-// reportDamage logs the corruption and calls Options.OnDamage. The caller holds no lock of the log.
-func (c *scrubber) reportDamage(d *damage) {
+// reportCorruption logs the corruption and calls Options.OnDamage. The caller holds no lock of the log.
+func (c *scrubber) reportCorruption(d *corruption) {
 	c.log.logger.Error("entries are corrupt", "first", d.First, "last", d.Last, "file", d.Path, "place", d.Place, "reason", d.Reason)
 	if c.log.options.OnDamage != nil {
 		c.log.options.OnDamage(d.Damage)
@@ -180,7 +183,7 @@ func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, e
 		}
 		index = max(index, l.segments[0].first)
 		s := c.acquireStored(index)
-		quarantined := l.damage.quarantined
+		quarantined := l.corruption.quarantined
 		l.mu.RUnlock()
 		if quarantined {
 			s.handle.drop()
@@ -197,7 +200,7 @@ func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, e
 		if err != nil {
 			return 0, err
 		}
-		if !c.recordDamage(&s, found) {
+		if !c.recordCorruption(&s, found) {
 			continue
 		}
 		return s.lastIndex() + 1, c.scrubHeader(s.segment)

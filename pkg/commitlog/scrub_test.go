@@ -35,7 +35,7 @@ func newTrimmedLog(t *testing.T, fs *memfs.FS, n uint64) (*commitlog.Log, *model
 	return l, &model{start: commitlog.Start{Index: 4, Term: 2, Offset: 4}, entries: es[4:]}
 }
 
-// checkRecords checks that the log returns every record as it was, or refuses it as damaged. It
+// checkRecords checks that the log returns every record as it was, or refuses it as corrupt. It
 // returns how many it refuses.
 func (m *model) checkRecords(l *commitlog.Log) (bad int, err error) {
 	for i, e := range m.entries {
@@ -53,8 +53,8 @@ func (m *model) checkRecords(l *commitlog.Log) (bad int, err error) {
 	return bad, nil
 }
 
-// I12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore
-// by itself, and reports all other damage. After the repair, neither a second pass nor Open finds damage.
+// L12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore
+// by itself, and reports all other corruption. After the repair, neither a second pass nor Open finds corruption.
 func TestScrubFindsEveryFlippedBit(t *testing.T) {
 	testutil.Heavy(t)
 	t.Parallel()
@@ -72,20 +72,20 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 		b := readFile(t, mem, dir+"/"+name)
 		end := usedBytes(b)
 		kind := name[strings.LastIndex(name, ".")+1:]
-		for place := 0; place < end; place++ {
-			within := place % 56
+		for byteOffset := 0; byteOffset < end; byteOffset++ {
+			within := byteOffset % 56
 			switch {
 			case kind == "durable-end", kind == "lock":
 				continue // the log does not trust these files
-			case (kind == "start" || kind == "copy") && place >= 52, kind == "seg" && place >= 52 && place < 64,
-				kind == "off" && (within >= 52 || place < 56 && within >= 28):
+			case (kind == "start" || kind == "copy") && byteOffset >= 52, kind == "seg" && byteOffset >= 52 && byteOffset < 64,
+				kind == "off" && (within >= 52 || byteOffset < 56 && within >= 28):
 				continue // unused padding
-			case (kind == "seg" && place > 64 || kind == "off" && place > 120) && rng.IntN(4) > 0:
+			case (kind == "seg" && byteOffset > 64 || kind == "off" && byteOffset > 120) && rng.IntN(4) > 0:
 				continue // test only a sample of these bytes
-			case kind == "seg" && name[:20] == "00000000000000000001" && place >= 64 && place < 64+4*112:
+			case kind == "seg" && name[:20] == "00000000000000000001" && byteOffset >= 64 && byteOffset < 64+4*112:
 				continue // below the start
 			}
-			what := fmt.Sprintf("%s at %d", name, place)
+			what := fmt.Sprintf("%s at %d", name, byteOffset)
 			fs := mem.Kill()
 			var reported []commitlog.Damage
 			var offsets []commitlog.OffsetDamage
@@ -94,9 +94,9 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			o.OnOffsetDamage = func(d commitlog.OffsetDamage) { offsets = append(offsets, d) }
 			l, err := commitlog.Open(o)
 			require.NoError(t, err, what)
-			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<rng.IntN(8)))
+			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(byteOffset), 1<<rng.IntN(8)))
 			require.NoError(t, l.Scrub(t.Context(), 0, noPacing), what)
-			require.NoError(t, l.Scrub(t.Context(), 0, noPacing), what) // reports no damage twice
+			require.NoError(t, l.Scrub(t.Context(), 0, noPacing), what) // reports no corruption twice
 			if len(reported) > 0 {
 				found["entries"]++
 				require.Len(t, reported, 1, what)
@@ -133,7 +133,7 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			require.Equal(t, n, len(reported)+len(offsets), what)
 			require.NoError(t, l.Close(), what)
 			if n == 0 {
-				found[kind]++ // the scrub has rewritten the damaged data
+				found[kind]++ // the scrub has rewritten the corrupt data
 				now := readFile(t, fs, dir+"/"+name)
 				require.True(t, string(b[:end]) == string(now[:end]), what)
 			}
@@ -225,9 +225,9 @@ func TestScrubResumesAtAnIndex(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// Rewind notices damage that a sealed file got since Open, in whichever record it is. The
+// Rewind notices corruption that a sealed file got since Open, in whichever record it is. The
 // caller has to restore an older checkpoint.
-func TestRewindIntoADamagedFile(t *testing.T) {
+func TestRewindIntoACorruptedFile(t *testing.T) {
 	for rec := range 4 {
 		mem := memfs.New()
 		o := smallOptions(mem) // four batches per offset file
@@ -254,8 +254,8 @@ func TestRewindIntoADamagedFile(t *testing.T) {
 	}
 }
 
-// If a repair ends while the scrub reads the segment, the scrub does not list the damage again.
-func TestScrubIgnoresDamageRepairedMeanwhile(t *testing.T) {
+// If a repair ends while the scrub reads the segment, the scrub does not list the corruption again.
+func TestScrubIgnoresCorruptionRepairedMeanwhile(t *testing.T) {
 	mem := memfs.New()
 	o := smallOptions(mem)
 	o.SegmentBytes = 1 << 20
@@ -269,7 +269,7 @@ func TestScrubIgnoresDamageRepairedMeanwhile(t *testing.T) {
 	reads := 0
 	require.NoError(t, l.Scrub(t.Context(), 0, func(context.Context, int64) error {
 		reads++
-		if reads == 3 { // the scrub has already read the damaged bytes
+		if reads == 3 { // the scrub has already read the corrupt bytes
 			return m.repairLog(l, 0)
 		}
 		return nil
@@ -286,19 +286,19 @@ func TestStartRecordIsRestoredFromEitherCopy(t *testing.T) {
 	require.NoError(t, l.Close())
 	for _, name := range []string{"start", "start.copy"} {
 		original := readFile(t, mem, dir+"/"+name)
-		for place := range len(original) + 1 {
+		for byteOffset := range len(original) + 1 {
 			fs := mem.Kill()
-			if place == len(original) {
+			if byteOffset == len(original) {
 				require.NoError(t, fs.Remove(dir+"/"+name))
 			} else {
-				require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
+				require.NoError(t, fs.Corrupt(dir+"/"+name, int64(byteOffset), 1<<(byteOffset%8)))
 			}
 			l, err := commitlog.Open(smallOptions(fs))
-			require.NoError(t, err, "%s at %d", name, place)
+			require.NoError(t, err, "%s at %d", name, byteOffset)
 			require.Equal(t, m.start, l.Start())
 			require.NoError(t, l.Close())
-			if place < 52 || place == len(original) {
-				require.True(t, string(original) == string(readFile(t, fs, dir+"/"+name)), "%s at %d: Open rewrites the file", name, place)
+			if byteOffset < 52 || byteOffset == len(original) {
+				require.True(t, string(original) == string(readFile(t, fs, dir+"/"+name)), "%s at %d: Open rewrites the file", name, byteOffset)
 			}
 		}
 	}

@@ -61,8 +61,8 @@ type segment struct {
 
 // point is a frame whose byte offset is known.
 type point struct {
-	index uint64
-	place int64
+	index      uint64
+	byteOffset int64
 }
 
 // segmentsUpTo returns how many of the sorted segments begin at or below the given entry index.
@@ -131,12 +131,12 @@ func (s *segment) readHeader() error {
 		return fmt.Errorf("size of segment %s: %w", s.path, err)
 	}
 	s.size = size
-	damaged := func(why string) error {
+	corrupted := func(why string) error {
 		return &CorruptError{Path: s.path, Index: s.first, Reason: "segment header: " + why}
 	}
 	var b [segmentHeaderBytes]byte
 	if size < segmentHeaderBytes {
-		return damaged("file too short")
+		return corrupted("file too short")
 	}
 	if err := readFull(s.handle.file, b[:], 0); err != nil {
 		return fmt.Errorf("read segment %s: %w", s.path, err)
@@ -144,15 +144,16 @@ func (s *segment) readHeader() error {
 	le := binary.LittleEndian
 	switch {
 	case crc(b[:48]) != le.Uint32(b[48:]):
-		return damaged("checksum mismatch")
+		return corrupted("checksum mismatch")
 	case string(b[:8]) != segmentMagic || le.Uint32(b[8:]) != segmentVersion:
-		return damaged("unknown format")
+		return corrupted("unknown format")
 	case le.Uint64(b[16:]) != s.first || le.Uint64(b[40:]) != s.id:
-		return damaged("belongs to another file")
+		return corrupted("belongs to another file")
 	}
-	s.prevIndex, s.prevTerm = le.Uint64(b[24:]), le.Uint64(b[32:])
+	s.prevIndex = le.Uint64(b[24:])
+	s.prevTerm = le.Uint64(b[32:])
 	if s.prevIndex+1 != s.first {
-		return damaged("first index does not follow the previous one")
+		return corrupted("first index does not follow the previous one")
 	}
 	return nil
 }
@@ -184,19 +185,19 @@ func (s *segment) extend(end int64, points []point) {
 
 // addPoint remembers p if it is far enough after the last remembered byte offset; mu is held.
 func (s *segment) addPoint(p point) {
-	if n := len(s.points); n > 0 && p.place < s.points[n-1].place+pointSpacing {
+	if n := len(s.points); n > 0 && p.byteOffset < s.points[n-1].byteOffset+pointSpacing {
 		return
 	}
 	s.points = append(s.points, p)
 }
 
-// growTo notes that the frames reach at least up to place.
-func (s *segment) growTo(place int64) {
+// growTo notes that the frames reach at least up to byteOffset.
+func (s *segment) growTo(byteOffset int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.size = max(s.size, place)
+	s.size = max(s.size, byteOffset)
 	if s.end != 0 {
-		s.end = max(s.end, place)
+		s.end = max(s.end, byteOffset)
 	}
 }
 
@@ -214,15 +215,16 @@ func (s *segment) setSize(size int64) {
 	s.size = size
 }
 
-// cut forgets the frame of the entry at index, which begins at place, and all later frames. It records place as the
+// cut forgets the frame of the entry at index, which begins at byteOffset, and all later frames. It records byteOffset as the
 // end of the file.
-func (s *segment) cut(index uint64, place int64) {
+func (s *segment) cut(index uint64, byteOffset int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := sort.Search(len(s.points), func(i int) bool { return s.points[i].index >= index })
 	s.points = s.points[:n]
 	s.hint = point{}
-	s.end, s.size = place, place
+	s.end = byteOffset
+	s.size = byteOffset
 }
 
 // nearest returns the nearest known frame at or before index, and the byte offset after the last
@@ -230,7 +232,7 @@ func (s *segment) cut(index uint64, place int64) {
 func (s *segment) nearest(index uint64) (p point, end int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p = point{index: s.first, place: segmentHeaderBytes}
+	p = point{index: s.first, byteOffset: segmentHeaderBytes}
 	n := sort.Search(len(s.points), func(i int) bool { return s.points[i].index > index })
 	if n > 0 {
 		p = s.points[n-1]
@@ -246,7 +248,7 @@ func (s *segment) nearest(index uint64) (p point, end int64) {
 func (s *segment) remember(found []point, next point) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.end != 0 && next.place > s.end {
+	if s.end != 0 && next.byteOffset > s.end {
 		return // the segment was cut meanwhile
 	}
 	for _, p := range found {

@@ -14,17 +14,17 @@ func (s *segment) entry(index uint64) (Entry, error) {
 		return Entry{}, err
 	}
 	b := make([]byte, h.bytes())
-	if err := readFull(s.handle.file, b, p.place); errors.Is(err, io.EOF) {
+	if err := readFull(s.handle.file, b, p.byteOffset); errors.Is(err, io.EOF) {
 		return Entry{}, s.corruptError(p, "the file is too short")
 	} else if err != nil {
-		return Entry{}, fmt.Errorf("read %s at %d: %w", s.path, p.place, err)
+		return Entry{}, fmt.Errorf("read %s at %d: %w", s.path, p.byteOffset, err)
 	}
 	return s.decodeEntry(b, p)
 }
 
 // decodeEntry returns the entry in b, which begins with the whole frame expected at p.
 func (s *segment) decodeEntry(b []byte, p point) (Entry, error) {
-	h, ok := decodeHeader(b, s.id, p.place)
+	h, ok := decodeHeader(b, s.id, p.byteOffset)
 	switch {
 	case !ok:
 		return Entry{}, s.corruptError(p, "frame header checksum mismatch")
@@ -37,7 +37,7 @@ func (s *segment) decodeEntry(b []byte, p point) (Entry, error) {
 }
 
 func (s *segment) corruptError(p point, reason string) error {
-	return &CorruptError{Path: s.path, Place: p.place, Index: p.index, Reason: reason}
+	return &CorruptError{Path: s.path, Place: p.byteOffset, Index: p.index, Reason: reason}
 }
 
 // find returns the byte offset of the entry at index and its frame header, which verifies. It
@@ -50,40 +50,40 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 	w := newWindow(s, end)
 	defer w.free()
 	var passed []point
-	lastPoint := p.place
+	lastPoint := p.byteOffset
 	for {
-		h, ok, err := w.header(s.id, p.place)
+		h, ok, err := w.header(s.id, p.byteOffset)
 		if err != nil {
 			return p, h, err
 		}
 		if !ok || h.index != p.index {
 			// This frame is corrupt. Skip it, unless it is the requested frame.
-			damaged := p
-			h, p.place, ok, err = w.search(s.id, p.place+frameAlign)
+			corrupted := p
+			h, p.byteOffset, ok, err = w.search(s.id, p.byteOffset+frameAlign)
 			if err != nil {
 				return p, h, err
 			}
-			if !ok || h.index > index || h.index <= damaged.index {
-				damaged.index = index
-				return damaged, h, s.corruptError(damaged, "frame header checksum mismatch")
+			if !ok || h.index > index || h.index <= corrupted.index {
+				corrupted.index = index
+				return corrupted, h, s.corruptError(corrupted, "frame header checksum mismatch")
 			}
 			p.index = h.index
 		}
 		if p.index == index {
-			s.remember(passed, point{index + 1, p.place + h.bytes()})
+			s.remember(passed, point{index + 1, p.byteOffset + h.bytes()})
 			return p, h, nil
 		}
-		p = point{p.index + 1, p.place + h.bytes()}
-		if p.place >= lastPoint+pointSpacing {
+		p = point{p.index + 1, p.byteOffset + h.bytes()}
+		if p.byteOffset >= lastPoint+pointSpacing {
 			passed = append(passed, p)
-			lastPoint = p.place
+			lastPoint = p.byteOffset
 		}
 	}
 }
 
 // endBefore returns the durable end of a log that ends just before the given index. s must contain that entry.
 func (s *segment) endBefore(from uint64) (durableEnd, error) {
-	d := durableEnd{index: s.prevIndex, term: s.prevTerm, id: s.id, place: segmentHeaderBytes}
+	d := durableEnd{index: s.prevIndex, term: s.prevTerm, id: s.id, byteOffset: segmentHeaderBytes}
 	if from == s.first {
 		return d, nil
 	}
@@ -91,5 +91,5 @@ func (s *segment) endBefore(from uint64) (durableEnd, error) {
 	if err != nil {
 		return d, err
 	}
-	return durableEnd{index: h.index, term: h.term, id: s.id, place: p.place + h.bytes()}, nil
+	return durableEnd{index: h.index, term: h.term, id: s.id, byteOffset: p.byteOffset + h.bytes()}, nil
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// A disk has room for the start record but not for its copy. The call's result must match the state on the disk. If
+// A disk has space for the start record but not for its copy. The call's result must match the state on the disk. If
 // Reset reported a full disk although the record took effect, the next Open would drop every entry acknowledged since.
-func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
+func TestNoSpaceForTheCopyOfTheStart(t *testing.T) {
 	to := commitlog.Start{Index: 20, Term: 1, Offset: 20}
 	for name, move := range map[string]func(*commitlog.Log) error{
 		"retention": func(l *commitlog.Log) error { return l.SetStart(to) },
@@ -48,7 +48,7 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 				}
 				check(l)
 				check(open(t, smallOptions(mem.Kill())))
-				// If the start record is damaged and has no copy, Open refuses. It never
+				// If the start record is corrupt and has no copy, Open refuses. It never
 				// takes an older record in its place.
 				corrupted := mem.Kill()
 				require.NoError(t, corrupted.Corrupt(dir+"/start", 20, 1))
@@ -58,7 +58,7 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 				} else {
 					require.True(t, moved, err)
 				}
-				// The next Open that finds room writes the copy.
+				// The next Open that finds space writes the copy.
 				again := mem.Kill()
 				require.NoError(t, open(t, smallOptions(again)).Close())
 				a, err := vfs.ReadFile(again, dir+"/start")
@@ -93,8 +93,8 @@ func TestAResetThatIsHalfDoneIsFatal(t *testing.T) {
 	require.Equal(t, uint64(35), open(t, smallOptions(mem.Kill())).Last())
 }
 
-// A refused reset leaves the durable end as it was. An entry that is damaged afterwards
-// therefore counts as damage, and not as a torn write.
+// A refused reset leaves the durable end as it was. An entry that is corrupt afterwards
+// therefore counts as corruption, and not as a torn write.
 func TestARefusedResetKeepsTheDurableEnd(t *testing.T) {
 	for _, crash := range []func(*memfs.FS) *memfs.FS{(*memfs.FS).Kill, func(fs *memfs.FS) *memfs.FS { return fs.Crash(1) }} {
 		for _, reopened := range []bool{false, true} {

@@ -40,7 +40,7 @@ type startState int
 
 const (
 	startAbsent startState = iota
-	startDamaged
+	startCorrupted
 	startGood
 )
 
@@ -58,9 +58,11 @@ func (f startFiles) read() (startRecord, error) {
 	case state != startGood && copyState == startGood:
 		f.disk.logger.Warn("start record restored from its copy", "index", fromCopy.Index)
 		return fromCopy, f.ignoreFull(f.write(fromCopy))
-	case state == startDamaged || copyState == startDamaged && state == startAbsent:
+	case state == startCorrupted || copyState == startCorrupted && state == startAbsent:
+		// Without the record, the files that a Reset has invalidated would count again.
 		return r, &CorruptError{Path: f.disk.path(startFile), Reason: "start record"}
 	case state == startGood && (copyState != startGood || fromCopy != r):
+		// A crash between the two writes leaves an older copy, which could later bring back dropped data.
 		return r, f.writeCopy(r)
 	}
 	return r, nil
@@ -72,11 +74,11 @@ func (f startFiles) readFile(name string) (r startRecord, state startState, err 
 		return r, startAbsent, nil
 	}
 	if err != nil {
-		return r, startDamaged, fmt.Errorf("read %s: %w", f.disk.path(name), err)
+		return r, startCorrupted, fmt.Errorf("read %s: %w", f.disk.path(name), err)
 	}
 	v, ok := decodeSmall(b, startMagic)
 	if !ok {
-		return r, startDamaged, nil
+		return r, startCorrupted, nil
 	}
 	return startRecord{Start{v[0], v[1], v[2]}, v[3]}, startGood, nil
 }

@@ -23,7 +23,7 @@ func sweepAll(t *testing.T, l *commitlog.Log) {
 	}
 }
 
-// I13: SetStart removes no file, however far it moves the start. Each Sweep removes one
+// L13: SetStart removes no file, however far it moves the start. Each Sweep removes one
 // segment, the oldest.
 func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 	fs := memfs.New()

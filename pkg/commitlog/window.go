@@ -39,33 +39,33 @@ func (w *window) free() {
 	windowPool.Put(w)
 }
 
-// at returns the n bytes at place, fewer at the end. They are valid until the next call.
-func (w *window) at(place, n int64) ([]byte, error) {
-	n = min(n, w.end-place)
+// at returns the n bytes at byteOffset, fewer at the end. They are valid until the next call.
+func (w *window) at(byteOffset, n int64) ([]byte, error) {
+	n = min(n, w.end-byteOffset)
 	if n <= 0 {
 		return nil, nil
 	}
-	if place < w.off || place+n > w.off+int64(len(w.buf)) {
+	if byteOffset < w.off || byteOffset+n > w.off+int64(len(w.buf)) {
 		if int64(len(w.storage)) < n {
 			w.storage = make([]byte, n)
 		}
-		w.buf = w.storage[:min(int64(len(w.storage)), w.end-place)]
-		w.off = place
+		w.buf = w.storage[:min(int64(len(w.storage)), w.end-byteOffset)]
+		w.off = byteOffset
 		if w.pace != nil {
 			if err := w.pace(int64(len(w.buf))); err != nil {
 				w.buf = nil
 				return nil, err
 			}
 		}
-		if err := readFull(w.file, w.buf, place); err != nil {
+		if err := readFull(w.file, w.buf, byteOffset); err != nil {
 			w.buf = nil
 			if w.shrinkToFileSize() {
-				return w.at(place, n)
+				return w.at(byteOffset, n)
 			}
-			return nil, fmt.Errorf("read %s at %d: %w", w.path, place, err)
+			return nil, fmt.Errorf("read %s at %d: %w", w.path, byteOffset, err)
 		}
 	}
-	return w.buf[place-w.off:][:n], nil
+	return w.buf[byteOffset-w.off:][:n], nil
 }
 
 // shrinkToFileSize lowers w.end to the file's size if the file is shorter, and reports whether it did. The missing
@@ -79,33 +79,33 @@ func (w *window) shrinkToFileSize() bool {
 	return true
 }
 
-// header returns the frame header at place. ok is false if none verifies there.
-func (w *window) header(id uint64, place int64) (h frameHeader, ok bool, err error) {
-	b, err := w.at(place, frameHeaderBytes)
+// header returns the frame header at byteOffset. ok is false if none verifies there.
+func (w *window) header(id uint64, byteOffset int64) (h frameHeader, ok bool, err error) {
+	b, err := w.at(byteOffset, frameHeaderBytes)
 	if err != nil {
 		return h, false, err
 	}
-	h, ok = decodeHeader(b, id, place)
-	if ok && place+h.bytes() > w.end {
+	h, ok = decodeHeader(b, id, byteOffset)
+	if ok && byteOffset+h.bytes() > w.end {
 		ok = false
 	}
 	return h, ok, nil
 }
 
-// search returns the first frame header that verifies at place or after it, and where it is.
-func (w *window) search(id uint64, place int64) (h frameHeader, at int64, ok bool, err error) {
-	for place+frameHeaderBytes <= w.end {
-		b, err := w.at(place, min(int64(len(w.storage)), w.end-place))
+// search returns the first frame header that verifies at byteOffset or after it, and where it is.
+func (w *window) search(id uint64, byteOffset int64) (h frameHeader, at int64, ok bool, err error) {
+	for byteOffset+frameHeaderBytes <= w.end {
+		b, err := w.at(byteOffset, min(int64(len(w.storage)), w.end-byteOffset))
 		if err != nil {
 			return h, 0, false, err
 		}
 		i := int64(0)
 		for ; i+frameHeaderBytes <= int64(len(b)); i += frameAlign {
-			if h, ok := decodeHeader(b[i:], id, place+i); ok {
-				return h, place + i, true, nil
+			if h, ok := decodeHeader(b[i:], id, byteOffset+i); ok {
+				return h, byteOffset + i, true, nil
 			}
 		}
-		place += i
+		byteOffset += i
 	}
 	return h, 0, false, nil
 }
@@ -114,39 +114,40 @@ func (w *window) search(id uint64, place int64) (h frameHeader, at int64, ok boo
 // it is large enough for the missing frames, its index is at most limit, and its term is at least the given term,
 // which is the term of the entry before p.
 func (w *window) searchAfter(id uint64, p point, limit, term uint64) (h frameHeader, at int64, ok bool, err error) {
-	for place := p.place + frameAlign; ; place = at + frameAlign {
-		h, at, ok, err = w.search(id, place)
+	for byteOffset := p.byteOffset + frameAlign; ; byteOffset = at + frameAlign {
+		h, at, ok, err = w.search(id, byteOffset)
 		if err != nil || !ok {
 			return h, at, false, err
 		}
-		maxFrames := uint64(at-p.place) / frameHeaderBytes
-		if h.index > p.index && h.index <= limit && h.index-p.index <= maxFrames && h.term >= term {
+		maxFrames := uint64(at-p.byteOffset) / frameHeaderBytes
+		isIndexPlausible := h.index > p.index && h.index <= limit && h.index-p.index <= maxFrames
+		if isIndexPlausible && h.term >= term {
 			return h, at, true, nil
 		}
 	}
 }
 
-// tailDamage returns "" if only zeros follow from place on, which is the clean end of a segment. Otherwise it returns
-// the reason why there is no valid frame at place.
-func (w *window) tailDamage(place int64) (string, error) {
-	clean, err := w.isZero(place)
+// tailCorruption returns "" if only zeros follow from byteOffset on, which is the clean end of a segment. Otherwise it returns
+// the reason why there is no valid frame at byteOffset.
+func (w *window) tailCorruption(byteOffset int64) (string, error) {
+	clean, err := w.isZero(byteOffset)
 	if err != nil || clean {
 		return "", err
 	}
 	return "frame header checksum mismatch", nil
 }
 
-// isZero reports whether nothing but zeros follows from place on.
-func (w *window) isZero(place int64) (bool, error) {
-	for place < w.end {
-		b, err := w.at(place, min(int64(len(w.storage)), w.end-place))
+// isZero reports whether nothing but zeros follows from byteOffset on.
+func (w *window) isZero(byteOffset int64) (bool, error) {
+	for byteOffset < w.end {
+		b, err := w.at(byteOffset, min(int64(len(w.storage)), w.end-byteOffset))
 		if err != nil {
 			return false, err
 		}
 		if !isAllZeros(b) {
 			return false, nil
 		}
-		place += int64(len(b))
+		byteOffset += int64(len(b))
 	}
 	return true, nil
 }

@@ -120,6 +120,7 @@ func readHeader(f io.ReaderAt) (*checkpoint, error) {
 		return nil, fmt.Errorf("header does not verify")
 	}
 	flags := binary.LittleEndian.Uint32(b[8:])
+	// An unknown flag may change what the checkpoint means for the log, as flagReset does.
 	if flags&^flagReset != 0 {
 		return nil, fmt.Errorf("flags %#x", flags)
 	}

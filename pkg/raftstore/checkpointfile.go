@@ -185,10 +185,11 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	case int64(n) == left && crc != r.h.bodyCRC:
 		err = errors.New("body does not verify")
 	default:
-		r.at = r.at + int64(n)
+		r.at += int64(n)
 		r.crc = crc
 		return n, nil
 	}
+	// Otherwise the next open would pick this file again unverified, and never try the copy.
 	r.h.distrust()
 	return 0, err
 }
@@ -216,30 +217,31 @@ type draft struct {
 	exists  bool
 	flushed int64  // bytes before buf, all synced
 	buf     []byte // the first piece begins with space for the header
-	room    int    // how much more buf takes
+	free    int    // how much more buf takes
 }
 
 func (c *checkpoints) newDraft(name string, prefix []byte) *draft {
 	return &draft{
 		c: c, path: path.Join(c.dir, fmt.Sprintf("%d.%s%s", c.drafts.Add(1), name, vfs.TempSuffix)),
-		buf: append(make([]byte, checkpointHeader), prefix...), room: c.pieceBytes,
+		buf: append(make([]byte, checkpointHeader), prefix...), free: c.pieceBytes,
 	}
 }
 
 // Write implements io.Writer.
 func (d *draft) Write(p []byte) (done int, err error) {
 	for done < len(p) {
-		if d.room == 0 {
+		if d.free == 0 {
 			if err := d.flush(nil); err != nil {
 				return done, err
 			}
-			d.flushed = d.flushed + int64(len(d.buf))
+			d.flushed += int64(len(d.buf))
 			d.buf = d.buf[:0]
-			d.room = d.c.pieceBytes
+			d.free = d.c.pieceBytes
 		}
-		n := min(d.room, len(p)-done)
+		n := min(d.free, len(p)-done)
 		d.buf = append(d.buf, p[done:done+n]...)
-		d.room, done = d.room-n, done+n
+		d.free -= n
+		done += n
 	}
 	return done, nil
 }
@@ -275,6 +277,7 @@ func (d *draft) flush(header []byte) error {
 
 // publish completes the file, and renames it durably. Its errors are those of vfs.WriteFileAtomic.
 func (d *draft) publish(name string, h *checkpoint) error {
+	// The content is durable before the name, or a power loss could leave a torn checkpoint that looks corrupt.
 	if err := d.flush(h.encodeHeader()); err != nil {
 		return err
 	}

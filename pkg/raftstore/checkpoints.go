@@ -58,7 +58,7 @@ func (c *checkpoints) isLarge(h *checkpoint) bool { return int64(h.stateLen) > i
 func LogBytes(entries, payload uint64) uint64 { return entries*entryOverhead + payload }
 
 // openCheckpoints reads the headers of all checkpoints, and the newest one completely. It leaves
-// damaged files where they are and does not use them.
+// corrupt files where they are and does not use them.
 func openCheckpoints(fsys vfs.FS, dir string, pieceBytes int, logger hclog.Logger) (*checkpoints, error) {
 	c := &checkpoints{fs: fsys, dir: dir, pieceBytes: pieceBytes, logger: logger}
 	if err := c.fixNames(); err != nil {
@@ -75,9 +75,10 @@ func openCheckpoints(fsys vfs.FS, dir string, pieceBytes int, logger hclog.Logge
 		}
 		h, err := c.readHeader(n)
 		if err == nil && !h.hasName(n) {
-			err = fmt.Errorf("the file's name does not match its header, which names checkpoint %s", h.id()) // it is damaged, or a file with the correct name exists
+			err = fmt.Errorf("the file's name does not match its header, which names checkpoint %s", h.id()) // it is corrupt, or a file with the correct name exists
 		}
 		if isInaccessible(err) {
+			// A missing permission or descriptor is no corruption. If the file counted as bad, it would be removed.
 			return nil, fmt.Errorf("read checkpoint: %w", err)
 		}
 		if err != nil {
@@ -91,6 +92,7 @@ func openCheckpoints(fsys vfs.FS, dir string, pieceBytes int, logger hclog.Logge
 		}
 	}
 	sort.Slice(c.list, func(i, j int) bool { return c.list[i].index < c.list[j].index })
+	// The newest checkpoint decides how much of the log Open verifies, and may empty it, so its header is not enough.
 	for len(c.list) > 0 {
 		h := c.list[len(c.list)-1]
 		_, err := c.configuration(h)
@@ -119,7 +121,9 @@ func (c *checkpoints) fixNames() error {
 	if err != nil {
 		return fmt.Errorf("list %s: %w", c.dir, err)
 	}
-	files, oldNames := make(map[string]*checkpointFile), make(map[string]string) // by the right name
+	// Both maps go by the correct name.
+	files := make(map[string]*checkpointFile)
+	oldNames := make(map[string]string)
 	for _, n := range names {
 		if !isCheckpoint(n) {
 			continue
@@ -131,7 +135,8 @@ func (c *checkpoints) fixNames() error {
 		if f, err := c.openValid(h, n); err == nil {
 			defer f.Close()
 			c.logger.Warn("checkpoint has a wrong name", "file", n, "is", h.id())
-			files[h.fileName()], oldNames[h.fileName()] = f, n
+			files[h.fileName()] = f
+			oldNames[h.fileName()] = n
 		}
 	}
 	for n, f := range files {
@@ -140,6 +145,7 @@ func (c *checkpoints) fixNames() error {
 		}
 		switch err := c.copyTo(n, f); {
 		case vfs.IsFull(err):
+			// The misnamed file may be the only valid one, so checkpoints.keep must not remove it.
 			c.misnamed = append(c.misnamed, oldNames[n])
 		case err != nil:
 			return fmt.Errorf("write checkpoint %s: %w", n, err)
@@ -148,9 +154,9 @@ func (c *checkpoints) fixNames() error {
 	return nil
 }
 
-// forgetDamage removes a name from the lists of damaged and misnamed files, after the file was
+// forgetCorruption removes a name from the lists of corrupt and misnamed files, after the file was
 // replaced or removed.
-func (c *checkpoints) forgetDamage(name string) {
+func (c *checkpoints) forgetCorruption(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	is := func(n string) bool { return n == name }
@@ -173,13 +179,14 @@ func (c *checkpoints) readHeader(name string) (*checkpoint, error) {
 
 // reconcile reconciles the set with the opened log, and removes the checkpoints below the log's start. It fails if the
 // set and the log contradict each other.
-func (c *checkpoints) reconcile(start commitlog.Start, last uint64, allowDamage bool) error {
+func (c *checkpoints) reconcile(start commitlog.Start, last uint64, allowCorruption bool) error {
 	newest := c.newest()
 	if newest != nil && newest.index > last {
 		return &CorruptError{Path: path.Join(c.dir, newest.name),
 			Reason: fmt.Sprintf("it is at entry %d, but the log ends at %d", newest.index, last)}
 	}
-	if start.Index > 0 && (newest == nil || newest.index < start.Index) && !allowDamage {
+	isRestorable := start.Index == 0 || newest != nil && newest.index >= start.Index
+	if !isRestorable && !allowCorruption {
 		return &CorruptError{Path: c.dir,
 			Reason: fmt.Sprintf("the log starts after entry %d, and no checkpoint from there on is readable", start.Index)}
 	}
@@ -243,7 +250,7 @@ func (c *checkpoints) find(id string) *checkpoint {
 
 // add adds a durable checkpoint to the set. The caller holds c.changeMu.
 func (c *checkpoints) add(h *checkpoint) {
-	c.forgetDamage(h.name)
+	c.forgetCorruption(h.name)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	list := slices.DeleteFunc(slices.Clone(c.list), func(o *checkpoint) bool { return o.index == h.index })
@@ -270,13 +277,14 @@ func (c *checkpoints) writeCopy(h *checkpoint) error {
 
 // newestBelow returns the checkpoint at which the log can start next, or nil. That is the newest readable checkpoint
 // in the entries (start, last] that covers only records below the lowest retained position.
-// newestBelow discards checkpoints that turn out to be damaged.
+// newestBelow discards checkpoints that turn out to be corrupt.
 func (c *checkpoints) newestBelow(lowest record.Position, start, last uint64) *checkpoint {
 	list, _ := c.current()
 	for _, h := range slices.Backward(list) {
 		if h.next > lowest || h.index <= start || h.index > last {
 			continue
 		}
+		// Once the log starts at this checkpoint, the entries from which it could be computed again are gone.
 		err := h.eitherFile(func(name string) error { return c.verify(h, name) })
 		if err == nil {
 			return h
@@ -337,13 +345,15 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 	}
 	if len(c.list) == 0 && base > 0 {
 		for _, n := range c.bad {
-			keepFiles[n], keepFiles[n+copySuffix] = true, true
+			keepFiles[n] = true
+			keepFiles[n+copySuffix] = true
 		}
 	}
 	for _, h := range c.list {
 		keepFiles[h.name] = true
 		if h.index == base {
-			keepFiles[h.fileName()], keepFiles[h.copyName()] = true, true
+			keepFiles[h.fileName()] = true
+			keepFiles[h.copyName()] = true
 		}
 	}
 	c.mu.Unlock()
@@ -356,12 +366,12 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 			if err := c.fs.Remove(path.Join(c.dir, n)); err != nil {
 				return fmt.Errorf("remove checkpoint %s: %w", n, err)
 			}
-			if slices.Contains(c.damaged(), n) {
+			if slices.Contains(c.corrupted(), n) {
 				if err := c.fs.SyncDir(c.dir); err != nil {
 					return fmt.Errorf("sync %s: %w", c.dir, err)
 				}
 			}
-			c.forgetDamage(n)
+			c.forgetCorruption(n)
 		}
 	}
 	return nil

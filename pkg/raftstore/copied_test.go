@@ -22,7 +22,7 @@ import (
 func installedAndGrown(t *testing.T) (fs, before *memfs.FS, later []*raft.Log) {
 	fs = intactStore(t)
 	before = fs.Kill()
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	in := installed()
 	in.Index, in.Next = 100, 100
@@ -38,7 +38,7 @@ func installedAndGrown(t *testing.T) (fs, before *memfs.FS, later []*raft.Log) {
 // An installed checkpoint with an older start record looks like an interrupted Install, which Open would finish by
 // removing all segments.
 func TestEntriesAfterAnInstallSurviveALostStartRecord(t *testing.T) {
-	for name, damage := range map[string]func(t *testing.T, fs, before *memfs.FS){
+	for name, corruption := range map[string]func(t *testing.T, fs, before *memfs.FS){
 		"the start record is removed": func(t *testing.T, fs, _ *memfs.FS) {
 			require.NoError(t, fs.Remove("data/log/start"))
 			require.NoError(t, fs.Remove("data/log/start.copy"))
@@ -55,9 +55,9 @@ func TestEntriesAfterAnInstallSurviveALostStartRecord(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs, before, later := installedAndGrown(t)
-			damage(t, fs, before)
+			corruption(t, fs, before)
 			for range 2 {
-				s, err := openAllowingDamage(fs)
+				s, err := openAllowingCorruption(fs)
 				require.NoError(t, err)
 				requireLog(t, s, later)
 				require.NoError(t, s.Close())
@@ -71,8 +71,8 @@ func TestOpenKeepsCheckpointsThatItCannotRead(t *testing.T) {
 	for _, cause := range []error{syscall.EACCES, syscall.EMFILE, syscall.EIO} {
 		fs := intactStore(t)
 		want := checkpointFiles(t, fs)
-		s, err := openAllowingDamage(faultfs.Wrap(fs, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(cause))))
-		if errors.Is(cause, syscall.EIO) { // it may be damage, which peers can repair
+		s, err := openAllowingCorruption(faultfs.Wrap(fs, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(cause))))
+		if errors.Is(cause, syscall.EIO) { // it may be corruption, which peers can repair
 			require.NoError(t, err)
 			require.NoError(t, s.Close())
 		} else {
@@ -94,7 +94,7 @@ func TestLaterSegmentsSurviveALostStartRecordAndFirstSegment(t *testing.T) {
 		} else {
 			require.NoError(t, fs.Corrupt(first, 20, 1))
 		}
-		s, err := openAllowingDamage(fs)
+		s, err := openAllowingCorruption(fs)
 		require.NoError(t, err)
 		require.EqualValues(t, 260, s.Log().Last())
 		require.Equal(t, removed, s.Damage().Blocked)
@@ -106,7 +106,7 @@ func TestLaterSegmentsSurviveALostStartRecordAndFirstSegment(t *testing.T) {
 // the log at a later start.
 func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	fs := memfs.New()
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
 	fs.Record()
@@ -116,12 +116,12 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	for n := 1; !slices.ContainsFunc(checkpointFiles(t, killed), func(n string) bool { return path.Ext(n) == ".ckp" }); n++ {
 		killed = fs.KillAt(n)
 	}
-	s, err = openAllowingDamage(faultfs.Wrap(killed, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EIO))))
+	s, err = openAllowingCorruption(faultfs.Wrap(killed, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EIO))))
 	require.NoError(t, err)
 	require.NoError(t, s.StoreLogs(entries(21, installed().Index+1, 2)))
 	require.NoError(t, s.Close())
 	for seed := range uint64(20) {
-		s, err = openAllowingDamage(killed.Crash(seed))
+		s, err = openAllowingCorruption(killed.Crash(seed))
 		require.NoError(t, err)
 		require.Equal(t, installed().Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
 		require.NoError(t, s.Close())
@@ -132,10 +132,10 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 // removed before the store continues.
 func TestPutCheckpointRemovesAnUnreadableInstall(t *testing.T) {
 	fs := intactStore(t)
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	in := installed()
-	in.Index, in.Next = damageLast+2, damageLast+2
+	in.Index, in.Next = corruptLast+2, corruptLast+2
 	fs.Record()
 	require.NoError(t, s.Install(staged(s, in)))
 	require.NoError(t, s.Close())
@@ -147,15 +147,15 @@ func TestPutCheckpointRemovesAnUnreadableInstall(t *testing.T) {
 
 	t.Run("the checkpoint is removed", func(t *testing.T) {
 		fs := killed.Kill()
-		s, err := openAllowingDamage(faultfs.Wrap(fs, unreadable))
+		s, err := openAllowingCorruption(faultfs.Wrap(fs, unreadable))
 		require.NoError(t, err)
 		require.True(t, s.Damage().Blocked)
 		require.NoError(t, s.PutCheckpoint(staged(s, installed())))
 		require.False(t, s.Damage().Blocked)
-		require.NoError(t, s.StoreLogs(entries(damageLast+1, in.Index+1, 2)))
+		require.NoError(t, s.StoreLogs(entries(corruptLast+1, in.Index+1, 2)))
 		require.NoError(t, s.Close())
 		for seed := range uint64(20) {
-			s, err = openAllowingDamage(fs.Crash(seed))
+			s, err = openAllowingCorruption(fs.Crash(seed))
 			require.NoError(t, err)
 			require.Equal(t, in.Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
 			require.NoError(t, s.Close())
@@ -171,7 +171,7 @@ func TestPutCheckpointRemovesAnUnreadableInstall(t *testing.T) {
 			}
 			return -1, nil
 		})
-		s, err := openAllowingDamage(faultfs.Wrap(killed.Kill(), unreadable, watch))
+		s, err := openAllowingCorruption(faultfs.Wrap(killed.Kill(), unreadable, watch))
 		require.NoError(t, err)
 		putting.Set(true)
 		require.NoError(t, s.PutCheckpoint(staged(s, installed())))
@@ -182,21 +182,21 @@ func TestPutCheckpointRemovesAnUnreadableInstall(t *testing.T) {
 	})
 	t.Run("a failed removal is fatal", func(t *testing.T) {
 		full := faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.ckp")), faultfs.Fail(syscall.ENOSPC))
-		s, err := openAllowingDamage(faultfs.Wrap(killed.Kill(), unreadable, full))
+		s, err := openAllowingCorruption(faultfs.Wrap(killed.Kill(), unreadable, full))
 		require.NoError(t, err)
 		require.False(t, hasReturned(func() { _ = s.PutCheckpoint(staged(s, installed())) }))
 		require.NoError(t, s.Close())
 	})
 }
 
-func TestTheCopyOfADamagedCheckpointSurvivesAFailedRead(t *testing.T) {
+func TestTheCopyOfACorruptedCheckpointSurvivesAFailedRead(t *testing.T) {
 	fs, _, _ := installedAndGrown(t)
 	want := checkpointFiles(t, fs)
 	info, err := fs.Stat(want[0])
 	require.NoError(t, err)
 	require.NoError(t, fs.Corrupt(want[0], info.Size-2, 1))
 	body := faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.copy"), faultfs.Nth(3)) // the first two read the header
-	s, err := openAllowingDamage(faultfs.Wrap(fs, faultfs.When(body, faultfs.Fail(syscall.EIO))))
+	s, err := openAllowingCorruption(faultfs.Wrap(fs, faultfs.When(body, faultfs.Fail(syscall.EIO))))
 	require.NoError(t, err)
 	require.True(t, s.Damage().Blocked)
 	require.NoError(t, s.Close())
@@ -207,7 +207,7 @@ func TestAScrubWithoutFileDescriptorsDiscardsNoCheckpoint(t *testing.T) {
 	fs := intactStore(t)
 	files := checkpointFiles(t, fs) // the base and its copy come first
 	var noDescriptors faultfs.Switch
-	s, err := openAllowingDamage(faultfs.Wrap(fs, faultfs.When(faultfs.All(noDescriptors.On, faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EMFILE))))
+	s, err := openAllowingCorruption(faultfs.Wrap(fs, faultfs.When(faultfs.All(noDescriptors.On, faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EMFILE))))
 	require.NoError(t, err)
 	require.NoError(t, fs.Remove(files[1]))
 	noDescriptors.Set(true)

@@ -54,7 +54,7 @@ type CheckpointInfo struct {
 }
 
 // Inspect reads all files of the store in dir. From segments and offset files it reads only the headers. It passes each
-// piece of damage to the callback, and returns an error only if the disk cannot be read.
+// piece of corruption to the callback, and returns an error only if the disk cannot be read.
 func Inspect(fsys vfs.FS, dir string, found func(commitlog.Finding)) (*Inspection, error) {
 	n, err := inspect(fsys, dir, false, found)
 	if err == nil {
@@ -102,8 +102,8 @@ func (n *Inspection) Close() error { return n.Log.Close() }
 // readStable reads both slots and checks that the space around them is empty.
 func (n *Inspection) readStable(found func(commitlog.Finding)) error {
 	p := path.Join(n.dir, stableFile)
-	report := func(place int64, what string) {
-		found(commitlog.Finding{Kind: FindStable, Path: p, Place: place, What: what})
+	report := func(byteOffset int64, what string) {
+		found(commitlog.Finding{Kind: FindStable, Path: p, Place: byteOffset, What: what})
 	}
 	b, err := vfs.ReadFile(n.fs, p)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -133,7 +133,9 @@ func (n *Inspection) readStable(found func(commitlog.Finding)) error {
 			continue
 		}
 		newest = seq
-		n.Term, n.VoteTerm, n.Vote = decodeUint64(vals[keyCurrentTerm]), decodeUint64(vals[keyLastVoteTerm]), string(vals[keyLastVoteCand])
+		n.Term = decodeUint64(vals[keyCurrentTerm])
+		n.VoteTerm = decodeUint64(vals[keyLastVoteTerm])
+		n.Vote = string(vals[keyLastVoteCand])
 	}
 	for _, gap := range [][2]int{{slotBytes, slotStride}, {slotStride + slotBytes, len(b)}} {
 		if i := slices.IndexFunc(b[gap[0]:gap[1]], func(c byte) bool { return c != 0 }); i >= 0 {
@@ -242,7 +244,7 @@ func (n *Inspection) checkStart(found func(commitlog.Finding)) {
 	}
 }
 
-// ReadState passes the state in an undamaged checkpoint to the callback.
+// ReadState passes the state in an intact checkpoint to the callback.
 func (n *Inspection) ReadState(c *CheckpointInfo, read func(io.Reader) error) error {
 	state, err := n.files.openState(c.header, c.File)
 	if err == nil {
@@ -254,10 +256,10 @@ func (n *Inspection) ReadState(c *CheckpointInfo, read func(io.Reader) error) er
 	return nil
 }
 
-// Base returns an undamaged checkpoint at the log's start, or nil.
+// Base returns an intact checkpoint at the log's start, or nil.
 func (n *Inspection) Base() *CheckpointInfo { return n.AtOrBefore(n.Log.Start.Index) }
 
-// AtOrBefore returns the newest undamaged checkpoint at or below the entry index, but not below
+// AtOrBefore returns the newest intact checkpoint at or below the entry index, but not below
 // the log's start. It returns nil if there is none.
 func (n *Inspection) AtOrBefore(index uint64) *CheckpointInfo {
 	for i := len(n.Checkpoints) - 1; i >= 0; i-- {

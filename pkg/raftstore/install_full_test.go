@@ -67,7 +67,7 @@ func TestAnInstallThatIsHalfDoneIsFatal(t *testing.T) {
 }
 
 // A store opens on a full disk even if checkpoints have each other's names and the one at its start has no
-// copy. Intact files stay until there is room.
+// copy. Intact files stay until there is space.
 func TestOpenOnAFullDiskKeepsIntactCheckpoints(t *testing.T) {
 	mem := intactStore(t)
 	names := checkpointFiles(t, mem) // the checkpoint at index 10, its copy, and those at 20 to 60
@@ -78,12 +78,12 @@ func TestOpenOnAFullDiskKeepsIntactCheckpoints(t *testing.T) {
 	var full faultfs.Switch
 	full.Set(true)
 	disk := faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.Create), faultfs.Name("*.tmp")), faultfs.Fail(syscall.ENOSPC)))
-	s, err := openAllowingDamage(disk)
+	s, err := openAllowingCorruption(disk)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{60, 50, 20, 10}, indexes(t, s.Snapshots()))
 	require.NoError(t, s.Close())
 	full.Set(false)
-	s, err = openAllowingDamage(disk)
+	s, err = openAllowingCorruption(disk)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, indexes(t, s.Snapshots()))
 	require.Equal(t, names, checkpointFiles(t, mem))

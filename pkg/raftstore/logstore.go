@@ -54,15 +54,15 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 			return nil
 		}
 		return raft.ErrLogNotFound
-	case isDamage(err):
+	case isCorruption(err):
 		err = &DamageError{Err: fmt.Errorf("read entry %d: %w", index, err)}
 		if index > s.log.Applied() || s.starting.Load() {
 			// Raft may need the entry to apply it or to start, and would panic on an error.
-			if s.onDamage == nil {
+			if s.onCorruption == nil {
 				s.Fail(err)
 			}
 			s.interrupted.Store(true)
-			s.onDamage()
+			s.onCorruption()
 			runtime.Goexit()
 		}
 		return err // a follower that needs the entry has to wait for the repair
@@ -81,6 +81,7 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 	if e, ok := s.log.Cached(index); ok {
 		return e, nil
 	}
+	// The cache is not told when the start moves, and must not return an entry that has left the log.
 	if index > s.log.Start().Index {
 		if e, ok := s.cold.get(index); ok {
 			return e, nil
@@ -99,11 +100,11 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 	return e, err
 }
 
-// isDamage returns whether err reports damage that can be repaired, rather than a failing disk.
-func isDamage(err error) bool {
+// isCorruption returns whether err reports corruption that can be repaired, rather than a failing disk.
+func isCorruption(err error) bool {
 	var corrupt *commitlog.CorruptError
-	var damaged *commitlog.DamagedError
-	return errors.As(err, &corrupt) || errors.As(err, &damaged)
+	var corrupted *commitlog.DamagedError
+	return errors.As(err, &corrupt) || errors.As(err, &corrupted)
 }
 
 // fillStartEntry returns whether index is the entry after which the log starts. If so, it stores a no-op with that
@@ -140,6 +141,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	entries := make([]commitlog.Entry, len(logs))
 	for i, l := range logs {
 		if len(l.Extensions) != 0 {
+			// The log has no field for extensions, so it would return another entry than Raft has stored.
 			s.Fail(fmt.Errorf("store entry %d: it has extensions, which logd never writes", l.Index))
 		}
 		entries[i] = commitlog.Entry{Index: l.Index, Term: l.Term, Type: uint8(l.Type), Data: l.Data}
@@ -155,11 +157,12 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		s.fullCount.Add(1)
 		s.fullIndex.Store(s.log.Last() + 1)
 		if s.isLeader != nil && slices.ContainsFunc(logs, isConfiguration) && s.isLeader() {
+			// After an error, Raft's leader would go on with a configuration that is in no log (I24).
 			s.onRefused()
 			runtime.Goexit()
 		}
 		return err
-	case isDamage(err):
+	case isCorruption(err):
 		s.Fail(&DamageError{Err: fmt.Errorf("store entries: %w", err)})
 	case err != nil:
 		// After a truncation, even a full disk is fatal: Raft believes that it still has the truncated entries, until
@@ -187,9 +190,12 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	s.enter()
 	defer s.leave()
 	if last < s.log.Last() {
+		// The log is the only copy of the newest records, so Raft's compaction would delete them.
 		return fmt.Errorf("delete entries %d to %d of %d: %w", first, last, s.log.Last(), ErrPrefix)
 	}
 	if s.onCut != nil {
+		// The node notes the replacement first. After a crash in between, it would otherwise withhold its vote for entries
+		// that no longer count (I27).
 		s.onCut(s.idOf(first - 1))
 	}
 	var full *commitlog.NoSpaceError
@@ -197,7 +203,7 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	case errors.As(err, &full):
 		s.fullCount.Add(1)
 		return err
-	case isDamage(err):
+	case isCorruption(err):
 		s.Fail(&DamageError{Err: fmt.Errorf("truncate from entry %d: %w", first, err)})
 	case err != nil:
 		s.Fail(fmt.Errorf("truncate from entry %d: %w", first, err))

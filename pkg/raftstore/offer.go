@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// These methods answer other nodes, not Raft. After Close they return an error.
+// These methods serve other nodes, not Raft. After Close they return an error.
 
 // Checkpoint returns the newest valid checkpoint at or below the given entry index. ok is false if there is none.
 func (s *Store) Checkpoint(max uint64) (c Checkpoint, ok bool, err error) {
@@ -35,7 +35,7 @@ func (s *Store) OpenCheckpoint(max uint64) (c Checkpoint, _ io.ReadCloser, _ err
 		}
 		config, state, err := s.checkpoints.open(h)
 		if err != nil {
-			errs = append(errs, err) // damaged, or removed in between: use an older one
+			errs = append(errs, err) // corrupt, or removed in between: use an older one
 			if s.checkpoints.find(h.id()) != nil {
 				s.checkpoints.discard(h, err)
 			}
@@ -64,7 +64,7 @@ func (s *Store) StateBytes() uint64 {
 }
 
 // Term returns the term that Raft has stored. It returns 0 if no term is stored, or if the stored term is
-// damaged. After damage, the real term may thus be higher than the result.
+// corrupt. After corruption, the real term may thus be higher than the result.
 func (s *Store) Term() uint64 {
 	view := s.stable.view.Load()
 	if view.bad != nil {
@@ -73,14 +73,14 @@ func (s *Store) Term() uint64 {
 	return view.term
 }
 
-// SetStarting sets whether Raft is being started. During the start, an error because of damage would
+// SetStarting sets whether Raft is being started. During the start, an error because of corruption would
 // make Raft panic, so the store ends Raft's goroutine instead.
 func (s *Store) SetStarting(starting bool) { s.starting.Store(starting) }
 
 // HasFailed returns whether the store has had a fatal fault. If the store has ended a goroutine and HasFailed is false,
-// the cause was damage that can be repaired.
+// the cause was corruption that can be repaired.
 func (s *Store) HasFailed() bool { return s.dead.Load() }
 
-// TakeInterrupted returns whether damage has ended a goroutine of Raft since the last call. If so,
+// TakeInterrupted returns whether corruption has ended a goroutine of Raft since the last call. If so,
 // that Raft has to be stopped.
 func (s *Store) TakeInterrupted() bool { return s.interrupted.Swap(false) }

@@ -35,27 +35,29 @@ type Damage struct {
 	Blocked bool // Raft cannot run before a repair
 }
 
-// HasAny returns whether anything is damaged.
+// HasAny returns whether anything is corrupt.
 func (d *Damage) HasAny() bool { return d.IsRepairNeeded() || len(d.Checkpoints) > 0 }
 
-// IsRepairNeeded returns whether anything is damaged that the store needs.
+// IsRepairNeeded returns whether anything is corrupt that the store needs.
 func (d *Damage) IsRepairNeeded() bool {
 	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0
 }
 
-// DamageError is the fatal fault of a store with damage that can be repaired. A store that is
-// opened again with Options.AllowDamage reports the damage.
+// DamageError is the fatal fault of a store with corruption that can be repaired. A store that is
+// opened again with Options.AllowDamage reports the corruption.
 type DamageError struct{ Err error }
 
 func (e *DamageError) Error() string { return "corrupt storage: " + e.Err.Error() }
 
 func (e *DamageError) Unwrap() error { return e.Err }
 
-// Damage returns the damage that is known now.
+// Damage returns the corruption that is known now.
 func (s *Store) Damage() Damage {
-	d := Damage{Log: s.log.Damage(), Offsets: s.log.DamagedOffsets(), Stable: s.stable.damage(), Checkpoints: s.checkpoints.damaged()}
-	d.Checkpoint, d.Base = s.checkpoints.checkRestorable(s.log.Start()), s.missingBase()
-	d.Blocked = d.Stable != nil || d.Checkpoint != nil || s.log.Quarantined() || d.Base != nil && !s.HasCheckpoint()
+	d := Damage{Log: s.log.Damage(), Offsets: s.log.DamagedOffsets(), Stable: s.stable.corruption(), Checkpoints: s.checkpoints.corrupted()}
+	d.Checkpoint = s.checkpoints.checkRestorable(s.log.Start())
+	d.Base = s.missingBase()
+	lacksState := d.Checkpoint != nil || d.Base != nil && !s.HasCheckpoint()
+	d.Blocked = d.Stable != nil || lacksState || s.log.Quarantined()
 	if d.Stable != nil {
 		d.TermAtLeast = max(s.stable.highestKnownTerm(), s.lastTerm())
 	}
@@ -65,7 +67,12 @@ func (s *Store) Damage() Damage {
 // missingBase returns the error for Damage.Base.
 func (s *Store) missingBase() error {
 	list, _ := s.checkpoints.current() // read before the log's start, which only rises
-	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.hasRetainedRecords(list[0]) {
+	start := s.log.Start().Index
+	if start == 0 || len(list) == 0 {
+		return nil
+	}
+	// A later checkpoint can serve as the base if a node that installs it misses no retained record.
+	if list[0].index <= start || !s.hasRetainedRecords(list[0]) {
 		return nil
 	}
 	return &CorruptError{Path: s.checkpoints.dir, Reason: "the checkpoint at the start of the log is lost"}
@@ -133,10 +140,12 @@ func (s *Store) failUnlessFull(err error) error {
 func (s *Store) RepairStable(term uint64) error {
 	s.enter()
 	defer s.leave()
-	if s.stable.damage() == nil {
+	if s.stable.corruption() == nil {
+		// Replacing an intact file would forget its vote.
 		return nil
 	}
 	if seenTerm := max(s.stable.highestKnownTerm(), s.lastTerm()); term <= seenTerm {
+		// The new file has no vote, so the node could vote a second time in that term (I23).
 		return fmt.Errorf("repair %s: term %d is not above term %d, which this node has seen", s.stable.path, term, seenTerm)
 	}
 	if err := s.stable.replace(s.fs, term); err != nil {
@@ -156,12 +165,14 @@ func (s *Store) PutCheckpoint(in *Sink) error {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
 	start := s.log.Start()
-	if in.Index < start.Index || in.Index > s.log.Last() || in.Next < record.Position(start.Offset) ||
-		in.Index == start.Index && (in.Term != start.Term || in.Next != record.Position(start.Offset)) {
+	isInLog := in.Index >= start.Index && in.Index <= s.log.Last() && in.Next >= record.Position(start.Offset)
+	contradictsStart := in.Index == start.Index && (in.Term != start.Term || in.Next != record.Position(start.Offset))
+	if !isInLog || contradictsStart {
 		return fmt.Errorf("the checkpoint at entry %d, position %d does not fit this log, which has entries %d to %d and starts at position %d",
 			in.Index, in.Next, start.Index+1, s.log.Last(), start.Offset)
 	}
 	if e, err := s.log.Entry(in.Index); err == nil && e.Term != in.Term {
+		// The entries after the checkpoint would be applied to the state of another history.
 		return fmt.Errorf("checkpoint at entry %d has term %d, but the log has term %d there", in.Index, in.Term, e.Term)
 	}
 	h := in.header()
@@ -206,7 +217,7 @@ func (s *Store) MoveStart(in *Sink) error {
 }
 
 // Scrub verifies everything that the store has on disk; see commitlog.Log.Scrub. If a checkpoint
-// or its copy is damaged, Scrub restores it from the other one.
+// or its copy is corrupt, Scrub restores it from the other one.
 func (s *Store) Scrub(ctx context.Context, from uint64, pace func(ctx context.Context, bytes int64) error) error {
 	if err := s.log.Scrub(ctx, from, pace); err != nil {
 		return err

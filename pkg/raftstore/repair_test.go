@@ -19,9 +19,9 @@ import (
 
 func noPacing(context.Context, int64) error { return nil }
 
-// Any flipped byte of the term and vote is found. Raft gets no answer from the rest of the file, and the new
+// Any flipped byte of the term and vote is found. Raft gets no response from the rest of the file, and the new
 // term must be above every term that this node can know.
-func TestDamagedVote(t *testing.T) {
+func TestCorruptedVote(t *testing.T) {
 	mem := intactStore(t)
 	const name = "data/raft-state"
 	file, err := vfs.ReadFile(mem, name)
@@ -41,7 +41,7 @@ func TestDamagedVote(t *testing.T) {
 		}
 		var corrupt *raftstore.CorruptError
 		require.ErrorAs(t, err, &corrupt, what)
-		s, err := openAllowingDamage(fs)
+		s, err := openAllowingCorruption(fs)
 		require.NoError(t, err, what)
 		d := s.Damage()
 		require.ErrorAs(t, d.Stable, &corrupt, what)
@@ -66,8 +66,8 @@ func TestDamagedVote(t *testing.T) {
 	}
 }
 
-// If Raft is started by mistake, it gets no term from a damaged file.
-func TestDamagedVoteEndsRaft(t *testing.T) {
+// If Raft is started by mistake, it gets no term from a corrupt file.
+func TestCorruptedVoteEndsRaft(t *testing.T) {
 	fs := intactStore(t)
 	require.NoError(t, fs.Corrupt("data/raft-state", 20, 1))
 	for what, call := range map[string]func(s *raftstore.Store){
@@ -81,25 +81,25 @@ func TestDamagedVoteEndsRaft(t *testing.T) {
 		require.NoError(t, err)
 		require.False(t, hasReturned(func() { call(s) }), what)
 		require.Len(t, faults, 1)
-		var damage *raftstore.DamageError
-		require.ErrorAs(t, faults[0], &damage)
+		var corruption *raftstore.DamageError
+		require.ErrorAs(t, faults[0], &corruption)
 		_ = s.Close() // the log has failed, so its error on close does not matter
 	}
 }
 
-// A crash anywhere in the repair of the vote leaves damage or the new term.
+// A crash anywhere in the repair of the vote leaves corruption or the new term.
 func TestRepairOfTheVoteSurvivesACrashAnywhere(t *testing.T) {
 	fs := intactStore(t)
 	require.NoError(t, fs.Corrupt("data/raft-state", 20, 1))
 	fs.Record()
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	require.NoError(t, s.RepairStable(40))
 	require.NoError(t, s.Close())
 	repaired := 0
 	for n := range fs.Ops() + 1 {
 		for seed := range uint64(4) {
-			s, err := openAllowingDamage(fs.CrashAt(n, seed))
+			s, err := openAllowingCorruption(fs.CrashAt(n, seed))
 			require.NoError(t, err)
 			if s.Damage().Stable == nil {
 				repaired++
@@ -123,8 +123,8 @@ func checkpointFiles(t *testing.T, fs vfs.FS) (names []string) {
 }
 
 // If any byte of a checkpoint is flipped, the store uses the next older one, or the copy if it is the base. A
-// damaged checkpoint is never restored.
-func TestDamagedCheckpoint(t *testing.T) {
+// corrupt checkpoint is never restored.
+func TestCorruptedCheckpoint(t *testing.T) {
 	mem := intactStore(t)
 	names := checkpointFiles(t, mem)
 	require.Len(t, names, 7) // the checkpoints at 10 to 60, and a copy of the base
@@ -135,7 +135,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 			what := fmt.Sprintf("%s at %d", name, at)
 			fs := mem.Kill()
 			require.NoError(t, fs.Corrupt(name, int64(at), 1<<(at%8)))
-			s, err := openAllowingDamage(fs)
+			s, err := openAllowingCorruption(fs)
 			require.NoError(t, err, what)
 			require.False(t, s.Damage().Blocked, what)
 			list := indexes(t, s.Snapshots()) // also checks that each checkpoint's state is unchanged
@@ -160,7 +160,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 	}
 }
 
-// A store whose checkpoints are all damaged accepts a peer's checkpoint only if that checkpoint lies within the store's
+// A store whose checkpoints are all corrupt accepts a peer's checkpoint only if that checkpoint lies within the store's
 // log.
 func TestNoCheckpointLeft(t *testing.T) {
 	fs := intactStore(t)
@@ -169,7 +169,7 @@ func TestNoCheckpointLeft(t *testing.T) {
 	}
 	_, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 	require.Error(t, err)
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	require.Error(t, s.Damage().Checkpoint)
 	require.True(t, s.Damage().Blocked)
@@ -196,7 +196,7 @@ func TestNoCheckpointLeft(t *testing.T) {
 // It verifies the entries that will be replayed.
 func TestLostOffsetIndex(t *testing.T) {
 	fs := memfs.New()
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	for i := uint64(1); i <= 60; i += 2 {
 		require.NoError(t, s.StoreLogs(entries(i, i+1, 2)))
@@ -210,10 +210,10 @@ func TestLostOffsetIndex(t *testing.T) {
 	off := "data/log/" + strings.Repeat("0", 20) + ".off"
 	segs, err := fs.List("data/log")
 	require.NoError(t, err)
-	for _, damaged := range []bool{false, true} {
+	for _, corrupted := range []bool{false, true} {
 		for at := range 61 {
 			fs := fs.Kill()
-			if damaged { // an entry that only a replay needs
+			if corrupted { // an entry that only a replay needs
 				require.NoError(t, fs.Corrupt(path.Join("data/log", segs[1]), 64+50, 1))
 			}
 			want := []uint64{60, 50, 40, 30, 20}
@@ -229,12 +229,12 @@ func TestLostOffsetIndex(t *testing.T) {
 					want = nil
 				}
 			}
-			s, err := openAllowingDamage(fs)
+			s, err := openAllowingCorruption(fs)
 			require.NoError(t, err)
 			require.Equal(t, want, indexes(t, s.Snapshots()), "record %d", at)
 			require.Equal(t, want != nil, s.HasCheckpoint())
 			require.True(t, s.HasState())
-			require.Equal(t, damaged && want == nil, s.Damage().Blocked, "record %d, %v: entry 1 is replayed only without a checkpoint", at, s.Damage())
+			require.Equal(t, corrupted && want == nil, s.Damage().Blocked, "record %d, %v: entry 1 is replayed only without a checkpoint", at, s.Damage())
 			next := uint64(0)
 			if want != nil {
 				next = want[0]
@@ -247,7 +247,7 @@ func TestLostOffsetIndex(t *testing.T) {
 			publish(t, s, entries(next+1, 60, 2))
 			for i := uint64(1); i <= 60; i++ {
 				if _, err := s.Log().Read(i-1, 1); err != nil {
-					require.True(t, damaged && i == 1)
+					require.True(t, corrupted && i == 1)
 				}
 			}
 			require.NoError(t, s.Close())
@@ -255,15 +255,15 @@ func TestLostOffsetIndex(t *testing.T) {
 	}
 }
 
-// Raft may read an applied but damaged entry to send it to a follower. Raft gets an error and keeps running, and the
-// replica is told of the damage.
-func TestGetLogInsideDamage(t *testing.T) {
+// Raft may read an applied but corrupt entry to send it to a follower. Raft gets an error and keeps running, and the
+// replica is told of the corruption.
+func TestGetLogInsideCorruption(t *testing.T) {
 	fs := intactStore(t)
-	damageReports := 0
-	s, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, CacheBytes: 1, AllowDamage: true, OnDamage: func() { damageReports++ }})
+	corruptionReports := 0
+	s, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, CacheBytes: 1, AllowDamage: true, OnDamage: func() { corruptionReports++ }})
 	require.NoError(t, err)
 	require.NoError(t, s.Log().Rewind(60))
-	publish(t, s, entries(61, damageLast, 2))
+	publish(t, s, entries(61, corruptLast, 2))
 	segs, err := fs.List("data/log")
 	require.NoError(t, err)
 	for _, n := range segs {
@@ -276,23 +276,23 @@ func TestGetLogInsideDamage(t *testing.T) {
 	}
 	failed := uint64(0)
 	for range 2 {
-		for i := uint64(damageFirst); i <= damageLast; i++ {
+		for i := uint64(corruptFirst); i <= corruptLast; i++ {
 			var l raft.Log
 			var err error
 			require.True(t, hasReturned(func() { err = s.GetLog(i, &l) }), "GetLog returns to Raft")
 			if err != nil {
-				var damage *raftstore.DamageError
-				require.ErrorAs(t, err, &damage)
+				var corruption *raftstore.DamageError
+				require.ErrorAs(t, err, &corruption)
 				failed = i
 			}
 		}
 	}
 	require.NotZero(t, failed)
-	require.Equal(t, 1, damageReports, "the damage is reported once")
+	require.Equal(t, 1, corruptionReports, "the damage is reported once")
 	d := s.Damage().Log
 	require.Len(t, d, 1)
 	require.False(t, s.Damage().Blocked, "Raft keeps running")
-	require.NoError(t, s.StoreLogs(entries(damageLast+1, damageLast+1, 2)))
+	require.NoError(t, s.StoreLogs(entries(corruptLast+1, corruptLast+1, 2)))
 	_, err = s.Repair(peerEntries(d[0].First, d[0].Last+1), 0)
 	require.NoError(t, err)
 	var l raft.Log
@@ -301,10 +301,10 @@ func TestGetLogInsideDamage(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// Scrubbing an open store rewrites a damaged slot of the vote, and restores a damaged checkpoint from its copy.
+// Scrubbing an open store rewrites a corrupt slot of the vote, and restores a corrupt checkpoint from its copy.
 func TestScrubOfAStore(t *testing.T) {
 	fs := intactStore(t)
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	base := checkpointFiles(t, fs)[0]
 	for _, tc := range []struct {
@@ -325,7 +325,7 @@ func TestScrubOfAStore(t *testing.T) {
 			require.NoError(t, err, "%s at %d", tc.name, tc.at)
 			term, err := c.GetUint64([]byte("CurrentTerm"))
 			require.NoError(t, err)
-			require.Equal(t, uint64(damageTerm), term)
+			require.Equal(t, uint64(corruptTerm), term)
 			require.NoError(t, c.Close())
 		}
 	}
@@ -333,7 +333,7 @@ func TestScrubOfAStore(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// Checkpoints with swapped names are found and renamed. A copy that does not verify does not count. A damaged
+// Checkpoints with swapped names are found and renamed. A copy that does not verify does not count. A corrupt
 // file is reported only as long as it exists.
 func TestMisnamedCheckpoints(t *testing.T) {
 	mem := intactStore(t)
@@ -349,7 +349,7 @@ func TestMisnamedCheckpoints(t *testing.T) {
 		require.NoError(t, fs.Rename(a, "data/checkpoints/other"))
 		require.NoError(t, fs.Rename(b, a))
 		require.NoError(t, fs.Rename("data/checkpoints/other", b))
-		s, err := openAllowingDamage(fs)
+		s, err := openAllowingCorruption(fs)
 		require.NoError(t, err)
 		require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, indexes(t, s.Snapshots()), pair)
 		require.NoError(t, s.Scrub(t.Context(), 0, noPacing))
@@ -362,7 +362,7 @@ func TestMisnamedCheckpoints(t *testing.T) {
 	}
 
 	fs := mem.Kill()
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.NoError(t, fs.Corrupt(names[1], 80, 1))
@@ -380,7 +380,7 @@ func TestMisnamedCheckpoints(t *testing.T) {
 }
 
 // A log has lost its offset index and its last entries, some of which a checkpoint shows to be committed. The store
-// waits for a repair, as with any other damage.
+// waits for a repair, as with any other corruption.
 func TestALostTailAndOffsetIndexBlockTheStore(t *testing.T) {
 	fs := intactStore(t)
 	require.NoError(t, fs.Remove("data/log/durable-end"))
@@ -394,7 +394,7 @@ func TestALostTailAndOffsetIndexBlockTheStore(t *testing.T) {
 	}
 	_, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 	require.Error(t, err)
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	d := s.Damage()

@@ -11,17 +11,17 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Retention meets a checkpoint that was damaged after it was written. The log begins at an older one instead,
+// Retention meets a checkpoint that was corrupt after it was written. The log begins at an older one instead,
 // and the node keeps running.
-func TestRetentionSkipsADamagedCheckpoint(t *testing.T) {
+func TestRetentionSkipsACorruptedCheckpoint(t *testing.T) {
 	for at, size := int64(0), int64(1); at < size; at++ {
-		t.Run(fmt.Sprint("byte ", at), func(t *testing.T) { size = retainPastDamage(t, at) })
+		t.Run(fmt.Sprint("byte ", at), func(t *testing.T) { size = retainPastCorruption(t, at) })
 	}
 }
 
-// retainPastDamage flips a bit in one byte of a checkpoint, and checks that retention does not start the log there.
+// retainPastCorruption flips a bit in one byte of a checkpoint, and checks that retention does not start the log there.
 // It returns the size of the checkpoint.
-func retainPastDamage(t *testing.T, at int64) int64 {
+func retainPastCorruption(t *testing.T, at int64) int64 {
 	t.Helper()
 	fs := memfs.New()
 	var fatal error
@@ -49,14 +49,14 @@ func retainPastDamage(t *testing.T, at int64) int64 {
 	return info.Size
 }
 
-// One or both copies of the checkpoint at the log's start are damaged, whichever of them Open has read. One
-// damaged copy is rewritten from the other. If both are damaged, the checkpoint is not used any more. The
+// One or both copies of the checkpoint at the log's start are corrupt, whichever of them Open has read. One
+// corrupt copy is rewritten from the other. If both are corrupt, the checkpoint is not used any more. The
 // node keeps running.
 func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 	name := fmt.Sprintf("data/checkpoints/%020d-%d.ckp", 5, 2)
 	for _, reopened := range []bool{false, true} {
-		for _, damaged := range [][]string{{name}, {name + ".copy"}, {name, name + ".copy"}} {
-			what := fmt.Sprint(reopened, damaged)
+		for _, corrupted := range [][]string{{name}, {name + ".copy"}, {name, name + ".copy"}} {
+			what := fmt.Sprint(reopened, corrupted)
 			fs := memfs.New()
 			var fatal error
 			s := open(t, fs, func(err error) { fatal = err })
@@ -71,17 +71,17 @@ func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 				require.NoError(t, fs.Corrupt(name, 9, 1))
 				s = open(t, fs, func(err error) { fatal = err })
 			}
-			for _, n := range damaged {
+			for _, n := range corrupted {
 				require.NoError(t, fs.Corrupt(n, int64(len(want)-1), 1))
 			}
-			if len(damaged) == 1 {
+			if len(corrupted) == 1 {
 				require.Equal(t, []uint64{15, 10, 5}, indexes(t, s.Snapshots()), what)
 			}
 			require.True(t, hasReturned(func() { moved, err = s.Retain(6) }), what)
 			require.NoError(t, err, what)
 			require.False(t, moved, what)
 			require.NoError(t, fatal, what)
-			if len(damaged) == 1 {
+			if len(corrupted) == 1 {
 				require.Equal(t, []uint64{15, 10, 5}, indexes(t, s.Snapshots()), what)
 				for _, n := range []string{name, name + ".copy"} {
 					got, err := vfs.ReadFile(fs, n)

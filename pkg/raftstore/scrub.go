@@ -27,7 +27,7 @@ func (s *Store) scrubMetadata(ctx context.Context, pace func(ctx context.Context
 	return s.scrubStable()
 }
 
-// scrubCheckpoint verifies a checkpoint and its copy. If one of them is damaged, it restores it
+// scrubCheckpoint verifies a checkpoint and its copy. If one of them is corrupt, it restores it
 // from the other.
 func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	s.enter()
@@ -42,7 +42,7 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	return s.failUnlessFull(c.repair(h, h.index == base))
 }
 
-// repair verifies the file of h and, if withCopy is set, its copy. It restores a damaged file from the other one. If no
+// repair verifies the file of h and, if withCopy is set, its copy. It restores a corrupt file from the other one. If no
 // file is valid, it discards h. The caller holds c.changeMu.
 func (c *checkpoints) repair(h *checkpoint, withCopy bool) error {
 	names := []string{h.fileName()}
@@ -56,7 +56,8 @@ func (c *checkpoints) repair(h *checkpoint, withCopy bool) error {
 		f, err := c.openValid(h, n)
 		if err != nil {
 			h.distrust()
-			bad, cause = append(bad, n), errors.Join(cause, err)
+			bad = append(bad, n)
+			cause = errors.Join(cause, err)
 			if !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err) {
 				c.logger.Warn("checkpoint is corrupt", "file", n, "err", err)
 			}
@@ -77,7 +78,7 @@ func (c *checkpoints) repair(h *checkpoint, withCopy bool) error {
 		if err := c.copyTo(n, valid); err != nil {
 			return err
 		}
-		c.forgetDamage(n)
+		c.forgetCorruption(n)
 		c.logger.Info("checkpoint restored from its copy", "file", n)
 	}
 	return nil
@@ -107,8 +108,8 @@ func isInaccessible(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
-// damaged returns the names of the files that did not verify.
-func (c *checkpoints) damaged() []string {
+// corrupted returns the names of the files that did not verify.
+func (c *checkpoints) corrupted() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([]string(nil), c.bad...)
@@ -122,7 +123,7 @@ func (c *checkpoints) checkRestorable(start commitlog.Start) error {
 	return &CorruptError{Path: c.dir, Reason: "no checkpoint is readable, and the log does not start at its beginning"}
 }
 
-// scrubStable verifies the file with Raft's term and vote. If it is damaged, scrubStable writes
+// scrubStable verifies the file with Raft's term and vote. If it is corrupt, scrubStable writes
 // it again: the values have been in memory since Open.
 func (s *Store) scrubStable() error {
 	s.enter()

@@ -85,7 +85,8 @@ func (k *Sink) Write(p []byte) (done int, _ error) {
 	default:
 		k.err = k.withSpace(func() error { return k.s.withSpare(write) })
 	}
-	k.stateLen, k.crc = k.stateLen+int64(done), crc32.Update(k.crc, castagnoli, p[:done])
+	k.stateLen += int64(done)
+	k.crc = crc32.Update(k.crc, castagnoli, p[:done])
 	return done, k.err
 }
 
@@ -93,7 +94,10 @@ func (k *Sink) Write(p []byte) (done int, _ error) {
 // free more space.
 func (s *Store) withSpare(write func() error) error {
 	err := write()
-	if vfs.IsFull(err) && s.failIfFatal(s.log.DropSpare()) == nil {
+	if !vfs.IsFull(err) {
+		return err
+	}
+	if s.failIfFatal(s.log.DropSpare()) == nil {
 		return write()
 	}
 	return err
@@ -144,6 +148,7 @@ func (k *Sink) Close() error {
 	if err := k.publish(k.header()); err != nil {
 		return err
 	}
+	// Older checkpoints go only after the new one is durable, so that a crash leaves one to restore.
 	return s.failUnlessFull(s.checkpoints.thin())
 }
 
@@ -151,6 +156,7 @@ func (k *Sink) Close() error {
 // The caller holds checkpoints.changeMu.
 func (k *Sink) publish(h *checkpoint) error {
 	if k.err != nil {
+		// After a failed write, the checksum would vouch for a state that lacks its end.
 		return k.err
 	}
 	if err := k.file.publish(h.name, h); err != nil {
@@ -176,7 +182,8 @@ func (k *Sink) withdraw(h *checkpoint, cause error) error {
 	name := path.Join(c.dir, h.name)
 	k.err = cause
 	if c.fs.Rename(name, k.file.path) == nil { // a retry then needs no second transfer
-		k.file.exists, k.err = true, nil
+		k.file.exists = true
+		k.err = nil
 	} else if err := c.fs.Remove(name); err != nil {
 		return fmt.Errorf("remove checkpoint %s: %w", h.name, err)
 	}

@@ -39,13 +39,17 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	defer v.s.leave()
 	list, base := v.s.checkpoints.current()
 	if v.flipped.Load() {
-		if len(list) == 0 || list[0].index < base || list[0].index > base && v.s.hasRetainedRecords(list[0]) {
+		if len(list) == 0 || list[0].index < base {
+			return nil, nil
+		}
+		if list[0].index > base && v.s.hasRetainedRecords(list[0]) {
+			// A follower that installed this checkpoint would never get the records that it covers (I34).
 			return nil, nil
 		}
 		list = list[:1]
 	}
 	metas := make([]*raft.SnapshotMeta, 0, len(list))
-	var damage error
+	var corruption error
 	for i := len(list) - 1; i >= 0; i-- {
 		if !v.flipped.Load() && list[i].next > record.Position(v.s.log.Visible()) {
 			continue // the offset index no longer reaches this checkpoint
@@ -53,7 +57,7 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 		config, err := v.s.checkpoints.configuration(list[i])
 		if err != nil {
 			v.s.checkpoints.discard(list[i], err)
-			damage = err
+			corruption = err
 			continue
 		}
 		metas = append(metas, list[i].meta(config))
@@ -61,9 +65,10 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 			break // Raft restores this one, and verifying the older ones would take long
 		}
 	}
-	if len(metas) == 0 && damage != nil && v.s.log.Start().Index > 0 && !v.flipped.Load() {
+	needsCheckpoint := !v.flipped.Load() && v.s.log.Start().Index > 0
+	if needsCheckpoint && len(metas) == 0 && corruption != nil {
 		// Otherwise Raft would look for entry 1, and panic.
-		v.s.Fail(fmt.Errorf("no checkpoint can be restored: %w", damage))
+		v.s.Fail(fmt.Errorf("no checkpoint can be restored: %w", corruption))
 	}
 	return metas, nil
 }
@@ -157,6 +162,7 @@ func (s *Store) startAt(to *checkpoint) error {
 		err = s.withSpare(func() error { return s.log.SetStart(*to.start()) })
 	}
 	if err == nil {
+		// The old base goes only after the start has moved. A crash must not leave a log without its base.
 		err = c.dropBelow(to.index)
 	}
 	if err == nil && !copied {
@@ -181,10 +187,11 @@ func (s *Store) Sweep() (more bool) {
 }
 
 // copyBase restores the checkpoint at the log's start or its copy, if a full disk had no space
-// for the copy or one of them is damaged. The caller holds checkpoints.changeMu.
+// for the copy or one of them is corrupt. The caller holds checkpoints.changeMu.
 func (s *Store) copyBase() error {
 	list, base := s.checkpoints.current()
-	if base == 0 || len(list) == 0 || list[0].index != base || list[0].isCopied.Load() {
+	hasBase := base > 0 && len(list) > 0 && list[0].index == base
+	if !hasBase || list[0].isCopied.Load() {
 		return nil
 	}
 	return s.failUnlessFull(s.checkpoints.repair(list[0], true))
@@ -202,11 +209,13 @@ func (s *Store) Install(in *Sink) error {
 	defer c.changeMu.Unlock()
 	h := in.header()
 	h.reset = true
+	// The checkpoint is durable first. A crash after the reset would otherwise leave neither entries nor a state.
 	if err := s.withSpare(func() error { return in.publish(h) }); err != nil {
 		return err
 	}
 	err := s.failIfFatal(s.log.Reset(*h.start())) // after a fatal ENOSPC the log may already need the checkpoint
 	if vfs.IsFull(err) {
+		// The node goes on with its old log, which this checkpoint would empty at the next Open.
 		if err := in.withdraw(h, err); err != nil {
 			s.Fail(fmt.Errorf("install checkpoint %d: %w", in.Index, err))
 		}
@@ -234,7 +243,7 @@ func (s *Store) HasEntry(index, term uint64) (holds, below bool, err error) {
 	case errors.Is(err, commitlog.ErrNotFound):
 		start := s.log.Start()
 		return index == start.Index && term == start.Term, index < start.Index, nil
-	case isDamage(err):
+	case isCorruption(err):
 		return false, false, &DamageError{Err: fmt.Errorf("read entry %d: %w", index, err)}
 	case err != nil:
 		return false, false, fmt.Errorf("read entry %d: %w", index, err)

@@ -30,7 +30,7 @@ import (
 //	       | pairs × {key length u8, key, value length u8, value} | zeros
 //
 // A slot is one sector, which a disk writes completely or not at all. A slot that does not verify
-// is therefore damaged, not half written, and is refused: to use the older slot instead could
+// is therefore corrupt, not half written, and is refused: to use the older slot instead could
 // forget a vote.
 const (
 	slotBytes  = 512
@@ -87,15 +87,15 @@ func checkMissingStable(fsys vfs.FS, dir string) error {
 	return err
 }
 
-// openStable opens the file in dir, or creates it if dir has no log yet. If allowDamage is set, it also accepts a lost
+// openStable opens the file in dir, or creates it if dir has no log yet. If allowCorruption is set, it also accepts a lost
 // file or an invalid slot, which stable.replace can repair.
-func openStable(fsys vfs.FS, dir string, allowDamage bool) (_ *stable, err error) {
+func openStable(fsys vfs.FS, dir string, allowCorruption bool) (_ *stable, err error) {
 	name := path.Join(dir, stableFile)
 	s := &stable{path: name, vals: make(map[string][]byte)}
 	_, err = fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = checkMissingStable(fsys, dir)
-		if lost, ok := errors.AsType[*CorruptError](err); ok && allowDamage {
+		if lost, ok := errors.AsType[*CorruptError](err); ok && allowCorruption {
 			s.bad = lost
 			s.publishView()
 			return s, nil
@@ -123,15 +123,16 @@ func openStable(fsys vfs.FS, dir string, allowDamage bool) (_ *stable, err error
 	for slot := range uint64(2) {
 		b := make([]byte, slotBytes)
 		if n, err := s.file.ReadAt(b, int64(slot)*slotStride); n < len(b) {
-			if !allowDamage {
+			if !allowCorruption {
 				return nil, &CorruptError{Path: name, Reason: fmt.Sprintf("slot %d: %v", slot, err)}
 			}
 			b = nil
 		}
 		seq, vals, err := decodeSlot(b)
 		if err != nil || seq%2 != slot {
+			// This slot may have been the newer one. Going on with the other could let the node vote twice in a term.
 			s.bad = &CorruptError{Path: name, Reason: fmt.Sprintf("slot %d does not verify", slot)}
-			if !allowDamage {
+			if !allowCorruption {
 				return nil, s.bad
 			}
 			continue
@@ -224,7 +225,9 @@ func (s *stable) set(key string, val []byte) error {
 	if err := s.write(s.seq+1, vals); err != nil {
 		return err
 	}
-	s.seq, s.vals = s.seq+1, vals
+	// Memory follows the disk, so no reader sees a term or a vote that a crash could undo.
+	s.seq++
+	s.vals = vals
 	s.publishView()
 	return nil
 }
@@ -252,7 +255,7 @@ func decodeUint64(v []byte) uint64 {
 func (s *stable) term() uint64 { return s.uint64(keyCurrentTerm) }
 
 func (s *stable) hasVoted() bool {
-	if s.damage() != nil {
+	if s.corruption() != nil {
 		return true // the node may have voted
 	}
 	_, ok := s.get(keyLastVoteCand)
@@ -262,12 +265,13 @@ func (s *stable) hasVoted() bool {
 // hasValues returns whether Raft has stored anything that must not be forgotten.
 func (s *stable) hasValues() bool { return s.term() > 0 || s.hasVoted() }
 
-// scrub verifies both slots on disk. It writes a damaged slot again, since the values are in
+// scrub verifies both slots on disk. It writes a corrupt slot again, since the values are in
 // memory.
 func (s *stable) scrub(logger hclog.Logger) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bad != nil {
+		// The values in memory may be the older slot's. Writing them would hide that a vote is lost.
 		return nil
 	}
 	for slot := range uint64(2) {
@@ -275,7 +279,8 @@ func (s *stable) scrub(logger hclog.Logger) error {
 		n, err := s.file.ReadAt(b, int64(slot)*slotStride)
 		if n == len(b) {
 			seq, _, bad := decodeSlot(b)
-			if bad == nil && (seq == s.seq || seq+1 == s.seq) && seq%2 == slot {
+			isCurrent := (seq == s.seq || seq+1 == s.seq) && seq%2 == slot
+			if bad == nil && isCurrent {
 				continue
 			}
 		} else if err != nil && !errors.Is(err, io.EOF) {
@@ -293,8 +298,8 @@ func (s *stable) scrub(logger hclog.Logger) error {
 	return nil
 }
 
-// damage returns why Raft must not use the file, or nil.
-func (s *stable) damage() error { return s.view.Load().bad }
+// corruption returns why Raft must not use the file, or nil.
+func (s *stable) corruption() error { return s.view.Load().bad }
 
 // highestKnownTerm returns the highest term in the valid part of the file.
 func (s *stable) highestKnownTerm() uint64 { return max(s.term(), s.uint64(keyLastVoteTerm)) }
@@ -338,7 +343,7 @@ func (s *stable) close() error {
 // read.
 func (s *Store) enterStable() {
 	s.enter()
-	if bad := s.stable.damage(); bad != nil {
+	if bad := s.stable.corruption(); bad != nil {
 		defer s.leave()
 		s.Fail(&DamageError{Err: bad})
 	}

@@ -39,10 +39,10 @@ type Options struct {
 	// A checkpoint with more state is large. Tests lower it.
 	CheckpointPieceBytes int
 
-	// AllowDamage makes Open succeed if damage can be repaired; see Damage.
+	// AllowDamage makes Open succeed if corruption can be repaired; see Damage.
 	AllowDamage bool
 	// OnDamage is called when entries, a file of the offset index or the checkpoint at the log's start turn
-	// out to be damaged, during Open or later, on the goroutine that found the damage. It must not block or call the
+	// out to be corrupt, during Open or later, on the goroutine that found the corruption. It must not block or call the
 	// store.
 	OnDamage func()
 	// IsLeader returns whether Raft leads now; nil: never. If a full disk refuses a new
@@ -63,7 +63,7 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-// CorruptError reports damage to a file that no crash explains.
+// CorruptError reports corruption to a file that no crash explains.
 type CorruptError struct{ Path, Reason string }
 
 func (e *CorruptError) Error() string { return e.Path + ": corrupt: " + e.Reason }
@@ -83,12 +83,12 @@ type Store struct {
 
 	afterRead func() // lets a test pause a reader that has read an entry from disk; may be nil
 
-	onDamage    func()      // nil: damage that Raft must not see is fatal
-	isLeader    func() bool // nil: never
-	onRefused   func()
-	onCut       func(below EntryID)
-	interrupted atomic.Bool // damage has ended a goroutine of Raft
-	starting    atomic.Bool // see SetStarting
+	onCorruption func()      // nil: corruption that Raft must not see is fatal
+	isLeader     func() bool // nil: never
+	onRefused    func()
+	onCut        func(below EntryID)
+	interrupted  atomic.Bool // corruption has ended a goroutine of Raft
+	starting     atomic.Bool // see SetStarting
 
 	onFatal func(error)
 	dead    atomic.Bool // set by the first fatal fault, before onFatal is called
@@ -115,9 +115,9 @@ var (
 )
 
 // Open opens the store in o.Dir, or makes one. It completes an Install that a crash interrupted.
-// If files are damaged, it fails with a CorruptError of this package or of commitlog.
+// If files are corrupt, it fails with a CorruptError of this package or of commitlog.
 func Open(o Options) (_ *Store, err error) {
-	s := &Store{fs: o.FS, logger: o.Logger, onFatal: o.OnFatal, onDamage: o.OnDamage,
+	s := &Store{fs: o.FS, logger: o.Logger, onFatal: o.OnFatal, onCorruption: o.OnDamage,
 		isLeader: o.IsLeader, onRefused: o.OnRefused, onCut: o.OnTruncate}
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
@@ -149,6 +149,7 @@ func Open(o Options) (_ *Store, err error) {
 		}
 	}()
 	if _, err := o.FS.Stat(path.Join(o.Dir, logDir)); errors.Is(err, fs.ErrNotExist) && s.stable.hasValues() {
+		// With a new, empty log, the node would vote as if it had never acknowledged an entry.
 		return nil, &CorruptError{Path: path.Join(o.Dir, logDir), Reason: "missing, but this node has a term or a vote"}
 	}
 	s.checkpoints, err = openCheckpoints(o.FS, dir, cmp.Or(o.CheckpointPieceBytes, SmallBytes), s.logger)
@@ -167,6 +168,7 @@ func Open(o Options) (_ *Store, err error) {
 	}
 	newest := s.checkpoints.newest()
 	if newest != nil {
+		// A checkpoint covers only committed entries, so recovery must not cut one of them as a torn write.
 		lo.VerifiedTo = newest.index
 		lo.KnownCommit = newest.index
 		if newest.reset {
@@ -188,7 +190,7 @@ func Open(o Options) (_ *Store, err error) {
 	return s, nil
 }
 
-// openLog opens the log. If the offset index is damaged and does not reach the newest checkpoint,
+// openLog opens the log. If the offset index is corrupt and does not reach the newest checkpoint,
 // Raft will restore an older one, or none. The entries above that one will be replayed, so
 // openLog opens the log again and verifies them, too.
 func (s *Store) openLog(o commitlog.Options) (*commitlog.Log, error) {

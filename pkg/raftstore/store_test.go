@@ -126,8 +126,8 @@ func TestStableStoreCrashesAnywhere(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// A damaged vote is refused, never forgotten.
-func TestStableStoreRefusesDamage(t *testing.T) {
+// A corrupt vote is refused, never forgotten.
+func TestStableStoreRefusesCorruption(t *testing.T) {
 	for _, at := range []int64{10, 4096 + 20} {
 		fs := memfs.New()
 		s := open(t, fs, nil)
@@ -255,7 +255,7 @@ func TestCheckpointsListFlipAndRetain(t *testing.T) {
 	s = open(t, fs, nil)
 	require.Equal(t, []uint64{50, 40, 30}, indexes(t, s.Snapshots()))
 	require.NoError(t, s.Close())
-	// If the newest checkpoint is damaged, the store skips it.
+	// If the newest checkpoint is corrupt, the store skips it.
 	require.NoError(t, fs.Corrupt("data/checkpoints/00000000000000000050-2.ckp", 90, 1))
 	s = open(t, fs, nil)
 	require.Equal(t, []uint64{40, 30}, indexes(t, s.Snapshots()))

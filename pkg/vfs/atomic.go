@@ -29,6 +29,7 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	}
 	_, err = f.WriteAt(data, 0)
 	if err == nil {
+		// Without this sync, a power loss could keep the rename and lose the content, old and new.
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {

@@ -109,8 +109,9 @@ func startLast() faultHook {
 	var held []event
 	removed := false
 	return func(d *disk, e *event) bool {
+		isStartRecord := e.to == "start" || e.to == "start.copy" && len(held) > 0
 		switch {
-		case e.kind == "rename" && (e.to == "start" || e.to == "start.copy" && len(held) > 0):
+		case e.kind == "rename" && isStartRecord:
 			held = append(held, *e)
 			return true
 		case e.kind == "remove" && strings.HasSuffix(e.name, ".seg"):
@@ -123,7 +124,9 @@ func startLast() faultHook {
 		}
 		failed := false
 		for _, h := range held {
-			failed = d.rename(path.Join(h.dir, h.name), path.Join(h.dir, h.to)) != nil || failed
+			if d.rename(path.Join(h.dir, h.name), path.Join(h.dir, h.to)) != nil {
+				failed = true
+			}
 		}
 		held, removed = nil, false
 		return failed

@@ -84,8 +84,8 @@ func (s *session) append() error {
 	return s.call(fmt.Sprintf("append entries %d to %d", es[0].Index, es[len(es)-1].Index), s.current.withEntries(es), func() error { return s.storeEntries(es) })
 }
 
-// appendTwice appends two entries, each with its own write. Recovery never mistakes damage for a torn tail if a later
-// write follows the damage, even if a power loss has removed the record of the log's durable end.
+// appendTwice appends two entries, each with its own write. Recovery never mistakes corruption for a torn tail if a later
+// write follows the corruption, even if a power loss has removed the record of the log's durable end.
 func (s *session) appendTwice() error {
 	for range 2 {
 		es := s.newEntries(1)

@@ -25,7 +25,7 @@ func briefWorkloads(args ...string) (stdout, stderr string, code int) {
 	return crash(append(args, "-procs", "1", "-brief", "-seed", "7", "-workloads", "24")...)
 }
 
-// I2, I3, I5, I10, I11 of commitlog: a sample of what make crash does.
+// L2, L3, L5, L10, L11 of commitlog: a sample of what make crash does.
 func TestCrashStates(t *testing.T) {
 	states := 50_000
 	if testing.Short() {

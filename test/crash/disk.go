@@ -79,7 +79,8 @@ func (d *disk) OpenReadWrite(name string) (vfs.File, error) {
 }
 
 func (d *disk) Rename(from, to string) error {
-	from, to = path.Clean(from), path.Clean(to)
+	from = path.Clean(from)
+	to = path.Clean(to)
 	if d.isSkipped(&event{kind: "rename", name: path.Base(from), to: path.Base(to), dir: path.Dir(from)}) {
 		return nil
 	}

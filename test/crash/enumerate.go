@@ -30,7 +30,7 @@ type run struct {
 	hash      maphash.Seed
 	states    atomic.Int64
 	checked   atomic.Int64 // states that were opened, including repeats at another call
-	damaged   atomic.Int64 // damaged disks
+	corrupted atomic.Int64 // corrupt disks
 	workloads atomic.Int64
 	seen      stateSet
 	stopped   atomic.Bool
@@ -61,9 +61,9 @@ func (r *run) isDone() bool { return r.stopped.Load() || r.states.Load() >= r.wa
 
 // The checks that find violations.
 const (
-	byCalls  = "calls"  // a call of the workload itself gets a wrong result
-	byCrash  = "crash"  // a state that a crash left
-	byDamage = "damage" // a flipped bit in acknowledged data
+	byCalls      = "calls"  // a call of the workload itself gets a wrong result
+	byCrash      = "crash"  // a state that a crash left
+	byCorruption = "damage" // a flipped bit in acknowledged data
 )
 
 // violation describes a guarantee that the log or the store broke.
@@ -105,7 +105,7 @@ func (r *run) workload(w uint64) *violation {
 	if v := e.crash(s, "", false); v != nil {
 		return v
 	}
-	if v := e.damage(s); v != nil {
+	if v := e.corrupt(s); v != nil {
 		return v
 	}
 	r.workloads.Add(1)
@@ -186,7 +186,7 @@ func (e *enumeration) check(fs *memfs.FS, want expectation, h history, where str
 		fs.Record()
 	}
 	s := newSession(e.cfg, fs, rand.New(rand.NewPCG(e.rng.Uint64(), 0)))
-	s.crashedInRepair = want.damaged
+	s.crashedInRepair = want.corrupted
 	err := s.protect(func() error {
 		if err := s.open(want); err != nil {
 			return err

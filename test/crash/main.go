@@ -155,5 +155,5 @@ func (r *run) runWorkloads(ctx context.Context, o options, progress io.Writer) *
 func (r *run) progress(w io.Writer, began time.Time) {
 	took := time.Since(began).Seconds()
 	fmt.Fprintf(w, "%6.0f s: %d states (%.0f/s), opened %d, %d workloads, %d damaged disks\n",
-		took, r.states.Load(), float64(r.states.Load())/took, r.checked.Load(), r.workloads.Load(), r.damaged.Load())
+		took, r.states.Load(), float64(r.states.Load())/took, r.checked.Load(), r.workloads.Load(), r.corrupted.Load())
 }

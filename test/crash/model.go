@@ -55,7 +55,10 @@ func (m *model) newest() (c checkpoint) {
 
 func (m *model) clone() *model {
 	c := *m
-	c.entries, c.batches, c.checkpoints = slices.Clip(m.entries), slices.Clip(m.batches), slices.Clip(m.checkpoints)
+	// Without spare capacity, an append to the clone cannot change another model.
+	c.entries = slices.Clip(m.entries)
+	c.batches = slices.Clip(m.batches)
+	c.checkpoints = slices.Clip(m.checkpoints)
 	return &c
 }
 
@@ -101,7 +104,7 @@ type expectation struct {
 	what          string
 	before, after *model
 	emptied       bool
-	damaged       bool // the disk is damaged too: missing entries are repaired from the model
+	corrupted     bool // the disk is corrupt too: missing entries are repaired from the model
 }
 
 func exactly(what string, m *model) expectation { return expectation{what: what, before: m, after: m} }

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// repair damages segments of a closed log, opens it, and restores the missing entries, as if from a peer that
+// repair corrupts segments of a closed log, opens it, and restores the missing entries, as if from a peer that
 // has committed all of them.
 func (s *session) repair() error {
 	if err := s.appendTwice(); err != nil {
@@ -20,7 +20,7 @@ func (s *session) repair() error {
 	}
 	all := s.current.clone()
 	all.commit = all.last()
-	e := expectation{what: "repair", before: all, after: all, damaged: true}
+	e := expectation{what: "repair", before: all, after: all, corrupted: true}
 	s.expect(e)
 	for range 1 + s.rng.IntN(3) {
 		if err := s.flipSegment(); err != nil {
@@ -65,7 +65,7 @@ func (s *session) repairEntries(m *model) error {
 		repair, drop = s.store.Repair, s.store.DropDamagedTail
 	}
 	for range 2*len(m.entries) + 2 {
-		// Damage below the newest checkpoint shows when it is read.
+		// Corruption below the newest checkpoint shows when it is read.
 		for i := s.log.Start().Index + 1; i <= s.log.Last(); i++ {
 			if _, err := s.log.Entry(i); err != nil && !isCorruptError(err) {
 				return err

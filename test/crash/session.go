@@ -35,7 +35,7 @@ type session struct {
 	store *raftstore.Store // nil for a log alone
 	fatal error            // the fatal error that the store reported
 	// crashedInRepair means that the crash came during a repair. A kill leaves the repaired data only in the page
-	// cache. A power loss then brings the damage back, and Open finds it again.
+	// cache. A power loss then brings the corruption back, and Open finds it again.
 	crashedInRepair bool
 
 	current     *model
@@ -51,18 +51,18 @@ func newSession(cfg *config, mem *memfs.FS, rng *rand.Rand) *session {
 
 // expect records which states a crash may leave from now on.
 func (s *session) expect(e expectation) {
-	e.damaged = e.damaged || s.crashedInRepair
+	e.corrupted = e.corrupted || s.crashedInRepair
 	s.history = append(s.history, step{s.mem.Ops(), e})
 }
 
 // open opens the log, checks it against e, and continues from the state that it found.
 func (s *session) open(e expectation) (err error) {
-	e.damaged = e.damaged || s.crashedInRepair
+	e.corrupted = e.corrupted || s.crashedInRepair
 	s.expect(e)
-	if err := s.start(e.damaged); err != nil {
+	if err := s.start(e.corrupted); err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	if e.damaged {
+	if e.corrupted {
 		m := e.longer()
 		if e.emptied && s.log.Start() == e.before.start {
 			m = e.before
@@ -81,8 +81,8 @@ func (s *session) open(e expectation) (err error) {
 	return nil
 }
 
-// start opens the log. It accepts a damaged log only if damaged is true.
-func (s *session) start(damaged bool) (err error) {
+// start opens the log. It accepts a corrupt log only if corrupted is true.
+func (s *session) start(corrupted bool) (err error) {
 	if s.cfg.newHook != nil {
 		s.disk.hook = s.cfg.newHook() // the hook's state does not survive a simulated restart
 	}
@@ -91,7 +91,7 @@ func (s *session) start(damaged bool) (err error) {
 		s.fatal = nil
 		s.store, err = raftstore.Open(raftstore.Options{
 			FS: fsys, Dir: "/data", SegmentBytes: s.cfg.segmentBytes, ZeroAheadBytes: s.cfg.zeroBytes, CacheBytes: 600,
-			OnFatal: func(err error) { s.fatal = err }, AllowDamage: damaged, CheckpointPieceBytes: pieceBytes,
+			OnFatal: func(err error) { s.fatal = err }, AllowDamage: corrupted, CheckpointPieceBytes: pieceBytes,
 		})
 		if err != nil {
 			return err
@@ -101,7 +101,7 @@ func (s *session) start(damaged bool) (err error) {
 	}
 	s.log, err = commitlog.Open(commitlog.Options{
 		FS: fsys, Dir: "/data/log", SegmentBytes: s.cfg.segmentBytes, ZeroAheadBytes: s.cfg.zeroBytes, CacheBytes: 600, OffsetBatches: 4,
-		AllowDamage: damaged,
+		AllowDamage: corrupted,
 	})
 	return err
 }

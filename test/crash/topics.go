@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -72,7 +71,8 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 			c := m.chain(idOf(1+uint64(min(sum%topics, sum>>16%topics)), e.Index)) // topic 1 is busy, topic 5 rare
 			b.Link = commitlog.Link{Topic: c.Topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: sum}
 		}
-		m.batches, m.next = append(m.batches, b), batchEnd(b)
+		m.batches = append(m.batches, b)
+		m.next = batchEnd(b)
 	}
 }
 
@@ -109,11 +109,13 @@ func (s *session) verifyTopic(m *model, topic uint64) error {
 	return nil
 }
 
-// verifyIndex reads the log by position and by topic. No read may meet a damaged index.
+// verifyIndex reads the log by position and by topic. No read may meet a corrupt index.
 func (s *session) verifyIndex(m *model) error {
 	err := s.verifyOffsets(m)
 	for _, topic := range m.ids() {
-		err = cmp.Or(err, s.verifyTopic(m, topic))
+		if err == nil {
+			err = s.verifyTopic(m, topic)
+		}
 	}
 	if d := s.log.DamagedOffsets(); err == nil && len(d) > 0 {
 		return fmt.Errorf("the offset index is damaged: %s", d[0].Reason)

@@ -129,7 +129,8 @@ func (q *Quota) Rename(oldname, newname string) error {
 	if err := q.FS.Rename(oldname, newname); err != nil {
 		return err
 	}
-	oldname, newname = path.Clean(oldname), path.Clean(newname)
+	oldname = path.Clean(oldname)
+	newname = path.Clean(newname)
 	n := q.nodes[oldname]
 	delete(q.nodes, oldname)
 	q.drop(newname)

@@ -164,7 +164,7 @@ func (n *inode) crashPiece(m *crashPlan, result *content, first, last, kept int,
 	after, before, low := n.window(first, kept)
 	var seqs []uint64
 	for _, v := range n.dirty {
-		if v.sector >= first && v.sector < last && v.seq >= after && v.seq < before {
+		if v.isInSectors(first, last) && v.isInWindow(after, before) {
 			seqs = append(seqs, v.seq)
 		}
 	}
@@ -189,7 +189,7 @@ func (n *inode) crashPiece(m *crashPlan, result *content, first, last, kept int,
 		}
 		empty := p == nil
 		for _, v := range n.dirty {
-			if v.sector == sector && v.seq >= after && v.seq < before && v.seq <= until {
+			if v.sector == sector && v.isInWindow(after, before) && v.seq <= until {
 				p, empty = v.page, false
 			}
 		}
@@ -237,7 +237,7 @@ func (n *inode) isFilling(first, last int, after, before uint64) bool {
 		}
 	}
 	for _, v := range n.dirty {
-		if v.sector >= first && v.sector < last && v.seq >= after && v.seq < before {
+		if v.isInSectors(first, last) && v.isInWindow(after, before) {
 			return true
 		}
 	}

@@ -35,6 +35,11 @@ type version struct {
 	page   *page
 }
 
+func (v version) isInSectors(first, last int) bool { return v.sector >= first && v.sector < last }
+
+// isInWindow reports whether the write lies in a range that inode.window has returned.
+func (v version) isInWindow(after, before uint64) bool { return v.seq >= after && v.seq < before }
+
 // resize is an unsynced size.
 type resize struct {
 	seq  uint64

@@ -190,7 +190,8 @@ func (f *FS) handle(id uint64, name string, write bool) *file {
 
 // Rename implements [vfs.FS]. Both names must be in the same directory.
 func (f *FS) Rename(oldname, newname string) error {
-	oldname, newname = path.Clean(oldname), path.Clean(newname)
+	oldname = path.Clean(oldname)
+	newname = path.Clean(newname)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	id, ok := f.disk.lookup(oldname)
@@ -306,8 +307,8 @@ func (f *FS) Map(name string) (vfs.Mapping, error) {
 
 // Corrupt flips the bits of mask in the byte at the given offset of a file. The change is durable, and no sync notices
 // it, as on a faulty disk.
-func (f *FS) Corrupt(name string, place int64, mask byte) error {
-	return f.doOnFile("corrupt", name, op{kind: opCorrupt, off: place, data: []byte{mask}})
+func (f *FS) Corrupt(name string, byteOffset int64, mask byte) error {
+	return f.doOnFile("corrupt", name, op{kind: opCorrupt, off: byteOffset, data: []byte{mask}})
 }
 
 // MarkClean forgets that writes of name are unsynced, as a kernel does after a failed fsync.

@@ -124,6 +124,7 @@ func (f *file) Truncate(size int64) error {
 	n := f.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	// If the file grows again, it must show zeros there, and not the underlying file's bytes.
 	n.visibleBytes = min(n.visibleBytes, size)
 	for p, page := range n.pages {
 		switch begin := p * pageBytes; {

@@ -125,7 +125,8 @@ func (f *FS) open(name string, write bool) (vfs.File, error) {
 
 // Rename implements [vfs.FS].
 func (f *FS) Rename(oldname, newname string) error {
-	oldname, newname = path.Clean(oldname), path.Clean(newname)
+	oldname = path.Clean(oldname)
+	newname = path.Clean(newname)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n, err := f.lookup("rename", oldname)
@@ -133,7 +134,8 @@ func (f *FS) Rename(oldname, newname string) error {
 		return err
 	}
 	n.originalSize = -1
-	f.files[oldname], f.files[newname] = nil, n
+	f.files[oldname] = nil
+	f.files[newname] = n
 	return nil
 }
 
@@ -145,6 +147,7 @@ func (f *FS) Remove(name string) error {
 	if _, err := f.lookup("remove", name); err != nil {
 		return err
 	}
+	// Deleting the map's entry would make the underlying file visible again.
 	f.files[name] = nil
 	return nil
 }

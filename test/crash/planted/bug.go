@@ -111,7 +111,8 @@ func parse(name, text string) (b bug, err error) {
 		}
 		previous = key
 	}
-	if b.description == "" || b.check.test == "" || b.expect == nil || len(b.replacements) == 0 {
+	hasCheck := b.check.test != "" && b.expect != nil
+	if b.description == "" || !hasCheck || len(b.replacements) == 0 {
 		return b, errors.New("a bug needs a description, a check, an expected message and a replacement")
 	}
 	return b, nil

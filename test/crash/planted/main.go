@@ -67,7 +67,8 @@ func run(w io.Writer, root string, bugs []bug, verbose bool) (err error) {
 		verdict := "caught"
 		detail := strings.Join(strings.Fields(b.expect.FindString(output)), " ")
 		if err != nil {
-			verdict, detail = "MISSED", err.Error()
+			verdict = "MISSED"
+			detail = err.Error()
 			missed++
 		}
 		fmt.Fprintf(w, "%s  %-36s %5.1f s  %s: %s\n", verdict, b.name, time.Since(began).Seconds(), c.test, detail)
@@ -131,6 +132,7 @@ func (r *runner) catch(b bug) (c check, out string, err error) {
 		case r.passed[c]:
 			return c, out, nil
 		default:
+			// A check that always fails would otherwise seem to catch every bug.
 			if clean, err := r.test(c, "none"); err != nil || !c.hasResult("PASS", clean) {
 				return c, clean, errors.New("does not pass without the bug")
 			}

@@ -10,10 +10,10 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// damage flips bits in the files that a workload left, in which everything is acknowledged. Each read must then return
-// the right data or report the damage, and nothing may be missing. Some disks also lose the record of the log's durable
-// end, and may then lose the last write, as README says. Damaged disks do not count as crash states.
-func (e *enumeration) damage(s *session) *violation {
+// corrupt flips bits in the files that a workload left, in which everything is acknowledged. Each read must then return
+// the right data or report the corruption, and nothing may be missing. Some disks also lose the record of the log's durable
+// end, and may then lose the last write, as README says. Corrupt disks do not count as crash states.
+func (e *enumeration) corrupt(s *session) *violation {
 	w := newSession(e.cfg, s.mem.Kill(), e.rng)
 	err := w.protect(func() error {
 		if err := w.open(exactly("damage", s.current)); err != nil {
@@ -37,15 +37,16 @@ func (e *enumeration) damage(s *session) *violation {
 			if err = fs.Remove("/data/log/durable-end"); err != nil {
 				break
 			}
-			mayLose, what = 1, what+", and the durable end lost"
+			mayLose = 1
+			what += ", and the durable end lost"
 		}
-		e.damaged.Add(1)
-		if err := d.protect(func() error { return d.checkDamaged(w.current, mayLose) }); err != nil {
-			return e.violation(byDamage, s.history, what, err)
+		e.corrupted.Add(1)
+		if err := d.protect(func() error { return d.checkCorrupted(w.current, mayLose) }); err != nil {
+			return e.violation(byCorruption, s.history, what, err)
 		}
 	}
 	if err != nil {
-		return e.violation(byDamage, s.history, "damage", err)
+		return e.violation(byCorruption, s.history, "damage", err)
 	}
 	return nil
 }
@@ -74,9 +75,9 @@ func (s *session) flip() (what string, err error) {
 	return fmt.Sprintf("a bit flipped in %s at %d", name, offset), s.mem.Corrupt(name, offset, 1<<s.rng.IntN(8))
 }
 
-// checkDamaged opens a damaged disk and reads all of it. mayLose is how many entries
+// checkCorrupted opens a corrupt disk and reads all of it. mayLose is how many entries
 // may be missing at the end.
-func (s *session) checkDamaged(m *model, mayLose uint64) error {
+func (s *session) checkCorrupted(m *model, mayLose uint64) error {
 	err := s.start(false)
 	if isCorruptError(err) {
 		return nil
@@ -84,11 +85,11 @@ func (s *session) checkDamaged(m *model, mayLose uint64) error {
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	err = s.readDamaged(m, mayLose)
+	err = s.readCorrupted(m, mayLose)
 	return errors.Join(err, s.close())
 }
 
-func (s *session) readDamaged(m *model, mayLose uint64) error {
+func (s *session) readCorrupted(m *model, mayLose uint64) error {
 	if lost := m.last() - s.log.Last(); lost > 0 && lost <= mayLose {
 		m = m.cut(s.log.Last() + 1)
 	}
@@ -107,7 +108,7 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	next := m.synced
 	if s.store != nil {
 		if _, err := s.verifyVotes(exactly("damage", m), m); err != nil {
-			return err // a damaged checkpoint does not excuse a wrong vote
+			return err // a corrupt checkpoint does not excuse a wrong vote
 		}
 		if _, err := s.verifyStore(exactly("damage", m), m); err != nil && s.hasOnlyValidCheckpoints(m) {
 			return nil

@@ -67,8 +67,8 @@ func (e *ProofError) Error() string {
 	return fmt.Sprintf("entries do not repair the corruption of %s: %s", e.Damage, e.Reason)
 }
 
-// damage is a Damage plus the details that a repair needs. It is immutable.
-type damage struct {
+// corruption is a Damage plus the details that a repair needs. It is immutable.
+type corruption struct {
 	Damage
 	seg         *segment    // its file has the frames, or should have them; nil: there is no such file
 	header      frameHeader // the header of the one frame, if Pinned
@@ -78,22 +78,22 @@ type damage struct {
 }
 
 // corruptError returns the error of a read of the entry at index, which is corrupt.
-func (d *damage) corruptError(index uint64) error {
+func (d *corruption) corruptError(index uint64) error {
 	return &CorruptError{Path: d.Path, Place: d.Place, Index: index, Reason: d.Reason}
 }
 
-// damageList lists the known corruption of a log. Log.mu guards it.
-type damageList struct {
+// corruptionList lists the known corruption of a log. Log.mu guards it.
+type corruptionList struct {
 	metrics *metrics
-	runs    []*damage // sorted by index, not overlapping; replaced, never changed in place
+	runs    []*corruption // sorted by index, not overlapping; replaced, never changed in place
 	// quarantined is true while corruption keeps the log from taking entries. Open sets it. The repairer clears
 	// it when no corruption is left that blocks the log.
 	quarantined bool
 }
 
 // at returns the known corrupt run that includes the entry at index, or nil.
-func (l *damageList) at(index uint64) *damage {
-	n, _ := slices.BinarySearchFunc(l.runs, index, func(d *damage, i uint64) int { return cmp.Compare(d.Last, i) })
+func (l *corruptionList) at(index uint64) *corruption {
+	n, _ := slices.BinarySearchFunc(l.runs, index, func(d *corruption, i uint64) int { return cmp.Compare(d.Last, i) })
 	if n < len(l.runs) && l.runs[n].First <= index {
 		return l.runs[n]
 	}
@@ -101,7 +101,7 @@ func (l *damageList) at(index uint64) *damage {
 }
 
 // entries returns how many entries are known to be corrupt.
-func (l *damageList) entries() (n uint64) {
+func (l *corruptionList) entries() (n uint64) {
 	for _, d := range l.runs {
 		n += d.Entries()
 	}
@@ -109,21 +109,22 @@ func (l *damageList) entries() (n uint64) {
 }
 
 // set replaces the list.
-func (l *damageList) set(runs []*damage) {
+func (l *corruptionList) set(runs []*corruption) {
 	l.runs = runs
-	l.metrics.damaged.Set(float64(l.entries()))
+	l.metrics.corrupted.Set(float64(l.entries()))
 }
 
 // replace removes all known corruption that overlaps [first, last] and adds the runs in found. It ignores runs that end at
 // or below start, the index before the log's first entry. It returns the runs that were not known before.
-func (l *damageList) replace(first, last uint64, found []*damage, start Start) (fresh []*damage) {
-	var kept []*damage
+func (l *corruptionList) replace(first, last uint64, found []*corruption, start Start) (fresh []*corruption) {
+	var kept []*corruption
 	for _, d := range l.runs {
 		if d.Last < first || d.First > last {
 			kept = append(kept, d)
 		}
 	}
 	for _, d := range found {
+		// No peer need have entries below the start, so a repair of them might never end.
 		if d.Last <= start.Index {
 			continue
 		}
@@ -133,17 +134,17 @@ func (l *damageList) replace(first, last uint64, found []*damage, start Start) (
 		}
 		kept = append(kept, d)
 	}
-	slices.SortFunc(kept, func(a, b *damage) int { return cmp.Compare(a.First, b.First) })
+	slices.SortFunc(kept, func(a, b *corruption) int { return cmp.Compare(a.First, b.First) })
 	l.set(kept)
 	return fresh
 }
 
 // forget drops the corruption of entries that have left the log: indexes up to start, and indexes at or above cutIndex.
-func (l *damageList) forget(start Start, cutIndex uint64) {
+func (l *corruptionList) forget(start Start, cutIndex uint64) {
 	if len(l.runs) == 0 {
 		return
 	}
-	var kept []*damage
+	var kept []*corruption
 	for _, d := range l.runs {
 		if d.Last <= start.Index || d.First >= cutIndex {
 			continue

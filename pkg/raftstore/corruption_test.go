@@ -19,26 +19,26 @@ import (
 )
 
 var (
-	damageRounds = flag.Int("damage.rounds", 300, "how many rounds of damage TestEveryKindOfDamage runs")
-	damageSeed   = flag.Uint64("damage.seed", 1, "the random seed of TestEveryKindOfDamage")
+	corruptionRounds = flag.Int("damage.rounds", 300, "how many rounds of damage TestEveryKindOfCorruption runs")
+	corruptionSeed   = flag.Uint64("damage.seed", 1, "the random seed of TestEveryKindOfCorruption")
 )
 
 const (
-	damageFirst, damageLast = 11, 70
-	damageTerm              = 9
+	corruptFirst, corruptLast = 11, 70
+	corruptTerm               = 9
 )
 
-// openAllowingDamage opens the store in fs, even if it is damaged.
-func openAllowingDamage(fs vfs.FS) (*raftstore.Store, error) {
+// openAllowingCorruption opens the store in fs, even if it is corrupt.
+func openAllowingCorruption(fs vfs.FS) (*raftstore.Store, error) {
 	return raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, AllowDamage: true})
 }
 
 // intactStore returns the filesystem of an intact store that has checkpoints, a vote, and a log whose start has moved.
 func intactStore(t *testing.T) *memfs.FS {
 	fs := memfs.New()
-	s, err := openAllowingDamage(fs)
+	s, err := openAllowingCorruption(fs)
 	require.NoError(t, err)
-	for i := uint64(1); i <= damageLast; i += 2 {
+	for i := uint64(1); i <= corruptLast; i += 2 {
 		require.NoError(t, s.StoreLogs(entries(i, i+1, 2)))
 		publish(t, s, entries(i, i+1, 2))
 	}
@@ -48,11 +48,11 @@ func intactStore(t *testing.T) *memfs.FS {
 	moved, err := s.Retain(10)
 	require.NoError(t, err)
 	require.True(t, moved)
-	require.NoError(t, s.SetUint64([]byte("CurrentTerm"), damageTerm))
-	require.NoError(t, s.SetUint64([]byte("LastVoteTerm"), damageTerm))
+	require.NoError(t, s.SetUint64([]byte("CurrentTerm"), corruptTerm))
+	require.NoError(t, s.SetUint64([]byte("LastVoteTerm"), corruptTerm))
 	require.NoError(t, s.Set([]byte("LastVoteCand"), []byte("b.00000002")))
 	require.NoError(t, s.Close())
-	s, err = openAllowingDamage(fs) // removes the files below the start
+	s, err = openAllowingCorruption(fs) // removes the files below the start
 	require.NoError(t, err)
 	d := s.Damage()
 	require.False(t, d.HasAny())
@@ -62,20 +62,20 @@ func intactStore(t *testing.T) *memfs.FS {
 
 // peerEntries returns entries as a peer would send them.
 func peerEntries(from, to uint64) (out []commitlog.Entry) {
-	for _, e := range entries(max(from, 1), min(to, damageLast), 2) {
+	for _, e := range entries(max(from, 1), min(to, corruptLast), 2) {
 		out = append(out, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), AppendedAt: e.AppendedAt.UnixNano(), Data: e.Data})
 	}
 	return out
 }
 
-// repairStore repairs the store as a replica does with its peers' help, and reports what was damaged.
+// repairStore repairs the store as a replica does with its peers' help, and reports what was corrupt.
 func repairStore(t *testing.T, s *raftstore.Store, what string) (stable, base bool) {
 	t.Helper()
 	d := s.Damage()
 	if d.Stable != nil {
 		stable = true
 		require.Error(t, s.RepairStable(d.TermAtLeast), what)
-		require.NoError(t, s.RepairStable(damageTerm+1), what)
+		require.NoError(t, s.RepairStable(corruptTerm+1), what)
 		require.NoError(t, s.Damage().Stable, what)
 	}
 	if d.Checkpoint != nil {
@@ -90,7 +90,7 @@ func repairStore(t *testing.T, s *raftstore.Store, what string) (stable, base bo
 			break
 		}
 		g := d.Log[0]
-		_, err := s.Repair(peerEntries(g.First, g.Last+1), damageLast)
+		_, err := s.Repair(peerEntries(g.First, g.Last+1), corruptLast)
 		require.NoError(t, err, what)
 	}
 	require.False(t, s.Damage().Blocked, what)
@@ -104,11 +104,11 @@ func requireStarts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 	term, err := s.GetUint64([]byte("CurrentTerm"))
 	require.NoError(t, err, what)
 	if stable {
-		require.Equal(t, uint64(damageTerm+1), term, what)
+		require.Equal(t, uint64(corruptTerm+1), term, what)
 		_, err = s.Get([]byte("LastVoteCand"))
 		require.Error(t, err, what)
 	} else {
-		require.Equal(t, uint64(damageTerm), term, what)
+		require.Equal(t, uint64(corruptTerm), term, what)
 		cand, err := s.Get([]byte("LastVoteCand"))
 		require.NoError(t, err, what)
 		require.Equal(t, "b.00000002", string(cand), what)
@@ -126,8 +126,8 @@ func requireStarts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 	require.Equal(t, fmt.Sprintf("state at %d", at), string(state), what)
 	log := s.Log()
 	require.NoError(t, log.Rewind(at), what)
-	require.Equal(t, []uint64{damageFirst, damageLast}, []uint64{log.First(), log.Last()}, what)
-	for i := at + 1; i <= damageLast; i++ {
+	require.Equal(t, []uint64{corruptFirst, corruptLast}, []uint64{log.First(), log.Last()}, what)
+	for i := at + 1; i <= corruptLast; i++ {
 		var l raft.Log
 		require.True(t, hasReturned(func() { err = s.GetLog(i, &l) }), "%s: entry %d", what, i)
 		require.NoError(t, err, what)
@@ -139,7 +139,7 @@ func requireStarts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 // countFailedReads checks that no wrong entry is read, and returns how many reads are refused.
 func countFailedReads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 	t.Helper()
-	for i := uint64(damageFirst); i <= damageLast; i++ {
+	for i := uint64(corruptFirst); i <= corruptLast; i++ {
 		want := entries(i, i, 2)[0]
 		var corrupt *commitlog.CorruptError
 		e, err := s.Log().Entry(i)
@@ -164,9 +164,9 @@ func countFailedReads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 	return bad
 }
 
-// P6: any damage to one file of a store is harmless or is found. It is never served, and a repair from the
+// P6: any corruption to one file of a store is harmless or is found. It is never served, and a repair from the
 // peers restores the store as it was.
-func TestEveryKindOfDamage(t *testing.T) {
+func TestEveryKindOfCorruption(t *testing.T) {
 	testutil.Heavy(t)
 	mem := intactStore(t)
 	var files []string
@@ -179,9 +179,9 @@ func TestEveryKindOfDamage(t *testing.T) {
 			}
 		}
 	}
-	rng := rand.New(rand.NewPCG(*damageSeed, 3))
+	rng := rand.New(rand.NewPCG(*corruptionSeed, 3))
 	seen := map[string]int{}
-	for round := range *damageRounds {
+	for round := range *corruptionRounds {
 		fs := mem.Kill()
 		name := files[rng.IntN(len(files))]
 		b, err := vfs.ReadFile(fs, name)
@@ -210,9 +210,9 @@ func TestEveryKindOfDamage(t *testing.T) {
 		if kind == "zeros" || kind == "noise" || kind == "cut" {
 			require.NoError(t, vfs.WriteFileAtomic(fs, name, b))
 		}
-		what := fmt.Sprintf("seed %d, round %d: %s at %d of %s", *damageSeed, round, kind, at, name)
+		what := fmt.Sprintf("seed %d, round %d: %s at %d of %s", *corruptionSeed, round, kind, at, name)
 
-		s, err := openAllowingDamage(fs)
+		s, err := openAllowingCorruption(fs)
 		require.NoError(t, err, what)
 		bad := countFailedReads(t, s, what)
 		d := s.Damage()
@@ -245,7 +245,7 @@ func TestEveryKindOfDamage(t *testing.T) {
 
 // The checkpoints were restored from an earlier time, and the log was not. It starts above all of them, so
 // Raft could restore nothing.
-func TestCheckpointsOlderThanTheLogAreDamage(t *testing.T) {
+func TestCheckpointsOlderThanTheLogAreCorruption(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
 	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))

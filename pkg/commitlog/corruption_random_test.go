@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	damageRounds = flag.Int("damage.rounds", 300, "number of rounds of TestRandomDamageIsRepaired")
-	damageSeed   = flag.Uint64("damage.seed", 1, "seed of TestRandomDamageIsRepaired")
+	corruptionRounds = flag.Int("damage.rounds", 300, "number of rounds of TestRandomCorruptionIsRepaired")
+	corruptionSeed   = flag.Uint64("damage.seed", 1, "seed of TestRandomCorruptionIsRepaired")
 )
 
 // writeFile replaces the contents of a file, durably.
@@ -41,9 +41,9 @@ func zeroed(b []byte, from, to int) []byte {
 	return c
 }
 
-// A segment that is damaged as a whole, in any way, is repaired: at the beginning, in the
+// A segment that is corrupt as a whole, in any way, is repaired: at the beginning, in the
 // middle and at the end of the log.
-func TestDamagedSegmentIsRepaired(t *testing.T) {
+func TestCorruptedSegmentIsRepaired(t *testing.T) {
 	t.Parallel()
 	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
@@ -95,12 +95,12 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 			}
 		},
 	}
-	for kind, damage := range kinds {
+	for kind, corruption := range kinds {
 		for i, name := range names {
 			for _, c := range []struct{ verified, committed uint64 }{{0, 0}, {m.last() / 2, m.last()}, {m.last(), 0}} {
 				what := fmt.Sprintf("%s, segment %d of %d, checkpoint at %d, committed %d", kind, i, last, c.verified, c.committed)
 				fs := mem.Kill()
-				damage(fs, dir+"/"+name)
+				corruption(fs, dir+"/"+name)
 				m.requireRepairable(t, fs, c.verified, c.committed, what)
 			}
 		}
@@ -112,7 +112,7 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 			require.NoError(t, fs.Rename(a, dir+"/z"))
 			require.NoError(t, fs.Rename(b, a))
 			require.NoError(t, fs.Rename(dir+"/z", b))
-			l, err := openDamaged(fs, 0)
+			l, err := openCorrupted(fs, 0)
 			require.NoError(t, err)
 			require.Empty(t, l.Damage(), "segments %d and %d swapped: Open restores the names from the headers", i, j)
 			m.requireMatches(t, l, fs, fmt.Sprintf("segments %d and %d swapped", i, j))
@@ -120,11 +120,11 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 	}
 }
 
-// requireRepairable opens a damaged log, checks that it serves no wrong entry, repairs it, and
+// requireRepairable opens a corrupt log, checks that it serves no wrong entry, repairs it, and
 // checks that it matches the model again.
 func (m *model) requireRepairable(t *testing.T, fs *memfs.FS, verified, proof uint64, what string) {
 	t.Helper()
-	l, err := openDamaged(fs, verified)
+	l, err := openCorrupted(fs, verified)
 	require.NoError(t, err, what)
 	require.Equal(t, m.last(), l.Last(), what)
 	_, err = m.checkEntries(l)
@@ -138,17 +138,17 @@ func (m *model) requireRepairable(t *testing.T, fs *memfs.FS, verified, proof ui
 	m.requireMatches(t, l, fs, what)
 }
 
-// Whatever the damage and wherever it is, with and without a checkpoint above it, the log never
+// Whatever the corruption and wherever it is, with and without a checkpoint above it, the log never
 // returns a wrong entry, and has all of them after the repair.
-func TestRandomDamageIsRepaired(t *testing.T) {
+func TestRandomCorruptionIsRepaired(t *testing.T) {
 	testutil.Heavy(t)
 	t.Parallel()
 	mem, m := buildLog(t, 60, 40)
 	names := append(segments(t, mem), "durable-end")
-	rng := rand.New(rand.NewPCG(*damageSeed, 2))
-	for round := range *damageRounds {
+	rng := rand.New(rand.NewPCG(*corruptionSeed, 2))
+	for round := range *corruptionRounds {
 		fs := mem.Kill()
-		what := fmt.Sprintf("seed %d, round %d:", *damageSeed, round)
+		what := fmt.Sprintf("seed %d, round %d:", *corruptionSeed, round)
 		count := []int{1, 1, 2, 3}[rng.IntN(4)]
 		for range count {
 			n := len(names)
@@ -180,9 +180,9 @@ func TestRandomDamageIsRepaired(t *testing.T) {
 			m.requireRepairable(t, fs, []uint64{0, 0, rng.Uint64N(m.last() + 1)}[rng.IntN(3)], proof, what)
 			continue
 		}
-		// With a checkpoint in the middle, damage below it does not keep the log from taking
+		// With a checkpoint in the middle, corruption below it does not keep the log from taking
 		// entries. It shows when it is read.
-		l, err := openDamaged(fs, m.last()/2)
+		l, err := openCorrupted(fs, m.last()/2)
 		require.NoError(t, err, what)
 		_, err = m.checkEntries(l)
 		require.NoError(t, err, what)
@@ -196,7 +196,7 @@ func TestRandomDamageIsRepaired(t *testing.T) {
 	}
 }
 
-// A crash anywhere in a repair leaves the damage, or less of it, or none. The next repair
+// A crash anywhere in a repair leaves the corruption, or less of it, or none. The next repair
 // goes on from there.
 func TestCrashDuringRepair(t *testing.T) {
 	testutil.Heavy(t)
@@ -204,7 +204,7 @@ func TestCrashDuringRepair(t *testing.T) {
 	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
 	states, partlyRepaired := 0, 0
-	for kind, damage := range map[string]func(fs *memfs.FS){
+	for kind, corruption := range map[string]func(fs *memfs.FS){
 		"payload": func(fs *memfs.FS) { require.NoError(t, fs.Corrupt(dir+"/"+names[1], 64+60, 1)) },
 		"header":  func(fs *memfs.FS) { require.NoError(t, fs.Corrupt(dir+"/"+names[1], 64+9, 1)) },
 		"header at the end": func(fs *memfs.FS) {
@@ -229,24 +229,24 @@ func TestCrashDuringRepair(t *testing.T) {
 		},
 	} {
 		fs := mem.Kill()
-		damage(fs)
+		corruption(fs)
 		// Sync the durable end, so that a power loss cannot also revert it.
 		writeFile(t, fs, dir+"/durable-end", readFile(t, fs, dir+"/durable-end"))
 		require.NoError(t, fs.SyncDir(dir))
 		fs.Record()
-		l, err := openDamaged(fs, 0)
+		l, err := openCorrupted(fs, 0)
 		require.NoError(t, err, kind)
-		before := damagedEntries(l.Damage())
+		before := corruptedEntries(l.Damage())
 		require.NoError(t, m.repairLog(l, m.last()), kind)
 		require.NoError(t, l.Close(), kind)
 		for n := range fs.Ops() + 1 {
 			for seed := range uint64(3) {
 				what := fmt.Sprintf("%s, crash after operation %d of %d, seed %d", kind, n, fs.Ops(), seed)
 				c := fs.CrashAt(n, seed)
-				l, err := openDamaged(c, 0)
+				l, err := openCorrupted(c, 0)
 				require.NoError(t, err, what)
 				require.Equal(t, m.last(), l.Last(), what)
-				left := damagedEntries(l.Damage())
+				left := corruptedEntries(l.Damage())
 				require.LessOrEqual(t, left, before, what)
 				if n == fs.Ops() {
 					require.Zero(t, left, "%s: a finished repair survives the crash", what)
@@ -266,7 +266,7 @@ func TestCrashDuringRepair(t *testing.T) {
 	t.Logf("%d states, %d of them half repaired", states, partlyRepaired)
 }
 
-func damagedEntries(list []commitlog.Damage) (n uint64) {
+func corruptedEntries(list []commitlog.Damage) (n uint64) {
 	for _, d := range list {
 		n += d.Entries()
 	}

@@ -32,7 +32,7 @@ func newMixedLog(t *testing.T, o commitlog.Options, n int) *topicLog {
 	return l
 }
 
-// unmapped returns fs without support for memory mapping. Reads through a mapping would see neither later damage nor
+// unmapped returns fs without support for memory mapping. Reads through a mapping would see neither later corruption nor
 // injected faults.
 func unmapped(fs vfs.FS) vfs.FS { return struct{ vfs.FS }{fs} }
 
@@ -85,7 +85,7 @@ func (l *topicLog) countRefusedReads() (n int) {
 	return n
 }
 
-// repairAll repairs all damage that the log knows.
+// repairAll repairs all corruption that the log knows.
 func (l *topicLog) repairAll() {
 	for _, d := range l.Damage() {
 		_, err := l.Repair(l.entries[d.First-1:d.Last], l.Last())
@@ -96,7 +96,7 @@ func (l *topicLog) repairAll() {
 	}
 }
 
-// I9, I12, I15: a flipped bit never causes a wrong answer. A read that is refused reports the damage, and the repair
+// L9, L12, L15: a flipped bit never causes a wrong result. A read that is refused reports the corruption, and the repair
 // restores exactly the original bytes.
 func TestFlippedBitsAmongTopics(t *testing.T) {
 	testutil.Heavy(t)
@@ -110,11 +110,11 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 	for _, ext := range []string{".off", ".seg"} {
 		refusals := 0
 		for _, name := range intact.files(ext) {
-			for place := 0; place < len(readFile(t, mem, name)); place += stride {
-				what := fmt.Sprint(name, " at ", place)
+			for byteOffset := 0; byteOffset < len(readFile(t, mem, name)); byteOffset += stride {
+				what := fmt.Sprint(name, " at ", byteOffset)
 				fs := mem.Kill()
 				l := intact.openOn(unmapped(fs))
-				require.NoError(t, fs.Corrupt(name, int64(place), 1<<(place%8)))
+				require.NoError(t, fs.Corrupt(name, int64(byteOffset), 1<<(byteOffset%8)))
 				if ext == ".off" {
 					require.NotEmpty(t, l.findings(), what)
 					restarted := intact.openOn(fs.Kill())
@@ -136,34 +136,34 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 	}
 }
 
-// I17: damage must never raise the result of OffsetWithin or OffsetAt, since retention permanently deletes the records
+// L17: corruption must never raise the result of OffsetWithin or OffsetAt, since retention permanently deletes the records
 // below that result on all nodes.
-func TestDamageNeverRaisesASearchResult(t *testing.T) {
+func TestCorruptionNeverRaisesASearchResult(t *testing.T) {
 	mem := memfs.New()
 	intact := newMixedLog(t, smallOptions(mem), 40)
-	searches := func(l *topicLog) (answers []uint64) {
+	searches := func(l *topicLog) (responses []uint64) {
 		for limit := int64(1); limit < l.Stats().Bytes; limit += l.options.SegmentBytes {
-			answers = append(answers, l.OffsetWithin(limit))
+			responses = append(responses, l.OffsetWithin(limit))
 		}
 		for _, b := range l.batches {
-			answers = append(answers, l.OffsetAt(b.Timestamp))
+			responses = append(responses, l.OffsetAt(b.Timestamp))
 		}
-		return answers
+		return responses
 	}
 	want, lowered, files := searches(intact.openOn(mem.Kill())), 0, intact.files(".off")
-	try := func(name string, place int, data []byte) {
+	try := func(name string, byteOffset int, data []byte) {
 		fs := mem.Kill()
 		l := intact.openOn(unmapped(fs))
-		for i, was := range readFile(t, mem, name)[place:][:len(data)] {
-			require.NoError(t, fs.Corrupt(name, int64(place+i), was^data[i]))
+		for i, was := range readFile(t, mem, name)[byteOffset:][:len(data)] {
+			require.NoError(t, fs.Corrupt(name, int64(byteOffset+i), was^data[i]))
 		}
 		for i, b := range l.batches {
 			if got, err := l.FindTime(b.Timestamp); err == nil {
-				require.Equal(t, want[len(want)-len(l.batches)+i], got, "%s at %d", name, place)
+				require.Equal(t, want[len(want)-len(l.batches)+i], got, "%s at %d", name, byteOffset)
 			}
 		}
 		for i, got := range searches(l) {
-			require.LessOrEqual(t, got, want[i], "%s at %d", name, place)
+			require.LessOrEqual(t, got, want[i], "%s at %d", name, byteOffset)
 			if got < want[i] {
 				lowered++
 				require.NotEmpty(t, l.DamagedOffsets(), "the search must report the damage, or no repair would unblock retention")
@@ -171,22 +171,22 @@ func TestDamageNeverRaisesASearchResult(t *testing.T) {
 		}
 	}
 	for _, name := range files {
-		for data, place := readFile(t, mem, name), 0; place < len(data); place += 52 {
-			try(name, place, []byte{data[place] ^ 1})
+		for data, byteOffset := readFile(t, mem, name), 0; byteOffset < len(data); byteOffset += 52 {
+			try(name, byteOffset, []byte{data[byteOffset] ^ 1})
 		}
 	}
 	for _, name := range files[2 : len(files)-1] { // two intact records of an old or a new file land in the wrong file
 		for _, from := range []string{files[2], files[len(files)-2]} {
-			for place := 104; place < 4*104; place += 104 {
-				try(name, place, readFile(t, mem, from)[104:3*104])
+			for byteOffset := 104; byteOffset < 4*104; byteOffset += 104 {
+				try(name, byteOffset, readFile(t, mem, from)[104:3*104])
 			}
 		}
 	}
 	require.NotZero(t, lowered)
 }
 
-// withDamagedOffsets returns a log of 18 entries whose start is at index, and whose first offset file is damaged.
-func withDamagedOffsets(t *testing.T, index uint64) *topicLog {
+// withCorruptedOffsets returns a log of 18 entries whose start is at index, and whose first offset file is corrupt.
+func withCorruptedOffsets(t *testing.T, index uint64) *topicLog {
 	mem := memfs.New()
 	l := newMixedLog(t, smallOptions(mem), 12)
 	require.NoError(t, l.SetStart(l.startAt(index)))
@@ -195,10 +195,10 @@ func withDamagedOffsets(t *testing.T, index uint64) *topicLog {
 	return l
 }
 
-// A rewind reopens a file whose damage lies below the start. The caller can replay only from the start on.
+// A rewind reopens a file whose corruption lies below the start. The caller can replay only from the start on.
 func TestARewindNeverEndsTheIndexBelowTheStart(t *testing.T) {
 	for index := uint64(1); index < 12; index++ {
-		l := withDamagedOffsets(t, index)
+		l := withCorruptedOffsets(t, index)
 		require.NoError(t, l.Rewind(l.Start().Offset), index)
 		require.NoError(t, l.Publish(l.batches))
 		l.requireIntact()
@@ -227,7 +227,7 @@ func misdirectSkipPointers(t *testing.T, mem *memfs.FS, name string) {
 	}
 }
 
-// I15: reads succeed despite a wrong skip pointer. The reads, the scrub and an inspection each report the pointer.
+// L15: reads succeed despite a wrong skip pointer. The reads, the scrub and an inspection each report the pointer.
 func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	mem := memfs.New()
 	l := newMixedLog(t, smallOptions(mem), 30)
@@ -248,8 +248,8 @@ func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	l.requireIntact()
 }
 
-// I15: a wrong link with a valid checksum is reported as damage, and never makes a read return other records.
-func TestAWrongLinkIsDamage(t *testing.T) {
+// L15: a wrong link with a valid checksum is reported as corruption, and never makes a read return other records.
+func TestAWrongLinkIsCorruption(t *testing.T) {
 	for name, breakLink := range map[string]func(l *topicLog, b *commitlog.Applied){
 		"another topic":    func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = l.heads[2].End },
 		"a batch left out": func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.batchesOf(1)[0]) },
@@ -286,13 +286,13 @@ func TestAChainMustEndAtABatchOfItsTopic(t *testing.T) {
 	require.ErrorAs(t, err, new(*commitlog.OffsetGapError))
 }
 
-func TestPublishContinuesAfterDamagedRecords(t *testing.T) {
+func TestPublishContinuesAfterCorruptedRecords(t *testing.T) {
 	mem := memfs.New()
 	l := newMixedLog(t, smallOptions(unmapped(mem)), 20)
 	l.write(5, 5, 5, 5)
 	for _, name := range l.files(".off") {
-		for place := 110; place < len(readFile(t, mem, name)); place += 104 {
-			require.NoError(t, mem.Corrupt(name, int64(place), 1))
+		for byteOffset := 110; byteOffset < len(readFile(t, mem, name)); byteOffset += 104 {
+			require.NoError(t, mem.Corrupt(name, int64(byteOffset), 1))
 		}
 	}
 	for range 20 {
@@ -307,7 +307,7 @@ func TestPublishContinuesAfterDamagedRecords(t *testing.T) {
 // The entries below the start are gone, so the repair has only the batches from there on.
 func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 	for index := uint64(1); index < 12; index++ {
-		l := withDamagedOffsets(t, index)
+		l := withCorruptedOffsets(t, index)
 		l.scrub()
 		d := l.DamagedOffsets()[0]
 		require.Equal(t, l.Start().Offset, d.First)
@@ -326,7 +326,7 @@ func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 
 // An offset file may be sealed when all its batches are below the start. A repair could not replay those batches, and
 // does not have to.
-func TestDamageWhollyBelowTheStartIsIgnored(t *testing.T) {
+func TestCorruptionWhollyBelowTheStartIsIgnored(t *testing.T) {
 	mem := memfs.New()
 	l := newTopicLog(t, smallOptions(mem), 1)
 	l.write(0, 0)
@@ -363,7 +363,7 @@ func TestAnEmptyOffsetFileTakesTheFormatOfItsFirstBatch(t *testing.T) {
 	l.requireIntact()
 }
 
-func TestAFailedReadOfATopicIsNotDamage(t *testing.T) {
+func TestAFailedReadOfATopicIsNotCorruption(t *testing.T) {
 	for _, pattern := range []string{"*.off", "*.free"} { // a new segment is opened as a spare
 		var broken faultfs.Switch
 		when := faultfs.All(broken.On, faultfs.Is(faultfs.Read), faultfs.Name(pattern))

@@ -9,18 +9,18 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// A repair installs a checkpoint over a damaged log that contradicts it, and a crash can come before the Reset.
-func TestOpenFinishesTheResetOfADeposedLeadersDamagedLog(t *testing.T) {
+// A repair installs a checkpoint over a corrupt log that contradicts it, and a crash can come before the Reset.
+func TestOpenFinishesTheResetOfADeposedLeadersCorruptedLog(t *testing.T) {
 	intact := memfs.New()
 	require.NoError(t, open(t, smallOptions(intact)).Append(entries(1, 80, resetTo.Term+1, 100)))
-	for name, damage := range map[string]func(*memfs.FS, string) error{
+	for name, corruption := range map[string]func(*memfs.FS, string) error{
 		"removed":  (*memfs.FS).Remove,
 		"headless": func(fs *memfs.FS, p string) error { return fs.Corrupt(p, 20, 1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, segment := range segments(t, intact) {
 				fs := intact.Kill()
-				require.NoError(t, damage(fs, path.Join(dir, segment)))
+				require.NoError(t, corruption(fs, path.Join(dir, segment)))
 				l := open(t, afterReset(fs))
 				require.Equal(t, resetTo.Index, l.Last(), segment)
 				require.False(t, l.Quarantined(), segment)
