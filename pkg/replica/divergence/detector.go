@@ -1,4 +1,5 @@
 // Package divergence finds a node whose state differs from that of the majority (I17 in replica's DESIGN.md).
+// It belongs to the replica's consensus layer.
 package divergence
 
 import (
@@ -57,9 +58,9 @@ type Detector struct {
 // doubt is a difference under investigation; guarded by Detector.mu.
 type doubt struct {
 	index, own uint64
-	answers    map[string]answer // the answers of the other nodes, by id
-	tried      bool              // a whole round of questions did not decide the doubt
-	exhausted  bool              // further questions about this entry cannot decide the doubt
+	responses  map[string]response // the responses of the other nodes, by id
+	tried      bool                // a whole round of questions did not decide the doubt
+	exhausted  bool                // further questions about this entry cannot decide the doubt
 }
 
 // IsInDoubt reports whether this node may be the one that is wrong.
@@ -82,11 +83,12 @@ func (d *Detector) Differs(at Note, by string, digest uint64) {
 		if by != "" { // the other node may stop before a scrape sees its count
 			d.cfg.Metrics.Differ.Inc()
 		}
-		d.doubt = &doubt{index: at.Index, own: at.Digest, answers: make(map[string]answer)}
+		d.doubt = &doubt{index: at.Index, own: at.Digest, responses: make(map[string]response)}
 		d.cfg.Metrics.doubted.Set(1)
 	}
+	// Digests of different entries differ on healthy nodes too, and must not count as votes.
 	if by != "" && d.doubt.index == at.Index {
-		d.doubt.answers[by] = answer{known: true, digest: digest}
+		d.doubt.responses[by] = response{known: true, digest: digest}
 		d.doubt.exhausted = false
 	}
 	wait.Wake(d.wake)
@@ -113,7 +115,7 @@ func (d *Detector) renewDoubt(at Note) {
 	if d.doubt == nil || !d.doubt.tried || at.Index <= d.doubt.index {
 		return
 	}
-	d.doubt = &doubt{index: at.Index, own: at.Digest, answers: make(map[string]answer)}
+	d.doubt = &doubt{index: at.Index, own: at.Digest, responses: make(map[string]response)}
 	wait.Wake(d.wake)
 }
 
@@ -156,7 +158,7 @@ func (d *Detector) Run() {
 		defer tick.Stop()
 		announce = tick.C
 	}
-	var work sync.WaitGroup // the questions under way
+	var work sync.WaitGroup // the questions in flight
 	defer work.Wait()
 	defer cancel()
 	retry := time.NewTimer(maxAskPause)
@@ -199,7 +201,7 @@ type question struct {
 	to []string
 }
 
-// question returns the next question. It always includes the leader, even after an answer, because a question
+// question returns the next question. It always includes the leader, even after a response, because a question
 // makes the leader announce its current state even if the log is idle.
 func (d *Detector) question() (q question, ok bool) {
 	voters := d.cfg.Voters()
@@ -211,7 +213,7 @@ func (d *Detector) question() (q question, ok bool) {
 	}
 	q.at = Note{d.doubt.index, d.doubt.own}
 	for _, id := range voters {
-		if _, answered := d.doubt.answers[id]; id != d.cfg.ID && (!answered || id == leader) {
+		if _, responded := d.doubt.responses[id]; id != d.cfg.ID && (!responded || id == leader) {
 			q.to = append(q.to, id)
 		}
 	}
@@ -237,17 +239,18 @@ func (d *Detector) ask(ctx context.Context, q question) {
 			defer d.mu.Unlock()
 			known = known && machine.IsComparable(digest)
 			if d.doubt == nil || d.doubt.index != q.at.Index {
+				// The doubt has ended or moved. A digest of the old entry could make a healthy node stop.
 				return
 			}
-			if known || !d.doubt.answers[id].known { // an earlier digest from this voter still counts
-				d.doubt.answers[id] = answer{known, digest}
+			if known || !d.doubt.responses[id].known { // an earlier digest from this voter still counts
+				d.doubt.responses[id] = response{known, digest}
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// judge evaluates the answers after a round of questions about the entry at index. It returns true if it has called
+// judge evaluates the responses after a round of questions about the entry at index. It returns true if it has called
 // Config.Diverged, which stops this node.
 func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	voters := d.cfg.Voters()
@@ -256,11 +259,11 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 		d.mu.Unlock()
 		return false
 	}
-	ruling, majority, votes := rule(d.cfg.ID, d.doubt.own, voters, d.doubt.answers)
+	ruling, majority, votes := rule(d.cfg.ID, d.doubt.own, voters, d.doubt.responses)
 	err := &datadir.DivergenceError{Node: d.cfg.ID, Index: d.doubt.index, Own: d.doubt.own, Majority: majority, Votes: votes, Voters: len(voters)}
 	var successor string // a voter that has the majority's state
 	for _, id := range voters {
-		if a := d.doubt.answers[id]; a.known && a.digest == majority && votes > 0 {
+		if a := d.doubt.responses[id]; a.known && a.digest == majority && votes > 0 {
 			successor = id
 			break
 		}

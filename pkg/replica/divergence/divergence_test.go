@@ -13,33 +13,33 @@ import (
 
 func TestRule(t *testing.T) {
 	const own, x, y = 1, 2, 3
-	is := func(digest uint64) answer { return answer{known: true, digest: digest} }
-	forgotten := answer{}
+	is := func(digest uint64) response { return response{known: true, digest: digest} }
+	forgotten := response{}
 	for name, tc := range map[string]struct {
-		voters  []string
-		answers map[string]answer
-		want    ruling
-		votes   int
+		voters    []string
+		responses map[string]response
+		want      ruling
+		votes     int
 	}{
-		"one other agrees":                        {[]string{"me", "b", "c"}, map[string]answer{"b": is(own)}, rulingInMajority, 2},
-		"the others agree with each other":        {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(x)}, rulingDiverged, 2},
-		"one other differs, one is silent":        {[]string{"me", "b", "c"}, map[string]answer{"b": is(x)}, rulingWait, 0},
+		"one other agrees":                        {[]string{"me", "b", "c"}, map[string]response{"b": is(own)}, rulingInMajority, 2},
+		"the others agree with each other":        {[]string{"me", "b", "c"}, map[string]response{"b": is(x), "c": is(x)}, rulingDiverged, 2},
+		"one other differs, one is silent":        {[]string{"me", "b", "c"}, map[string]response{"b": is(x)}, rulingWait, 0},
 		"no peer has answered":                    {[]string{"me", "b", "c"}, nil, rulingWait, 0},
-		"all three differ":                        {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(y)}, rulingNoMajority, 0},
-		"one differs, one does not remember":      {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": forgotten}, rulingUndecided, 0},
-		"one agrees, one does not remember":       {[]string{"me", "b", "c"}, map[string]answer{"b": is(own), "c": forgotten}, rulingInMajority, 2},
-		"two do not remember":                     {[]string{"me", "b", "c"}, map[string]answer{"b": forgotten, "c": forgotten}, rulingUndecided, 0},
-		"two voters that differ":                  {[]string{"me", "b"}, map[string]answer{"b": is(x)}, rulingNoMajority, 0},
-		"a non-voter against two":                 {[]string{"b", "c"}, map[string]answer{"b": is(x), "c": is(x)}, rulingDiverged, 2},
-		"a non-voter's own state does not count":  {[]string{"b", "c", "d"}, map[string]answer{"b": is(own), "c": is(x)}, rulingWait, 0},
-		"non-members do not count":                {[]string{"me", "b", "c"}, map[string]answer{"z": is(own)}, rulingWait, 0},
-		"five voters split 2:2, one is silent":    {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(own), "c": is(x), "d": is(x)}, rulingWait, 0},
-		"five voters split 2:2:1":                 {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(own), "c": is(x), "d": is(x), "e": is(y)}, rulingNoMajority, 0},
-		"five voters, three against this node":    {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(x), "c": is(x), "d": is(x)}, rulingDiverged, 3},
-		"five voters, four differ, one is silent": {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(7), "c": is(8), "d": is(9)}, rulingNoMajority, 0},
+		"all three differ":                        {[]string{"me", "b", "c"}, map[string]response{"b": is(x), "c": is(y)}, rulingNoMajority, 0},
+		"one differs, one does not remember":      {[]string{"me", "b", "c"}, map[string]response{"b": is(x), "c": forgotten}, rulingUndecided, 0},
+		"one agrees, one does not remember":       {[]string{"me", "b", "c"}, map[string]response{"b": is(own), "c": forgotten}, rulingInMajority, 2},
+		"two do not remember":                     {[]string{"me", "b", "c"}, map[string]response{"b": forgotten, "c": forgotten}, rulingUndecided, 0},
+		"two voters that differ":                  {[]string{"me", "b"}, map[string]response{"b": is(x)}, rulingNoMajority, 0},
+		"a non-voter against two":                 {[]string{"b", "c"}, map[string]response{"b": is(x), "c": is(x)}, rulingDiverged, 2},
+		"a non-voter's own state does not count":  {[]string{"b", "c", "d"}, map[string]response{"b": is(own), "c": is(x)}, rulingWait, 0},
+		"non-members do not count":                {[]string{"me", "b", "c"}, map[string]response{"z": is(own)}, rulingWait, 0},
+		"five voters split 2:2, one is silent":    {[]string{"me", "b", "c", "d", "e"}, map[string]response{"b": is(own), "c": is(x), "d": is(x)}, rulingWait, 0},
+		"five voters split 2:2:1":                 {[]string{"me", "b", "c", "d", "e"}, map[string]response{"b": is(own), "c": is(x), "d": is(x), "e": is(y)}, rulingNoMajority, 0},
+		"five voters, three against this node":    {[]string{"me", "b", "c", "d", "e"}, map[string]response{"b": is(x), "c": is(x), "d": is(x)}, rulingDiverged, 3},
+		"five voters, four differ, one is silent": {[]string{"me", "b", "c", "d", "e"}, map[string]response{"b": is(7), "c": is(8), "d": is(9)}, rulingNoMajority, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, _, votes := rule("me", own, tc.voters, tc.answers)
+			got, _, votes := rule("me", own, tc.voters, tc.responses)
 			require.Equal(t, tc.want, got)
 			require.Equal(t, tc.votes, votes)
 		})
@@ -112,7 +112,7 @@ func TestALaterMatchWithAnotherLeaderEndsADoubt(t *testing.T) {
 	require.Equal(t, uint64(50), d.doubt.index, "the doubt moves to the newest difference")
 	d.Differs(Note{50, 7}, other, 9)
 	d.Differs(Note{45, 7}, other, 9)
-	require.Equal(t, map[string]answer{other: {known: true, digest: 9}}, d.doubt.answers)
+	require.Equal(t, map[string]response{other: {known: true, digest: 9}}, d.doubt.responses)
 	require.False(t, compare(60, other, 7, true))
 	var before, after dto.Metric
 	require.NoError(t, d.cfg.Metrics.Differ.Write(&before))

@@ -2,37 +2,37 @@ package divergence
 
 import "github.com/logd-io/logd/pkg/replica/election"
 
-// answer is a voter's report of its state at an entry. If the voter does not remember that state, it will not
+// response is a voter's report of its state at an entry. If the voter does not remember that state, it will not
 // remember it later either.
-type answer struct {
+type response struct {
 	known  bool
 	digest uint64
 }
 
-// ruling is the conclusion from the voters' answers so far.
+// ruling is the conclusion from the voters' responses so far.
 type ruling int
 
 const (
-	rulingWait       ruling = iota // the missing answers may decide it
+	rulingWait       ruling = iota // the missing responses may decide it
 	rulingInMajority               // a majority of voters agrees with this node
 	rulingDiverged                 // a majority of voters agrees on a different state
 	rulingNoMajority               // no state can have a majority of voters
-	rulingUndecided                // all voters answered, but too few remember their state at the entry
+	rulingUndecided                // all voters responded, but too few remember their state at the entry
 )
 
-// rule derives a ruling from the answers and this node's own digest, which counts only if self is a voter.
+// rule derives a ruling from the responses and this node's own digest, which counts only if self is a voter.
 // majority is the digest of the majority, and votes is the number of voters that have it.
-func rule(self string, own uint64, voters []string, answers map[string]answer) (r ruling, majority uint64, votes int) {
+func rule(self string, own uint64, voters []string, responses map[string]response) (r ruling, majority uint64, votes int) {
 	need := election.Quorum(len(voters))
 	counts := make(map[uint64]int)
-	unanswered, forgotten := 0, 0 // voters that have not answered; voters that do not remember their state
+	silent, forgotten := 0, 0 // voters that have not responded; voters that do not remember their state
 	for _, id := range voters {
-		a, answered := answers[id]
+		a, responded := responses[id]
 		switch {
 		case id == self:
 			counts[own]++
-		case !answered:
-			unanswered++
+		case !responded:
+			silent++
 		case !a.known:
 			forgotten++
 		default:
@@ -50,9 +50,10 @@ func rule(self string, own uint64, voters []string, answers map[string]answer) (
 		return rulingInMajority, majority, maxVotes
 	case maxVotes >= need:
 		return rulingDiverged, majority, maxVotes
-	case maxVotes+unanswered+forgotten < need:
+	case maxVotes+silent+forgotten < need:
+		// Silent voters count as possible supporters, or an outage could stop the nodes with the correct state.
 		return rulingNoMajority, 0, 0
-	case unanswered > 0:
+	case silent > 0:
 		return rulingWait, 0, 0
 	}
 	return rulingUndecided, 0, 0

@@ -27,7 +27,7 @@ import (
 const (
 	fileName    = "acknowledged"
 	fileMagic   = "LOGDACK1"
-	slotBytes   = 16 << 10 // room for maxNodes ids of the greatest length
+	slotBytes   = 16 << 10 // space for maxNodes ids of the greatest length
 	headerBytes = 24
 
 	// writePause is the shortest time between two writes of the file, and syncPause between two syncs. A
@@ -182,6 +182,7 @@ func (w *file) sync() error {
 	if err := w.file.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", w.path, err)
 	}
+	// After a torn write, the other slot is the only valid one, and must not be written next.
 	if !w.torn {
 		w.seq++
 		w.synced = true

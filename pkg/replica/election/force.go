@@ -47,10 +47,10 @@ func (e *ForceError) Error() string { return "this node's vote was not forced: "
 // the silent voters have are lost. It blocks for a few seconds.
 func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
 	q := &inquiry{v, c}
-	answers := q.askAll(ctx)
-	voters := q.newestVoters(answers)
-	silent := q.noteSilent(answers)
-	up := len(voters) - len(q.unanswered(voters, answers))
+	responses := q.askAll(ctx)
+	voters := q.newestVoters(responses)
+	silent := q.noteSilent(responses)
+	up := len(voters) - len(q.withoutResponse(voters, responses))
 	switch {
 	case ctx.Err() != nil: // a short poll would take slow voters for silent ones
 		return Forced{}, ctx.Err()
@@ -63,14 +63,16 @@ func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
 	case len(silent) == 0:
 		return Forced{}, &ForceError{"all voters respond, so they elect a leader without a forced vote"}
 	case up <= len(voters)/2:
+		// The node would give up its entries, and the cluster would still get no leader.
 		return Forced{}, &ForceError{fmt.Sprintf("only %d of %d voters respond, and an election needs %d; start more of %s, or see 'logd recover -h'",
 			up, len(voters), len(voters)/2+1, strings.Join(silent, ", "))}
 	}
-	v.resume(answers, 0, c.Heartbeat)
+	v.resume(responses, 0, c.Heartbeat)
+	// A silent voter may have won a term with this node's lost vote. That term must not get a second leader.
 	v.mu.Lock()
 	v.maybeVotedTerm += termMargin
 	v.mu.Unlock()
-	best := newestLogEnd(v.Newest(), answers)
+	best := newestLogEnd(v.Newest(), responses)
 	v.Frontiers.Raise(v.self, best)
 	if IsOlder(best, v.Frontiers.Of(v.self)) {
 		// The next leader replaces these entries. Saying so also lowers this node's frontier at its peers.

@@ -15,7 +15,7 @@ import (
 )
 
 // Frontiers holds, for each node, the newest entry that the node has acknowledged to a leader: its frontier. A
-// leader learns the frontiers from answers to its AppendEntries and sends all of them along with its
+// leader learns the frontiers from responses to its AppendEntries and sends all of them along with its
 // heartbeats, so that every node has them, in memory and in a file (file.go). A node whose data directory
 // is older than its last run learns its own frontier from the others: see Votes.
 //
@@ -82,7 +82,13 @@ func (a *Frontiers) Raise(id string, m raftstore.EntryID) {
 
 func (a *Frontiers) raiseLocked(id string, m raftstore.EntryID) {
 	old, ok := a.frontiers[id]
-	if !IsOlder(old, m) || m.Term <= a.lostTerm && IsOlder(a.newestSurviving, m) || id == a.self && m.Term < a.replacedTerm || id == replacedTermKey {
+	// Peers still report lost and replaced entries. Taking one back would make elections wait for it again.
+	isLost := m.Term <= a.lostTerm && IsOlder(a.newestSurviving, m)
+	isReplaced := id == a.self && m.Term < a.replacedTerm
+	if isLost || isReplaced {
+		return
+	}
+	if !IsOlder(old, m) || id == replacedTermKey {
 		return
 	}
 	if !ok && len(a.frontiers) >= maxNodes {
@@ -142,6 +148,7 @@ func (a *Frontiers) lower(frontiers map[string]raftstore.EntryID, newestSurvivin
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for id, m := range frontiers {
+		// A frontier that has risen since the voters were asked may name an entry that they have got meanwhile.
 		if !IsOlder(newestSurviving, m) || a.frontiers[id] != m {
 			continue
 		}
@@ -174,8 +181,8 @@ func (a *Frontiers) oldest() (id string) {
 //	id length u8 | id | term u64 | index u64
 //
 // in the order of the ids. It is carried in fields of Raft's messages that hashicorp/raft needs only for peers older
-// than its protocol 3: AppendEntriesRequest.Leader, RequestVoteRequest.Candidate, and the address in the header of an
-// answer. A node whose version has no frontiers ignores them.
+// than its protocol 3: AppendEntriesRequest.Leader, RequestVoteRequest.Candidate, and the address in the header of a
+// response. A node whose version has no frontiers ignores them.
 const magic = "\x00logdack"
 
 var errMalformed = errors.New("malformed frontiers")
@@ -190,7 +197,7 @@ func (a *Frontiers) Wire() []byte {
 	return a.encoded
 }
 
-// replacedTermKey is a pseudo id in a node's file and answers. Its frontier holds the term of the last leader that
+// replacedTermKey is a pseudo id in a node's file and responses. Its frontier holds the term of the last leader that
 // replaced entries in that node's log.
 const replacedTermKey = ""
 
@@ -235,7 +242,8 @@ func Decode(b []byte) (map[string]raftstore.EntryID, error) {
 		return nil, errMalformed
 	}
 	frontiers := make(map[string]raftstore.EntryID)
-	for b = b[len(magic):]; len(b) > 0; {
+	b = b[len(magic):]
+	for len(b) > 0 {
 		n := 1 + int(b[0])
 		if len(b) < n+16 || len(frontiers) > maxNodes {
 			return nil, errMalformed

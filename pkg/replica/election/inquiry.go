@@ -30,7 +30,7 @@ type Cluster struct {
 	Members, Voters func() []string
 	// Witnesses returns the nodes that were just seen alive, members or not. It may be nil.
 	Witnesses func() []string
-	// Ask returns the answer of a node's Raft, and false if there is none before ctx ends.
+	// Ask returns the response of a node's Raft, and false if there is none before ctx ends.
 	Ask func(ctx context.Context, id string) (Answer, bool)
 	// Known returns the nodes to pass to AskRepairing. Both may be nil.
 	Known func() []string
@@ -63,9 +63,12 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 			return
 		}
 		if c.IsLeaderless() {
-			frontiers := v.Frontiers.All() // read before asking: a later answer then covers these frontiers, unless their entries are lost
-			if answers := q.askMembers(ctx); len(q.noteSilent(answers)) == 0 && c.IsLeaderless() && q.isRunning(ctx) {
-				v.dropLostFrontiers(frontiers, answers)
+			frontiers := v.Frontiers.All() // read before asking: a later response then covers these frontiers, unless their entries are lost
+			responses := q.askMembers(ctx)
+			silent := q.noteSilent(responses)
+			// A silent voter may have the entries, and giving them up would let a node without them lead.
+			if len(silent) == 0 && c.IsLeaderless() && q.isRunning(ctx) {
+				v.dropLostFrontiers(frontiers, responses)
 			}
 		}
 	}
@@ -82,24 +85,26 @@ type progress struct {
 // data is outdated, since the voter that knows it may start much later. If ctx ends first, the next Run asks again.
 func (q *inquiry) askAtStart(ctx context.Context) {
 	began := time.Now()
-	answers := make(map[string]Answer)
+	responses := make(map[string]Answer)
 	var repairing progress
 	var outdatedWarning, withheldWarning, repairWarning sync.Once
 	for {
-		maps.Copy(answers, q.askAll(ctx))
-		repairing = q.askRepairing(ctx, answers, repairing)
-		silent := q.noteSilent(answers)
+		maps.Copy(responses, q.askAll(ctx))
+		repairing = q.askRepairing(ctx, responses, repairing)
+		silent := q.noteSilent(responses)
 		leaderless := q.IsLeaderless()
 		if !q.isRunning(ctx) {
 			return
 		}
 		informed := len(silent) == 0 || q.HasCaughtUp() || !q.isUninformed()
 		frontier, behind := q.ownFrontier()
+		mayWaitForRepair := !informed && leaderless && time.Since(began) < repairTimeout
 		switch {
 		case behind:
 			// This node may have acknowledged more than the other nodes have recorded.
-			q.Frontiers.Raise(q.self, newestLogEnd(frontier, answers))
+			q.Frontiers.Raise(q.self, newestLogEnd(frontier, responses))
 			outdatedWarning.Do(func() {
+				// After a power loss, the only voter that knew of the loss may be down, so the node must remember it itself.
 				q.Frontiers.store()
 				q.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
 					"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
@@ -108,15 +113,15 @@ func (q *inquiry) askAtStart(ctx context.Context) {
 			if !informed && leaderless {
 				withheldWarning.Do(func() { q.logger.Error("this node "+withheldReason(silent), "node", q.self) })
 			}
-			q.resume(answers, repairing.term, q.Heartbeat)
+			q.resume(responses, repairing.term, q.Heartbeat)
 		case !q.isSuspended():
-		case !informed && leaderless && q.isBeyondAll(repairing.newest, answers) && time.Since(began) < repairTimeout:
+		case mayWaitForRepair && q.isBeyondAll(repairing.newest, responses):
 			repairWarning.Do(func() {
 				q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
 					"node", q.self, "silent", silent, "at_most", repairTimeout)
 			})
 		default:
-			q.resume(answers, repairing.term, q.Heartbeat)
+			q.resume(responses, repairing.term, q.Heartbeat)
 		}
 		if informed {
 			q.setInformed()
@@ -132,22 +137,23 @@ func (q *inquiry) askAtStart(ctx context.Context) {
 func (q *inquiry) isRunning(ctx context.Context) bool { return ctx.Err() == nil && !q.IsStopping() }
 
 // newestVoters returns the voters of the newest log among this node's and those that have responded.
-func (q *inquiry) newestVoters(answers map[string]Answer) []string {
+func (q *inquiry) newestVoters(responses map[string]Answer) []string {
 	newest := q.Newest()
 	voters := q.Voters()
-	for id, a := range answers {
+	for id, a := range responses {
 		if last := a.Frontiers[id]; IsOlder(newest, last) {
-			newest, voters = last, a.voters()
+			newest = last
+			voters = a.voters()
 		}
 	}
 	return slices.Sorted(slices.Values(voters))
 }
 
 // noteSilent records for Withheld, and returns, the other voters that have not reported the end of their log: they are
-// down or damaged, or their version has no frontiers.
-func (q *inquiry) noteSilent(answers map[string]Answer) []string {
-	silent := slices.DeleteFunc(q.newestVoters(answers), func(id string) bool {
-		return id == q.self || answers[id].Frontiers[id] != raftstore.EntryID{}
+// down or corrupt, or their version has no frontiers.
+func (q *inquiry) noteSilent(responses map[string]Answer) []string {
+	silent := slices.DeleteFunc(q.newestVoters(responses), func(id string) bool {
+		return id == q.self || responses[id].Frontiers[id] != raftstore.EntryID{}
 	})
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -155,16 +161,16 @@ func (q *inquiry) noteSilent(answers map[string]Answer) []string {
 	return silent
 }
 
-// unanswered returns ids without this node and without the nodes that have answered.
-func (q *inquiry) unanswered(ids []string, answers map[string]Answer) []string {
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := answers[id]; return ok || id == q.self })
+// withoutResponse returns ids without this node and without the nodes that have responded.
+func (q *inquiry) withoutResponse(ids []string, responses map[string]Answer) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := responses[id]; return ok || id == q.self })
 }
 
-// isBeyondAll reports whether the logs of this node and of all nodes that have answered end before the entry m. That
+// isBeyondAll reports whether the logs of this node and of all nodes that have responded end before the entry m. That
 // entry may be committed although no frontier shows it, because a leader's frontier spreads only with its next
 // heartbeat.
-func (q *inquiry) isBeyondAll(m raftstore.EntryID, answers map[string]Answer) bool {
-	for id, a := range answers {
+func (q *inquiry) isBeyondAll(m raftstore.EntryID, responses map[string]Answer) bool {
+	for id, a := range responses {
 		if a.Frontiers == nil || !IsOlder(a.Frontiers[id], m) { // an older version does not report the end of its log
 			return false
 		}
@@ -179,25 +185,25 @@ func (q *inquiry) askMembers(ctx context.Context) map[string]Answer {
 
 // askAll polls the members, then the witnesses.
 func (q *inquiry) askAll(ctx context.Context) map[string]Answer {
-	answers := q.askMembers(ctx)
-	maps.Copy(answers, q.askWitnesses(ctx, answers))
-	return answers
+	responses := q.askMembers(ctx)
+	maps.Copy(responses, q.askWitnesses(ctx, responses))
+	return responses
 }
 
-// askWitnesses asks the witnesses that are not members and have not answered yet. If this node's data is from before a
+// askWitnesses asks the witnesses that are not members and have not responded yet. If this node's data is from before a
 // voter was replaced, the new voter may be the only one that knows what this node had acknowledged.
-func (q *inquiry) askWitnesses(ctx context.Context, answers map[string]Answer) map[string]Answer {
+func (q *inquiry) askWitnesses(ctx context.Context, responses map[string]Answer) map[string]Answer {
 	if q.Witnesses == nil {
 		return nil
 	}
 	members := q.Members()
-	nonMembers := slices.DeleteFunc(q.unanswered(q.Witnesses(), answers), func(id string) bool { return slices.Contains(members, id) })
+	nonMembers := slices.DeleteFunc(q.withoutResponse(q.Witnesses(), responses), func(id string) bool { return slices.Contains(members, id) })
 	return q.poll(ctx, witnessTimeout, nonMembers)
 }
 
-// askRepairing asks the nodes of Cluster.Known that have not answered yet. It raises this node's frontier to what they
+// askRepairing asks the nodes of Cluster.Known that have not responded yet. It raises this node's frontier to what they
 // report, and returns p, raised to their progress.
-func (q *inquiry) askRepairing(ctx context.Context, answers map[string]Answer, p progress) progress {
+func (q *inquiry) askRepairing(ctx context.Context, responses map[string]Answer, p progress) progress {
 	if q.Known == nil {
 		return p
 	}
@@ -205,7 +211,7 @@ func (q *inquiry) askRepairing(ctx context.Context, answers map[string]Answer, p
 	defer cancel()
 	var mu sync.Mutex // guards p
 	var asking sync.WaitGroup
-	for _, id := range q.unanswered(q.Known(), answers) { // any of them may have become a voter since
+	for _, id := range q.withoutResponse(q.Known(), responses) { // any of them may have become a voter since
 		asking.Go(func() {
 			a := q.AskRepairing(ctx, id)
 			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
@@ -222,8 +228,8 @@ func (q *inquiry) askRepairing(ctx context.Context, answers map[string]Answer, p
 	return p
 }
 
-// poll asks the given nodes. If a node with a newer log answers, poll also asks that node's voters, since this
-// node's configuration may be old. It returns when all have answered or the time limit is over. It raises this node's
+// poll asks the given nodes. If a node with a newer log responds, poll also asks that node's voters, since this
+// node's configuration may be old. It returns when all have responded or the time limit is over. It raises this node's
 // frontier to what they report.
 func (q *inquiry) poll(ctx context.Context, limit time.Duration, ids []string) map[string]Answer {
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -232,13 +238,14 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, ids []string) m
 		id string
 		Answer
 	}
-	replies := make(chan *reply, maxNodes) // nil: a node that did not answer
+	replies := make(chan *reply, maxNodes) // nil: a node that did not respond
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	asked := map[string]bool{q.self: true}
 	waiting := 0
 	ask := func(ids []string) {
 		for _, id := range ids {
+			// The bound is the capacity of replies. A further sender could block for ever after the timeout.
 			if asked[id] || len(asked) > maxNodes {
 				continue
 			}
@@ -256,14 +263,14 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, ids []string) m
 	}
 	newest := q.Newest()
 	ask(ids)
-	answers := make(map[string]Answer)
+	responses := make(map[string]Answer)
 	for ; waiting > 0; waiting-- {
 		select {
 		case a := <-replies:
 			if a == nil {
 				continue
 			}
-			answers[a.id] = a.Answer
+			responses[a.id] = a.Answer
 			last := a.Frontiers[a.id]
 			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
 			q.Frontiers.correct(a.id, last, a.Frontiers[replacedTermKey].Term)
@@ -272,8 +279,8 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, ids []string) m
 				ask(a.voters())
 			}
 		case <-ctx.Done(): // a dial may take longer
-			return answers
+			return responses
 		}
 	}
-	return answers
+	return responses
 }

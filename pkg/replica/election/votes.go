@@ -1,4 +1,5 @@
 // Package election keeps a node from electing a leader that lacks acknowledged records.
+// It belongs to the replica's consensus layer.
 //
 // Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
 // from a snapshot of its machine does not. Frontiers records what each node had acknowledged, in memory and on
@@ -23,7 +24,7 @@ import (
 // silently.
 //
 // A node that starts asks every other voter for the newest entry that the node itself had acknowledged (its frontier,
-// see Frontiers). Until all have answered, or it has given up waiting, it neither votes nor stands for election. From
+// see Frontiers). Until all have responded, or it has given up waiting, it neither votes nor stands for election. From
 // then on:
 //
 //   - A node whose log ends before its own frontier does not stand. It may have acknowledged more than that frontier
@@ -37,7 +38,7 @@ import (
 //   - If every voter reports that its log ends before a frontier, the entry at the frontier is lost, and the frontier
 //     stops counting.
 //   - A node that has started neither votes nor stands in any term up to the highest that it or another node
-//     has reached, because it may have voted in those terms. It answers a candidate of such a term with the
+//     has reached, because it may have voted in those terms. It responds to a candidate of such a term with the
 //     first later term, and the candidate continues from there.
 //
 // For a node that kept everything these rules are Raft's own, except that it skips an election that began before its start.
@@ -61,7 +62,7 @@ type Votes struct {
 
 const (
 	// AnswerTimeout bounds the time for which a node that starts waits for the
-	// answers of the other voters. It covers the start of a whole cluster at once.
+	// responses of the other voters. It covers the start of a whole cluster at once.
 	AnswerTimeout = 3 * time.Second
 	// repairTimeout replaces AnswerTimeout if a voter that is repairing its data has the newest log.
 	repairTimeout = 30 * time.Second
@@ -95,6 +96,7 @@ func (v *Votes) CheckVote(candidate string, offer raftstore.EntryID) error {
 	}
 	m, behind := v.ownFrontier()
 	if behind && IsOlder(offer, m) {
+		// Raft would compare the candidate only with this node's shortened log, and grant the vote.
 		wait.Wake(v.blocked)
 		return Refuse("%s lacks entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
 	}
@@ -107,6 +109,7 @@ func (v *Votes) CheckVote(candidate string, offer raftstore.EntryID) error {
 		}
 		return Refuse("%s "+JustStarted, v.self)
 	case behind && v.uninformed:
+		// The known frontier is a lower bound. A silent voter may have committed later entries with this node's help.
 		return Refuse("%s lacks entries that it had acknowledged, and withholds its vote until all voters respond", v.self)
 	case IsOlder(offer, v.best) && time.Now().Before(v.bestUntil):
 		return Refuse("%s lacks entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
@@ -186,12 +189,12 @@ func (v *Votes) isSuspended() bool {
 	return v.suspended
 }
 
-// resume undoes Suspend. It takes the answers of the other nodes by id, and the highest term that the nodes under
+// resume undoes Suspend. It takes the responses of the other nodes by id, and the highest term that the nodes under
 // repair have reported.
-func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Duration) {
-	best := newestLogEnd(raftstore.EntryID{}, answers)
+func (v *Votes) resume(responses map[string]Answer, term uint64, heartbeat time.Duration) {
+	best := newestLogEnd(raftstore.EntryID{}, responses)
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
-	for id, a := range answers {
+	for id, a := range responses {
 		newest = max(newest, a.Term, a.Frontiers[id].Term)
 	}
 	m, behind := v.ownFrontier()
@@ -217,7 +220,7 @@ type Answer struct {
 	Frontiers map[string]raftstore.EntryID // see Votes.Answer; nil from an older version
 }
 
-// voters returns the ids that an answer names.
+// voters returns the ids that a response names.
 func (a Answer) voters() (ids []string) {
 	for id := range a.Frontiers {
 		if id != replacedTermKey {
@@ -227,9 +230,9 @@ func (a Answer) voters() (ids []string) {
 	return ids
 }
 
-// newestLogEnd returns the newest entry at which an answering node's log ends, or the given entry if that is newer.
-func newestLogEnd(newest raftstore.EntryID, answers map[string]Answer) raftstore.EntryID {
-	for id, a := range answers {
+// newestLogEnd returns the newest entry at which a responding node's log ends, or the given entry if that is newer.
+func newestLogEnd(newest raftstore.EntryID, responses map[string]Answer) raftstore.EntryID {
+	for id, a := range responses {
 		if m := a.Frontiers[id]; IsOlder(newest, m) {
 			newest = m
 		}
@@ -239,8 +242,8 @@ func newestLogEnd(newest raftstore.EntryID, answers map[string]Answer) raftstore
 
 // dropLostFrontiers drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for
 // them is useless.
-func (v *Votes) dropLostFrontiers(frontiers map[string]raftstore.EntryID, answers map[string]Answer) {
-	best := newestLogEnd(v.Newest(), answers)
+func (v *Votes) dropLostFrontiers(frontiers map[string]raftstore.EntryID, responses map[string]Answer) {
+	best := newestLogEnd(v.Newest(), responses)
 	lost := v.Frontiers.lower(frontiers, best)
 	if lost == (raftstore.EntryID{}) {
 		return
@@ -252,7 +255,7 @@ func (v *Votes) dropLostFrontiers(frontiers map[string]raftstore.EntryID, answer
 	v.maybeVotedTerm = max(v.maybeVotedTerm, lost.Term) // a new entry must not get the term and index of a lost one
 }
 
-// IsJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
+// IsJustStarted reports whether err is the response of a peer that neither votes nor leads yet.
 func IsJustStarted(err error) bool {
 	return err != nil && strings.Contains(err.Error(), JustStarted)
 }

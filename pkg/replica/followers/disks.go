@@ -2,14 +2,14 @@ package followers
 
 import "github.com/logd-io/logd/pkg/replica/election"
 
-// IsAnyLow reports whether some follower was below its reserve at its last answer. It takes no lock.
+// IsAnyLow reports whether some follower was below its reserve at its last response. It takes no lock.
 func (t *Table) IsAnyLow() bool { return t.anyLow.Load() }
 
 // Disks groups the voters by the free space on their disks.
 type Disks struct {
 	Above  []string // above their reserve
-	Low    []string // below it, at their last answer
-	Silent []string // above it at their last answer, which is too old
+	Low    []string // below it, at their last response
+	Silent []string // above it at their last response, which is too old
 }
 
 // Disks returns the state of the voters' disks. isLeaderLow says whether the leader's own disk is below its reserve.
@@ -18,7 +18,8 @@ func (t *Table) Disks(voters []string, isLeaderLow bool) (d Disks) {
 		isLow, isCurrent := isLeaderLow, true
 		if id != t.leader {
 			r := t.reportOf(id)
-			isLow, isCurrent = r.low, t.isCurrent(r)
+			isLow = r.low
+			isCurrent = t.isCurrent(r)
 		}
 		switch {
 		case isLow:
@@ -35,8 +36,8 @@ func (t *Table) Disks(voters []string, isLeaderLow bool) (d Disks) {
 // IsMajorityAbove reports whether a majority of voters is known to be above its reserve.
 func (d Disks) IsMajorityAbove() bool { return len(d.Above) > len(d.Low)+len(d.Silent) }
 
-// CanMajorityFreeSpace reports whether a majority of voters has room for an entry that frees space. It assumes that
-// the leader has room.
+// CanMajorityFreeSpace reports whether a majority of voters has free space for an entry that frees space. It assumes that
+// the leader has enough.
 func (t *Table) CanMajorityFreeSpace(voters []string) bool {
 	able := 0
 	for _, id := range voters {

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// Successor returns a voter to transfer leadership to. The voter must have answered after the given time, and have the
+// Successor returns a voter to transfer leadership to. The voter must have responded after the given time, and have the
 // log up to the given entry index. If target is not "", only that voter is considered. Otherwise Successor prefers a
 // voter above its disk reserve. The error says why no voter qualifies.
 func (t *Table) Successor(voters []string, target string, last uint64, since time.Time) (successor string, err error) {
@@ -23,7 +23,8 @@ func (t *Table) Successor(voters []string, target string, last uint64, since tim
 			continue
 		}
 		switch r := t.reportOf(id); {
-		case !r.answeredAt.After(since):
+		case !r.respondedAt.After(since):
+			// The voter may be down, and Raft takes no entries until a transfer to it has timed out (I25).
 		case r.log.end() < last:
 			if successor == "" {
 				err = fmt.Errorf("%s is behind by %d entries", id, last-r.log.end())
@@ -57,7 +58,7 @@ func (t *Table) BetterConnected(voters []string) (successors, complaints []strin
 }
 
 // betterConnected returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
-// returns none while a majority can connect to the leader. unreached maps each voter that answers to the
+// returns none while a majority can connect to the leader. unreached maps each voter that responds to the
 // voters that it cannot connect to.
 func betterConnected(leader string, voters int, unreached map[string][]string) (successors []string) {
 	countConnections := func(id string) (by, to int) {
@@ -72,6 +73,7 @@ func betterConnected(leader string, voters int, unreached map[string][]string) (
 		return by, to
 	}
 	if by, _ := countConnections(leader); by >= election.Quorum(voters) {
+		// Otherwise one follower with a bad link could move the leadership again and again.
 		return nil
 	}
 	for id := range unreached {

@@ -10,7 +10,7 @@ func TestSuccessorsAreChosenByReachability(t *testing.T) {
 	type cannot map[string][]string
 	for name, tc := range map[string]struct {
 		voters int
-		cannot cannot // for each node that answers, the nodes that it cannot connect to
+		cannot cannot // for each node that responds, the nodes that it cannot connect to
 		want   []string
 	}{
 		"all nodes are connected":                               {3, cannot{"a": nil, "b": nil, "c": nil}, nil},

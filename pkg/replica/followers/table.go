@@ -1,6 +1,7 @@
-// Package followers holds what a leader knows of its followers from their answers: their logs, their disks and
-// their connections. From that it decides whether the cluster has room for more entries (disks.go), and which voter
-// should lead next (successors.go). Not promised to importers outside this repository.
+// Package followers holds what a leader knows of its followers from their responses: their logs, their disks and
+// their connections. From that it decides whether the cluster has space for more entries (disks.go), and which voter
+// should lead next (successors.go). It belongs to the replica's consensus layer. Not promised to importers outside
+// this repository.
 package followers
 
 import (
@@ -22,9 +23,9 @@ type Table struct {
 	transfers    chan Transfer // capacity 1
 	anyLow       atomic.Bool   // some report is low; every produce reads it
 
-	mu       sync.Mutex
-	reports  map[string]report // by id; guarded by mu
-	answered wait.Signal       // fired by each answer; guarded by mu
+	mu        sync.Mutex
+	reports   map[string]report // by id; guarded by mu
+	responded wait.Signal       // fired by each response; guarded by mu
 }
 
 // New returns an empty table for the leader with the given node id. heartbeat is Raft's heartbeat timeout.
@@ -35,14 +36,14 @@ func New(leader string, heartbeat time.Duration) *Table {
 	}
 }
 
-// report is the state of a follower according to its answers.
+// report is the state of a follower according to its responses.
 type report struct {
 	low          bool // its disk is below its reserve
 	exhausted    bool // as reserve.Disk.IsExhausted
 	log          peerLog
 	lastIndex    uint64    // of its log
 	movedAt      time.Time // when lastIndex last changed, or it returned
-	answeredAt   time.Time // when it last answered
+	respondedAt  time.Time // when it last responded
 	unreached    []string  // voters that it cannot connect to
 	lastTransfer uint64    // number of the last transfer it asked for
 }
@@ -53,10 +54,11 @@ type Transfer struct {
 	raftnet.TransferRequest
 }
 
-// Record notes a follower's answer to an AppendEntries.
+// Record notes a follower's response to an AppendEntries.
 func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 	refused := raftnet.IsRefusal(err)
 	if err != nil && !refused {
+		// A failed call is no sign of life, and must not keep the follower's report current.
 		return
 	}
 	low := refused || raftnet.IsLow(resp)
@@ -65,14 +67,14 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	prev := t.reports[id]
 	next := prev
 	next.low = low
-	next.answeredAt = time.Now()
+	next.respondedAt = time.Now()
 	if !t.isCurrent(prev) || low != prev.low {
-		next.movedAt = next.answeredAt
+		next.movedAt = next.respondedAt
 	}
 	if err == nil {
 		if resp.LastLog != prev.lastIndex {
 			next.lastIndex = resp.LastLog
-			next.movedAt = next.answeredAt
+			next.movedAt = next.respondedAt
 		}
 		next.log = prev.log.after(req, resp)
 		remarks := raftnet.ReadRemarks(resp.Addr)
@@ -82,12 +84,12 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 			select {
 			case t.transfers <- Transfer{id, *transfer}:
 				next.lastTransfer = transfer.Number
-			default: // another request is pending; the next answer asks again
+			default: // another request is pending; the next response asks again
 			}
 		}
 	}
 	t.reports[id] = next
-	t.answered.Fire()
+	t.responded.Fire()
 	if prev.low == low {
 		return
 	}
@@ -99,23 +101,24 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 }
 
 // peerLog is how much of this leader's log a peer has. Entries, announcements of commits and heartbeats
-// travel on different connections, so the leader can get their answers in any order.
+// travel on different connections, so the leader can get their responses in any order.
 type peerLog struct {
 	term     uint64
 	accepted uint64 // the highest entry that the peer has accepted in term
-	length   uint64 // last index of the peer's log; less than p.accepted if the peer lost entries, or its answer came late
+	length   uint64 // last index of the peer's log; less than p.accepted if the peer lost entries, or its response came late
 }
 
 // end returns the last entry of this leader that the peer is known to have.
 func (p peerLog) end() uint64 { return min(p.accepted, p.length) }
 
-// after returns p as changed by the peer's answer to req. The answer to a heartbeat gives only the length
-// of the peer's log, not which leader wrote it. If that answer is late, the next one corrects it.
+// after returns p as changed by the peer's response to req. The response to a heartbeat gives only the length
+// of the peer's log, not which leader wrote it. If that response is late, the next one corrects it.
 func (p peerLog) after(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) peerLog {
 	if req.Term < p.term {
 		return p
 	}
 	if req.Term > p.term || !resp.Success {
+		// Another leader may have replaced the entries that the peer had accepted, or the peer has lost them.
 		p = peerLog{term: req.Term}
 	}
 	switch {
@@ -137,17 +140,17 @@ func (t *Table) reportOf(id string) report {
 	return t.reports[id]
 }
 
-// AnsweredAt returns when a follower last answered, or the zero time if it never has.
-func (t *Table) AnsweredAt(id string) time.Time { return t.reportOf(id).answeredAt }
+// AnsweredAt returns when a follower last responded, or the zero time if it never has.
+func (t *Table) AnsweredAt(id string) time.Time { return t.reportOf(id).respondedAt }
 
 // isCurrent reports whether r is recent enough to describe its follower.
-func (t *Table) isCurrent(r report) bool { return time.Since(r.answeredAt) < t.maxReportAge }
+func (t *Table) isCurrent(r report) bool { return time.Since(r.respondedAt) < t.maxReportAge }
 
-// NextAnswer returns a channel that the next answer of any follower closes.
+// NextAnswer returns a channel that the next response of any follower closes.
 func (t *Table) NextAnswer() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.answered.Next()
+	return t.responded.Next()
 }
 
 // Transfers returns a channel of the followers' requests for a leadership transfer. It delivers each request once.
@@ -160,7 +163,8 @@ func (t *Table) Slowest(patience time.Duration) uint64 {
 	defer t.mu.Unlock()
 	last := uint64(math.MaxUint64)
 	for _, r := range t.reports {
-		if time.Since(r.movedAt) < patience && !r.low && (t.isCurrent(r) || r.log.end() == 0) {
+		mayCatchUp := !r.low && (t.isCurrent(r) || r.log.end() == 0)
+		if mayCatchUp && time.Since(r.movedAt) < patience {
 			last = min(last, r.log.end())
 		}
 	}

@@ -1,5 +1,5 @@
 // Package future waits for the futures of hashicorp/raft, and ends the wait if Raft forgets one (I13 in replica's
-// DESIGN.md).
+// DESIGN.md). It belongs to the replica's consensus layer.
 package future
 
 import (
@@ -11,11 +11,11 @@ import (
 )
 
 // EndWith makes a future of hashicorp/raft end with raft.ErrRaftShutdown when done is closed. Otherwise a
-// future that Raft had not answered when it shut down blocks its waiter forever. The library has a channel
+// future that Raft had not resolved when it shut down blocks its waiter forever. The library has a channel
 // for this (deferError.ShutdownCh, exported in an unexported struct) but sets it on some futures only. Call
 // EndWith before Error, which is the only reader of that field.
 //
-// It returns false if the future already holds its answer, which means that nothing was enqueued.
+// It returns false if the future already holds its response, which means that nothing was enqueued.
 func EndWith(f raft.Future, done chan struct{}) bool {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
@@ -36,20 +36,20 @@ func Await(ctx context.Context, f raft.Future, raftGone <-chan struct{}) error {
 	if !EndWith(f, end) {
 		return f.Error()
 	}
-	answered := make(chan struct{})
+	responded := make(chan struct{})
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
 		select {
 		case <-ctx.Done():
 		case <-raftGone:
-		case <-answered:
+		case <-responded:
 			return
 		}
 		close(end)
 	}()
 	err := f.Error()
-	close(answered)
+	close(responded)
 	<-watched
 	if errors.Is(err, raft.ErrRaftShutdown) && ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -50,7 +50,8 @@ func (c *pace) committed(awaited int) {
 	}
 	if c.eager > 0 {
 		c.quietAt = time.Now().Add(2 * c.wait) // twice, since the announcement itself delays the producers
-		c.wait, c.eager = 0, c.eager-1
+		c.wait = 0
+		c.eager--
 	}
 }
 
@@ -86,8 +87,11 @@ func (c *pace) expired() {
 // Committed tells the leader's transport that the commit index has advanced. The argument is the number of records and
 // changes that the newly committed entries make visible to readers.
 func (t *Transport) Committed(awaited int) {
-	if t.push != nil && t.push.committed(awaited) {
-		// Let the announcements go before the producers' answers, since a reader is one hop further away.
+	if t.push == nil {
+		return
+	}
+	if t.push.committed(awaited) {
+		// Let the announcements go before the producers' responses, since a reader is one hop further away.
 		runtime.Gosched()
 	}
 }
@@ -98,7 +102,9 @@ func (p *pusher) committed(awaited int) (sends bool) {
 	defer p.mu.Unlock()
 	p.pace.committed(awaited)
 	for _, f := range p.followers {
-		sends = p.announceSoon(f) || sends
+		if p.announceSoon(f) {
+			sends = true
+		}
 	}
 	return sends
 }
@@ -119,7 +125,7 @@ func (p *pusher) noteContact(id string, ok, hasReaders bool) {
 }
 
 // needsAnnouncement reports whether a follower has committed entries that it does not know to be committed. It returns
-// false while a request to the follower is outstanding, since the leader checks again after the answer. The caller
+// false while a request to the follower is outstanding, since the leader checks again after the response. The caller
 // holds mu.
 func (p *pusher) needsAnnouncement(f *follower) bool {
 	return f.inFlight == nil && !f.isAnnouncing && f.knownCommit < min(p.commit(), f.end)
@@ -139,7 +145,8 @@ func (p *pusher) announceSoon(f *follower) (sends bool) {
 	case wait == 0:
 		return p.announce(f)
 	case c.timer == nil:
-		c.armed, c.timer = wait, time.AfterFunc(wait, p.announceDue)
+		c.armed = wait
+		c.timer = time.AfterFunc(wait, p.announceDue)
 	case c.armed == 0 || wait < c.armed:
 		c.armed = wait
 		c.timer.Reset(wait)
@@ -163,7 +170,7 @@ func (p *pusher) announceDue() {
 }
 
 // announce begins to send a follower the commit index. It returns false if the transport is closed. Entries that come
-// meanwhile do not wait for the answer. The caller holds mu.
+// meanwhile do not wait for the response. The caller holds mu.
 func (p *pusher) announce(f *follower) bool {
 	if !p.t.begin() {
 		return false
@@ -186,8 +193,10 @@ func (p *pusher) sendCommit(f *follower, req *raft.AppendEntriesRequest) {
 		f.end = 0
 	case err != nil: // sent again when a heartbeat reaches the follower
 	case !isAccepted(req, &resp):
+		// The follower no longer confirms f.end, so pusher.take must not report these entries as stored.
 		f.end = 0
 	default:
+		// The follower commits no further than the request verifies (I6), so it needs the rest announced later.
 		f.knownCommit = max(f.knownCommit, min(req.PrevLogEntry, req.LeaderCommitIndex))
 		p.announceSoon(f)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// Ask asks one voter for its frontiers, and retries until it answers or ctx ends.
+// Ask asks one voter for its frontiers, and retries until it responds or ctx ends.
 //
 // The question is a request for a pre-vote in term 0, which changes nothing at a voter
 // of any version.
@@ -33,13 +33,13 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 	return election.Answer{}, false
 }
 
-// header returns the header of a request or an answer from this node.
+// header returns the header of a request or a response from this node.
 func (t *Transport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)}
 }
 
-// answerAsk answers another node's Ask.
-func (t *Transport) answerAsk(rpc raft.RPC, asker string) error {
+// respondToAsk responds to another node's Ask.
+func (t *Transport) respondToAsk(rpc raft.RPC, asker string) error {
 	voters := t.opt.VoterIDs()
 	if len(voters) == 0 {
 		return errStarting // the other node asks again
@@ -52,9 +52,9 @@ func (t *Transport) answerAsk(rpc raft.RPC, asker string) error {
 
 var errStarting = errors.New("this node has just started and cannot tell yet")
 
-// answerWithLaterTerm answers a candidate of a term in which this node may have voted. The answer names a later term.
+// respondWithLaterTerm responds to a candidate of a term in which this node may have voted. The response names a later term.
 // The candidate adopts that term, and stands for election in the following one.
-func (t *Transport) answerWithLaterTerm(rpc raft.RPC) {
+func (t *Transport) respondWithLaterTerm(rpc raft.RPC) {
 	header := t.header()
 	term := max(t.opt.Term(), t.opt.Votes.FreeTerm())
 	if _, pre := rpc.Command.(*raft.RequestPreVoteRequest); pre {

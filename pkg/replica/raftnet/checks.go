@@ -11,15 +11,15 @@ import (
 )
 
 // The checks in this file run before Raft sees a peer's request. If a check returns an error, the peer gets that error
-// as its answer. If it returns done == true, it has answered the request, and Raft must not get it.
+// as its response. If it returns done == true, it has responded to the request, and Raft must not get it.
 
-// checkEntries validates and adjusts an AppendEntries (see harden), and arranges for its answer to carry this node's
+// checkEntries validates and adjusts an AppendEntries (see harden), and arranges for its response to carry this node's
 // remarks.
 func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (err error) {
 	if t.opt.Votes != nil && IsHeartbeat(req) {
 		t.opt.Votes.Frontiers.Merge(*heartbeatFrontiers(req))
 	}
-	ex.answered, err = t.harden(req)
+	ex.responded, err = t.harden(req)
 	if err != nil {
 		return err
 	}
@@ -35,17 +35,17 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 	return nil
 }
 
-// checkPreVote applies Options.Votes to a request for a pre-vote, and answers the question of Ask.
+// checkPreVote applies Options.Votes to a request for a pre-vote, and responds to the question of Ask.
 func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, peer string) (done bool, err error) {
 	if req.Term == 0 && t.opt.Votes != nil {
-		return true, t.answerAsk(rpc, peer)
+		return true, t.respondToAsk(rpc, peer)
 	}
 	candidateLast := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
 	if err := t.opt.Votes.CheckVote(peer, candidateLast); err != nil {
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) && t.opt.IsLeaderless() { // with a leader, Raft refuses without disturbing it
-		t.answerWithLaterTerm(rpc)
+		t.respondWithLaterTerm(rpc)
 		return true, nil
 	}
 	t.admitUnknownCandidate(&req.RPCHeader, candidateLast)
@@ -55,6 +55,7 @@ func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, 
 // checkVote applies Options.Votes to a request for a vote.
 func (t *Transport) checkVote(rpc raft.RPC, req *raft.RequestVoteRequest, peer string) (done bool, err error) {
 	if t.opt.Votes != nil {
+		// The frontiers come before the check: the candidate may be the first to tell this node what it has lost.
 		t.opt.Votes.Frontiers.Merge(*voteFrontiers(req))
 	}
 	candidateLast := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
@@ -62,7 +63,8 @@ func (t *Transport) checkVote(rpc raft.RPC, req *raft.RequestVoteRequest, peer s
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) {
-		t.answerWithLaterTerm(rpc)
+		// Raft knows only the stored vote, and could cast a second one in this term (I27).
+		t.respondWithLaterTerm(rpc)
 		return true, nil
 	}
 	t.admitUnknownCandidate(&req.RPCHeader, candidateLast)
@@ -96,7 +98,8 @@ func (t *Transport) admitUnknownCandidate(h *raft.RPCHeader, candidateLast rafts
 }
 
 // harden validates an AppendEntries, and adjusts it so that Raft handles it correctly.
-func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err error) {
+func (t *Transport) harden(req *raft.AppendEntriesRequest) (responded func(), err error) {
+	// The store treats a gap or an extension as fatal, so one malformed request would stop this node (I11).
 	for i, e := range req.Entries {
 		switch {
 		case e == nil || e.Index != req.PrevLogEntry+1+uint64(i):
@@ -116,10 +119,12 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 		}
 	}
 	if !IsHeartbeat(req) && t.opt.OnAppend != nil {
-		answered = t.opt.OnAppend(req.Term, req.LeaderCommitIndex)
+		// This comes before the clamp. With the clamped index, a node that is far behind would seem to have caught up.
+		responded = t.opt.OnAppend(req.Term, req.LeaderCommitIndex)
 	}
 	raiseToStart(req, t.opt.Start)
 	if verified := req.PrevLogEntry + uint64(len(req.Entries)); req.LeaderCommitIndex > verified {
+		// Raft commits up to the end of its own log, whose tail may still be a deposed leader's (I6).
 		req.LeaderCommitIndex = verified
 	}
 	if t.opt.Admit != nil {
@@ -127,7 +132,7 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 			return nil, err
 		}
 	}
-	return answered, nil
+	return responded, nil
 }
 
 // raiseToStart moves an AppendEntries that begins below this node's log to the log's start. Everything below the

@@ -37,7 +37,7 @@ func (t *Transport) Accept(conn net.Conn, certName string) {
 			}
 			return
 		}
-		in := &inbound{t: t, peer: pre.From, wire: newWire(conn, answerSettings), evicted: tracked.evicted}
+		in := &inbound{t: t, peer: pre.From, wire: newWire(conn, responseSettings), evicted: tracked.evicted}
 		in.logFailure(in.serve())
 	}()
 }
@@ -91,6 +91,7 @@ func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn,
 	conn.peer = peer
 	conn.number = t.admitted
 	if len(peerConns) >= maxInbound && peer != "" {
+		// The peer has most likely abandoned the oldest one. Refusing the new one instead would lock the peer out.
 		oldest = slices.MinFunc(peerConns, func(a, b *trackedConn) int { return cmp.Compare(a.number, b.number) })
 		oldest.peer = ""
 	}
@@ -103,60 +104,63 @@ type inbound struct {
 	t       *Transport
 	peer    string
 	wire    *wire
-	evicted <-chan struct{} // closed when the connection has to make room for a newer one
+	evicted <-chan struct{} // closed when the connection is evicted for a newer one
 }
 
 // logFailure logs the error that ends the connection, unless one of the two nodes has closed it.
 func (in *inbound) logFailure(err error) {
-	if err = unwrapCodecError(err); err != nil && !isClosedConn(err) && !errors.Is(err, io.ErrUnexpectedEOF) && in.t.ctx.Err() == nil {
+	err = unwrapCodecError(err)
+	isClosed := isClosedConn(err) || errors.Is(err, io.ErrUnexpectedEOF) || in.t.ctx.Err() != nil
+	if err != nil && !isClosed {
 		in.t.opt.Logger.Error("raft connection failed", "peer", in.peer, "err", err)
 	}
 }
 
-// exchange is one RPC and the steps that follow Raft's answer.
+// exchange is one RPC and the steps that follow Raft's response.
 type exchange struct {
-	rpc      raft.RPC
-	answers  chan raft.RPCResponse     // capacity 1: Raft never blocks on it
-	edits    []func(*raft.RPCResponse) // change the answer, in this order
-	answered func()                    // may be nil
+	rpc       raft.RPC
+	responses chan raft.RPCResponse     // capacity 1: Raft never blocks on it
+	edits     []func(*raft.RPCResponse) // change the response, in this order
+	responded func()                    // may be nil
 
 	isAnnouncement bool // the request brings only the commit index
 }
 
 func newExchange(req raft.WithRPCHeader) *exchange {
-	answers := make(chan raft.RPCResponse, 1)
-	return &exchange{rpc: raft.RPC{Command: req, RespChan: answers}, answers: answers}
+	responses := make(chan raft.RPCResponse, 1)
+	return &exchange{rpc: raft.RPC{Command: req, RespChan: responses}, responses: responses}
 }
 
-// serve passes the peer's requests to Raft, each after the previous one is answered, and returns when the connection
+// serve passes the peer's requests to Raft, each after the previous one has its response, and returns when the connection
 // fails. While Raft stores a large request, serve reads and decodes the next (see stream).
 func (in *inbound) serve() error {
-	var answering sync.WaitGroup
-	defer answering.Wait()
+	var responding sync.WaitGroup
+	defer responding.Wait()
 	for {
 		req, err := in.wire.readRequest()
 		if err != nil {
 			return err
 		}
-		answering.Wait()
+		// Responses carry no id, so one that overtook another would be taken for the response to other entries.
+		responding.Wait()
 		ex := newExchange(req)
 		entries, isAppend := req.(*raft.AppendEntriesRequest)
 		large := isAppend && in.t.isLarge(entries) // before Raft owns the request
 		ex.isAnnouncement = isAppend && len(entries.Entries) == 0 && !IsHeartbeat(entries)
 		if err := in.dispatch(ex); err != nil {
-			ex.edits, ex.answered = nil, nil
+			ex.edits, ex.responded = nil, nil
 			ex.rpc.Respond(nil, err)
 		}
 		if large {
-			answering.Go(func() {
-				if err := in.answer(ex); err != nil {
+			responding.Go(func() {
+				if err := in.respond(ex); err != nil {
 					in.logFailure(err)
 					_ = in.wire.conn.Close() // ends the read of the next request
 				}
 			})
 			continue
 		}
-		if err := in.answer(ex); err != nil {
+		if err := in.respond(ex); err != nil {
 			return err
 		}
 		if _, isInstall := req.(*raft.InstallSnapshotRequest); isInstall {
@@ -165,30 +169,31 @@ func (in *inbound) serve() error {
 	}
 }
 
-// answer waits for the answer of an exchange, and sends it.
-func (in *inbound) answer(ex *exchange) error {
+// respond waits for the response of an exchange, and sends it.
+func (in *inbound) respond(ex *exchange) error {
 	select {
-	case resp := <-ex.answers:
+	case resp := <-ex.responses:
 		for _, edit := range ex.edits {
 			edit(&resp)
 		}
-		if ex.answered != nil {
-			ex.answered()
+		if ex.responded != nil {
+			ex.responded()
 		}
 		if ex.isAnnouncement {
-			runtime.Gosched() // readers get the committed records first, since a commit rarely waits for this answer
+			runtime.Gosched() // readers get the committed records first, since a commit rarely waits for this response
 		}
-		return in.wire.writeAnswer(resp)
+		return in.wire.writeResponse(resp)
 	case <-in.t.ctx.Done():
 		return errTransportClosed
 	}
 }
 
-// dispatch checks an RPC and gives it to Raft, unless the transport answers it. The caller sends a returned error to
-// the peer as the answer.
+// dispatch checks an RPC and gives it to Raft, unless the transport responds itself. The caller sends a returned error to
+// the peer as the response.
 func (in *inbound) dispatch(ex *exchange) error {
 	t := in.t
 	if h := ex.rpc.Command.(raft.WithRPCHeader).GetRPCHeader(); string(h.ID) != in.peer || string(h.Addr) != in.peer {
+		// Raft trusts the header, so a peer could otherwise lead or collect votes under another node's id (I11).
 		return fmt.Errorf("rpc claims to come from %q, but the connection belongs to %s", h.ID, in.peer)
 	}
 	var done bool

@@ -16,17 +16,17 @@ import (
 // them.
 const refusedPause = time.Second
 
-// ErrRefused is the answer of a node that accepts no more records. The leader receives it as the start of
+// ErrRefused is the response of a node that accepts no more records. The leader receives it as the start of
 // an error text.
 var ErrRefused = errors.New("disk below its reserve: no records are taken")
 
-// lowSuffix ends the header's address in an answer to an AppendEntries while the node is below its reserve.
-// The library ignores the headers of answers. Every heartbeat thus reports the disk's state, and a new
+// lowSuffix ends the header's address in a response to an AppendEntries while the node is below its reserve.
+// The library ignores the headers of responses. Every heartbeat thus reports the disk's state, and a new
 // leader knows it at once.
 var lowSuffix = []byte("\x00low")
 
-// addLowSuffix adds lowSuffix to an answer. If the node refused entries only because its disk is full, addLowSuffix
-// sets the answer's error to ErrRefused instead: Success=false would make the leader search back through its log
+// addLowSuffix adds lowSuffix to a response. If the node refused entries only because its disk is full, addLowSuffix
+// sets the response's error to ErrRefused instead: Success=false would make the leader search back through its log
 // needlessly.
 func addLowSuffix(resp *raft.RPCResponse, full bool) {
 	r, ok := resp.Response.(*raft.AppendEntriesResponse)
@@ -45,7 +45,7 @@ func IsRefusal(err error) bool {
 	return err != nil && strings.HasPrefix(err.Error(), ErrRefused.Error())
 }
 
-// IsLow reports whether the node that gave an answer is below its reserve.
+// IsLow reports whether the node that gave a response is below its reserve.
 func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.Addr, lowSuffix) }
 
 // retryWithoutRecords retries a request to a peer that refuses records. It sends only the commit index and the entries
@@ -62,7 +62,7 @@ func (t *Transport) retryWithoutRecords(req *raft.AppendEntriesRequest, call fun
 	}
 	req.Entries = req.Entries[:n]
 	err := t.retryOnClosedConn(call)
-	if IsRefusal(err) && n > 0 { // there is no room for these either
+	if IsRefusal(err) && n > 0 { // there is no space for these either
 		req.Entries = nil
 		err = t.retryOnClosedConn(call)
 	}

@@ -28,25 +28,25 @@ type Options struct {
 	// Restored is called when Raft has restored its state, before it does anything else.
 	Restored func()
 	// OnAppend is called for every AppendEntries that is not a heartbeat, with the leader's term and its
-	// commit index before any clamp. If it returns a function, that is called once Raft has answered.
+	// commit index before any clamp. If it returns a function, that is called once Raft has responded.
 	// May be nil.
 	OnAppend func(term, commit uint64) func()
 	// HasToReplicate reports whether this node, in that term, still has to replicate to that peer.
 	HasToReplicate func(id string, term uint64) bool
-	// Install decides about a checkpoint that a leader sends. It answers the RPC, or leaves it
-	// unanswered when Raft is about to be stopped. It need not read the state. If it needs the state and
+	// Install decides about a checkpoint that a leader sends. It responds to the RPC, or sends no
+	// response when Raft is about to be stopped. It need not read the state. If it needs the state and
 	// req.Size is 0, it responds with ErrStateNeeded.
 	Install func(rpc raft.RPC, req *raft.InstallSnapshotRequest, state io.Reader)
 	// Answers records which peers confirm this node as their leader.
 	Answers *Answers
 
-	// Admit returns an error if this node has no room for the entries. If it is nil, all entries are accepted.
+	// Admit returns an error if this node has no free space for the entries. If it is nil, all entries are accepted.
 	Admit func([]*raft.Log) error
 	// IsDiskLow reports whether this node's disk is below the reserve, and DiskFullCount counts the writes that the store
 	// refused for a full disk. Set both or neither.
 	IsDiskLow     func() bool
 	DiskFullCount func() uint64
-	// Answered is called with a peer's answer to an AppendEntries. A failure in a stream is left out, since an
+	// Answered is called with a peer's response to an AppendEntries. A failure in a stream is left out, since an
 	// ordinary request follows it. May be nil.
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
 	// Remarks returns this node's encoded remarks for its leader. May be nil.
@@ -65,7 +65,7 @@ type Options struct {
 	// Commit returns Raft's commit index. If it is set, a leader sends entries while it stores them, and
 	// announces a commit when it happens (see pusher). If it is nil, only the library sends.
 	Commit func() uint64
-	// AnswerTTL is how long an answer to pushed entries counts as a sign of life.
+	// AnswerTTL is how long a response to pushed entries counts as a sign of life.
 	AnswerTTL time.Duration
 
 	// MaxBytes is the size at which an outgoing AppendEntries is cut; 0: 4 MiB.

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// A dialer sends this preface first on a Raft connection. There is no answer.
+// A dialer sends this preface first on a Raft connection. There is no response.
 //
 //	magic 8B | uuid length u8, uuid | from length u8, from | to length u8, to
 //
@@ -75,6 +75,7 @@ func (p preface) check(cluster, id, certName string) error {
 	case p.Cluster != cluster:
 		return &identity.MismatchError{Bound: cluster, Got: p.Cluster}
 	case p.To != id:
+		// A wiped node has a new id. Under its former one, it could vote a second time in a term (I11).
 		return fmt.Errorf("connection is for node %q, this is %q", p.To, id)
 	case p.From == id:
 		return fmt.Errorf("connection claims to come from this node itself, %q", id)

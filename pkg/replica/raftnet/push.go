@@ -15,15 +15,15 @@ import (
 // Entries: the library sends an entry only after the leader has stored it, so a commit takes two consecutive
 // syncs. Raft allows sending it earlier (Ongaro's thesis, 10.2.1), because a leader counts itself for an
 // entry only when its own disk has it. The pusher sends an AppendEntries like the library's. When the library
-// then sends the same entries, the follower has answered already, or is about to, and the library gets that
-// answer without another request. So only the library counts which nodes have an entry.
+// then sends the same entries, the follower has responded already, or is about to, and the library gets that
+// response without another request. So only the library counts which nodes have an entry.
 //
 // The commit index: followers learn it with the next entry. If none follows a commit, an
 // AppendEntries without entries tells them (announce.go).
 type pusher struct {
 	t        *Transport
 	commit   func() uint64 // Raft's commit index
-	freshFor time.Duration // how long an answer counts as a sign of life
+	freshFor time.Duration // how long a response counts as a sign of life
 	jobs     chan func()   // unbuffered: idle workers receive from it
 
 	// offered is the last entry that followers may have been sent and that is not in this
@@ -47,7 +47,7 @@ type follower struct {
 	confirmedAt  time.Time      // when the follower last confirmed how much of the log it has
 	inFlight     chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
 	isAnnouncing bool           // an AppendEntries without entries is outstanding
-	hasReaders   bool           // its latest answer said that clients read from it
+	hasReaders   bool           // its latest response said that clients read from it
 
 	catchUpState
 }
@@ -78,6 +78,7 @@ func (t *Transport) Offered() uint64 {
 // begin sends logs, which this node begins to store, to every follower that has all entries
 // before them. It reports whether there is such a follower.
 func (p *pusher) begin(logs []*raft.Log) (sends bool) {
+	// This comes before any send. A repairing follower cuts off entries that its leader claims to lack (I28).
 	p.offered.Store(logs[len(logs)-1].Index)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,7 +87,12 @@ func (p *pusher) begin(logs []*raft.Log) (sends bool) {
 	// Go runs the goroutine first that was started last, so followers with readers get the entries first.
 	for _, hasReaders := range [...]bool{false, true} {
 		for _, f := range p.followers {
-			sends = f.hasReaders == hasReaders && p.offer(f) || sends
+			if f.hasReaders != hasReaders {
+				continue
+			}
+			if p.offer(f) {
+				sends = true
+			}
 		}
 	}
 	return sends
@@ -100,14 +106,18 @@ func (p *pusher) end() {
 
 // offer sends a follower the entries that are being stored, if the follower has all earlier entries. It reports
 // whether it sends them. If a request with entries to the follower is outstanding, offer does nothing, and
-// pusher.answered calls it again later. The caller holds mu.
+// pusher.responded calls it again later. The caller holds mu.
 func (p *pusher) offer(f *follower) bool {
 	if len(p.storing) == 0 || f.term != p.storing[0].Term {
+		// What the follower confirmed in another term says nothing about its log now.
 		return false
 	}
 	first := p.storing[0].Index
 	last := p.storing[len(p.storing)-1].Index
-	if f.inFlight != nil || f.end+1 < first || f.end >= last || !p.t.begin() {
+	if f.inFlight != nil || f.end+1 < first || f.end >= last {
+		return false
+	}
+	if !p.t.begin() {
 		return false
 	}
 	f.inFlight = make(chan struct{})
@@ -158,6 +168,7 @@ func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.
 		t.opt.OnSend(req)
 	}
 	shorten(req, t.maxBytes())
+	// The round is read before the request goes out, or an older request could confirm a newer read (I16).
 	started := t.opt.Answers.started()
 	if !t.opt.HasToReplicate(id, req.Term) { // a peer that was removed has had its last request
 		return resp, errNotReplicated
@@ -173,7 +184,7 @@ func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.
 func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.t.wg.Done()
 	resp, err := p.sendOnce(f.id, req)
-	p.answered(f, req, err == nil && isAccepted(req, &resp))
+	p.responded(f, req, err == nil && isAccepted(req, &resp))
 }
 
 // take is called before the library sends a request with entries. It waits for any outstanding request to
@@ -181,13 +192,14 @@ func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 //
 // If the follower has already confirmed the first of the entries, take cuts the request to the entries that the
 // follower has, fills in resp, and returns done == true. Otherwise the caller must send the request, and then call
-// pusher.answered with f unless f is nil.
+// pusher.responded with f unless f is nil.
 func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (f *follower, done bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for {
 		f := p.followers[id]
 		if f == nil || f.term < req.Term {
+			// Nothing carries over from an earlier term, since another leader may have replaced the follower's entries.
 			f = &follower{id: id, term: req.Term, header: req.RPCHeader}
 			p.followers[id] = f
 		}
@@ -195,6 +207,8 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 		case f.term > req.Term:
 			return nil, false // the library has not noticed that this term is over
 		case f.end > req.PrevLogEntry && time.Since(f.confirmedAt) < p.freshFor:
+			// Raft counts the follower for every entry that is left in req. It also takes the response for a sign of life, so an
+			// old one would keep a partitioned leader in office.
 			req.Entries = req.Entries[:min(f.end-req.PrevLogEntry, uint64(len(req.Entries)))]
 			*resp = raft.AppendEntriesResponse{Term: req.Term, LastLog: f.end, Success: true}
 			return f, true
@@ -225,7 +239,7 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 	}
 }
 
-// reconfirm asks a follower to confirm that it has the entries up to the given index. Its earlier answer is too old to
+// reconfirm asks a follower to confirm that it has the entries up to the given index. Its earlier response is too old to
 // count as a sign of life, but the entries need not be sent again.
 func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	n := min(end-req.PrevLogEntry, uint64(len(req.Entries)))
@@ -236,7 +250,7 @@ func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesReque
 	probe.Entries = nil
 	got, err := p.sendOnce(f.id, &probe)
 	confirmed := err == nil && isAccepted(req, &got)
-	p.answered(f, &probe, confirmed)
+	p.responded(f, &probe, confirmed)
 	if confirmed {
 		req.Entries = req.Entries[:n]
 		*resp = got
@@ -244,11 +258,12 @@ func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesReque
 	return confirmed
 }
 
-// answered records whether a follower has accepted the entries of req, and offers it the entries that are
+// responded records whether a follower has accepted the entries of req, and offers it the entries that are
 // being stored by now.
-func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted bool) {
+func (p *pusher) responded(f *follower, req *raft.AppendEntriesRequest, accepted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// After a failure nothing is known. If f.end stayed, take could count the follower for entries that it lacks.
 	f.end = 0
 	if accepted {
 		newest := newestOf(req)

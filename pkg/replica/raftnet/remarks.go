@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower appends remarks for its leader to its id, in the header's address of each answer to an
-// AppendEntries. The library ignores the headers of answers, and a leader of another version skips remarks
+// A follower appends remarks for its leader to its id, in the header's address of each response to an
+// AppendEntries. The library ignores the headers of responses, and a leader of another version skips remarks
 // that it does not know. Remarks need only the connection that the leader opened.
 //
 //	id { \x00 remark }
@@ -18,7 +18,7 @@ import (
 //	to:<term>:<number>:<id>     the leader of that term is asked to transfer leadership to that
 //	                            node, "" for any; the number tells one request from the next
 //	read                        clients read from this node
-//	spent                       this node has no room even for the entries of consumers
+//	spent                       this node has no space even for the entries of consumers
 //	low                         this node is below its reserve; it comes last
 const (
 	remarkSeparator = "\x00"
@@ -33,7 +33,7 @@ type Remarks struct {
 	Unreached   []string         // voters that it cannot connect to
 	Transfer    *TransferRequest // nil: it asks for none
 	HasReaders  bool             // clients read from it
-	IsExhausted bool             // it has no room even for the entries of consumers
+	IsExhausted bool             // it has no space even for the entries of consumers
 }
 
 // TransferRequest asks the leader of a term to transfer its leadership.
@@ -60,7 +60,7 @@ func (r Remarks) Encode() []byte {
 	return b
 }
 
-// ReadRemarks returns the remarks in the address of an answer's header. It skips unknown ones.
+// ReadRemarks returns the remarks in the address of a response's header. It skips unknown ones.
 func ReadRemarks(addr []byte) (r Remarks) {
 	_, remarks, _ := bytes.Cut(addr, []byte(remarkSeparator))
 	for part := range bytes.SplitSeq(remarks, []byte(remarkSeparator)) {
@@ -91,7 +91,7 @@ func readTransfer(text []byte) *TransferRequest {
 	return &TransferRequest{Term: term, Number: number, Target: string(f[2])}
 }
 
-// addRemarks puts encoded remarks into an answer.
+// addRemarks puts encoded remarks into a response.
 func addRemarks(resp *raft.RPCResponse, encoded []byte) {
 	if r, ok := resp.Response.(*raft.AppendEntriesResponse); ok && resp.Error == nil {
 		r.RPCHeader.Addr = append(bytes.Clone(r.RPCHeader.Addr), encoded...)

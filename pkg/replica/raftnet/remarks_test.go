@@ -9,8 +9,8 @@ import (
 
 // A follower's remarks reach the leader together with the state of its disk. A leader whose version supports neither
 // takes the whole field for a node id.
-func TestRemarksInAnAnswer(t *testing.T) {
-	answer := func() raft.RPCResponse {
+func TestRemarksInAResponse(t *testing.T) {
+	response := func() raft.RPCResponse {
 		return raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte("n1.00000001")}, Success: true}}
 	}
 	addr := func(r raft.RPCResponse) []byte { return r.Response.(*raft.AppendEntriesResponse).Addr }
@@ -24,7 +24,7 @@ func TestRemarksInAnAnswer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, low := range []bool{false, true} {
-				resp := answer()
+				resp := response()
 				addRemarks(&resp, want.Encode())
 				if low {
 					addLowSuffix(&resp, false)

@@ -23,7 +23,7 @@ const (
 //
 // With a fixed timeout, a full request on a slow link would fail again and again. A long timeout for all links would
 // delay the retry after a broken connection. So each timeout of a large request doubles its peer's extra time, and a
-// fast answer to a large request resets that time to zero. Writes alone do not show progress: the kernel buffers
+// fast response to a large request resets that time to zero. Writes alone do not show progress: the kernel buffers
 // megabytes.
 type slowLinks struct {
 	mu     sync.Mutex
@@ -107,14 +107,14 @@ func (c *timedConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Read reads the answer.
+// Read reads the response.
 func (c *timedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.finishRPC(err)
 	return n, err
 }
 
-// finishRPC ends the timing of a request that has failed with err or got its answer, and adjusts the peer's
+// finishRPC ends the timing of a request that has failed with err or got its response, and adjusts the peer's
 // extra time.
 func (c *timedConn) finishRPC(err error) {
 	c.mu.Lock()

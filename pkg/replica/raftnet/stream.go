@@ -12,17 +12,17 @@ const streamPause = 30 * time.Second
 
 // stream is the connection on which a leader catches up a follower that is far behind.
 //
-// The library sends a request only after the previous one is answered, so network and disk would wait for each other.
+// The library sends a request only after the previous one has its response, so network and disk would wait for each other.
 // But it passes more entries than fit into one request. The stream sends the next of those entries ahead in a second
 // request, which the follower decodes while it stores the first. The library's next call begins with these entries,
-// and gets the follower's answer to them. The stream waits at most rpcTimeout for that call, which is as long as the
-// network may delay any answer.
+// and gets the follower's response to them. The stream waits at most rpcTimeout for that call, which is as long as the
+// network may delay any response.
 //
 // The stream has no retries. After any failure it closes, and the entries travel in an ordinary request.
 type stream struct {
 	wire  *wire
-	ahead sentRequest // the request that has no answer yet
-	idle  *time.Timer // closes the connection if the library does not call again; nil before the first answer
+	ahead sentRequest // the request that has no response yet
+	idle  *time.Timer // closes the connection if the library does not call again; nil before the first response
 }
 
 // sentRequest describes an AppendEntries. It need not keep the entries, since within a term their indexes identify
@@ -36,7 +36,7 @@ type sentRequest struct {
 
 // catchUpState decides whether a follower gets a stream. Only the goroutine that has set follower.inFlight uses it.
 type catchUpState struct {
-	isBehind    bool      // the follower accepted the last request, an ordinary one that had no room for all entries
+	isBehind    bool      // the follower accepted the last request, an ordinary one that could not carry all entries
 	pausedUntil time.Time // no stream begins before this time
 	stream      *stream   // has sent the next entries; nil if there is none
 }
@@ -73,6 +73,7 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 	pending := s.ahead
 	first := *req
 	rest := *req
+	// The response covers only the entries that were sent ahead, and Raft counts all that stay in req (I9).
 	first.Entries = req.Entries[:pending.entries]
 	first.LeaderCommitIndex = pending.commit
 	last := newestOf(&first)
@@ -86,7 +87,7 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 	}
 	var got raft.AppendEntriesResponse
 	if err == nil {
-		got, err = s.wire.readAnswer()
+		got, err = s.wire.readResponse()
 	}
 	if err == nil && !isAccepted(req, &got) {
 		err = errNotAccepted
@@ -100,7 +101,7 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 		return 0, false
 	}
 	*req, *resp = first, got
-	t.reportAnswer(f.id, req, resp, nil)
+	t.reportResponse(f.id, req, resp, nil)
 	return pending.started, true
 }
 
@@ -110,13 +111,16 @@ var errNotAccepted = errors.New("the follower did not accept the entries")
 // should travel as an ordinary request.
 func (t *Transport) streamFor(f *follower, req *raft.AppendEntriesRequest) (*stream, error) {
 	if s := f.stream; s != nil {
-		if s.idle.Stop() && s.ahead.prev == req.PrevLogEntry && s.ahead.entries <= len(req.Entries) {
+		isOpen := s.idle.Stop()
+		// If Raft asks for other entries than were sent ahead, the pending response would confirm the wrong ones.
+		if isOpen && s.ahead.prev == req.PrevLogEntry && s.ahead.entries <= len(req.Entries) {
 			return s, nil
 		}
 		return nil, errNotContinued
 	}
-	if !f.isBehind || time.Now().Before(f.pausedUntil) || t.slow.extra(f.id) > 0 ||
-		!t.canFillRequest(req.Entries[countFitting(req.Entries, t.maxBytes()):]) {
+	// A stream has fixed timeouts, which a slow link would miss.
+	mayStream := f.isBehind && !time.Now().Before(f.pausedUntil) && t.slow.extra(f.id) == 0
+	if !mayStream || !t.canFillRequest(req.Entries[countFitting(req.Entries, t.maxBytes()):]) {
 		return nil, nil
 	}
 	conn, err := (&outbound{t: t}).Dial(raft.ServerAddress(f.id), rpcTimeout)
@@ -132,7 +136,7 @@ func (t *Transport) streamFor(f *follower, req *raft.AppendEntriesRequest) (*str
 
 var errNotContinued = errors.New("raft did not ask for the next entries in time")
 
-// sendAhead sends as many entries of req as fit into a request, and does not wait for the answer.
+// sendAhead sends as many entries of req as fit into a request, and does not wait for the response.
 func (t *Transport) sendAhead(s *stream, req raft.AppendEntriesRequest) error {
 	shorten(&req, t.maxBytes())
 	s.ahead = sentRequest{prev: req.PrevLogEntry, entries: len(req.Entries), commit: req.LeaderCommitIndex, started: t.opt.Answers.started()}

@@ -41,7 +41,7 @@ type laggingPair struct {
 
 	mu     sync.Mutex
 	stored []*raft.Log // guarded by mu
-	// fault may answer a request in the follower's place. It returns whether it did. Guarded by mu.
+	// fault may respond to a request in the follower's place. It returns whether it did. Guarded by mu.
 	fault func(raft.RPC, *raft.AppendEntriesRequest) bool
 }
 
@@ -93,7 +93,7 @@ func newLaggingPair(t *testing.T, entries int, accept func(net.Conn)) *laggingPa
 	return l
 }
 
-// follow answers requests as a follower's Raft does, until the follower closes. Each takes diskTime.
+// follow responds to requests as a follower's Raft does, until the follower closes. Each takes diskTime.
 func (l *laggingPair) follow(rpcs <-chan raft.RPC, diskTime time.Duration) {
 	for {
 		select {
@@ -240,9 +240,9 @@ func TestTheLibraryLearnsOfANewerTermDuringAStream(t *testing.T) {
 	})
 }
 
-// An answer on the stream counts only for the entries of its own request, even if the Raft library has moved on to
+// A response on the stream counts only for the entries of its own request, even if the Raft library has moved on to
 // other entries.
-func TestAStreamAnswersOnlyForItsEntries(t *testing.T) {
+func TestAStreamRespondsOnlyForItsEntries(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLaggingPair(t, 8*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
@@ -258,9 +258,9 @@ func TestAStreamAnswersOnlyForItsEntries(t *testing.T) {
 	})
 }
 
-// I27: the leader records what a follower has accepted through a stream. Options.Answered also gets each answer, with
+// I27: the leader records what a follower has accepted through a stream. Options.Answered also gets each response, with
 // the commit index that its request carried.
-func TestAStreamReportsItsAnswers(t *testing.T) {
+func TestAStreamReportsItsResponses(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLaggingPair(t, 8*perRequest, nil)
 		frontiers := election.Open(memfs.New(), "/", leaderID, hclog.NewNullLogger())
@@ -327,17 +327,17 @@ func TestAnAbandonedStreamCloses(t *testing.T) {
 	})
 }
 
-// I16: the answer to a request that was sent before a read began does not confirm the leader for that read.
+// I16: the response to a request that was sent before a read began does not confirm the leader for that read.
 func TestARequestAheadOfAReadDoesNotConfirmIt(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLaggingPair(t, 6*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
-		answers := l.leader.opt.Answers
-		answers.Begin(1)
+		responses := l.leader.opt.Answers
+		responses.Begin(1)
 		l.replicate(t, 2*perRequest, 3*perRequest)
-		require.Empty(t, answers.Peers())
+		require.Empty(t, responses.Peers())
 		l.replicate(t, 3*perRequest, 4*perRequest)
-		require.Len(t, answers.Peers(), 1)
+		require.Len(t, responses.Peers(), 1)
 	})
 }
 
@@ -357,7 +357,7 @@ func (l *libraryListener) Accept() (net.Conn, error) {
 // Nodes of an earlier version serve their connections with the library's transport.
 func TestAStreamReachesTheLibrarysTransport(t *testing.T) {
 	listener := &libraryListener{conns: make(chan net.Conn)}
-	sockets, err := net.Listen("tcp", "127.0.0.1:0") // the library answers before it reads on, so the network needs buffers
+	sockets, err := net.Listen("tcp", "127.0.0.1:0") // the library responds before it reads on, so the network needs buffers
 	require.NoError(t, err)
 	defer sockets.Close()
 	var copying sync.WaitGroup

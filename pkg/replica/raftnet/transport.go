@@ -2,8 +2,8 @@
 // hashicorp/raft's transport, and works around open bugs of the library (I5 to I9, I11, I15 in replica's DESIGN.md).
 //
 // It also does more than the library's: a leader sends entries while it stores them (push.go) and keeps two
-// requests under way to a follower that is far behind (stream.go), and the answers of followers carry remarks
-// (remarks.go). Not promised to importers outside this repository.
+// requests in flight to a follower that is far behind (stream.go), and the responses of followers carry remarks
+// (remarks.go). It belongs to the replica's consensus layer. Not promised to importers outside this repository.
 package raftnet
 
 import (
@@ -129,13 +129,13 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		f, done = t.push.take(string(id), req, resp)
 		if done {
 			t.raiseFrontier(string(id), req)
-			return nil // does not count for reads: the answer may be older than a read
+			return nil // does not count for reads: the response may be older than a read
 		}
 	}
 	started, err := t.deliver(f, id, addr, req, resp)
 	accepted := err == nil && isAccepted(req, resp)
 	if f != nil {
-		t.push.answered(f, req, accepted)
+		t.push.responded(f, req, accepted)
 	}
 	if accepted {
 		t.opt.Answers.acknowledged(string(id), req.Term, started)
@@ -150,7 +150,7 @@ func isAccepted(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse
 }
 
 // deliver sends req, or its first entries, through the stream of f or in an ordinary request. f may be nil.
-// It returns the result of Answers.started for the request that resp answers.
+// It returns the result of Answers.started for the request that resp responds to.
 func (t *Transport) deliver(f *follower, id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (started uint64, err error) {
 	if f != nil {
 		if started, ok := t.catchUp(f, req, resp); ok {
@@ -159,7 +159,9 @@ func (t *Transport) deliver(f *follower, id raft.ServerID, addr raft.ServerAddre
 	}
 	passed := len(req.Entries)
 	shorten(req, t.maxBytes())
-	sent, started := len(req.Entries), t.opt.Answers.started()
+	sent := len(req.Entries)
+	// The round is read before the request goes out, or an older request could confirm a newer read (I16).
+	started = t.opt.Answers.started()
 	err = t.appendEntries(id, addr, req, resp)
 	if f != nil {
 		f.isBehind = err == nil && resp.Success && sent < passed && len(req.Entries) == sent
@@ -180,6 +182,7 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	call := func() error { return t.appendOnce(id, addr, req, resp) }
 	if IsHeartbeat(req) {
 		if t.opt.Votes != nil {
+			// No response raises the leader's own frontier. Without it, no peer could tell a restored leader what it has lost.
 			t.opt.Votes.Frontiers.Raise(t.opt.ID, t.opt.Votes.Newest())
 			*heartbeatFrontiers(req) = t.opt.Votes.Frontiers.Wire()
 		}
@@ -192,15 +195,15 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return err
 }
 
-// appendOnce sends one AppendEntries, and notes whether the peer answers.
+// appendOnce sends one AppendEntries, and notes whether the peer responds.
 func (t *Transport) appendOnce(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.out.AppendEntries(id, addr, req, resp)
-	t.reportAnswer(string(id), req, resp, err)
+	t.reportResponse(string(id), req, resp, err)
 	return err
 }
 
-// reportAnswer passes the outcome of an AppendEntries to the node and the pusher.
-func (t *Transport) reportAnswer(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
+// reportResponse passes the outcome of an AppendEntries to the node and the pusher.
+func (t *Transport) reportResponse(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 	if t.opt.Answered != nil {
 		t.opt.Answered(id, req, resp, err)
 	}
@@ -229,6 +232,7 @@ func countFitting(entries []*raft.Log, limit int) int {
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if t.opt.Votes != nil {
+		// Raft has already voted for this node, so only withholding the requests keeps an outdated log from winning.
 		if err := t.opt.Votes.CheckCandidacy(); err != nil {
 			return err
 		}
@@ -251,7 +255,8 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	if err == nil && resp.Granted && !t.opt.Votes.IsFree(req.Term) {
 		// This node may have voted in req.Term before it started, so turn the grant into a refusal with a free term.
 		// Raft adopts the term of the refusal, and becomes a candidate in the term after it.
-		resp.Granted, resp.Term = false, t.opt.Votes.FreeTerm()
+		resp.Granted = false
+		resp.Term = t.opt.Votes.FreeTerm()
 	}
 	return err
 }
@@ -333,7 +338,7 @@ type trackedConn struct {
 	net.Conn
 	peer    string        // id of the peer, for an inbound connection; guarded by Transport.mu
 	number  uint64        // its sequence number among the inbound connections; guarded by Transport.mu
-	evicted chan struct{} // closed when the connection has to make room for a newer one
+	evicted chan struct{} // closed when the connection is evicted for a newer one
 	once    sync.Once
 	release func()
 }

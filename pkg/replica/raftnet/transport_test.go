@@ -210,7 +210,7 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 
 // I9: Raft has one outstanding AppendEntries per peer. Without the rule it keeps several in a pipeline, where
 // the transport does not shorten them.
-func TestOneAppendEntriesIsUnderWay(t *testing.T) {
+func TestOneAppendEntriesIsInFlight(t *testing.T) {
 	a, b := newTransportPair(t)
 	_, err := a.AppendEntriesPipeline(raft.ServerID(b.opt.ID), raft.ServerAddress(b.opt.ID))
 	require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
@@ -271,7 +271,7 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 	})
 }
 
-// A follower whose disk is too full to store entries answers with an error. Success=false would make its leader go back
+// A follower whose disk is too full to store entries responds with an error. Success=false would make its leader go back
 // in the log.
 func TestAFullStoreIsAnError(t *testing.T) {
 	resp := &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002")}}

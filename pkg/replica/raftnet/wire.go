@@ -17,11 +17,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// After the preface, a connection carries the RPCs of raft.NetworkTransport. Answers come in the order of their
+// After the preface, a connection carries the RPCs of raft.NetworkTransport. Responses come in the order of their
 // requests. Each value is the MessagePack form of the library's type.
 //
 //	request:  kind u8 | request | for InstallSnapshot, the checkpoint
-//	answer:   error text, "" for none | response, or nil
+//	response:   error text, "" for none | response, or nil
 const (
 	kindAppendEntries byte = iota
 	kindRequestVote
@@ -30,13 +30,13 @@ const (
 	kindRequestPreVote
 )
 
-// maxRequestBytes bounds the encoded request of a peer: the largest entry, and room for all other fields.
+// maxRequestBytes bounds the encoded request of a peer: the largest entry, and space for all other fields.
 const maxRequestBytes = commitlog.MaxEntryBytes + maxAppendBytes
 
 var errRequestSize = fmt.Errorf("request is larger than %d bytes", maxRequestBytes)
 
-// The settings of a wire that answers requests, and of one that sends entries.
-var answerSettings, entrySettings = newCodecSettings(1 << 10), newCodecSettings(256 << 10)
+// The settings of a wire that responds to requests, and of one that sends entries.
+var responseSettings, entrySettings = newCodecSettings(1 << 10), newCodecSettings(256 << 10)
 
 // codecSettings configure an encoder and a decoder. They are shared, since they cache how each type is coded.
 type codecSettings struct{ enc, dec codec.MsgpackHandle }
@@ -87,7 +87,8 @@ func (s *source) Read(b []byte) (n int, err error) {
 func newWire(conn net.Conn, s *codecSettings) *wire {
 	w := &wire{conn: conn, from: source{conn: conn, left: math.MaxInt64}, w: bufio.NewWriter(conn)}
 	w.r = bufio.NewReader(&w.from)
-	w.dec, w.enc = codec.NewDecoder(w.r, &s.dec), codec.NewEncoder(w.w, &s.enc)
+	w.dec = codec.NewDecoder(w.r, &s.dec)
+	w.enc = codec.NewEncoder(w.w, &s.enc)
 	return w
 }
 
@@ -132,8 +133,8 @@ func (w *wire) decode(req raft.WithRPCHeader) error {
 	return w.slots.decode(w.dec, entries)
 }
 
-// writeAnswer sends the answer to the oldest unanswered request.
-func (w *wire) writeAnswer(resp raft.RPCResponse) error {
+// writeResponse sends the response to the oldest pending request.
+func (w *wire) writeResponse(resp raft.RPCResponse) error {
 	text := ""
 	if resp.Error != nil {
 		text = resp.Error.Error()
@@ -147,7 +148,7 @@ func (w *wire) writeAnswer(resp raft.RPCResponse) error {
 	return w.flush(resp.Response)
 }
 
-// writeEntries sends an AppendEntries, and does not wait for its answer.
+// writeEntries sends an AppendEntries, and does not wait for its response.
 func (w *wire) writeEntries(req *raft.AppendEntriesRequest) error {
 	if err := w.conn.SetWriteDeadline(time.Now().Add(rpcTimeout)); err != nil {
 		return err
@@ -166,8 +167,8 @@ func (w *wire) flush(last any) error {
 	return w.w.Flush()
 }
 
-// readAnswer waits for the answer to the oldest unanswered AppendEntries.
-func (w *wire) readAnswer() (resp raft.AppendEntriesResponse, err error) {
+// readResponse waits for the response to the oldest pending AppendEntries.
+func (w *wire) readResponse() (resp raft.AppendEntriesResponse, err error) {
 	if err := w.conn.SetReadDeadline(time.Now().Add(rpcTimeout)); err != nil {
 		return resp, err
 	}

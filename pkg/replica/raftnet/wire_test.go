@@ -31,7 +31,7 @@ func (c bufferConn) SetWriteDeadline(time.Time) error { return nil }
 // encoded returns the bytes of a request.
 func encoded(t testing.TB, kind byte, req any) []byte {
 	b := bytes.NewBuffer([]byte{kind})
-	require.NoError(t, newWire(bufferConn{w: b}, answerSettings).flush(req))
+	require.NoError(t, newWire(bufferConn{w: b}, responseSettings).flush(req))
 	return b.Bytes()
 }
 
@@ -49,7 +49,7 @@ func TestARequestIsBounded(t *testing.T) {
 	const mib = maxRequestBytes >> 20
 	half := encoded(t, kindAppendEntries, entriesOf(mib/2+1, 1<<20))
 	whole := encoded(t, kindAppendEntries, entriesOf(mib, 1<<20))
-	w := newWire(bufferConn{r: io.MultiReader(bytes.NewReader(half), bytes.NewReader(half), bytes.NewReader(whole))}, answerSettings)
+	w := newWire(bufferConn{r: io.MultiReader(bytes.NewReader(half), bytes.NewReader(half), bytes.NewReader(whole))}, responseSettings)
 	for range 2 {
 		_, err := w.readRequest()
 		require.NoError(t, err)
@@ -61,13 +61,13 @@ func TestARequestIsBounded(t *testing.T) {
 // I12: a peer cannot make a node allocate an entry for each byte that it sends.
 func TestTheEntriesOfARequestAreBounded(t *testing.T) {
 	largest := encoded(t, kindAppendEntries, entriesOf(maxRequestEntries, 1))
-	req, err := newWire(bufferConn{r: bytes.NewReader(largest)}, answerSettings).readRequest()
+	req, err := newWire(bufferConn{r: bytes.NewReader(largest)}, responseSettings).readRequest()
 	require.NoError(t, err)
 	require.Len(t, req.(*raft.AppendEntriesRequest).Entries, maxRequestEntries)
 
 	for name, entry := range map[string]byte{"empty entries": 0x80, "nil entries": 0xc0} {
 		million := append([]byte("\x00\x81\xa7Entries\xdd\x00\x10\x00\x00"), bytes.Repeat([]byte{entry}, 1<<20)...)
-		w := newWire(bufferConn{r: bytes.NewReader(million)}, answerSettings)
+		w := newWire(bufferConn{r: bytes.NewReader(million)}, responseSettings)
 		require.Less(t, testutil.Allocated(func() { _, err = w.readRequest() }), uint64(1<<20), name)
 		require.ErrorContains(t, err, "cannot expand array", name)
 	}
@@ -90,7 +90,7 @@ func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 	for _, req := range sent {
 		stream.Write(encoded(t, kindAppendEntries, req))
 	}
-	w := newWire(bufferConn{r: &stream}, answerSettings)
+	w := newWire(bufferConn{r: &stream}, responseSettings)
 	var got []*raft.AppendEntriesRequest
 	for range sent {
 		req, err := w.readRequest()
@@ -105,13 +105,13 @@ func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 func TestATruncatedRequestReturnsTheConnectionError(t *testing.T) {
 	whole := encoded(t, kindAppendEntries, entriesOf(2, 10_000))
 	cut := io.MultiReader(bytes.NewReader(whole[:len(whole)/2]), iotest.ErrReader(syscall.ECONNRESET))
-	_, err := newWire(bufferConn{r: cut}, answerSettings).readRequest()
+	_, err := newWire(bufferConn{r: cut}, responseSettings).readRequest()
 	require.True(t, isClosedConn(err), err)
 	require.NotContains(t, err.Error(), "msgpack")
 }
 
 func TestALargeEntryIsAllocatedOnce(t *testing.T) {
-	w := newWire(bufferConn{r: bytes.NewReader(encoded(t, kindAppendEntries, entriesOf(3, 1<<20)))}, answerSettings)
+	w := newWire(bufferConn{r: bytes.NewReader(encoded(t, kindAppendEntries, entriesOf(3, 1<<20)))}, responseSettings)
 	var err error
 	require.Less(t, testutil.Allocated(func() { _, err = w.readRequest() }), uint64(4<<20))
 	require.NoError(t, err)
@@ -123,14 +123,14 @@ func TestABrokenRequestEndsItsConnection(t *testing.T) {
 		return encoded(t, kindInstallSnapshot, &raft.InstallSnapshotRequest{RPCHeader: rpcHeader(leaderID), Size: size})
 	}
 	for name, c := range map[string]struct {
-		sent   []byte
-		answer string
-		after  time.Duration
+		sent     []byte
+		response string
+		after    time.Duration
 	}{
 		"an unknown kind":        {sent: []byte{99}},
 		"no MessagePack":         {sent: []byte{kindRequestVote, 0xc1}},
-		"half a checkpoint":      {sent: append(install(8), "half"...), answer: "read checkpoint", after: installTimeout},
-		"too large a checkpoint": {sent: append(install(1<<40), kindTimeoutNow), answer: "too large"},
+		"half a checkpoint":      {sent: append(install(8), "half"...), response: "read checkpoint", after: installTimeout},
+		"too large a checkpoint": {sent: append(install(1<<40), kindTimeoutNow), response: "too large"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -145,9 +145,9 @@ func TestABrokenRequestEndsItsConnection(t *testing.T) {
 				begun := time.Now()
 				_, err := near.Write(append(preface{Cluster: transportCluster, From: leaderID, To: followerID}.encode(), c.sent...))
 				require.NoError(t, err)
-				answer, err := io.ReadAll(near)
+				response, err := io.ReadAll(near)
 				require.NoError(t, err)
-				require.Contains(t, string(answer), c.answer)
+				require.Contains(t, string(response), c.response)
 				require.Equal(t, c.after, time.Since(begun))
 			})
 		})
@@ -162,7 +162,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var req raft.WithRPCHeader
 		var err error
-		w := newWire(bufferConn{r: bytes.NewReader(b)}, answerSettings)
+		w := newWire(bufferConn{r: bytes.NewReader(b)}, responseSettings)
 		// The decoder allocates up to MaxInitLen bytes for data that claims to be long, and an entry for as little as
 		// one byte.
 		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(8<<20+256*len(b)))

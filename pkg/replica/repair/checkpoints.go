@@ -54,7 +54,7 @@ func (r *Repairer) putCheckpoint(from string, in *raftstore.Sink) error {
 	return nil
 }
 
-// startsOf returns, for each peer that answers, the index just before the first entry of its log.
+// startsOf returns, for each peer that responds, the index just before the first entry of its log.
 func (r *Repairer) startsOf(ctx context.Context, peers []string) map[string]uint64 {
 	starts := map[string]uint64{}
 	for _, id := range peers {
@@ -69,7 +69,7 @@ func (r *Repairer) startsOf(ctx context.Context, peers []string) map[string]uint
 	return starts
 }
 
-// canBaseWait reports whether to postpone the repair of a lost base: other damage keeps Raft stopped, and Raft can
+// canBaseWait reports whether to postpone the repair of a lost base: other corruption keeps Raft stopped, and Raft can
 // start without the base. Waiting is safer, because only a running node knows which records are retained, and so can
 // refuse the base of a peer whose log starts too late.
 func (r *Repairer) canBaseWait(d raftstore.Damage) bool {
@@ -98,6 +98,7 @@ func (r *Repairer) repairBaseFrom(ctx context.Context, id string, peerStart uint
 		case !wasRunning:
 			_, err = r.chooseMove(raftstore.EntryID{Index: c.Index, Term: c.Term})
 		case peerStart > newest.Index || c.Next > record.Position(r.Store.Log().Lowest()):
+			// A start at the peer's base could drop records that this node still has to serve (I34).
 			err = fmt.Errorf("its log starts after entry %d, and this node's retention has yet to reach that", peerStart)
 		}
 		return err
@@ -183,9 +184,13 @@ func (r *Repairer) ComputeCheckpoint(ctx context.Context, index uint64) error {
 		if r.BeforeReplay != nil {
 			r.BeforeReplay(m)
 		}
-		for result := new(machine.Result); c.Index < index; {
+		result := new(machine.Result)
+		for c.Index < index {
 			e, err := r.Store.Log().Entry(c.Index + 1)
-			if err = cmp.Or(err, ctx.Err()); err == nil {
+			if err == nil {
+				err = ctx.Err()
+			}
+			if err == nil {
 				err = follow(&c, m, e, result)
 			}
 			if err != nil {
@@ -234,6 +239,7 @@ func (r *Repairer) chooseMove(in raftstore.EntryID) (func(*raftstore.Sink) error
 	isContradicted := in.Term < lowest || in.Term > highest
 	switch {
 	case isContradicted && in.Index <= r.Node.Committed():
+		// Installing the checkpoint would discard entries that this node knows to be committed.
 		return nil, fmt.Errorf("its checkpoint contradicts this node's committed entry %d", in.Index)
 	case isContradicted: // this log diverged from the committed log at or before that entry
 		return r.Store.Install, nil

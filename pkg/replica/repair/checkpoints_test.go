@@ -43,7 +43,7 @@ func (p trimmedPeer) Checkpoint(_ context.Context, _ string, max uint64, take fu
 	return take(c)
 }
 
-// I34: the log has ten entries of term 1. The third is damaged, and the peer no longer has it.
+// I34: the log has ten entries of term 1. The third is corrupt, and the peer no longer has it.
 func TestALogStartsAtThePeersBase(t *testing.T) {
 	testutil.Heavy(t)
 	for name, c := range map[string]struct {
@@ -66,7 +66,7 @@ func TestALogStartsAtThePeersBase(t *testing.T) {
 					require.NoError(t, store.StoreLog(&raft.Log{Index: index, Term: 1, Type: raft.LogNoop, Data: data(index)}))
 				}
 				require.NoError(t, store.Close())
-				damage(t, o.FS.(*memfs.FS), data(3))
+				flipBit(t, o.FS.(*memfs.FS), data(3))
 
 				r := repair.New(repair.Config{
 					ID: "a.00000001", Node: new(stoppedNode), Source: c.peer, Logger: hclog.NewNullLogger(),
@@ -146,7 +146,7 @@ func TestAPeersLogStartsWithinTheCorruption(t *testing.T) {
 				}
 				require.NoError(t, store.Close())
 				for index := uint64(5); index <= 9; index++ {
-					damageBefore(t, fs, data(index), 20) // the frame's header
+					flipBitBefore(t, fs, data(index), 20) // the frame's header
 				}
 				p.log = p.log[:c.peerLast]
 				p.index, p.term = 6, p.log[5].Term

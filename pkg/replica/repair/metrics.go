@@ -7,8 +7,8 @@ import (
 
 // metrics holds the Prometheus metrics of a Repairer.
 type metrics struct {
-	damages, repairs, entries, drops, checkpoints, offsets prometheus.Counter
-	repairing                                              prometheus.Gauge
+	corruptions, repairs, entries, drops, checkpoints, offsets prometheus.Counter
+	repairing                                                  prometheus.Gauge
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -20,7 +20,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	})
 	return &metrics{
 		repairing:   repairing,
-		damages:     counter("damages_total", "Times an intact node found corruption."),
+		corruptions: counter("damages_total", "Times an intact node found corruption."),
 		repairs:     counter("repairs_total", "Times this node repaired all its corruption."),
 		entries:     counter("repaired_entries_total", "Corrupt entries replaced by a peer's."),
 		drops:       counter("dropped_tails_total", "Corrupt log tails truncated because they were never committed."),

@@ -16,13 +16,13 @@ import (
 const maxUnprovenBytes = 64 << 20
 
 // voterWaitHeartbeats is how many heartbeats a node that lost its term waits for the remaining voters, although enough
-// voters have answered.
+// voters have responded.
 const voterWaitHeartbeats = 20
 
 // errStopWalk ends a walk over entries.
 var errStopWalk = errors.New("enough")
 
-// repairEntries repairs one run of damaged entries. It asks the peers in turn, and accepts only replacements that are
+// repairEntries repairs one run of corrupt entries. It asks the peers in turn, and accepts only replacements that are
 // proven correct. If no peer supplies any, and retention has removed the entries from a peer, it moves the start of
 // this node's log forward to the start of that peer's log.
 func (r *Repairer) repairEntries(ctx context.Context, d commitlog.Damage, peers []string) error {
@@ -50,6 +50,7 @@ func (r *Repairer) repairEntries(ctx context.Context, d commitlog.Damage, peers 
 		}
 		return d.First > d.Last && !d.Open, err
 	})
+	// Moving the start gives up entries, so it waits while the peers' entries still make progress.
 	if err == nil || len(laterStarts) == 0 || d.First > first {
 		return err
 	}
@@ -59,7 +60,7 @@ func (r *Repairer) repairEntries(ctx context.Context, d commitlog.Damage, peers 
 	return nil
 }
 
-// anchorOf returns the first entry after d whose term is known. It skips other damage that follows d without
+// anchorOf returns the first entry after d whose term is known. It skips other corruption that follows d without
 // a gap.
 func anchorOf(list []commitlog.Damage, d commitlog.Damage) commitlog.Anchor {
 	for _, l := range list {
@@ -73,7 +74,7 @@ func anchorOf(list []commitlog.Damage, d commitlog.Damage) commitlog.Anchor {
 	return d.After
 }
 
-// runRepair replaces one run of damaged entries with a peer's entries.
+// runRepair replaces one run of corrupt entries with a peer's entries.
 type runRepair struct {
 	r         *Repairer
 	d         commitlog.Damage // as it was before the repair
@@ -105,6 +106,7 @@ func (f *runRepair) take(x Extract) error {
 	}
 	switch {
 	case f.d.Open || !reached:
+		// Without an anchor, an uncommitted entry of the peer may differ from the one that this node acknowledged.
 		part = committedOf(f.run, commit)
 		if f.d.NeedsWholeRun && commit < f.d.Last && end < x.Last {
 			part = nil // the anchor may yet prove the rest of the run
@@ -162,7 +164,7 @@ func (r *Repairer) storeEntries(part []commitlog.Entry, commit uint64) (n uint64
 		return n, err
 	}
 	for _, e := range committedOf(part, commit) {
-		d, ok := damageAt(r.Store.Damage(), e.Index)
+		d, ok := corruptionAt(r.Store.Damage(), e.Index)
 		if !ok {
 			continue
 		}
@@ -174,6 +176,7 @@ func (r *Repairer) storeEntries(part []commitlog.Entry, commit uint64) (n uint64
 		case !errors.As(rerr, &proof) || proof.Unproven: // only a contradiction shows that this node's entry differs
 			return n, rerr
 		case !d.Before.Known || r.Node.IsRaftRunning():
+			// A cut needs the term of the entry before it, and a running Raft would not notice that its log has shrunk.
 			return n, rerr
 		}
 		if committed := r.Node.Committed(); e.Index <= committed {
@@ -197,15 +200,15 @@ func (r *Repairer) guardedRepair(entries []commitlog.Entry, commit uint64) (n ui
 	return n, err
 }
 
-// dropTail truncates the log, starting at a damaged entry. The caller has proved that this entry was never committed
+// dropTail truncates the log, starting at a corrupt entry. The caller has proved that this entry was never committed
 // and never can be.
 func (r *Repairer) dropTail(from uint64) error {
 	r.metrics.drops.Inc()
 	return r.Node.Guard(func() error { return r.Store.DropDamagedTail(from) })
 }
 
-// damageAt finds the damage that begins at an entry.
-func damageAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
+// corruptionAt finds the corruption that begins at an entry.
+func corruptionAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
 	for _, l := range d.Log {
 		if l.First == first {
 			return l, true
@@ -214,7 +217,7 @@ func damageAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
 	return commitlog.Damage{}, false
 }
 
-// observation is a voter's answer about its log at one entry.
+// observation is a voter's response about its log at one entry.
 type observation struct {
 	PeerState
 	last         uint64 // the last index of its log
@@ -223,7 +226,7 @@ type observation struct {
 	isConclusive bool   // the voter has the entry, or its log ends before it
 }
 
-// repairTail cuts off a damaged end of the log that no peer could prove, if the voters' answers show that it was
+// repairTail cuts off a corrupt end of the log that no peer could prove, if the voters' responses show that it was
 // never committed and never can be (see isNeverCommitted). Otherwise the tail stays, and the node waits.
 func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVoters []string) error {
 	ownTerm := uint64(0)
@@ -242,19 +245,20 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 			continue
 		}
 		if r.HasLostEntries != nil && r.HasLostEntries(id, d.First, o.Newest) {
+			// A restored voter may have helped to commit the entry, so its lack of the entry proves nothing.
 			errs = append(errs, fmt.Errorf("%s: lacks entries that it had acknowledged", id))
 			witnesses = append(witnesses, witness{id: id, PeerState: o.PeerState})
 			continue
 		}
-		first, ok := r.firstAnswers[id]
+		first, ok := r.firstResponses[id]
 		if !ok {
 			first = o
-			r.firstAnswers[id] = o
+			r.firstResponses[id] = o
 		}
 		w := witness{id: id, PeerState: o.PeerState}
 		w.lacks = o.isConclusive && (o.term == 0 || ownTerm != 0 && o.term > ownTerm)
 		if !w.lacks && first.Running && first.last < d.First {
-			// The voter's log ended before the damage when it first answered. This node cannot have acknowledged more
+			// The voter's log ended before the corruption when it first responded. This node cannot have acknowledged more
 			// entries than that log had, either to the voter or to the leader that the voter followed.
 			w.PeerState = first.PeerState
 			w.lacks = true
@@ -277,8 +281,10 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 
 // observe asks a voter for its PeerState, and then for its entry at the given index.
 func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observation, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
+	// The term is read first. In the other order, the voter could store the entry in between and then enter a later term,
+	// and would count as one that can never acknowledge it.
 	o.PeerState, err = r.Source.PeerState(ctx, id)
 	if err != nil {
 		return o, err
@@ -290,6 +296,7 @@ func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observa
 			o.term = x.Entries[0].Term
 			o.isConclusive = true
 		} else {
+			// An entry that the voter has deleted or cannot read may well be committed.
 			o.isConclusive = x.Last < at
 		}
 		return nil
@@ -302,12 +309,13 @@ func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observa
 func (r *Repairer) repairStable(ctx context.Context, knownVoters []string) error {
 	var witnesses []witness
 	var errs []error
-	for voters, i := slices.Clone(knownVoters), 0; i < min(len(voters), maxPeers); i++ {
+	voters := slices.Clone(knownVoters)
+	for i := 0; i < min(len(voters), maxPeers); i++ {
 		id := voters[i]
 		if id == r.ID {
 			continue
 		}
-		askCtx, cancel := context.WithTimeout(ctx, answerTimeout)
+		askCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 		st, err := r.Source.PeerState(askCtx, id)
 		cancel()
 		if err == nil && st.Term == 0 {
@@ -328,8 +336,8 @@ func (r *Repairer) repairStable(ctx context.Context, knownVoters []string) error
 	if !ok {
 		return errors.Join(append(errs, fmt.Errorf("only %d other voters reported their term, which is too few; if a voter has been replaced, replace this node too", len(witnesses)))...)
 	}
-	if len(witnesses) < len(knownVoters)-1 && time.Since(r.damagedSince) < voterWaitHeartbeats*r.Heartbeat {
-		return errors.Join(errs...) // if all voters answer, the new term need not jump by termMargin
+	if len(witnesses) < len(knownVoters)-1 && time.Since(r.corruptedSince) < voterWaitHeartbeats*r.Heartbeat {
+		return errors.Join(errs...) // if all voters respond, the new term need not jump by termMargin
 	}
 	r.Logger.Warn("this node has lost its term and vote; it moves to a new term in which it cannot have voted", "node", r.ID, "term", term, "told_by", len(witnesses))
 	return r.Node.Guard(func() error { return r.Store.RepairStable(term) })

@@ -6,11 +6,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// This file draws conclusions from the answers of other voters. A peer cannot supply two things: the end of a
-// log whose last entries are damaged, and a lost vote. In both cases the answers can prove that nothing
+// This file draws conclusions from the responses of other voters. A peer cannot supply two things: the end of a
+// log whose last entries are corrupt, and a lost vote. In both cases the responses can prove that nothing
 // depends on the lost data.
 
-// witness is a voter's answer. The voter reported its PeerState before its entries, so its term was at least
+// witness is a voter's response. The voter reported its PeerState before its entries, so its term was at least
 // PeerState.Term when it reported the entries.
 type witness struct {
 	id string
@@ -31,16 +31,17 @@ type witness struct {
 // storing it (Replica.Entries). So if that leader lacks the entry, it will never have it, and counts no
 // acknowledgement for it. If every other voter lacks the entry, the leader of ownTerm lacks it too.
 //
-// That leaves this node, and the voters that no answer rules out, as possible holders of the entry. They must not be a
-// majority of any configuration that we or a witness know. The damage may hide one configuration change, so the same
+// That leaves this node, and the voters that no response rules out, as possible holders of the entry. They must not be a
+// majority of any configuration that we or a witness know. The corruption may hide one configuration change, so the same
 // must hold with one voter more or fewer. It cannot hide two: a second change is appended only after the first is
-// committed, and the voters that answered would then have the first.
+// committed, and the voters that responded would then have the first.
 func isNeverCommitted(self string, ownTerm uint64, configs [][]string, witnesses []witness) bool {
 	configs = slices.Clone(configs)
 	var lacking, inLaterTerm []string
 	leaderLacks := false
 	for _, w := range witnesses {
 		configs = append(configs, w.Voters)
+		// A voter whose Raft does not run may have lost the end of its log too.
 		if !w.Running || !w.lacks {
 			continue
 		}
@@ -69,6 +70,7 @@ func isNeverCommitted(self string, ownTerm uint64, configs [][]string, witnesses
 			return false
 		}
 	}
+	// Without any configuration the loop has proved nothing.
 	return checkedConfigs > 0
 }
 
@@ -100,47 +102,49 @@ func isMinority(holders, n int) bool {
 	return holders < election.Quorum(n) && holders+1 < election.Quorum(n+1) && (n < 2 || holders < election.Quorum(n-1))
 }
 
-// termMargin is how much safeTerm raises the term if some voters did not answer.
+// termMargin is how much safeTerm raises the term if some voters did not respond.
 const termMargin = 1 << 20
 
 // safeTerm returns a term for a node that has lost its term and vote. The node has certainly not voted in that term,
 // nor promised anything in a later one. seenTerm is a term that the node is known to have reached. ok is false if too
-// few voters have answered.
+// few voters have responded.
 //
-// A candidate stores its term X before it asks for votes. If every other voter has answered, X is at most the
+// A candidate stores its term X before it asks for votes. If every other voter has responded, X is at most the
 // highest reported term, so the next term is free. Our own candidacy ended with the process: no node counts
-// the votes that we received or the requests that are still under way. The same holds for the entries that we
+// the votes that we received or the requests that are still in flight. The same holds for the entries that we
 // acknowledged, because their leader has reported its term too.
 //
-// If some voters did not answer, one of them may be the candidate, in a term X that no other node knows. The candidate
+// If some voters did not respond, one of them may be the candidate, in a term X that no other node knows. The candidate
 // needs pre-votes from a majority for each term that it tries. The silent voters and this node are not a majority, so
-// it needs a pre-vote from a voter that answered. For X to stay unknown, that voter must then have missed the vote
+// it needs a pre-vote from a voter that responded. For X to stay unknown, that voter must then have missed the vote
 // request, which follows on the same connection. Even so, the term rises only by one per election timeout. It would
 // take days to rise unnoticed by termMargin, so safeTerm adds that margin.
 func safeTerm(self string, seenTerm uint64, configs [][]string, witnesses []witness) (term uint64, ok bool) {
 	configs = slices.Clone(configs)
-	var answered []string
+	var responded []string
 	term = seenTerm
 	for _, w := range witnesses {
 		configs = append(configs, w.Voters)
 		if w.Term > 0 {
-			answered = append(answered, w.id)
+			responded = append(responded, w.id)
 			term = max(term, w.Term)
 		}
 	}
-	allAnswered, checkedConfigs := true, 0
+	allResponded := true
+	checkedConfigs := 0
 	for _, voters := range configs {
 		if len(voters) == 0 {
 			continue
 		}
 		checkedConfigs++
-		unanswered := holders(self, voters, answered)
-		if unanswered >= election.Quorum(len(voters)) {
+		silent := holders(self, voters, responded)
+		if silent >= election.Quorum(len(voters)) {
+			// This node and the silent voters could have held any number of elections that no witness knows of.
 			return 0, false
 		}
-		allAnswered = allAnswered && unanswered == 1
+		allResponded = allResponded && silent == 1
 	}
-	if !allAnswered {
+	if !allResponded {
 		term += termMargin
 	}
 	return term + 1, checkedConfigs > 0

@@ -29,6 +29,7 @@ func (r *Repairer) Receive(ctx context.Context, c raftstore.Checkpoint, state io
 	if err != nil {
 		return nil, err
 	}
+	// Installing replaces the node's data, so a state that does not load must be refused before that.
 	err = r.withMachine(ctx, func() error {
 		m, err := load(in)
 		if err != nil {

@@ -1,10 +1,10 @@
-// Package repair finds damage in a node's data, and replaces it with data from other nodes.
+// Package repair finds corruption in a node's data, and replaces it with data from other nodes.
 //
-// A Scrubber reads everything on disk repeatedly, so that damage is found while other nodes still have the
-// data. A Repairer repairs the damage that any reader has found: entries, checkpoints, the term and vote, and
+// A Scrubber reads everything on disk repeatedly, so that corruption is found while other nodes still have the
+// data. A Repairer repairs the corruption that any reader has found: entries, checkpoints, the term and vote, and
 // the offset index. It proves each replacement first. proof.go has the rules for data that no peer can prove.
 //
-// Not promised to importers outside this repository.
+// It belongs to the replica's consensus layer. Not promised to importers outside this repository.
 package repair
 
 import (
@@ -29,8 +29,8 @@ const (
 	// minPause and maxPause bound the pause between two attempts to repair.
 	minPause = 50 * time.Millisecond
 	maxPause = 5 * time.Second
-	// answerTimeout bounds one request to a peer. The Source bounds transfers of entries and checkpoints itself.
-	answerTimeout = 5 * time.Second
+	// responseTimeout bounds one request to a peer. The Source bounds transfers of entries and checkpoints itself.
+	responseTimeout = 5 * time.Second
 )
 
 // Node is the running node whose data is repaired.
@@ -45,11 +45,11 @@ type Node interface {
 	IsRaftRunning() bool
 	// Committed returns the highest entry that the node knows to be committed.
 	Committed() uint64
-	// PrepareForRepair makes a damaged node give up leadership, and stops Raft if Raft has yet to read the damage.
-	// interrupted is true if the damage has ended one of Raft's goroutines. PrepareForRepair returns false if Raft
+	// PrepareForRepair makes a corrupt node give up leadership, and stops Raft if Raft has yet to read the corruption.
+	// interrupted is true if the corruption has ended one of Raft's goroutines. PrepareForRepair returns false if Raft
 	// is being started or stopped. The caller must then repair nothing.
 	PrepareForRepair(ctx context.Context, d raftstore.Damage, interrupted bool) bool
-	// Resume starts Raft if no damage prevents it. It returns true if that has to be tried again.
+	// Resume starts Raft if no corruption prevents it. It returns true if that has to be tried again.
 	Resume() (again bool)
 	// Fail stops the node with a fatal error.
 	Fail(err error)
@@ -65,7 +65,7 @@ type Config struct {
 	Logger    hclog.Logger
 	// HasLostEntries reports whether a node has lost entries that it had acknowledged, at or after the given index. The last
 	// argument is the newest entry that the node's log has. HasLostEntries may be nil.
-	HasLostEntries func(id string, firstAnswers uint64, newest raftstore.EntryID) bool
+	HasLostEntries func(id string, index uint64, newest raftstore.EntryID) bool
 	// WithSpace is the argument of Store.NewSink for received checkpoints. It may be nil.
 	WithSpace func(write func() error) error
 	// BeforeReplay lets a simulation limit the tables of the machine in ComputeCheckpoint. It may be nil.
@@ -75,23 +75,23 @@ type Config struct {
 	Registerer prometheus.Registerer // may be nil
 }
 
-// Repairer replaces this node's damaged data with data from its peers. No other component does that.
+// Repairer replaces this node's corrupt data with data from its peers. No other component does that.
 //
-// Raft does not run while there is damage that it must not see. With any other damage the node keeps running,
-// and serves everything except the damaged ranges.
+// Raft does not run while there is corruption that it must not see. With any other corruption the node keeps running,
+// and serves everything except the corrupt ranges.
 type Repairer struct {
 	Config
 	metrics  *metrics
 	wake     chan struct{}          // capacity 1
 	machines chan struct{}          // capacity 1; see withMachine
-	waitsFor atomic.Pointer[string] // nil: nothing is damaged
+	waitsFor atomic.Pointer[string] // nil: nothing is corrupt
 
 	// Only the goroutine of Run uses these:
 
-	lastLogged   string                 // the damage that was logged last
-	firstAnswers map[string]observation // each voter's first answer; see repairTail
-	damaged      bool                   // an episode of damage is under way
-	damagedSince time.Time              // when the episode began
+	lastLogged     string                 // the corruption that was logged last
+	firstResponses map[string]observation // each voter's first response; see repairTail
+	corrupted      bool                   // an episode of corruption has begun
+	corruptedSince time.Time              // when the episode began
 }
 
 // New returns a Repairer that Run starts.
@@ -99,10 +99,10 @@ func New(c Config) *Repairer {
 	return &Repairer{Config: c, metrics: newMetrics(c.Registerer), wake: make(chan struct{}, 1), machines: make(chan struct{}, 1)}
 }
 
-// Wake makes the Repairer look for damage now. It does not block.
+// Wake makes the Repairer look for corruption now. It does not block.
 func (r *Repairer) Wake() { wait.Wake(r.wake) }
 
-// WaitsFor returns what the repair waits for, "" if nothing is damaged.
+// WaitsFor returns what the repair waits for, "" if nothing is corrupt.
 func (r *Repairer) WaitsFor() string {
 	if s := r.waitsFor.Load(); s != nil {
 		return *s
@@ -139,20 +139,24 @@ func (r *Repairer) Run(ctx context.Context) {
 	}
 }
 
-// round tries once to repair all damage. It reports whether any work is left, and whether the damage has shrunk.
+// round tries once to repair all corruption. It reports whether any work is left, and whether the corruption has shrunk.
 func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	// The order matters: a Raft that is still starting may have lost a goroutine already, and the next round
 	// must see that.
-	interrupted := r.Node.IsRaftRunning() && r.Store.TakeInterrupted()
+	interrupted := false
+	if r.Node.IsRaftRunning() {
+		interrupted = r.Store.TakeInterrupted()
+	}
 	d := r.Store.Damage()
 	if !interrupted && !d.IsRepairNeeded() {
 		return r.Node.Resume(), false
 	}
-	if !r.damaged {
-		r.damaged = true
-		r.damagedSince = time.Now()
-		r.firstAnswers = make(map[string]observation)
-		r.metrics.damages.Inc()
+	if !r.corrupted {
+		r.corrupted = true
+		r.corruptedSince = time.Now()
+		// The node may have acknowledged entries since the last episode, so the responses from then prove nothing.
+		r.firstResponses = make(map[string]observation)
+		r.metrics.corruptions.Inc()
 		r.metrics.repairing.Set(1)
 	}
 	if !r.Node.PrepareForRepair(ctx, d, interrupted) {
@@ -167,16 +171,17 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		err = fmt.Errorf("%s", after.Log[0])
 	}
 	r.reportRemaining(after, err)
-	return r.Node.Resume() || after.IsRepairNeeded(), hasLessDamage(d, after)
+	mustRetry := r.Node.Resume()
+	return mustRetry || after.IsRepairNeeded(), hasLessCorruption(d, after)
 }
 
-// errorsOf returns the damage to the term and vote, and to checkpoints.
+// errorsOf returns the corruption of the term and vote, and of checkpoints.
 func errorsOf(d raftstore.Damage) []error {
 	return slices.DeleteFunc([]error{d.Stable, d.Checkpoint, d.Base}, func(err error) bool { return err == nil })
 }
 
-// hasLessDamage reports whether the second report lists less damage than the first.
-func hasLessDamage(before, after raftstore.Damage) bool {
+// hasLessCorruption reports whether the second report lists less corruption than the first.
+func hasLessCorruption(before, after raftstore.Damage) bool {
 	count := func(d raftstore.Damage) (n uint64) {
 		for _, l := range d.Log {
 			n += l.Entries() + 1
@@ -186,21 +191,21 @@ func hasLessDamage(before, after raftstore.Damage) bool {
 	return count(after) < count(before)
 }
 
-// endEpisode ends an episode of damage.
+// endEpisode ends an episode of corruption.
 func (r *Repairer) endEpisode() {
-	if !r.damaged {
+	if !r.corrupted {
 		return
 	}
-	r.damaged = false
+	r.corrupted = false
 	r.lastLogged = ""
-	r.firstAnswers = nil
+	r.firstResponses = nil
 	r.waitsFor.Store(nil)
 	r.metrics.repairs.Inc()
 	r.metrics.repairing.Set(0)
 	r.Logger.Info("all corruption is repaired", "node", r.ID)
 }
 
-// reportRemaining stores the remaining damage and its reason for WaitsFor, and logs them when they change.
+// reportRemaining stores the remaining corruption and its reason for WaitsFor, and logs them when they change.
 func (r *Repairer) reportRemaining(d raftstore.Damage, err error) {
 	var what []string
 	for _, e := range errorsOf(d) {
@@ -226,7 +231,7 @@ func (r *Repairer) reportRemaining(d raftstore.Damage, err error) {
 	}
 }
 
-// repair tries to repair each part of the damage from each peer. Its error explains why damage remains.
+// repair tries to repair each part of the corruption from each peer. Its error explains why corruption remains.
 func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	config := r.configuration()
 	peers := r.peersOf(config)
@@ -248,9 +253,10 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 			errs = append(errs, err)
 		}
 	}
-	if d, ok := r.uncommittedDamage(); ok {
+	if d, ok := r.uncommittedCorruption(); ok {
 		errs = append(errs, r.repairTail(ctx, d, votersOf(config)))
 	}
+	// The log comes first: a corrupt entry may hide a higher term, or a configuration with other voters.
 	if d.Stable != nil && len(r.Store.Damage().Log) == 0 {
 		errs = append(errs, r.repairStable(ctx, votersOf(config)))
 	}
@@ -262,9 +268,9 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	return errors.Join(errs...)
 }
 
-// uncommittedDamage returns the first run of damaged entries that are not known to be committed. It returns none while
+// uncommittedCorruption returns the first run of corrupt entries that are not known to be committed. It returns none while
 // Raft is running.
-func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
+func (r *Repairer) uncommittedCorruption() (d commitlog.Damage, ok bool) {
 	if r.Node.IsRaftRunning() {
 		return d, false
 	}
@@ -277,7 +283,7 @@ func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
 	return d, false
 }
 
-// noPeerError returns the error for damage that no other node can repair. If Raft cannot run with that damage, it also
+// noPeerError returns the error for corruption that no other node can repair. If Raft cannot run with that corruption, it also
 // stops the node.
 func (r *Repairer) noPeerError(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")

@@ -65,8 +65,8 @@ func (p peer) Checkpoint(_ context.Context, _ string, _ uint64, take func(repair
 	return take(repair.Checkpoint{})
 }
 
-// Damage can end a goroutine of Raft before the node reports that Raft runs. The Repairer then stops Raft,
-// even if the damage is repaired by that time.
+// Corruption can end a goroutine of Raft before the node reports that Raft runs. The Repairer then stops Raft,
+// even if the corruption is repaired by that time.
 func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, p := fiveEntries(t)
@@ -78,7 +78,7 @@ func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 		var err error
 		r.Store, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", AllowDamage: true, OnDamage: r.Wake})
 		require.NoError(t, err)
-		damage(t, fs, p.entries[2].Data)
+		flipBit(t, fs, p.entries[2].Data)
 		read := make(chan struct{})
 		go func() {
 			defer close(read)
@@ -92,7 +92,7 @@ func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 			defer close(ended)
 			r.Run(ctx)
 		}()
-		<-node.rounds // the damage is repaired
+		<-node.rounds // the corruption is repaired
 		require.Empty(t, r.Store.Damage().Log)
 		node.started.Store(true)
 		select {
@@ -106,12 +106,12 @@ func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 	})
 }
 
-// The peer's entry after the damage has another term, so the Repairer takes the committed entries one at a time.
+// The peer's entry after the corruption has another term, so the Repairer takes the committed entries one at a time.
 func TestEntriesThatAreRepairedSinglyAreCounted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, p := fiveEntries(t)
 		p.entries[3].Term, p.entries[4].Term = 2, 2
-		damageBefore(t, fs, p.entries[2].Data, 24) // in the frame's header
+		flipBitBefore(t, fs, p.entries[2].Data, 24) // in the frame's header
 		node, reg := new(startingNode), prometheus.NewRegistry()
 		node.started.Store(true)
 		r := repair.New(repair.Config{ID: "a.00000001", Node: node, Source: p, Logger: hclog.NewNullLogger(), Registerer: reg})
@@ -147,14 +147,14 @@ func fiveEntries(t *testing.T) (*memfs.FS, peer) {
 	return fs, p
 }
 
-// damage flips a bit in data, on the disk.
-func damage(t *testing.T, fs *memfs.FS, data []byte) {
+// flipBit flips a bit in data, on the disk.
+func flipBit(t *testing.T, fs *memfs.FS, data []byte) {
 	t.Helper()
-	damageBefore(t, fs, data, 0)
+	flipBitBefore(t, fs, data, 0)
 }
 
-// damageBefore flips a bit n bytes before data, on the disk.
-func damageBefore(t *testing.T, fs *memfs.FS, data []byte, n int) {
+// flipBitBefore flips a bit n bytes before data, on the disk.
+func flipBitBefore(t *testing.T, fs *memfs.FS, data []byte, n int) {
 	t.Helper()
 	names, err := fs.List("data/log")
 	require.NoError(t, err)

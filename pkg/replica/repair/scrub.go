@@ -22,8 +22,8 @@ const scrubPause = time.Minute
 // scrubSaveInterval is how often the Scrubber saves its progress during a pass.
 const scrubSaveInterval = time.Minute
 
-// Scrubber reads everything in a store repeatedly, so that damage is found while the other nodes still have
-// the data. A Repairer repairs that damage, except in packs, which package packer fetches again.
+// Scrubber reads everything in a store repeatedly, so that corruption is found while the other nodes still have
+// the data. A Repairer repairs that corruption, except in packs, which package packer fetches again.
 type Scrubber struct {
 	ID     string // the id of this node
 	Store  *raftstore.Store

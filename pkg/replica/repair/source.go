@@ -15,7 +15,7 @@ import (
 // maxPeers bounds how many nodes are asked.
 const maxPeers = 64
 
-// Source asks other nodes of the cluster for the data that this node lost. The Repairer trusts the answers,
+// Source asks other nodes of the cluster for the data that this node lost. The Repairer trusts the responses,
 // so the implementation must check that they come from the intended node of this cluster. It must also bound
 // the duration of each call.
 type Source interface {
@@ -39,7 +39,7 @@ type PeerState struct {
 	Voters  []string // the voters of its configuration; nil while its Raft does not run
 	// Frontiers records up to which entry each node had acknowledged the log, as package election encodes it.
 	Frontiers []byte
-	// Newest is the last entry of its log. The term is 0 if that entry is damaged.
+	// Newest is the last entry of its log. The term is 0 if that entry is corrupt.
 	Newest raftstore.EntryID
 }
 
@@ -54,7 +54,7 @@ func (r *Repairer) configuration() raft.Configuration {
 	for i := from + 1; i <= log.Last(); i++ {
 		e, err := log.Entry(i)
 		if err != nil || raft.LogType(e.Type) != raft.LogConfiguration {
-			continue // a damaged entry may have been a configuration, too
+			continue // a corrupt entry may have been a configuration, too
 		}
 		if c, err := raftstore.DecodeConfiguration(e.Data); err == nil {
 			config = c

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A round counts only answers of its own term, to requests that started after it began.
-func TestARoundCountsOnlyFreshAnswersOfItsTerm(t *testing.T) {
+// A round counts only responses of its own term, to requests that started after it began.
+func TestARoundCountsOnlyFreshResponsesOfItsTerm(t *testing.T) {
 	s := NewAnswers()
 	before := s.started()
 	s.acknowledged("a", 3, before)

@@ -10,16 +10,16 @@ import (
 
 // Answers records which peers confirm a leader during one round of confirmation. A peer counts if it accepts an
 // AppendEntries of the leader's term that was started after the round began. A linearizable read needs a majority of
-// such answers (I16). Outside a round, the cost is one or two atomic loads per AppendEntries.
+// such responses (I16). Outside a round, the cost is one or two atomic loads per AppendEntries.
 type Answers struct {
-	Answered chan struct{} // capacity 1: a peer answered
+	Answered chan struct{} // capacity 1: a peer responded
 
 	begun atomic.Uint64 // rounds begun: a request that saw n of them was started after the n-th began
-	open  atomic.Uint64 // number of the round under way, 0: none
+	open  atomic.Uint64 // number of the round in flight, 0: none
 
 	mu   sync.Mutex
-	term uint64          // the term of the round under way; guarded by mu
-	from map[string]bool // peers that answered in it; guarded by mu
+	term uint64          // the term of the round in flight; guarded by mu
+	from map[string]bool // peers that responded in it; guarded by mu
 }
 
 // NewAnswers returns Answers with no round in progress.
@@ -50,17 +50,19 @@ func (s *Answers) started() uint64 { return s.begun.Load() }
 func (s *Answers) acknowledged(id string, term, started uint64) {
 	n := s.open.Load()
 	if n == 0 || started < n {
+		// The peer may have accepted a request from before the read, and then have elected another leader (I16).
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A later round may have begun since the first check, and the request is too old for it.
 	if s.open.Load() == n && s.term == term {
 		s.from[id] = true
 		wait.Wake(s.Answered)
 	}
 }
 
-// Peers returns the peers that have answered in the round under way.
+// Peers returns the peers that have responded in the round in flight.
 func (s *Answers) Peers() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
