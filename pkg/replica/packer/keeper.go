@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
@@ -73,9 +72,6 @@ func newKeeper(p *Packer) *keeper {
 
 func (k *keeper) step(ctx context.Context) (again bool) {
 	logPurged, needsFlush := k.Node.ShortenLog()
-	if k.Catalog.Format() < entry.FormatTables {
-		return false
-	}
 	c := k.Node.Cluster()
 	if !needsFlush {
 		k.asks.Reset()

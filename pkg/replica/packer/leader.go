@@ -11,7 +11,6 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -72,7 +71,7 @@ type leader struct {
 
 func (l *leader) step(ctx context.Context) (again bool) {
 	c := l.Node.Cluster()
-	if !c.IsLeader || l.Catalog.Format() < entry.FormatTables {
+	if !c.IsLeader {
 		l.lastFailure.Store(nil)
 		l.shortage.Store(nil)
 		l.Metrics.unindexed.Set(0)

@@ -123,7 +123,7 @@ func New(c Config) *Packer {
 	return p
 }
 
-// Run works until ctx ends.
+// Run works until ctx ends. The node must have applied the switch to format 3, since older formats have no manifest.
 func (p *Packer) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	l := &leader{Packer: p}

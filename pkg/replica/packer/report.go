@@ -6,10 +6,9 @@ import (
 
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// Report is what operators see of a node's packs. It is zero before format 3.
+// Report is what operators see of a node's packs.
 type Report struct {
 	Bytes       int64         // of the files on this node
 	Reclaimable int64         // about how much of the packs is deleted records
@@ -51,9 +50,6 @@ func (p *Packer) Report() Report {
 }
 
 func (p *Packer) report() Report {
-	if p.Catalog.Format() < entry.FormatTables {
-		return Report{Bucket: p.reportBucket(p.Catalog.View())}
-	}
 	v := p.Catalog.View()
 	r := Report{Bytes: p.packs.Size(), Reclaimable: p.Usage().Reclaimable(), IsPurging: p.purged.Load() < v.Requested, Bucket: p.reportBucket(v)}
 	r.UnpackedKeys, _ = p.Catalog.UnpackedKeys()

@@ -3,7 +3,6 @@ package packer
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -103,9 +101,6 @@ func (u *uploader) step(ctx context.Context) (again bool) {
 }
 
 func (u *uploader) work(ctx context.Context) (again bool, _ error) {
-	if u.Catalog.Format() < entry.FormatTables {
-		return false, errors.New("a bucket needs format 3: run logd operator upgrade")
-	}
 	if !u.isChecked {
 		if err := bucket.Check(ctx, u.Bucket.Store, func(string) {}); err != nil {
 			return false, err

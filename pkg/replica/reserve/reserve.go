@@ -39,7 +39,7 @@ type Config struct {
 	Segment    uint64 // bytes
 	Log        *commitlog.Log
 	StateBytes func() uint64               // the size of the newest checkpoint
-	Packs      func() (stored, full int64) // the size of all packs, and of a full one; both are 0 before format 3
+	Packs      func() (stored, full int64) // the size of all packs, and of a full one. New calls it too
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer // may be nil
 }
