@@ -95,17 +95,22 @@ func (s *server) end(isKilled bool, earlier map[uint64]topicContents) *history {
 	h.topics = s.contents()
 	h.progress = s.progress()
 	s.stop()
-	o := open(s.t, h.fs)
+	h.readLog(s.t)
+	return h
+}
+
+// readLog notes the frames and the offset index.
+func (h *history) readLog(t *testing.T) {
+	o := open(t, h.fs)
 	defer o.Close()
-	require.NoError(s.t, o.Entries(0, false, func(e *offline.Entry) error {
+	require.NoError(t, o.Entries(0, false, func(e *offline.Entry) error {
 		h.frames = append(h.frames, frame{e.Index, logDir + e.Segment, e.Place, frameHeader + int64(len(e.Data)), e.Control})
 		return nil
 	}))
-	require.NoError(s.t, o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
+	require.NoError(t, o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
 		h.indexed = append(h.indexed, *r)
 		return nil
 	}))
-	return h
 }
 
 const frameHeader = 48

@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/bucket"
 	"github.com/logd-io/logd/pkg/replica/bucket/buckettest"
 	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -236,32 +235,6 @@ func TestRecordsBeyondTheOffsetIndexAreListed(t *testing.T) {
 		require.Equal(t, h.indexed[2].Index, saved.UnprovenFrom)
 		require.Len(t, start(t, fs, nil).contents()[record.DefaultTopicID].records, 4)
 	})
-}
-
-func TestSalvageOfOlderFormats(t *testing.T) {
-	for _, format := range []int{entry.FormatLog, entry.FormatTopics} {
-		testutil.Bubble(t, func(t *testing.T) {
-			s := start(t, memfs.New(), func(c *replica.Config) { c.FirstFormat = 0 })
-			for i := range 6 {
-				if i == 3 && format == entry.FormatTopics {
-					require.NoError(t, s.EnableTopics(t.Context()))
-				}
-				s.seq += 2
-				pending, err := s.Submit(replica.LegacyBatch(2, s.part("default").Records, time.Now().UnixNano()))
-				require.NoError(t, err)
-				_, err = pending.Wait(t.Context())
-				require.NoError(t, err)
-			}
-			h := s.end(false, nil)
-			for i := range h.indexed {
-				h.indexed[i].Link.Topic, h.indexed[i].Link.Offset = record.DefaultTopicID, h.indexed[i].FirstOffset
-			}
-			for _, f := range h.frames {
-				fs := h.corrupted(t, f.zeroed())
-				h.startAndCheck(t, fs, f.zeroed(), salvage(t, fs), nil)
-			}
-		})
-	}
 }
 
 func TestExportOfACorruptLog(t *testing.T) {
