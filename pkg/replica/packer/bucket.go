@@ -43,7 +43,10 @@ func (h *health) note(logger hclog.Logger, work string, err error) {
 			h.loggedAt = time.Time{}
 			logger.Info("the bucket works again", "work", work)
 		}
-	} else if h.failure.Swap(new(err.Error())) != nil && time.Since(h.loggedAt) >= time.Minute {
+		return
+	}
+	previous := h.failure.Swap(new(err.Error()))
+	if previous != nil && time.Since(h.loggedAt) >= time.Minute {
 		h.loggedAt = time.Now()
 		logger.Error("this node cannot use the bucket, and keeps trying", "work", work, "err", err)
 	}
@@ -63,6 +66,8 @@ func (p *Packer) runBucket(ctx context.Context) {
 // BucketState returns the newest committed state that this node knows of.
 func (p *Packer) BucketState() *manifest.Bucket {
 	own := &p.Catalog.View().Bucket
+	// A full follower applies no further entries. By its own state, it could never evict the packs that were uploaded
+	// since.
 	if later := p.leaders.Load(); later != nil && later.Index > own.Index {
 		return later
 	}
@@ -88,7 +93,8 @@ func (p *Packer) reportBucket(v *catalog.View) (r BucketReport) {
 	if p.Bucket.Store == nil {
 		return r
 	}
-	r.URL, r.Failure = p.Bucket.Store.URL(), *cmp.Or(p.uploads.failure.Load(), p.evictions.failure.Load(), new(string))
+	r.URL = p.Bucket.Store.URL()
+	r.Failure = *cmp.Or(p.uploads.failure.Load(), p.evictions.failure.Load(), new(string))
 	r.IsConflict = p.uploads.isConflict.Load()
 	if r.IsConflict && r.Failure == "" {
 		r.Failure = p.conflictError().Error()
@@ -116,7 +122,8 @@ func (p *Packer) reportBucket(v *catalog.View) (r BucketReport) {
 	r.Evicted = r.Stored - local
 	since := p.startedAt
 	if v.Bucket.PointIndex > 0 {
-		r.PointAt, since = time.Unix(0, v.Bucket.PointAt), time.Unix(0, max(v.Bucket.PointAt, p.currentAt.Load()))
+		r.PointAt = time.Unix(0, v.Bucket.PointAt)
+		since = time.Unix(0, max(v.Bucket.PointAt, p.currentAt.Load()))
 	}
 	if p.Node.HasChanged() {
 		r.PointAge = max(p.Clock().Sub(since), time.Millisecond)

@@ -19,6 +19,7 @@ func (u *uploader) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Once this cluster has the head, its sweeps would delete the other cluster's packs as obsolete.
 	if !found.hasOurs && found.hasAny {
 		return fmt.Errorf("%s has no head, but packs of another cluster, or of another time. They may be the last copy, which logd restore can read. "+
 			"Choose another prefix", u.Bucket.Store.URL())
@@ -26,6 +27,8 @@ func (u *uploader) claim(ctx context.Context) error {
 	if err := u.checkNoNewerPoint(ctx, &v.Bucket); err != nil {
 		return err
 	}
+	// Uploaded already covers the evicted packs, so nothing would upload them again, and each restore point would lack
+	// them.
 	if found.lacking != nil {
 		return u.lackingError(v, &found)
 	}
@@ -33,7 +36,9 @@ func (u *uploader) claim(ctx context.Context) error {
 	return u.writeHead(ctx, bucket.Head{}, func(b *manifest.Bucket) {
 		b.PointIndex, b.PointAt = 0, 0
 		if !found.hasAny && b.Uploaded != (manifest.Number{}) {
-			b.Uploaded, b.Tokens = manifest.Number{}, "" // Uploaded no longer describes the former prefix, so no leader may continue there
+			// Uploaded no longer describes the former prefix. Without the tokens, no leader can continue there.
+			b.Uploaded = manifest.Number{}
+			b.Tokens = ""
 		}
 	})
 }
@@ -56,6 +61,7 @@ func (u *uploader) listPacks(ctx context.Context, runs manifest.Runs) (found lis
 		}
 		f, isFile := pack.FileOf(o)
 		found.hasAny = found.hasAny || isFile
+		// Each cluster counts its files from the start, so only the hash tells whose an object is.
 		if isFile && hashes[f.Number] == f.Hash {
 			found.hasOurs = true
 			sizes[f.Number] = f.Size
@@ -88,6 +94,7 @@ func (u *uploader) checkNoNewerPoint(ctx context.Context, state *manifest.Bucket
 		if err != nil {
 			return err
 		}
+		// A cluster on older disks would replace the newer point, and delete records that only the bucket has.
 		if point, isPart := bucket.PointOf(o.Name); isPart && !knowsPoint(state, point) {
 			return fmt.Errorf("%s has no head, but a restore point that this cluster does not know, at entry %d. It uploads nothing. %s",
 				u.Bucket.Store.URL(), point.Counter, olderDiskAdvice)

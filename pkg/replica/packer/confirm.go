@@ -24,10 +24,12 @@ var errOutdated = errors.New("the task does not fit this node's manifest")
 func (p *Packer) confirm(ctx context.Context, leader string, req *request) error {
 	bounded, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
+	// An older state retains records that the leader has left out, so a correct output would look incomplete (S2).
 	if err := wait.Poll(bounded, 10*time.Millisecond, func() (bool, error) { return p.Node.Applied() >= req.applied, nil }); err != nil {
 		return fmt.Errorf("this node has yet to apply entry %d: %w", req.applied, err)
 	}
 	s := &req.swap
+	// The hold keeps the inputs, in the log and in packs, until the comparison has ended.
 	hold := p.Catalog.Hold()
 	defer hold.Release()
 	inputs, at, ok := hold.Inputs(s)
@@ -44,26 +46,34 @@ func (p *Packer) confirm(ctx context.Context, leader string, req *request) error
 			return err
 		}
 	}
-	err := withToken(ctx, p.verifying, func() error {
-		t := p.newTask(ctx, hold.View, req.isUrgent)
-		if s.Compacted != nil && inputs != nil {
-			removal, err := p.packs.FindRemoval(hold.Runs, at, s.Compacted, t.Pace)
-			if err == nil && len(s.Output) > 0 {
-				err = p.packs.Spare(&inputs[0], removal, func(f manifest.File) bool { return slices.Contains(s.Output[0].Packs, f) })
-			}
-			if err != nil {
-				return err
-			}
-			t.Rules = removal.Apply(t.Rules)
-		}
-		inputs = inputs.Between(hold.Lowest, math.MaxUint64) // a wholly deleted run may go even if its index is corrupt
-		return p.packs.Verify(t, inputs, p.Catalog.Unpacked(hold.LogFloor(), s.To, t.Rules), s.Output)
-	})
+	err := withToken(ctx, p.verifying, func() error { return p.verifySwap(ctx, hold.View, req, inputs, at) })
 	if errors.Is(err, pack.ErrMismatch) && p.Catalog.View().Last == hold.Last {
 		p.Metrics.mismatches.Inc()
 		p.Logger.Error("this node refuses the leader's new packs: they differ from its own records", "leader", leader, "task", s)
 	}
 	return err
+}
+
+// verifySwap compares the output of a swap with this node's own records. The inputs begin at v.Runs[at].
+func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, inputs manifest.Runs, at int) error {
+	s := &req.swap
+	t := p.newTask(ctx, v, req.isUrgent)
+	if s.Compacted != nil && inputs != nil {
+		// Each node finds the compacted records itself. A list from the leader would spread the leader's mistakes (S2).
+		removal, err := p.packs.FindRemoval(v.Runs, at, s.Compacted, t.Pace)
+		if err != nil {
+			return err
+		}
+		if len(s.Output) > 0 {
+			isReused := func(f manifest.File) bool { return slices.Contains(s.Output[0].Packs, f) }
+			if err := p.packs.Spare(&inputs[0], removal, isReused); err != nil {
+				return err
+			}
+		}
+		t.Rules = removal.Apply(t.Rules)
+	}
+	inputs = inputs.Between(v.Lowest, math.MaxUint64) // a wholly deleted run may go even if its index is corrupt
+	return p.packs.Verify(t, inputs, p.Catalog.Unpacked(v.LogFloor(), s.To, t.Rules), s.Output)
 }
 
 const (
@@ -74,11 +84,14 @@ const (
 
 // newTask returns a task that ends with ctx, or when another has changed the manifest of v.
 func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *pack.Task {
+	// The index is read before any rule. Otherwise Planned could cover an erasure that the rules lack, and a purge would
+	// skip the new packs (S10).
 	applied := p.Node.Applied()
 	since := time.Now()
 	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), Pace: func() error {
 		if !isUrgent && time.Since(since) >= workSlice {
-			_, delaysFlush := p.Catalog.UnpackedKeys() // and thereby produces
+			// A pause would delay the flush that shortens the index of keys, and thereby produces.
+			_, delaysFlush := p.Catalog.UnpackedKeys()
 			if now := p.Node.Applied(); now != applied && !delaysFlush {
 				applied = now
 				wait.SleepUnless(pauseSlice, ctx.Done())
@@ -112,10 +125,17 @@ func (p *Packer) gather(ctx context.Context, req *request) (confirmed []string, 
 	var errs []error
 	var grace *time.Timer
 	for range c.Members {
-		if r := <-results; r.err != nil {
+		r := <-results
+		if r.err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", r.id, r.err))
-		} else if confirmed = append(confirmed, r.id); grace == nil && slices.Contains(confirmed, p.ID) && IsMajority(confirmed, c.Voters) {
-			grace = time.AfterFunc(time.Since(began)/2+10*time.Millisecond, cancel) // a node that lacks the files cannot serve their records
+			continue
+		}
+		confirmed = append(confirmed, r.id)
+		// The swap lets nodes remove its inputs. Without a majority, the loss of a minority could lose records (S1).
+		isDurable := slices.Contains(confirmed, p.ID) && IsMajority(confirmed, c.Voters)
+		if isDurable && grace == nil {
+			// Slower members get some more time, since a node that lacks the files cannot serve their records.
+			grace = time.AfterFunc(time.Since(began)/2+10*time.Millisecond, cancel)
 		}
 	}
 	if grace == nil {

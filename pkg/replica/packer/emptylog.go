@@ -68,7 +68,8 @@ func (p *Packer) EmptyLogChanges() <-chan struct{} {
 // guardEmptyLog returns once the cluster has a record, or may accept one.
 func (p *Packer) guardEmptyLog(ctx context.Context) {
 	patience := time.AfterFunc(headPatience, func() {
-		if p.gate.giveUp() && p.isLogEmpty() {
+		hasOpened := p.gate.giveUp()
+		if hasOpened && p.isLogEmpty() {
 			p.Logger.Warn("the log is empty, and the bucket cannot be read, so this node serves anyway. If the cluster has lost its disks, stop it, and use logd restore",
 				"bucket", p.Bucket.Store.URL())
 		}
@@ -78,6 +79,7 @@ func (p *Packer) guardEmptyLog(ctx context.Context) {
 	for p.isLogEmpty() {
 		head, hasPoint, err := findPoint(ctx, p.Bucket.Store)
 		if err == nil {
+			// The bucket has responded. The timer must not open the gate while isForeign waits for an election (B6).
 			patience.Stop()
 			if !hasPoint || !p.isForeign(ctx, &head) {
 				break
@@ -116,6 +118,7 @@ func findPoint(ctx context.Context, s bucket.Store) (_ bucket.Head, hasPoint boo
 
 // isForeign waits until the state is current. It reports whether the log is still empty, and lacks the prefix's restore point.
 func (p *Packer) isForeign(ctx context.Context, head *bucket.Head) bool {
+	// A node that joins or replays has an empty state at first, and would take its own cluster's point for another's.
 	err := wait.Poll(ctx, tickInterval/20, func() (bool, error) { return !p.isLogEmpty() || p.Node.Cluster().IsReady, nil })
 	if err != nil || !p.isLogEmpty() {
 		return false

@@ -50,8 +50,10 @@ func (e *evictor) step(ctx context.Context) (again bool) {
 		return false
 	}
 	hasMore, watchErr := e.watchLifecycle(ctx)
-	plan := e.place()
-	err := cmp.Or(e.carryOut(ctx, &plan), watchErr)
+	// Lifecycle rules come first, so that the plan spares the packs that they endanger (B7).
+	plan := e.planPlacement()
+	err := e.carryOut(ctx, &plan)
+	err = cmp.Or(err, watchErr)
 	if ctx.Err() != nil {
 		return false
 	}
@@ -64,78 +66,123 @@ func (e *evictor) step(ctx context.Context) (again bool) {
 	return hasMore || len(plan.evict)+len(plan.download)+len(plan.suspect) > 0
 }
 
-func (e *evictor) place() (plan placement) {
-	v := e.Catalog.View()
+// inventory is what a node knows about its disk while it plans a placement.
+type inventory struct {
+	runs       manifest.Runs
+	suspects   map[manifest.File]bool
+	local      map[manifest.Number]bool // the packs on the disk
+	localBytes int64
+	spare      int64 // the space that is left for optional downloads
+}
+
+func (inv *inventory) isSuspect(f manifest.File) bool {
+	_, ok := inv.suspects[f]
+	return ok
+}
+
+// planPlacement returns the next round of work. Its downloads are in the order of their urgency.
+func (e *evictor) planPlacement() (plan placement) {
 	disk := e.Node.Disk()
-	uploaded := e.BucketState().Uploaded
-	suspects := e.packs.Suspects()
-	borrowed := e.packs.Borrowed(2 * runPacks)
-	maps.DeleteFunc(e.checkedAt, func(_ manifest.File, at time.Time) bool { return time.Since(at) >= recheckPause })
-	spare := disk.Surplus - (flushSegments+2)*e.SegmentBytes // the log and the next flush come first
-	free := disk.Free
-	budget := spare
-	local := make(map[manifest.Number]bool)
-	for f := range e.packs.Unevicted(v.Runs) {
-		isLocal := e.packs.Has(f)
-		isPack := !f.IsIndex && !f.IsKeys
-		_, isSuspect := suspects[f]
-		_, isChecked := e.checkedAt[f]
-		switch {
-		case isSuspect && (isLocal || !isChecked):
-			plan.suspect = append(plan.suspect, f)
-		case !isLocal && !isSuspect && e.packs.IsInBucket(f) && !e.packs.IsEvicted(f) && f.Size <= free: // no peer may have it
-			plan.download = append(plan.download, f)
-			free = free - f.Size
-		}
-		if isLocal && isPack {
-			budget = budget + f.Size
-			local[f.Number] = true
-		}
+	inv := &inventory{
+		runs:     e.Catalog.View().Runs,
+		suspects: e.packs.Suspects(),
+		local:    make(map[manifest.Number]bool),
+		spare:    disk.Surplus - (flushSegments+2)*e.SegmentBytes, // the log and the next flush come first
 	}
-	slices.Reverse(plan.download) // the keeper begins at the other end
-	for _, f := range e.toFetch {
-		_, isSuspect := suspects[f]
-		isWanted := !local[f.Number] && !isSuspect && f.Size < spare
-		if isWanted && len(plan.download) < transfers && v.Runs.Names(f) {
-			plan.download = append(plan.download, f)
-			spare -= f.Size
-		}
+	e.planRepairs(&plan, inv, disk.Free)
+	budget := int64(math.MaxInt64)
+	if e.Bucket.LocalBytes != 0 {
+		// Endangered packs must stay (B7), so the other packs give way to them.
+		budget = min(inv.spare+inv.localBytes-e.endangeredBytes, e.Bucket.LocalBytes)
 	}
-	budget = min(budget-e.endangeredBytes, e.Bucket.LocalBytes) // other packs give way to the endangered ones
-	if e.Bucket.LocalBytes == 0 {
-		budget = math.MaxInt64
-	}
-	var total int64
-	for i := range slices.Backward(v.Runs) {
-		for _, f := range slices.Backward(v.Runs[i].Packs) {
-			if e.endangered[f.Number] {
-				plan.lacksAny = plan.lacksAny || !local[f.Number]
-				continue
-			}
-			total += f.Size
-			_, isSuspect := suspects[f]
-			switch isBorrowed := spare > 0 && slices.Contains(borrowed, f); {
-			case f.Compare(uploaded) > 0:
-			case !local[f.Number]:
-				// The gap between the two limits keeps a pack from going back and forth.
-				plan.lacksAny = true
-				if !isSuspect && f.Size < spare/2 && (total <= budget/4*3 || isBorrowed) && len(plan.download) < transfers && !slices.Contains(plan.download, f) {
-					plan.download = append(plan.download, f)
-					spare = spare - f.Size
-				}
-			case total > budget && !isBorrowed && !isSuspect:
-				plan.evict = append(plan.evict, f)
-			}
-		}
-	}
-	plan.evict = plan.evict[max(len(plan.evict)-batchFiles, 0):]
+	e.planEndangered(&plan, inv)
+	e.planByAge(&plan, inv, budget)
+	plan.evict = plan.evict[max(len(plan.evict)-batchFiles, 0):] // the oldest
 	plan.suspect = plan.suspect[:min(len(plan.suspect), batchFiles)]
 	plan.download = plan.download[:min(len(plan.download), transfers)]
 	return plan
 }
 
+// planRepairs selects the objects to check, and the needed files to download. It also notes the local packs in inv.
+func (e *evictor) planRepairs(plan *placement, inv *inventory, free int64) {
+	maps.DeleteFunc(e.checkedAt, func(_ manifest.File, at time.Time) bool { return time.Since(at) >= recheckPause })
+	for f := range e.packs.Unevicted(inv.runs) {
+		isLocal := e.packs.Has(f)
+		if isLocal && !f.IsIndex && !f.IsKeys {
+			inv.localBytes += f.Size
+			inv.local[f.Number] = true
+		}
+		if inv.isSuspect(f) {
+			// Without a local copy, a check repairs nothing. Repeating it at once would keep the node downloading.
+			if _, isChecked := e.checkedAt[f]; isLocal || !isChecked {
+				plan.suspect = append(plan.suspect, f)
+			}
+			continue
+		}
+		// The keeper asks only peers for a missing index or a corrupt pack, and perhaps no peer has it.
+		isNeeded := !isLocal && !e.packs.IsEvicted(f)
+		if isNeeded && e.packs.IsInBucket(f) && f.Size <= free {
+			plan.download = append(plan.download, f)
+			free -= f.Size
+		}
+	}
+	slices.Reverse(plan.download) // the keeper begins at the other end
+}
+
+// planEndangered selects evicted packs to download before a lifecycle rule deletes their objects (B7).
+func (e *evictor) planEndangered(plan *placement, inv *inventory) {
+	for _, f := range e.toFetch {
+		isWanted := !inv.local[f.Number] && !inv.isSuspect(f) && f.Size < inv.spare
+		if isWanted && len(plan.download) < transfers && inv.runs.Names(f) {
+			plan.download = append(plan.download, f)
+			inv.spare -= f.Size
+		}
+	}
+}
+
+// planByAge keeps the newest packs on the disk, as far as they fit in budget, and evicts the older ones.
+func (e *evictor) planByAge(plan *placement, inv *inventory, budget int64) {
+	uploaded := e.BucketState().Uploaded
+	borrowed := e.packs.Borrowed(2 * runPacks)
+	var total int64
+	for i := range slices.Backward(inv.runs) {
+		for _, f := range slices.Backward(inv.runs[i].Packs) {
+			isLocal := inv.local[f.Number]
+			if e.endangered[f.Number] { // its object does not count as a copy (B7)
+				plan.lacksAny = plan.lacksAny || !isLocal
+				continue
+			}
+			total += f.Size
+			if f.Compare(uploaded) > 0 { // only the disks have it (B1)
+				continue
+			}
+			plan.lacksAny = plan.lacksAny || !isLocal
+			if inv.isSuspect(f) { // a local copy may be the last intact one (B1)
+				continue
+			}
+			isBorrowed := inv.spare > 0 && slices.Contains(borrowed, f)
+			if isLocal {
+				if total > budget && !isBorrowed {
+					plan.evict = append(plan.evict, f)
+				}
+				continue
+			}
+			// The gap between the limits for evicting and for downloading keeps a pack from going back and forth.
+			isWanted := total <= budget/4*3 || isBorrowed
+			fits := f.Size < inv.spare/2 && len(plan.download) < transfers
+			if isWanted && fits && !slices.Contains(plan.download, f) {
+				plan.download = append(plan.download, f)
+				inv.spare -= f.Size
+			}
+		}
+	}
+}
+
 func (e *evictor) carryOut(ctx context.Context, plan *placement) error {
-	if relies := plan.lacksAny || len(plan.evict) > 0; relies || e.Node.Cluster().IsReady {
+	// The mark precedes any eviction, or the node could restart without the bucket that has its packs. Only a ready node
+	// removes the mark, since an outdated manifest may lack the evicted packs.
+	relies := plan.lacksAny || len(plan.evict) > 0
+	if relies || e.Node.Cluster().IsReady {
 		if err := e.packs.MarkEvicted(relies); err != nil && !vfs.IsFull(err) { // evicting makes the space
 			return err
 		}
@@ -144,18 +191,32 @@ func (e *evictor) carryOut(ctx context.Context, plan *placement) error {
 	if len(plan.evict)+len(plan.suspect) > 0 {
 		err = e.evict(ctx, plan)
 	}
+	// The keeper must not confirm a purge while a download can still bring an obsolete pack back (S10).
 	e.downloads.Store(&plan.download)
 	defer e.downloads.Store(nil)
-	return cmp.Or(err, inParallel(plan.download, transfers, func(f manifest.File) error {
-		if e.packs.Has(f) || !e.Catalog.View().Runs.Names(f) { // it may hold purged records (S10)
+	downloadErr := inParallel(plan.download, transfers, func(f manifest.File) error { return e.download(ctx, f) })
+	return cmp.Or(err, downloadErr)
+}
+
+// download gets a file from the bucket, or else from a peer.
+func (e *evictor) download(ctx context.Context, f manifest.File) error {
+	// A file that has left the manifest since the plan may have purged records (S10).
+	if e.packs.Has(f) || !e.Catalog.View().Runs.Names(f) {
+		return nil
+	}
+	err := e.packs.Download(ctx, f)
+	if err == nil {
+		return nil
+	}
+	for _, id := range e.Node.Cluster().Members {
+		if id == e.ID {
+			continue
+		}
+		if e.fetch(ctx, id, f) == nil {
 			return nil
 		}
-		err := e.packs.Download(ctx, f)
-		if err != nil && slices.ContainsFunc(e.Node.Cluster().Members, func(id string) bool { return id != e.ID && e.fetch(ctx, id, f) == nil }) {
-			return nil
-		}
-		return err
-	}))
+	}
+	return err
 }
 
 // evict checks the suspects, and removes packs whose objects it has just verified (B1, B7).
@@ -165,6 +226,8 @@ func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	if err != nil {
 		return err
 	}
+	// Another owner of the prefix could delete the objects (B1). The leader may replace the token during the read, so the
+	// states before and after it both count.
 	if after := e.BucketState(); !before.Owns(head.Token) && !after.Owns(head.Token) {
 		return fmt.Errorf("%s has no head that this node knows as its cluster's. Unless the node is behind, compare its bucket block with the leader's", e.Bucket.Store.URL())
 	}
@@ -174,6 +237,7 @@ func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	// A node that is behind could bring back an object that an erasure has deleted.
 	isCurrent := e.Catalog.View().Bucket.Owns(head.Token)
 	repairErr := inParallel(plan.suspect, transfers, func(f manifest.File) error { return e.repair(ctx, f, isCurrent) })
+	// With two writers, an object that is intact now may be deleted later (B3).
 	if isConflict, err := e.hasConflict(ctx); err != nil || isConflict {
 		return cmp.Or(err, e.conflictError())
 	}
@@ -181,12 +245,15 @@ func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	if err != nil {
 		return cmp.Or(repairErr, err)
 	}
-	return cmp.Or(repairErr, inParallel(safe, transfers, func(f manifest.File) error {
+	evictErr := inParallel(safe, transfers, func(f manifest.File) error {
+		// The object may have been lost or corrupted since its upload, and all other nodes may have evicted the pack
+		// (B1).
 		if err := e.packs.VerifyObject(ctx, f); err != nil {
 			return err
 		}
 		return withToken(ctx, e.files, func() error { return e.packs.Evict(f) })
-	}))
+	})
+	return cmp.Or(repairErr, evictErr)
 }
 
 // repair replaces a bad object by this node's copy. Without one, the keeper now asks the peers.
@@ -201,7 +268,9 @@ func (e *evictor) repair(ctx context.Context, f manifest.File, isCurrent bool) e
 	case !isCurrent:
 		return fault
 	}
-	if err := errors.Join(e.packs.Upload(ctx, f), e.packs.VerifyObject(ctx, f)); err != nil {
+	uploadErr := e.packs.Upload(ctx, f)
+	verifyErr := e.packs.VerifyObject(ctx, f) // only this ends the suspicion
+	if err := errors.Join(uploadErr, verifyErr); err != nil {
 		return err
 	}
 	e.Logger.Warn("an object was missing or corrupt; this node has uploaded it again", "object", pack.ObjectOf(f).Name, "err", fault)

@@ -152,7 +152,8 @@ func (x *expiries) ask(ctx context.Context, packs []manifest.File) error {
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
-		case bucket.IsBad(err): // a sweep reports that. The rule may have deleted it, and would apply to its replacement
+		case bucket.IsBad(err):
+			// A sweep reports the bad object. The rule may have deleted it, and would apply to its replacement.
 			expiry = x.of(f)
 		case err != nil:
 			return err
@@ -163,6 +164,7 @@ func (x *expiries) ask(ctx context.Context, packs []manifest.File) error {
 }
 
 func (x *expiries) note(f manifest.File, expiry bucket.Expiry) {
+	// One changed response means that the rules have changed, so no other known expiry can be trusted.
 	if x.isCurrent(f) && x.of(f) != expiry {
 		x.survey++
 	}

@@ -59,6 +59,7 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	to := l.Catalog.NextPosition()
 	starts := l.unpackedStarts(v)
 	backlog := int64(len(starts)) * l.SegmentBytes
+	// Packing during a burst would slow produces. But the backlog must not fill the disk meanwhile.
 	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && backlog < disk.Surplus/4
 	if len(starts) >= flushSegments {
 		to = min(to, record.Position(l.Log.OffsetOfEntry(starts[flushSegments-1])))
@@ -66,25 +67,33 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	if from >= to {
 		f.waitingSince = time.Time{}
 		return nil, isBurst
-	} else if f.waitingSince.IsZero() {
+	}
+	if f.waitingSince.IsZero() {
 		f.waitingSince = time.Now()
 	}
 	t := &task{kind: kindFlush, to: to, isUrgent: true}
 	if from < f.urgentTo || disk.IsShort && len(starts) > 0 {
 		return t, false
-	} else if len(starts) == 0 && (disk.IsShort || disk.Surplus < l.SegmentBytes) { // packing the active segment frees nothing
+	}
+	// Packing the active segment frees nothing, so it would only store its records twice on a disk that lacks space.
+	if len(starts) == 0 && (disk.IsShort || disk.Surplus < l.SegmentBytes) {
 		return nil, false
 	}
 	if from >= f.dueTo && (len(starts) >= flushSegments || time.Since(f.waitingSince) >= l.FlushAge) {
-		switch o := l.outlook(from, to, backlog); {
-		case o.deleted >= o.doomed+o.staying && o.doomed > o.staying:
+		o := l.outlook(from, to, backlog)
+		isHalfDeleted := o.deleted >= o.doomed+o.staying
+		isDoomed := o.doomed > o.staying
+		switch {
+		case isHalfDeleted && isDoomed:
+			// Only the deleted part is worth a flush. Retention will soon free the rest without any copying.
 			f.urgentTo = o.deletedTo
 			t.to = o.deletedTo
 			return t, false
-		case o.deleted >= o.doomed+o.staying:
+		case isHalfDeleted:
+			// A few retained records would otherwise keep whole segments on the disk.
 			f.urgentTo = to
 			return t, false
-		case o.doomed <= o.staying && !isBurst:
+		case !isDoomed && !isBurst:
 			f.dueTo = to
 			f.waitingSince = time.Time{}
 		}
@@ -124,9 +133,10 @@ func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
 		} else if t.Config.Keys == record.KeysNewest {
 			limits.Bytes = 0 // it applies only after compaction
 		}
-		switch age := max(now.Sub(time.Unix(0, b.Timestamp)), time.Second); {
+		age := max(now.Sub(time.Unix(0, b.Timestamp)), time.Second)
+		switch {
 		case err != nil || at < t.Floor:
-			o.deleted = o.deleted + weight
+			o.deleted += weight
 			deletedIndex = b.Index
 		case t.Config.KeepUnfinished && age > l.FlushAge, age > min(limits.Age, doomHorizon)+doomHorizon:
 			// Retention spares it, has stalled, or follows a long log whose migration would otherwise never begin.

@@ -62,7 +62,7 @@ func BenchmarkHistory(b *testing.B) {
 	runtime.ReadMemStats(&memory)
 	for name, work := range map[string]func(){
 		"keeper":  func() { _, _ = newKeeper(p).removeObsolete(0); c.Packs.Missing(v.Runs) },
-		"evictor": func() { (&evictor{Packer: p}).place() },
+		"evictor": func() { (&evictor{Packer: p}).planPlacement() },
 		"report":  func() { p.reportBucket(v); c.Packs.Missing(v.Runs) },
 		"status":  func() { p.Status() },
 		"names":   func() { v.Runs.Names(manifest.File{Size: 2}) },

@@ -38,6 +38,7 @@ type laterManifest struct {
 
 func (m *laterManifest) isObsolete(n manifest.Number) bool {
 	_, isNamed := slices.BinarySearchFunc(m.files, n, manifest.Number.Compare)
+	// A higher number may belong to a swap that is yet to be committed (S4).
 	return !isNamed && n.Compare(m.last) <= 0
 }
 
@@ -50,14 +51,17 @@ func (k *keeper) lookAhead(ctx context.Context, c Cluster) {
 	} else {
 		*m = laterManifest{askedAt: m.askedAt}
 	}
-	if c.Leader == "" || c.Leader == k.ID || time.Since(m.askedAt) < lookAheadPause || !k.Node.Disk().IsLow {
+	isFollower := c.Leader != "" && c.Leader != k.ID
+	if !isFollower || time.Since(m.askedAt) < lookAheadPause || !k.Node.Disk().IsLow {
 		return
 	}
 	s, err := k.call(ctx, c.Leader, &request{op: opFiles, file: manifest.File{Number: known}})
-	if err == nil && s.Last.Compare(known) > 0 {
-		m.last, m.files = s.Last, slices.SortedFunc(slices.Values(s.files), manifest.Number.Compare)
-	}
 	if err == nil {
+		// Only a newer manifest comes with its files. An empty list would make every file look obsolete.
+		if s.Last.Compare(known) > 0 {
+			m.last = s.Last
+			m.files = slices.SortedFunc(slices.Values(s.files), manifest.Number.Compare)
+		}
 		k.leaders.Store(&s.bucket)
 	}
 	m.askedAt = time.Now()
@@ -80,21 +84,34 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 		_, _ = k.call(ctx, c.Leader, &request{op: opFlush}) // the need outlasts a failure
 	}
 	k.lookAhead(ctx, c)
-	err := withToken(ctx, k.files, func() error {
-		isStray := k.isBuilding.Load() && !c.IsLeader // a deposed leader's task may still finish a file
-		if files := k.downloads.Load(); files != nil && k.purged.Load() < logPurged {
-			isStray = isStray || slices.ContainsFunc(*files, func(f manifest.File) bool { return !k.Catalog.View().Runs.Names(f) })
-		}
-		left, err := k.removeObsolete(logPurged)
-		if left == 0 && err == nil && !isStray {
-			k.purged.Store(logPurged)
-		}
-		return err
-	})
+	// The token excludes fetches. One that ended after the removal could bring purged records back (S10).
+	err := withToken(ctx, k.files, func() error { return k.removeAndConfirm(c, logPurged) })
 	if err != nil && ctx.Err() == nil {
 		k.Logger.Warn("cannot remove an obsolete pack", "err", err)
 	}
-	return c.IsReady && k.fetchMissing(ctx, c) // until then, the manifest may name files that no node has any more
+	if !c.IsReady { // an outdated manifest may name files that no node has any more
+		return false
+	}
+	return k.fetchMissing(ctx, c)
+}
+
+// removeAndConfirm removes obsolete files. It confirms a purge that the log satisfies, once no file can have its records (S10).
+func (k *keeper) removeAndConfirm(c Cluster, logPurged uint64) error {
+	// A deposed leader's task or a download may still add a file. Checking for them after the removal would miss a file
+	// that was finished in between.
+	expectsStray := k.isBuilding.Load() && !c.IsLeader
+	if files := k.downloads.Load(); files != nil && k.purged.Load() < logPurged {
+		isObsolete := func(f manifest.File) bool { return !k.Catalog.View().Runs.Names(f) }
+		expectsStray = expectsStray || slices.ContainsFunc(*files, isObsolete)
+	}
+	left, err := k.removeObsolete(logPurged)
+	if err != nil {
+		return err
+	}
+	if left == 0 && !expectsStray {
+		k.purged.Store(logPurged)
+	}
+	return nil
 }
 
 // removeObsolete returns how many obsolete files have to stay for now, and may have records of the purge.
@@ -102,17 +119,36 @@ func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 	v, holds := k.Catalog.Holds()
 	disk := k.Node.Disk()
 	if disk.IsLow && k.ahead.last.Compare(v.Last) > 0 {
+		// By its own manifest, a full follower would stay full. The leader's is committed, so it can judge files too (S4).
 		for _, h := range holds {
 			h.Release()
 		}
 		_, err := k.packs.Remove(k.ahead.last, nil, k.ahead.isObsolete)
 		return 0, err
 	}
-	held := make(map[manifest.Number]bool) // true: the file has outlasted the purge
+	held := k.heldFiles(v, holds, disk, purge)
+	awaited := k.newestAwaited(v, disk)
+	clean := 0
+	left, err := k.packs.Remove(v.Last, v.Runs, func(n manifest.Number) bool {
+		isClean, isHeld := held[n]
+		if isClean {
+			clean++
+		}
+		// An awaited file may replace any older one. Until it arrives, the older file is this node's copy of the records (S1).
+		return !isHeld && n.Compare(awaited) > 0
+	})
+	return left - clean, err
+}
+
+// heldFiles returns the files that readers or the next restore point still need. A file maps to true if it has outlasted
+// the purge. heldFiles ends the holds that must give way.
+func (k *keeper) heldFiles(v *catalog.View, holds []*catalog.Hold, disk Disk, purge uint64) map[manifest.Number]bool {
+	held := make(map[manifest.Number]bool)
 	for _, h := range holds {
 		if h.Last == v.Last {
 			continue
 		}
+		// A slow reader must neither fill the disk nor delay an erasure indefinitely.
 		if disk.IsLow {
 			h.Release()
 		} else if k.delaysErasure(h, v) {
@@ -125,32 +161,30 @@ func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 			held[f.Number] = held[f.Number] || h.Purged >= purge
 		}
 	}
-	if !disk.IsLow { // even an erasure waits for this upload, or steady erasures would let no restore point finish
-		for f := range k.point.Load().runs().Files {
-			if f.Compare(v.Bucket.Uploaded) > 0 {
-				held[f.Number] = false
-			}
+	if disk.IsLow {
+		return held
+	}
+	// Even an erasure waits for the upload of a point's files, or steady erasures would let no restore point finish (B2).
+	for f := range k.point.Load().runs().Files {
+		if f.Compare(v.Bucket.Uploaded) > 0 {
+			held[f.Number] = false
 		}
 	}
-	var awaited manifest.Number // it may replace any older file (S1)
+	return held
+}
+
+// newestAwaited returns the newest file that this node has yet to fetch. It is zero if obsolete files need not wait for any.
+func (k *keeper) newestAwaited(v *catalog.View, disk Disk) (awaited manifest.Number) {
 	for _, f := range k.packs.Missing(v.Runs) {
-		if disk.IsLow || f.Size > disk.Surplus { // keeping both would take the reserve
-			awaited = manifest.Number{}
-			break
+		// Keeping the inputs beside their replacement would take the reserve. A majority has the replacement (S1).
+		if disk.IsLow || f.Size > disk.Surplus {
+			return manifest.Number{}
 		}
 		if !k.packs.IsCorrupt(f) && f.Compare(awaited) > 0 {
 			awaited = f.Number
 		}
 	}
-	clean := 0
-	left, err := k.packs.Remove(v.Last, v.Runs, func(n manifest.Number) bool {
-		isClean, isHeld := held[n]
-		if isClean {
-			clean++
-		}
-		return !isHeld && n.Compare(awaited) > 0
-	})
-	return left - clean, err
+	return awaited
 }
 
 // delaysErasure reports whether a hold has a replaced run from before an erasure that this node has yet to confirm.
@@ -161,13 +195,13 @@ func (k *keeper) delaysErasure(h *catalog.Hold, v *catalog.View) bool {
 
 // fetchMissing fetches for about a tick, and reports whether it got a file.
 func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) {
+	// This node's manifest may still name files that it has removed by the leader's. Fetching them would fill its disk
+	// again.
 	missing := slices.DeleteFunc(k.packs.Missing(k.Catalog.View().Runs), func(f manifest.File) bool { return k.ahead.isObsolete(f.Number) })
 	if !k.failedAt.IsZero() { // lost files must not hide the others
 		rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	}
-	// While the cluster takes no records anyway, a voter that has missed a task restores its copy, if all of that fits.
-	mustRestore := len(missing) > 0 && slices.Contains(c.Voters, k.ID) && k.checkSpace(missing, false) == nil &&
-		(c.IsLeader && k.Node.Disk().IsShort || time.Since(k.shortAt) < 2*lookAheadPause)
+	mustRestore := k.mustRestore(c, missing)
 	wanted := k.wanted.Swap(nil)
 	if wanted != nil && slices.Contains(missing, *wanted) {
 		missing = slices.Insert(missing, 0, *wanted)
@@ -177,33 +211,60 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 		peers[0], peers[i] = peers[i], peers[0]
 	}
 	var errs []error
-	for began := time.Now(); len(missing) > 0 && len(errs) < maxFailedFetches && time.Since(began) < tickInterval; missing = missing[1:] {
-		f := missing[0]
+	began := time.Now()
+	for _, f := range missing {
+		if len(errs) >= maxFailedFetches || time.Since(began) >= tickInterval {
+			break
+		}
 		disk := k.Node.Disk()
 		if hasFetched && f.Size > disk.Surplus {
 			break // obsolete files go first
 		}
 		// Below half of its reserve, a follower would refuse records. Only files that may be needed to free space go that far.
 		limit := min(disk.Free, disk.Surplus+disk.Reserve/4)
-		if mustRestore || f.IsIndex || f.IsKeys || k.packs.IsCorrupt(f) || wanted != nil && f == *wanted && c.IsLeader {
+		isLeadersInput := c.IsLeader && wanted != nil && f == *wanted
+		isIndexOrRepair := f.IsIndex || f.IsKeys || k.packs.IsCorrupt(f)
+		if mustRestore || isLeadersInput || isIndexOrRepair {
 			limit = disk.Free
 		}
 		if f.Size > limit {
 			errs = append(errs, lackError(f.Size-limit))
 			continue
 		}
-		err := fmt.Errorf("no peer has sent %s", pack.Name(f))
-		for i := 0; i < len(peers) && err != nil; i++ {
-			if cause := k.fetch(ctx, peers[i], f); cause != nil {
-				err = fmt.Errorf("%w; %s: %w", err, peers[i], cause)
-			} else {
-				err, hasFetched = nil, true
-			}
-		}
-		if err != nil {
+		if err := k.fetchFromAny(ctx, peers, f); err != nil {
 			errs = append(errs, err)
+			continue
 		}
+		hasFetched = true
 	}
+	k.noteFetches(hasFetched, errs)
+	return hasFetched
+}
+
+// mustRestore reports whether the missing files may take the reserve. While the cluster accepts no records anyway, a voter
+// that has missed a task restores its copy, if all of that fits.
+func (k *keeper) mustRestore(c Cluster, missing []manifest.File) bool {
+	if len(missing) == 0 || !slices.Contains(c.Voters, k.ID) || k.checkSpace(missing, false) != nil {
+		return false
+	}
+	return c.IsLeader && k.Node.Disk().IsShort || time.Since(k.shortAt) < 2*lookAheadPause
+}
+
+// fetchFromAny tries the peers in order.
+func (k *keeper) fetchFromAny(ctx context.Context, peers []string, f manifest.File) error {
+	err := fmt.Errorf("no peer has sent %s", pack.Name(f))
+	for _, id := range peers {
+		cause := k.fetch(ctx, id, f)
+		if cause == nil {
+			return nil
+		}
+		err = fmt.Errorf("%w; %s: %w", err, id, cause)
+	}
+	return err
+}
+
+// noteFetches logs an error after each minute in which all fetches have failed.
+func (k *keeper) noteFetches(hasFetched bool, errs []error) {
 	switch {
 	case hasFetched || errs == nil:
 		k.failedAt = time.Time{}
@@ -216,7 +277,6 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 		}
 		k.Logger.Error("this node lacks packs, and cannot fetch them", "err", errs[0])
 	}
-	return hasFetched
 }
 
 // fetch gets a file from a peer, unless this node has it.
@@ -225,7 +285,8 @@ func (p *Packer) fetch(ctx context.Context, from string, f manifest.File) error 
 		switch v := p.Catalog.View(); {
 		case p.packs.Has(f):
 			return nil
-		case f.Compare(v.Last) <= 0 && !v.Runs.Names(f): // it may hold purged records (S10)
+		case f.Compare(v.Last) <= 0 && !v.Runs.Names(f):
+			// The file has become obsolete. It may have the records of a purge that this node has already confirmed (S10).
 			return errOutdated
 		}
 		wasCorrupt := p.packs.IsCorrupt(f)

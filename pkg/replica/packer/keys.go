@@ -1,7 +1,6 @@
 package packer
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -76,8 +75,10 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 	for _, id := range slices.Concat(ids[at:], ids[:at]) {
 		t, err := l.Catalog.FindID(id)
 		canJoin := err == nil && w.pass.topics == nil && len(next.topics) < manifest.MaxCompacted
+		// Compaction sees only key files. It would leave the records of an unindexed run, and still call the topic clean.
 		for i := range v.Unindexed(&t) {
-			w.unindexed[v.Runs[i].Index.Number], canJoin = true, false
+			w.unindexed[v.Runs[i].Index.Number] = true
+			canJoin = false
 		}
 		if !canJoin || began.Before(w.stuck[id]) {
 			continue
@@ -112,11 +113,16 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	if isAged {
 		p.horizon = k.Aging
 	}
-	isDirty := p.mode == record.KeysNewest && (t.Next > k.Clean || k.PassedAt == 0) || k.TombstoneEnd > k.Clean ||
-		k.PassedAt == 0 && k.TombstoneEnd > 0 // a copy inherits its clean offset and horizon, so they say nothing of its own tombstones
+	mayHaveReplaced := p.mode == record.KeysNewest && (t.Next > k.Clean || k.PassedAt == 0)
+	// A copy inherits its clean offset and horizon, so before its first pass they say nothing of its own tombstones.
+	mayHaveDeleted := k.TombstoneEnd > k.Clean || k.PassedAt == 0 && k.TombstoneEnd > 0
+	isDirty := mayHaveReplaced || mayHaveDeleted
+	// A pass covers only packs, so one before the purge's flush would miss the newest tombstones.
 	isForced := !k.IsCleanTo(k.Due) && l.purge.index > v.Purged && v.LogFloor() >= l.purge.end
 	_, isStuck := l.keys.stuck[t.ID]
-	isWorthIt := isStuck || disk.IsShort || since(k.PassedAt) >= min(age, passInterval) || l.Usage().Topics[t.ID] >= 2*k.Size
+	isOverdue := since(k.PassedAt) >= min(age, passInterval)
+	hasDoubled := l.Usage().Topics[t.ID] >= 2*k.Size
+	isWorthIt := isStuck || disk.IsShort || isOverdue || hasDoubled
 	if size := uint64(t.Config.RetainSize); isDirty && !isWorthIt && size > 0 { // retention may be waiting for the pass
 		extent, _ := l.Catalog.Extent(*t)
 		isWorthIt = extent.Bytes > size+size/4
@@ -128,33 +134,12 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
 	p.through = max(end, k.Through)
-	return p, err == nil && l.Catalog.View().Last == v.Last && end >= k.Clean && (isTimed || end > k.Clean || k.PassedAt == 0 && end > 0)
-}
-
-// offerIndexing offers the tasks that give a run the keys it lacks. Lookups fail without them, and need the newest runs most.
-func (l *leader) offerIndexing(v *catalog.View, space func() Space, offer func(*task) bool) (goesOn bool) {
-	isMissing := func(run manifest.Run) bool { return run.Keys.IsKeys && !l.packs.Has(run.Keys) }
-	w := &l.keys
-	if !slices.ContainsFunc(v.Runs, isMissing) {
-		w.missingSince = time.Time{}
-	} else if w.missingSince.IsZero() {
-		w.missingSince = time.Now()
+	// end must describe the runs of v, and must not take the clean offset back.
+	if err != nil || l.Catalog.View().Last != v.Last || end < k.Clean {
+		return p, false
 	}
-	for i, run := range slices.Backward(v.Runs) {
-		isLost := isMissing(run) && time.Since(w.missingSince) >= rebuildDelay
-		if !isLost && !w.isUnindexed(run) {
-			continue
-		}
-		t := &task{kind: kindIndex, runs: v.Runs[i : i+1], reuse: func(manifest.File) bool { return true }, isUrgent: true}
-		t.cost = run.Index.Size + l.packs.KeysCost(&run, l.rules(), l.Node.Applied())
-		if !isLost {
-			t.cost += space().Free - space().Surplus // it would never give the reserve back
-		}
-		if !offer(t) {
-			return false
-		}
-	}
-	return true
+	isFirst := k.PassedAt == 0 && end > 0
+	return p, isTimed || isFirst || end > k.Clean
 }
 
 // passTask returns the next task of the pass, or nil. The last one has no run.
@@ -181,7 +166,9 @@ func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
 		if t.Config.Keys != p.topics[i].mode || t.Keys.Clean > p.topics[i].through || isDisputed(&t, outdated) {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
-		} else if !yield(p.topics[i], &t) {
+			continue
+		}
+		if !yield(p.topics[i], &t) {
 			return
 		}
 	}
@@ -194,6 +181,8 @@ var errNoSwap = errors.New("the task needs no swap")
 func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.Swap, _ error) {
 	p := &l.keys.pass
 	if t.runs == nil {
+		// The clean offsets rise only after the last run. Otherwise a tombstone could expire while a run still has a
+		// record that it deletes (S9).
 		t.done = l.keys.forgetPass
 		return l.endPass(v), nil
 	}
@@ -204,6 +193,7 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	}
 	t.done = func() {
 		p.failures = 0
+		// After a partial removal the pass repeats the run, or the topic would become clean with records left to remove.
 		if !removal.IsPartial {
 			p.from = run.To
 		}
@@ -218,9 +208,13 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 			p.suspects[removal.Topics[i].Topic] = true
 		}
 	}
+	if err != nil {
+		return s, err
+	}
 	replaced, cost := cheapest(run, gains, func() int64 { return l.budget(t.space()) })
 	reuse := func(f manifest.File) bool { return !slices.Contains(replaced, f) }
-	if err = cmp.Or(err, l.packs.Spare(run, removal, reuse)); err != nil {
+	// Records in reused packs stay. If the rules removed them, the key file would lose their rows.
+	if err := l.packs.Spare(run, removal, reuse); err != nil {
 		return s, err
 	}
 	work.Rules = removal.Apply(work.Rules)
@@ -230,6 +224,7 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	}
 	s, err = l.packs.Merge(work, t.runs, reuse)
 	for _, c := range removal.Topics {
+		// The removal knows only this run's tombstones. A lower horizon would hide earlier removals from readers (S9).
 		c.Horizon = max(c.Horizon, l.Catalog.KeysOf(c.Topic).Horizon)
 		s.Compacted = append(s.Compacted, c)
 	}
@@ -248,7 +243,8 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 		lowest, err := l.Catalog.Lowest(*t)
 		visitors[t.ID] = true
 		if err != nil {
-			unreadable[t.ID], failed = true, err
+			unreadable[t.ID] = true
+			failed = err
 		}
 		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode}
 		c.Through = due.through
@@ -277,7 +273,8 @@ func (w *keyWork) skipAfter(run *manifest.Run, err error) bool {
 			p.topics[i].skipsTo = run.To
 		}
 	}
-	p.failures, w.failure = 0, new(kindCompact+": "+err.Error())
+	p.failures = 0
+	w.failure = new(kindCompact + ": " + err.Error())
 	return true
 }
 
@@ -302,14 +299,18 @@ func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 	sizes := l.packs.Measure(v.Runs.Between(0, l.keys.pass.to), l.rules()).Topics
 	now := l.Guarded.Await().Stamp.UnixNano()
 	for due, t := range l.passTopics {
+		// A skipped run may still have records to remove, so the topic is not clean.
 		if due.skipsTo > 0 {
 			continue
 		}
 		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode}
+		// A time from a clock that was ahead would keep the tombstones until then.
 		c.AgingSince = min(c.AgingSince, now)
 		c.Clean = due.through
 		c.PassedAt = now
 		c.Size = sizes[due.id]
+		// The next tombstones begin to age only when the earlier ones are gone. Otherwise each pass would restart the
+		// wait.
 		if due.horizon >= c.Aging {
 			c.Aging, c.AgingSince = 0, 0
 			if min(t.Keys.TombstoneEnd, c.Clean) > due.horizon {

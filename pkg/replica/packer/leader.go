@@ -39,8 +39,8 @@ type task struct {
 	done     func()       // called after its success; may be nil
 }
 
-// key identifies a task across its retries. It is zero without runs.
-func (t *task) key() (n manifest.Number) {
+// id identifies a task across its retries. It is zero without runs.
+func (t *task) id() (n manifest.Number) {
 	if t.runs != nil {
 		n = t.runs[0].Index.Number
 	}
@@ -78,64 +78,111 @@ func (l *leader) step(ctx context.Context) (again bool) {
 		return false
 	}
 	if c.Term != l.last.Term {
-		*l = leader{Packer: l.Packer, last: manifest.Number{Term: c.Term}, retries: make(map[manifest.Number]retry), turns: make(map[string]time.Time), fitAt: time.Now()}
-		l.keys.stuck = make(map[uint64]time.Time)
+		l.beginTerm(c.Term)
 	}
+	// The hold keeps retention from removing the segments that a flush is reading.
 	hold := l.Catalog.Hold()
-	disk := l.Node.Disk()
 	defer hold.Release()
-	l.flushes.urgentTo = max(l.flushes.urgentTo, record.Position(l.flushTo.Swap(0)))
-	if l.isFlushDue.Swap(false) {
-		l.flushes.urgentTo = l.Catalog.NextPosition()
-		l.needsSwap = true
-	}
-	_, l.keys.needsFlush = l.Catalog.UnpackedKeys()
-	if l.keys.needsFlush && hold.Packed >= l.flushes.urgentTo {
-		l.flushes.urgentTo = l.Catalog.NextPosition()
-	}
+	disk := l.Node.Disk()
+	l.takeFlushRequests(hold.View)
 	purged := l.advancePurge(hold.View)
-	if purged > 0 || l.needsSwap || disk.IsShort && hold.Last.Term < c.Term { // an earlier leader may have left files
-		l.needsSwap = l.Node.Propose(ctx, &manifest.Swap{Last: l.nextNumber(), Purged: purged}, c.Voters) != nil
-		return !l.needsSwap
+	// The files of an unfinished task stay until a swap passes their numbers (S4). On short disks, an earlier leader's
+	// files could take the space that the next task needs, so an empty swap goes first.
+	mayHaveLeftovers := disk.IsShort && hold.Last.Term < c.Term
+	if purged > 0 || l.needsSwap || mayHaveLeftovers {
+		swap := manifest.Swap{Last: l.nextNumber(), Purged: purged}
+		err := l.Node.Propose(ctx, &swap, c.Voters) // it has no files to confirm
+		l.needsSwap = err != nil
+		return err == nil
 	}
 	if l.preparePoint(ctx, hold.View, c.Voters) {
 		return true
 	}
 	l.beginPurgePass(hold.View, disk)
 	l.survey(hold.View, disk)
-	isIdle := l.purge.index <= hold.Purged
+	return l.runNextTask(ctx, hold.View, disk, c.Voters)
+}
+
+// beginTerm forgets all plans, since another leader may have changed the manifest meanwhile.
+func (l *leader) beginTerm(term uint64) {
+	*l = leader{
+		Packer:  l.Packer,
+		last:    manifest.Number{Term: term}, // a term has one leader, so no two files get the same number (S4)
+		retries: make(map[manifest.Number]retry),
+		turns:   make(map[string]time.Time),
+		keys:    keyWork{stuck: make(map[uint64]time.Time)},
+		fitAt:   time.Now(),
+	}
+}
+
+// takeFlushRequests notes how far FlushTo, FlushSoon and the index of keys need the log packed.
+func (l *leader) takeFlushRequests(v *catalog.View) {
+	requested := record.Position(l.flushTo.Swap(0))
+	l.flushes.urgentTo = max(l.flushes.urgentTo, requested)
+	if l.isFlushDue.Swap(false) {
+		l.flushes.urgentTo = l.Catalog.NextPosition()
+		l.needsSwap = true // a member's purge needs an entry to end its segment, even with nothing to pack
+	}
+	_, l.keys.needsFlush = l.Catalog.UnpackedKeys()
+	if l.keys.needsFlush && v.Packed >= l.flushes.urgentTo {
+		l.flushes.urgentTo = l.Catalog.NextPosition()
+	}
+}
+
+// runNextTask runs the first task that is due and fits on the disks, and reports whether there was one.
+func (l *leader) runNextTask(ctx context.Context, v *catalog.View, disk Disk, voters []string) bool {
+	isIdle := l.purge.index <= v.Purged
 	var least Shortage
-	defer func() { l.noteShortage(least) }()
-	for t, lacking := range l.tasks(ctx, hold.View, disk, c.Voters) {
+	for t, lacking := range l.tasks(ctx, v, disk, voters) {
 		isIdle = false
 		switch {
 		case t.kind == kindFlush && time.Now().Before(l.flushAt):
-			least = Shortage{}
+			// The nodes have yet to remove the last flush's segment, so this one would take the ballast.
+			l.noteShortage(Shortage{})
 			return false
-		case l.readsBucket(t) && (l.isBrakeNear() && !disk.IsShort || !l.hasTurn(BucketMember) && l.isFlushWaiting(hold.View)):
-		case lacking == 0 && !time.Now().Before(l.retries[t.key()].at):
-			least = Shortage{}
-			began := time.Now()
-			readsBucket := l.readsBucket(t)
-			err := l.run(ctx, hold.View, t)
-			l.note(ctx, t, err)
-			if err == nil {
-				l.purge.worked += time.Since(began)
+		case l.readsBucket(t) && l.mustFlushFirst(v, disk):
+		// Tasks run one at a time, so a slow bucket would delay the flush, and then produces (B5).
+		case lacking > 0:
+			if least.Bytes == 0 || lacking < least.Bytes {
+				least = Shortage{lacking, t.topic}
 			}
-			l.turns[t.kind] = time.Now().Add(2 * time.Since(began))
-			if readsBucket {
-				l.turns[BucketMember] = l.turns[t.kind]
-			}
+		case time.Now().Before(l.retries[t.id()].at):
+		// A task that keeps failing must not stop the work on other runs.
+		default:
+			l.takeTurn(ctx, v, t)
+			l.noteShortage(Shortage{})
 			return true
-		case lacking > 0 && (least.Bytes == 0 || lacking < least.Bytes):
-			least = Shortage{lacking, t.topic}
 		}
 	}
 	if isIdle {
 		l.lastFailure.Store(l.keys.failure)
 		clear(l.retries)
 	}
+	l.noteShortage(least)
 	return false
+}
+
+// takeTurn runs a task, and makes its kind give way afterwards.
+func (l *leader) takeTurn(ctx context.Context, v *catalog.View, t *task) {
+	began := time.Now()
+	readsBucket := l.readsBucket(t) // afterwards, removed inputs would look evicted
+	err := l.run(ctx, v, t)
+	l.note(ctx, t, err)
+	if err == nil {
+		l.purge.worked += time.Since(began)
+	}
+	l.turns[t.kind] = time.Now().Add(2 * time.Since(began))
+	if readsBucket {
+		l.turns[BucketMember] = l.turns[t.kind]
+	}
+}
+
+// mustFlushFirst reports whether tasks that read the bucket have to wait for a flush.
+func (l *leader) mustFlushFirst(v *catalog.View, disk Disk) bool {
+	if l.isBrakeNear() && !disk.IsShort {
+		return true
+	}
+	return !l.hasTurn(BucketMember) && l.isFlushWaiting(v)
 }
 
 // readsBucket reports whether a task may have to wait for the bucket.
@@ -173,7 +220,8 @@ func (l *leader) noteShortage(s Shortage) {
 		l.shortage.Store(nil)
 	} else if time.Since(l.fitAt) >= shortageDelay {
 		l.lastFailure.Store(new("no task fits: free " + syntax.CompactSize(uint64(s.Bytes)) + " on the leader and a majority, or trim a topic, which loses its records"))
-		if l.shortage.Swap(&s) == nil {
+		previous := l.shortage.Swap(&s)
+		if previous == nil {
 			l.Logger.Warn("packing lacks disk space; free some on the leader and a majority, or trim a topic, which loses its records", "bytes", s.Bytes)
 		}
 	}
@@ -193,11 +241,14 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 		go l.giveWay(work, end)
 	}
 	s, err := l.build(work, v, t)
+	// If the task fails from here on, its files stay on the disks until another swap passes their numbers (S4).
 	l.needsSwap = l.last != before
 	if err != nil {
 		return cmp.Or(context.Cause(work), err)
 	}
 	s.Last = l.nextNumber()
+	// The index is read after the build, so members verify with a state that has every deletion that the task has seen
+	// (S2).
 	confirmed, err := l.gather(work, &request{op: opConfirm, swap: s, applied: l.Node.Applied(), isUrgent: t.isUrgent})
 	if err != nil {
 		return cmp.Or(context.Cause(work), err)
@@ -223,11 +274,13 @@ func (l *leader) build(ctx context.Context, v *catalog.View, t *task) (manifest.
 	defer l.isBuilding.Store(false)
 	work := l.newTask(ctx, v, t.isUrgent)
 	work.NextNumber = l.nextNumber
+	// Indexing a further topic needs space, which could keep a rewrite from freeing a full disk.
 	if len(t.runs) == 1 && t.kind != kindIndex {
 		work.KeysAsOf = t.runs[0].Index.Planned
 	}
 	switch {
 	case t.frozen != nil:
+		// The current rules could drop records that the restore point's state still retains (B2).
 		work.Rules = t.frozen.Rules
 		work.Planned = t.frozen.Index
 		return l.packs.Flush(work, l.Catalog.Unpacked(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
@@ -236,7 +289,8 @@ func (l *leader) build(ctx context.Context, v *catalog.View, t *task) (manifest.
 	case t.kind == kindCompact:
 		return l.compact(v, t, work)
 	case t.runs[0].To <= v.Lowest:
-		return manifest.Swap{Inputs: []manifest.Number{t.key()}}, nil
+		// A wholly deleted run goes unread, so that a lost or corrupt file cannot keep it.
+		return manifest.Swap{Inputs: []manifest.Number{t.id()}}, nil
 	}
 	return l.packs.Merge(work, t.runs, t.reuse)
 }
@@ -250,20 +304,20 @@ func (l *leader) note(ctx context.Context, t *task, err error) {
 		if err == nil {
 			l.Metrics.tasks.WithLabelValues(t.kind).Inc()
 		}
-		delete(l.retries, t.key())
+		delete(l.retries, t.id())
 		if len(l.retries) == 0 {
 			l.lastFailure.Store(l.keys.failure)
 		}
 		return
 	}
-	r := l.retries[t.key()]
-	l.retries[t.key()] = retry{r.failures + 1, time.Now().Add(wait.Doubled(tickInterval/2, r.failures, 30*time.Second))}
+	r := l.retries[t.id()]
+	l.retries[t.id()] = retry{r.failures + 1, time.Now().Add(wait.Doubled(tickInterval/2, r.failures, 30*time.Second))}
 	if ctx.Err() != nil || !l.Node.Cluster().IsLeader {
 		return
 	}
 	l.Metrics.failures.Inc()
 	if t.kind == kindCompact && t.runs != nil && l.keys.skipAfter(&t.runs[0], err) {
-		delete(l.retries, t.key())
+		delete(l.retries, t.id())
 	}
 	l.lastFailure.Store(new(t.kind + ": " + err.Error()))
 	if r.failures%10 == 2 { // a restart of a peer may cost one or two

@@ -67,6 +67,7 @@ func (e *evictor) review(runs manifest.Runs) (report LifecycleReport) {
 	endangered := make(map[manifest.Number]bool)
 	rules := e.rules()
 	e.toFetch = nil
+	// Without a known lifecycle rule, no index has to be read.
 	for i := 0; i < len(runs) && len(e.expiries.known) > 0; i++ {
 		found, err := e.endangeredIn(&runs[i], rules)
 		if err != nil { // the last judgement stands until the index is fetched
@@ -114,6 +115,7 @@ func (e *evictor) publishLifecycle(report LifecycleReport) {
 
 // withoutEndangered asks the store about packs that are about to be evicted, and returns those that may go.
 func (e *evictor) withoutEndangered(ctx context.Context, packs []manifest.File) ([]manifest.File, error) {
+	// A rule may be newer than the last survey, and after the eviction the object may be the last copy (B7).
 	if err := e.expiries.ask(ctx, packs); err != nil {
 		return nil, err
 	}
@@ -129,6 +131,7 @@ func (e *evictor) withoutEndangered(ctx context.Context, packs []manifest.File) 
 				continue
 			}
 			found, err := e.endangeredIn(&runs[i], rules)
+			// With an unreadable index, nothing shows that the records expire before their object, so the pack stays.
 			if found[f.Number] || err != nil && e.expiries.expires(f) {
 				e.endangered[f.Number] = true
 			} else {

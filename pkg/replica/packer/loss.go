@@ -51,7 +51,8 @@ func (p *Packer) rescan(ctx context.Context) bool {
 	if len(lost) > 0 {
 		loss = Loss{len(lost), p.advise(v, lost)}
 	}
-	if was := p.loss.Swap(&loss); loss.Files > 0 && loss != *was {
+	was := p.loss.Swap(&loss)
+	if loss.Files > 0 && loss != *was {
 		p.Logger.Error(loss.Advice)
 	}
 	wait.SleepUnless(pause, ctx.Done())
@@ -60,7 +61,10 @@ func (p *Packer) rescan(ctx context.Context) bool {
 
 // lostFiles returns the files that every member reports as missing. A silent member may have them all.
 func (p *Packer) lostFiles(ctx context.Context, v *catalog.View) []manifest.File {
-	c, lost := p.Node.Cluster(), slices.DeleteFunc(p.packs.Missing(v.Runs), func(f manifest.File) bool { return f.IsKeys || p.packs.IsInBucket(f) }) // the leader rebuilds key files
+	c := p.Node.Cluster()
+	// The leader rebuilds key files, and the evictor downloads what the bucket has.
+	lost := slices.DeleteFunc(p.packs.Missing(v.Runs), func(f manifest.File) bool { return f.IsKeys || p.packs.IsInBucket(f) })
+	// Reads of a lost file fail as corrupt, so an outdated manifest or an unknown membership must not declare a loss.
 	if len(lost) == 0 || !c.IsReady || len(c.Members) == 0 {
 		return nil
 	}
@@ -117,7 +121,8 @@ func (p *Packer) trimsFor(v *catalog.View, lost []manifest.File) map[string]reco
 		if slices.Contains(lost, run.Index) { // the run goes only when all records up to its end are deleted
 			topics, _ := p.Catalog.List() // after an error, the next round tries again
 			for _, t := range topics {
-				if end, err := p.Catalog.OffsetFrom(t.WithPins(), run.To); err == nil && (t.HasRecords() || t.HasPins()) && t.WithPins().Floor < run.To {
+				isAffected := (t.HasRecords() || t.HasPins()) && t.WithPins().Floor < run.To
+				if end, err := p.Catalog.OffsetFrom(t.WithPins(), run.To); err == nil && isAffected {
 					trims[t.Name] = max(trims[t.Name], end)
 				}
 			}

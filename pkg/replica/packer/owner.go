@@ -32,10 +32,13 @@ func (p *Packer) conflictError() error {
 
 // own reads the head, and returns nil if this cluster has written it (B3). It claims a prefix without one.
 func (u *uploader) own(ctx context.Context) error {
+	// After any failure below, the next step must read the head again before it writes.
 	u.readAt = time.Time{}
 	head, err := bucket.ReadHead(ctx, u.Bucket.Store)
 	if err == nil && head.Version == "" {
-		if err = u.claim(ctx); err == nil || errors.Is(err, bucket.ErrChanged) {
+		err = u.claim(ctx)
+		// ErrChanged may stem from a rival, or from the retry of a write that has succeeded. Only the head tells which.
+		if err == nil || errors.Is(err, bucket.ErrChanged) {
 			head, err = bucket.ReadHead(ctx, u.Bucket.Store)
 		}
 	}
@@ -45,27 +48,32 @@ func (u *uploader) own(ctx context.Context) error {
 	case head.Version == "":
 		return fmt.Errorf("%s has no head, though one was just written", u.Bucket.Store.URL())
 	case !u.Catalog.View().Bucket.Owns(head.Token):
+		// The cluster's uuid would not tell, since a cloned disk has it too.
 		return u.refuse(ctx, head.Cluster)
 	}
 	u.noteHead(head)
 	isConflict, err := u.hasConflict(ctx)
-	if err == nil {
-		u.readAt = time.Now()
-		if u.uploads.isConflict.Swap(isConflict) != isConflict && isConflict {
-			u.Logger.Error(u.conflictError().Error())
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	u.readAt = time.Now()
+	wasConflict := u.uploads.isConflict.Swap(isConflict)
+	if isConflict && !wasConflict {
+		u.Logger.Error(u.conflictError().Error())
+	}
+	return nil
 }
 
 // refuse handles a head of another writer.
 func (u *uploader) refuse(ctx context.Context, writer string) error {
-	if err := u.Node.CheckLeader(ctx, u.term); err != nil { // a deposed leader lacks the tokens of its successor
+	// A deposed leader lacks the tokens of its successor, and would report a conflict with its own cluster (B3).
+	if err := u.Node.CheckLeader(ctx, u.term); err != nil {
 		return err
 	}
 	u.uploads.isConflict.Store(true)
 	url := u.Bucket.Store.URL()
-	if u.Catalog.View().Bucket.Uploaded == (manifest.Number{}) { // it has nothing there to protect, so it leaves the owner alone
+	// This cluster has nothing there to protect. A conflict would stop the owner's evictions, and fill its disks.
+	if u.Catalog.View().Bucket.Uploaded == (manifest.Number{}) {
 		return fmt.Errorf("%s belongs to the cluster %.40s, so this one uploads nothing. Choose another prefix. "+
 			"Or, if that cluster's disks are lost, continue it with logd restore -take-over, which leaves out this one's records", url, writer)
 	}
@@ -80,7 +88,10 @@ func (u *uploader) refuse(ctx context.Context, writer string) error {
 // writeHead commits a new token along with a change, and then writes it.
 func (u *uploader) writeHead(ctx context.Context, head bucket.Head, change func(*manifest.Bucket)) error {
 	current := head.Token
-	head.Cluster, head.Token = u.ClusterID, rand.Text()
+	head.Cluster = u.ClusterID
+	head.Token = rand.Text()
+	// If the head came first, a crash in between would leave a token that the next leader takes for another writer's
+	// (B3).
 	err := u.commit(ctx, func(b *manifest.Bucket) {
 		change(b)
 		b.AddToken(current, head.Token)

@@ -1,5 +1,5 @@
 // Package packer moves records from the log into packs, and keeps each node's files equal to the manifest. DESIGN.md has
-// the rules.
+// the rules. It belongs to the replica's leader layer.
 //
 // Not promised to importers outside this repository.
 package packer
@@ -201,6 +201,7 @@ func (p *Packer) Usage() *Usage { return p.usage.Load() }
 
 // Measure returns a new measurement.
 func (p *Packer) Measure() *Usage {
+	// Applied is read before the rules, or the measurement would claim deletions that it has not seen.
 	u := &Usage{Applied: p.Node.Applied(), View: p.Catalog.View()}
 	u.Usage = p.packs.Measure(u.View.Runs, p.rules())
 	p.usage.Store(u)
@@ -209,7 +210,9 @@ func (p *Packer) Measure() *Usage {
 
 // measure takes at most a fiftieth of a core.
 func (p *Packer) measure(ctx context.Context) bool {
-	if began, last := time.Now(), p.Usage(); last.Applied != p.Node.Applied() || last.Unknown != nil {
+	last := p.Usage()
+	if last.Applied != p.Node.Applied() || last.Unknown != nil {
+		began := time.Now()
 		p.Measure()
 		wait.SleepUnless(min(50*time.Since(began), 5*time.Minute), ctx.Done())
 	}

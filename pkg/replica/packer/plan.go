@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -18,7 +19,7 @@ const (
 	// A merge joins about mergeRuns runs into one of at most runPacks full packs.
 	mergeRuns = 16
 	runPacks  = 16
-	// keyPacks limits the key file of a merge likewise. Freeing any of its records copies it, so it must fit in the reserve.
+	// keyPacks limits the key file of a merge, in full packs. Freeing any of its records copies it, so it must fit in the reserve.
 	keyPacks = 2
 	// rewritePacks is how many full packs one rewrite copies.
 	rewritePacks = 4
@@ -38,77 +39,182 @@ func (p *Packer) budget(s Space) int64 {
 func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters []string) iter.Seq2[*task, int64] {
 	space := sync.OnceValue(func() Space { return l.commonSpace(ctx, voters, disk.Space) }) // an idle leader asks nobody
 	return func(yield func(*task, int64) bool) {
-		u := l.Usage()
-		offer := func(t *task) bool { return yield(t, max(t.cost-space().Free, 0)) }
-		budget := func() int64 { return l.budget(space()) }
-		rewrites := func(divisor int64, budget func() int64) bool {
-			for i := range v.Runs {
-				if t := l.rewrite(v, i, u, divisor, budget); t != nil {
-					if run := &v.Runs[i]; run.Keys.IsKeys && t.cost > 0 && t.cost+run.Keys.Size > space().Free {
-						t.cost += l.packs.KeysCost(run, l.rules(), run.Index.Planned)
-					}
-					t.isUrgent = t.isUrgent || disk.IsShort
-					if !offer(t) {
-						return false
-					}
-				}
-			}
-			return true
-		}
-		// The share of a pack that must be deleted. Deleted bytes must not take the packs far beyond the cluster's limit.
-		divisor := int64(2)
-		if limit := l.Node.Retention().Bytes; disk.IsShort || limit > 0 && u.Reclaimable() > max(limit/10, l.packBytes()) {
-			divisor = 10
-		}
-		offerFlush := func(t *task) bool {
-			l.sizeFlush(ctx, v, t, space())
-			return offer(t)
-		}
-		if !rewrites(divisor, func() int64 { return 0 }) {
+		p := planner{leader: l, view: v, disk: disk, measured: l.Usage(), space: space, yield: yield}
+		p.offerAll(ctx)
+	}
+}
+
+// planner offers the tasks of one step. Once the leader has taken one, the view is outdated, and the methods do nothing.
+type planner struct {
+	*leader
+	view     *catalog.View
+	disk     Disk
+	measured *Usage
+	space    func() Space
+	yield    func(t *task, lacking int64) bool
+	isDone   bool
+}
+
+// offerAll has the priorities of all tasks.
+func (p *planner) offerAll(ctx context.Context) {
+	v := p.view
+	divisor := p.rewriteDivisor()
+
+	// Wholly deleted packs free space without any copying.
+	p.offerRewrites(divisor, func() int64 { return 0 })
+
+	// Produces may be waiting for a shorter index of keys, and lookups for a key file.
+	if p.keys.needsFlush && p.hasTurn(kindFlush) {
+		flush, _ := p.nextFlush()
+		p.offerFlush(ctx, flush)
+	}
+	if p.hasTurn(kindIndex) {
+		p.offerIndexing()
+	}
+	if p.isDone {
+		return
+	}
+
+	// Steady retention can make rewrites due as fast as they end, and a pass can take hours. An erasure waits for neither.
+	compaction := p.passTask(v, p.disk, p.space)
+	if min(p.purge.index, v.Urgent) > v.Purged && !p.disk.IsShort {
+		p.offerErasure(ctx, compaction)
+	}
+
+	// Steady writes leave no idle time, so compaction would never run without turns of its own.
+	if p.hasTurn(kindCompact) {
+		p.offer(compaction)
+	}
+	p.offerRewrites(divisor, p.copyBudget)
+
+	// Merges precede an ordinary flush, or steady flushes would let the number of runs grow without a limit.
+	flush, isBurst := p.nextFlush()
+	if !isBurst && !p.disk.IsShort && v.Packed >= p.flushes.urgentTo {
+		p.offerMerges(flush != nil && flush.isUrgent)
+	}
+	p.offerFlush(ctx, flush)
+
+	// With nothing else to do, no kind of task has to wait for its turn.
+	p.offerIndexing()
+	if !isBurst {
+		p.offer(compaction)
+	}
+	if p.disk.IsShort { // a trimmed topic may be a small part of many shared packs
+		p.offerRewrites(p.packBytes(), p.copyBudget)
+	}
+}
+
+// offer passes a task to the leader. It accepts nil.
+func (p *planner) offer(t *task) {
+	if t == nil || p.isDone {
+		return
+	}
+	lacking := max(t.cost-p.space().Free, 0)
+	p.isDone = !p.yield(t, lacking)
+}
+
+func (p *planner) copyBudget() int64 { return p.budget(p.space()) }
+
+// rewriteDivisor returns n if a pack is worth a rewrite once 1/n of it is deleted.
+func (p *planner) rewriteDivisor() int64 {
+	// Waiting for half of each pack would let deleted bytes take the packs far beyond the cluster's limit.
+	limit := p.Node.Retention().Bytes
+	isWasteful := limit > 0 && p.measured.Reclaimable() > max(limit/10, p.packBytes())
+	if p.disk.IsShort || isWasteful {
+		return 10
+	}
+	return 2
+}
+
+func (p *planner) nextFlush() (_ *task, isBurst bool) {
+	if p.isDone {
+		return nil, false
+	}
+	return p.planFlush(p.view, p.disk)
+}
+
+// offerFlush accepts nil.
+func (p *planner) offerFlush(ctx context.Context, t *task) {
+	if t == nil || p.isDone {
+		return
+	}
+	p.sizeFlush(ctx, p.view, t, p.space())
+	p.offer(t)
+}
+
+// offerErasure offers only the tasks that the current purge awaits.
+func (p *planner) offerErasure(ctx context.Context, compaction *task) {
+	if p.keys.isPurgePass() {
+		p.offer(compaction)
+	}
+	p.offerRewrites(0, p.copyBudget)
+	flush, _ := p.nextFlush()
+	if p.view.LogFloor() < p.purge.end {
+		p.offerFlush(ctx, flush)
+	}
+}
+
+func (p *planner) offerRewrites(divisor int64, budget func() int64) {
+	for i := range p.view.Runs {
+		if p.isDone {
 			return
 		}
-		if l.keys.needsFlush && l.hasTurn(kindFlush) { // produces may be waiting for it
-			if flush, _ := l.planFlush(v, disk); flush != nil && !offerFlush(flush) {
-				return
-			}
+		t := p.rewrite(p.view, i, p.measured, divisor, budget)
+		if t == nil {
+			continue
 		}
-		if l.hasTurn(kindIndex) && !l.offerIndexing(v, space, offer) {
+		// KeysCost reads the index, so it is called only if a whole copy of the key file would not fit.
+		if run := &p.view.Runs[i]; run.Keys.IsKeys && t.cost > 0 && t.cost+run.Keys.Size > p.space().Free {
+			t.cost += p.packs.KeysCost(run, p.rules(), run.Index.Planned)
+		}
+		t.isUrgent = t.isUrgent || p.disk.IsShort
+		p.offer(t)
+	}
+}
+
+func (p *planner) offerMerges(isUrgent bool) {
+	if p.isDone {
+		return
+	}
+	isOwnPack := func(f manifest.File) bool { return f.Topic != 0 && f.Size >= pack.OwnPackBytes(p.packBytes()) }
+	for runs := range p.merges(p.view, p.disk.Space, p.space) {
+		// A merge would also index the runs that lack some topic's keys, and its size does not allow for that.
+		if len(p.packs.Missing(runs)) > 0 || slices.ContainsFunc(runs, p.keys.isUnindexed) {
+			continue
+		}
+		p.offer(&task{kind: kindMerge, runs: runs, reuse: isOwnPack, isUrgent: isUrgent})
+		if p.isDone {
 			return
 		}
-		compaction := l.passTask(v, disk, space)
-		// Steady retention can make rewrites due as fast as they end, and a pass can take hours. An erasure waits for neither.
-		if min(l.purge.index, v.Urgent) > v.Purged && !disk.IsShort {
-			if l.keys.isPurgePass() && !offer(compaction) || !rewrites(0, budget) {
-				return
-			}
-			if flush, _ := l.planFlush(v, disk); flush != nil && v.LogFloor() < l.purge.end && !offerFlush(flush) {
-				return
-			}
+	}
+}
+
+// offerIndexing offers the tasks that give a run the keys it lacks. Lookups fail without them, and need the newest runs most.
+func (p *planner) offerIndexing() {
+	if p.isDone {
+		return
+	}
+	isMissing := func(run manifest.Run) bool { return run.Keys.IsKeys && !p.packs.Has(run.Keys) }
+	runs := p.view.Runs
+	w := &p.keys
+	if !slices.ContainsFunc(runs, isMissing) {
+		w.missingSince = time.Time{}
+	} else if w.missingSince.IsZero() {
+		w.missingSince = time.Now()
+	}
+	for i, run := range slices.Backward(runs) {
+		isLost := isMissing(run) && time.Since(w.missingSince) >= rebuildDelay
+		if !isLost && !w.isUnindexed(run) {
+			continue
 		}
-		if compaction != nil && l.hasTurn(kindCompact) && !offer(compaction) { // steady writes leave no idle time
+		t := &task{kind: kindIndex, runs: runs[i : i+1], reuse: func(manifest.File) bool { return true }, isUrgent: true}
+		t.cost = run.Index.Size + p.packs.KeysCost(&run, p.rules(), p.Node.Applied())
+		if !isLost { // new rows must fit above the reserve, since they would never give it back
+			t.cost += p.space().Free - p.space().Surplus
+		}
+		p.offer(t)
+		if p.isDone {
 			return
-		}
-		if !rewrites(divisor, budget) {
-			return
-		}
-		flush, isBurst := l.planFlush(v, disk)
-		if !isBurst && !disk.IsShort && v.Packed >= l.flushes.urgentTo {
-			for runs := range l.merges(v, disk.Space, space) {
-				t := &task{kind: kindMerge, runs: runs, isUrgent: flush != nil && flush.isUrgent}
-				t.reuse = func(f manifest.File) bool { return f.Topic != 0 && f.Size >= pack.OwnPackBytes(l.packBytes()) }
-				if len(l.packs.Missing(runs)) == 0 && !slices.ContainsFunc(runs, l.keys.isUnindexed) && !offer(t) {
-					return
-				}
-			}
-		}
-		if flush != nil && !offerFlush(flush) {
-			return
-		}
-		if !l.offerIndexing(v, space, offer) || compaction != nil && !isBurst && !offer(compaction) {
-			return
-		}
-		if disk.IsShort { // a trimmed topic may be a small part of many shared packs
-			rewrites(l.packBytes(), budget)
 		}
 	}
 }
@@ -148,8 +254,14 @@ func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget
 func cheapest(run *manifest.Run, gains map[manifest.Number]int64, budget func() int64) (packs []manifest.File, cost int64) {
 	kept := func(f manifest.File) int64 { return f.Size - gains[f.Number] }
 	for _, f := range slices.SortedFunc(slices.Values(run.Packs), func(a, b manifest.File) int { return cmp.Compare(kept(a), kept(b)) }) {
-		if _, ok := gains[f.Number]; ok && (cost+kept(f) <= budget() || cost == 0 && budget() > 0) {
-			packs, cost = append(packs, f), cost+kept(f)
+		if _, ok := gains[f.Number]; !ok {
+			continue
+		}
+		// The first copy may exceed the budget, or a large pack would never be rewritten.
+		isFirstCopy := cost == 0 && budget() > 0
+		if isFirstCopy || cost+kept(f) <= budget() {
+			packs = append(packs, f)
+			cost += kept(f)
 		}
 	}
 	return packs, cost
@@ -177,13 +289,15 @@ func mergeable(runs manifest.Runs, maxBytes int64) iter.Seq[manifest.Runs] {
 		for from := range runs {
 			var sum, largest int64
 			for to := from + 1; to <= len(runs); to++ {
-				sum = sum + sizes[to-1]
+				sum += sizes[to-1]
 				largest = max(largest, sizes[to-1])
 				if sum > maxBytes || to-from > manifest.MaxInputs {
 					break
 				}
 				isFull := to-from == manifest.MaxInputs || to < len(runs) && sum+sizes[to] > maxBytes
-				if to-from >= mergeRuns && largest <= sum/(mergeRuns/2) || isFull && largest <= sum/4 {
+				// Without the limits on the largest run, it would be copied again for every few small neighbours.
+				hasEnough := to-from >= mergeRuns && largest <= sum/(mergeRuns/2)
+				if hasEnough || isFull && largest <= sum/4 {
 					if !yield(runs[from:to]) {
 						return
 					}

@@ -41,10 +41,13 @@ func (r *pointRequest) runs() manifest.Runs {
 // requestPoint asks for a restore point once it is due, and the files of that moment are uploaded.
 func (u *uploader) requestPoint() {
 	v := u.Catalog.View()
-	isDue := len(u.head.Points) == 0 || u.Node.HasChanged() && (time.Since(u.pointAt) >= u.Bucket.PointInterval || u.isSaving.Load())
-	if u.request != nil || !u.points.isDue() || !isDue && u.points.err == nil {
+	isTime := time.Since(u.pointAt) >= u.Bucket.PointInterval || u.isSaving.Load()
+	isOutdated := isTime && u.Node.HasChanged()
+	isNeeded := len(u.head.Points) == 0 || isOutdated || u.points.err != nil
+	if u.request != nil || !u.points.isDue() || !isNeeded {
 		return
 	}
+	// The goal is set once. Under steady writes, the uploads might never reach the current manifest.
 	if u.backlog == (manifest.Number{}) {
 		u.backlog = v.Last
 	}
@@ -64,7 +67,8 @@ func (p *Packer) SavePoint(ctx context.Context) error {
 	return wait.Poll(ctx, tickInterval/50, func() (bool, error) {
 		if p.Bucket.Store == nil || !p.Node.HasChanged() || p.Catalog.View().Bucket.PointIndex >= applied {
 			return true, nil
-		} else if failure := p.uploads.failure.Load(); failure != nil {
+		}
+		if failure := p.uploads.failure.Load(); failure != nil {
 			return false, errors.New(*failure)
 		}
 		wait.Wake(p.upload)
@@ -83,13 +87,18 @@ func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []str
 	if r == nil || r.isReady() || r.term != l.last.Term {
 		return false
 	}
+	// No other task runs among a point's own flushes, so a long backlog would stop rewrites and erasures.
 	if v.LogFloor() < r.end && len(l.unpackedStarts(v)) >= 2 {
 		l.flushes.urgentTo = max(l.flushes.urgentTo, r.end)
 		return false
 	}
-	r.time, r.frozen = l.Clock(), l.Node.Freeze()
+	// The time is read first, since the point promises all that was acknowledged before it.
+	r.time = l.Clock()
+	r.frozen = l.Node.Freeze()
 	r.err = l.flushFrozen(ctx, r.frozen, voters)
 	if r.err == nil {
+		// The frozen manifest precedes the flushes. A restore has no log, so it needs the runs that reach the state's end
+		// (B2).
 		now := l.Catalog.View()
 		m := &r.frozen.Manifest
 		m.Runs = now.Runs
@@ -132,6 +141,8 @@ func (u *uploader) checkObjects(ctx context.Context, m *manifest.Manifest) error
 		}
 	}
 	for f := range m.Runs.Files {
+		// A bad object that both points name, and that this node cannot repair, must not stop the backup of newer
+		// records.
 		if _, isSuspect := suspects[f]; isSuspect && (u.packs.Has(f) || f.Compare(shared) > 0) {
 			return fmt.Errorf("the next restore point waits for the repair of %s/%s", u.Bucket.Store.URL(), pack.ObjectOf(f).Name)
 		}
@@ -148,6 +159,7 @@ func (u *uploader) publish(ctx context.Context) error {
 		return fmt.Errorf("pack the log for a restore point: %w", r.err)
 	}
 	m := &r.frozen.Manifest
+	// The head names the point last. A crash before then leaves the previous point, which is whole (B2).
 	for u.Catalog.View().Bucket.Uploaded.Compare(m.Last) < 0 {
 		if err := u.uploadBatch(ctx, m); err != nil {
 			return err
@@ -162,7 +174,8 @@ func (u *uploader) publish(ctx context.Context) error {
 	}
 	point.Published = u.Clock().UTC()
 	written := u.writeHead(ctx, u.head.With(point, u.Catalog.View().Bucket.Swept), func(*manifest.Bucket) {})
-	if err := u.own(ctx); err != nil { // that tells the outcome, also if the response was lost
+	// Reading the head tells the outcome of the write, also if its response was lost.
+	if err := u.own(ctx); err != nil {
 		return err
 	}
 	if n := len(u.head.Points); n == 0 || u.head.Points[n-1].Index != point.Index {

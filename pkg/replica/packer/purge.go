@@ -37,22 +37,26 @@ type purgeRound struct {
 
 // advancePurge returns the index of a request that the runs of v satisfy, if the manifest does not say so yet.
 func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
-	if l.needsSwap { // until then, a swap with an unknown outcome may still add a pack that v lacks
+	// Until the next swap is committed, one with an unknown outcome may still add a pack that v lacks.
+	if l.needsSwap {
 		return 0
 	}
 	r := &l.purge
 	if r.index <= v.Purged {
-		if v.Requested <= v.Purged || time.Now().Before(r.nextUrgentAt) || v.Urgent <= v.Purged && time.Now().Before(r.nextAt) && !l.Node.Disk().IsShort {
+		if !l.isPurgeDue(v) {
 			return 0
 		}
 		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now(), passes: l.forcedPasses()}
-		if len(r.passes) > 0 { // they may stem from later requests
+		// The passes may stem from later requests, and compaction sees their tombstones only once those are packed.
+		if len(r.passes) > 0 {
 			r.end = max(r.end, l.Catalog.View().RequestedAt)
 		}
 		l.flushes.urgentTo = max(l.flushes.urgentTo, r.end)
 	}
 	if r.dirty == nil {
+		// An earlier measurement may precede the erasure.
 		u := l.Measure()
+		// An unreadable index may hide packs with erased records, and the purge would end without them (S10).
 		if u.Unknown != nil {
 			l.lastFailure.Store(new("purge: " + u.Unknown.Error()))
 			return 0
@@ -68,7 +72,9 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	}
 	isDone := v.LogFloor() >= r.end && len(r.passes) == 0
 	for f := range v.Runs.Files {
-		if _, isDirty := r.dirty[f.Number]; f.Planned >= r.index {
+		_, isDirty := r.dirty[f.Number]
+		// A pack from after the request lacks its records. Rewriting it for later deletions would prolong the round.
+		if f.Planned >= r.index {
 			delete(r.dirty, f.Number)
 		} else if isDirty {
 			isDone = false
@@ -82,16 +88,29 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	return r.index
 }
 
+// isPurgeDue reports whether a request waits, and the pause after the last round is over.
+func (l *leader) isPurgeDue(v *catalog.View) bool {
+	if v.Requested <= v.Purged || time.Now().Before(l.purge.nextUrgentAt) {
+		return false
+	}
+	isErasure := v.Urgent > v.Purged
+	return isErasure || !time.Now().Before(l.purge.nextAt) || l.Node.Disk().IsShort
+}
+
 // AwaitHidden waits up to a second until the members that respond have applied an erasure. That takes no position, so a
 // session cannot make a follower wait for it.
 func (p *Packer) AwaitHidden(ctx context.Context, erasure uint64) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	for ids := p.Node.Cluster().Members; ; {
+	ids := p.Node.Cluster().Members
+	for {
 		behind := p.Statuses(ctx, ids)
 		maps.DeleteFunc(behind, func(_ string, s Status) bool { return s.Erased >= erasure })
 		ids = slices.Collect(maps.Keys(behind))
-		if len(ids) == 0 || wait.Sleep(ctx, 20*time.Millisecond) != nil {
+		if len(ids) == 0 {
+			return
+		}
+		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return
 		}
 	}
@@ -111,7 +130,9 @@ func (p *Packer) awaitedBackups(ctx context.Context, statuses map[string]Status,
 
 // Unpurged maps each member that does not confirm a purge to the reason. The caller leads.
 func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
-	v, members := p.Catalog.View(), append(p.Node.Cluster().Members, p.ID) // a Raft that has stopped lists none
+	v := p.Catalog.View()
+	// A Raft that has stopped lists no members, and the purge would look complete.
+	members := append(p.Node.Cluster().Members, p.ID)
 	statuses := p.Statuses(ctx, members)
 	reasons := make(map[string]string)
 	backups := p.awaitedBackups(ctx, statuses, purge)

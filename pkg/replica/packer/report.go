@@ -55,7 +55,8 @@ func (p *Packer) report() Report {
 	r.UnpackedKeys, _ = p.Catalog.UnpackedKeys()
 	r.KeyMemory = p.packs.KeyMemory() + r.UnpackedKeys*unpackedKeyBytes
 	if bytes, since := p.Catalog.Backlog(); bytes > 0 {
-		r.Unpacked, r.UnpackedAge = int64(bytes), max(p.Clock().Sub(since), 0)
+		r.Unpacked = int64(bytes)
+		r.UnpackedAge = max(p.Clock().Sub(since), 0)
 	}
 	for _, f := range p.packs.Missing(v.Runs) {
 		r.MissingBytes += f.Size
@@ -89,13 +90,17 @@ type reporter struct {
 // step takes at most a fiftieth of a core.
 func (r *reporter) step(ctx context.Context) bool {
 	began := time.Now()
-	if u := r.Usage(); u != r.measured && r.Catalog.MeasureSpace(u.View, u.Usage) {
-		r.measured = u
+	if u := r.Usage(); u != r.measured {
+		isMeasured := r.Catalog.MeasureSpace(u.View, u.Usage)
+		if isMeasured {
+			r.measured = u
+		}
 	}
 	if time.Since(r.comparedAt) >= progressInterval {
 		now := r.Report()
 		r.logProgress(&now)
-		r.was, r.comparedAt = now, began
+		r.was = now
+		r.comparedAt = began
 	}
 	wait.SleepUnless(min(50*time.Since(began), time.Minute), ctx.Done())
 	return false

@@ -82,6 +82,7 @@ func (p *Packer) commonSpace(ctx context.Context, voters []string, own Space) Sp
 	grace.Stop()
 	slices.Sort(free)
 	slices.Sort(surplus)
+	// A swap needs only a majority (S1). Planning for the fullest voter would let one disk stop all packing.
 	return Space{min(own.Free, free[len(free)-quorum]), min(own.Surplus, surplus[len(free)-quorum])}
 }
 
@@ -89,6 +90,7 @@ func (p *Packer) commonSpace(ctx context.Context, voters []string, own Space) Sp
 func (p *Packer) checkSpace(files []manifest.File, isMerge bool) error {
 	disk := p.Node.Disk()
 	left := disk.Free
+	// A merge need not free anything, so it must leave the reserve to the tasks that do.
 	if isMerge {
 		left = max(disk.Surplus, 0)
 	}
@@ -128,7 +130,8 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	}
 	last := &l.trial
 	applied := l.Node.Applied()
-	if last.from != v.LogFloor() || last.to != t.to || last.applied != applied && !time.Now().Before(last.expires) {
+	isOutdated := last.applied != applied && !time.Now().Before(last.expires)
+	if last.from != v.LogFloor() || last.to != t.to || isOutdated {
 		began := time.Now()
 		*last = trial{from: v.LogFloor(), to: t.to, applied: applied}
 		if l.try(ctx, v, last) != nil {
@@ -164,7 +167,10 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 	work := l.newTask(ctx, v, true)
 	topics := make(map[uint64]int)
 	work.IsTrial = true
-	work.NextNumber = func() manifest.Number { number.Counter++; return number }
+	work.NextNumber = func() manifest.Number {
+		number.Counter++
+		return number
+	}
 	for from := t.from; from < t.to; {
 		var rows int64
 		s, err := store.Flush(work, func(yield func(*pack.Batch, error) bool) {
@@ -184,7 +190,8 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 		if err != nil {
 			return err
 		}
-		from, t.bytes = s.To, t.bytes+s.Output.Size()+pack.NewKeysCost(rows)
+		from = s.To
+		t.bytes = t.bytes + s.Output.Size() + pack.NewKeysCost(rows)
 	}
 	return nil
 }

@@ -24,10 +24,15 @@ func (p *Packer) Status(bad ...manifest.Number) Status {
 	files := p.packs.Unevicted(v.Runs)
 	isBad := make(map[manifest.Number]bool)
 	for _, n := range bad {
-		files, isBad[n] = v.Runs.Files, true
+		files = v.Runs.Files
+		isBad[n] = true
 	}
 	for f := range files {
-		if len(s.Missing) < maxListed && !p.packs.Has(f) && (!p.packs.IsEvicted(f) || isBad[f.Number]) {
+		if len(s.Missing) == maxListed {
+			break
+		}
+		// This node may not know yet that an object is bad. Counting on it would hide the loss of the last copy.
+		if !p.packs.Has(f) && (!p.packs.IsEvicted(f) || isBad[f.Number]) {
 			s.Missing = append(s.Missing, f.Number)
 		}
 	}
@@ -93,7 +98,8 @@ func (p *Packer) CheckVoters(ctx context.Context, voters []string, added string)
 		return nil
 	}
 	members := slices.Compact(slices.Sorted(slices.Values(slices.Concat(voters, p.Node.Cluster().Members))))
-	for began := time.Now(); ; {
+	began := time.Now()
+	for {
 		statuses := p.Statuses(ctx, members)
 		soon := make(map[string]Status) // the statuses once the nodes that are nearly done have finished
 		for id, s := range statuses {
@@ -103,13 +109,21 @@ func (p *Packer) CheckVoters(ctx context.Context, voters []string, added string)
 			}
 		}
 		err := judgeVoters(v.Last, statuses, members, voters, added)
-		if err == nil || time.Since(began) >= catchUpPause || judgeVoters(v.Last, soon, members, voters, added) != nil || wait.Sleep(ctx, tickInterval/10) != nil {
+		if err == nil {
+			return nil
+		}
+		isWorthWaiting := time.Since(began) < catchUpPause && judgeVoters(v.Last, soon, members, voters, added) == nil
+		if !isWorthWaiting {
+			return err
+		}
+		if wait.Sleep(ctx, tickInterval/10) != nil {
 			return err
 		}
 	}
 }
 
 func judgeVoters(last manifest.Number, statuses map[string]Status, members, voters []string, added string) error {
+	// A status for another manifest, or with a list that was cut, does not prove that the node has any file.
 	maps.DeleteFunc(statuses, func(_ string, s Status) bool { return s.Last != last || len(s.Missing) >= maxListed })
 	lackers := map[manifest.Number][]string{{}: nil} // the zero number stands for the files that no status lists
 	for id, s := range statuses {
@@ -122,6 +136,7 @@ func judgeVoters(last manifest.Number, statuses map[string]Status, members, vote
 			_, isKnown := statuses[id]
 			return isKnown && !slices.Contains(ids, id)
 		})
+		// No node can fetch a file that all lack, so it would block every change of the voters permanently.
 		isLost := members != nil && len(ids) == len(members)
 		if !isLost && (len(voters)-len(lacking) < election.Quorum(len(voters)) || slices.Contains(lacking, added)) {
 			return &LackingError{lacking}

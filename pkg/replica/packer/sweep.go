@@ -38,6 +38,8 @@ func (u *uploader) noteHead(head bucket.Head) {
 // settledPoint returns the newest point that the head has shown for the delay, or the zero point.
 func (u *uploader) settledPoint() bucket.Point {
 	for _, p := range slices.Backward(u.head.Points) {
+		// Without the delay, objects would disappear under a running restore (B4). During a conflict, the other writer
+		// may need them (B3).
 		if time.Since(u.shownAt[numberOf(p)]) >= u.Bucket.DeleteDelay && !u.uploads.isConflict.Load() {
 			return p
 		}
@@ -54,7 +56,7 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 		return nil
 	}
 	if u.isBackupAwaited(ctx) {
-		return nil // it may need objects that the purge has made obsolete
+		return nil // the backup may need objects that the purge has made obsolete
 	}
 	if err := u.checkPoint(ctx); err != nil {
 		return err
@@ -66,21 +68,25 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 	purge := point.Purged
 	if bucket.IsBad(err) {
 		u.Logger.Warn("a restore point is damaged; deletions wait for a later one", "err", err)
+		// A partly read manifest would make needed objects look obsolete. An empty one makes none obsolete.
 		point = bucket.Point{}
 		settled = manifest.Manifest{}
 	} else if err != nil {
 		return err
 	}
 	obsolete, err := u.list(ctx, &v.Manifest, &settled, numberOf(point))
-	if err == nil && len(obsolete) > 0 {
-		err = u.own(ctx)
-		if u.uploads.isConflict.Load() {
+	if err != nil {
+		return err
+	}
+	if len(obsolete) > 0 {
+		// A listing can take long. Another cluster may have taken the prefix over meanwhile, and need these objects (B3).
+		err := u.own(ctx)
+		if err != nil || u.uploads.isConflict.Load() {
 			return err
 		}
 	}
-	if err == nil {
-		err = inParallel(obsolete, 4*transfers, func(name string) error { return u.Bucket.Store.Delete(ctx, name) })
-	}
+	err = inParallel(obsolete, 4*transfers, func(name string) error { return u.Bucket.Store.Delete(ctx, name) })
+	// The purge must not be confirmed while obsolete objects may be left (S10).
 	if err != nil || len(obsolete) == maxDeletes {
 		return err
 	}
@@ -125,7 +131,8 @@ func (u *uploader) checkPoint(ctx context.Context) error {
 func (u *uploader) list(ctx context.Context, current, settled *manifest.Manifest, point manifest.Number) (obsolete []string, _ error) {
 	needed := make(map[manifest.Number]string)
 	seen := make(map[manifest.Number]int64)
-	for f := range slices.Concat(current.Runs, settled.Runs).Files { // the one that was just verified counts
+	// If the manifests disagree on a hash, the settled one counts, since it was just verified.
+	for f := range slices.Concat(current.Runs, settled.Runs).Files {
 		needed[f.Number] = f.Hash
 	}
 	for _, dir := range []string{bucket.PacksDir, bucket.PointsDir} {
@@ -140,6 +147,8 @@ func (u *uploader) list(ctx context.Context, current, settled *manifest.Manifest
 				seen[f.Number] = f.Size
 			case len(obsolete) == maxDeletes:
 			case isFile && f.Compare(settled.Last) <= 0, isPart && of.Compare(point) < 0:
+				// A file with a higher number may belong to a later restore point, even if the current manifest lacks it
+				// (B4).
 				obsolete = append(obsolete, o.Name)
 			}
 		}

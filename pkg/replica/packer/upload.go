@@ -30,7 +30,9 @@ func inParallel[T any](items []T, limit int, f func(T) error) error {
 	for i := 0; i < len(items) && !hasFailed.Load(); i++ {
 		g.Go(func() error {
 			err := f(items[i])
-			hasFailed.CompareAndSwap(false, err != nil)
+			if err != nil {
+				hasFailed.Store(true)
+			}
 			return err
 		})
 	}
@@ -76,6 +78,7 @@ type uploaderTerm struct {
 
 func (u *uploader) step(ctx context.Context) (again bool) {
 	c := u.Node.Cluster()
+	// Another leader may write the head, so nothing that was read or requested in an earlier term can be used.
 	if c.Term != u.term || !c.IsLeader {
 		u.endRequest()
 		u.uploaderTerm = uploaderTerm{term: c.Term}
@@ -101,12 +104,15 @@ func (u *uploader) step(ctx context.Context) (again bool) {
 }
 
 func (u *uploader) work(ctx context.Context) (again bool, _ error) {
+	// In a store that ignores conditions, two clusters could overwrite each other's head unnoticed (B3).
 	if !u.isChecked {
 		if err := bucket.Check(ctx, u.Bucket.Store, func(string) {}); err != nil {
 			return false, err
 		}
 		u.isChecked = true
 	}
+	// Each batch of uploads follows a look at the head, so that a cluster which has lost its prefix stops writing there
+	// (B3).
 	if v := u.Catalog.View(); time.Since(u.readAt) >= u.Bucket.PointInterval || v.Bucket.Uploaded != v.Last {
 		if err := u.own(ctx); err != nil {
 			return false, err
@@ -115,8 +121,9 @@ func (u *uploader) work(ctx context.Context) (again bool, _ error) {
 	// The view comes first: one from after a point's flush could take Uploaded past files that only the point still needs.
 	v := u.Catalog.View()
 	if u.request.isReady() {
-		u.points.note(u.publish(ctx), u.Bucket.PointInterval)
-		if u.points.err != nil {
+		err := u.publish(ctx)
+		u.points.note(err, u.Bucket.PointInterval)
+		if err != nil {
 			u.readAt = time.Time{}
 		}
 		return true, nil
@@ -128,7 +135,8 @@ func (u *uploader) work(ctx context.Context) (again bool, _ error) {
 		}
 	}
 	if u.sweeps.isDue() {
-		u.sweeps.note(u.sweep(ctx), u.Bucket.PointInterval)
+		err := u.sweep(ctx)
+		u.sweeps.note(err, u.Bucket.PointInterval)
 	}
 	u.requestPoint()
 	return again, nil
@@ -152,13 +160,16 @@ func (u *uploader) uploadBatch(ctx context.Context, m *manifest.Manifest) error 
 			files = append(files, f)
 		}
 	}
+	// One number says what is uploaded, so the files must go in the order of their numbers.
 	slices.SortFunc(files, func(a, b manifest.File) int { return a.Compare(b.Number) })
 	if len(files) > batchFiles {
-		files, last = files[:batchFiles], files[batchFiles-1].Number
+		files = files[:batchFiles]
+		last = files[batchFiles-1].Number
 	}
 	var done sync.Map
 	err := inParallel(files, transfers, func(f manifest.File) error {
-		switch err := u.packs.Upload(ctx, f); {
+		err := u.packs.Upload(ctx, f)
+		switch {
 		case err == nil, !u.Catalog.View().Runs.Names(f) && !u.request.runs().Names(f):
 			done.Store(f, true)
 			return nil
@@ -168,9 +179,15 @@ func (u *uploader) uploadBatch(ctx context.Context, m *manifest.Manifest) error 
 			return err
 		}
 	})
-	if i := slices.IndexFunc(files, func(f manifest.File) bool { _, ok := done.Load(f); return !ok }); i == 0 {
+	// Uploaded must stop before the first gap, or nodes would count on an object that does not exist.
+	i := slices.IndexFunc(files, func(f manifest.File) bool {
+		_, isDone := done.Load(f)
+		return !isDone
+	})
+	if i == 0 {
 		return err
-	} else if i > 0 { // a store that throttles might never take a whole batch
+	}
+	if i > 0 { // a store that throttles might never take a whole batch
 		last = files[i-1].Number
 	}
 	return u.commit(ctx, func(b *manifest.Bucket) { b.Uploaded = last })

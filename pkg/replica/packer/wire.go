@@ -146,11 +146,13 @@ func (p *Packer) call(ctx context.Context, id string, req *request) (Status, err
 		return Status{}, err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer stop()
 	var resp response
-	if err = send(wire{conn}, row.Append(nil, req, (*request).fields)); err == nil {
-		err = receive(wire{conn}, &resp, (*response).fields)
+	if err := send(wire{conn}, row.Append(nil, req, (*request).fields)); err != nil {
+		return Status{}, err
 	}
+	err = receive(wire{conn}, &resp, (*response).fields)
 	switch {
 	case err != nil:
 	case !resp.isOK:
@@ -178,13 +180,17 @@ func (p *Packer) Serve(ctx context.Context, conn net.Conn, peer string) error {
 	})
 	status, err := p.handle(working, peer, &req)
 	stop()
+	// A late keep-alive message would land inside the file that follows the response.
 	wg.Wait()
 	resp := response{Status: status, isOK: err == nil}
 	if err != nil {
 		resp.refusal = err.Error()
 	}
-	if err := send(wire{conn}, row.Append(nil, &resp, (*response).fields)); err != nil || !resp.isOK || req.op != opFetch {
+	if err := send(wire{conn}, row.Append(nil, &resp, (*response).fields)); err != nil {
 		return err
+	}
+	if !resp.isOK || req.op != opFetch {
+		return nil
 	}
 	return p.packs.CopyTo(wire{conn}, req.file)
 }
@@ -200,14 +206,16 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 	case opStatus:
 		s = p.Status(req.bad...)
 	case opFiles:
-		s.isShort, s.bucket = p.Node.Disk().IsShort, p.Catalog.View().Bucket
+		s.isShort = p.Node.Disk().IsShort
+		s.bucket = p.Catalog.View().Bucket
 		if v := p.Catalog.View(); v.Last.Compare(req.file.Number) > 0 {
 			s.Last = v.Last
 			for f := range v.Runs.Files {
 				s.files = append(s.files, f.Number)
 			}
 		}
-		if len(s.files) > maxFiles { // the caller can still evict
+		// With a partial list, the caller would remove needed files (S4). Without any, it can still evict.
+		if len(s.files) > maxFiles {
 			s.Last = manifest.Number{}
 			s.files = nil
 		}
