@@ -75,17 +75,20 @@ func Await[T any](ctx context.Context, limit time.Duration, call func() (T, erro
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/5*4)
 	}
-	for end := time.Now().Add(limit); IsPending(err) && ctx.Err() == nil && time.Now().Before(end); got, err = call() {
+	end := time.Now().Add(limit)
+	for IsPending(err) && ctx.Err() == nil && time.Now().Before(end) {
 		poll, cancel := context.WithTimeout(ctx, min(awaitPoll, time.Until(end)))
 		_ = wait.For(poll, InBucket(err).Done) // the call finds out
 		cancel()
+		got, err = call()
 	}
 	return got, err
 }
 
 // readAhead notes that a chunk was read.
 func (s *Store) readAhead(run *manifest.Run, k *Chunk) {
-	files, n := run.Packs[k.Pack:], 0
+	files := run.Packs[k.Pack:]
+	n := 0
 	for n < min(len(files), 2) && s.isRemote(files[n]) {
 		n++
 	}

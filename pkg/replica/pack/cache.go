@@ -53,9 +53,11 @@ func (c *cache[T]) get(f manifest.File, at Frame, load func() ([]T, error)) (_ [
 	v.bytes = at.Raw + int64(cap(v.rows)+2)*rowBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Another reader may have loaded the frame meanwhile. Add alone would replace it without subtracting its size.
 	c.items.Remove(id)
 	c.items.Add(id, v)
-	for c.bytes += v.bytes; c.bytes > cacheBytes; {
+	c.bytes += v.bytes
+	for c.bytes > cacheBytes {
 		c.items.RemoveOldest()
 	}
 	return v.rows, nil

@@ -1,4 +1,5 @@
 // Package pack writes, verifies and reads the immutable files that hold a cluster's older records.
+// It belongs to the replica's store layer.
 //
 // A chunk is one zstd frame with about 64 KiB of one topic's batches. A pack is a file of chunks and nothing else, so any
 // zstd program decompresses it. A run is the packs of one range of positions, with an index file that finds their chunks.
@@ -23,14 +24,14 @@ import (
 const (
 	chunkBytes     = 64 << 10
 	minHeaderBytes = 8
-	// keyedChunkBytes is smaller, since a read by key decompresses a chunk for one record.
-	keyedChunkBytes = 8 << 10
+	// smallChunkBytes is for topics with keys, since a read by key decompresses a chunk for one record.
+	smallChunkBytes = 8 << 10
 )
 
 // chunkLimit returns the size at which a chunk takes no more batches.
 func chunkLimit(rule manifest.Rule) int {
 	if rule.Keys != record.NoKeys {
-		return keyedChunkBytes
+		return smallChunkBytes
 	}
 	return chunkBytes
 }
@@ -71,28 +72,38 @@ func (f *filter) each(b *Batch, take func(*Batch)) {
 		p := &f.piece
 		*p = *b
 		skipTo(r.From)
-		p.First, p.Position, p.Count, p.Records = r.From, b.PositionOf(r.From), uint32(r.To-r.From), rest
+		p.First = r.From
+		p.Position = b.PositionOf(r.From)
+		p.Count = uint32(r.To - r.From)
+		p.Records = rest
 		if r.To < b.Next() {
 			skipTo(r.To)
 			p.Records = p.Records[:len(p.Records)-len(rest)]
 		}
+		// An erased record leaves a placeholder, or the later records of its batch would get other offsets (S7).
 		rule.Erased.Hide(b.Topic, &p.Batch)
-		if rule.Keys == record.NoKeys || len(p.Records) <= keyedChunkBytes {
+		if rule.Keys == record.NoKeys || len(p.Records) <= smallChunkBytes {
 			take(p)
 		} else {
-			p.split(keyedChunkBytes, take)
+			p.split(smallChunkBytes, take)
 		}
 	}
 }
 
 // split passes b on in pieces that end with the record that reaches a size. It changes b.
 func (b *Batch) split(size int, take func(*Batch)) {
-	for rest := b.Records; len(rest) > 0; b.First, b.Position = b.Next(), b.PositionAfter() {
-		for b.Count, b.Records = 0, rest; len(rest) > 0 && len(b.Records)-len(rest) < size; b.Count++ {
+	rest := b.Records
+	for len(rest) > 0 {
+		b.Count = 0
+		b.Records = rest
+		for len(rest) > 0 && len(b.Records)-len(rest) < size {
 			_, rest, _ = record.Cut(rest)
+			b.Count++
 		}
 		b.Records = b.Records[:len(b.Records)-len(rest)]
 		take(b)
+		b.First = b.Next()
+		b.Position = b.PositionAfter()
 	}
 }
 
@@ -124,7 +135,10 @@ func (s *Span) extend(next Span) {
 
 // precedes reports whether next may follow s in a run.
 func (s *Span) precedes(next Span) bool {
-	return s.Topic < next.Topic || s.Topic == next.Topic && s.Next <= next.First && s.End <= next.Position
+	if s.Topic != next.Topic {
+		return s.Topic < next.Topic
+	}
+	return s.Next <= next.First && s.End <= next.Position
 }
 
 // retained returns at most how many records of s a rule retains, and whether it leaves all of them as they are.
@@ -133,7 +147,9 @@ func (s *Span) retained(rule manifest.Rule) (count uint64, isWhole bool) {
 	if compacted == uint64(s.Next-s.First) {
 		return 0, false
 	}
-	count, isWhole = s.Count, s.Position >= rule.Floor
+	count = s.Count
+	isWhole = s.Position >= rule.Floor
+	// Below the floor, queues may still pin the records of unfinished jobs.
 	if s.End <= rule.Floor {
 		count = min(rule.CountPinned(manifest.Range{From: s.First, To: s.Next}), s.Count)
 		isWhole = count == s.Count
@@ -212,16 +228,24 @@ func decodeChunk(dst []Batch, raw []byte) (_ []Batch, s Span, _ error) {
 	records := parser{rest: raw}
 	topic := records.number()
 	h := parser{rest: records.bytes(records.number())}
-	for last := (deltas{}); len(h.rest) > 0; {
+	var last deltas
+	for len(h.rest) > 0 {
 		b := Batch{Topic: topic}
-		b.First, b.Position = s.Next+record.Offset(h.delta()), s.End+record.Position(h.delta())
-		b.Count, b.Records = uint32(h.number()), records.bytes(h.number())
-		b.Timestamp, b.Index, b.BytesBefore = int64(last.time+h.delta()), last.index+h.delta(), last.bytes+h.delta()
+		b.First = s.Next + record.Offset(h.delta())
+		b.Position = s.End + record.Position(h.delta())
+		b.Count = uint32(h.number())
+		b.Records = records.bytes(h.number())
+		b.Timestamp = int64(last.time + h.delta())
+		b.Index = last.index + h.delta()
+		b.BytesBefore = last.bytes + h.delta()
 		b.Done = string(h.bytes(h.number()))
-		if h.hasFailed || b.Next() <= b.First || b.PositionAfter() <= b.Position || !s.precedes(b.span()) {
+		// Reads search a chunk by offset and by position, so both must ascend, without an empty batch or an overflow.
+		advances := b.Next() > b.First && b.PositionAfter() > b.Position
+		if h.hasFailed || !advances || !s.precedes(b.span()) {
 			return nil, s, errMalformed
 		}
-		dst, last = append(dst, b), b.deltas()
+		dst = append(dst, b)
+		last = b.deltas()
 		s.extend(b.span())
 	}
 	if records.hasFailed || len(records.rest) > 0 || s.Count == 0 {

@@ -34,7 +34,8 @@ func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compac
 	removal := &Removal{offsets: make(map[uint64]*manifest.OffsetSet)}
 	c := compactor{s: s, runs: runs, at: at, pace: pace, words: maxRemovedWords, readers: make([]KeyReader, len(runs))}
 	c.own.Open(s, &runs[at].Keys)
-	for _, c.Compacted = range topics {
+	for _, topic := range topics {
+		c.Compacted = topic
 		c.removed = new(manifest.OffsetSet)
 		if !c.own.hasTopic(c.Topic) {
 			continue
@@ -47,9 +48,12 @@ func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compac
 		c.Horizon = c.removeTombstones()
 		c.removed.Seal()
 		if c.removed.Words() > 0 {
-			removal.Topics, removal.offsets[c.Topic], c.words = append(removal.Topics, c.Compacted), c.removed, c.words-c.removed.Words()
+			removal.Topics = append(removal.Topics, c.Compacted)
+			removal.offsets[c.Topic] = c.removed
+			c.words = c.words - c.removed.Words()
 		}
 	}
+	// A reader that has failed finds nothing. Unchecked, it would let a tombstone go whose key still has records.
 	for i := range c.readers {
 		c.err = cmp.Or(c.err, c.readers[i].Err)
 	}
@@ -84,19 +88,25 @@ func (c *compactor) reader(i int) *KeyReader {
 func (c *compactor) rowsOf(file *KeyReader, tombstones bool) iter.Seq[*KeyRow] {
 	return func(yield func(*KeyRow) bool) {
 		r := file.Seek(KeyID{Topic: c.Topic, IsTombstone: tombstones}, 0)
-		for r != nil && r.Topic == c.Topic && r.IsTombstone == tombstones && c.canGoOn() && yield(r) {
+		for r != nil && r.Topic == c.Topic && r.IsTombstone == tombstones {
+			c.step()
+			if !c.canGoOn() || !yield(r) {
+				return
+			}
 			r = file.Next()
 		}
 	}
 }
 
-func (c *compactor) canGoOn() bool {
+// step counts a row, and lets the task pause or end after each block.
+func (c *compactor) step() {
 	c.steps++
 	if c.steps%blockRows == 0 && c.err == nil {
 		c.err = c.pace()
 	}
-	return c.err == nil && c.removed.Words() < c.words
 }
+
+func (c *compactor) canGoOn() bool { return c.err == nil && c.removed.Words() < c.words }
 
 // removeReplaced removes each record whose key has a later record or tombstone.
 func (c *compactor) removeReplaced() {
@@ -107,10 +117,9 @@ func (c *compactor) removeReplaced() {
 				continue
 			}
 			id := KeyID{c.Topic, r.Hash, byTombstone}
-			for i, ok := len(c.runs)-1, later.KeyID == id; i >= c.at && !ok; i-- {
-				later, ok = c.reader(i).Last(id, c.Through)
+			if later.KeyID != id { // the rows of a key are neighbours, and share one lookup
+				later = c.newestRow(id)
 			}
-			later.KeyID = id
 			if r.Offset < later.Offset {
 				c.removed.Add(r.Offset)
 			}
@@ -118,13 +127,30 @@ func (c *compactor) removeReplaced() {
 	}
 }
 
+// newestRow returns a key's last row below Through, from the compacted run on. Its offset is 0 if there is none.
+func (c *compactor) newestRow(id KeyID) KeyRow {
+	for i := len(c.runs) - 1; i >= c.at; i-- {
+		if row, ok := c.reader(i).Last(id, c.Through); ok {
+			return row
+		}
+	}
+	return KeyRow{KeyID: id}
+}
+
 // removeDeleted removes each record whose key has a later tombstone.
 func (c *compactor) removeDeleted() {
 	for i := c.at; i < len(c.runs); i++ {
 		for tombstone := range c.rowsOf(c.reader(i), true) {
+			if tombstone.Offset >= c.Through {
+				continue
+			}
 			id := KeyID{Topic: c.Topic, Hash: tombstone.Hash}
 			below := tombstone.Offset
-			for tombstone.Offset < c.Through && c.canGoOn() {
+			for {
+				c.step()
+				if !c.canGoOn() {
+					break
+				}
 				r, ok := c.own.Last(id, below)
 				below = r.Offset
 				if !ok || c.removed.Has(below) { // an earlier tombstone has removed the rest
@@ -173,13 +199,14 @@ func (s *Store) eachChunk(run *manifest.Run, r *Removal, take func(k *Chunk, rem
 func (s *Store) Gains(run *manifest.Run, r *Removal) (gains map[manifest.Number]int64, unreadable map[uint64]bool, _ error) {
 	gains = make(map[manifest.Number]int64)
 	unreadable = make(map[uint64]bool)
-	return gains, unreadable, s.eachChunk(run, r, func(k *Chunk, removed uint64) {
+	err := s.eachChunk(run, r, func(k *Chunk, removed uint64) {
 		f := run.Packs[k.Pack]
 		gains[f.Number] += k.share(removed)
 		if !s.Has(f) && !s.IsEvicted(f) {
 			unreadable[k.Topic] = true
 		}
 	})
+	return gains, unreadable, err
 }
 
 // Spare takes the records in reused packs out of a run's removal. Any part of a removal is safe by itself.

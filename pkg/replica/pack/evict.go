@@ -40,11 +40,13 @@ func FileOf(o bucket.Object) (_ manifest.File, ok bool) {
 func (s *Store) UseBucket(c bucket.Config, uploaded func() manifest.Number) error {
 	url, err := vfs.ReadFile(s.fs, s.evictedPath())
 	s.hasEvicted = err == nil
+	// With another bucket, the node would count on objects that do not exist.
 	if s.hasEvicted && (c.Store == nil || c.Store.URL() != string(url)) {
 		return fmt.Errorf("this node has evicted records to %.300s, so its bucket block must keep that url. To leave the bucket, first run "+
 			"without local_size until logd_bucket_evicted_bytes is 0. If you have copied its objects to the new url, delete %s. "+
 			"Without that copy, deleting the file leaves the evicted records unreadable", url, s.evictedPath())
-	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if c.Store != nil {
@@ -73,7 +75,8 @@ func (s *Store) MarkEvicted(hasEvicted bool) (err error) {
 	case hasEvicted:
 		err = vfs.WriteFileAtomic(s.fs, s.evictedPath(), []byte(s.remote.store.URL()))
 	default:
-		if err = s.fs.Remove(s.evictedPath()); err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = s.fs.Remove(s.evictedPath())
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			err = s.fs.SyncDir(path.Dir(s.dir))
 		}
 	}
@@ -104,6 +107,7 @@ func (s *Store) IsInBucket(f manifest.File) bool {
 
 // IsEvicted reports whether this node relies on the bucket for f.
 func (s *Store) IsEvicted(f manifest.File) bool {
+	// A corrupt local copy must not count as evicted, or nothing would replace it.
 	return !f.IsIndex && !f.IsKeys && s.IsInBucket(f) && s.local(f) == nil
 }
 
@@ -139,7 +143,11 @@ func (s *Store) Unevicted(runs manifest.Runs) iter.Seq[manifest.File] {
 		known := s.known()
 		s.mu.Unlock()
 		for f := range runs.Files {
-			if (f.IsIndex || f.IsKeys || f.Compare(uploaded) > 0 || known.mayHave(f.Number)) && !yield(f) {
+			isEvictable := !f.IsIndex && !f.IsKeys && f.Compare(uploaded) <= 0
+			if isEvictable && !known.mayHave(f.Number) {
+				continue
+			}
+			if !yield(f) {
 				return
 			}
 		}
@@ -159,6 +167,7 @@ func (s *Store) readRemote(buf []byte, f manifest.File, at int64) error {
 
 func (s *Store) reportBadObject(f manifest.File, cause error) error {
 	s.Suspect(f)
+	// Until no peer can repair the object, the error must be one that clients retry.
 	if s.IsLost(f) {
 		return &commitlog.CorruptError{Path: s.Path(f), Reason: "no node has this file, and " + cause.Error()}
 	}
@@ -169,6 +178,7 @@ func (s *Store) reportBadObject(f manifest.File, cause error) error {
 func (s *Store) Suspect(f manifest.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A confirmed fault stays confirmed, or the object would count as a copy again.
 	if !s.suspects[f] {
 		s.suspects[f] = false
 	}
@@ -190,6 +200,7 @@ func (s *Store) VerifyObject(ctx context.Context, f manifest.File) error {
 		s.suspects[f] = true
 	} else if _, was := s.suspects[f]; was && err == nil {
 		delete(s.suspects, f)
+		// The cache may still have ranges of the bad object.
 		s.remote.drop(func(n manifest.Number) bool { return n == f.Number })
 	}
 	return err
@@ -202,8 +213,10 @@ func (s *Store) Upload(ctx context.Context, f manifest.File) error {
 		return err
 	}
 	defer file.Close()
-	if err = s.remote.store.Put(ctx, ObjectOf(f), file); err != nil && ctx.Err() == nil {
-		if local := s.CopyTo(io.Discard, f); local != nil { // that starts the repair
+	err = s.remote.store.Put(ctx, ObjectOf(f), file)
+	if err != nil && ctx.Err() == nil {
+		// The local file may be corrupt. Reading it starts the repair, without which each retry would fail too.
+		if local := s.CopyTo(io.Discard, f); local != nil {
 			return local
 		}
 	}
@@ -217,9 +230,11 @@ func (s *Store) Download(ctx context.Context, f manifest.File) error {
 		return err
 	}
 	defer w.discard()
-	if err = bucket.CopyTo(ctx, s.remote.store, w, ObjectOf(f)); err == nil {
+	err = bucket.CopyTo(ctx, s.remote.store, w, ObjectOf(f))
+	if err == nil {
 		return w.publish()
-	} else if bucket.IsBad(err) {
+	}
+	if bucket.IsBad(err) {
 		s.Suspect(f)
 	}
 	return err
@@ -230,6 +245,7 @@ func (s *Store) Evict(f manifest.File) error {
 	if err := s.fs.Remove(s.Path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	// The store forgets the file only after the sync. Otherwise a power loss could bring it back after a purge (S10).
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
 	}
@@ -260,7 +276,9 @@ func (s *Store) Borrowed(n int) []manifest.File {
 // forgetObjects forgets the ranges and suspicions of obsolete files.
 func (s *Store) forgetObjects(last manifest.Number, named manifest.Runs) {
 	gone := make(map[manifest.Number]bool)
-	s.remote.drop(func(n manifest.Number) bool { gone[n] = true; return false })
+	for _, id := range s.remote.cachedIDs() {
+		gone[id.file] = true
+	}
 	for f := range s.Suspects() {
 		gone[f.Number] = true
 	}

@@ -35,14 +35,18 @@ func (s *Store) create(f manifest.File) (_ *newFile, err error) {
 	w := &newFile{File: f, s: s, sum: sha256.New()}
 	w.Size = 0
 	s.mu.Lock()
-	for n, isTaken := 0, true; isTaken; n++ {
+	// A fetch and a download of one file can overlap, and Remove may be deleting an abandoned name.
+	for n := 0; ; n++ {
 		w.temp = fmt.Sprintf("%d-%d.%d%s", f.Term, f.Counter, n, vfs.TempSuffix)
-		_, isTaken = s.temps[w.temp]
+		if _, isTaken := s.temps[w.temp]; !isTaken {
+			break
+		}
 	}
 	s.temps[w.temp] = false
 	isFirst := len(s.files) == 0
 	s.mu.Unlock()
-	if _, err = s.fs.Stat(s.dir); isFirst || err != nil {
+	_, err = s.fs.Stat(s.dir)
+	if isFirst || err != nil {
 		err = s.fs.MkdirAll(s.dir)
 	}
 	if err == nil {
@@ -58,7 +62,7 @@ func (s *Store) create(f manifest.File) (_ *newFile, err error) {
 
 func (w *newFile) Write(p []byte) (int, error) {
 	w.buf = append(w.buf, p...)
-	w.Size = w.Size + int64(len(p))
+	w.Size += int64(len(p))
 	if len(w.buf) < writeBytes {
 		return len(p), nil
 	}
@@ -79,24 +83,34 @@ func (w *newFile) flush(mustSync bool) error {
 // publish makes the file durable under its name. If w.Hash is set, the file must have it.
 func (w *newFile) publish() error {
 	s := w.s
-	err := errors.Join(w.flush(true), w.file.Close())
-	w.file, w.buf = nil, nil
+	// The sync precedes the rename. Open trusts a file by its name and size, so a power loss must leave no torn one.
+	syncErr := w.flush(true)
+	closeErr := w.file.Close()
+	w.file = nil
+	w.buf = nil
+	if err := errors.Join(syncErr, closeErr); err != nil {
+		return err
+	}
 	sum := string(w.sum.Sum(nil))
 	w.Hash = cmp.Or(w.Hash, sum)
-	if err != nil || w.Hash != sum {
-		return cmp.Or(err, errWrongHash)
+	// A peer sends its file while it verifies it, so without this check its corruption would spread.
+	if w.Hash != sum {
+		return errWrongHash
 	}
 	l := &localFile{name: Name(w.File), size: w.Size}
 	if err := s.fs.Rename(s.path(w.temp), s.path(l.name)); err != nil {
 		return err
 	}
-	if err = s.fs.SyncDir(s.dir); err != nil {
+	// Once Has is true, the node confirms the file and may remove its inputs. So the name must survive a power loss (S1).
+	err := s.fs.SyncDir(s.dir)
+	if err != nil {
 		l.size = 0 // Has is false, but Remove finds it
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.temps, w.temp)
-	s.files[idOf(w.File)], w.temp = l, ""
+	s.files[idOf(w.File)] = l
+	w.temp = ""
 	return err
 }
 

@@ -50,7 +50,10 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 		p.add(b)
 		if p.size() >= p.limit {
 			k, frame := w.seal(&p.draft)
-			p.chunks, p.frames, p.stored = append(p.chunks, k), append(p.frames, bytes.Clone(frame)), p.stored+k.Stored
+			// The writer reuses the frame's memory for the next chunk.
+			p.chunks = append(p.chunks, k)
+			p.frames = append(p.frames, bytes.Clone(frame))
+			p.stored = p.stored + k.Stored
 		}
 		memory += p.memory()
 		w.footer.times.add(b, &falls)
@@ -60,6 +63,7 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 		if err != nil {
 			return swap, err
 		}
+		// A flush ends only between entries, since the log can start only there.
 		if b.Index != index {
 			index = b.Index
 			if memory > 0 && memory >= min(maxBytes, FlushBytes) {

@@ -36,7 +36,7 @@ func (f *Frame) fields(c *row.Codec) {
 type Chunk struct {
 	Frame
 	Span
-	Pack    uint32 // its place in Run.Packs
+	Pack    uint32 // its index in Run.Packs
 	Headers int64  // the part of Raw that is no record
 }
 
@@ -70,9 +70,9 @@ func summarize(at Frame, chunks []Chunk) block {
 			return block{at, chunks[len(chunks)-1], true}
 		}
 		b.total.extend(k.Span)
-		b.total.Stored = b.total.Stored + k.Stored
-		b.total.Raw = b.total.Raw + k.Raw
-		b.total.Headers = b.total.Headers + k.Headers
+		b.total.Stored += k.Stored
+		b.total.Raw += k.Raw
+		b.total.Headers += k.Headers
 	}
 	return b
 }
@@ -126,7 +126,8 @@ func (s *Store) footer(run *manifest.Run) (*footer, error) {
 }
 
 func (k *Chunk) fits(run *manifest.Run) bool {
-	return uint64(k.Pack) < uint64(len(run.Packs)) && k.Count > 0 && run.From <= k.Position && k.Position < k.End && k.End <= run.To
+	isWithin := run.From <= k.Position && k.Position < k.End && k.End <= run.To
+	return isWithin && k.Count > 0 && uint64(k.Pack) < uint64(len(run.Packs))
 }
 
 // block returns the chunks of a block. They are immutable.
@@ -134,8 +135,11 @@ func (s *Store) block(run *manifest.Run, b *block) ([]Chunk, error) {
 	return s.blocks.get(run.Index, b.Frame, func() (chunks []Chunk, _ error) {
 		err := s.readFrame(new(buffers), run.Index, b.Frame, func(raw []byte) error {
 			chunks = make([]Chunk, 0, blockChunks)
-			if row.Read(raw, &chunks, blockFields) != nil || len(chunks) == 0 || summarize(b.Frame, chunks) != *b ||
-				slices.ContainsFunc(chunks, func(k Chunk) bool { return !k.fits(run) }) {
+			if err := row.Read(raw, &chunks, blockFields); err != nil || len(chunks) == 0 {
+				return errMalformed
+			}
+			// Searches and measurements use the summary instead of the block, so the two must agree.
+			if summarize(b.Frame, chunks) != *b || slices.ContainsFunc(chunks, func(k Chunk) bool { return !k.fits(run) }) {
 				return errMalformed
 			}
 			return nil
@@ -144,27 +148,31 @@ func (s *Store) block(run *manifest.Run, b *block) ([]Chunk, error) {
 	})
 }
 
-// key is a place in an index: before the first chunk of the topic that ends after both the offset and the position.
-type key struct {
+// bound is where a walk of an index begins: before the first chunk of the topic that ends after both the offset and the position.
+type bound struct {
 	topic    uint64
 	offset   record.Offset
 	position record.Position
 }
 
-func (k key) isBefore(s *Span) bool {
-	return k.topic < s.Topic || k.topic == s.Topic && k.offset < s.Next && k.position < s.End
+func (b bound) isBefore(s *Span) bool {
+	if b.topic != s.Topic {
+		return b.topic < s.Topic
+	}
+	return b.offset < s.Next && b.position < s.End
 }
 
-// walk yields the immutable chunks of a run from a key on, and ends with the first error. If canJoin accepts the total of
+// walk yields the immutable chunks of a run from a bound on, and ends with the first error. If canJoin accepts the total of
 // a block, walk yields that instead of reading the block. canJoin may be nil.
-func (s *Store) walk(run *manifest.Run, from key, canJoin func(*Chunk) bool) iter.Seq2[*Chunk, error] {
+func (s *Store) walk(run *manifest.Run, from bound, canJoin func(*Chunk) bool) iter.Seq2[*Chunk, error] {
 	return func(yield func(*Chunk, error) bool) {
 		f, err := s.footer(run)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		for i := sort.Search(len(f.blocks), func(i int) bool { return from.isBefore(&f.blocks[i].total.Span) }); i < len(f.blocks); i++ {
+		first := sort.Search(len(f.blocks), func(i int) bool { return from.isBefore(&f.blocks[i].total.Span) })
+		for i := first; i < len(f.blocks); i++ {
 			b := &f.blocks[i]
 			if canJoin != nil && !b.isMixed && canJoin(&b.total) {
 				if !yield(&b.total, nil) {
@@ -186,8 +194,8 @@ func (s *Store) walk(run *manifest.Run, from key, canJoin func(*Chunk) bool) ite
 	}
 }
 
-// seek returns the chunk at a key, or nil if the topic has none from there on.
-func (s *Store) seek(run *manifest.Run, at key) (*Chunk, error) {
+// seek returns the chunk at a bound, or nil if the topic has none from there on.
+func (s *Store) seek(run *manifest.Run, at bound) (*Chunk, error) {
 	for k, err := range s.walk(run, at, nil) {
 		if err != nil || k.Topic == at.topic {
 			return k, err

@@ -22,7 +22,8 @@ type rowFilter struct {
 
 func (f *rowFilter) keeps(r *KeyRow) bool {
 	if r.Topic != f.topic {
-		f.topic, f.rule = r.Topic, f.rules(r.Topic)
+		f.topic = r.Topic
+		f.rule = f.rules(r.Topic)
 	}
 	return r.Position >= f.rule.Floor && !f.rule.Compacted.Has(r.Offset)
 }
@@ -34,10 +35,12 @@ func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run,
 		return nil, s.deriveKeys(t, output, 0, output.Index.Planned, take)
 	}
 	for i := range inputs {
-		run, covered := &inputs[i], inputs[i].Index.Planned
+		run := &inputs[i]
+		covered := inputs[i].Index.Planned
 		if s.Has(run.Keys) {
 			files = append(files, run.Keys)
 		} else if run.Keys.IsKeys {
+			// The key file is lost or corrupt, so all its rows must come from the packs.
 			covered = 0
 		}
 		if err := s.deriveKeys(t, run, covered, output.Index.Planned, take); err != nil {
@@ -56,17 +59,24 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 	var buf buffers
 	var r KeyRow
 	retained := rowFilter{rules: t.Rules}
-	for k, err := range s.walk(run, key{}, isSkipped) {
-		var batches []Batch
-		if err == nil && !isSkipped(k) {
-			batches, err = s.readChunk(&buf, run, k)
-			err = cmp.Or(err, t.Pace())
-		}
+	for k, err := range s.walk(run, bound{}, isSkipped) {
 		if err != nil {
+			return err
+		}
+		if isSkipped(k) {
+			continue
+		}
+		batches, err := s.readChunk(&buf, run, k)
+		if err != nil {
+			return err
+		}
+		if err := t.Pace(); err != nil {
 			return err
 		}
 		erased := t.Rules(k.Topic).Erased
 		for i := range batches {
+			// The pack may still have an erased record. If the erasure takes its key too, the key file must not get the
+			// hash.
 			erased.Hide(k.Topic, &batches[i].Batch)
 			for r = range KeyRows(k.Topic, &batches[i].Batch) {
 				if retained.keeps(&r) {
@@ -81,9 +91,12 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 // scanKeys passes on the retained rows of a key file, and reports whether those are all. It returns ErrMismatch if a lookup
 // would miss any.
 func (s *Store) scanKeys(t *Task, f *manifest.File, take func(*KeyRow)) (isWhole bool, _ error) {
-	reader, retained, isWhole := new(KeyReader).Open(s, f), rowFilter{rules: t.Rules}, true
+	reader := new(KeyReader).Open(s, f)
+	retained := rowFilter{rules: t.Rules}
+	isWhole = true
 	last := KeyRow{KeyID: KeyID{IsTombstone: true}}
 	for r := reader.first(); r != nil; r = reader.Next() {
+		// A sum of hashes shows neither a wrong order nor a wrong filter, but either would hide rows from lookups.
 		if last.compare(r) >= 0 || !reader.table(reader.section).filter.mayHave(&r.KeyID) {
 			return false, ErrMismatch
 		}
@@ -178,6 +191,7 @@ func (s *Store) verifyKeys(t *Task, inputs manifest.Runs, output *manifest.Run) 
 	for i := 0; i < len(files) && err == nil; i++ {
 		_, err = s.scanKeys(t, &files[i], add)
 	}
+	// The output's rows must bring the sum back to zero.
 	sum = -sum
 	if err == nil {
 		_, err = s.scanKeys(t, &output.Keys, add)

@@ -67,7 +67,12 @@ func KeyRows(topic uint64, b *record.Batch) iter.Seq[KeyRow] {
 		for at, rest := b.First, b.Records; len(rest) > 0; at++ {
 			var rec []byte
 			rec, rest, _ = record.Cut(rest)
-			if key := record.KeyField(rec); len(key) > 0 && !yield(KeyRow{KeyID{topic, record.HashKey(key), record.IsTombstone(rec)}, at, b.PositionOf(at)}) {
+			key := record.KeyField(rec)
+			if len(key) == 0 {
+				continue
+			}
+			id := KeyID{topic, record.HashKey(key), record.IsTombstone(rec)}
+			if !yield(KeyRow{id, at, b.PositionOf(at)}) {
 				return
 			}
 		}
@@ -95,7 +100,10 @@ func (p *parser) keyRow(r *KeyRow) {
 	if tag == 0 {
 		r.Offset += record.Offset(p.number())
 		r.Position += record.Position(p.number())
-	} else if hash := p.bytes(16); !p.hasFailed {
+		return
+	}
+	hash := p.bytes(16)
+	if !p.hasFailed {
 		r.KeyID = KeyID{tag / 2, record.KeyHash{binary.LittleEndian.Uint64(hash), binary.LittleEndian.Uint64(hash[8:])}, tag%2 == 1}
 		r.Offset = record.Offset(p.number())
 		r.Position = record.Position(uint64(r.Offset) + p.number())
@@ -119,7 +127,9 @@ func (p *parser) fences() (all []fence) {
 	for len(all) == 0 || len(p.rest) > 0 {
 		var f fence
 		p.keyRow(&f.first)
-		f.at, f.size, f.crc = int64(p.number()), uint32(p.number()), uint32(p.number())
+		f.at = int64(p.number())
+		f.size = uint32(p.number())
+		f.crc = uint32(p.number())
 		all = append(all, f)
 	}
 	return all
@@ -167,13 +177,15 @@ func (w *keyWriter) addRow(r *KeyRow) {
 	}
 	if len(w.pending) == 0 {
 		w.blockFirst = *r
+		// A lookup reads one block alone, so its first row must not refer to the row before.
 		w.last = KeyRow{}
 	}
 	if r.KeyID != w.last.KeyID {
 		w.ids = append(w.ids, r.KeyID)
 	}
 	w.pending = appendKeyRow(w.pending, r, &w.last)
-	w.last, w.rows = *r, w.rows+1
+	w.last = *r
+	w.rows = w.rows + 1
 	if w.rows == blockRows*sectionBlocks {
 		w.endSection()
 	} else if w.rows%blockRows == 0 {
@@ -182,12 +194,14 @@ func (w *keyWriter) addRow(r *KeyRow) {
 }
 
 func (w *keyWriter) put(first KeyRow, p []byte) fence {
-	return fence{first, w.write(&w.keys, manifest.File{IsKeys: true}, p), uint32(len(p)), crc32.Checksum(p, castagnoli)}
+	at := w.write(&w.keys, manifest.File{IsKeys: true}, p)
+	return fence{first, at, uint32(len(p)), crc32.Checksum(p, castagnoli)}
 }
 
 func (w *keyWriter) endRows() {
 	if len(w.pending) > 0 {
-		w.blocks = appendFence(w.blocks, w.put(w.blockFirst, w.pending))
+		block := w.put(w.blockFirst, w.pending)
+		w.blocks = appendFence(w.blocks, block)
 		w.pending = w.pending[:0]
 	}
 }
@@ -201,7 +215,9 @@ func (w *keyWriter) endSection() {
 	for i := range w.ids {
 		filter.add(&w.ids[i])
 	}
-	w.tables = appendFence(w.tables, w.put(w.sectionFirst, slices.Concat(binary.AppendUvarint(nil, uint64(len(filter))), []byte(filter), w.blocks)))
+	table := slices.Concat(binary.AppendUvarint(nil, uint64(len(filter))), []byte(filter), w.blocks)
+	section := w.put(w.sectionFirst, table)
+	w.tables = appendFence(w.tables, section)
 	w.rows = 0
 	w.ids = w.ids[:0]
 	w.blocks = w.blocks[:0]
@@ -219,7 +235,8 @@ func (w *keyWriter) close() (f manifest.File) {
 		w.err = w.keys.publish()
 	}
 	if w.err == nil {
-		f, w.keys = w.keys.File, nil
+		f = w.keys.File
+		w.keys = nil
 	}
 	return f
 }

@@ -48,7 +48,7 @@ type KeyReader struct {
 	index          *keyIndex // nil: there are no rows
 	section, block int       // of rows, unless that is empty
 	rows           []KeyRow
-	at             int // the place of the next row in rows
+	at             int // the index of the next row in rows
 	buf            []byte
 }
 
@@ -77,8 +77,10 @@ func (r *KeyReader) Open(s *Store, f *manifest.File) *KeyReader {
 	at := fence{size: binary.LittleEndian.Uint32(r.buf), crc: binary.LittleEndian.Uint32(r.buf[4:])}
 	x := new(keyIndex)
 	at.at = f.Size - trailerBytes - int64(at.size)
-	if r.read(&at, seedOf(f), func(p *parser) { x.sections = p.fences() }) {
-		x.tables, r.index = make([]atomic.Pointer[keyTable], len(x.sections)), x
+	ok := r.read(&at, seedOf(f), func(p *parser) { x.sections = p.fences() })
+	if ok {
+		x.tables = make([]atomic.Pointer[keyTable], len(x.sections))
+		r.index = x
 		l.keys.Store(x)
 	}
 	return r
@@ -97,7 +99,9 @@ func (r *KeyReader) read(at *fence, seed uint32, parse func(*parser)) (ok bool) 
 		}
 	}
 	if r.Err != nil {
-		r.index, r.rows = nil, r.rows[:0]
+		// The reader stops here. A later read would overwrite Err, and the corrupt part would pass for absent keys.
+		r.rows = r.rows[:0]
+		r.index = nil
 	}
 	return r.Err == nil
 }
@@ -108,11 +112,13 @@ func (r *KeyReader) table(section int) *keyTable {
 		return t
 	}
 	t := new(keyTable)
-	if !r.read(&r.index.sections[section], 0, func(p *parser) {
+	ok := r.read(&r.index.sections[section], 0, func(p *parser) {
+		// The table outlives the reader's buffer.
 		t.filter = slices.Clone(p.bytes(p.number()))
 		t.blocks = p.fences()
 		p.hasFailed = p.hasFailed || len(t.filter) < lineBytes || t.blocks[0].first != r.index.sections[section].first
-	}) {
+	})
+	if !ok {
 		return nil
 	}
 	if r.index.tables[section].CompareAndSwap(nil, t) {
@@ -127,13 +133,23 @@ func (r *KeyReader) load(section, block int) (ok bool) {
 	if len(r.rows) > 0 && r.section == section && r.block == block {
 		return true
 	}
-	r.section, r.block, r.rows = section, block, slices.Grow(r.rows[:0], blockRows)
+	r.section, r.block = section, block
+	r.rows = slices.Grow(r.rows[:0], blockRows)
 	t := r.table(section)
-	return t != nil && r.read(&t.blocks[block], 0, func(p *parser) {
-		for last := (KeyRow{}); len(p.rest) > 0 && len(r.rows) < blockRows; r.rows = append(r.rows, last) {
+	if t == nil {
+		return false
+	}
+	return r.read(&t.blocks[block], 0, func(p *parser) {
+		var last KeyRow
+		for len(p.rest) > 0 && len(r.rows) < blockRows {
 			p.keyRow(&last)
+			r.rows = append(r.rows, last)
 		}
-		p.hasFailed = p.hasFailed || len(p.rest) > 0 || len(r.rows) == 0 || r.rows[0] != t.blocks[block].first
+		// Lookups choose a block by its fence, so a block that begins elsewhere would hide rows.
+		matchesFence := len(r.rows) > 0 && r.rows[0] == t.blocks[block].first
+		if len(p.rest) > 0 || !matchesFence {
+			p.hasFailed = true
+		}
 	})
 }
 
@@ -145,14 +161,17 @@ func lastBefore(fences []fence, target *KeyRow) int {
 // seekIn is Seek within the section that has the row before the target.
 func (r *KeyReader) seekIn(section int, target *KeyRow) (ok bool) {
 	t := r.table(section)
-	ok = t != nil && r.load(section, max(lastBefore(t.blocks, target), 0))
+	if t != nil {
+		ok = r.load(section, max(lastBefore(t.blocks, target), 0))
+	}
 	r.at = sort.Search(len(r.rows), func(i int) bool { return r.rows[i].compare(target) >= 0 })
 	return ok
 }
 
 // Seek returns the first row from a key's offset on, as Next does. It may be another key's.
 func (r *KeyReader) Seek(id KeyID, from record.Offset) *KeyRow {
-	if target := (KeyRow{KeyID: id, Offset: from}); r.index != nil {
+	if r.index != nil {
+		target := KeyRow{KeyID: id, Offset: from}
 		r.seekIn(max(lastBefore(r.index.sections, &target), 0), &target)
 	}
 	return r.Next()
@@ -179,7 +198,10 @@ func (r *KeyReader) Next() *KeyRow {
 		if block == len(r.table(section).blocks) {
 			section, block = section+1, 0
 		}
-		if section == len(r.index.sections) || !r.load(section, block) {
+		if section == len(r.index.sections) {
+			return nil
+		}
+		if !r.load(section, block) {
 			return nil
 		}
 	}
@@ -189,12 +211,20 @@ func (r *KeyReader) Next() *KeyRow {
 
 // Last returns a key's last row below an offset.
 func (r *KeyReader) Last(id KeyID, below record.Offset) (_ KeyRow, ok bool) {
-	if target := (KeyRow{KeyID: id, Offset: below}); r.index != nil {
-		if section := lastBefore(r.index.sections, &target); section >= 0 {
-			if t := r.table(section); t != nil && t.filter.mayHave(&id) && r.seekIn(section, &target) && r.at > 0 && r.rows[r.at-1].KeyID == id {
-				return r.rows[r.at-1], true
-			}
-		}
+	if r.index == nil {
+		return KeyRow{}, false
 	}
-	return KeyRow{}, false
+	target := KeyRow{KeyID: id, Offset: below}
+	section := lastBefore(r.index.sections, &target)
+	if section < 0 {
+		return KeyRow{}, false
+	}
+	if t := r.table(section); t == nil || !t.filter.mayHave(&id) {
+		return KeyRow{}, false
+	}
+	ok = r.seekIn(section, &target)
+	if !ok || r.at == 0 || r.rows[r.at-1].KeyID != id {
+		return KeyRow{}, false
+	}
+	return r.rows[r.at-1], true
 }

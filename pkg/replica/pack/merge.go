@@ -34,6 +34,7 @@ func (s *Store) Merge(t *Task, runs manifest.Runs, reuse func(manifest.File) boo
 				ahead[i] = m.copyTopic(&runs[i], topic)
 			}
 		}
+		// A chunk has one topic, so the draft must not reach the next.
 		m.endChunk()
 		if w.err != nil {
 			return swap, w.err
@@ -61,11 +62,13 @@ func (m *merger) measure(run *manifest.Run) error {
 		return err
 	}
 	m.footer.times = append(m.footer.times, f.times...)
-	for k, err := range m.s.walk(run, key{}, func(*Chunk) bool { return true }) {
+	for k, err := range m.s.walk(run, bound{}, func(*Chunk) bool { return true }) {
 		if err != nil {
 			return err
 		}
-		if count, _ := k.retained(m.Rules(k.Topic)); m.reuse(run.Packs[k.Pack]) {
+		count, _ := k.retained(m.Rules(k.Topic))
+		if m.reuse(run.Packs[k.Pack]) {
+			// Merge visits only the topics in this map. Without an entry, the new index would lack the reused chunks.
 			m.copied[k.Topic] += 0
 		} else if count > 0 {
 			m.copied[k.Topic] += k.share(count)
@@ -76,7 +79,7 @@ func (m *merger) measure(run *manifest.Run) error {
 
 // copyTopic returns the next topic of the run.
 func (m *merger) copyTopic(run *manifest.Run, topic uint64) uint64 {
-	for k, err := range m.s.walk(run, key{topic: topic}, nil) {
+	for k, err := range m.s.walk(run, bound{topic: topic}, nil) {
 		m.err = cmp.Or(m.err, err)
 		if m.err != nil {
 			break
@@ -91,15 +94,17 @@ func (m *merger) copyTopic(run *manifest.Run, topic uint64) uint64 {
 }
 
 func (m *merger) copyChunk(run *manifest.Run, k *Chunk) (err error) {
-	switch count, isWhole := k.retained(m.Rules(k.Topic)); {
+	count, isWhole := k.retained(m.Rules(k.Topic))
+	switch {
 	case m.reuse(run.Packs[k.Pack]): // deleted chunks stay in the index, so that a purge finds them
 		m.endChunk()
 		m.refer(*k, run.Packs[k.Pack])
-	case count == 0:
+	case count == 0: // a deleted chunk goes unread, so its corruption or loss stops no task
 	case isWhole && k.Raw >= int64(m.chunkBytes/4):
+		// The draft has earlier offsets, and the index must list it first.
 		m.endChunk()
 		m.buf.stored, err = m.s.readStored(m.buf.stored, run.Packs[k.Pack], k.Frame)
-		if err == nil { // Verify decodes it
+		if err == nil { // the frame is copied unchecked, since Verify decodes it
 			m.add(*k, m.buf.stored, m.copied[k.Topic])
 		}
 	default:

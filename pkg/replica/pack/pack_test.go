@@ -226,7 +226,7 @@ func FuzzIndex(f *testing.F) {
 		return r, &r.m.Runs[0]
 	}
 	r, run := setUp(f)
-	k, err := r.seek(run, key{topic: 1})
+	k, err := r.seek(run, bound{topic: 1})
 	require.NoError(f, err)
 	f.Add(row.Append(nil, &[]Chunk{*k}, blockFields))
 	f.Fuzz(func(t *testing.T, raw []byte) {

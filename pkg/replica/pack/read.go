@@ -24,9 +24,9 @@ func (s *Store) findRun(runs manifest.Runs, topic uint64, offset record.Offset) 
 		middle := len(runs) / 2
 		rest := runs[:middle]
 		for i := middle; i < len(runs); i++ {
-			k, err := s.seek(&runs[i], key{topic: topic, offset: offset})
+			k, err := s.seek(&runs[i], bound{topic: topic, offset: offset})
 			if k == nil && err == nil {
-				k, err = s.seek(&runs[i], key{topic: topic})
+				k, err = s.seek(&runs[i], bound{topic: topic})
 			}
 			skipped = cmp.Or(skipped, err)
 			if k == nil {
@@ -60,7 +60,8 @@ func (s *Store) Read(runs manifest.Runs, topic uint64, offset record.Offset, max
 func (s *Store) ReadSparse(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int) ([]record.Batch, error) {
 	run, after, err := s.findRun(runs, topic, offset)
 	run = cmp.Or(run, after)
-	if run == nil || err != nil { // an unreadable run is no hole
+	// An unreadable run may have the offset. A hole would make the reader skip its records.
+	if run == nil || err != nil {
 		return nil, err
 	}
 	return s.readRun(run, topic, offset, maxBytes, true)
@@ -75,25 +76,33 @@ func Hole(from, to record.Offset, position record.Position, timestamp int64) rec
 }
 
 func (s *Store) readRun(run *manifest.Run, topic uint64, offset record.Offset, maxBytes int, isSparse bool) (out []record.Batch, _ error) {
-	for k, err := range s.walk(run, key{topic: topic, offset: offset}, nil) {
+	for k, err := range s.walk(run, bound{topic: topic, offset: offset}, nil) {
 		var batches []Batch
-		if err == nil && k.Topic == topic && (out == nil || k.Raw <= int64(maxBytes)) {
+		fits := err == nil && (out == nil || k.Raw <= int64(maxBytes))
+		if fits && k.Topic == topic {
 			batches, err = s.cachedChunk(run, k)
 		}
-		if out == nil && err != nil { // otherwise the next read returns it
+		// The batches before an unreadable chunk are still returned. The next read then gets the error.
+		if out == nil && err != nil {
 			return nil, err
 		}
 		for i := sort.Search(len(batches), func(i int) bool { return batches[i].Next() > offset }); i < len(batches); i++ {
 			b := &batches[i].Batch
-			if isSparse && b.First > offset && (out == nil || maxBytes >= holeBytes) {
+			fitsHole := out == nil || maxBytes >= holeBytes
+			if isSparse && b.First > offset && fitsHole {
 				hole := Hole(offset, b.First, b.Position, b.Timestamp)
-				out, offset, maxBytes = append(out, hole), hole.Next(), maxBytes-holeBytes
+				out = append(out, hole)
+				offset = hole.Next()
+				maxBytes = maxBytes - holeBytes
 			}
 			maxBytes -= len(b.Records)
+			// The result must have no gap. Its first batch may exceed the limit, or a reader would never get past a large
+			// one.
 			if !b.Has(offset) || maxBytes < 0 && out != nil {
 				return out, nil
 			}
-			out, offset = append(out, *b), b.Next()
+			out = append(out, *b)
+			offset = b.Next()
 		}
 		if batches == nil {
 			break
@@ -128,8 +137,11 @@ func (s *Store) Find(runs manifest.Runs, topic uint64, position record.Position,
 // the totals of some neighbouring chunks to canJoin, unless that is nil, and yields an accepted total in their place.
 func (s *Store) Chunks(run *manifest.Run, topic uint64, position record.Position, canJoin func(*Chunk) bool) iter.Seq2[*Chunk, error] {
 	return func(yield func(*Chunk, error) bool) {
-		for k, err := range s.walk(run, key{topic: topic, position: position}, canJoin) {
-			if err == nil && k.Topic != topic || !yield(k, err) {
+		for k, err := range s.walk(run, bound{topic: topic, position: position}, canJoin) {
+			if err == nil && k.Topic != topic {
+				return
+			}
+			if !yield(k, err) {
 				return
 			}
 		}
@@ -139,7 +151,7 @@ func (s *Store) Chunks(run *manifest.Run, topic uint64, position record.Position
 // FirstChunk returns a topic's first chunk that ends after a position. It returns nil if there is none, or an index is unreadable.
 func (s *Store) FirstChunk(runs manifest.Runs, topic uint64, position record.Position) *Chunk {
 	for i := range runs {
-		if k, err := s.seek(&runs[i], key{topic: topic, position: position}); k != nil || err != nil {
+		if k, err := s.seek(&runs[i], bound{topic: topic, position: position}); k != nil || err != nil {
 			return k
 		}
 	}

@@ -71,7 +71,7 @@ func newRanges(store bucket.Store, cacheBytes int64) *ranges {
 func (r *ranges) markRead(c *cachedRange) {
 	if c.isUnread {
 		c.isUnread = false
-		r.unread = r.unread - 1
+		r.unread--
 	}
 }
 
@@ -86,11 +86,12 @@ func (r *ranges) release(c *cachedRange) {
 // read fills buf from a byte offset of f on. Its error is a *BucketError.
 func (r *ranges) read(buf []byte, f manifest.File, at int64, mayWait bool) error {
 	parts, err := r.request(f, at, at+int64(len(buf)))
-	for ; err != nil; parts, err = r.request(f, at, at+int64(len(buf))) {
+	for err != nil {
 		if !mayWait || err.Cause != nil {
 			return err
 		}
 		<-err.Done
+		parts, err = r.request(f, at, at+int64(len(buf)))
 	}
 	for _, c := range parts {
 		buf = buf[copy(buf, c.data[at%rangeBytes:]):]
@@ -104,10 +105,12 @@ func (r *ranges) read(buf []byte, f manifest.File, at int64, mayWait bool) error
 func (r *ranges) request(f manifest.File, from, to int64) (parts []*cachedRange, _ *BucketError) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// close cancels under mu, so no request starts after it has begun to wait.
 	if err := r.ctx.Err(); err != nil {
 		return nil, &BucketError{Cause: err}
 	}
-	first, missing := from-from%rangeBytes, 0
+	first := from - from%rangeBytes
+	missing := 0
 	for at := first; at < to; at += rangeBytes {
 		c := r.find(f, at)
 		parts = append(parts, c)
@@ -115,8 +118,12 @@ func (r *ranges) request(f manifest.File, from, to int64) (parts []*cachedRange,
 			missing++
 		}
 	}
-	if missing > 0 && !r.shrinkTo(max(r.slots, len(parts))-missing, parts) {
-		return nil, r.pending(r.freed.Next())
+	if missing > 0 {
+		// A frame that is larger than the cache may exceed it, or it could never be read.
+		fits := r.shrinkTo(max(r.slots, len(parts))-missing, parts)
+		if !fits {
+			return nil, r.pending(r.freed.Next())
+		}
 	}
 	for i := range parts {
 		if parts[i] == nil {
@@ -127,7 +134,8 @@ func (r *ranges) request(f manifest.File, from, to int64) (parts []*cachedRange,
 	for _, c := range parts {
 		if !wait.IsClosed(c.done) {
 			return nil, r.pending(c.done)
-		} else if c.err != nil {
+		}
+		if c.err != nil {
 			return nil, &BucketError{Cause: c.err}
 		}
 	}
@@ -143,6 +151,7 @@ func (r *ranges) pending(done <-chan struct{}) *BucketError {
 	if r.inFlight > 0 {
 		e.Silence = time.Since(r.silentSince)
 	}
+	// During an outage, each reader would otherwise wait for a timeout of its own.
 	if c := r.lastSlow; c != nil && time.Since(c.endedAt) < outageMemory {
 		e.Cause = c.err
 	}
@@ -167,7 +176,12 @@ func (r *ranges) readAhead(files []manifest.File, from, to int64) {
 		for ; at < f.Size && left > 0; at, left = at+rangeBytes, left-1 {
 			if r.find(f, at) != nil {
 				continue
-			} else if r.lastSlow != nil || r.ctx.Err() != nil || r.unread >= r.slots/2 || !r.shrinkTo(r.slots-1, nil) {
+			}
+			// Ranges that may never be read must not take the whole cache from the readers that wait.
+			if r.lastSlow != nil || r.ctx.Err() != nil || r.unread >= r.slots/2 {
+				return
+			}
+			if !r.shrinkTo(r.slots-1, nil) {
 				return
 			}
 			r.start(f, at).isUnread = true
@@ -181,7 +195,9 @@ func (r *ranges) readAhead(files []manifest.File, from, to int64) {
 func (r *ranges) find(f manifest.File, at int64) *cachedRange {
 	id := frameID{f.Number, at}
 	c, ok := r.cached.Get(id)
-	if ok && wait.IsClosed(c.done) && c.err != nil && time.Since(c.endedAt) >= failurePause {
+	// A failure stays for a moment, or a reader that polls would start another request instead of seeing the error.
+	hasFailed := ok && wait.IsClosed(c.done) && c.err != nil
+	if hasFailed && time.Since(c.endedAt) >= failurePause {
 		r.cached.Remove(id)
 		return nil
 	}
@@ -194,7 +210,7 @@ func (r *ranges) shrinkTo(n int, spared []*cachedRange) bool {
 		if id, c, _ := r.cached.GetOldest(); c.mayGo && !slices.Contains(spared, c) {
 			r.cached.Remove(id)
 		} else {
-			r.cached.Get(id)
+			r.cached.Get(id) // this makes it the newest, so that the next try sees another
 		}
 	}
 	return r.cached.Len() <= n
@@ -231,7 +247,8 @@ func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {
 	body, err := r.store.Get(ctx, ObjectOf(f).Name, at, size)
 	if err == nil {
 		c.data = make([]byte, size)
-		if _, err = io.ReadFull(body, c.data); err != nil {
+		_, err = io.ReadFull(body, c.data)
+		if err != nil {
 			err = fmt.Errorf("read from %s: %w", r.store.URL(), err)
 		}
 		_ = body.Close() // the data counts
@@ -243,12 +260,19 @@ func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {
 	c.endedAt = time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.inFlight = r.inFlight - 1
+	r.inFlight--
 	r.silentSince = c.endedAt
 	r.lastSlow = nil
+	// One bad object is no outage, and must not fail the reads of other objects.
 	if err != nil && time.Since(began) >= failurePause && !bucket.IsBad(err) {
 		r.lastSlow = c
 	}
+}
+
+func (r *ranges) cachedIDs() []frameID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cached.Keys()
 }
 
 // drop forgets the ranges of some files.

@@ -10,7 +10,7 @@ import (
 // neighbours of one topic and one pack. It reads only the index.
 func (s *Store) RetainedChunks(run *manifest.Run, rules manifest.Rules) iter.Seq2[*Chunk, error] {
 	return func(yield func(*Chunk, error) bool) {
-		for k, err := range s.walk(run, key{}, func(*Chunk) bool { return true }) {
+		for k, err := range s.walk(run, bound{}, func(*Chunk) bool { return true }) {
 			if err != nil {
 				yield(nil, err)
 				return

@@ -30,6 +30,7 @@ func (s *Store) Files() (all []manifest.File) {
 // Check reads a whole file. It returns ErrMissing or a *commitlog.CorruptError unless the file is intact.
 func (s *Store) Check(f manifest.File) error {
 	err := s.CopyTo(io.Discard, f)
+	// CopyTo reads only the expected size, so it accepts a file that is too long.
 	if err == nil && !s.Has(f) {
 		return s.reportCorrupt(f, f.Size, errWrongHash)
 	}
@@ -54,27 +55,42 @@ func Outage(err error) error {
 // next frame could mistake the value of a record for one. The error is an Outage.
 func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
 	var buf buffers
-	at, end := s.frameAt(f, 0)
-	for ; end == nil; at, end = s.frameAt(f, at.At+at.Stored) {
-		k := Chunk{Frame: at}
-		decoder, err := s.decoder()
-		if err == nil {
-			buf.stored, err = s.readStored(buf.stored, f, at)
+	var next int64
+	for {
+		at, err := s.frameAt(f, next)
+		if err != nil {
+			return found, Outage(err)
 		}
-		if err == nil {
-			buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+chunkBytes)) // a small frame omits its size
-		}
-		if err == nil {
-			buf.batches, k.Span, err = decodeChunk(buf.batches[:0], buf.raw)
-		}
-		k.Raw = int64(len(buf.raw))
-		if err == nil {
-			found = append(found, Found{k, f})
-		} else if Outage(err) != nil {
+		next = at.At + at.Stored
+		k, err := s.chunkAt(&buf, f, at)
+		// Skipping a chunk during an outage would give up records that are intact.
+		if Outage(err) != nil {
 			return nil, err
 		}
+		if err == nil {
+			found = append(found, Found{k, f})
+		}
 	}
-	return found, Outage(end)
+}
+
+// chunkAt decodes a frame that no index describes.
+func (s *Store) chunkAt(buf *buffers, f manifest.File, at Frame) (Chunk, error) {
+	k := Chunk{Frame: at}
+	decoder, err := s.decoder()
+	if err != nil {
+		return k, err
+	}
+	buf.stored, err = s.readStored(buf.stored, f, at)
+	if err != nil {
+		return k, err
+	}
+	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+chunkBytes)) // a small frame omits its size
+	if err != nil {
+		return k, err
+	}
+	k.Raw = int64(len(buf.raw))
+	buf.batches, k.Span, err = decodeChunk(buf.batches[:0], buf.raw)
+	return k, err
 }
 
 // frameAt measures a zstd frame by the headers of its blocks (RFC 8878, section 3.1.1).
@@ -82,8 +98,12 @@ func (s *Store) frameAt(f manifest.File, at int64) (Frame, error) {
 	const blockHeaderBytes, checksumBytes, runLengthBlock = 3, 4, 1
 	var h zstd.Header
 	b, err := s.readStored(nil, f, Frame{At: at, Stored: min(f.Size-at, zstd.HeaderMaxSize)})
-	if err != nil || h.Decode(b) != nil || !h.HasCheckSum {
-		return Frame{}, cmp.Or(err, errMalformed)
+	if err != nil {
+		return Frame{}, err
+	}
+	// Without a checksum, corrupt records could pass for intact ones.
+	if err := h.Decode(b); err != nil || !h.HasCheckSum {
+		return Frame{}, errMalformed
 	}
 	end := at + int64(h.HeaderSize)
 	for isLast := false; !isLast; {
@@ -96,26 +116,31 @@ func (s *Store) frameAt(f manifest.File, at int64) (Frame, error) {
 		if header>>1&3 == runLengthBlock {
 			size = 1
 		}
-		end, isLast = end+blockHeaderBytes+size, header&1 == 1
+		end = end + blockHeaderBytes + size
+		isLast = header&1 == 1
 	}
 	return Frame{at, end + checksumBytes - at, int64(h.FrameContentSize)}, nil
 }
 
 // AllChunks yields the chunks that the index of a run lists, and ends with the first error.
-func (s *Store) AllChunks(run *manifest.Run) iter.Seq2[*Chunk, error] { return s.walk(run, key{}, nil) }
+func (s *Store) AllChunks(run *manifest.Run) iter.Seq2[*Chunk, error] {
+	return s.walk(run, bound{}, nil)
+}
 
 // Survey reads every chunk that the index of a run lists. The error is that of the index, or an Outage.
 func (s *Store) Survey(run *manifest.Run) (found []Found, unreadable []Span, _ error) {
 	var buf buffers
-	for k, err := range s.walk(run, key{}, nil) {
+	for k, err := range s.walk(run, bound{}, nil) {
 		if err != nil {
 			return found, unreadable, err
 		}
-		if _, err := s.readChunk(&buf, run, k); Outage(err) != nil {
+		_, err := s.readChunk(&buf, run, k)
+		switch {
+		case Outage(err) != nil: // the chunk may be intact, so it must not count as lost
 			return nil, nil, err
-		} else if err != nil {
+		case err != nil:
 			unreadable = append(unreadable, k.Span)
-		} else {
+		default:
 			found = append(found, Found{*k, run.Packs[k.Pack]})
 		}
 	}

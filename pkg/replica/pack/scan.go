@@ -34,7 +34,7 @@ func (s *Store) Scan(run *manifest.Run, from func(topic uint64) record.Position)
 	sc := &Scanner{s: s, run: run}
 	var t *scannedTopic
 	var total int64
-	for k, err := range s.walk(run, key{}, func(*Chunk) bool { return true }) {
+	for k, err := range s.walk(run, bound{}, func(*Chunk) bool { return true }) {
 		if err != nil {
 			return nil, err
 		}
@@ -45,8 +45,8 @@ func (s *Store) Scan(run *manifest.Run, from func(topic uint64) record.Position)
 			if t.share == 0 {
 				sc.topics = append(sc.topics, t)
 			}
-			t.share = t.share + k.Raw
-			total = total + k.Raw
+			t.share += k.Raw
+			total += k.Raw
 		}
 	}
 	for _, t := range sc.topics {
@@ -68,6 +68,7 @@ func (sc *Scanner) Next() (*Batch, error) {
 			}
 		}
 		var b *Batch
+		// position was only a lower bound. If the batch lies later, another topic may have to go first.
 		if len(t.batches) > 0 && t.batches[0].Position <= t.position {
 			b = &t.batches[0]
 			t.batches = t.batches[1:]
@@ -75,7 +76,8 @@ func (sc *Scanner) Next() (*Batch, error) {
 		if len(t.batches) > 0 {
 			t.position = t.batches[0].Position
 		} else {
-			t.position, t.batches = t.after, nil
+			t.position = t.after
+			t.batches = nil
 		}
 		sc.topics.sink(0)
 		if b != nil {
@@ -87,7 +89,7 @@ func (sc *Scanner) Next() (*Batch, error) {
 
 // load copies the topic's next batches: the one at its position, and more within its share.
 func (sc *Scanner) load(t *scannedTopic) error {
-	k, err := sc.s.seek(sc.run, key{topic: t.id, position: t.position})
+	k, err := sc.s.seek(sc.run, bound{topic: t.id, position: t.position})
 	t.after = math.MaxUint64
 	if k == nil {
 		return err
@@ -96,8 +98,8 @@ func (sc *Scanner) load(t *scannedTopic) error {
 	if k.Position > t.position {
 		return nil
 	}
-	if f := sc.run.Packs[k.Pack]; len(sc.topics) > maxAhead {
-		sc.s.borrow(f)
+	if len(sc.topics) > maxAhead {
+		sc.s.borrow(sc.run.Packs[k.Pack])
 	}
 	all, err := sc.s.readChunk(&sc.buf, sc.run, k)
 	if err != nil {
@@ -107,12 +109,15 @@ func (sc *Scanner) load(t *scannedTopic) error {
 	t.after = k.End
 	size := 0
 	for i := range all {
+		// The batch at the position is kept even beyond the share, or the scan would make no progress.
 		if int64(size+len(all[i].Records)+i*rowBytes) > t.share && all[i].Position > t.position {
-			all, t.after = all[:i], all[i].Position
+			t.after = all[i].Position
+			all = all[:i]
 			break
 		}
 		size += len(all[i].Records)
 	}
+	// The next load reuses the buffers.
 	t.batches = slices.Clone(all)
 	memory := make([]byte, size)
 	for i := range t.batches {

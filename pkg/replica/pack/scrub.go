@@ -17,8 +17,10 @@ import (
 func (s *Store) FilesAfter(n manifest.Number) (files []manifest.File) {
 	s.mu.Lock()
 	for id, l := range s.files {
-		if f := (manifest.File{Number: id.Number, Hash: id.hash, Size: l.size}); id.Compare(n) > 0 {
-			f.IsIndex, f.IsKeys = strings.HasSuffix(l.name, ".index"), strings.HasSuffix(l.name, ".keys")
+		if id.Compare(n) > 0 {
+			f := manifest.File{Number: id.Number, Hash: id.hash, Size: l.size}
+			f.IsIndex = strings.HasSuffix(l.name, ".index")
+			f.IsKeys = strings.HasSuffix(l.name, ".keys")
 			files = append(files, f)
 		}
 	}
@@ -88,12 +90,14 @@ func (s *Store) syncIntact(f manifest.File) error {
 	}
 	defer file.Close()
 	sum := sha256.New()
+	// The extra byte gives a file that is too long another hash.
 	if _, err := io.Copy(sum, io.NewSectionReader(file, 0, f.Size+1)); err != nil {
 		return err
 	}
 	if string(sum.Sum(nil)) != f.Hash {
 		return errWrongHash
 	}
+	// An operator's copy may be only in the page cache, and Has promises that a file is durable (S1).
 	return errors.Join(file.Sync(), s.fs.SyncDir(s.dir))
 }
 
@@ -113,7 +117,7 @@ func (s *Store) Path(f manifest.File) string { return s.path(Name(f)) }
 // Ends returns, for each topic with retained records in some packs of a run, the offset after the last. It reads only the index.
 func (s *Store) Ends(run *manifest.Run, packs []manifest.File, rules manifest.Rules) (map[uint64]record.Offset, error) {
 	ends := make(map[uint64]record.Offset)
-	for k, err := range s.walk(run, key{}, func(*Chunk) bool { return true }) {
+	for k, err := range s.walk(run, bound{}, func(*Chunk) bool { return true }) {
 		if err != nil {
 			return nil, err
 		}

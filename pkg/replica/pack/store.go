@@ -45,7 +45,8 @@ func Name(f manifest.File) string {
 
 // parseName is the inverse of Name.
 func parseName(name string) (f manifest.File, ok bool) {
-	f.IsIndex, f.IsKeys = strings.HasSuffix(name, ".index"), strings.HasSuffix(name, ".keys")
+	f.IsIndex = strings.HasSuffix(name, ".index")
+	f.IsKeys = strings.HasSuffix(name, ".keys")
 	_, err := fmt.Sscanf(name, "%d-%d-%x.", &f.Term, &f.Counter, &f.Hash)
 	return f, err == nil && Name(f) == name
 }
@@ -175,6 +176,7 @@ func (s *Store) find(f manifest.File) (*localFile, error) {
 
 func (s *Store) reportMissing(f manifest.File) error {
 	s.OnFault(f, ErrMissing)
+	// Clients retry after ErrMissing, and for a lost file they would do so forever.
 	if s.IsLost(f) {
 		return &commitlog.CorruptError{Path: s.Path(f), Reason: "no node has this file"}
 	}
@@ -183,8 +185,11 @@ func (s *Store) reportMissing(f manifest.File) error {
 
 func (s *Store) reportCorrupt(f manifest.File, at int64, cause error) error {
 	err := &commitlog.CorruptError{Path: s.path(Name(f)), Place: at, Reason: cause.Error()}
-	if l := s.local(f); l != nil && !l.isCorrupt.Swap(true) {
-		s.OnFault(f, err)
+	if l := s.local(f); l != nil {
+		wasCorrupt := l.isCorrupt.Swap(true)
+		if !wasCorrupt {
+			s.OnFault(f, err)
+		}
 	}
 	if lost := s.lost.Load(); lost != nil && !slices.Contains(*lost, f) {
 		return fmt.Errorf("%w; %w", err, ErrAwaitsRepair)
@@ -200,6 +205,7 @@ func (s *Store) open(f manifest.File) (vfs.File, error) {
 	file, err := s.fs.Open(s.path(l.name))
 	if errors.Is(err, fs.ErrNotExist) { // another program may have removed it
 		s.mu.Lock()
+		// A fetch may have published a new copy meanwhile, which must stay known.
 		if s.files[idOf(f)] == l {
 			delete(s.files, idOf(f))
 		}
@@ -211,12 +217,15 @@ func (s *Store) open(f manifest.File) (vfs.File, error) {
 
 // readStored returns a frame without verifying it. It reuses buf.
 func (s *Store) readStored(buf []byte, f manifest.File, at Frame) ([]byte, error) {
+	// A trailer has no checksum, so a corrupt size could otherwise exhaust the memory.
 	if min(at.At, at.Stored, at.Raw) < 0 || max(at.Stored, at.Raw) > maxFrameBytes || at.At > f.Size-at.Stored {
 		return nil, s.reportCorrupt(f, at.At, errMalformed)
 	}
 	buf = slices.Grow(buf[:0], int(at.Stored))[:at.Stored]
 	if !s.isRemote(f) {
-		if err := s.readLocal(buf, f, at.At); err == nil || !s.isRemote(f) { // it may just have been evicted
+		err := s.readLocal(buf, f, at.At)
+		// The pack may have been evicted or found corrupt since the check. The bucket then serves the read.
+		if err == nil || !s.isRemote(f) {
 			return buf, err
 		}
 	}
@@ -244,33 +253,37 @@ type buffers struct {
 // readFrame passes a verified frame to parse, whose error counts as corruption.
 func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(raw []byte) error) error {
 	decoder, err := s.decoder()
-	if err == nil {
-		buf.stored, err = s.readStored(buf.stored, f, at)
+	if err != nil {
+		return err
 	}
+	buf.stored, err = s.readStored(buf.stored, f, at)
 	if err != nil {
 		return err
 	}
 	const slack = 16 // lets the decoder copy in whole words
 	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+slack))
-	if err == nil {
+	if err == nil && int64(len(buf.raw)) != at.Raw {
 		err = errMalformed
-		if int64(len(buf.raw)) == at.Raw {
-			err = parse(buf.raw)
-		}
 	}
-	if err != nil && s.isRemote(f) {
+	if err == nil {
+		err = parse(buf.raw)
+	}
+	if err == nil {
+		return nil
+	}
+	if s.isRemote(f) {
 		return s.reportBadObject(f, fmt.Errorf("%s/%s, at byte %d: %w: %w", s.remote.store.URL(), ObjectOf(f).Name, at.At, bucket.ErrCorrupt, err))
-	} else if err != nil {
-		return s.reportCorrupt(f, at.At, err)
 	}
-	return nil
+	return s.reportCorrupt(f, at.At, err)
 }
 
 // readChunk returns the batches of a chunk, in buf.
 func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, error) {
 	err := s.readFrame(buf, run.Packs[k.Pack], k.Frame, func(raw []byte) (err error) {
 		var span Span
-		buf.batches, span, err = decodeChunk(slices.Grow(buf.batches[:0], int(min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(len(raw))/rowBytes))), raw)
+		expected := min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(len(raw))/rowBytes)
+		buf.batches, span, err = decodeChunk(slices.Grow(buf.batches[:0], int(expected)), raw)
+		// A frame of another pack has a valid checksum too. Only the index shows that it has the wrong records.
 		if span != k.Span {
 			return errMalformed
 		}
@@ -301,7 +314,7 @@ func (s *Store) CopyTo(w io.Writer, f manifest.File) error {
 		}
 	}
 	switch isIntact := string(sum.Sum(nil)) == f.Hash; {
-	case !isIntact && l != s.local(f): // a repair has replaced it meanwhile
+	case !isIntact && l != s.local(f): // a repair has replaced the file meanwhile, and the new copy must not count as corrupt
 		return s.reportMissing(f)
 	case !isIntact:
 		return s.reportCorrupt(f, 0, errWrongHash)
@@ -333,6 +346,7 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 	for id, l := range obsolete {
 		switch {
 		case id.Compare(last) > 0:
+			// This node may have confirmed the file for a swap that is yet to be committed (S1, S4).
 		case mayGo(id.Number):
 			doomed[l.name] = id
 		default:
@@ -347,6 +361,8 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 			return left + len(doomed), err
 		}
 	}
+	// Without the sync, a power loss could bring erased records back after the node has confirmed their purge (S10).
+	// After a failure the files stay known, so the next call tries again.
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return left + len(doomed), err
 	}
@@ -356,7 +372,8 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 		delete(s.temps, name)
 	}
 	s.mu.Unlock()
-	s.chunks.clear()     // S10
+	// The caches may have erased records too (S10).
+	s.chunks.clear()
 	if s.remote != nil { // an evicted pack becomes obsolete along with a local index
 		s.forgetObjects(last, named)
 	}

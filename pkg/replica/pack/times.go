@@ -32,6 +32,7 @@ func (t *times) add(b *Batch, falls *int) {
 	case b.Timestamp < (*t)[n].newest-int64(time.Minute) && *falls < maxFalls:
 		*falls++
 	default:
+		// A step keeps its latest time, or retention would delete some of its records early.
 		(*t)[n] = timeStep{b.PositionAfter(), max((*t)[n].newest, b.Timestamp)}
 		return
 	}
@@ -71,11 +72,12 @@ func (s *Store) Expired(runs manifest.Runs, from record.Position, cutoff, future
 	for i := range runs {
 		f, err := s.footer(&runs[i])
 		if err != nil {
+			// The age of this run is unknown. Going on to later runs could delete it early.
 			return below, true, err
 		}
 		for _, step := range f.times.after(from) {
 			switch {
-			case step.newest > future:
+			case step.newest > future: // a clock was ahead; waiting for its time would stop retention
 			case step.newest >= cutoff:
 				return below, true, nil
 			default:

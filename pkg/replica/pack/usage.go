@@ -39,8 +39,8 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 		run := &runs[i]
 		factor := withIndex(&runs[i])
 		keptRows := make(map[uint64]int64)
-		allRows := int64(0)
-		for k, err := range s.walk(run, key{}, isUniform) {
+		var allRows int64
+		for k, err := range s.walk(run, bound{}, isUniform) {
 			if err != nil {
 				u.Unknown = err
 				break
@@ -51,11 +51,13 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 				u.Records[k.Topic] += k.Raw - k.Headers
 			}
 			if rule.HasKeysAt(run.Index.Planned) {
-				keptRows[k.Topic], allRows = keptRows[k.Topic]+k.rows(count), allRows+k.rows(k.Count)
+				keptRows[k.Topic] = keptRows[k.Topic] + k.rows(count)
+				allRows = allRows + k.rows(k.Count)
 			}
 			if count > 0 {
 				u.Topics[k.Topic] += int64(float64(k.share(count)) * factor)
 			}
+			// The pack gets an entry even if a rewrite frees nothing. A purge finds erased records by that (S10).
 			if !isWhole {
 				u.Deleted[run.Packs[k.Pack].Number] += k.Stored - k.share(count)
 			}
@@ -88,13 +90,19 @@ func (s *Store) KeysCost(run *manifest.Run, rules manifest.Rules, asOf uint64) i
 	var kept, added int64
 	file := new(KeyReader).Open(s, &run.Keys)
 	hasChanged := false
-	for k, err := range s.walk(run, key{}, func(k *Chunk) bool { floor := rules(k.Topic).Floor; return k.End <= floor || floor <= k.Position }) {
+	isUncut := func(k *Chunk) bool {
+		floor := rules(k.Topic).Floor
+		return k.End <= floor || floor <= k.Position
+	}
+	for k, err := range s.walk(run, bound{}, isUncut) {
 		if err != nil {
 			return 0 // the task reports it
 		}
 		rule := rules(k.Topic)
 		removed := min(rule.Compacted.Count(k.First, k.Next), k.Count)
-		hasChanged = hasChanged || removed > 0 || k.Position < rule.Floor && file.hasTopic(k.Topic)
+		if !hasChanged {
+			hasChanged = removed > 0 || k.Position < rule.Floor && file.hasTopic(k.Topic)
+		}
 		switch {
 		case k.End <= rule.Floor:
 		case rule.HasKeysAt(run.Index.Planned):

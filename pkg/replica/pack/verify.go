@@ -1,7 +1,6 @@
 package pack
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"iter"
@@ -32,7 +31,10 @@ func (s *Store) Verify(t *Task, inputs manifest.Runs, batches iter.Seq2[*Batch, 
 		v.times = f.times
 	}
 	for b, err := range batches {
-		if err = cmp.Or(err, t.Pace()); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := t.Pace(); err != nil {
 			return err
 		}
 		v.retained.each(b, v.addBatch)
@@ -40,13 +42,16 @@ func (s *Store) Verify(t *Task, inputs manifest.Runs, batches iter.Seq2[*Batch, 
 	if err := v.addRuns(inputs, len(output) > 0); err != nil {
 		return err
 	}
-	v.sum, v.isOutput = -v.sum, true
+	// The output's hashes must bring the sum back to zero.
+	v.sum = -v.sum
+	v.isOutput = true
 	if err := v.addRuns(output, false); err != nil {
 		return err
 	}
 	if v.sum != 0 || v.isWrong {
 		return ErrMismatch
-	} else if len(output) == 0 {
+	}
+	if len(output) == 0 {
 		return nil
 	}
 	return s.verifyKeys(t, inputs, &output[0])
@@ -67,19 +72,26 @@ type verifier struct {
 }
 
 func (v *verifier) addBatch(b *Batch) {
-	v.isWrong = v.isWrong || !v.times.covers(timeStep{b.PositionAfter(), b.Timestamp})
+	// Retention reads only the index's times. One that is too early would delete the batch before its age.
+	if !v.times.covers(timeStep{b.PositionAfter(), b.Timestamp}) {
+		v.isWrong = true
+	}
 	if b.Count == 1 || b.IsHole() || v.Rules(b.Topic).Keys == record.NoKeys {
 		v.addHash(b)
 		return
 	}
 	v.piece = *b
-	v.piece.split(1, v.addHash) // the two sides may have split it differently
-	v.isWrong = v.isWrong || v.piece.First != b.Next()
+	v.piece.split(1, v.addHash)    // the two sides may have split it differently
+	if v.piece.First != b.Next() { // the hashes of single records do not cover the batch's count
+		v.isWrong = true
+	}
 }
 
 // checkCompacted refuses an output that keeps what its swap calls removed.
 func (v *verifier) checkCompacted(s Span) {
-	v.isWrong = v.isWrong || v.isOutput && v.Rules(s.Topic).Compacted.Overlaps(s.First, s.Next)
+	if v.isOutput && v.Rules(s.Topic).Compacted.Overlaps(s.First, s.Next) {
+		v.isWrong = true
+	}
 }
 
 func (v *verifier) addHash(b *Batch) {
@@ -87,7 +99,7 @@ func (v *verifier) addHash(b *Batch) {
 	for _, n := range [...]uint64{b.Topic, uint64(b.First), uint64(b.Position), uint64(b.Count), uint64(b.Timestamp), b.Index, b.BytesBefore, xxhash.Sum64(b.Records)} {
 		h = binary.LittleEndian.AppendUint64(h, n)
 	}
-	v.sum = v.sum + xxhash.Sum64(h)
+	v.sum += xxhash.Sum64(h)
 	v.scratch = h
 }
 
@@ -97,16 +109,25 @@ func (v *verifier) addRuns(runs manifest.Runs, checkTimes bool) error {
 		if err != nil {
 			return err
 		}
-		v.isWrong = v.isWrong || checkTimes && slices.ContainsFunc(f.times, func(step timeStep) bool { return !v.times.covers(step) })
+		// The batches of reused packs are not decoded, so only the inputs' times keep them from expiring early.
+		if checkTimes && slices.ContainsFunc(f.times, func(step timeStep) bool { return !v.times.covers(step) }) {
+			v.isWrong = true
+		}
 		var last Span
-		for k, err := range v.s.walk(&runs[i], key{}, nil) {
-			if err == nil {
-				err = cmp.Or(v.Pace(), v.addChunk(&runs[i], *k))
-			}
+		for k, err := range v.s.walk(&runs[i], bound{}, nil) {
 			if err != nil {
 				return err
 			}
-			v.isWrong = v.isWrong || !last.precedes(k.Span)
+			if err := v.Pace(); err != nil {
+				return err
+			}
+			if err := v.addChunk(&runs[i], *k); err != nil {
+				return err
+			}
+			// The sum ignores the order, but a search would miss a chunk that is out of order.
+			if !last.precedes(k.Span) {
+				v.isWrong = true
+			}
 			last = k.Span
 		}
 	}
@@ -115,6 +136,8 @@ func (v *verifier) addRuns(runs manifest.Runs, checkTimes bool) error {
 
 func (v *verifier) addChunk(run *manifest.Run, k Chunk) error {
 	if f := run.Packs[k.Pack]; v.sides[f] > 1 {
+		// A reused pack is unchanged, so it is enough that both indexes list the same chunks. Its index in Run.Packs may
+		// differ, so its hash stands for it.
 		v.checkCompacted(k.Span)
 		k.Pack = 0
 		v.scratch = row.Append(append(v.scratch[:0], f.Hash...), &k, (*Chunk).fields)
@@ -122,7 +145,10 @@ func (v *verifier) addChunk(run *manifest.Run, k Chunk) error {
 		return nil
 	}
 	if count, _ := k.retained(v.Rules(k.Topic)); count == 0 {
-		v.isWrong = v.isWrong || v.isOutput && k.End > v.Rules(k.Topic).Floor // compaction has removed all of it
+		// Above the floor only compaction empties a chunk, and the output must not keep what its swap calls removed.
+		if v.isOutput && k.End > v.Rules(k.Topic).Floor {
+			v.isWrong = true
+		}
 		return nil
 	}
 	batches, err := v.s.readChunk(&v.buf, run, &k)

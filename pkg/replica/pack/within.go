@@ -28,7 +28,8 @@ func (s *Store) FloorWithin(runs manifest.Runs, topic uint64, floor record.Posit
 			if err != nil || kept <= bytes {
 				break
 			}
-			floor, kept = k.End, kept-size(k)
+			floor = k.End
+			kept = kept - size(k)
 		}
 		break
 	}
@@ -41,12 +42,17 @@ func (s *Store) RecordBytes(runs manifest.Runs, topic uint64, from, to record.Po
 	runs = runs.Between(from, to)
 	for i := range runs {
 		for k, err := range s.Chunks(&runs[i], topic, from, isWithin) {
-			var batches []Batch
-			if err == nil && isWithin(k) {
-				bytes += uint64(k.Raw - k.Headers)
-			} else if err == nil && k.Position < to {
-				batches, err = s.cachedChunk(&runs[i], k)
+			if err != nil {
+				return 0, err
 			}
+			if isWithin(k) {
+				bytes += uint64(k.Raw - k.Headers)
+				continue
+			}
+			if k.Position >= to {
+				continue
+			}
+			batches, err := s.cachedChunk(&runs[i], k)
 			if err != nil {
 				return 0, err
 			}

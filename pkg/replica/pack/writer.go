@@ -19,7 +19,7 @@ type Task struct {
 	// Pace is called between steps. It may pause the task, or end it with an error.
 	Pace func() error
 
-	// Verify needs neither of these.
+	// Verify needs none of the following.
 	NextNumber func() manifest.Number
 	PackBytes  int64 // the size at which a pack takes no more chunks
 	IsTrial    bool  // the files cannot be read, so there is no key file
@@ -39,9 +39,9 @@ type writer struct {
 	err     error
 
 	run         manifest.Run
-	places      map[manifest.Number]uint32 // in run.Packs
+	packIndexes map[manifest.Number]uint32 // in run.Packs
 	shared, own *newFile                   // the open packs, or nil
-	newest      *newFile                   // likewise; shared by topics that compaction keeps rewriting
+	newest      *newFile                   // the open pack of the topics that compaction keeps rewriting, or nil
 	keys        *newFile
 	index       *newFile // nil until the first block
 	block       []Chunk
@@ -52,7 +52,7 @@ type writer struct {
 func (s *Store) newWriter(t *Task) (*writer, error) {
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
 		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10), zstd.WithLowerEncoderMem(true))
-	return &writer{Task: t, s: s, encoder: encoder, places: make(map[manifest.Number]uint32)}, err
+	return &writer{Task: t, s: s, encoder: encoder, packIndexes: make(map[manifest.Number]uint32)}, err
 }
 
 // compress returns the frame of w.raw, which is valid until the next call.
@@ -93,8 +93,10 @@ func (w *writer) add(k Chunk, frame []byte, topicBytes int64) {
 	f := &w.shared
 	template := manifest.File{}
 	if topicBytes >= OwnPackBytes(w.PackBytes) {
-		f, template.Topic = &w.own, k.Topic
+		f = &w.own
+		template.Topic = k.Topic
 	} else if w.Rules(k.Topic).Keys == record.KeysNewest {
+		// In a shared pack, each compaction would copy the other topics too.
 		f = &w.newest
 	}
 	if *f != nil && ((*f).Topic != template.Topic || (*f).Size >= w.PackBytes) {
@@ -108,10 +110,11 @@ func (w *writer) add(k Chunk, frame []byte, topicBytes int64) {
 
 // refer adds a chunk of a pack to the index.
 func (w *writer) refer(k Chunk, f manifest.File) {
-	if _, ok := w.places[f.Number]; !ok {
-		w.places[f.Number], w.run.Packs = uint32(len(w.run.Packs)), append(w.run.Packs, f)
+	if _, ok := w.packIndexes[f.Number]; !ok {
+		w.packIndexes[f.Number] = uint32(len(w.run.Packs))
+		w.run.Packs = append(w.run.Packs, f)
 	}
-	k.Pack = w.places[f.Number]
+	k.Pack = w.packIndexes[f.Number]
 	w.block = append(w.block, k)
 	if len(w.block) == blockChunks {
 		w.endBlock()
@@ -139,7 +142,8 @@ func (w *writer) publish(f **newFile) {
 		w.run.Index = (*f).File
 		*f = nil
 	default:
-		w.run.Packs[w.places[(*f).Number]], *f = (*f).File, nil
+		w.run.Packs[w.packIndexes[(*f).Number]] = (*f).File
+		*f = nil
 	}
 }
 
@@ -149,6 +153,7 @@ func (w *writer) finish(from, to record.Position) (manifest.Runs, error) {
 	if w.index == nil {
 		return nil, w.err
 	}
+	// No node could decode the swap of a larger run.
 	if n := len(w.run.Packs); n > manifest.MaxPacks {
 		return nil, fmt.Errorf("a run of %d packs exceeds the limit of %d; raise log.segment_size", n, manifest.MaxPacks)
 	}
