@@ -113,8 +113,10 @@ func (b Blob) Read(ctx context.Context, s Store, read func(io.Reader) error) err
 		return err
 	}
 	defer z.Close()
-	if err := read(z); failed == nil {
-		return err
+	err = read(z)
+	// The store's own error counts, since callers must tell an outage from a bad object.
+	if failed != nil {
+		return failed
 	}
-	return failed
+	return err
 }

@@ -52,10 +52,10 @@ func ReadHead(ctx context.Context, s Store) (Head, error) {
 		return Head{}, err
 	}
 	h, err := parseHead(data)
-	h.Version = version
 	if err != nil {
 		return Head{}, fmt.Errorf("%s/%s: %w", s.URL(), HeadName, err)
 	}
+	h.Version = version
 	return h, nil
 }
 
@@ -64,6 +64,7 @@ func parseHead(data []byte) (h Head, _ error) {
 	isBadPart := func(p Part) bool { return p.Size <= 0 || p.Size > partBytes }
 	switch {
 	case h.Format > headFormat:
+		// A newer head may fail this version's checksum. It must not count as corrupt, or a restore would replace it.
 		return h, fmt.Errorf("it has format %d, and this version reads up to %d; upgrade logd", h.Format, headFormat)
 	case err != nil, h.Token == "", h.Checksum != h.checksum(),
 		slices.ContainsFunc(h.Points, func(p Point) bool { return slices.ContainsFunc(slices.Concat(p.Manifest, p.State), isBadPart) }):

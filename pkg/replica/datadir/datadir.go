@@ -9,11 +9,12 @@
 //	raft/unfinished  a rebuild, an import or a restore that has not finished
 //	raft/restored    the restore that has made the directory
 //	raft/diverged    the node's state was wrong, or its cluster lost records: it must not start
-//	raft/scrubbed    progress of the search for damage (the scrub)
+//	raft/scrubbed    progress of the search for corruption (the scrub)
 //	raft/clock       the last time of the node's clock, and its gaps
 //
-// Every change is atomic and durable when the call returns. Not promised to importers outside this
-// repository.
+// Every change is atomic and durable when the call returns.
+//
+// It belongs to the replica's store layer. Not promised to importers outside this repository.
 package datadir
 
 import (
@@ -59,6 +60,7 @@ func LoadNodeID(fsys vfs.FS, dir, name string) (string, error) {
 	}
 	if ok {
 		id := name + "." + suffix
+		// A new id would make the node a stranger to its cluster, though it has a member's log and vote.
 		if identity.CheckNode(id) != nil {
 			return "", &UnreadableError{Path: file, Reason: fmt.Sprintf("%.40q is not %d hexadecimal digits", suffix, identity.SuffixLen)}
 		}
@@ -155,6 +157,7 @@ func writeSmall(fsys vfs.FS, name, line string) error {
 // removeSmall removes a file, if it is there, and makes that durable.
 func removeSmall(fsys vfs.FS, dir, name string) error {
 	err := fsys.Remove(path.Join(dir, name))
+	// A killed process may have removed the file without the sync, and a power loss would bring it back.
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		err = fsys.SyncDir(dir)
 	}

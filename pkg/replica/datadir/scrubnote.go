@@ -8,16 +8,16 @@ import (
 
 const ScrubFile = "scrubbed"
 
-// ScrubNote records the progress of the search for damage, in the file "scrubbed" (see seal). It is written
+// ScrubNote records the progress of the search for corruption, in the file "scrubbed" (see seal). It is written
 // periodically, so that a restarted node resumes the search, and a stopped node's progress can be inspected.
-// Nothing depends on it: a lost, old or damaged note only makes a pass begin anew.
+// Nothing depends on it: a lost, old or corrupt note only makes a pass begin anew.
 type ScrubNote struct {
 	Passes   uint64    `json:"passes"`             // finished since the directory was created
 	Finished time.Time `json:"finished,omitzero"`  // when the newest pass finished
 	Began    time.Time `json:"began,omitzero"`     // when the current pass began; zero: there is none
 	Position uint64    `json:"position,omitempty"` // index of the entry that the current pass has reached; not a record position
 	Bytes    uint64    `json:"bytes,omitempty"`    // read by the current pass
-	Damaged  uint64    `json:"damaged"`            // entries known to be damaged and not repaired when the note was written
+	Damaged  uint64    `json:"damaged"`            // entries known to be corrupt and not repaired when the note was written
 
 	// The number of the last pack or index that the current pass has read. Packs precede the log.
 	PackTerm    uint64 `json:"pack_term,omitempty"`

@@ -87,7 +87,10 @@ func fitConsumers(topics []Topic, consumers []Consumer) (fitted []Consumer) {
 	holdsJobs := func(t *Topic) bool { return t != nil && t.Config.Keys != record.KeysNewest }
 	for _, p := range consumers {
 		t := findTopic(topics, p.Topic)
-		if t == nil || p.Queue && (!holdsJobs(t) || !holdsJobs(findTopic(topics, p.Topic+record.DeadSuffix))) {
+		if t == nil {
+			continue
+		}
+		if p.Queue && (!holdsJobs(t) || !holdsJobs(findTopic(topics, p.Topic+record.DeadSuffix))) {
 			continue
 		}
 		p.Clean = min(p.Clean, t.Clean, t.Next)
@@ -102,7 +105,8 @@ func fitConsumers(topics []Topic, consumers []Consumer) (fitted []Consumer) {
 // checkConsumers returns an error unless an import can create the consumers of h.
 func (h Header) checkConsumers() error {
 	for i, p := range h.Consumers {
-		switch t, err := findTopic(h.Topics, p.Topic), p.check(); {
+		t := findTopic(h.Topics, p.Topic)
+		switch err := p.check(); {
 		case err != nil:
 			return fmt.Errorf("%s: %w", p.Consumer, err)
 		case i > 0 && p.Compare(h.Consumers[i-1].Consumer) <= 0:

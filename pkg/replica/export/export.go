@@ -1,6 +1,8 @@
 // Package export defines the file that 'logd inspect export' and 'logd backup' write and 'logd inspect import'
 // reads: records with their offsets and times, and checksums over all of it.
 //
+// It is a file format outside the replica's four layers, and never imports the leader layer. It reads all released versions.
+//
 // Not promised to importers outside this repository.
 package export
 
@@ -163,16 +165,22 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	b = append(b, h.Cluster...)
 	b = binary.LittleEndian.AppendUint64(b, first)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.MadeAt))
-	err = x.write(appendChecksum(b, 0))
+	if err := x.write(appendChecksum(b, 0)); err != nil {
+		return x, err
+	}
 	for _, t := range h.Topics {
-		err = cmp.Or(err, x.write(appendTopic(x.buf, t, v)))
+		if err := x.write(appendTopic(x.buf, t, v)); err != nil {
+			return x, err
+		}
 	}
 	for i := range h.Consumers {
 		for item := range h.Consumers[i].items() {
-			err = cmp.Or(err, x.write(appendFrame(x.buf, kindConsumer, item)))
+			if err := x.write(appendFrame(x.buf, kindConsumer, item)); err != nil {
+				return x, err
+			}
 		}
 	}
-	return x, err
+	return x, nil
 }
 
 // appendChecksum appends the CRC of b[from:] to b.
@@ -199,13 +207,17 @@ func (x *Writer) Batch(e *Batch) error {
 	switch {
 	case !known:
 		return fmt.Errorf("write export: topic %q is not in the header", e.Topic)
-	case len(e.Records) > entry.MaxBatchBytes && e.Count > 1 && bytes.Contains(e.Records, record.Placeholder): // it may be larger than its record
+	case len(e.Records) > entry.MaxBatchBytes && e.Count > 1 && bytes.Contains(e.Records, record.Placeholder):
+		// A placeholder may be larger than its record. Without the split, an erasure could make every backup fail.
 		head, rest := *e, *e
 		rest.FirstOffset += record.Offset(e.Count / 2)
 		head.Cut(rest.FirstOffset)
 		rest.Count = e.Count - head.Count
 		rest.Records = e.Records[len(head.Records):]
-		return cmp.Or(x.Batch(&head), x.Batch(&rest))
+		if err := x.Batch(&head); err != nil {
+			return err
+		}
+		return x.Batch(&rest)
 	case len(e.Records) > entry.MaxBatchBytes:
 		return fmt.Errorf("write export: a batch of %d bytes exceeds the limit of %d", len(e.Records), entry.MaxBatchBytes)
 	}
@@ -244,16 +256,19 @@ func (x *Writer) End() error {
 	b = binary.LittleEndian.AppendUint64(b, x.next)
 	b = binary.LittleEndian.AppendUint64(b, x.batches)
 	b = binary.LittleEndian.AppendUint32(b, x.sum.Sum32())
-	return errors.Join(x.write(appendChecksum(b, 0)), x.w.Flush())
+	if err := x.write(appendChecksum(b, 0)); err != nil {
+		return err
+	}
+	return x.w.Flush()
 }
 
 // Reader reads an export and checks every byte of it.
 type Reader struct {
 	Header Header
 
-	r     *bufio.Reader
-	sum   hash.Hash32 // the checksum of everything read before the end
-	place int64
+	r          *bufio.Reader
+	sum        hash.Hash32 // the checksum of everything read before the end
+	byteOffset int64
 	tally
 	buf []byte
 }
@@ -313,12 +328,13 @@ func (x *Reader) take(n int) ([]byte, error) {
 	b := x.buf[:n]
 	got, err := io.ReadFull(x.r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		// io.EOF must not reach the caller, which would take it for the end of a complete export.
 		return nil, x.errorf("the file is truncated")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read export at %d: %w", x.place, err)
+		return nil, fmt.Errorf("read export at %d: %w", x.byteOffset, err)
 	}
-	x.place += int64(got)
+	x.byteOffset += int64(got)
 	_, _ = x.sum.Write(b) // a hash does not fail
 	return b, nil
 }
@@ -349,7 +365,7 @@ func (x *Reader) takeFrame(kind byte, what string) ([]byte, error) {
 }
 
 func (x *Reader) errorf(reason string, args ...any) error {
-	return &Error{Place: x.place, Reason: fmt.Sprintf(reason, args...)}
+	return &Error{Place: x.byteOffset, Reason: fmt.Sprintf(reason, args...)}
 }
 
 // peekKind returns the next byte, and leaves it unread.
@@ -359,7 +375,7 @@ func (x *Reader) peekKind() (byte, error) {
 	case errors.Is(err, io.EOF):
 		return 0, x.errorf("the file is truncated")
 	case err != nil:
-		return 0, fmt.Errorf("read export at %d: %w", x.place, err)
+		return 0, fmt.Errorf("read export at %d: %w", x.byteOffset, err)
 	}
 	return kind[0], nil
 }
@@ -420,6 +436,7 @@ func (x *Reader) Next() (*Batch, error) {
 func (x *Reader) Reached() uint64 { return x.next }
 
 func (x *Reader) readEnd() error {
+	// The stored checksum covers only what precedes the end, and take adds to the sum.
 	sum := x.sum.Sum32()
 	b, err := x.take(endBytes)
 	if err != nil {
@@ -437,6 +454,7 @@ func (x *Reader) readEnd() error {
 	if err := x.checkComplete(); err != nil {
 		return x.errorf("%v", err)
 	}
+	// Of two concatenated exports, the second would otherwise be dropped unnoticed.
 	if _, err := x.r.Peek(1); !errors.Is(err, io.EOF) {
 		return x.errorf("unexpected data after the end marker")
 	}

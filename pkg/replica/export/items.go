@@ -67,8 +67,12 @@ func AddItem(all []Consumer, item []byte) ([]Consumer, error) {
 			return append(all, Consumer{Progress: p}), nil
 		}
 	case bytes.HasPrefix(item, []byte{itemPage}):
+		last := len(all) - 1
+		if last < 0 || all[last].Pages == nil { // a page must follow its queue
+			return nil, errItem
+		}
 		var p jobs.Page
-		if last := len(all) - 1; last >= 0 && all[last].Pages != nil && row.Read(item[1:], &p, (*jobs.Page).Fields) == nil && p.Check() == nil {
+		if err := row.Read(item[1:], &p, (*jobs.Page).Fields); err == nil && p.Check() == nil {
 			all[last].Pages = append(all[last].Pages, p)
 			return all, nil
 		}

@@ -91,7 +91,10 @@ func (x *Writer) Select(e Batch) (written uint64, _ error) {
 	}
 	p := &x.remaining[number]
 	end := e.FirstOffset + record.Offset(e.Count)
-	for at, rest := e.FirstOffset, e.Records; p.First < min(end, p.Next); {
+	at := e.FirstOffset
+	rest := e.Records
+	for p.First < min(end, p.Next) {
+		// Going on would write the batch's records under the offsets of the missing ones.
 		if p.First < at {
 			return written, fmt.Errorf("%w: offset %d where %d must come next in topic %q", ErrGap, at, p.First, p.Name)
 		}

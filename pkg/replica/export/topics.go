@@ -25,9 +25,12 @@ type Topic struct {
 // checkRecords returns an error unless an import can append e to t.
 func (t *Topic) checkRecords(e *Batch) error {
 	hasKeys := t.Config.Keys != record.NoKeys
-	if hasKeys && len(e.Records) == 0 && e.Count > 0 && e.FirstOffset >= t.Floor {
+	// Only compaction leaves holes. Any other would hide lost records.
+	isHole := len(e.Records) == 0 && e.Count > 0
+	if isHole && hasKeys && e.FirstOffset >= t.Floor {
 		return nil
-	} else if !hasKeys && record.TombstoneEnd(e.Records) > 0 {
+	}
+	if !hasKeys && record.TombstoneEnd(e.Records) > 0 {
 		return fmt.Errorf("topic %q has a tombstone, but no keys", t.Name)
 	}
 	return record.CheckBatch(e.Records, e.Count)
@@ -51,7 +54,8 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 		first = t.First
 	}
 	if to == math.MaxUint64 {
-		next, requested = t.Next, fmt.Sprintf("all from %d on", from)
+		next = t.Next
+		requested = fmt.Sprintf("all from %d on", from)
 	}
 	if first < t.First || first > next || next > t.Next {
 		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", requested, t.First, t.Next)
@@ -66,11 +70,15 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 // every logd reads, if that loses nothing.
 func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics, Consumers: fitConsumers(topics, consumers)}
-	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Config.NonZero() == 0 && topics[0].Floor == 0 && h.Consumers == nil {
+	if len(topics) == 1 && topics[0].fitsVersion1() && h.Consumers == nil {
 		h.First = topics[0].First
 		h.Topics = nil
 	}
 	return h
+}
+
+func (t *Topic) fitsVersion1() bool {
+	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0
 }
 
 // Contents returns the topics of an export of any version. The argument is the next offset from the export's end
@@ -142,10 +150,13 @@ func (x *Reader) readTopics(n uint64, v uint32) (topics []Topic, _ error) {
 
 func (x *Reader) readTopic() (t Topic, _ error) {
 	b, err := x.takeFrame(kindTopic, "a topic")
-	if err == nil && row.Read(b, &t, (*Topic).fields) != nil {
-		err = x.errorf("a topic is malformed, or has a property that only a newer logd knows")
+	if err != nil {
+		return t, err
 	}
-	return t, err
+	if err := row.Read(b, &t, (*Topic).fields); err != nil {
+		return t, x.errorf("a topic is malformed, or has a property that only a newer logd knows")
+	}
+	return t, nil
 }
 
 // tally checks the batches of an export against its header, for both the writer and the reader.
@@ -164,12 +175,13 @@ func newTally(h Header) (tally, error) {
 	c := tally{hasTopics: len(h.Topics) > 0, next: uint64(h.First)}
 	prevName := ""
 	for _, t := range h.Contents(math.MaxUint64) {
+		hasBadOffsets := max(t.First, t.Floor) > t.Next || c.hasTopics && t.Next > math.MaxInt64
 		switch err := record.CheckTopic(t.Name); {
 		case err != nil:
 			return c, err
 		case t.Name <= prevName:
 			return c, fmt.Errorf("topic %q follows %q", t.Name, prevName)
-		case max(t.First, t.Floor) > t.Next || t.Config.Check() != nil || c.hasTopics && t.Next > math.MaxInt64:
+		case hasBadOffsets || t.Config.Check() != nil:
 			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the %v", t.Name, t.First, t.Next, t.Config)
 		case t.Clean > 0 && t.Config.Keys == record.NoKeys:
 			return c, fmt.Errorf("topic %q has a clean offset, but no keys", t.Name)
@@ -198,8 +210,8 @@ func (c *tally) add(number uint32, e *Batch, isHole bool) error {
 	t.advance(count)
 	c.batches++
 	if !isHole {
-		c.next = c.next + uint64(count)
-		c.records = c.records + uint64(count)
+		c.next += uint64(count)
+		c.records += uint64(count)
 	}
 	return nil
 }

@@ -60,7 +60,8 @@ func listBucket(ctx context.Context, s bucket.Store) (*listedBucket, error) {
 				b.lastFile = later(b.lastFile, f.Number)
 			}
 			point, _ := bucket.PointOf(o.Name)
-			b.sizes[o.Name], b.lastTerm = o.Size, max(b.lastTerm, b.lastFile.Term, point.Term)
+			b.sizes[o.Name] = o.Size
+			b.lastTerm = max(b.lastTerm, b.lastFile.Term, point.Term)
 		}
 	}
 	return b, nil
@@ -154,6 +155,7 @@ func (o *Node) checkObject(f manifest.File) error {
 	if err == nil && f.IsIndex {
 		err = o.Packs.Download(o.bucket.ctx, f) // into the overlay
 	}
+	// Only a missing or corrupt object is a loss. An outage must not make a rebuild give records up.
 	if bucket.IsBad(err) {
 		return fmt.Errorf("%w, and %w", pack.ErrMissing, err)
 	}

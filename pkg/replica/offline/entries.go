@@ -40,7 +40,7 @@ type Mark struct {
 // Batch is a batch in an entry. It appears once for each part, with the part's count and first sequence number.
 type Batch struct {
 	entry.Batch
-	Key         record.Key    // the part's request key
+	Key         record.Key    // the part's request id
 	Records     []byte        // points into the entry's data
 	Verdict     string        // "accepted", "duplicate", …; "unknown" where entries before it are missing
 	FirstOffset record.Offset // in its topic, of an accepted batch or of the one that a duplicate repeats
@@ -59,7 +59,7 @@ const (
 
 // Entries passes entries to the callback, in order. startAt is an entry index, or a position if byPosition is set.
 // Entries begins after the newest checkpoint before that point, or at the start of the log if there is no such
-// checkpoint. It judges every batch again, as the state machine did. It adds any damage to Findings, and stops if the
+// checkpoint. It judges every batch again, as the state machine did. It adds any corruption to Findings, and stops if the
 // callback returns an error.
 func (o *Node) Entries(startAt uint64, byPosition bool, each func(*Entry) error) error {
 	r, err := o.replayerBefore(startAt, byPosition)
@@ -92,7 +92,11 @@ func (o *Node) replayerBefore(from uint64, byPosition bool) (*replayer, error) {
 	all := o.Store.Checkpoints
 	for i := len(all) - 1; i >= 0; i-- {
 		c := &all[i]
-		isBefore := !byPosition && c.Index < from || byPosition && c.Next <= record.Position(from)
+		isBefore := c.Index < from
+		if byPosition {
+			isBefore = c.Next <= record.Position(from)
+		}
+		// A checkpoint before the log's start lacks the entries that lead from it to the log.
 		if c.Damage != "" || c.Index < o.Store.Log.Start.Index || !isBefore {
 			continue
 		}
@@ -123,6 +127,7 @@ func (o *Node) machineAt(c *raftstore.CheckpointInfo) (m *machine.Machine, err e
 // entry decodes an entry, and judges it if the replayer has seen all earlier entries.
 func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	e := &Entry{Frame: f}
+	// Verdicts depend on all earlier entries. After a gap, the machine could accept a duplicate, or assign wrong offsets.
 	if f.Index != r.lastIndex+1 || f.Damaged {
 		r.m = nil
 	}
@@ -137,7 +142,8 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	case typ == raft.LogConfiguration:
 		e.What = "configuration"
 		c, err := raftstore.DecodeConfiguration(f.Data)
-		e.Err, e.Servers = err, raftstore.PeersOf(c)
+		e.Err = err
+		e.Servers = raftstore.PeersOf(c)
 	case typ != raft.LogCommand:
 		e.What = fmt.Sprintf("type %d", f.Type)
 	case entry.IsControl(f.Data):
@@ -165,7 +171,9 @@ func (e *Entry) add(h *entry.Batch) {
 		e.Marks = append(e.Marks, Mark{m, VerdictUnknown})
 	}
 	b := Batch{Batch: *h, Verdict: VerdictUnknown}
-	b.Parts, b.PartPos = slices.Clone(h.Parts), nil // the decoder may use them again
+	// The decoder reuses both slices.
+	b.Parts = slices.Clone(h.Parts)
+	b.PartPos = nil
 	for i, p := range b.Parts {
 		b.Part = &b.Parts[i]
 		b.Topic = p.Topic

@@ -28,11 +28,14 @@ func (o *Node) erasures(m *machine.Machine) (all manifest.Erasures, _ error) {
 		return nil
 	}
 	if m != nil {
-		if m.Format() < entry.FormatTables {
+		if m.Format() < entry.FormatTables { // older formats have no erasures
 			return nil, nil
 		}
-		if err := o.replay(&replayer{lastIndex: m.Applied}, collect); err != nil || all == nil && m.Manifest().Urgent == 0 {
+		if err := o.replay(&replayer{lastIndex: m.Applied}, collect); err != nil {
 			return nil, err
+		}
+		if all == nil && m.Manifest().Urgent == 0 {
+			return nil, nil
 		}
 		all = slices.Clone(m.Manifest().Erasures)
 	}

@@ -25,8 +25,8 @@ type ExportResult struct {
 	Records   uint64
 	Commit    uint64   // entry up to which this node knows the log to be committed
 	Through   uint64   // the last entry that the export covers
-	Last      uint64   // the last entry of which the directory has any evidence, damaged or not
-	Damaged   bool     // entries after Commit are damaged or missing
+	Last      uint64   // the last entry of which the directory has any evidence, corrupt or not
+	Damaged   bool     // entries after Commit are corrupt or missing
 	Salvage   *Salvage // with AcceptDamage: what the whole node has lost
 }
 
@@ -40,9 +40,10 @@ type Selection struct {
 	AcceptDamage bool
 }
 
-// Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Damage,
+// Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Corruption,
 // or a missing record, is an error. The output then lacks its end marker and is not a valid export.
 func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (ExportResult, error) {
+	// An unfinished import or restore has only a part of its records, and their export would look complete.
 	if o.Task != nil && o.Task.Kind != datadir.TaskRebuild && !o.IsSalvaging() {
 		return ExportResult{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
@@ -72,16 +73,17 @@ type exporter struct {
 }
 
 // plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
-// needs, so that an operator can save the records on both sides of damage.
+// needs, so that an operator can save the records on both sides of corruption.
 func (x *exporter) plan(name string, from, to record.Offset) error {
-	damage := x.openRecords()
-	if x.records == nil || damage != nil && to == math.MaxUint64 {
-		return damage
+	corruption := x.openRecords()
+	// Without an upper bound, the export would end at the corruption, and look complete.
+	if x.records == nil || corruption != nil && to == math.MaxUint64 {
+		return corruption
 	}
 	m := x.records.m
 	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return name != "" && t.Name != name })
 	if len(x.topics) == 0 {
-		return errors.Join(fmt.Errorf("this node knows no topic %q", name), damage)
+		return errors.Join(fmt.Errorf("this node knows no topic %q", name), corruption)
 	}
 	x.begin = floorOf(x.topics)
 	if err := x.refuseLosses(name, from, to); err != nil {
@@ -101,22 +103,23 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 		x.Consumers = append(x.Consumers, t.Consumers...)
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
-		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), damage)
+		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), corruption)
 	}
+	// A queue cannot be imported without the topic for its dead letters.
 	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(c export.Consumer) bool { return c.Queue }) {
 		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID}}
 	}
 	return nil
 }
 
-// openRecords sets x.records, unless the state is unknown. With a damageError they end before the damage.
+// openRecords sets x.records, unless the state is unknown. With a corruptionError they end before the corruption.
 func (x *exporter) openRecords() error {
 	if x.Salvage != nil {
 		x.records = x.Salvage.records
 		x.Through = x.records.through
 		return nil
 	}
-	m, through, damage := x.node.committedState(x.Through)
+	m, through, corruption := x.node.committedState(x.Through)
 	if through > x.Through {
 		x.Commit = through
 		x.Through = through
@@ -124,12 +127,12 @@ func (x *exporter) openRecords() error {
 	if m != nil {
 		x.records = x.node.recordsOf(m, through, x.progress)
 	}
-	return damage
+	return corruption
 }
 
 // refuseLosses returns an error if the packs lack a selected record. A topic would otherwise seem to begin after it.
 func (x *exporter) refuseLosses(name string, from, to record.Offset) error {
-	if isDamaged, err := x.records.hasDamagedRun(x.begin); !isDamaged || x.Salvage != nil {
+	if isCorrupt, err := x.records.hasCorruptRun(x.begin); !isCorrupt || x.Salvage != nil {
 		return err
 	}
 	lost, err := x.records.losses()
@@ -140,7 +143,7 @@ func (x *exporter) refuseLosses(name string, from, to record.Offset) error {
 	return err
 }
 
-// findFirst sets the Lowest of each topic from the entries, since the offset index may be damaged. If the given offset
+// findFirst sets the Lowest of each topic from the entries, since the offset index may be corrupt. If the given offset
 // is not 0, the search begins near it, and Lowest is exact only if it lies above that offset.
 func (x *exporter) findFirst(from record.Offset) error {
 	if t := &x.topics[0]; from > 0 && t.HasRecords() {
@@ -180,6 +183,7 @@ func (x *exporter) write(w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	// Segments and packs keep erased records until their purge, and an export must not copy them.
 	erased, err := x.node.erasures(x.records.m)
 	if err != nil {
 		return err
@@ -217,11 +221,15 @@ func (x *exporter) write(w io.Writer) error {
 		}
 	}
 	for _, t := range x.Topics {
-		if err := x.addHoles(out, &t, t.Next, 0); err != nil || out.Next(t.Name) < t.Next {
-			return cmp.Or(err, errLacksRecords)
+		if err := x.addHoles(out, &t, t.Next, 0); err != nil {
+			return err
+		}
+		if out.Next(t.Name) < t.Next {
+			return errLacksRecords
 		}
 	}
-	x.Batches, x.Records = out.Batches(), out.Records()
+	x.Batches = out.Batches()
+	x.Records = out.Records()
 	return out.End()
 }
 
@@ -257,7 +265,7 @@ func (x *exporter) findEnd(uncommitted bool) error {
 	if err != nil {
 		return err
 	}
-	x.Damaged = x.Last > x.Commit && x.node.hasDamagedEntries()
+	x.Damaged = x.Last > x.Commit && x.node.hasCorruptEntries()
 	switch {
 	case !uncommitted:
 		x.Through = x.Commit
@@ -298,7 +306,7 @@ func (o *Node) commitAndLast(next NextStart) (commit, last uint64, err error) {
 	return commit, max(last, commit, next.Last), err
 }
 
-func (o *Node) hasDamagedEntries() bool {
+func (o *Node) hasCorruptEntries() bool {
 	return slices.ContainsFunc(o.findings, func(f commitlog.Finding) bool {
 		return f.Kind == commitlog.FindMissing || f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
 	})

@@ -43,7 +43,8 @@ func ReadIdentity(fsys vfs.FS, dir string) (r StoredIdentity, err error) {
 	r.Vote = store.Vote
 	from := uint64(0)
 	if c := store.AtOrBefore(math.MaxUint64); c != nil {
-		r.State, from = true, c.Index+1
+		r.State = true
+		from = c.Index + 1
 		r.setServers(c.Config)
 		_ = store.ReadState(c, func(state io.Reader) (err error) { // after an error, the cluster is unknown
 			r.Cluster, err = machine.ReadCluster(state)

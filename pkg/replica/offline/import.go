@@ -56,7 +56,7 @@ type ImportResult struct {
 
 // Run creates the data directory for the only node of a new cluster. The records of the export keep their
 // offsets. Until Run succeeds, the directory is marked as unfinished and no node starts in it. An incomplete
-// or damaged export gives an *export.Error.
+// or corrupt export gives an *export.Error.
 func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	if err := errors.Join(identity.CheckCluster(im.Cluster), identity.CheckNode(im.Name+".00000000")); err != nil {
 		return out, err
@@ -94,6 +94,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 		return out, err
 	}
 	t := &datadir.Task{Kind: datadir.TaskImport, Cluster: im.Cluster, Former: x.Header.Cluster}
+	// The task is durable before any state, or a node could start on a part of the records after a crash.
 	if err := t.Begin(im.FS, dir); err != nil {
 		return out, err
 	}
@@ -110,7 +111,9 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	if err != nil {
 		return out, err
 	}
-	out.Topics, out.Consumers, out.Records = x.Header.Contents(x.Reached()), x.Header.Consumers, x.Records()
+	out.Topics = x.Header.Contents(x.Reached())
+	out.Consumers = x.Header.Consumers
+	out.Records = x.Records()
 	if err := datadir.WriteClusterID(im.FS, dir, im.Cluster); err != nil {
 		return out, err
 	}
@@ -194,7 +197,8 @@ func (i *importer) restoreHorizons() error {
 	}
 	swap := manifest.Swap{Last: manifest.Number{Term: importTerm}}
 	for _, all := range [][]manifest.Compacted{cleans, horizons} {
-		for swap.Compacted = range slices.Chunk(all, manifest.MaxCompacted) {
+		for topics := range slices.Chunk(all, manifest.MaxCompacted) {
+			swap.Compacted = topics
 			swap.Last.Counter++
 			if err := i.append(entry.Swap(&swap)); err != nil {
 				return err
@@ -273,6 +277,7 @@ func importLimits(h *export.Header) entry.Limits {
 // createTopics sets the format, and creates the topics that the export lists.
 func (i *importer) createTopics() error {
 	topics := i.x.Header.Topics
+	// Any version of an export leads to format 3, so the new cluster has nothing to migrate.
 	if err := i.append(entry.SetFormat(entry.FormatTables, importLimits(&i.x.Header))); err != nil {
 		return err
 	}
@@ -369,7 +374,8 @@ func (i *importer) finishEntry() error {
 	}
 	data := entry.BeginData(nil, i.batches)
 	data = append(data, i.data...)
-	i.data, i.batches = i.data[:0], 0
+	i.data = i.data[:0]
+	i.batches = 0
 	return i.append(data)
 }
 
@@ -397,11 +403,13 @@ func (i *importer) flush() error {
 		if _, err := i.m.Apply(l.Index, l.Term, false, l.Data, &i.result); err != nil {
 			return err
 		}
+		// A refusal is no error of the machine, so the import would otherwise succeed without that topic or consumer.
 		if i.result.Change != machine.Accepted {
 			return fmt.Errorf("the new cluster refuses a topic, a cursor or a queue of the export: %v", i.result.Change)
 		}
 	}
-	i.logs, i.bytes = nil, 0
+	i.logs = nil
+	i.bytes = 0
 	log := i.store.Log()
 	log.SetCommitted(i.m.Applied)
 	if err := log.Publish(i.result.Accepted); err != nil {
@@ -415,6 +423,7 @@ func (i *importer) flush() error {
 
 // checkpoint takes a checkpoint of the applied state. It first syncs the offset index.
 func (i *importer) checkpoint() error {
+	// A start replays only the entries after the checkpoint, so the earlier offsets must be durable.
 	if err := i.store.Log().SyncOffsets(); err != nil {
 		return fmt.Errorf("sync offsets: %w", err)
 	}

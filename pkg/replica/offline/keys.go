@@ -43,7 +43,7 @@ func (r *records) uncompacted(l Loss) Loss {
 				k.Topic = l.after.Topic
 				k.Next = math.MaxUint64
 			}
-			if !s.isLogDamaged {
+			if !s.isLogCorrupt {
 				k.End = min(k.End, r.o.logStart())
 			}
 			if k.Topic == l.after.Topic && max(k.Position, l.after.PositionAfter()) < k.End && max(k.First, l.First) < min(k.Next, l.Next) {
@@ -56,7 +56,7 @@ func (r *records) uncompacted(l Loss) Loss {
 	return l
 }
 
-// withoutDeleted filters the log's batches where they stand in for a damaged run. The log still has compacted records, and an
+// withoutDeleted filters the log's batches where they stand in for a corrupt run. The log still has compacted records, and an
 // intact run may already lack their tombstones, so their keys would come back.
 func (r *records) withoutDeleted(visit visitor) (visitor, error) {
 	if r.deleted == nil {
@@ -71,7 +71,7 @@ func (r *records) withoutDeleted(visit visitor) (visitor, error) {
 			}
 			return nil
 		})
-		if err != nil && !errors.As(err, new(damageError)) { // the findings have that
+		if err != nil && !errors.As(err, new(corruptionError)) { // the findings have that
 			return nil, err
 		}
 	}

@@ -38,6 +38,11 @@ func (l Loss) String() string {
 	return text
 }
 
+// mayLieIn reports whether a run has any of the positions that the lost records may have had.
+func (l Loss) mayLieIn(run *storedRun) bool {
+	return l.after.PositionAfter() < run.To && l.before > run.From
+}
+
 // lossSearch finds the gaps in the offsets of each topic.
 type lossSearch struct {
 	*records
@@ -67,7 +72,7 @@ func (r *records) losses() ([]Loss, error) {
 		for t := range end.Topics() {
 			_ = s.observe(&pack.Batch{Topic: t.ID, Batch: record.Batch{First: t.Next, Position: t.PositionAfter}})
 		}
-	case !errors.As(err, new(damageError)): // the findings have that
+	case !errors.As(err, new(corruptionError)): // the findings have that
 		return nil, err
 	}
 	lost := s.retainedGaps()
@@ -76,7 +81,7 @@ func (r *records) losses() ([]Loss, error) {
 		if err := r.o.checkKeyFile(&run.Run); err != nil {
 			return nil, err
 		}
-		r.reportFaults(run, slices.ContainsFunc(lost, func(l Loss) bool { return l.after.PositionAfter() < run.To && l.before > run.From }))
+		r.reportFaults(run, slices.ContainsFunc(lost, func(l Loss) bool { return l.mayLieIn(run) }))
 	}
 	return lost, nil
 }
@@ -103,7 +108,7 @@ func (s *lossSearch) observeRun(run *storedRun) error {
 	if err := s.examine(run); err != nil {
 		return err
 	}
-	if run.evicted == 0 || run.isDamaged() {
+	if run.evicted == 0 || run.isCorrupt() {
 		return s.walkRun(run, 0, allTopics, s.observe)
 	}
 	for k, err := range s.o.Packs.AllChunks(&run.Run) {
@@ -133,17 +138,18 @@ func (s *lossSearch) observe(b *pack.Batch) error {
 		if t, ok := s.m.TopicByID(b.Topic); ok {
 			isOldest := !isKnown || last.Position < t.Floor && last.PositionAfter() <= t.Floor
 			if isOldest && t.HasPins() && t.Pins.To < b.First { // the state has the offset at the floor, which must stay readable
-				s.addGap(Loss{t.Name, last.Next(), t.Pins.To, true, t.HasKeys(), last, t.Floor, false})
+				s.addGap(Loss{Topic: t.Name, First: last.Next(), Next: t.Pins.To, IsOldest: true, HasKeys: t.HasKeys(), after: last, before: t.Floor})
 				last.First = t.Pins.To
 				last.Position = t.Floor
 				last.Count = 0
 				isOldest = false
 			}
-			s.addGap(Loss{t.Name, last.Next(), b.First, isOldest, t.HasKeys(), last, b.Position, false})
+			s.addGap(Loss{Topic: t.Name, First: last.Next(), Next: b.First, IsOldest: isOldest, HasKeys: t.HasKeys(), after: last, before: b.Position})
 		}
 	}
 	last = *b
-	last.Records, last.BytesBefore = nil, b.BytesBefore+uint64(len(b.Records))
+	last.Records = nil
+	last.BytesBefore = b.BytesBefore + uint64(len(b.Records))
 	s.last[b.Topic] = last
 	return nil
 }
@@ -161,14 +167,16 @@ func (s *lossSearch) retainedGaps() (lost []Loss) {
 	unreadable := map[uint64][]pack.Span{}
 	for _, run := range s.runs {
 		for _, k := range run.unreadable {
-			if !run.isLogDamaged {
+			if !run.isLogCorrupt {
 				k.End = min(k.End, s.o.logStart())
 			}
 			unreadable[k.Topic] = append(unreadable[k.Topic], k)
 		}
 	}
 	for _, l := range s.gaps {
-		if rule := s.rules(l.after.Topic); l.IsOldest {
+		if l.IsOldest {
+			// A gap before the first record is normally retention's. It is a loss only from an unreadable chunk or a pinned job on.
+			rule := s.rules(l.after.Topic)
 			first := l.Next
 			for _, k := range slices.Concat(unreadable[l.after.Topic], unreadable[0]) {
 				if max(k.Position, rule.Floor) < min(k.End, l.before) {

@@ -1,6 +1,8 @@
 // Package offline works on the data of a stopped node. Callers can inspect it, verify it, export its records,
 // import an export or restore a bucket into a new node, rebuild a cluster that has lost its majority, and salvage a corrupt log.
 //
+// It is a tool outside the replica's four layers. It runs without Raft, and never imports the leader layer. It reads all formats.
+//
 // Open locks the directory, so that no node starts in it, and reads everything through an overlay:
 // only Rebuild, RebuildFrom, Unbind, Import and Restore write. Not promised to importers outside this repository.
 package offline
@@ -61,7 +63,7 @@ type Node struct {
 	NodeID  string             // empty if no id in a stored Raft configuration ends in this directory's suffix
 	Cluster string             // uuid, "" for none
 	Task    *datadir.Task      // an unfinished rebuild or import; nil: none
-	Scrub   *datadir.ScrubNote // progress of the search for damage; nil if unknown
+	Scrub   *datadir.ScrubNote // progress of the search for corruption; nil if unknown
 	Store   *raftstore.Inspection
 	Packs   *pack.Store
 	// Diverged is the reason why the node may not start on this data again; nil: there is none.
@@ -82,7 +84,7 @@ type Node struct {
 }
 
 // Open opens the node in the data directory home for inspection. dir is the replica's directory within home.
-// The error is a *RunningError if the node is running, and fs.ErrNotExist if there is no node. Damage is not
+// The error is a *RunningError if the node is running, and fs.ErrNotExist if there is no node. Corruption is not
 // an error: Findings returns it.
 func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	o := &Node{fs: fsys, home: home, dir: path.Join(home, dir)}
@@ -164,7 +166,7 @@ func unlock(locks []io.Closer) (err error) {
 	return err
 }
 
-// Findings returns the damage that Open and Verify have found so far.
+// Findings returns the corruption that Open and Verify have found so far.
 func (o *Node) Findings() []commitlog.Finding { return o.findings }
 
 // addFinding records a finding, unless it is already recorded.

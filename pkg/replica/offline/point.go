@@ -77,6 +77,7 @@ func (l loadedParts) load(b *listedBucket, names []string) (p bucket.Point, _ er
 			l.data[name], err = io.ReadAll(body)
 			err = errors.Join(err, body.Close())
 		}
+		// An outage must not pass for a missing part, or the restore would choose an older point.
 		if err != nil && !bucket.IsBad(err) {
 			return p, err
 		}

@@ -20,6 +20,7 @@ import (
 // The new uuid keeps the old cluster out if its nodes come back. They do not talk to this node, and a proxy
 // that follows one cluster does not switch to the other.
 func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
+	// The log may already have entries with the first plan's uuid and term.
 	if o.Task != nil && o.Task.Kind == datadir.TaskRebuild {
 		_, err := o.planHandover(o.Task)
 		return o.Task, err
@@ -63,6 +64,7 @@ func (o *Node) newRebuild(kind, cluster string, last, lastTerm uint64) *datadir.
 		Kind: kind, Cluster: cluster, Former: o.Cluster, NodeID: o.NodeID,
 		Index: last + 1, Term: max(o.Store.Term, o.Store.VoteTerm, lastTerm) + 1,
 	}
+	// Files are numbered by term. The old cluster may have uploaded some in terms that this node has never seen (S4).
 	if o.bucket != nil {
 		t.Term = max(t.Term, o.bucket.lastTerm+1)
 	}
@@ -85,6 +87,8 @@ func (o *Node) Rebuild(t *datadir.Task) error {
 	if h != nil {
 		repairs = append(repairs, entry.SetBucket(&h.state))
 	}
+	// The task is durable before the log changes, or a node could start with the new configuration and the old cluster's
+	// uuid.
 	if err := t.Begin(o.fs, o.dir); err != nil {
 		return err
 	}
@@ -134,6 +138,7 @@ func extendLog(s *raftstore.Store, t *datadir.Task, repairs [][]byte) error {
 		if err != nil {
 			return fmt.Errorf("read entry %d: %w", i, err)
 		}
+		// An entry of another term would be taken for one of the rebuild's, which would then be left out.
 		if e.Term != t.Term {
 			return fmt.Errorf("the rebuild did not write entry %d: it has term %d, not %d", i, e.Term, t.Term)
 		}

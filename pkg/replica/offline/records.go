@@ -53,7 +53,9 @@ func (o *Node) recordsOf(m *machine.Machine, through uint64, progress func(index
 		r.runs = append(r.runs, &storedRun{Run: run})
 	}
 	if o.startsLate(m) {
-		r.runs, r.logFrom = append(r.runs, &storedRun{Run: manifest.Run{From: r.logFrom, To: o.logStart()}, isUnnamed: true}), o.logStart()
+		unnamed := &storedRun{Run: manifest.Run{From: r.logFrom, To: o.logStart()}, isUnnamed: true}
+		r.runs = append(r.runs, unnamed)
+		r.logFrom = unnamed.To
 	}
 	return r
 }
@@ -77,7 +79,7 @@ func (r *records) walkRuns(from record.Position, wants func(topic uint64) bool, 
 	return nil
 }
 
-// walkRun reads a damaged run from the log as far as possible, and otherwise from the chunks that are left.
+// walkRun reads a corrupt run from the log as far as possible, and otherwise from the chunks that are left.
 func (r *records) walkRun(run *storedRun, from record.Position, wants func(topic uint64) bool, visit visitor) error {
 	if err := r.examine(run); err != nil {
 		return err
@@ -86,21 +88,21 @@ func (r *records) walkRun(run *storedRun, from record.Position, wants func(topic
 	if r.salvaged != nil && run == r.salvaged.logRun {
 		return r.walkLog(at, run.To, visit)
 	}
-	if split := max(at, r.o.logStart()); run.isDamaged() && split < run.To {
+	if split := max(at, r.o.logStart()); run.isCorrupt() && split < run.To {
 		if err := r.walkChunks(run.readable, at, split, wants, visit); err != nil {
 			return err
 		}
 		filtered, err := r.withoutDeleted(visit)
-		at = split
 		if err != nil {
 			return err
 		}
+		at = split
 		err = r.walkLog(split, run.To, func(b *pack.Batch) error {
 			at = b.PositionAfter()
 			return filtered(b)
 		})
-		run.isLogDamaged = errors.As(err, new(damageError))
-		if !run.isLogDamaged {
+		run.isLogCorrupt = errors.As(err, new(corruptionError))
+		if !run.isLogCorrupt {
 			return err
 		}
 	}
@@ -118,25 +120,34 @@ func (r *records) walkChunks(runs manifest.Runs, from, to record.Position, wants
 		}
 		return math.MaxUint64
 	})
-	for end := record.Position(0); err == nil; {
-		var b *pack.Batch
-		b, err = scanner.Next()
+	if err != nil {
+		return err
+	}
+	var end record.Position
+	for {
+		b, err := scanner.Next()
 		if b == nil || b.Position >= to {
-			break
+			return err
 		}
-		if b.Position < end { // salvaged chunks overlap
+		// Salvaged chunks can overlap, and no record may be visited twice.
+		if b.Position < end {
 			b = new(*b)
 			n := uint32(end - b.Position)
 			if len(b.Records) > 0 {
 				b.Records = record.Slice(b.Records, uint64(n), uint64(b.Count))
 			}
-			b.First = b.First + record.Offset(n)
+			b.First += record.Offset(n)
 			b.Position = end
-			b.Count = b.Count - n
+			b.Count -= n
 		}
-		end, err = b.PositionAfter(), cmp.Or(r.progress(b.Index, r.through), visit(b))
+		end = b.PositionAfter()
+		if err := r.progress(b.Index, r.through); err != nil {
+			return err
+		}
+		if err := visit(b); err != nil {
+			return err
+		}
 	}
-	return err
 }
 
 func (r *records) walkLog(from, to record.Position, visit visitor) error {
@@ -150,7 +161,10 @@ func (r *records) walkLog(from, to record.Position, visit visitor) error {
 	var result error // replayCommitted would hide errStopWalk
 	err = r.o.replayCommitted(replayer, r.through, func(e *Entry) error {
 		batches, err := catalog.BatchesOf(e.Data, e.accepted)
-		result = cmp.Or(err, r.progress(e.Index, r.through))
+		result = err
+		if result == nil {
+			result = r.progress(e.Index, r.through)
+		}
 		for i := 0; i < len(batches) && result == nil; i++ {
 			if b := &batches[i]; b.PositionAfter() > from && b.Position < to {
 				result = visit(b)
@@ -182,7 +196,7 @@ func (o *Node) committedState(commit uint64) (*machine.Machine, uint64, error) {
 		before = after
 		return nil
 	})
-	if errors.As(err, new(damageError)) { // the log's end, at the latest
+	if errors.As(err, new(corruptionError)) { // the log's end, at the latest
 		m, err = o.stateAt(commit)
 	}
 	return m, commit, err
@@ -204,7 +218,7 @@ type Records struct {
 func (o *Node) Records() (r Records, _ error) {
 	defer o.restoreFindings(o.findings)
 	m, err := o.stateAt(math.MaxUint64 - 1)
-	if !errors.As(err, new(damageError)) { // the log's end, at the latest
+	if !errors.As(err, new(corruptionError)) { // the log's end, at the latest
 		return r, err
 	}
 	if m != nil {

@@ -1,7 +1,6 @@
 package offline
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -16,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// repack writes a replacement for each damaged run, because a rebuilt cluster has no peer to fetch it from. It returns the
+// repack writes a replacement for each corrupt run, because a rebuilt cluster has no peer to fetch it from. It returns the
 // entries of the rebuild's term that put them into the manifest. After an interruption it finds only the remaining runs.
 // An error from approve ends it before it writes.
 func (o *Node) repack(term uint64, approve func([]Loss) error) (entries [][]byte, _ error) {
@@ -25,13 +24,13 @@ func (o *Node) repack(term uint64, approve func([]Loss) error) (entries [][]byte
 		return nil, err
 	}
 	m, err := o.stateAt(next.Last)
-	if errors.As(err, new(damageError)) { // no later entry can be applied
+	if errors.As(err, new(corruptionError)) { // no later entry can be applied
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
 	p := repacker{records: o.recordsOf(m, next.Last, nil), last: manifest.Number{Term: term}}
-	if isDamaged, err := p.hasDamagedRun(0); !isDamaged {
+	if isCorrupt, err := p.hasCorruptRun(0); !isCorrupt {
 		return nil, err
 	}
 	entries, err = p.prepare(approve)
@@ -39,7 +38,7 @@ func (o *Node) repack(term uint64, approve func([]Loss) error) (entries [][]byte
 		return nil, err
 	}
 	for _, run := range p.runs {
-		if run.isDamaged() {
+		if run.isCorrupt() {
 			swap, err := p.replace(run)
 			if err != nil {
 				return nil, fmt.Errorf("repack the positions [%d, %d): %w", run.From, run.To, err)
@@ -50,13 +49,20 @@ func (o *Node) repack(term uint64, approve func([]Loss) error) (entries [][]byte
 	return entries, nil
 }
 
-// hasDamagedRun examines the runs that end after a position.
-func (r *records) hasDamagedRun(from record.Position) (bool, error) {
+// hasCorruptRun examines the runs that end after a position.
+func (r *records) hasCorruptRun(from record.Position) (bool, error) {
 	for _, run := range r.runs {
-		if run.To > from {
-			if err := cmp.Or(r.progress(0, r.through), r.examine(run)); err != nil || run.isDamaged() {
-				return err == nil, err
-			}
+		if run.To <= from {
+			continue
+		}
+		if err := r.progress(0, r.through); err != nil {
+			return false, err
+		}
+		if err := r.examine(run); err != nil {
+			return false, err
+		}
+		if run.isCorrupt() {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -84,13 +90,17 @@ func (p *repacker) prepare(approve func([]Loss) error) (entries [][]byte, _ erro
 	if err != nil {
 		return nil, err
 	}
+	// The log and older packs stand in for a corrupt run, and would bring erased records back.
 	erased, err := p.o.erasures(p.m)
 	if err != nil {
 		return nil, err
 	}
 	p.task = pack.Task{Rules: p.rules(erased), Planned: p.m.Applied, Pace: func() error { return nil }, NextNumber: p.nextNumber, PackBytes: pack.FlushBytes}
 	for _, l := range lost {
-		if rule, offsets := p.task.Rules(l.after.Topic), (manifest.Range{From: l.First, To: l.Next}); !l.IsOldest {
+		rule := p.task.Rules(l.after.Topic)
+		offsets := manifest.Range{From: l.First, To: l.Next}
+		if !l.IsOldest {
+			// Readers expect every offset above the floor, so the range must be filled (S7).
 			t, _ := p.m.TopicByID(l.after.Topic)
 			l.isSparse = max(t.Keys.Through, t.Keys.Clean, t.Origin.Through) > 0
 			p.filler.waiting = append(p.filler.waiting, l)
@@ -108,7 +118,8 @@ func (p *repacker) prepare(approve func([]Loss) error) (entries [][]byte, _ erro
 	}
 	slices.SortFunc(p.filler.waiting, func(a, b Loss) int { return cmp.Compare(a.after.PositionAfter(), b.after.PositionAfter()) })
 	for _, f := range append(p.o.Packs.Files(), manifest.File{Number: p.m.Manifest().Last}) {
-		if f.Term == p.last.Term { // of an interrupted rebuild (S4)
+		// An interrupted rebuild has used numbers of this term, and new files must have higher ones (S4).
+		if f.Term == p.last.Term {
 			p.last.Counter = max(p.last.Counter, f.Counter)
 		}
 	}
@@ -136,10 +147,10 @@ func (p *repacker) replace(run *storedRun) (swap manifest.Swap, _ error) {
 	}
 	if pieces != nil {
 		joined, err := p.disk.Merge(&p.task, pieces, func(manifest.File) bool { return true })
-		swap.Output = joined.Output
 		if err != nil {
 			return swap, err
 		}
+		swap.Output = joined.Output
 	}
 	swap.Last = p.nextNumber()
 	if run.isUnnamed {
@@ -156,7 +167,10 @@ func (p *repacker) filled(run *storedRun) iter.Seq2[*pack.Batch, error] {
 	return func(yield func(*pack.Batch, error) bool) {
 		at := run.From
 		err := p.walkRun(run, at, allTopics, func(b *pack.Batch) error {
-			if !p.filler.fill(at, b.Position, yield) || !yield(b, nil) {
+			if !p.filler.fill(at, b.Position, yield) {
+				return errStopWalk
+			}
+			if !yield(b, nil) {
 				return errStopWalk
 			}
 			at = b.PositionAfter()
@@ -182,9 +196,10 @@ const placeholdersPerBatch = 1000
 // fill uses the positions [from, to). It returns false once yield has, or after it has yielded an error.
 func (f *filler) fill(from, to record.Position, yield func(*pack.Batch, error) bool) bool {
 	for from < to {
-		for ; len(f.waiting) > 0 && f.waiting[0].after.PositionAfter() <= from; f.waiting = f.waiting[1:] {
+		for len(f.waiting) > 0 && f.waiting[0].after.PositionAfter() <= from {
 			i, _ := slices.BinarySearchFunc(f.open, f.waiting[0], func(a, b Loss) int { return cmp.Compare(a.before, b.before) })
 			f.open = slices.Insert(f.open, i, f.waiting[0])
+			f.waiting = f.waiting[1:]
 		}
 		until := to
 		if len(f.waiting) > 0 {
@@ -196,15 +211,15 @@ func (f *filler) fill(from, to record.Position, yield func(*pack.Batch, error) b
 		}
 		l := &f.open[0]
 		count := min(uint64(l.Next-l.First), uint64(until-from), math.MaxUint32)
-		var placeholders []byte
+		var records []byte
 		if !l.isSparse {
 			count = min(count, placeholdersPerBatch)
-			placeholders = bytes.Repeat(record.AppendToBatch(nil, record.Placeholder), int(count))
+			records = placeholders(uint32(count))
 		}
 		l.after.Timestamp++ // equal times would make the batches one atomic batch
 		b := pack.Batch{Topic: l.after.Topic, BytesBefore: l.after.BytesBefore, Batch: record.Batch{
 			First: l.First, Position: from, Count: uint32(count), Timestamp: l.after.Timestamp,
-			Records: placeholders,
+			Records: records,
 		}}
 		from = b.PositionAfter()
 		if from > l.before {

@@ -111,6 +111,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	// The task is durable before any data, so that no node starts on half a restore.
 	if err := r.storeTask(); err != nil {
 		return err
 	}
@@ -126,7 +127,8 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	if err := datadir.WriteClusterID(r.FS, r.dir, r.Cluster); err != nil {
 		return err
 	}
-	r.out.Cluster, r.out.Bytes = r.Cluster, r.m.Manifest().Runs.Size()
+	r.out.Cluster = r.Cluster
+	r.out.Bytes = r.m.Manifest().Runs.Size()
 	for range r.m.Topics() {
 		r.out.Topics++
 	}
@@ -149,7 +151,8 @@ func (r *restorer) checkHome() error {
 	task, err := datadir.ReadTask(r.FS, r.dir)
 	if err != nil {
 		return err
-	} else if task != nil && task.Kind == datadir.TaskRestore {
+	}
+	if task != nil && task.Kind == datadir.TaskRestore {
 		r.task = *task
 		r.Cluster = task.Cluster
 		return nil
@@ -172,8 +175,9 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	// The listing follows the head. An earlier one could lack the files of the head's point.
 	r.source, err = listBucket(ctx, r.From)
-	if err != nil { // after the head, so that it has the point's files
+	if err != nil {
 		return err
 	}
 	if err := r.readPoint(); err != nil {
@@ -183,6 +187,7 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 	if r.m.Cluster == r.Cluster { // an interrupted run has published this point
 		r.out.Former = r.task.Former
 	}
+	// The new cluster's files must have higher numbers than any object, also one from after the point (S4).
 	r.term = max(r.m.Term(), r.m.Manifest().Last.Term, r.source.lastTerm) + 1
 	if r.To == nil {
 		return nil
@@ -198,6 +203,7 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
+		// The new cluster's sweeps would delete whatever else the prefix has.
 		if !r.canFillTarget() {
 			return fmt.Errorf("%s is not empty. Give the new cluster an empty prefix or, to continue in that of -from, give -take-over", r.To.URL())
 		}
@@ -225,7 +231,9 @@ func (r *restorer) readPoint() (err error) {
 		r.m, err = r.source.thaw(point)
 		if !bucket.IsBad(err) {
 			return err
-		} else if !r.AcceptDamage {
+		}
+		// An earlier point lacks acknowledged records, so only the operator may choose it.
+		if !r.AcceptDamage {
 			return fmt.Errorf("the restore point of %s is damaged: %w. Bring the object back, or use an earlier point with -accept-damage", point.Time.Format(time.RFC3339), err)
 		}
 	}
@@ -273,7 +281,8 @@ func (r *restorer) apply(entries ...[]byte) error {
 		var result machine.Result
 		if _, err := r.m.Apply(r.m.Applied+1, r.term, false, data, &result); err != nil {
 			return err
-		} else if result.Change == machine.Stale {
+		}
+		if result.Change == machine.Stale {
 			return fmt.Errorf("the restored state refuses entry %d", r.m.Applied)
 		}
 	}
@@ -311,13 +320,16 @@ func (r *restorer) beginCluster(ctx context.Context) error {
 	if err := point.Upload(ctx, r.To, &frozen.Manifest, frozen.State.Write); err != nil {
 		return err
 	}
+	// The token is stored before the head has it. After a crash, the next run would otherwise refuse its own copy.
 	if r.isCopy() {
 		r.task.Tokens = append(r.task.Tokens, state.Tokens)
 		if err := r.storeTask(); err != nil {
 			return err
 		}
 	}
-	if stored, err := claim(ctx, r.To, bucket.Head{Cluster: r.Cluster, Token: state.Tokens, Points: []bucket.Point{point}, Version: r.targetHead.Version}); err != nil {
+	head := bucket.Head{Cluster: r.Cluster, Token: state.Tokens, Points: []bucket.Point{point}, Version: r.targetHead.Version}
+	stored, err := claim(ctx, r.To, head)
+	if err != nil {
 		if stored.Token != "" && stored.Version != r.targetHead.Version { // its writer would never delete parts of a later term
 			for _, part := range slices.Concat(point.Manifest, point.State) {
 				err = errors.Join(err, r.To.Delete(ctx, part.Name))

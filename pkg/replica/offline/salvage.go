@@ -17,13 +17,13 @@ import (
 type storedRun struct {
 	manifest.Run
 	isUnnamed    bool // the node stopped between installing a checkpoint and receiving the swaps for these positions
-	isLogDamaged bool // the log should have some of its records, but cannot be read
-	needsRepack  bool // a Salvage replaces it, even if it is not damaged
+	isLogCorrupt bool // the log should have some of its records, but cannot be read
+	needsRepack  bool // a Salvage replaces it, even if it is not corrupt
 
 	isExamined bool // the fields below are set
 	faults     []fault
 	evicted    int64         // the bytes of the packs that only the bucket has
-	readable   manifest.Runs // the run itself or, if it is damaged, what is left of it
+	readable   manifest.Runs // the run itself or, if it is corrupt, what is left of it
 	unreadable []pack.Span   // the topic 0 stands for any
 	risk       string        // why readable may have records whose tombstones have expired
 }
@@ -34,9 +34,9 @@ type fault struct {
 	err  error
 }
 
-func (s *storedRun) isDamaged() bool { return s.isUnnamed || s.faults != nil }
+func (s *storedRun) isCorrupt() bool { return s.isUnnamed || s.faults != nil }
 
-// examine checks the hashes of a run. If it is damaged, examine gathers the intact chunks of its positions from all packs.
+// examine checks the hashes of a run. If it is corrupt, examine gathers the intact chunks of its positions from all packs.
 // Those include the inputs of a merge whose output the node has yet to fetch (S1).
 func (r *records) examine(run *storedRun) (err error) {
 	if run.isExamined {
@@ -53,7 +53,8 @@ func (r *records) examine(run *storedRun) (err error) {
 		}
 		err := packs.Check(f)
 		if errors.Is(err, pack.ErrMissing) {
-			if err = r.o.checkObject(f); err == nil && !f.IsIndex {
+			err = r.o.checkObject(f)
+			if err == nil && !f.IsIndex {
 				run.evicted += f.Size
 			}
 		}
@@ -64,7 +65,7 @@ func (r *records) examine(run *storedRun) (err error) {
 			return err
 		}
 	}
-	if !run.isDamaged() {
+	if !run.isCorrupt() {
 		return nil
 	}
 	return r.salvage(run)
@@ -76,7 +77,8 @@ func (r *records) salvage(run *storedRun) (err error) {
 	found, run.unreadable, err = packs.Survey(&run.Run)
 	if pack.Outage(err) != nil {
 		return err
-	} else if err != nil {
+	}
+	if err != nil { // the index is unreadable, but its packs may be intact
 		found, err = r.o.carve(found, run.Packs)
 		if err != nil {
 			return err
@@ -111,10 +113,10 @@ func (r *records) salvage(run *storedRun) (err error) {
 func (o *Node) carve(found []pack.Found, packs []manifest.File) ([]pack.Found, error) {
 	for _, f := range packs {
 		chunks, err := o.Packs.Carve(f)
-		found = append(found, chunks...)
 		if err != nil {
 			return nil, err
 		}
+		found = append(found, chunks...)
 	}
 	return found, nil
 }

@@ -54,7 +54,9 @@ func (p *logPass) run(from *replayer) (err error) {
 	if from.m == nil {
 		return errNoCheckpoint
 	}
-	p.m, p.last, p.term = from.m, from.lastIndex, from.m.Term()
+	p.m = from.m
+	p.last = from.lastIndex
+	p.term = from.m.Term()
 	p.unproven = map[string]uint64{}
 	index := audit{o: p.o}
 	pull, stop := iter.Pull(index.indexRecords)
@@ -73,7 +75,8 @@ func (p *logPass) run(from *replayer) (err error) {
 	if c := p.o.Store.AtOrBefore(^uint64(0)); c != nil {
 		synced = max(synced, c.Index)
 	}
-	for p.skipIndexTo(p.last + 1); p.last < synced || p.hasNext; {
+	p.skipIndexTo(p.last + 1)
+	for p.last < synced || p.hasNext {
 		if err := p.passLost(); err != nil {
 			return err
 		}
@@ -117,6 +120,7 @@ func (p *logPass) passFrame(f *commitlog.Frame, guess []byte) error {
 	indexed := p.takeIndexed()
 	data := f.Data
 	if f.Damaged {
+		// Wider corruption can mimic one wrong byte, so a matching checksum alone does not prove the guess.
 		if !isPlausible(f, guess, indexed) {
 			return p.salvageParts(indexed)
 		}
@@ -134,7 +138,8 @@ func (p *logPass) passFrame(f *commitlog.Frame, guess []byte) error {
 	for i := 0; i < len(batches) && p.onBatch != nil; i++ {
 		// A guess may be wrong, so only the index vouches for records, and only for unchanged ones.
 		stored := f.Data[accepted[i].Pos:][:accepted[i].Len]
-		isLost := f.Damaged && len(stored) > 0 && (i >= len(indexed) || !hasChecksum(stored, &indexed[i]))
+		isProven := !f.Damaged || len(stored) == 0
+		isLost := !isProven && (i >= len(indexed) || !hasChecksum(stored, &indexed[i]))
 		if err := p.onBatch(&batches[i], isLost); err != nil {
 			return err
 		}
@@ -183,6 +188,8 @@ func (p *logPass) apply(f *commitlog.Frame, data []byte, indexed []commitlog.App
 	if p.hasNext || entry.IsControl(data) {
 		return indexed, nil
 	}
+	// Beyond the end of the index, nothing shows which parts were accepted. Appending them could bring in refused records
+	// (V2).
 	return indexed, entry.Batches(data, func(b *entry.Batch) {
 		for i, part := range b.Parts {
 			if !part.Refused && (indexed == nil || b.PartPos[i] > indexed[len(indexed)-1].Pos) {
@@ -242,18 +249,24 @@ func (p *logPass) endEntry() (err error) {
 		}
 		p.salvage = nil
 		p.m, err = p.o.machineAt(c)
+		if err != nil {
+			return err
+		}
 	}
-	return cmp.Or(err, p.progress(p.last))
+	return p.progress(p.last)
 }
 
 // visitPlaceholders visits the batches that stand for a lost one.
 func visitPlaceholders(lost pack.Batch, visit visitor) error {
-	for b := lost; b.First < lost.Next(); b.First, b.Position = b.Next(), b.PositionAfter() {
+	b := lost
+	for b.First < lost.Next() {
 		b.Count = uint32(min(lost.Next()-b.First, placeholdersPerBatch))
 		b.Records = placeholders(b.Count)
 		if err := visit(new(b)); err != nil {
 			return err
 		}
+		b.First = b.Next()
+		b.Position = b.PositionAfter()
 	}
 	return nil
 }

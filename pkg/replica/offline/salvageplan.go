@@ -55,8 +55,8 @@ func (o *Node) NeedsSalvage(v *Verdict) bool {
 	if o.Task != nil {
 		return o.IsSalvaging()
 	}
-	_, isDamaged := o.DamagedEntry(v)
-	return isDamaged || errors.As(v.Next.Refused, new(*commitlog.CorruptError))
+	_, isCorrupt := o.DamagedEntry(v)
+	return isCorrupt || errors.As(v.Next.Refused, new(*commitlog.CorruptError))
 }
 
 // Salvage finds out what is left of the node, and changes nothing. All entries count as committed. progress is as for Verify.
@@ -141,9 +141,12 @@ func (s *Salvage) examineRuns() error {
 	r := s.records
 	var all []*storedRun
 	var end record.Position
-	s.logRun = &storedRun{Run: manifest.Run{From: r.logFrom, To: r.m.Next}, isExamined: true, isLogDamaged: true, needsRepack: true}
+	s.logRun = &storedRun{Run: manifest.Run{From: r.logFrom, To: r.m.Next}, isExamined: true, isLogCorrupt: true, needsRepack: true}
 	for _, run := range append(r.runs, s.logRun) {
-		if err := cmp.Or(r.progress(0, r.through), r.examine(run)); err != nil {
+		if err := r.progress(0, r.through); err != nil {
+			return err
+		}
+		if err := r.examine(run); err != nil {
 			return err
 		}
 		if s.isReplaced(run) {
@@ -160,7 +163,8 @@ func (s *Salvage) examineRuns() error {
 	if s.HasLostSwaps {
 		s.state.AllowHoles()
 	}
-	r.runs, r.logFrom = all, end
+	r.runs = all
+	r.logFrom = end
 	return nil
 }
 
@@ -187,7 +191,10 @@ func (s *Salvage) hasSuccessors(run *storedRun) bool {
 			continue
 		}
 		for k, err := range o.Packs.AllChunks(&manifest.Run{To: math.MaxUint64, Index: f, Packs: anyPacks}) {
-			if err != nil || k.Position < run.To && k.End > run.From && !isReadable[k.Span] {
+			if err != nil {
+				return false
+			}
+			if k.Position < run.To && k.End > run.From && !isReadable[k.Span] {
 				return false
 			}
 		}
@@ -210,7 +217,7 @@ func (s *Salvage) findLosses() error {
 	}
 	for _, l := range gaps { // after a lost trim, even intact runs have gaps
 		for _, run := range r.runs {
-			if s.state.HasLostChanges && !l.IsOldest && l.after.PositionAfter() < run.To && l.before > run.From {
+			if s.state.HasLostChanges && !l.IsOldest && l.mayLieIn(run) {
 				run.needsRepack = true
 			}
 		}
@@ -256,7 +263,9 @@ func (s *Salvage) walkLog(from, to record.Position, visit visitor) error {
 		case !isLost:
 			return visit(b)
 		case r.onLost != nil:
-			return cmp.Or(visitPlaceholders(*b, r.onLost), visitPlaceholders(*b, visit))
+			if err := visitPlaceholders(*b, r.onLost); err != nil {
+				return err
+			}
 		}
 		return visitPlaceholders(*b, visit)
 	}

@@ -47,7 +47,10 @@ func (o *Node) storeDir() string {
 func (o *Node) PlanRebuildFrom(s *Salvage, cluster string) (*datadir.Task, error) {
 	t := o.Task
 	if !o.IsSalvaging() {
-		if err := cmp.Or(o.checkRebuild(cluster), o.checkVote(), o.recallNodeID()); err != nil {
+		if err := cmp.Or(o.checkRebuild(cluster), o.checkVote()); err != nil {
+			return nil, err
+		}
+		if err := o.recallNodeID(); err != nil {
 			return nil, err
 		}
 		m := s.records.m
@@ -90,6 +93,7 @@ func (o *Node) RebuildFrom(s *Salvage, t *datadir.Task, report string) error {
 	if err != nil {
 		return err
 	}
+	// A second run must not copy again: the log may already be replaced, and would overwrite the only original (V4).
 	if !o.IsSalvaging() {
 		if err := o.keepOriginals(s, o.KeptDir(t)); err != nil {
 			return fmt.Errorf("keep the original files: %w", err)
@@ -109,6 +113,8 @@ func (o *Node) RebuildFrom(s *Salvage, t *datadir.Task, report string) error {
 	if err := (&restorer{m: m, term: t.Term}).apply(entries...); err != nil {
 		return err
 	}
+	// The task makes Open read the copy. Without it, a crash in replaceLog would leave a node that starts without its
+	// records (V4).
 	if err := t.Begin(o.fs, o.dir); err != nil {
 		return err
 	}
@@ -118,7 +124,7 @@ func (o *Node) RebuildFrom(s *Salvage, t *datadir.Task, report string) error {
 	return o.endRebuild(t, h)
 }
 
-// repack writes packs for the log and the damaged runs, and puts them into the state.
+// repack writes packs for the log and the corrupt runs, and puts them into the state.
 func (s *Salvage) repack(term uint64) error {
 	s.records.progress = func(_, _ uint64) error { return nil } // it has measured the planning
 	p := repacker{records: s.records, last: manifest.Number{Term: term}}
@@ -127,7 +133,7 @@ func (s *Salvage) repack(term uint64) error {
 	}
 	var runs manifest.Runs
 	for _, run := range p.runs {
-		if !run.isDamaged() && !run.needsRepack {
+		if !run.isCorrupt() && !run.needsRepack {
 			runs = append(runs, run.readable...)
 			continue
 		}
@@ -187,7 +193,7 @@ func (o *Node) originals(s *Salvage) ([]string, error) {
 	}
 	var staying manifest.Runs
 	for _, run := range s.records.runs {
-		if !run.isDamaged() && !run.needsRepack {
+		if !run.isCorrupt() && !run.needsRepack {
 			staying = append(staying, run.readable...)
 		}
 	}

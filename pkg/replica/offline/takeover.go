@@ -26,7 +26,8 @@ func readHead(ctx context.Context, s bucket.Store) (bucket.Head, error) {
 // claim writes a head with a new token, unless another has been written since it was read. It returns the stored head.
 func claim(ctx context.Context, s bucket.Store, head bucket.Head) (bucket.Head, error) {
 	written := head.Write(ctx, s)
-	stored, err := readHead(ctx, s) // that tells the outcome, also if the response was lost
+	// Reading the head tells the outcome of the write, also if its response was lost.
+	stored, err := readHead(ctx, s)
 	switch {
 	case err == nil && stored.Token == head.Token:
 		return stored, nil
@@ -51,14 +52,14 @@ type handover struct {
 // planHandover returns nil if the cluster has no bucket.
 func (o *Node) planHandover(t *datadir.Task) (*handover, error) {
 	m, err := o.stateAt(t.Index - 1)
-	if err != nil && !errors.As(err, new(damageError)) {
+	if err != nil && !errors.As(err, new(corruptionError)) {
 		return nil, err
 	}
 	return o.planHandoverOf(m, err, t, false)
 }
 
-// planHandoverOf is planHandover for a state. damage is set if the state ends early, and hasLostChanges if it has passed lost entries.
-func (o *Node) planHandoverOf(m *machine.Machine, damage error, t *datadir.Task, hasLostChanges bool) (_ *handover, err error) {
+// planHandoverOf is planHandover for a state. corruption is set if the state ends early, and hasLostChanges if it has passed lost entries.
+func (o *Node) planHandoverOf(m *machine.Machine, corruption error, t *datadir.Task, hasLostChanges bool) (_ *handover, err error) {
 	hasBucket := o.EvictedTo != "" || m != nil && m.Manifest().Bucket.Tokens != ""
 	switch {
 	case !hasBucket && o.bucket == nil:
@@ -68,8 +69,8 @@ func (o *Node) planHandoverOf(m *machine.Machine, damage error, t *datadir.Task,
 			"If the bucket is gone permanently, or no longer in use, give -without-bucket")
 	case o.bucket == nil:
 		return &handover{state: manifest.Bucket{Term: t.Term}}, nil
-	case damage != nil:
-		return nil, fmt.Errorf("this node cannot take the bucket over, so use another survivor or logd restore: %w", damage)
+	case corruption != nil:
+		return nil, fmt.Errorf("this node cannot take the bucket over, so use another survivor or logd restore: %w", corruption)
 	case !hasBucket && !hasLostChanges:
 		return nil, errors.New("this node knows of no bucket. Omit -take-over or, if its cluster had one, use logd restore")
 	}
@@ -81,11 +82,13 @@ func (o *Node) planHandoverOf(m *machine.Machine, damage error, t *datadir.Task,
 	if err := o.bucket.checkSuccessor(&h.head, m, t, hasLostChanges); err != nil {
 		return nil, err
 	}
-	h.head.Cluster, h.head.Token = t.Cluster, rand.Text()
+	h.head.Cluster = t.Cluster
+	h.head.Token = rand.Text()
 	h.state.Term = t.Term
 	h.state.Tokens = h.head.Token
 	h.state.PointIndex = 0
 	h.state.PointAt = 0
+	// A full follower evicts more than its own state calls uploaded. The new cluster would take such packs for lost.
 	for f := range h.runs.Files {
 		if !o.Packs.Has(f) && o.bucket.has(f) {
 			h.state.Uploaded = later(h.state.Uploaded, f.Number)

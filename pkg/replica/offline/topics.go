@@ -41,13 +41,15 @@ type Table struct {
 // State returns the state as of the given commit index, or of the last entry before corruption.
 func (o *Node) State(commit uint64) (s State, _ error) {
 	m, commit, err := o.committedState(commit)
-	if errors.As(err, new(damageError)) {
+	if errors.As(err, new(corruptionError)) {
 		err = nil
 	}
 	if err != nil || m == nil {
 		return s, err
 	}
-	s.Format, s.Lowest, s.Manifest = m.Format(), m.Lowest, m.Manifest()
+	s.Format = m.Format()
+	s.Lowest = m.Lowest
+	s.Manifest = m.Manifest()
 	for name, rows := range m.Tables {
 		s.Tables = append(s.Tables, Table{name, rows})
 	}
@@ -61,7 +63,8 @@ func (o *Node) State(commit uint64) (s State, _ error) {
 func (o *Node) topicsWithLowest(m *machine.Machine, commit uint64) (_ []Topic, err error) {
 	topics := o.topicsOf(m)
 	search := newLowestSearch(topics)
-	if o.searchPacks(m, search) {
+	isRestInLog := o.searchPacks(m, search)
+	if isRestInLog {
 		err = o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
 			search.observe(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
 			return nil
@@ -69,8 +72,9 @@ func (o *Node) topicsWithLowest(m *machine.Machine, commit uint64) (_ []Topic, e
 	}
 	if err == nil && len(search) > 0 {
 		x := exporter{records: o.recordsOf(m, commit, nil), node: o, topics: topics, begin: floorOf(topics)}
-		if err = x.findFirst(0); errors.As(err, new(damageError)) {
-			err = nil // list the topics even if the log is damaged
+		err = x.findFirst(0)
+		if errors.As(err, new(corruptionError)) {
+			err = nil // list the topics even if the log is corrupt
 		}
 	}
 	includeFirstHoles(topics)
@@ -107,15 +111,15 @@ func (o *Node) startOfChunk(runs manifest.Runs, t *Topic) (*pack.Batch, error) {
 	return nil, nil
 }
 
-// damageError reports that the state machine cannot get past an entry.
-type damageError struct{ index uint64 }
+// corruptionError reports that the state machine cannot get past an entry.
+type corruptionError struct{ index uint64 }
 
-func (e damageError) Error() string {
+func (e corruptionError) Error() string {
 	return fmt.Sprintf("entry %d is corrupt or missing; logd inspect verify shows the details", e.index)
 }
 
-// stateAt returns the state machine as of the given commit index. With a damageError it returns the state before the
-// damage, or nil if that is unknown.
+// stateAt returns the state machine as of the given commit index. With a corruptionError it returns the state before the
+// corruption, or nil if that is unknown.
 func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 	r, err := o.replayerBefore(commit+1, false)
 	if err != nil {
@@ -123,6 +127,7 @@ func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 	}
 	m := r.m
 	err = o.replayCommitted(r, commit, func(*Entry) error { return nil })
+	// A machine that has failed within an entry has applied only a part of it.
 	if r.failed {
 		m = nil
 	}
@@ -130,7 +135,7 @@ func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 }
 
 // replayCommitted passes the entries up to the commit index to the callback, and stops early if the callback returns
-// errStopWalk. It returns a damageError at the first entry that it cannot apply.
+// errStopWalk. It returns a corruptionError at the first entry that it cannot apply.
 func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) error) error {
 	applied := r.lastIndex
 	if r.m != nil && applied >= commit {
@@ -138,7 +143,7 @@ func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) err
 	}
 	err := o.replay(r, func(e *Entry) error {
 		if r.m == nil {
-			return damageError{applied + 1}
+			return corruptionError{applied + 1}
 		}
 		applied = e.Index
 		if err := each(e); err != nil || applied < commit {
@@ -149,7 +154,7 @@ func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) err
 	if errors.Is(err, errStopWalk) {
 		return nil
 	}
-	return cmp.Or[error](err, damageError{applied + 1})
+	return cmp.Or[error](err, corruptionError{applied + 1})
 }
 
 // topicsOf returns the topics of m, sorted by name. If a topic's lowest offset can only be found from its batches,
@@ -161,6 +166,7 @@ func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
 	}
 	for t := range m.Topics() {
 		t.Floor = max(t.Floor, m.Lowest)
+		// Older formats have no packs, so no record precedes the log.
 		if m.Format() < entry.FormatTables {
 			t.Floor = max(t.Floor, o.logStart())
 		}

@@ -2,7 +2,6 @@ package offline
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -37,7 +36,7 @@ func (r *restorer) transfer(ctx context.Context) (err error) {
 		if err != nil || bad == nil {
 			return err
 		}
-		// A running cluster may have deleted them as obsolete.
+		// A running cluster may have deleted the bad objects as obsolete. Its newer point then loses nothing.
 		newer := *r
 		if err := newer.readBuckets(ctx); err != nil {
 			return err
@@ -70,7 +69,11 @@ func (r *restorer) prepareDisk() (err error) {
 	}
 	runs := r.m.Manifest().Runs
 	_, err = r.disk.Remove(manifest.Number{Term: math.MaxUint64}, runs, func(manifest.Number) bool { return true })
-	if err = cmp.Or(err, r.disk.Sync()); err != nil {
+	if err != nil {
+		return err
+	}
+	// A killed run may have left files whose names are not durable, and this run will not download them again.
+	if err := r.disk.Sync(); err != nil {
 		return err
 	}
 	var needed uint64
@@ -127,7 +130,9 @@ func (r *restorer) transferFiles(ctx context.Context) (bad []manifest.File, _ er
 			defer mu.Unlock()
 			r.transferred[f] = err == nil
 			if bucket.IsBad(err) {
-				bad, r.out.BadObjects, err = append(bad, f), append(r.out.BadObjects, err.Error()), nil
+				bad = append(bad, f)
+				r.out.BadObjects = append(r.out.BadObjects, err.Error())
+				err = nil
 			}
 			done += cost(f)
 			if r.Progress != nil {
@@ -144,7 +149,8 @@ func (r *restorer) transferFiles(ctx context.Context) (bad []manifest.File, _ er
 func (r *restorer) transferFile(ctx context.Context, f manifest.File) error {
 	err := context.Cause(ctx)
 	if err == nil && r.disk.Check(f) != nil {
-		if err = r.source.check(f); err == nil && r.isLocal(f) {
+		err = r.source.check(f)
+		if err == nil && r.isLocal(f) {
 			err = r.disk.Download(ctx, f)
 		}
 	}
@@ -159,6 +165,7 @@ func (r *restorer) transferFile(ctx context.Context, f manifest.File) error {
 	if err := r.supplyTarget(ctx, f); err != nil {
 		return err
 	}
+	// The journal follows the verified copy, since a further run trusts it.
 	return r.copies.add(f)
 }
 
@@ -167,8 +174,10 @@ func (r *restorer) supplyTarget(ctx context.Context, f manifest.File) error {
 	if err := r.target.check(f); !bucket.IsBad(err) {
 		return err
 	}
-	if c, ok := r.To.(bucket.Copier); ok && !r.disk.Has(f) && c.Copy(ctx, r.From, pack.ObjectOf(f)) == nil {
-		return nil
+	if c, ok := r.To.(bucket.Copier); ok && !r.disk.Has(f) {
+		if err := c.Copy(ctx, r.From, pack.ObjectOf(f)); err == nil {
+			return nil
+		}
 	}
 	return r.upload(ctx, f) // the target's credentials need not reach the source
 }
@@ -184,7 +193,8 @@ func (r *restorer) upload(ctx context.Context, f manifest.File) (err error) {
 	if err != nil {
 		return err
 	}
-	if err = r.To.Put(ctx, pack.ObjectOf(f), bytes.NewReader(data.Bytes())); bucket.IsBad(err) {
+	err = r.To.Put(ctx, pack.ObjectOf(f), bytes.NewReader(data.Bytes()))
+	if bucket.IsBad(err) {
 		return fmt.Errorf("upload: %s", err.Error()) // it must not pass for a bad object of the source
 	}
 	return err

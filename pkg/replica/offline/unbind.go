@@ -33,6 +33,7 @@ func (o *Node) Unbind(cluster string) error {
 	case err != nil:
 		return fmt.Errorf("cannot tell whether this node has state: %w", err)
 	case len(o.findings) > 0:
+		// A corrupt file may have had a vote or an entry.
 		return fmt.Errorf("cannot tell whether this node has state: %s: %s", o.findings[0].Path, o.findings[0].What)
 	case hasState:
 		return ErrInCluster

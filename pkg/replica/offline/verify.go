@@ -66,7 +66,9 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 	o.checkIdentity(a)
 	o.checkSmallFiles()
 	a.v.start = o.Store.Log.Start.Index
-	a.v.Findings, a.v.Next, a.v.RebuildRisk = o.findings, next, cmp.Or(a.v.RebuildRisk, a.rebuildRisk())
+	a.v.Findings = o.findings
+	a.v.Next = next
+	a.v.RebuildRisk = cmp.Or(a.v.RebuildRisk, a.rebuildRisk())
 	if a.v.RebuildRisk == "" && a.v.Lost != nil {
 		a.v.RebuildRisk = describeLosses(a.v.Lost)
 	}
@@ -77,7 +79,8 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 // repair. A torn write at the log's end does not count.
 func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
 	for _, f := range v.Findings {
-		if f.Index <= v.Next.Last && (f.Kind == commitlog.FindMissing || isAboutFrame(f) && f.Index > o.Store.Log.Start.Index) {
+		isAboutEntry := f.Kind == commitlog.FindMissing || isAboutFrame(f) && f.Index > o.Store.Log.Start.Index
+		if isAboutEntry && f.Index <= v.Next.Last {
 			return f, true
 		}
 	}
@@ -131,6 +134,7 @@ func (a *audit) checkFrame(f *commitlog.Frame) error {
 	a.v.Entries++
 	a.v.Bytes += int64(len(f.Data))
 	if f.Index != a.replayed+1 {
+		// A replay across a gap would report intact checkpoints and offsets as wrong.
 		a.m = nil
 		a.replayed = f.Index - 1
 		a.compareCheckpoints()
@@ -178,7 +182,7 @@ func (a *audit) reportUndecodable(f *commitlog.Frame, err error) {
 	a.o.addFinding(commitlog.Finding{Kind: FindEntry, Path: path.Join(a.o.dir, "log", f.Segment), Place: f.Place, Index: f.Index, What: err.Error()})
 }
 
-// compare checks a batch against the offset index. An index that ends early is not damage, because the node
+// compare checks a batch against the offset index. An index that ends early is not corruption, because the node
 // publishes the rest again when it applies the entries.
 func (a *audit) compare(b *commitlog.Applied, f *commitlog.Frame) {
 	for a.hasRecord && a.rec.FirstOffset < b.FirstOffset {
@@ -230,11 +234,18 @@ func (a *audit) compareCheckpoints() {
 func (a *audit) compareState(c *raftstore.CheckpointInfo) error {
 	stored := sha256.New()
 	replayed := sha256.New()
-	err := a.o.Store.ReadState(c, func(state io.Reader) error { _, err := io.Copy(stored, state); return err })
-	if err = errors.Join(err, a.m.Snapshot().Write(replayed)); err == nil && !bytes.Equal(stored.Sum(nil), replayed.Sum(nil)) {
+	readErr := a.o.Store.ReadState(c, func(state io.Reader) error {
+		_, err := io.Copy(stored, state)
+		return err
+	})
+	writeErr := a.m.Snapshot().Write(replayed)
+	if err := errors.Join(readErr, writeErr); err != nil {
+		return err
+	}
+	if !bytes.Equal(stored.Sum(nil), replayed.Sum(nil)) {
 		return errors.New("its state differs from the result of replaying the entries up to it")
 	}
-	return err
+	return nil
 }
 
 func (a *audit) reportCheckpoint(c *raftstore.CheckpointInfo, what string) {
@@ -270,8 +281,8 @@ func (a *audit) checkPacks() (err error) {
 		}
 	}
 	for f := range m.Manifest().Runs.Files {
-		a.v.Packs = a.v.Packs + 1
-		a.v.PackBytes = a.v.PackBytes + f.Size
+		a.v.Packs++
+		a.v.PackBytes += f.Size
 	}
 	r := a.o.recordsOf(m, m.Applied, a.progress)
 	a.v.Lost, err = r.losses()
@@ -317,10 +328,11 @@ func (a *audit) rebuildRisk() string {
 // checkIdentity compares the node's and the cluster's id with the log.
 func (o *Node) checkIdentity(a *audit) {
 	cluster := path.Join(o.dir, datadir.ClusterIDFile)
+	knowsBoth := a.m != nil && a.m.Cluster != "" && o.Cluster != ""
 	switch {
 	case o.Cluster == "" && a.replayed > 0:
 		o.report(FindCluster, cluster, 0, "missing or corrupt, but there is a log")
-	case a.m != nil && a.m.Cluster != "" && o.Cluster != "" && a.m.Cluster != o.Cluster && o.Task == nil:
+	case knowsBoth && a.m.Cluster != o.Cluster && o.Task == nil: // a rebuild changes the log before the file
 		o.report(FindCluster, cluster, 0, fmt.Sprintf("it says %s, but the log is of cluster %s", o.Cluster, a.m.Cluster))
 	}
 	if o.suffix != "" && o.NodeID == "" && a.replayed > 0 {

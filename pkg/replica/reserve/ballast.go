@@ -51,7 +51,10 @@ func ballastSize(segment, state uint64) int64 {
 func (b *ballast) resize(size int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.size, b.isFullSize = size, b.isFullSize && size == b.size
+	if size != b.size {
+		b.size = size
+		b.isFullSize = false
+	}
 }
 
 // grow gives the file its full size. It does nothing during the pause of a shrink, if the file would
@@ -63,8 +66,14 @@ func (b *ballast) grow() error {
 		return nil
 	}
 	free, err := b.fs.Free(b.dir)
-	if left := int64(min(free, 1<<62)) - b.size; err != nil || left < b.size || left < b.segment && left+b.size >= b.segment {
+	if err != nil {
 		return err
+	}
+	// The ballast must not itself fill the disk, or keep the log from storing the entries that free space.
+	left := int64(min(free, 1<<62)) - b.size
+	displacesSegment := left < b.segment && left+b.size >= b.segment
+	if left < b.size || displacesSegment {
+		return nil
 	}
 	f, err := b.fs.OpenReadWrite(b.path())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -104,9 +113,14 @@ func (b *ballast) shrink(pause time.Duration) bool {
 	}
 	defer f.Close()
 	size, err := f.Size()
-	if err != nil || size == 0 || f.Truncate(max(size-max(b.size/ballastSteps, 1), 0)) != nil {
+	if err != nil || size == 0 {
 		return false
 	}
+	step := max(b.size/ballastSteps, 1)
+	if err := f.Truncate(max(size-step, 0)); err != nil {
+		return false
+	}
+	// Without the pause, the next check could take the space back before the caller has used it.
 	if at := time.Now().Add(pause); at.After(b.growAt) {
 		b.growAt = at
 	}
@@ -116,7 +130,11 @@ func (b *ballast) shrink(pause time.Duration) bool {
 
 // growBallast restores the ballast file, and logs the first failure that is not a full disk. Only Run calls it.
 func (d *Disk) growBallast() {
-	if err := d.ballast.grow(); err != nil && !vfs.IsFull(err) && !d.checkFailed && !d.hasWarnedOfBallast {
+	err := d.ballast.grow()
+	if err == nil || vfs.IsFull(err) {
+		return
+	}
+	if !d.checkFailed && !d.hasWarnedOfBallast {
 		d.hasWarnedOfBallast = true
 		d.cfg.Logger.Warn("could not allocate the ballast file, so retention cannot free a completely full disk", "err", err)
 	}
@@ -127,7 +145,11 @@ func (d *Disk) growBallast() {
 func (d *Disk) WithBallast(write func() error) error {
 	err := write()
 	parts := 0
-	for ; parts < ballastSteps && files.MentionsDiskFull(err) && d.ballast.shrink(ballastPause); parts++ {
+	for parts < ballastSteps && files.MentionsDiskFull(err) {
+		if !d.ballast.shrink(ballastPause) {
+			break
+		}
+		parts++
 		err = write()
 	}
 	if parts > 0 {

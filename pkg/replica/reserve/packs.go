@@ -16,7 +16,7 @@ const unlimited = 1 << 60
 // supply is the space that packs may take, by its source.
 type supply struct {
 	free, ballast, spare int64
-	room                 int64 // as in Disk
+	available            int64 // as in Disk
 }
 
 func (s supply) total() int64 { return s.free + s.ballast + s.spare }
@@ -32,10 +32,11 @@ func (d *Disk) supply() supply {
 	segment := int64(d.cfg.Segment)
 	state := int64(d.cfg.StateBytes())
 	s := supply{free: int64(min(free, unlimited))}
-	s.room = s.free + st.Unused
+	s.available = s.free + st.Unused
 	if st.Spare {
 		s.spare = segment
 	}
+	// A pack frees nothing until its swap is in the log, so it must not take the space for that entry.
 	if st.Unused-s.spare < min(entryBytes, segment/8) {
 		if s.spare == 0 && s.free >= segment {
 			s.free -= segment
@@ -43,7 +44,7 @@ func (d *Disk) supply() supply {
 		s.spare = 0
 	}
 	beyond := d.ballast.beyond(state+state/4+min(segment, ballastBytes)/4, ballastSize(d.cfg.Segment, uint64(state)))
-	s.free = s.free + min(beyond, 0)
+	s.free += min(beyond, 0)
 	s.ballast = max(beyond, 0)
 	return s
 }
@@ -51,17 +52,22 @@ func (d *Disk) supply() supply {
 // ForPacks measures how many bytes of packs fit: at all, and above the reserve. The second is negative on a low disk.
 func (d *Disk) ForPacks() (free, surplus int64) {
 	s := d.supply()
-	return max(s.total(), 0), min(s.total(), s.room-int64(d.state.Load().reserve))
+	return max(s.total(), 0), min(s.total(), s.available-int64(d.state.Load().reserve))
 }
 
 // claim makes space for that many bytes of a pack. Plans rest on estimates, so each write has to check.
 func (d *Disk) claim(bytes int64) error {
 	s := d.supply()
 	for range ballastSteps + 1 {
+		// A write that cannot fit anyway must not use up the ballast.
 		if s.free >= bytes || s.total() < bytes {
 			break
 		}
-		if s.ballast == 0 || !d.ballast.shrink(checkInterval) { // it must soon be back for the next emergency
+		hasShrunk := false
+		if s.ballast > 0 {
+			hasShrunk = d.ballast.shrink(checkInterval) // it must soon be back for the next emergency
+		}
+		if !hasShrunk {
 			if err := d.cfg.Log.DropSpare(); err != nil {
 				return err
 			}
@@ -89,10 +95,15 @@ func (p packFS) write(bytes int, op func() error) error {
 	if err != nil {
 		return err
 	}
-	if err = op(); vfs.IsFull(err) && p.d.claim(p.d.supply().free+1) == nil {
-		return op()
+	err = op()
+	if !vfs.IsFull(err) {
+		return err
 	}
-	return err
+	// Claiming one byte more than is free releases a further part of the ballast, or the spare segment.
+	if p.d.claim(p.d.supply().free+1) != nil {
+		return err
+	}
+	return op()
 }
 
 func (p packFS) MkdirAll(dir string) error {
@@ -101,7 +112,11 @@ func (p packFS) MkdirAll(dir string) error {
 
 func (p packFS) Create(name string) (vfs.File, error) {
 	f := packFile{fs: p}
-	if err := p.write(0, func() (err error) { f.File, err = p.FS.Create(name); return err }); err != nil {
+	err := p.write(0, func() (err error) {
+		f.File, err = p.FS.Create(name)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	return f, nil
@@ -113,6 +128,9 @@ type packFile struct {
 }
 
 func (f packFile) WriteAt(b []byte, at int64) (n int, err error) {
-	err = f.fs.write(len(b), func() (err error) { n, err = f.File.WriteAt(b, at); return err })
+	err = f.fs.write(len(b), func() (err error) {
+		n, err = f.File.WriteAt(b, at)
+		return err
+	})
 	return n, err
 }

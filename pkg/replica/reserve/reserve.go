@@ -1,4 +1,5 @@
 // Package reserve keeps a node from filling its disk (I22 in replica's DESIGN.md).
+// It belongs to the replica's leader layer.
 package reserve
 
 import (
@@ -45,22 +46,22 @@ type Config struct {
 }
 
 // Disk watches the free space on this node's disk, so that the node acts before the disk is full. There are three
-// levels. To return to a higher level, the room must exceed the threshold by an eighth of the reserve:
+// levels. To return to a higher level, the available space must exceed the threshold by an eighth of the reserve:
 //
-//	room ≥ reserve        nothing is refused
+//	above the reserve     nothing is refused
 //	low: below it         the node tells its leader, which accepts records only while
 //	                      it and a majority of voters are above the reserve;
 //	                      a follower still accepts all entries, since each segment
 //	                      of records is followed by retention that frees as much
 //	critical: below half  a follower takes entries without records only, and the
-//	                      few records that were on their way (lastRecordBytes)
+//	                      few records that were in flight (lastRecordBytes)
 //
 // Cursor commits and queue acknowledgements are accepted as long as the leader and a majority can still append an
 // eighth of the reserve. That much must be left either in preallocated space, or after allocating a new segment. This
 // last eighth is kept for the entries that free space.
 //
-// Room is the filesystem's free space plus the space that the log has preallocated, which no other program
-// can take.
+// The available space is the filesystem's free space plus the space that the log has preallocated, which no other
+// program can take.
 type Disk struct {
 	cfg         Config
 	ballast     ballast
@@ -101,23 +102,23 @@ func New(cfg Config) *Disk {
 }
 
 // State returns the free bytes and the reserve at the last check, and whether the node is below its reserve.
-func (d *Disk) State() (room, reserve uint64, low bool) {
+func (d *Disk) State() (available, reserve uint64, low bool) {
 	s := d.state.Load()
-	return s.room, s.reserve, s.low
+	return s.available, s.reserve, s.low
 }
 
 // diskState is the result of one check of the disk. It is immutable.
 type diskState struct {
-	room, reserve uint64 // bytes
-	preallocated  uint64 // the part of room that is in the log's files
-	low, critical bool
+	available, reserve uint64 // bytes
+	preallocated       uint64 // the part of available that is in the log's files
+	low, critical      bool
 }
 
 // defaultReserve returns the default reserve: four segments and at least 256 MiB, but at most a quarter of the
-// used space plus the room, so that a small disk is usable. It is never less than one segment and four
+// used space plus the available space, so that a small disk is usable. It is never less than one segment and four
 // checkpoints, which every log needs. Freeing space needs a pack on top of that.
-func defaultReserve(room, used, segment, state, pack uint64) uint64 {
-	return max(min(max(typicalReserve, 4*segment), (room+used)/4), segment+4*max(state, raftstore.SmallBytes)) + min(pack, (room+used)/8)
+func defaultReserve(available, used, segment, state, pack uint64) uint64 {
+	return max(min(max(typicalReserve, 4*segment), (available+used)/4), segment+4*max(state, raftstore.SmallBytes)) + min(pack, (available+used)/8)
 }
 
 // Run checks the free space and maintains the ballast file, until stop is closed.
@@ -138,7 +139,7 @@ func (d *Disk) Run(stop <-chan struct{}) {
 	}
 }
 
-// check measures the room and logs changes. If it cannot measure, it keeps the last state, and a full disk
+// check measures the available space and logs changes. If it cannot measure, it keeps the last state, and a full disk
 // shows at the next write.
 func (d *Disk) check() {
 	prev := d.state.Load()
@@ -156,16 +157,17 @@ func (d *Disk) check() {
 	}
 	d.checkFailed = false
 	st := d.cfg.Log.Stats()
-	state := &diskState{room: free + uint64(st.Unused), preallocated: uint64(st.Unused), reserve: d.cfg.Fixed}
+	state := &diskState{available: free + uint64(st.Unused), preallocated: uint64(st.Unused), reserve: d.cfg.Fixed}
 	if state.reserve == 0 {
 		stored, full := d.cfg.Packs()
-		state.reserve = defaultReserve(state.room, uint64(max(st.Bytes-st.Unused, 0)+stored), d.cfg.Segment, d.cfg.StateBytes(), uint64(full))
+		state.reserve = defaultReserve(state.available, uint64(max(st.Bytes-st.Unused, 0)+stored), d.cfg.Segment, d.cfg.StateBytes(), uint64(full))
 	}
 	isBelow := func(wasBelow bool, bound uint64) bool {
+		// Without this margin, a disk near a threshold would change its level at each check.
 		if wasBelow {
 			bound += state.reserve / 8
 		}
-		return state.room < bound
+		return state.available < bound
 	}
 	state.low = isBelow(prev.low, state.reserve)
 	state.critical = isBelow(prev.critical, state.reserve/2)
@@ -174,7 +176,7 @@ func (d *Disk) check() {
 		d.refusedIndex.Store(0)
 	}
 	d.state.Store(state)
-	d.diskFree.Set(float64(state.room))
+	d.diskFree.Set(float64(state.available))
 	d.diskReserve.Set(float64(state.reserve))
 	d.diskLow.Set(0)
 	if state.low {
@@ -183,7 +185,7 @@ func (d *Disk) check() {
 	if state.low == prev.low && state.critical == prev.critical {
 		return
 	}
-	args := []any{"dir", d.cfg.Dir, "free", state.room, "reserve", state.reserve}
+	args := []any{"dir", d.cfg.Dir, "free", state.available, "reserve", state.reserve}
 	switch {
 	case state.critical:
 		d.cfg.Logger.Error("disk almost full: this node accepts no more records; free up space on its disk", args...)
@@ -197,7 +199,8 @@ func (d *Disk) check() {
 // Note counts size bytes of accepted records. It requests an early check after each 1/checksPerReserve of the
 // reserve, since the reserve could otherwise be gone by the next check. It does not wait.
 func (d *Disk) Note(size int64) {
-	if n := d.uncheckedBytes.Add(size); uint64(n) < d.state.Load().reserve/checksPerReserve {
+	unchecked := d.uncheckedBytes.Add(size)
+	if uint64(unchecked) < d.state.Load().reserve/checksPerReserve {
 		return
 	}
 	d.uncheckedBytes.Store(0)
@@ -210,21 +213,21 @@ func (d *Disk) IsLow() bool { return d.state.Load().low }
 // IsTight reports whether this node is so near its reserve that it should keep no record both in its log and in a pack.
 func (d *Disk) IsTight() bool {
 	s := d.state.Load()
-	return s.reserve > 0 && s.room < s.reserve+max(s.reserve, 2*d.cfg.Segment)
+	return s.reserve > 0 && s.available < s.reserve+max(s.reserve, 2*d.cfg.Segment)
 }
 
 // Missing returns how many bytes must be freed for this node to be above its reserve again.
 func (d *Disk) Missing() uint64 {
 	if s := d.state.Load(); s.low {
-		return s.reserve + s.reserve/8 - s.room
+		return s.reserve + s.reserve/8 - s.available
 	}
 	return 0
 }
 
-// IsExhausted reports whether this node has no room even for cursor commits and queue acknowledgements.
+// IsExhausted reports whether this node has no space even for cursor commits and queue acknowledgements.
 func (d *Disk) IsExhausted() bool {
 	s := d.state.Load()
-	return s.preallocated < s.reserve/8 && s.room < d.cfg.Segment+s.reserve/8
+	return s.preallocated < s.reserve/8 && s.available < d.cfg.Segment+s.reserve/8
 }
 
 // IsRefusing reports whether Admit has refused records, and the log's last index has not changed since.
@@ -241,11 +244,13 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 		}
 	}
 	d.Note(size)
-	if !d.state.Load().critical {
+	// Entries without records always pass, since they include the deletions that free the disk.
+	if size == 0 || !d.state.Load().critical {
 		return nil
 	}
 	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
-	if size > 0 && d.bytesWhileCritical.Add(size) > lastRecordBytes {
+	accepted := d.bytesWhileCritical.Add(size)
+	if accepted > lastRecordBytes {
 		d.bytesWhileCritical.Add(-size)
 		d.refusedIndex.Store(last + 1)
 		return raftnet.ErrRefused

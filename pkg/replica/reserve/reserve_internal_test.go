@@ -16,11 +16,11 @@ import (
 
 func TestANodeIsSpentOnlyIfLittleCanBeAppended(t *testing.T) {
 	for state, want := range map[diskState]bool{
-		{reserve: 72, room: 69, preallocated: 60}: false,
-		{reserve: 72, room: 69, preallocated: 8}:  true,
-		{reserve: 256, room: 96}:                  false,
-		{reserve: 256, room: 95}:                  true,
-		{}:                                        false, // the disk could not be measured
+		{reserve: 72, available: 69, preallocated: 60}: false,
+		{reserve: 72, available: 69, preallocated: 8}:  true,
+		{reserve: 256, available: 96}:                  false,
+		{reserve: 256, available: 95}:                  true,
+		{}:                                             false, // the disk could not be measured
 	} {
 		d := Disk{cfg: Config{Segment: 64}}
 		d.state.Store(&state)
@@ -45,7 +45,7 @@ func TestTheBallastDoesNotGrowBackAtOnce(t *testing.T) {
 	})
 }
 
-func TestTheBallastLeavesRoomForTheLastSegment(t *testing.T) {
+func TestTheBallastLeavesSpaceForTheLastSegment(t *testing.T) {
 	for free, want := range map[int64]int64{15: 0, 16: 8, 63: 8, 64: 0, 71: 0, 72: 8} {
 		disk, err := faultfs.NewQuota(memfs.New(), "/", free)
 		require.NoError(t, err)

@@ -26,6 +26,7 @@ func (s *Store) Replace(ctx context.Context, name string, data []byte, version s
 	if err != nil && !bucket.IsBad(err) {
 		return err
 	}
+	// The object has really changed, so the spelling was not the reason.
 	if current != version {
 		return refusal
 	}

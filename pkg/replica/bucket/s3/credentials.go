@@ -24,22 +24,22 @@ type keyring struct {
 	source   string
 	fetch    fetcher
 	fetching *semaphore.Weighted
-	current  atomic.Pointer[key]
+	current  atomic.Pointer[accessKey]
 }
 
-type key struct {
+type accessKey struct {
 	credentials.Value
 	err     error // of the last fetch
 	renewAt time.Time
 	refused atomic.Bool // by the store
 }
 
-func (k *key) isUsable() bool {
+func (k *accessKey) isUsable() bool {
 	// If the fetch has succeeded, the store judges the expiry: this clock may be wrong.
 	return k.AccessKeyID != "" && (k.err == nil || k.Expiration.IsZero() || time.Now().Before(k.Expiration))
 }
 
-func (k *key) isDue() bool { return k.refused.Load() || !time.Now().Before(k.renewAt) }
+func (k *accessKey) isDue() bool { return k.refused.Load() || !time.Now().Before(k.renewAt) }
 
 func (s *Store) newKeyring(o Options) (_ *keyring, err error) {
 	r := &keyring{fetching: semaphore.NewWeighted(1)}
@@ -72,7 +72,7 @@ func (s *Store) newKeyring(o Options) (_ *keyring, err error) {
 	if env("AWS_PROFILE") != "" && o.CredentialsFile == "" {
 		s.warnf("AWS_PROFILE is ignored without the bucket's credentials_file; the credentials are from %s", r.source)
 	}
-	r.current.Store(&key{Value: first})
+	r.current.Store(&accessKey{Value: first})
 	return r, nil
 }
 
@@ -80,15 +80,17 @@ func (r *keyring) explain(err error) error {
 	return finalf("get credentials from %s: %w", r.source, err)
 }
 
-func (r *keyring) get(ctx context.Context) (*key, error) {
+func (r *keyring) get(ctx context.Context) (*accessKey, error) {
 	if k := r.current.Load(); k.isDue() {
 		if !r.fetching.TryAcquire(1) {
 			if !k.refused.Load() && k.isUsable() { // only one request waits for a slow source
 				return k, nil
-			} else if r.fetching.Acquire(ctx, 1) != nil {
+			}
+			if r.fetching.Acquire(ctx, 1) != nil {
 				return nil, r.explain(context.Cause(ctx))
 			}
 		}
+		// Another request may have renewed the credentials during the wait.
 		if r.current.Load() == k {
 			r.renew(ctx, k)
 		}
@@ -101,7 +103,7 @@ func (r *keyring) get(ctx context.Context) (*key, error) {
 	return k, nil
 }
 
-func (r *keyring) renew(ctx context.Context, old *key) {
+func (r *keyring) renew(ctx context.Context, old *accessKey) {
 	limited, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	v, err := r.fetch(limited)
@@ -110,10 +112,10 @@ func (r *keyring) renew(ctx context.Context, old *key) {
 	}
 	switch {
 	case err == nil:
-		r.current.Store(&key{Value: v, renewAt: time.Now().Add(max(time.Until(v.Expiration)/2, renewInterval))})
+		r.current.Store(&accessKey{Value: v, renewAt: time.Now().Add(max(time.Until(v.Expiration)/2, renewInterval))})
 	case errors.Is(err, errOtherIdentity): // the last good key is not the identity that the file names now
-		r.current.Store(&key{err: err, renewAt: time.Now().Add(renewInterval)})
+		r.current.Store(&accessKey{err: err, renewAt: time.Now().Add(renewInterval)})
 	case ctx.Err() == nil || old.isUsable(): // one caller's cancellation must not fail the others
-		r.current.Store(&key{Value: old.Value, err: err, renewAt: time.Now().Add(max(time.Until(old.Expiration)/10, renewInterval))})
+		r.current.Store(&accessKey{Value: old.Value, err: err, renewAt: time.Now().Add(max(time.Until(old.Expiration)/10, renewInterval))})
 	}
 }

@@ -67,7 +67,10 @@ func parseCredentials(text, wanted string) (credentials.Value, error) {
 	names := slices.Sorted(maps.Keys(profiles))
 	if len(names) == 1 && (wanted == "" || names[0] == "") {
 		wanted = names[0]
-	} else if wanted = cmp.Or(wanted, "default"); len(names) > 0 && profiles[wanted] == nil {
+	} else if wanted == "" {
+		wanted = "default"
+	}
+	if len(names) > 0 && profiles[wanted] == nil {
 		return credentials.Value{}, fmt.Errorf("the profile %q has no key; set AWS_PROFILE to one of %.40q", wanted, names)
 	}
 	if setting := otherIdentity(profiles[wanted]); setting != "" {

@@ -43,11 +43,15 @@ func (d *download) accept(x *exchange) error {
 	etag, err := x.etag()
 	if err != nil {
 		return err
-	} else if d.etag != "" && etag != d.etag {
+	}
+	// A resumed read would otherwise join the bytes of two objects.
+	if d.etag != "" && etag != d.etag {
 		return finalf("the object was replaced while it was read; try again")
 	}
 	d.etag = etag
-	first, size := int64(0), x.response.ContentLength // if the store ignores Range
+	// A store that ignores Range sends the whole object.
+	var first int64
+	size := x.response.ContentLength
 	if got := x.response.Header.Get("Content-Range"); got != "" || x.response.StatusCode != http.StatusOK {
 		size = -1 // it may be given as *
 		if n, _ := fmt.Sscanf(got, "bytes %d-%d/%d", &first, new(int64), &size); n < 2 || first != d.at {
@@ -69,7 +73,7 @@ func (d *download) Read(p []byte) (n int, err error) {
 		}
 		n, err = d.x.Read(p[:min(int64(len(p)), d.end-d.at)])
 		if n > 0 {
-			d.at = d.at + int64(n)
+			d.at += int64(n)
 			d.cuts = 0
 		}
 		if d.at == d.end {

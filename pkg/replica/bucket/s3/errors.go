@@ -49,7 +49,7 @@ func (x *exchange) parseError(body []byte) error {
 	}
 	e.op = x.op
 	e.status = x.response.StatusCode
-	e.Message = strings.TrimSuffix(redact(e.Message, x.key.SecretAccessKey, x.key.SessionToken), ".")
+	e.Message = strings.TrimSuffix(redact(e.Message, x.accessKey.SecretAccessKey, x.accessKey.SessionToken), ".")
 	e.Region = cmp.Or(e.Region, x.response.Header.Get("X-Amz-Bucket-Region"))
 	e.remedy = x.remedy(e)
 	return e
@@ -73,6 +73,7 @@ func (e *responseError) Error() string {
 }
 
 func (e *responseError) Unwrap() error {
+	// A load balancer's 404 says nothing about the object, and callers take ErrNotFound for a certain loss.
 	isMissing := e.status == http.StatusNotFound && e.Code == "NoSuchKey"
 	switch {
 	case e.op == opReplace && (isMissing || e.status == http.StatusPreconditionFailed):
@@ -89,7 +90,7 @@ func (e *responseError) has(codes ...string) bool { return slices.Contains(codes
 
 func (e *responseError) isExpired() bool { return e.has("ExpiredToken", "TokenRefreshRequired") }
 
-func (e *responseError) blamesKey() bool {
+func (e *responseError) blamesAccessKey() bool {
 	return e.isExpired() || e.has("InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId")
 }
 
@@ -102,8 +103,9 @@ func (e *responseError) isThrottled() bool {
 }
 
 func (e *responseError) isTransient() bool {
-	// A wrong digest is damage in transit, since upload has verified the body.
-	return e.isThrottled() || e.status == http.StatusRequestTimeout || e.status >= 500 && e.status != http.StatusNotImplemented ||
+	// A wrong digest is corruption in transit, since upload has verified the body.
+	isServerFault := e.status >= 500 && e.status != http.StatusNotImplemented
+	return e.isThrottled() || e.status == http.StatusRequestTimeout || isServerFault ||
 		e.has("InternalError", "RequestTimeout", "ConditionalRequestConflict", "ConcurrentModification", "OperationAborted",
 			"IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch")
 }
@@ -111,8 +113,8 @@ func (e *responseError) isTransient() bool {
 func (x *exchange) remedy(e *responseError) string {
 	s := x.store
 	keys := "the credentials from " + s.keys.source
-	if x.key.err != nil {
-		keys += fmt.Sprintf(" (the last good ones, since renewing fails: %v)", x.key.err)
+	if x.accessKey.err != nil {
+		keys += fmt.Sprintf(" (the last good ones, since renewing fails: %v)", x.accessKey.err)
 	}
 	switch {
 	case x.response.Header.Get("X-Ms-Request-Id") != "":
@@ -125,7 +127,7 @@ func (x *exchange) remedy(e *responseError) string {
 		return fmt.Sprintf("set the region to %.40q instead of %q", e.Region, s.region)
 	case e.has("AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException"):
 		return fmt.Sprintf("check that the bucket is in the region %q", s.region)
-	case e.blamesKey():
+	case e.blamesAccessKey():
 		return "check " + keys
 	case e.has("RequestTimeTooSkewed"):
 		return fmt.Sprintf("synchronize this machine's clock: the store's time is %.40q", x.response.Header.Get("Date"))

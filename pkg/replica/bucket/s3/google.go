@@ -26,7 +26,7 @@ const (
 // errFoundGoogle has a request repeated, since Google may have ignored its headers.
 var errFoundGoogle = errors.New("the store is Google Cloud Storage, which needs other headers")
 
-func (s *Store) signForGoogle(req *http.Request, r request, k *key) *http.Request {
+func (s *Store) signForGoogle(req *http.Request, r request, k *accessKey) *http.Request {
 	switch r.op {
 	case opReplace:
 		req.Header.Set("X-Goog-If-Generation-Match", cmp.Or(r.version, "0"))
@@ -44,7 +44,7 @@ func (s *Store) signForGoogle(req *http.Request, r request, k *key) *http.Reques
 }
 
 // googleAuthorization signs a request. It is Signature Version 4 with other constants, which minio-go does not offer.
-func googleAuthorization(req *http.Request, k *key, stamp, bodyHash string) string {
+func googleAuthorization(req *http.Request, k *accessKey, stamp, bodyHash string) string {
 	const algorithm = "GOOG4-HMAC-SHA256"
 	headers := map[string]string{"host": req.Host}
 	for name := range req.Header {

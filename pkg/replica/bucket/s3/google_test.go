@@ -24,7 +24,7 @@ func TestGoogleSignature(t *testing.T) {
 	require.Equal(t, "GOOG4-HMAC-SHA256 Credential=id/20270101/auto/storage/goog4_request, "+
 		"SignedHeaders=content-type;host;x-goog-content-sha256;x-goog-date;x-goog-if-generation-match, "+
 		"Signature=a210aec3ae0fb154a33dc1198b18ae2f49505a0a254ca73b440aad8cc65be6ae",
-		googleAuthorization(req, &key{Value: credentials.Value{AccessKeyID: "id", SecretAccessKey: "secret"}}, stamp, hash))
+		googleAuthorization(req, &accessKey{Value: credentials.Value{AccessKeyID: "id", SecretAccessKey: "secret"}}, stamp, hash))
 }
 
 func TestGoogleTakesOneWriteASecond(t *testing.T) {

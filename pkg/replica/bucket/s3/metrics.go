@@ -55,7 +55,7 @@ func resultOf(err error) string {
 		return "canceled"
 	case isRefusal && e.isThrottled():
 		return "throttled"
-	case isRefusal && (e.blamesKey() || e.status == http.StatusForbidden):
+	case isRefusal && (e.blamesAccessKey() || e.status == http.StatusForbidden):
 		return "denied"
 	}
 	return "error"

@@ -186,7 +186,8 @@ func parseEndpoint(text, bucket string) (url.URL, error) {
 	}
 	defaultPorts := map[string]string{"http": ":80", "https": ":443"}
 	u, err := url.Parse(text)
-	if err != nil || defaultPorts[u.Scheme] == "" || u.Hostname() == "" || cmp.Or(strings.Trim(u.Path, "/"), bucket) != bucket {
+	hasServer := err == nil && defaultPorts[u.Scheme] != "" && u.Hostname() != ""
+	if !hasServer || cmp.Or(strings.Trim(u.Path, "/"), bucket) != bucket {
 		return url.URL{}, fmt.Errorf("the bucket's endpoint %q must be like https://host:port or http://host:port, without a path", text)
 	}
 	host := strings.TrimSuffix(strings.ToLower(u.Host), defaultPorts[u.Scheme]) // a proxy that drops it would break the signature

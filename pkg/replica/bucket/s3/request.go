@@ -75,16 +75,18 @@ func (s *Store) open(ctx context.Context, r request, accept func(*exchange) erro
 		x := &exchange{store: s, op: r.op, isGoogle: s.isGoogle.Load()}
 		err := x.send(ctx, r)
 		if err == nil {
-			if err = accept(x); err == nil {
-				return x, nil
-			}
+			err = accept(x)
+		}
+		if err == nil {
+			return x, nil
 		}
 		x.finish(err)
 		retry := isTransient(err)
 		refused, isRefusal := errors.AsType[*responseError](err)
-		if isRefusal && refused.blamesKey() && !renewed {
-			x.key.refused.Store(true)
-			retry, renewed = true, true
+		if isRefusal && refused.blamesAccessKey() && !renewed {
+			x.accessKey.refused.Store(true)
+			retry = true
+			renewed = true
 		}
 		if !retry || attempt == maxAttempts {
 			return nil, s.explain(r, err)
@@ -93,9 +95,11 @@ func (s *Store) open(ctx context.Context, r request, accept func(*exchange) erro
 		if isRefusal && refused.isThrottled() && x.isGoogle {
 			pause += googleWriteInterval
 		}
-		if ended := wait.Sleep(ctx, pause); errors.Is(err, ended) {
+		ended := wait.Sleep(ctx, pause)
+		if errors.Is(err, ended) {
 			return nil, s.explain(r, err)
-		} else if ended != nil {
+		}
+		if ended != nil {
 			return nil, fmt.Errorf("%w (then: %w)", s.explain(r, err), ended)
 		}
 	}
@@ -103,19 +107,19 @@ func (s *Store) open(ctx context.Context, r request, accept func(*exchange) erro
 
 // exchange is one HTTP request with its response, whose body it reads.
 type exchange struct {
-	store    *Store
-	op       operation
-	isGoogle bool // the request has Google's headers
-	key      *key
-	response *http.Response
-	cancel   context.CancelCauseFunc
-	cause    func() error
-	watchdog *time.Timer // runs only while the store is awaited, so a caller may pause between reads
+	store     *Store
+	op        operation
+	isGoogle  bool // the request has Google's headers
+	accessKey *accessKey
+	response  *http.Response
+	cancel    context.CancelCauseFunc
+	cause     func() error
+	watchdog  *time.Timer // runs only while the store is awaited, so a caller may pause between reads
 }
 
 func (x *exchange) send(ctx context.Context, r request) (err error) {
 	s := x.store
-	x.key, err = s.keys.get(ctx)
+	x.accessKey, err = s.keys.get(ctx)
 	ctx, x.cancel = context.WithCancelCause(ctx)
 	x.cause = func() error { return context.Cause(ctx) }
 	if err != nil {
@@ -157,17 +161,18 @@ func (x *exchange) sign(r request) *http.Request {
 	if r.op != opList {
 		u.Path += s.prefix + r.Name
 	}
-	u.RawPath, u.RawQuery = s3utils.EncodePath(u.Path), s3utils.QueryEncode(r.query)
+	u.RawPath = s3utils.EncodePath(u.Path)
+	u.RawQuery = s3utils.QueryEncode(r.query)
 	header := http.Header{"User-Agent": {"logd"}}
 	maps.Copy(header, r.header)
 	req := &http.Request{Method: r.op.method, URL: &u, Host: u.Host, Header: header, ContentLength: r.Size, ProtoMajor: 1, ProtoMinor: 1}
 	if x.isGoogle {
-		return s.signForGoogle(req, r, x.key)
+		return s.signForGoogle(req, r, x.accessKey)
 	}
-	return s.signForAmazon(req, r, x.key)
+	return s.signForAmazon(req, r, x.accessKey)
 }
 
-func (s *Store) signForAmazon(req *http.Request, r request, k *key) *http.Request {
+func (s *Store) signForAmazon(req *http.Request, r request, k *accessKey) *http.Request {
 	switch {
 	case r.op == opReplace && r.version == "":
 		req.Header.Set("If-None-Match", "*")

@@ -1,4 +1,5 @@
 // Package s3 is a bucket.Store on Amazon S3, or on a store with the same API. DESIGN.md says what it assumes of one.
+// It belongs to the replica's store layer.
 //
 // Not promised to importers outside this repository.
 package s3
@@ -51,7 +52,8 @@ func Open(o Options) (_ *Store, err error) {
 	}
 	s.isGoogle.Store(strings.HasSuffix(s.base.Hostname(), ".googleapis.com"))
 	s.transport = newTransport()
-	if err = s.trust(o.CAFile); err == nil {
+	err = s.trust(o.CAFile)
+	if err == nil {
 		s.keys, err = s.newKeyring(o)
 	}
 	if err != nil {
@@ -116,6 +118,7 @@ func (s *Store) Load(ctx context.Context, name string) (data []byte, version str
 // Delete implements bucket.Store.
 func (s *Store) Delete(ctx context.Context, name string) error {
 	err := s.call(ctx, request{op: opDelete, Object: bucket.Object{Name: name}}, func(x *exchange) error {
+		// A web page with the status 200 must not pass for a deletion, or a purge would be confirmed too early.
 		if n, _ := x.Read(make([]byte, 1)); n > 0 {
 			return notS3("has a body")
 		}
@@ -195,6 +198,7 @@ func (p *page) read(x *exchange, query url.Values) error {
 	if err := x.decode("ListBucketResult", p); err != nil {
 		return err
 	}
+	// Callers take an object that a listing lacks for missing, so a partial listing must fail.
 	if next := p.NextContinuationToken; p.IsTruncated && (next == "" || next == query.Get("continuation-token")) {
 		return finalf("the listing is incomplete, but names no next page; use a store that supports ListObjectsV2")
 	}
