@@ -169,7 +169,7 @@ func TestAWaitingReadIsAuthorizedAgain(t *testing.T) {
 	p.becomeFollower()         // a follower waits; a leader would answer that there is no such position
 	got := make(chan error, 1) // buffered, so that the goroutine never blocks
 	go func() {
-		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, WaitMs: 20_000})
+		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, Positions: true, WaitMs: 20_000})
 		got <- err
 	}()
 	require.Eventually(t, func() bool { return p.waiting() == 1 }, 20*time.Second, 5*time.Millisecond)

@@ -166,27 +166,24 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 }
 
 func TestABackupOutlastsDeletions(t *testing.T) {
-	for format := 1; format <= 3; format++ {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			r, topics := startTopicsInFormat1(t, backupPolicy), []string{"default", "gone"}[:min(format, 2)]
+	for name, isPacked := range map[string]bool{"in the log": false, "partly packed": true} {
+		t.Run(name, func(t *testing.T) {
+			r := startTopics(t, backupPolicy)
+			topics := []string{"default", "gone"}
 			var want []string
 			for i := range 4 {
 				for _, topic := range topics {
 					r.fill(topic, "x")
 					want = append(want, fmt.Sprintf("%s %d+1", topic, i))
 				}
-				if format == 3 && i == 1 {
-					require.NoError(t, r.real.Upgrade(r.ctx))
+				if isPacked && i == 1 {
 					r.real.Packer().FlushSoon()
 					require.Eventually(t, func() bool { return r.real.Topics().View().Packed > 0 }, testTimeout, time.Millisecond)
 				}
 			}
-			require.Equal(t, format, r.real.Topics().Format())
-			all, one, last := r.planBackup("").ok(t), r.planBackup("default").ok(t), r.planBackup(topics[len(topics)-1]).ok(t)
+			all, one, last := r.planBackup("").ok(t), r.planBackup("default").ok(t), r.planBackup("gone").ok(t)
 			require.NoError(t, r.real.SetLowest(r.ctx, 8))
-			if format > 1 {
-				require.NoError(t, r.real.DeleteTopic(r.ctx, "gone", 0))
-			}
+			require.NoError(t, r.real.DeleteTopic(r.ctx, "gone", 0))
 			require.Eventually(t, func() bool { return len(r.real.Topics().View().Runs) == 0 }, testTimeout, time.Millisecond)
 			require.Equal(t, want, r.fetchBackup(all).ok(t))
 			require.Len(t, r.fetchBackup(last).ok(t), 4)
@@ -199,7 +196,6 @@ func TestABackupOutlastsDeletions(t *testing.T) {
 
 func TestAnErasureEndsNoBackup(t *testing.T) {
 	r := startTopics(t, backupPolicy)
-	require.NoError(t, r.real.Upgrade(r.ctx))
 	r.fill("a", "x")
 	r.fill("b", "x")
 	unchanged := r.planBackup("").ok(t)

@@ -82,16 +82,7 @@ func TestCursorLifecycle(t *testing.T) {
 }
 
 func TestInvalidCursorFieldsAreRefused(t *testing.T) {
-	requireInvalidCursorFields(t, startTopics(t, aliceAndBob))
-}
-
-func TestInvalidCursorFieldsEnableNoTopics(t *testing.T) {
-	r := startTopicsInFormat1(t, aliceAndBob)
-	requireInvalidCursorFields(t, r)
-	require.False(t, r.real.Topics().IsEnabled())
-}
-
-func requireInvalidCursorFields(t *testing.T, r *topicRig) {
+	r := startTopics(t, aliceAndBob)
 	for req, field := range map[*logv1.TopicConsumeRequest]string{
 		{Cursor: "c", Offset: 1}: "offset", {Cursor: "c", TopicId: 1}: "topic_id", {Cursor: "c", Done: "x"}: "done",
 		{Cursor: "c", WaitMs: math.MaxUint32}: "wait_ms",
@@ -134,23 +125,16 @@ func TestAStreamTakesOverWhenTheHoldBeforeItEnds(t *testing.T) {
 	require.Equal(t, billingMoved, call(stream.Recv()).refusal(t))
 }
 
-// The switch of the format changes the tokens of an open stream.
 func TestAStreamIssuesTheTokensOfSingleReads(t *testing.T) {
-	r := startTopicsInFormat1(t, onlyOrders)
+	r := startTopics(t, onlyOrders)
 	r.fill("orders", "a")
 	stream := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
 	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "billing"})).ok(t)
 	held := call(hold.Recv()).ok(t)
-	require.False(t, held.RecordChecks)
-	plain := call(stream.Recv()).ok(t).Done
-	require.Equal(t, held.Epoch, call(record.ParseToken("", plain)).ok(t).Epoch)
-
-	require.NoError(t, r.real.Upgrade(r.ctx))
-	r.commit(plain).ok(t)
-	require.True(t, call(hold.Recv()).ok(t).RecordChecks)
+	require.True(t, held.RecordChecks)
 	r.fill("orders", "b")
 	r.fill("orders", "c")
-	for range 2 {
+	for range 3 {
 		done := call(stream.Recv()).ok(t).Done
 		require.Equal(t, call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done, done)
 		require.NotEqual(t, held.Epoch, call(record.ParseToken("", done)).ok(t).Epoch)

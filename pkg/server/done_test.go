@@ -134,15 +134,12 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 	require.Zero(t, r.queue().Lag)
 }
 
-func TestAConsumerEnablesTopicsAndADoneTokenDoesNot(t *testing.T) {
+func TestTheDoneTokenOfAMissingCursorChangesNothing(t *testing.T) {
 	const done = "orders~billing~1~1~c"
-	r := startTopicsInFormat1(t, aliceAndBob)
-	r.fill("default", "a")
+	r := startTopics(t, aliceAndBob)
 	require.Equal(t, billingMoved, call(r.alice.Produce(r.ctx, recordWithDone("out", "v", done))).refusal(t))
 	require.Equal(t, billingMoved, r.commit(done).refusal(t))
-	requireField(t, "parts", sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, groupWithDone(done)...).err)
-	require.False(t, r.real.Topics().IsEnabled())
-
-	require.Len(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "default", Queue: "q"})).ok(t).Deliveries, 1)
-	require.Len(t, r.log.With("audit: allowed", "Receive", "enables_topics=true"), 1)
+	resp := sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, groupWithDone(done)...).ok(t)
+	require.NotEmpty(t, resp.Parts[0].Error)
+	require.Equal(t, []string{"default"}, r.listed(r.root, &logv1.ListTopicsRequest{}))
 }

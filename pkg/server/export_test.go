@@ -11,3 +11,6 @@ func (s *Server) ClientsToReconnect() (n int) {
 	}
 	return n
 }
+
+// InFlight returns how many reads have begun and not ended.
+func (r *Readers) InFlight() int64 { return r.calls.Load() }

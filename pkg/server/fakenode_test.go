@@ -7,43 +7,47 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/server"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // pendingBatch is a submitted batch whose outcome the test decides.
 type pendingBatch struct {
-	batch replica.Batch
-	done  chan struct{}
-	res   replica.Result
-	err   error
+	batch    replica.Batch
+	isStored bool // false: a real replica stores the batch
+	done     chan struct{}
+	res      replica.Result
+	err      error
 }
 
 func (p *pendingBatch) Done() <-chan struct{}           { return p.done }
 func (p *pendingBatch) Result() (replica.Result, error) { return p.res, p.err }
 
-// node is a replica and its log in memory. It appends a batch at once or, if batches are held, when the test
-// settles it.
+// node is a replica without Raft, whose log is in memory. It appends a batch at once or, if batches are held, when
+// the test settles it.
 type node struct {
 	server.Replica // nil: this node has no named topics
+	tb             testing.TB
+	records        *commitlog.Log
 	topics         *catalog.Catalog
 
 	mu          sync.Mutex
-	batches     []commitlog.RecordBatch
-	next        uint64
-	lowest      uint64
-	grew        chan struct{}
+	state       *machine.Machine
 	view        replica.View
 	changed     chan struct{}
 	held        bool
@@ -60,22 +64,47 @@ type node struct {
 	ckpt        repair.Checkpoint
 	ckptState   []byte
 	confirm     func(context.Context) (record.Position, error) // what ReadIndex does, if set
-	waits       atomic.Int64                                   // how many calls are blocked in Wait
+	waits       atomic.Int64                                   // how many calls are blocked in WaitPosition
 }
 
-func newNode() *node {
+func newNode(t testing.TB) *node {
+	// Without a cache, reads copy their batches into the server's pooled memory.
+	log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log", SegmentBytes: 256 << 10, CacheBytes: 1})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, log.Close()) })
 	n := &node{
-		grew: make(chan struct{}), changed: make(chan struct{}), arrived: make(chan *pendingBatch, 1024),
+		tb: t, records: log, topics: catalog.New(log), state: machine.New(),
+		changed: make(chan struct{}), arrived: make(chan *pendingBatch, 1024),
 		view: replica.View{
 			ClusterID: cluster, Term: 4, LeaderID: selfID, Ready: true, IsLeader: true, State: replica.StateLeader,
 			Peers: []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}},
 		},
 	}
-	n.topics = catalog.New(plainLog{node: n})
+	n.apply(entry.SetFormat(replica.Format, entry.Limits{}.InFormat(replica.Format)))
 	return n
 }
 
-func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) {
+// apply commits an entry.
+func (n *node) apply(data []byte) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.applyLocked(data)
+}
+
+func (n *node) applyLocked(data []byte) {
+	index := n.state.Applied + 1
+	assert.NoError(n.tb, n.records.Append([]commitlog.Entry{{Index: index, Term: 1, Data: data}}))
+	var result machine.Result
+	_, err := n.state.Apply(index, 1, false, data, &result)
+	assert.NoError(n.tb, err)
+	n.topics.Stage(n.state, catalog.Update{Accepted: result.Accepted, All: entry.IsControl(data)})
+	assert.NoError(n.tb, n.records.Publish(result.Accepted))
+	n.topics.Wake()
+}
+
+func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) { return n.submit(b, true) }
+
+func (n *node) submit(b replica.Batch, isStored bool) (server.PendingBatch, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.refuse != nil {
@@ -83,7 +112,7 @@ func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) {
 			return nil, err
 		}
 	}
-	p := &pendingBatch{batch: b, done: make(chan struct{})}
+	p := &pendingBatch{batch: b, isStored: isStored, done: make(chan struct{})}
 	n.submitted = append(n.submitted, p)
 	if n.held {
 		n.arrived <- p
@@ -94,14 +123,12 @@ func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) {
 }
 
 func (n *node) commitLocked(p *pendingBatch) {
-	p.res.FirstOffset, p.res.Count = record.Offset(n.next), p.batch.Count
+	p.res.FirstOffset, p.res.Count = record.Offset(n.Visible()), p.batch.Count
 	p.res.Parts = []replica.PartResult{{Offset: p.res.FirstOffset}}
-	n.batches = append(n.batches, commitlog.RecordBatch{
-		FirstOffset: n.next, Count: p.batch.Count, Timestamp: p.batch.Timestamp, Records: p.batch.Parts[0].Records,
-	})
-	n.next += uint64(p.batch.Count)
-	close(n.grew)
-	n.grew = make(chan struct{})
+	if b := p.batch; p.isStored {
+		part := record.Part{Topic: record.DefaultTopic, Count: b.Count, Records: b.Parts[0].Records}
+		n.applyLocked(entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: b.Count, Timestamp: b.Timestamp, Parts: []record.Part{part}}))
+	}
 	close(p.done)
 }
 
@@ -118,11 +145,13 @@ func (n *node) settle(p *pendingBatch, err error) {
 }
 
 // put appends records with those values, as one batch.
-func (n *node) put(values ...string) {
+func (n *node) put(values ...string) { n.putAt(0, values...) }
+
+func (n *node) putAt(timestamp int64, values ...string) {
 	recs := batch(0, values...).Records
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.commitLocked(&pendingBatch{batch: replica.LegacyBatch(uint32(len(values)), recs, 0), done: make(chan struct{})})
+	n.commitLocked(&pendingBatch{batch: replica.LegacyBatch(uint32(len(values)), recs, timestamp), isStored: true, done: make(chan struct{})})
 }
 
 // encoded returns a record as the log has it: value and timestamp.
@@ -177,7 +206,9 @@ func (n *node) WaitPosition(ctx context.Context, pos record.Position, bound time
 	if v := n.View(); v.IsLeader && pos > record.Position(n.Visible()) {
 		return &replica.PositionUnknownError{Next: record.Position(n.Visible())}
 	}
-	if pos > 0 && n.Wait(ctx, uint64(pos-1)) != nil {
+	n.waits.Add(1)
+	defer n.waits.Add(-1)
+	if pos > 0 && n.records.Wait(ctx, uint64(pos-1)) != nil {
 		return &replica.BehindError{Next: record.Position(n.Visible())}
 	}
 	return nil
@@ -304,102 +335,11 @@ func (*node) Copy(context.Context, string, []entry.CopiedBatch) error { return e
 
 func (*node) StartTopic(context.Context, string, record.Offset) error { return errors.ErrUnsupported }
 
-// plainLog presents the fake node to the catalog as a log without topics.
-type plainLog struct{ *node }
-
-func (plainLog) BatchAt(uint64) (commitlog.Applied, error) { return commitlog.Applied{}, nil }
-func (plainLog) BytesBelow(uint64) int64                   { return 0 }
-func (plainLog) Stats() commitlog.Stats                    { return commitlog.Stats{} }
-
-func (plainLog) Batches([]commitlog.Applied, uint64, int) ([]commitlog.Applied, error) {
-	return nil, errors.ErrUnsupported
-}
-
-func (plainLog) ReadEntries(uint64, int, func(int) []byte) ([]commitlog.RecordBatch, error) {
-	return nil, errors.ErrUnsupported
-}
-
-func (plainLog) ReadChain(commitlog.Chain, uint64, int, func(int) []byte) ([]commitlog.RecordBatch, error) {
-	return nil, errors.ErrUnsupported
-}
-
-func (plainLog) FindInChain(commitlog.Chain, uint64) (commitlog.Applied, error) {
-	return commitlog.Applied{}, errors.ErrUnsupported
-}
-
-func (plainLog) SeekChain(commitlog.Chain, uint64) (offset, bytes uint64, err error) {
-	return 0, 0, errors.ErrUnsupported
-}
-
 func (n *node) Topics() *catalog.Catalog { return n.topics }
 
-func (n *node) Visible() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.next
-}
-
-func (n *node) Lowest() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.lowest
-}
+func (n *node) Visible() uint64 { return n.records.Visible() }
 
 func (n *node) waiting() int64 { return n.waits.Load() }
-
-func (n *node) Wait(ctx context.Context, off uint64) error {
-	n.waits.Add(1)
-	defer n.waits.Add(-1)
-	for {
-		n.mu.Lock()
-		next, grew := n.next, n.grew
-		n.mu.Unlock()
-		if off < next {
-			return nil
-		}
-		if err := wait.For(ctx, grew); err != nil {
-			return err
-		}
-	}
-}
-
-// ReadInto copies every batch into the reader's memory, as a real log does when it reads from disk.
-func (n *node) ReadInto(off uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if off < n.lowest || off >= n.next {
-		return nil, &commitlog.OutOfRangeError{Offset: off, Lowest: n.lowest, Next: n.next}
-	}
-	var got []commitlog.RecordBatch
-	size := 0
-	for _, b := range n.batches {
-		if b.FirstOffset+uint64(b.Count) <= off {
-			continue
-		}
-		size += len(b.Records)
-		if len(got) > 0 && size > maxBytes {
-			break
-		}
-		got = append(got, b)
-	}
-	buf := room(size)[:0]
-	for i, b := range got {
-		buf = append(buf, b.Records...)
-		got[i].Records = buf[len(buf)-len(b.Records):]
-	}
-	return got, nil
-}
-
-func (n *node) FindTime(ns int64) (uint64, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, b := range n.batches {
-		if b.Timestamp >= ns {
-			return b.FirstOffset, nil
-		}
-	}
-	return n.next, nil
-}
 
 func (*node) Erase(context.Context, string, manifest.Erase) (uint64, error) { return 1, nil }
 func (*node) Unpurged(context.Context, uint64) (map[string]string, error)   { return nil, nil }

@@ -48,9 +48,9 @@ type raftConn struct {
 
 func start(t testing.TB, tweak ...func(*server.Config)) *rig {
 	t.Helper()
-	r := &rig{node: newNode(), t: t, ca: tlstest.NewCA(t, "test"), raft: make(chan raftConn, 16)}
+	r := &rig{node: newNode(t), t: t, ca: tlstest.NewCA(t, "test"), raft: make(chan raftConn, 16)}
 	cfg := server.Config{
-		NodeID: selfID, Version: "test", Replica: r.node, Log: r.node, Promises: r.node,
+		NodeID: selfID, Version: "test", Replica: r.node, Log: r.records, Promises: r.node,
 		TLS: r.ca.Source(t, tlsconf.RoleStorage, "n1"),
 		Addresses: func(id string) string {
 			return map[string]string{selfID: "one:1", otherID: "two:2"}[id]

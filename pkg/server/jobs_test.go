@@ -28,17 +28,14 @@ func inHours(hours uint64, part ...string) *logv1.ScheduleRequest {
 	return &logv1.ScheduleRequest{Parts: batchOf(part).Parts, Due: &logv1.ScheduleRequest_DelayMs{DelayMs: hours * 3_600_000}}
 }
 
-func TestOnlyAValidScheduleSwitchesTheFormat(t *testing.T) {
-	r := startTopicsInFormat1(t, onlyOrders, func(c *server.Config) {
+func TestOnlyAValidScheduleAddsAJob(t *testing.T) {
+	t.Parallel()
+	r := startReplicaRig(t, onlyOrders, func(c *replica.Config) { c.TopicLimits.NoCreate = true }, func(c *server.Config) {
 		c.Retention = func() *nodev1.Retention { return &nodev1.Retention{AgeNanos: int64(2 * time.Hour)} }
 	})
-	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true})
 	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders", RetainSeconds: 5 * 3600})).ok(t)
-	require.Nil(t, r.setMail(nil).ok(t).FirstTrackedLetter)
+	r.setMail(nil).ok(t)
 	alice := r.jobsOf("alice")
-	r.refuseWith(func(replica.Batch) error { return &replica.FormatError{Format: 3, Old: []string{otherID}} })
-	require.ErrorContains(t, call(alice.Schedule(r.ctx, inHours(1, "orders", "x"))).err, "needs a newer data format")
-	r.refuseWith(nil)
 	crowded := inHours(1, append([]string{"orders"}, make([]string, record.MaxProduceBatch/record.Overhead)...)...)
 	for req, want := range map[*logv1.ScheduleRequest]string{
 		inHours(1, "audit", "x"): "PermissionDenied", inHours(1, "orders"): "at least one record", inHours(1, "orders2", "x"): "topics.create",
@@ -46,10 +43,9 @@ func TestOnlyAValidScheduleSwitchesTheFormat(t *testing.T) {
 	} {
 		require.ErrorContains(t, call(alice.Schedule(r.ctx, req)).err, want)
 	}
-	require.Equal(t, 2, r.real.Topics().Format())
+	require.Empty(t, r.all("orders"))
 
 	call(alice.Schedule(r.ctx, inHours(4, "orders", strings.Repeat("x", record.MaxBytes-4)))).ok(t)
-	require.Len(t, r.log.With("audit: allowed", "principal=alice", "switches_format"), 1)
 	require.EqualValues(t, 1, r.queue().Jobs.Scheduled)
 	require.NotNil(t, r.queue().FirstTrackedLetter)
 }
@@ -84,15 +80,9 @@ func TestTheJobLimitNamesAQueueThatTheCallerMaySee(t *testing.T) {
 }
 
 func TestCallsOnJobsNeedTheirPermissionAndChangesAreAudited(t *testing.T) {
-	t.Run("newest format", func(t *testing.T) { callJobsWithEachPermission(t, startTopics) })
-	t.Run("only a change switches the format", func(t *testing.T) { callJobsWithEachPermission(t, startTopicsInFormat1) })
-}
-
-func callJobsWithEachPermission(t *testing.T, startRig func(*testing.T, string, ...func(*server.Config)) *topicRig) {
-	r := startRig(t, onlyOrders+"p, receive, orders, consume.receive\np, ack, orders, consume.ack\np, manage, orders, consume.manage\np, bob, other, consume\n")
+	r := startTopics(t, onlyOrders+"p, receive, orders, consume.receive\np, ack, orders, consume.ack\np, manage, orders, consume.manage\np, bob, other, consume\n")
 	r.fill("orders", "a")
 	receipts := []string{call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt}
-	beganInNewest := r.real.Topics().Format() == replica.Format
 	for _, name := range []string{"bob", "receive", "ack", "manage"} {
 		c := r.jobsOf(name)
 		for permitted, errs := range map[string][]error{
@@ -119,7 +109,6 @@ func callJobsWithEachPermission(t *testing.T, startRig func(*testing.T, string, 
 				}
 			}
 		}
-		require.Equal(t, beganInNewest || name == "manage", r.real.Topics().Format() == replica.Format)
 	}
 	require.Len(t, r.log.With("audit: allowed", "log.v1.Jobs/", "queue=mail"), 4)
 }

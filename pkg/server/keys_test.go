@@ -95,8 +95,8 @@ func TestKeysAreWrittenReadAndDeleted(t *testing.T) {
 	call(r.keys.Delete(r.ctx, &logv1.DeleteKeyRequest{Topic: "orders", Key: longest})).ok(t)
 }
 
-func TestRefusedCallsOnKeysLeaveTheFormat(t *testing.T) {
-	r, key := keyRigOf(startTopicsInFormat1(t, onlyOrders)), []byte("k")
+func TestRefusedCallsOnKeysNameTheirCause(t *testing.T) {
+	r, key := keyRigOf(startTopics(t, onlyOrders)), []byte("k")
 	for part, want := range map[*logv1.KeyRecords]string{
 		toKey("k", 1, ifAbsent()):                                                 "logd topic create -keys history orders",
 		toKey("", 1, ifAbsent()):                                                  "parts[0].key: it is empty",
@@ -113,7 +113,7 @@ func TestRefusedCallsOnKeysLeaveTheFormat(t *testing.T) {
 	require.ErrorContains(t, call(r.keys.Get(r.ctx, &logv1.GetKeyRequest{Topic: "audit", Key: key})).err, "PermissionDenied")
 	require.Equal(t, apierr.TopicNotFound{Topic: "orders"}, r.get("k", 0).refusal(t))
 	require.ErrorContains(t, call(r.alice.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders", Keys: logv1.KeyMode_KEY_MODE_HISTORY})).err, "manage")
-	require.False(t, r.real.Topics().IsEnabled())
+	require.Equal(t, []string{"default"}, r.listed(r.root, &logv1.ListTopicsRequest{}))
 
 	r.fill("orders", "x")
 	r.setMail(nil).ok(t)
@@ -123,7 +123,6 @@ func TestRefusedCallsOnKeysLeaveTheFormat(t *testing.T) {
 	for _, topic := range []string{"orders", "orders" + record.DeadSuffix} {
 		require.ErrorContains(t, call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: topic, Keys: &newest})).err, "delete the queue first")
 	}
-	require.Equal(t, 2, r.real.Topics().Format())
 
 	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "prices", Keys: newest})).ok(t)
 	require.ErrorContains(t, call(r.root.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "prices", Queue: "q"})).err, "use a cursor")

@@ -75,7 +75,11 @@ func TestPingsAreBounded(t *testing.T) {
 
 // A client that respects the limit waits for its turn. Streams beyond the limit are refused.
 func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
-	r := start(t, func(c *server.Config) { c.MaxConcurrentStreams = 5 })
+	readers := new(server.Readers)
+	r := start(t, func(c *server.Config) {
+		c.MaxConcurrentStreams = 5
+		c.Readers = readers
+	})
 	c := r.rawConn()
 	for range 10 {
 		id := c.Call(logv1.Log_ConsumeStream_FullMethodName)
@@ -83,7 +87,7 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 	}
 	c.Refused(5)
 	testutil.Eventually(t, testTimeout, func() error {
-		if n := r.node.waiting(); n != 5 {
+		if n := readers.InFlight(); n != 5 {
 			return status.Errorf(codes.Unavailable, "%d streams are waiting", n)
 		}
 		return nil

@@ -17,7 +17,6 @@ import (
 // BenchmarkLists measures a page out of 100,000 topics with a record and a cursor each, and a produce while lists run nonstop.
 func BenchmarkLists(b *testing.B) {
 	r, ctx := startSerialTopics(b, "p, alice, topic-9999*, consume\n"), b.Context()
-	require.NoError(b, r.real.Upgrade(ctx))
 	var fillers sync.WaitGroup
 	for i := range 100 {
 		fillers.Go(func() {

@@ -12,7 +12,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server"
 )
 
@@ -84,8 +83,8 @@ func TestAPreviewPassesStampsFromTheFuture(t *testing.T) {
 	}
 }
 
-func TestARefusedChangeOfJobsSwitchesNoFormat(t *testing.T) {
-	r := startTopicsInFormat1(t, onlyOrders)
+func TestAChangeOfJobsPastTheEndChangesNothing(t *testing.T) {
+	r := startTopics(t, onlyOrders)
 	r.fill("orders", "a")
 	r.setMail(nil).ok(t)
 	alice := r.jobsOf("alice")
@@ -97,5 +96,5 @@ func TestARefusedChangeOfJobsSwitchesNoFormat(t *testing.T) {
 	} {
 		require.IsType(t, apierr.OutOfRange{}, reasonOf(t, err))
 	}
-	require.True(t, r.real.Topics().Format() < entry.FormatTables)
+	require.EqualValues(t, 1, r.queue().Jobs.Ready)
 }

@@ -103,19 +103,6 @@ func TestLimitsOfQueues(t *testing.T) {
 	require.Contains(t, limit.Why, `"orders2.dead"`)
 }
 
-// In format 2, a queue reserves state for its max_in_flight, and cannot give that back.
-func TestLimitsOfQueuesInFormat2(t *testing.T) {
-	r := startTopicsInFormat1(t, onlyOrders)
-	r.fill("orders", "a")
-	second := &logv1.SetQueueRequest{Topic: "orders", Queue: "q", Create: true, Settings: &logv1.QueueSettings{MaxInFlight: proto.Uint32(10_000)}}
-	r.setMail(second.Settings).ok(t)
-	var limit apierr.ConsumerLimit
-	require.ErrorAs(t, call(r.alice.SetQueue(r.ctx, second)).refusal(t), &limit)
-	require.Equal(t, "share", limit.Limit)
-	call(r.root.SetQueue(r.ctx, second)).ok(t)
-	requireField(t, "max_in_flight", r.setMail(&logv1.QueueSettings{MaxInFlight: proto.Uint32(6)}).err)
-}
-
 func TestARefusalNamesTheSettingAndItsLargestUser(t *testing.T) {
 	r := startWithLimits(t, onlyOrders, replica.TopicLimits{Cursors: 5, Queues: 5})
 	r.fill("orders", "a")

@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -118,10 +119,7 @@ func TestEndOfTheLog(t *testing.T) {
 		t.Run(method+"/below the log", func(t *testing.T) {
 			r := start(t)
 			r.put("0", "1")
-			r.mu.Lock()
-			r.lowest = 1
-			r.mu.Unlock()
-			r.topics.AcceptLateStart() // the fake node has no state machine
+			r.apply(entry.SetLowest(1))
 			r.becomeFollower()
 			require.Equal(t, apierr.OutOfRange{Offset: 0, Lowest: 1, Next: end}, reasonOf(t, do(r, 0)))
 		})
@@ -341,11 +339,7 @@ func TestOffsetsAtATime(t *testing.T) {
 // Only a stream for a backup has the cluster's id.
 func TestFetchStreamForBackup(t *testing.T) {
 	r := start(t)
-	r.mu.Lock()
-	r.commitLocked(&pendingBatch{
-		batch: replica.LegacyBatch(1, protowire.AppendBytes(nil, encoded("0")), 77), done: make(chan struct{}),
-	})
-	r.mu.Unlock()
+	r.putAt(77, "0")
 	admin := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "ops"))
 	first := func(req *nodev1.FetchRequest) *nodev1.FetchResponse {
 		s, err := admin.FetchStream(ctxOf(t), req)

@@ -17,7 +17,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -42,7 +41,7 @@ func (d controlledReplica) View() replica.View {
 func (d controlledReplica) Changes() <-chan struct{} { return d.role.Changes() }
 
 func (d controlledReplica) Submit(b replica.Batch) (server.PendingBatch, error) {
-	gate, err := d.role.Submit(b)
+	gate, err := d.role.submit(b, false)
 	if err != nil {
 		return nil, err
 	}
@@ -58,20 +57,6 @@ func (g gatedPendingBatch) Done() <-chan struct{} { return g.gate.Done() }
 func (g gatedPendingBatch) Result() (replica.Result, error) {
 	<-g.real.Done()
 	return g.real.Result()
-}
-
-func (d controlledReplica) EnableTopics(ctx context.Context) error {
-	if _, err := d.role.Submit(replica.LegacyBatch(0, nil, 0)); err != nil {
-		return err
-	}
-	return d.Replica.EnableTopics(ctx)
-}
-
-func (d controlledReplica) Upgrade(ctx context.Context) error {
-	if _, err := d.role.Submit(replica.LegacyBatch(0, nil, 0)); err != nil {
-		return err
-	}
-	return d.Replica.Upgrade(ctx)
 }
 
 func (d controlledReplica) ReadIndex(ctx context.Context) (record.Position, error) {
@@ -100,13 +85,6 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 	t.Helper()
 	t.Parallel()
 	return startSerialTopics(t, policy, tweak...)
-}
-
-// startTopicsInFormat1 is startTopics for a test of an older format, or of the calls that switch it.
-func startTopicsInFormat1(t *testing.T, policy string, tweak ...func(*server.Config)) *topicRig {
-	t.Helper()
-	t.Parallel()
-	return startReplicaRig(t, policy, func(c *replica.Config) { c.FirstFormat = entry.FormatLog }, tweak...)
 }
 
 // startWithLimits is startTopics for a cluster that begins with those limits.

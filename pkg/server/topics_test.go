@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/limits/throttle"
@@ -71,39 +72,36 @@ func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestOnlyAFirstUseEnablesTopics(t *testing.T) {
-	r := startTopicsInFormat1(t, onlyOrders)
-	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true})
+func TestAReleasedProxyFindsTopicsEnabled(t *testing.T) {
+	r := startTopics(t, onlyOrders)
 	p := r.proxy()
 	watch := call(p.WatchCluster(r.ctx, &nodev1.WatchClusterRequest{HeartbeatMs: 3_600_000})).ok(t)
-	require.False(t, call(watch.Recv()).ok(t).Topics)
+	require.True(t, call(watch.Recv()).ok(t).Topics)
 	require.EqualValues(t, replica.Format, call(p.Stats(r.ctx, &nodev1.StatsRequest{})).ok(t).Format)
-
-	r.fill("default", "a")
-	require.Equal(t, []string{"a"}, r.all("default"))
+	for topic, want := range map[string]codes.Code{"orders": codes.OK, "audit": codes.PermissionDenied, "*": codes.InvalidArgument} {
+		_, err := p.EnableTopics(r.ctx, &nodev1.EnableTopicsRequest{Topics: []string{topic}})
+		require.Equal(t, want, status.Code(err))
+	}
 	require.Equal(t, []string{"default"}, r.listed(r.root, &logv1.ListTopicsRequest{}))
+}
+
+func TestARefusedFirstUseCreatesNoTopic(t *testing.T) {
+	r := startWithLimits(t, onlyOrders, replica.TopicLimits{NoCreate: true})
 	for topic, want := range map[string]codes.Code{"orders": codes.NotFound, "audit": codes.PermissionDenied, "*": codes.InvalidArgument} {
 		for _, err := range []error{
 			call(r.alice.Produce(r.ctx, recordTo(topic, "x"))).err,
 			call(r.alice.ProduceBatch(r.ctx, batchOf([]string{topic, "x"}))).err,
 			call(r.alice.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: topic})).err,
 			call(r.alice.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: topic})).err,
-			call(p.EnableTopics(r.ctx, &nodev1.EnableTopicsRequest{Topics: []string{topic}})).err,
 		} {
 			require.ErrorContains(t, err, want.String())
 		}
-		require.IsType(t, apierr.Invalid{}, sendParts(t, call(p.Append(r.ctx)).ok(t), 0, partOf(topic, "x")).refusal(t))
 	}
-	old := &replica.FormatError{Old: []string{otherID}}
-	r.refuseWith(func(replica.Batch) error { return old })
-	require.Equal(t, apierr.Failed{Why: old.Error()}, call(r.root.Produce(r.ctx, recordTo("orders", "x"))).refusal(t))
-	require.False(t, r.real.Topics().IsEnabled())
+	stream := call(r.proxy().Append(r.ctx)).ok(t)
+	require.Equal(t, []any{codes.NotFound, codes.PermissionDenied}, outcomes(t, sendParts(t, stream, 0, partOf("orders", "x"), partOf("audit", "x")).ok(t)))
+	require.IsType(t, apierr.Invalid{}, sendParts(t, stream, 2, partOf("*", "x")).refusal(t))
+	require.Equal(t, []string{"default"}, r.listed(r.root, &logv1.ListTopicsRequest{}))
 
-	r.refuseWith(nil)
-	call(r.proxyFor("p1", "root").EnableTopics(r.ctx, &nodev1.EnableTopicsRequest{Topics: []string{"default"}})).ok(t)
-	require.True(t, call(watch.Recv()).ok(t).Topics)
-	require.NotEmpty(t, r.log.With("audit: allowed", "principal=root", "enables_topics"))
-	require.IsType(t, apierr.TopicNotFound{}, call(r.alice.Produce(r.ctx, recordTo("orders", "x"))).refusal(t))
 	r.fill("orders", "an administrator creates it")
 	call(r.alice.Produce(r.ctx, recordTo("orders", "b"))).ok(t)
 }
@@ -114,8 +112,6 @@ func TestATopicLimitErrorNamesTheLimit(t *testing.T) {
 		machine.TooMany:        {"max", "topics.max "},
 		machine.TooFast:        {"creations_per_minute", "topics.creations_per_minute"},
 		machine.TopicShareFull: {"share", "topics.max_per_principal"},
-		machine.StateFull:      {"state", "logd operator upgrade"},
-		machine.ShareFull:      {"share", "logd operator upgrade"},
 	} {
 		r.refuseWith(func(replica.Batch) error { return &replica.TopicError{Topic: "orders", Verdict: verdict} })
 		var got apierr.TopicLimit
@@ -126,9 +122,9 @@ func TestATopicLimitErrorNamesTheLimit(t *testing.T) {
 }
 
 func TestAFollowerSendsAFirstUseToTheLeader(t *testing.T) {
-	r := startTopicsInFormat1(t, aliceAndBob)
-	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true}) // only the leader's setting counts
+	r := startWithLimits(t, aliceAndBob, replica.TopicLimits{NoCreate: true}) // only the leader's setting counts
 	r.becomeFollower()
+	r.refuseWith(func(replica.Batch) error { return &replica.NotLeaderError{LeaderID: otherID, Term: 4} })
 	want := apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}
 	require.Equal(t, want, call(r.alice.Produce(r.ctx, recordTo("orders", "x"))).refusal(t))
 	require.Equal(t, want, sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, partOf("orders", "x")).refusal(t))

@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -201,10 +200,7 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 	if b.scanner == nil || time.Since(b.reservedAt) >= memoryTurn && membudget.From(ctx).IsShort(membudget.Streams) {
 		b.scanner = nil
 		b.memory.Release()
-		cost := messageMemory
-		if b.s.Catalog.Format() >= entry.FormatTables {
-			cost += chunkMemory * min(1+len(b.missing), maxScanMemory/chunkMemory)
-		}
+		cost := messageMemory + chunkMemory*min(1+len(b.missing), maxScanMemory/chunkMemory)
 		if err := b.memory.Wait(ctx, cost); err != nil {
 			return err
 		}

@@ -35,8 +35,6 @@ func (e Errors) consumerLimitRefusal(refused *dispatch.RefusedError) error {
 	switch refused.Verdict {
 	case machine.TooMany, machine.TooFast, machine.TopicShareFull:
 		why = fmt.Sprintf("its dead letters need the topic %q, but %s", refused.Topic+record.DeadSuffix, why)
-	case machine.StateFull, machine.ShareFull:
-		why += ". Until then, queues with a lower max_in_flight take less"
 	}
 	return apierr.ConsumerLimit{Topic: refused.Topic, Name: refused.Name, Limit: limit, Why: why}
 }
@@ -61,10 +59,6 @@ func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 	case machine.TooFast:
 		return "creations_per_minute", fmt.Sprintf(
 			"clients have reached the rate limit for new topics (topics.creations_per_minute is %d); retry in a minute", e.Catalog.Limits().PerMinute)
-	case machine.StateFull:
-		return "state", (&replica.TopicError{Verdict: v}).Why()
-	case machine.ShareFull:
-		return "share", (&replica.TopicError{Verdict: v}).Why()
 	}
 	return "", ""
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -20,7 +19,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -47,7 +45,7 @@ func (e Errors) StatusFor(by Caller, method string, err error) error {
 // Status converts err to the error that the caller sees. Errors that the caller cannot act on are logged
 // here, and nowhere else.
 func (e Errors) Status(method string, err error) error {
-	if apiErr := e.toAPIError(method, err); apiErr != nil {
+	if apiErr := e.toAPIError(err); apiErr != nil {
 		var damaged apierr.Corrupt
 		if errors.As(apiErr, &damaged) {
 			e.Logger.Error("this node found corrupt data while serving a call", "method", method, "err", err)
@@ -68,7 +66,7 @@ func (e Errors) Status(method string, err error) error {
 }
 
 // toAPIError translates a domain error. It returns nil for any other error.
-func (e Errors) toAPIError(method string, err error) error {
+func (e Errors) toAPIError(err error) error {
 	var (
 		notLeader  *replica.NotLeaderError
 		overload   *replica.OverloadedError
@@ -134,12 +132,8 @@ func (e Errors) toAPIError(method string, err error) error {
 		return cmp.Or(e.consumerLimitRefusal(consumer), consumerRefusal(consumer))
 	case errors.As(err, &limited):
 		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
-	case errors.As(err, &format) && format.Format > entry.FormatTopics && strings.HasPrefix(method, "/log.v1."):
-		return apierr.Failed{Why: "this request needs a newer data format than the cluster has, and " + format.Error()}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
-	case errors.Is(err, replica.ErrTopicsDisabled):
-		return apierr.NotSent{} // Raft has restarted and has yet to replay the entry that enables topics
 	case errors.As(err, &evicted): // proxies of all versions retry OVERLOADED, keep its text, and do not blame the node
 		if evicted.Cause == nil {
 			return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
@@ -227,8 +221,6 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 	case v == machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf("topic %q or that of its dead letters keeps only the newest record of each key, so a queue would lose jobs; "+
 			"use a cursor, or change the mode with logd topic set -keys history", e.Topic)}
-	case v == machine.Shrinks:
-		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered before format 3; run logd operator upgrade, or delete the queue and create it again, which loses its progress"}
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ const (
 	// maxExtracts is how many peers are served entries or a checkpoint at a time:
 	// each may hold a message of entries, or a small checkpoint, in memory.
 	maxExtracts = 4
-	// maxFetchedState bounds the state in a FetchCheckpoint response. Formats 1 and 2 have no more.
+	// maxFetchedState bounds the state in a FetchCheckpoint response. Only older nodes make that call.
 	maxFetchedState = 4 << 20
 	// statePieceBytes bounds the state in one StreamCheckpoint message.
 	statePieceBytes = 256 << 10

@@ -122,11 +122,7 @@ func (s *Status) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 			if step > 0 {
 				grown = s.grown()
 			}
-			topicsChanged := s.Catalog.Changed()
 			v := s.clusterView(req.GetPositions(), denial)
-			if v.Topics {
-				topicsChanged = nil // other changes of topics are not in the view
-			}
 			visible := v.Visible // an idle stream keeps no view
 			if err := snd.Send(v); err != nil {
 				return err
@@ -138,8 +134,6 @@ func (s *Status) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 					grown = s.grown()
 					_, next := s.wireBounds(req.GetPositions())
 					due = next-visible >= step
-				case <-topicsChanged:
-					due = true
 				case <-policyChanged:
 					policyChanged, denial = s.denial(stream.Context(), req.GetPrincipal())
 					due = true
@@ -224,7 +218,7 @@ func (s *Status) wireBounds(positions bool) (lowest, next uint64) {
 }
 
 func (s *Status) areOffsetsPositions() bool {
-	if !s.Catalog.IsEnabled() || s.Catalog.Usage().Topics > 0 {
+	if s.Catalog.Usage().Topics > 0 {
 		return false
 	}
 	t, err := s.Catalog.Find(record.DefaultTopic)
@@ -236,8 +230,10 @@ func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView 
 	lowest, next := s.wireBounds(positions)
 	return &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
-		Visible: next, Lowest: lowest, Topics: s.Catalog.IsEnabled(), OffsetsArePositions: s.areOffsetsPositions(),
+		Visible: next, Lowest: lowest, OffsetsArePositions: s.areOffsetsPositions(),
 		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial, DiskLow: s.Replica.IsDiskLow(),
+		// A released proxy believes any one node, and would send parts to an older leader that has no topics.
+		Topics: s.Catalog.IsEnabled(),
 	}
 }
 

@@ -58,13 +58,6 @@ func dispatchCaller(c call.Caller, name record.Consumer) dispatch.Caller {
 	return dispatch.Caller{Principal: c.Principal, Creator: c.Creator(record.Part{Topic: name.Topic})}
 }
 
-// auditFirstUse writes an audit line if creating the consumer enables topics.
-func (s *Service) auditFirstUse(by call.Caller, name record.Consumer) {
-	if name.Topic == record.DefaultTopic && !s.Catalog.IsEnabled() {
-		by.AuditConsumer(name, "enables_topics", true)
-	}
-}
-
 // consumerState is a cursor or a queue with its current activity and lag.
 type consumerState struct {
 	*machine.Consumer

@@ -32,12 +32,8 @@ func cursorOf(req cursorRequest) record.Consumer {
 
 // permitCursorRead is permitConsumer for a read from a cursor. Any such read may create, move or take over the
 // cursor, so it needs the permission to commit.
-func (s *Service) permitCursorRead(ctx context.Context, name record.Consumer, done string) (call.Caller, error) {
-	by, err := s.permitConsumer(ctx, name, authz.Read, authz.Commit)
-	if err == nil && done == "" {
-		s.auditFirstUse(by, name)
-	}
-	return by, err
+func (s *Service) permitCursorRead(ctx context.Context, name record.Consumer) (call.Caller, error) {
+	return s.permitConsumer(ctx, name, authz.Read, authz.Commit)
 }
 
 // ConsumeCursor handles a Topics.Consume with a cursor.
@@ -46,7 +42,7 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 		return nil, err
 	}
 	name := cursorOf(req)
-	by, err := s.permitCursorRead(ctx, name, req.GetDone())
+	by, err := s.permitCursorRead(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +134,7 @@ func (s *Service) hold(ctx context.Context, by call.Caller, req holdRequest) (*d
 // the hold ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck
 // in a send.
 func (s *Service) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
-	by, err := s.permitCursorRead(stream.Context(), cursorOf(req), req.GetDone())
+	by, err := s.permitCursorRead(stream.Context(), cursorOf(req))
 	if err != nil {
 		return err
 	}
@@ -165,21 +161,15 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 		return err
 	}
 	return s.withCursorHold(stream, &req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
-		grant := func(hasChecks bool) error {
-			return snd.Send(&nodev1.HoldCursorResponse{
-				TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
-				RecordChecks: hasChecks, CleanOffset: uint64(h.Clean),
-			})
+		err := snd.Send(&nodev1.HoldCursorResponse{
+			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
+			RecordChecks: true, CleanOffset: uint64(h.Clean),
+		})
+		if err != nil {
+			return err
 		}
-		hasChecks := h.HasChecks()
-		err := grant(hasChecks)
-		if err == nil && !hasChecks && h.AwaitChecks(ctx) == nil { // its errors end the hold, and so ctx
-			err = grant(true)
-		}
-		if err == nil {
-			<-ctx.Done()
-		}
-		return err
+		<-ctx.Done()
+		return nil
 	})
 }
 

@@ -50,7 +50,6 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 	if err != nil {
 		return nil, err
 	}
-	s.auditFirstUse(by, name)
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
 		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Process: req.GetProcess(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
 		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
@@ -112,18 +111,15 @@ func (s *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersReques
 
 func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	n := s.Replica.Consumers().Counts(c.Consumer, c.lag.Records)
-	q := &logv1.Queue{
+	return &logv1.Queue{
 		Topic: c.Topic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
 		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
 		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
 		Jobs: &logv1.JobCounts{
 			Ready: n[jobs.Ready], Scheduled: n[jobs.Scheduled], Delayed: n[jobs.Delayed], Leased: n[jobs.Leased], Blocked: n[jobs.Blocked], Dead: n[jobs.Dead],
 		},
+		FirstTrackedLetter: new(uint64(c.FirstLetter)),
 	}
-	if c.Jobs != nil {
-		q.FirstTrackedLetter = new(uint64(c.FirstLetter))
-	}
-	return q
 }
 
 var (

@@ -31,8 +31,8 @@ func latestDue(records []byte) (latest record.Millis) {
 	return latest
 }
 
-// storeCopy is record.StoreBatch for a copied batch. In format 3 its records keep their due times, tombstones their
-// marks, and placeholders get no timestamp.
+// storeCopy is record.StoreBatch for a copied batch. Its records keep their due times, tombstones their marks, and
+// placeholders get no timestamp. The exception is a batch without an index, which is from an older source or mirror.
 func storeCopy(b *nodev1.MirrorBatch) ([]byte, error) {
 	if len(b.GetRecords()) == 0 { // a hole
 		return nil, nil

@@ -81,7 +81,7 @@ func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.
 	page.Topics = append(page.Topics, t)
 	w.topic = t
 	for _, c := range consumers {
-		if c.Jobs != nil && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
+		if c.Queue && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
 			w.writeQueue(c, t)
 			continue
 		}

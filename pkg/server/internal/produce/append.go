@@ -2,7 +2,6 @@ package produce
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,10 +15,8 @@ import (
 
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
@@ -44,7 +41,7 @@ func (s *Service) Append(stream grpc.ServerStream) error {
 	}
 	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{
 		prepare: func(ctx context.Context, in []byte) (write, error) {
-			w, err := s.parseAppend(ctx, by, in)
+			w, err := s.parseAppend(by, in)
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
 			w.batch.SentAt, sentAt = sentAt, nil
@@ -74,42 +71,18 @@ func sentAtOf(ctx context.Context) *record.Position {
 
 // parseAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
 // since a record cannot be taken out of the log again.
-func (s *Service) parseAppend(ctx context.Context, by call.Caller, in []byte) (w write, err error) {
+func (s *Service) parseAppend(by call.Caller, in []byte) (w write, err error) {
 	r, err := record.ParseAppend(in)
 	switch {
 	case err != nil:
 		return w, recorderr.Refusal("", err)
 	case len(r.Parts) > 0:
-		w, err = s.appendParts(ctx, by, r.Parts)
+		w = s.prepareParts(by, r.Parts)
 	default:
 		w, err = s.legacyAppend(by, &r)
 	}
 	w.batch.Producer, w.batch.Epoch, w.batch.FirstSeq, w.traceparent = r.Producer, r.Epoch, r.FirstSequence, slices.Clone(r.Traceparent)
 	return w, err
-}
-
-// appendParts converts a batch with parts to a write. The proxy has enabled topics before sending it, but the cluster
-// may since have been restored from an older copy. In that case, the first permitted group of parts enables topics
-// again.
-func (s *Service) appendParts(ctx context.Context, by call.Caller, parts []record.Part) (w write, err error) {
-	w = s.prepareParts(by, parts)
-	if s.Catalog.IsEnabled() {
-		return w, nil
-	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil || s.Catalog.IsEnabled() {
-		return w, err
-	}
-	for at, group := range record.Groups(parts) {
-		if group[0].Refused {
-			err = w.batch.Refusal(at)
-		} else if err = s.checkCanEnable(by, group); err == nil {
-			return w, s.enableTopicsFor(ctx, by, group...)
-		}
-	}
-	if e, ok := errors.AsType[*replica.TopicError](err); ok && e.Verdict == machine.NoKeys {
-		return w, err
-	}
-	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
 }
 
 func (s *Service) submitAppend(w write) (submission, error) {

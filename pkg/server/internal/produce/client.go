@@ -72,7 +72,7 @@ func requestKey(ctx context.Context) (record.Key, error) {
 // Produce returns the handler of Log.Produce or Topics.Produce.
 func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame) (*call.Frame, error) {
 	return func(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-		r, err := s.commit(ctx, parse, s.enableTopicsFor, req.In)
+		r, err := s.commit(ctx, parse, req.In)
 		if err != nil {
 			return nil, err
 		}
@@ -82,7 +82,7 @@ func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame
 
 // ProduceBatch handles Topics.ProduceBatch.
 func (s *Service) ProduceBatch(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-	r, err := s.commit(ctx, s.groupParser(record.ParseProduceBatch), s.enableTopicsFor, req.In)
+	r, err := s.commit(ctx, s.groupParser(record.ParseProduceBatch), req.In)
 	if err != nil {
 		return nil, err
 	}
@@ -97,11 +97,8 @@ func batchResponse(r replica.Result) *call.Frame {
 	return call.Response(record.AppendProduceBatchResponse(nil, offsets))
 }
 
-// formatSwitch gives the cluster the format that a permitted group of parts needs.
-type formatSwitch func(context.Context, call.Caller, ...record.Part) error
-
 // commit appends what a unary call asks for, and waits for the outcome.
-func (s *Service) commit(ctx context.Context, parse produceParser, switchFormat formatSwitch, in []byte) (r replica.Result, err error) {
+func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r replica.Result, err error) {
 	by := call.CallerOf(ctx)
 	w, err := parse(by, in)
 	if err != nil {
@@ -114,11 +111,6 @@ func (s *Service) commit(ctx context.Context, parse produceParser, switchFormat 
 	}
 	if err := by.Rates.Produce(by.Principal, len(in)); err != nil {
 		return r, err
-	}
-	if !w.batch.Legacy {
-		if err := switchFormat(ctx, by, w.batch.Parts...); err != nil {
-			return r, err
-		}
 	}
 	b, err := s.submit(w, traceCall(ctx, s.Tracer))
 	if err != nil {
@@ -148,14 +140,8 @@ func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) err
 		}
 		by := call.CallerOf(stream.Context())
 		return newPipeline(produceWindow, produceBytes, pace(by, 0), stages{
-			prepare: func(ctx context.Context, in []byte) (write, error) {
-				w, err := parse(by, in)
-				if err == nil && !w.batch.Legacy {
-					err = s.enableTopicsFor(ctx, by, w.batch.Parts...)
-				}
-				return w, err
-			},
-			submit: func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
+			prepare: func(_ context.Context, in []byte) (write, error) { return parse(by, in) },
+			submit:  func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
 			ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
 				return record.AppendProduceResponse(out, r.FirstOffset), r.Parts[0].Err
 			},

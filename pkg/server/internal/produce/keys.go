@@ -17,7 +17,7 @@ func (s *Service) AppendKeys(ctx context.Context, req *call.Frame) (*call.Frame,
 		parts, err = record.ParseAppendKeys(in, limit)
 		return parts, err
 	})
-	r, err := s.commit(ctx, parse, s.enableTopicsFor, req.In)
+	r, err := s.commit(ctx, parse, req.In)
 	if err != nil {
 		return nil, err
 	}

@@ -1,19 +1,23 @@
 package produce
 
 import (
+	"context"
 	"errors"
+	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/rpc/recorderr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
-// Clients, proxies and nodes that predate topics know only batches without parts. In memory, such a batch has one part
-// for the topic "default", and is marked as legacy. It needs no enabled topics, and is refused as a whole.
+// A legacy batch has no parts on the wire or in the log, and is refused as a whole. In memory, it has one part for the
+// topic "default". Released proxies send such batches, and the node writes them for a client's plain records for
+// "default". The server's DESIGN.md says why.
 
 // ParseLogRecord parses a log.v1.ProduceRequest.
 func (s *Service) ParseLogRecord(_ call.Caller, in []byte) (write, error) {
@@ -68,4 +72,19 @@ func finishLegacyResponse(out []byte, count uint32, r replica.Result) []byte {
 		return out
 	}
 	return protowire.AppendVarint(protowire.AppendTag(out, 5, protowire.VarintType), uint64(r.Position))
+}
+
+// EnableTopics handles the call that a released proxy may make before its first batch with parts. A node serves only
+// with topics, so the call changes nothing. The caller must have the permission to write the named topics.
+func (*Service) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
+	if n := len(req.GetTopics()); n == 0 || n > record.MaxParts {
+		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("%d names, not 1 to %d", n, record.MaxParts)}
+	}
+	by := call.CallerOf(ctx)
+	for _, topic := range req.GetTopics() {
+		if _, err := by.Permit(topic); err != nil {
+			return nil, err
+		}
+	}
+	return &nodev1.EnableTopicsResponse{}, nil
 }

@@ -2,8 +2,6 @@
 package produce
 
 import (
-	"context"
-	"errors"
 	"fmt"
 
 	"go.opentelemetry.io/otel/trace"
@@ -16,9 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
@@ -28,9 +24,6 @@ type Replica interface {
 	// Submit queues batches in the order of the calls, and deduplicates them. It does not wait for Raft.
 	Submit(b replica.Batch) (PendingBatch, error)
 	View() replica.View
-	TopicLimits() replica.TopicLimits
-	EnableTopics(ctx context.Context) error
-	Upgrade(ctx context.Context) error
 }
 
 // Service appends records on the leader.
@@ -107,61 +100,6 @@ func permitDone(by call.Caller, done *record.Mark) (err error) {
 		_, err = by.Permit(done.Topic, authz.Commit)
 	}
 	return err
-}
-
-// EnableTopics switches the cluster to topics permanently. The caller must have the permission to write the named
-// topics.
-func (s *Service) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
-	if n := len(req.GetTopics()); n == 0 || n > record.MaxParts {
-		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("%d names, not 1 to %d", n, record.MaxParts)}
-	}
-	by := call.CallerOf(ctx)
-	parts := make([]record.Part, len(req.GetTopics()))
-	for i, topic := range req.GetTopics() {
-		if _, err := by.Permit(topic); err != nil {
-			return nil, err
-		}
-		parts[i].Topic = topic
-	}
-	return &nodev1.EnableTopicsResponse{}, s.enableTopicsFor(ctx, by, parts...)
-}
-
-// enableTopicsFor enables topics for a group of parts. The caller's permissions on their topics are already checked.
-// Enabling cannot be undone, so enableTopicsFor first refuses a request that can never succeed. It does not check the
-// expected offsets of conditional writes.
-func (s *Service) enableTopicsFor(ctx context.Context, by call.Caller, parts ...record.Part) error {
-	if s.Catalog.IsEnabled() {
-		return nil
-	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil || s.Catalog.IsEnabled() {
-		return err
-	}
-	if err := s.checkCanEnable(by, parts); err != nil {
-		return err
-	}
-	if err := s.Replica.EnableTopics(ctx); err != nil {
-		return err
-	}
-	by.Audit("topic", parts[0].Topic, "enables_topics", true)
-	return nil
-}
-
-// checkCanEnable returns the refusal that the state machine would give for a group even after a switch of the format.
-func (s *Service) checkCanEnable(by call.Caller, group []record.Part) error {
-	if done := group[0].Done; done != nil {
-		if view, _ := s.Catalog.Consumer(done.Consumer); view.Consumer == nil {
-			return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
-		}
-	}
-	for _, p := range group {
-		if p.NeedsKeys() {
-			return &replica.TopicError{Topic: p.Topic, Verdict: machine.NoKeys}
-		}
-		if _, err := s.Catalog.Find(p.Topic); errors.Is(err, catalog.ErrNotFound) && s.Replica.TopicLimits().NoCreate && !by.CanAdminister(p.Topic) {
-			return &replica.TopicError{Topic: p.Topic, Verdict: machine.NotCreated}
-		}
-	}
-	return nil
 }
 
 // submit hands a write to the replica, and does not wait for Raft. t may be nil.

@@ -10,14 +10,13 @@ import (
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // Schedule handles Jobs.Schedule.
 func (s *Service) Schedule(ctx context.Context, req *call.Frame) (*call.Frame, error) {
 	parse := func(by call.Caller, in []byte) (write, error) { return s.parseSchedule(ctx, by, in) }
-	r, err := s.commit(ctx, parse, s.upgradeFor, req.In)
+	r, err := s.commit(ctx, parse, req.In)
 	if r.Position > 0 { // also after a conflict, so that the client can read its cause
 		s.Progress.SetTrailer(ctx, r.Position)
 	}
@@ -64,28 +63,6 @@ func (s *Service) checkRetained(topic string, delay time.Duration) error {
 		return apierr.Invalid{Field: "due", Why: fmt.Sprintf(
 			"the job is due in %s, but topic %q keeps records for only %s; schedule it earlier, or raise the retention period with logd topic set, which also has -keep-unfinished",
 			syntax.Duration(delay.Round(time.Second)), topic, syntax.Duration(age))}
-	}
-	return nil
-}
-
-// upgradeFor is like enableTopicsFor, but switches to the format that has scheduled jobs.
-func (s *Service) upgradeFor(ctx context.Context, by call.Caller, parts ...record.Part) error {
-	isUpgraded := func() bool { return s.Catalog.Format() >= entry.FormatTables }
-	if isUpgraded() {
-		return nil
-	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil || isUpgraded() {
-		return err
-	}
-	if err := s.checkCanEnable(by, parts); err != nil {
-		return err
-	}
-	if err := s.Replica.Upgrade(ctx); err != nil {
-		return err
-	}
-	by.Audit("topic", parts[0].Topic, "switches_format", true)
-	if !isUpgraded() {
-		return apierr.NotSent{} // another call's switch is still being applied
 	}
 	return nil
 }

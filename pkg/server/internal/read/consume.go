@@ -136,10 +136,9 @@ func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Ho
 		skipped = 0
 		return to
 	}}
-	hasChecks := false
 	respond.beginBatch = func(b record.Batch) {
-		done.Epoch, hasChecks = h.At.Epoch, hasChecks || h.HasChecks()
-		if hasChecks && !b.IsHole() {
+		done.Epoch = h.At.Epoch
+		if !b.IsHole() {
 			done.Epoch ^= record.CheckOf(b.Timestamp)
 		}
 	}

@@ -330,7 +330,7 @@ func (q *readCall) translateError(err error) error {
 	switch {
 	case err == nil:
 	case q.positions:
-		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) && q.s.Catalog.IsEnabled() {
+		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) {
 			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.wireProgress())
 		}
 	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):

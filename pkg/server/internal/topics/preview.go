@@ -45,6 +45,11 @@ func (s *Service) preview(ctx context.Context, req *logv1.SetTopicRequest) (*log
 	return described, nil
 }
 
+// servesQueues reports whether a topic holds the jobs or the dead letters of a queue.
+func (s *Service) servesQueues(name string) bool {
+	return len(s.Catalog.QueuesOf(name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(name, record.DeadSuffix))) > 0
+}
+
 // ageOf returns the retention period of a topic with that configuration, or 0 if it has none.
 func (s *Service) ageOf(name string, c record.TopicConfig) time.Duration {
 	if c.HasOwnRetention() {
@@ -53,9 +58,7 @@ func (s *Service) ageOf(name string, c record.TopicConfig) time.Duration {
 	age := time.Duration(s.Retention().GetAgeNanos())
 	if source, isDead := strings.CutSuffix(name, record.DeadSuffix); isDead && age > 0 {
 		for _, q := range s.Catalog.QueuesOf(source) {
-			if q.Jobs != nil { // before format 3, dead letters expire like other records
-				age = max(age, q.Effective().DeadAge)
-			}
+			age = max(age, q.Effective().DeadAge)
 		}
 	}
 	return age
@@ -75,9 +78,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	var queues jobs.Tables
 	for _, q := range s.Catalog.QueuesOf(t.Name) {
-		if q.Jobs != nil {
-			queues = append(queues, q.Jobs.Clone())
-		}
+		queues = append(queues, q.Jobs.Clone())
 	}
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()

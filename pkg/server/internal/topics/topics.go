@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
@@ -17,10 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
@@ -113,14 +109,8 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 		return nil, by.Deny(fmt.Errorf("setting %s of topic %q needs the permission manage for "+
 			"both the principal and its proxy, or the permission admin on a node", config.NonZero(), name))
 	}
-	if isManager || !s.Catalog.IsEnabled() { // auditing every client would crowd out operators' lines
+	if isManager { // auditing every client would crowd out operators' lines
 		by.Audit(config.LogPairs(record.SetsRetainAge|config.NonZero(), "topic", name)...)
-	}
-	if config.NonZero()&^record.SetsRetainAge != 0 {
-		exists := func() bool { _, err := s.Catalog.Find(name); return err == nil }
-		if err := s.refuseBeforeSwitch(ctx, name, machine.Exists, exists); err != nil {
-			return nil, err
-		}
 	}
 	if err := s.Replica.CreateTopic(ctx, name, config, creator); err != nil {
 		return nil, err
@@ -145,12 +135,7 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 		err = s.Progress.ConfirmLeader(ctx)
 	default:
 		by.Audit(config.LogPairs(fields, "topic", name)...)
-		if config.Keys == record.KeysNewest {
-			err = s.refuseBeforeSwitch(ctx, name, machine.CompactsJobs, func() bool { return s.servesQueues(name) })
-		}
-		if err == nil {
-			err = s.Replica.UpdateTopic(ctx, name, config, fields)
-		}
+		err = s.Replica.UpdateTopic(ctx, name, config, fields)
 	}
 	if err != nil {
 		return nil, err
@@ -170,22 +155,6 @@ func (s *Service) parseChange(req *logv1.SetTopicRequest) (record.TopicConfig, r
 		return config, 0, declaredTopicError(req.GetTopic(), "change "+undone.String()+" in it")
 	}
 	return config, fields, nil
-}
-
-// servesQueues reports whether a topic holds the jobs or the dead letters of a queue.
-func (s *Service) servesQueues(name string) bool {
-	return len(s.Catalog.QueuesOf(name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(name, record.DeadSuffix))) > 0
-}
-
-// refuseBeforeSwitch anticipates a verdict on a change that would first switch to format 3, since that cannot be undone.
-func (s *Service) refuseBeforeSwitch(ctx context.Context, name string, v machine.Verdict, applies func() bool) error {
-	if s.Catalog.Format() >= entry.FormatTables {
-		return nil
-	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil || !applies() {
-		return err
-	}
-	return &replica.TopicError{Topic: name, Verdict: v}
 }
 
 // TrimTopic deletes a topic's oldest records.
