@@ -22,28 +22,10 @@ func (s *session) copyConsumers(ctx context.Context) error {
 	if due := s.awaited; due != nil && (s.current.isBehind(due) || due.hasJobs() != s.current.hasJobs()) {
 		s.awaited = nil
 	}
-	if s.current.hasJobs() {
-		return s.syncConsumers(ctx)
+	if !s.current.hasJobs() {
+		return s.copyLegacyConsumers(ctx)
 	}
-	due := s.awaited
-	flowing := s.current.flowing()
-	switch now := s.current; {
-	case isCopied(now.source, flowing):
-		due, s.awaited = now, nil
-	case due != nil && isCopied(due.source, flowing):
-		s.awaited = now
-	default:
-		s.awaited = cmp.Or(due, now)
-		return nil
-	}
-	all, err := s.changesOf(due)
-	if err != nil {
-		return err
-	}
-	refusal, err := s.setConsumers(ctx, due.version(), all)
-	s.refusal = cmp.Or(refusal, due.inexpressibleQueue())
-	s.hasConsumers = err == nil
-	return err
+	return s.syncConsumers(ctx)
 }
 
 // changesOf returns the changes that give the flowing copies the consumers in due, apart from pages of jobs.
@@ -70,19 +52,6 @@ func (c *comparison) lacksLetters(topic string) bool {
 	return dead != nil && dead.problem != ""
 }
 
-// inexpressibleQueue names a queue that a target in format 2 cannot take, or returns "". Its copy stays as it is.
-func (c *comparison) inexpressibleQueue() string {
-	for _, t := range c.source.GetTopics() {
-		for _, q := range t.GetQueues() {
-			if len(q.GetProgress()) == 0 {
-				k, _ := entry.DecodeCopiedConsumer(q.GetHead()) // changesOf reports the error
-				return fmt.Sprintf("%s has settings or waiting jobs that need format 3: %s", k.Consumer, upgradeAdvice)
-			}
-		}
-	}
-	return ""
-}
-
 // setConsumers sets or removes consumers in the target, and returns its first refusal.
 func (s *session) setConsumers(ctx context.Context, version uint64, all []entry.CopiedConsumer) (refusal string, _ error) {
 	for len(all) > 0 {
@@ -98,13 +67,6 @@ func (s *session) setConsumers(ctx context.Context, version uint64, all []entry.
 		all = all[n:]
 	}
 	return refusal, nil
-}
-
-// version returns the version under which to send the consumers of c. The target ignores a version lower than its
-// stored one, since that comes from a slower mirror. But c described the source after the target. So if the source's
-// version is the lower one here, the source was restored from older data, and its consumers are still the newest.
-func (c *comparison) version() uint64 {
-	return max(c.source.GetVersion(), linkTo(c.target, c.link.GetPeer()).GetVersion())
 }
 
 // isBehind reports whether the source has a lower version or a shorter topic than in an earlier comparison. That

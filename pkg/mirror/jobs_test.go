@@ -12,7 +12,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -161,55 +160,6 @@ func TestADoneDoesNotReachALaterTopicOfItsName(t *testing.T) {
 	require.Empty(t, mayRepeat(a, b))
 	must(b.Topic("in").Delete(ctx))
 	require.Equal(t, []Consumer{everyConsumer}, mayRepeat(a, b))
-}
-
-// inFormat2 makes a cluster report format 2.
-type inFormat2 struct{ grpc.ClientStream }
-
-func (s inFormat2) RecvMsg(m any) error { defer lowerFormat(m); return s.ClientStream.RecvMsg(m) }
-
-func lowerFormat(m any) {
-	if d, ok := m.(*nodev1.Description); ok {
-		d.Format = entry.FormatTopics
-	}
-}
-
-// newFormat2Mirror returns a mirror that sees its target in format 2.
-func newFormat2Mirror(a, b *site) *Mirror {
-	m := newMirror(a, b)
-	redial(&m.target,
-		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, resp any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			defer lowerFormat(resp)
-			return invoke(ctx, method, req, resp, c, opts...)
-		}),
-		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			s, err := open(ctx, d, c, method, opts...)
-			return inFormat2{s}, err
-		}))
-	return m
-}
-
-func TestFormat2GetsWhatItCanExpress(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	m := newFormat2Mirror(a, b)
-	a.produce("in", 3)
-	got := a.receive(3)
-	must(a.queue().Retry(ctx, time.Hour, "", got[1].GetReceipt()))
-	a.output(got[2].GetReceipt())
-	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-	require.Empty(t, m.Last().Problems)
-
-	must(a.queue().Set(ctx, &logv1.QueueSettings{BackoffMs: new(uint64(5))}))
-	a.produce("in", 1)
-	require.ErrorContains(t, m.catchUp(ctx), record.Consumer{Topic: "in", Name: "q", Queue: true}.String()+" has settings or waiting jobs that need format 3")
-	_, err := nodev1.NewMirrorClient(a.Conn()).Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"*"}})
-	require.ErrorContains(t, err, "this version of logd mirror cannot copy")
-
-	must(a.Topic("in").Schedule(ctx, client.After(time.Hour), sample(4)))
-	require.ErrorContains(t, (&session{Mirror: m, task: &task{}}).follow(ctx), "would run it early")
-	forcePromote(a, b)
-	require.Equal(t, []Consumer{everyConsumer}, mayRepeat(a, b))
-	b.requireDeliveries(0, 3)
 }
 
 func TestAnOvertakenMirrorStandsByAndTakesOverLater(t *testing.T) {

@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/rpc/pages"
@@ -12,18 +11,6 @@ import (
 
 // numberBytes is the largest size of a number in a map, with its tag.
 const numberBytes = 11
-
-// describeAt is one attempt of describe. An older node has a small state, and describes it in one message.
-func (c *cluster) describeAt(ctx context.Context, leader nodev1.MirrorClient, req *nodev1.DescribeRequest) (*nodev1.Description, error) {
-	if len(req.GetPatterns()) > 0 {
-		d, err := c.describePages(ctx, leader, req)
-		c.lacksPages = status.Code(err).String() == "Unimplemented"
-		if !c.lacksPages {
-			return d, err
-		}
-	}
-	return leader.Describe(ctx, req)
-}
 
 func (c *cluster) describePages(ctx context.Context, leader nodev1.MirrorClient, req *nodev1.DescribeRequest) (*nodev1.Description, error) {
 	stream, err := leader.DescribePages(ctx)
@@ -66,12 +53,7 @@ func mergeDescription(whole, page *nodev1.Description) {
 	proto.Merge(whole, page)
 }
 
-// read opens a stream of records at the node that has just described its topics.
-func (c *cluster) read(ctx context.Context, req *nodev1.ReadRequest) (nodev1.Mirror_ReadClient, error) {
-	leader := nodev1.NewMirrorClient(c.conn.Conn())
-	if c.lacksPages {
-		return leader.Read(ctx, req)
-	}
+func (c *cluster) readPages(ctx context.Context, leader nodev1.MirrorClient, req *nodev1.ReadRequest) (nodev1.Mirror_ReadClient, error) {
 	stream, err := leader.ReadPages(ctx)
 	if err != nil {
 		return nil, err

@@ -31,8 +31,6 @@ const (
 	Refused   State = "refused" // by a limit, a seal or the format of the target
 )
 
-const upgradeAdvice = "upgrade the target, and run logd operator upgrade there"
-
 // pair holds the source's and the target's topic of one name. Either may be nil.
 type pair struct {
 	name           string
@@ -99,31 +97,13 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && (p.state == New || p.isFlowing()) && stateOf(link) != entry.Promote {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
-		if setting := settingOfFormat3(p.source); setting != "" && !c.hasJobs() && (p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()) && stateOf(link) != entry.Promote {
-			p.stop(Refused, "%s needs format 3: %s", setting, upgradeAdvice)
-		}
+		c.stopInexpressible(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
 			c.extraPause += periodPerTopic
 		}
 	}
 	return c
-}
-
-// settingOfFormat3 names a setting of t without which its copy would be wrong, or returns "".
-func settingOfFormat3(t *nodev1.MirrorTopic) string {
-	switch {
-	case t.GetKeepUnfinished():
-		return "keep_unfinished"
-	case t.GetKeys() != 0:
-		return "the setting keys"
-	}
-	return ""
-}
-
-// hasJobs reports whether both clusters are in format 3.
-func (c *comparison) hasJobs() bool {
-	return min(c.source.GetFormat(), c.target.GetFormat()) >= entry.FormatTables
 }
 
 // flowing returns the pairs that the mirror reads, by their ids in the source.
@@ -330,14 +310,6 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 	o := p.target.GetOrigin()
 	return p.state == New || (p.isFlowing() || p.state == Gap || p.state == Outdated) &&
 		(p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || c.configOf(p.source) != apiconf.FromNode(o))
-}
-
-// configOf returns those settings of a topic in the source that the target can store.
-func (c *comparison) configOf(t *nodev1.MirrorTopic) record.TopicConfig {
-	if c.target.GetFormat() < entry.FormatTables {
-		return entry.LegacyTopicConfig(apiconf.FromNode(t))
-	}
-	return apiconf.FromNode(t)
 }
 
 func (c *comparison) binding(p *pair) entry.Binding {

@@ -28,7 +28,9 @@ const standbySurveys = 3
 func (s *session) syncConsumers(ctx context.Context) error {
 	now := s.current
 	link := linkTo(now.target, s.source.id)
-	if newest := max(link.GetVersion(), link.GetReached()); now.source.GetVersion() < newest { // see comparison.version
+	if newest := max(link.GetVersion(), link.GetReached()); now.source.GetVersion() < newest {
+		// The source was described after the target, so it was restored from older disks. Without a reset, the target
+		// would refuse its snapshots as outdated (X3).
 		if _, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Reset, Peer: s.source.id, Version: newest}); err != nil {
 			return err
 		}

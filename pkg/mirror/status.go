@@ -142,8 +142,8 @@ func (c *comparison) status() Status {
 		if why := p.skippingConsumer(); why != "" {
 			s.Problems = append(s.Problems, why)
 		}
-		if p.isFlowing() && p.source.GetRetainBytes() != 0 && !c.hasJobs() {
-			s.Problems = append(s.Problems, fmt.Sprintf("topic %q: its copy lacks retain_size, which needs format 3: %s", p.name, upgradeAdvice))
+		if why := c.droppedSetting(p); why != "" {
+			s.Problems = append(s.Problems, why)
 		}
 		t.Dropped = p.dropped()
 		s.Dropped += t.Dropped

@@ -97,7 +97,7 @@ func (s *session) survey(ctx context.Context) error {
 // queueDetail returns what a survey needs to know about the source's queues.
 func (s *session) queueDetail() nodev1.QueueDetail {
 	switch {
-	case min(s.source.format, s.target.format) < entry.FormatTables:
+	case s.hasLegacyCluster():
 		return nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS
 	case s.awaited != nil:
 		return nodev1.QueueDetail_QUEUE_DETAIL_HEADS
