@@ -60,7 +60,9 @@ type Deps struct {
 	Standalone bool
 	// Gossip replaces the gossip on the operating system's sockets, for tests in virtual time. It gets this node's first
 	// announcement. nil: the node gossips, unless it is Standalone.
-	Gossip func(self membership.Member) Gossip
+	//
+	// This field is not part of the stable API, like the types of package membership that it uses.
+	Gossip func(self membership.Member) membership.Participant
 	// OpenAdmin opens the admin server, and may add the state of the rest of the process; nil: telemetry.OpenAdmin.
 	OpenAdmin func(telemetry.AdminOptions) (*telemetry.Admin, error)
 }
@@ -75,8 +77,6 @@ type Agent struct {
 	began  time.Time
 	id     string
 	addrs  Addrs
-
-	firstFormat int // of a cluster that this node bootstraps
 
 	tls   *tlsconf.Source
 	certs *certwatch.Watcher // reloads tls
@@ -96,7 +96,7 @@ type Agent struct {
 	server   *server.Server
 	readers  *server.Readers
 
-	gossip     Gossip
+	gossip     membership.Participant
 	keyring    server.Keyring // nil for a standalone node
 	roster     *cluster.Roster
 	joiner     *cluster.Joiner
@@ -124,11 +124,9 @@ type Agent struct {
 
 // Open acquires everything that a node needs: its data directory, ports, stores and certificates.
 // It serves nothing before Run. Its error names what it could not acquire.
-func Open(cfg config.Node, deps Deps) (*Agent, error) { return open(cfg, deps, replica.Format) }
-
-func open(cfg config.Node, deps Deps, firstFormat int) (_ *Agent, err error) {
+func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
-	a := &Agent{cfg: cfg, deps: deps, firstFormat: firstFormat, logger: deps.Logger, events: events.New(), began: time.Now(), readers: new(server.Readers)}
+	a := &Agent{cfg: cfg, deps: deps, logger: deps.Logger, events: events.New(), began: time.Now(), readers: new(server.Readers)}
 	a.closers.push(deps.Tracing) // released last, so that the shutdown is traced
 	defer func() {
 		if err != nil {

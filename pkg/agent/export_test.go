@@ -12,6 +12,3 @@ import (
 func (a *Agent) DeclareAlone(ctx context.Context, name string, age time.Duration) error {
 	return a.policy.ApplyBlock(ctx, config.Topic{Name: name, RetainAge: age}, record.TopicConfig{})
 }
-
-// OpenInFormat1 is Open for a node that bootstraps its cluster as older versions did.
-func OpenInFormat1(cfg config.Node, deps Deps) (*Agent, error) { return open(cfg, deps, 1) }

@@ -50,7 +50,7 @@ func (a *Agent) openReplica() (err error) {
 		AgreedRetain:     a.policy.AgreedRetain,
 		OutdatedTopics:   a.policy.OutdatedTopics,
 		TopicLimits:      declared.TopicLimits(&a.cfg),
-		FirstFormat:      a.firstFormat,
+		FirstFormat:      replica.Format,
 		FormatOf:         a.peers.FormatOf,
 		OldestFormatOf:   a.peers.OldestFormatOf,
 		Witnesses:        a.roster.Witnesses,

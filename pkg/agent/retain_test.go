@@ -18,13 +18,12 @@ import (
 
 // If an operator sets retain.age to a minute instead of a month, the node deletes records at once and permanently. Its
 // log and its admin page report how many. They do not report a change that deletes nothing.
-// This is the report of format 1, which has no topics to name. The next test has that of the newest format.
 func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	log := new(testutil.Log)
-	a, err := agent.OpenInFormat1(c, agent.Deps{Version: "test", Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
+	a, err := agent.Open(c, agent.Deps{Version: "test", Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 	require.NoError(t, err)
 	n := w.run(a)
 	n.waitUntil("ready", isReady)
@@ -46,7 +45,7 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	reload(config.Retain{Age: time.Nanosecond}) // on a fast machine, the tenth record may be less than a millisecond old
 	warned := log.With(warning)
 	require.Len(t, warned, 1)
-	for _, part := range []string{"[WARN]", "records=10", "bytes=", "lowest=0", "lowest_after=10", "left=0", "age=1ns"} {
+	for _, part := range []string{"[WARN]", "records=10", "10 of 10 in default", "age=1ns"} {
 		require.Contains(t, warned[0], part)
 	}
 	testutil.Eventually(t, timeout, func() error {
@@ -65,7 +64,7 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	for events.Scan() && !strings.Contains(events.Text(), "a change of retain deletes 10 records") {
 	}
 	require.NoError(t, events.Err())
-	require.Contains(t, events.Text(), "the lowest offset goes from 0 to 10, and 0 are left")
+	require.Contains(t, events.Text(), "10 of 10 in default")
 }
 
 // The operator reads the warning in the output of logd reload. The warning counts only the topics to which the node's

@@ -3,15 +3,8 @@ package agent
 import (
 	"context"
 
-	"github.com/logd-io/logd/pkg/agent/internal/cluster"
 	"github.com/logd-io/logd/pkg/membership"
 )
-
-// Gossip is what the agent needs of a *membership.Gossip.
-type Gossip interface {
-	cluster.Gossip
-	Run(context.Context) error
-}
 
 // noGossip is the membership of a standalone node: only the node itself. It announces no address, so a start on
 // another port does not look for a duplicate node at the old one.

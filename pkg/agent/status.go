@@ -45,14 +45,14 @@ type Status struct {
 
 // Topics sums up the topics.
 type Topics struct {
-	Enabled  bool     `json:"enabled"`              // versions without topics cannot read the data
+	Enabled  bool     `json:"enabled"`              // true on every ready node
 	Count    int      `json:"count"`                // besides "default"
 	Holder   string   `json:"holds_most,omitempty"` // the topic that holds most disk space
 	Held     uint64   `json:"held_bytes"`
 	Warnings []string `json:"warnings"`
 }
 
-// Packs describes the compressed files with the older records. It is zero before format 3.
+// Packs describes the compressed files with the older records.
 type Packs struct {
 	Bytes        uint64  `json:"bytes"`
 	Reclaimable  uint64  `json:"reclaimable_bytes"` // about how much of them is deleted records

@@ -32,12 +32,10 @@ type operatedNode struct {
 	admin, client logv1.TopicsClient
 }
 
-func (w *world) operate(c config.Node) *operatedNode { return w.operateWith(agent.Open, c) }
-
-func (w *world) operateWith(open func(config.Node, agent.Deps) (*agent.Agent, error), c config.Node) *operatedNode {
+func (w *world) operate(c config.Node) *operatedNode {
 	c.Retain.TrustClock = true // clockSkew stands for time that has passed
 	o := &operatedNode{cfg: c, ctx: testutil.Context(w.t, timeout)}
-	a, err := open(c, agent.Deps{
+	a, err := agent.Open(c, agent.Deps{
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &o.log}),
 		Load:   func() (config.Node, error) { return *o.saved.Load(), nil },
 		Clock:  func() time.Time { return time.Now().Add(time.Duration(o.clockSkew.Load())) },
@@ -138,14 +136,14 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 	o.awaitPage("/", "a change of retain_age deletes 3 records")
 }
 
-// One reload shortens retain.age and gives a topic a longer age of its own. In format 1, that age cannot take effect
-// while a member is down, and the topic must lose no record meanwhile.
+// One reload shortens retain.age and gives a topic a longer age of its own. The topic must lose no record
+// before that age takes effect, also while a member is down.
 func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	var all []*operatedNode
 	for i := range 3 {
-		all = append(all, w.operateWith(agent.OpenInFormat1, w.config(fmt.Sprint("n", i), 3)))
+		all = append(all, w.operate(w.config(fmt.Sprint("n", i), 3)))
 	}
 	for _, o := range all {
 		o.waitUntil("ready", isReady)
@@ -158,58 +156,46 @@ func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	}
 	all[0].reload()
 	all[1].reload()
-	testutil.Eventually(t, timeout, func() error {
-		if regexp.MustCompile(`is not applied: .*` + all[2].ID()).MatchString(all[0].get("/api/status") + all[1].get("/api/status")) {
-			return nil
-		}
-		return errors.New("no warning names the member")
-	})
-	all[2] = w.operate(all[2].cfg)
 	asked := 0
 	testutil.Eventually(t, timeout, func() error {
 		asked++
-		o := all[asked%3]
+		o := all[asked%2]
 		_, _ = o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: "brief", Record: &logv1.Record{}}) // only the leader takes it
 		if resp, err := o.client.GetOffsets(o.ctx, &logv1.TopicOffsetsRequest{Topic: "brief"}); resp.GetLowest() == 0 {
 			return errors.Join(errors.New("retain is not in force"), err)
 		}
 		return nil
 	})
-	w.requireReads(all[asked%3].node, 0, "keep me")
+	w.requireReads(all[asked%2].node, 0, "keep me")
 }
 
-// It begins in format 1, since it covers the enabling of topics, and a topic that holds the others' segments.
 func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
-	c.Log.SegmentSize, c.Retain.Size = 64*config.KiB, 2*config.MiB
 	c.Topics.Max, c.Topics.Metrics = 5, []string{"orders", "missing"}
-	o := w.operateWith(agent.OpenInFormat1, c)
+	o := w.operate(c)
 	o.waitUntil("ready", isReady)
-	o.awaitPage("/metrics", `\nlogd_topics_enabled 0\n`, `\nlogd_topics 0\n`, `\nlogd_topics_limit 5\n`)
+	o.awaitPage("/metrics", `\nlogd_topics_enabled 1\n`, `\nlogd_topics 0\n`, `\nlogd_topics_limit 5\n`)
 
 	_, err := o.admin.CreateTopic(o.ctx, &logv1.CreateTopicRequest{Topic: "audit", RetainSeconds: 3600})
 	require.NoError(t, err)
 	for _, topic := range []string{"audit", "default", "a", "b"} {
 		o.write(topic, 1, 10)
 	}
-	o.write("orders", 28, 62_000) // 83 % of retain.size
-	o.awaitPage("/api/status", `"next_offset": ?1,`, `"position": ?32,`, `"holds_most": ?"audit"`)
-	o.awaitPage("/", `(?s)data-key="orders".*>28<.*>1\.7 MiB<.*data-key="b".*data-key="default".*data-key="audit"`, `up to position 32 \(exclusive\)`,
-		`class="why">4 of at most 5 topics exist.*audit\S* holds 1\.\d MiB .*retain.size allows 2.0 MiB`, `Warning.*4 of at most 5`, `Warning.*audit\S* holds`)
-	o.awaitPage("/metrics", `\nlogd_topics 4\n`, `\nlogd_topic_records_total{topic="orders"} 28\n`, `\nlogd_topics_pinned_bytes 1\.\d+e\+06`)
+	o.write("orders", 28, 1000)
+	o.awaitPage("/api/status", `"next_offset": ?1,`, `"position": ?32,`, `"holds_most": ?"orders"`)
+	o.awaitPage("/", `(?s)data-key="orders".*>28<.*>2\d\.\d KiB<.*data-key="b".*data-key="default".*data-key="audit"`, `up to position 32 \(exclusive\)`,
+		`class="why">4 of at most 5 topics exist`, `Warning.*4 of at most 5`)
+	o.awaitPage("/metrics", `\nlogd_topics 4\n`, `\nlogd_topic_records_total{topic="orders"} 28\n`, `\nlogd_topics_pinned_bytes 0\n`)
 	require.NotRegexp(t, `topic="(audit|missing)"`, o.get("/metrics"))
 
-	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "audit", RetainSeconds: new(uint64(0))})
-	require.NoError(t, err)
 	o.cfg.Topics.Max, o.cfg.Topics.Metrics = 100, []string{"audit"}
 	o.reload()
-	o.awaitPage("/", "well within their limits", "well below topics.max again", "enough space again")
+	o.awaitPage("/", "well within their limits", "well below topics.max again")
 	o.awaitPage("/metrics", `\nlogd_topics_limit 100\n`, `topic="audit"`)
 	require.NotContains(t, o.get("/metrics"), `topic="orders"`)
 	require.Len(t, o.log.With("4 of at most 5"), 1)
-	require.Len(t, o.log.With(`topic "audit" holds`), 1)
 }
 
 func TestTheOperatorSeesAndRaisesAQuota(t *testing.T) {

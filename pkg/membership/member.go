@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"slices"
@@ -90,4 +91,15 @@ func gossipAddr(m *serf.Member) string {
 
 func sortMembers(ms []Member) {
 	slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
+}
+
+// Participant is what a node uses of a *Gossip. A standalone node and tests in virtual time have their own.
+type Participant interface {
+	Run(context.Context) error
+	Members() []Member
+	Changes() <-chan struct{}
+	Unanswered() []string
+	Refused() error
+	SetTags(func(*Tags))
+	Forget(id string) error
 }

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/membership"
 )
 
@@ -47,7 +46,7 @@ func (n *network) dial(ctx context.Context, _, address string) (net.Conn, error)
 	return l.DialContext(ctx)
 }
 
-func (n *network) join(self membership.Member) agent.Gossip {
+func (n *network) join(self membership.Member) membership.Participant {
 	g := gossip{n, self.ID}
 	g.announce(func(m *membership.Member) { *m = self })
 	return g

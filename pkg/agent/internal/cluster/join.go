@@ -241,7 +241,7 @@ func (j *Joiner) Promise(ctx context.Context, id string, p bootstrap.Promise) er
 }
 
 // gossipPeers adapts gossip to the interface bootstrap.Peers.
-type gossipPeers struct{ Gossip }
+type gossipPeers struct{ membership.Participant }
 
 func (p gossipPeers) Peers() (all []bootstrap.Peer) {
 	for _, m := range p.Members() {

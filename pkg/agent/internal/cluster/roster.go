@@ -16,21 +16,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// Gossip is what this package needs of a *membership.Gossip.
-type Gossip interface {
-	Members() []membership.Member
-	Changes() <-chan struct{}
-	Unanswered() []string
-	Refused() error
-	SetTags(func(*membership.Tags))
-	Forget(id string) error
-}
-
 // Roster knows the other nodes from gossip and from Raft's configuration, and keeps gossip in step with Raft.
 type Roster struct {
 	ID      string // this node's id
 	Book    *nodedir.AddressBook
-	Gossip  Gossip
+	Gossip  membership.Participant
 	Replica interface {
 		View() replica.View
 		Changes() <-chan struct{}

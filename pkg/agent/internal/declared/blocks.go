@@ -73,9 +73,6 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 		if err != nil && first == nil {
 			first = fmt.Errorf("the block topic %q is not applied: %w", d.Name, err)
 		}
-		if err != nil && !p.Replica.Topics().IsEnabled() {
-			break // the other blocks would ask the same members again
-		}
 	}
 	return first
 }

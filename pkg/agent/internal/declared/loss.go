@@ -10,7 +10,6 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
@@ -70,28 +69,16 @@ func (p *Policy) warn(l loss) {
 // lossByRetain returns the records that the setting retain of the given configuration would delete.
 func (p *Policy) lossByRetain(next *config.Node) loss {
 	to := Retain(next.Retain)
-	l := loss{setting: "retain", message: "this change of retain deletes records"}
-	var err error
-	if p.Replica.Topics().IsEnabled() {
-		blocks := retentionOf(next).Topics
-		floorOf, failed := p.Replica.TopicFloors(context.Background(), to, func(name string) bool { return blocks[retention.TopicKey(name)].HasOwnRetention() })
-		var topics string
-		l.records, topics, err = topicsBelow(p.Replica.Topics(), floorOf)
-		l.details = ": " + topics
-		l.fields = []any{"records", l.records, "topics", topics}
-		err = cmp.Or(failed, err)
-	} else {
-		var whole replica.Loss
-		whole, err = p.Replica.Loss(to)
-		l.records = whole.Records()
-		l.details = fmt.Sprintf(" (%d bytes): the lowest offset goes from %d to %d, and %d are left", whole.Bytes, whole.From, whole.To, whole.Left)
-		l.fields = []any{"records", l.records, "bytes", whole.Bytes, "lowest", whole.From, "lowest_after", whole.To, "left", whole.Left}
-	}
-	if err != nil {
+	blocks := retentionOf(next).Topics
+	floorOf, floorsErr := p.Replica.TopicFloors(context.Background(), to, func(name string) bool { return blocks[retention.TopicKey(name)].HasOwnRetention() })
+	records, topics, countErr := topicsBelow(p.Replica.Topics(), floorOf)
+	if err := cmp.Or(floorsErr, countErr); err != nil {
 		p.logger.Warn("cannot tell which records a change of retain deletes", "node", p.id, "err", err)
 	}
-	l.fields = append(l.fields, "age", to.Age, "size", to.Bytes)
-	return l
+	return loss{
+		setting: "retain", message: "this change of retain deletes records", records: records, details: ": " + topics,
+		fields: []any{"records", records, "topics", topics, "age", to.Age, "size", to.Bytes},
+	}
 }
 
 // topicsBelow counts the records below the topics' new floors.

@@ -28,7 +28,6 @@ type Replica interface {
 	View() replica.View
 	Changes() <-chan struct{}
 	Topics() *catalog.Catalog
-	Loss(to replica.Retain) (replica.Loss, error)
 	TopicFloors(ctx context.Context, to replica.Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error)
 	Retain(limits replica.Retain)
 	TrustClock(isTrusted bool)

@@ -51,7 +51,6 @@ type Observer struct {
 	slowSyncs   uint64 // slow syncs of the log
 	hasPrevious bool   // the fields above are set
 
-	hasTopics bool // topics are enabled, so events call the record numbers in stats positions, not offsets
 }
 
 // Run observes until ctx ends.
@@ -61,7 +60,6 @@ func (o *Observer) Run(ctx context.Context) error {
 	for {
 		raft := o.Replica.Changes()
 		gossip := o.Gossip.Changes()
-		o.hasTopics = o.Replica.Topics().IsEnabled()
 		o.observe(o.Replica.View(), o.Gossip.Members(), o.Replica.Stats(), o.Replica.Log().Stats().SlowSyncs)
 		if o.view.Ready { // old losses would seem new while the node replays its log
 			o.Losses.check()
@@ -194,18 +192,10 @@ func (o *Observer) observeStats(st replica.Stats, slowSyncs uint64) {
 	}
 	if st.Lowest > was.Lowest {
 		o.Events.Add(events.Event{Kind: "retention", Node: o.ID, Count: uint64(st.Lowest - was.Lowest),
-			Text: fmt.Sprintf("retention removed %d records; the log begins at %s %d", st.Lowest-was.Lowest, numbering(o.hasTopics), st.Lowest)})
+			Text: fmt.Sprintf("retention removed %d records; the log begins at position %d", st.Lowest-was.Lowest, st.Lowest)})
 	}
 	if slowSyncs > o.slowSyncs {
 		o.Events.Add(events.Event{Kind: "slow_sync", Severity: events.Warning, Node: o.ID, Count: slowSyncs - o.slowSyncs,
 			Text: fmt.Sprintf("the disk took %v or longer to sync, %d times", commitlog.SlowSync, slowSyncs-o.slowSyncs)})
 	}
-}
-
-// numbering returns the word that messages use for a record's number in the whole log.
-func numbering(hasTopics bool) string {
-	if hasTopics {
-		return "position"
-	}
-	return "offset"
 }

@@ -88,13 +88,13 @@ type topicMetrics struct {
 // TopicMetrics returns the metrics of the topics.
 func TopicMetrics(meter *TopicMeter) prometheus.Collector {
 	m := &topicMetrics{meter: meter}
-	m.enabled = m.add("logd_topics_enabled", "1 from format 2 on. Versions without topics then cannot read its data.")
+	m.enabled = m.add("logd_topics_enabled", "1 on every ready node.")
 	m.count = m.add("logd_topics", "Topics besides default.")
 	m.limit = m.add("logd_topics_limit", "How many topics may exist: topics.max of the leader.")
 	m.state = m.add("logd_topics_state_bytes", "Size of the topics, cursors and queues in the replicated state, with every queue at its max_in_flight.")
-	m.stateLimit = m.add("logd_topics_state_limit_bytes", "State size at which the cluster creates no more topics, cursors or queues. From format 3 on, it is projected from the fullest quota.")
+	m.stateLimit = m.add("logd_topics_state_limit_bytes", "State size at which the cluster creates no more topics, cursors or queues, projected from the fullest quota.")
 	m.share = m.add("logd_topics_fullest_share_ratio", "Highest use of a principal's quotas, as a fraction; at 1 the principal can create no more.")
-	m.pinned = m.add("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with their own retention period; 0 from format 3 on.")
+	m.pinned = m.add("logd_topics_pinned_bytes", "Always 0: no topic keeps the records of another on disk.")
 	m.capacity = m.add("logd_topics_room_bytes", "Disk space that the log and the packs may use: everything but the reserve, at most retain.size.")
 	m.failing = m.add("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
 	m.records = m.add("logd_topic_records_total", "Records ever written to the topic: its next offset.", "topic")
@@ -102,8 +102,8 @@ func TopicMetrics(meter *TopicMeter) prometheus.Collector {
 	m.lowest = m.add("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
 	m.size = m.add("logd_topic_bytes", "Size of the topic's readable records.", "topic")
 	m.stored = m.add("logd_topic_stored_bytes", "About what the topic's records take on disk, after compression.", "topic")
-	m.held = m.add("logd_topic_held_bytes", "The topic's stored bytes. Before format 3, the disk space from the topic's oldest record on, including later records of other topics.", "topic")
-	m.lastWrite = m.add("logd_topic_last_write_timestamp_seconds", "Unix time of the topic's last write; 0: none since topics were enabled.", "topic")
+	m.held = m.add("logd_topic_held_bytes", "The topic's stored bytes.", "topic")
+	m.lastWrite = m.add("logd_topic_last_write_timestamp_seconds", "Unix time of the topic's last write; 0: none is known.", "topic")
 	return m
 }
 
@@ -120,7 +120,7 @@ func (m *topicMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.state, float64(u.StateBytes))
 	gauge(ch, m.stateLimit, float64(u.MaxStateBytes))
 	gauge(ch, m.share, u.FullestShare)
-	gauge(ch, m.pinned, float64(u.pinned))
+	gauge(ch, m.pinned, 0)
 	gauge(ch, m.capacity, float64(u.capacity))
 	gauge(ch, m.failing, float64(u.blocksFailing()))
 	if !m.meter.Replica.View().Ready {
@@ -164,7 +164,7 @@ func ConsumerMetrics(s *Surveyor) prometheus.Collector {
 	m.allWaiting = m.add("logd_consumers_waiting_receivers", "Receive calls that wait on any queue; 0 on a follower.")
 	m.allJobs = m.add("logd_consumers_jobs", "Jobs of all queues that are ready, scheduled, delayed, leased, blocked or dead.", "state")
 	m.allLost = m.add("logd_consumers_lost_jobs", "Jobs of all existing queues that retention deleted unfinished.")
-	m.jobs = m.add("logd_consumer_jobs", "Jobs of the queue by state. Before format 3, a follower counts all as ready.", "topic", "kind", "consumer", "state")
+	m.jobs = m.add("logd_consumer_jobs", "Jobs of the queue by state.", "topic", "kind", "consumer", "state")
 	named := func(name, help string) *prometheus.Desc { return m.add(name, help, "topic", "kind", "consumer") }
 	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished, including jobs that are not due.")
 	m.age = named("logd_consumer_lag_seconds", "Age of the oldest record that the cursor or queue has not finished. A scheduled job ages from its due time.")

@@ -60,8 +60,8 @@ type packMetrics struct {
 func PackMetrics(r Replica) prometheus.Collector {
 	m := &packMetrics{replica: r}
 	m.size = m.add("logd_packs_bytes", "Size of this node's packs and their indexes.")
-	m.unpacked = m.add("logd_packs_unpacked_bytes", "Size of the retained records that are not packed yet; 0 before format 3.")
-	m.age = m.add("logd_packs_unpacked_age_seconds", "Age of the oldest record that is not packed yet; 0 before format 3.")
+	m.unpacked = m.add("logd_packs_unpacked_bytes", "Size of the retained records that are not packed yet.")
+	m.age = m.add("logd_packs_unpacked_age_seconds", "Age of the oldest record that is not packed yet.")
 	m.reclaimable = m.add("logd_packs_reclaimable_bytes", "About how much of the packs is deleted records.")
 	m.missing = m.add("logd_packs_missing_files", "Packs and indexes that this node has yet to fetch.")
 	m.missingBytes = m.add("logd_packs_missing_bytes", "Size of this node's missing and corrupt packs and indexes.")

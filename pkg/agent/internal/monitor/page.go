@@ -39,7 +39,7 @@ func (p *Page) View() *adminpage.View {
 	members := Members(p.Members(), v.Peers)
 	page := &adminpage.View{
 		Program: "logd", Name: identity.NameOf(p.ID), At: now.UTC().Format("15:04:05") + " UTC",
-		Answers: []adminpage.Answer{writeAnswer(v, rs), readAnswer(rs, topics, notReady), leaderAnswer(v)},
+		Answers: []adminpage.Answer{writeAnswer(v, rs), readAnswer(rs, notReady), leaderAnswer(v), topicsAnswer(topics)},
 		Self:    adminpage.Place{Key: p.ID, Name: identity.NameOf(p.ID), Role: string(v.State), State: "ready", Tone: adminpage.Good, Leader: v.IsLeader},
 		Places:  []adminpage.Place{}, Tables: append([]adminpage.Table{membersTable(members, v)}, p.Table.Tables()...),
 		Facts: []adminpage.Fact{
@@ -49,7 +49,7 @@ func (p *Page) View() *adminpage.View {
 			{Name: "Format", Value: strconv.Itoa(p.Replica.Topics().Format())},
 			{Name: "RPC", Value: p.RPCAddr},
 			{Name: "Gossip", Value: p.GossipAddr},
-			{Name: "Readable " + numbering(topics.Enabled) + "s", Value: fmt.Sprintf("from %d to %d (exclusive)", rs.Lowest, rs.Next)},
+			{Name: "Readable positions", Value: fmt.Sprintf("from %d to %d (exclusive)", rs.Lowest, rs.Next)},
 			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", syntax.Size(uint64(max(rs.LogBytes-rs.Packs.Bytes, 0))), rs.Segments)},
 			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", syntax.Size(rs.DiskFree), syntax.Size(rs.DiskReserve))},
 			{Name: "Raft index", Value: fmt.Sprintf("last %d, committed %d, applied %d", rs.LastIndex, rs.CommitIndex, rs.AppliedIndex)},
@@ -59,9 +59,6 @@ func (p *Page) View() *adminpage.View {
 		},
 	}
 	page.Tables = append(page.Tables, quotasTable(p.Replica.Topics()))
-	if topics.Enabled || len(topics.Warnings) > 0 {
-		page.Answers = append(page.Answers, topicsAnswer(topics))
-	}
 	if rs.Packs != (packer.Report{}) {
 		page.Facts = append(page.Facts, packFacts(&rs.Packs)...)
 	}
@@ -127,8 +124,8 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 	return a
 }
 
-func readAnswer(st replica.Stats, topics TopicSummary, notReady []string) adminpage.Answer {
-	a := adminpage.Answer{Question: "You can read", Text: "Yes", Tone: adminpage.Good, Why: fmt.Sprintf("up to %s %d (exclusive)", numbering(topics.Enabled), st.Next)}
+func readAnswer(st replica.Stats, notReady []string) adminpage.Answer {
+	a := adminpage.Answer{Question: "You can read", Text: "Yes", Tone: adminpage.Good, Why: fmt.Sprintf("up to position %d (exclusive)", st.Next)}
 	if len(notReady) > 0 {
 		a.Text = "No"
 		a.Tone = adminpage.Bad

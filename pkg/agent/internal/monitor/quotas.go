@@ -10,9 +10,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
-// limitsBytes reports whether the cluster's format limits the bytes of its state instead of counts.
-func limitsBytes(q catalog.Quotas) bool { return q[catalog.Queues].Max == 0 }
-
 // jobsKind is the name of queues.max_jobs among the quotas.
 const jobsKind = "jobs"
 
@@ -41,17 +38,6 @@ func checkQuotas(u *topicUsage, check func(kind string, used, limit uint64, warn
 		fmt.Sprintf("the queues track %d unfinished jobs, and scheduling stops at %d: finish some, raise queues.max_jobs (%d), or purge jobs that need never run; %s has %d",
 			used, limit, u.jobs.Limit, u.jobs.Largest, u.jobs.ByLargest),
 		"the number of tracked jobs is well below queues.max_jobs again")
-	var bytes, percent uint64 // they stay 0 after the switch, which ends these warnings
-	if limitsBytes(u.quotas) {
-		bytes, percent = uint64(u.StateBytes), uint64(100*u.FullestShare)
-	}
-	const remedy = "lift this limit with logd operator upgrade, or delete unused ones with all they hold"
-	check("topics_state", bytes, uint64(u.MaxStateBytes),
-		fmt.Sprintf("topics, cursors and queues take %d of at most %d bytes of state: %s", bytes, u.MaxStateBytes, remedy),
-		"the state of topics, cursors and queues is well below its limit again")
-	check("topics_state_share", percent, 100,
-		fmt.Sprintf("the topics, cursors and queues of one principal take %d %% of its quota: %s", percent, remedy),
-		"every principal is well below its quota of state again")
 }
 
 // quotasTable returns the admin page's table of usage and limits.
@@ -61,9 +47,6 @@ func quotasTable(c *catalog.Catalog) adminpage.Table {
 		Columns: []adminpage.Column{
 			{Name: "Kind"}, {Name: "Used", Numeric: true}, {Name: "Limit", Numeric: true}, {Name: "Per principal", Numeric: true}, {Name: "Largest user"},
 		},
-	}
-	if limitsBytes(c.Quotas()) {
-		t.Note = "Until you run logd operator upgrade, all kinds share 1.8 MB of state, and a principal may use a tenth of it."
 	}
 	limit := func(used, limit uint32) adminpage.Cell {
 		if limit == 0 {
@@ -110,9 +93,9 @@ func QuotaMetrics(c *catalog.Catalog) prometheus.Collector {
 	m := &quotaMetrics{catalog: c}
 	m.format = m.add("logd_format", "The cluster's storage format. logd operator upgrade raises it.")
 	m.used = m.add("logd_quota_used", "Topics, cursors, queues or tracked jobs in the cluster.", "kind")
-	m.limit = m.add("logd_quota_limit", "The leader's setting max for that kind, or queues.max_jobs. Absent before format 3.", "kind")
+	m.limit = m.add("logd_quota_limit", "The leader's setting max for that kind, or queues.max_jobs.", "kind")
 	m.principalUsed = m.add("logd_quota_principal_used", "The most topics, cursors or queues that one principal has created.", "kind")
-	m.principalLimit = m.add("logd_quota_principal_limit", "The leader's setting max_per_principal for that kind. Absent before format 3.", "kind")
+	m.principalLimit = m.add("logd_quota_principal_limit", "The leader's setting max_per_principal for that kind.", "kind")
 	return m
 }
 

@@ -3,7 +3,6 @@ package monitor
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -13,13 +12,11 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/internal/observe/events"
-	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
-// A warning begins at warnPercent of a limit and ends below clearPercent, so that it does not flap
-// with each segment.
+// A warning begins at warnPercent of a limit and ends below clearPercent, so that it does not flap.
 const (
 	warnPercent  = 80
 	clearPercent = 75
@@ -38,12 +35,9 @@ type topicUsage struct {
 	quotas catalog.Quotas
 	jobs   catalog.JobUsage
 
-	pinningTopic string // the topic with its own age that holds most disk space; empty: none has records
-	pinned       uint64 // the bytes that this topic holds, which retain cannot free
-	capacity     uint64 // the bytes that the log may take
-	limitName    string // the name of the limit that determines capacity
-	undeclared   string // why a topic block is not in force; empty: all are, or this node does not lead
-	differing    string // the warning that voters have other retention settings; empty: all agree
+	capacity   uint64 // the bytes that the log may take
+	undeclared string // why a topic block is not in force; empty: all are, or this node does not lead
+	differing  string // the warning that voters have other retention settings; empty: all agree
 }
 
 // TopicMeter measures the topics, and warns when they near a limit.
@@ -68,7 +62,7 @@ type TopicMeter struct {
 func (m *TopicMeter) measure() *topicUsage {
 	topics := m.Replica.Topics()
 	st := m.Replica.Stats()
-	u := &topicUsage{Usage: topics.Usage(), limitName: "the disk", differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
+	u := &topicUsage{Usage: topics.Usage(), differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
 	u.quotas, u.jobs = topics.Quotas(), topics.JobUsage()
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
 	u.capacity = unknownCapacity
@@ -78,12 +72,6 @@ func (m *TopicMeter) measure() *topicUsage {
 	}
 	if size := uint64(m.Policy.Settings().Retain.Size); size != 0 && size < u.capacity {
 		u.capacity = size
-		u.limitName = "retain.size"
-	}
-	if oldest, ok := topics.AgedHolder(); ok {
-		extent, _ := topics.Extent(oldest) // zero if the index is corrupt, which has an alarm of its own
-		u.pinningTopic = oldest.Name
-		u.pinned = extent.Held
 	}
 	return u
 }
@@ -106,10 +94,6 @@ func (m *TopicMeter) observe(u *topicUsage) {
 		}
 	}
 	checkQuotas(u, check)
-	check("topic_pins", u.pinned, u.capacity,
-		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: give the log more space, or shorten the topic's retention period, which deletes its older records",
-			u.pinningTopic, syntax.Size(u.pinned), u.limitName, syntax.Size(u.capacity)),
-		"topics with their own retention period leave the log enough space again")
 	m.failedChecks++
 	if u.undeclared == "" && u.differing == "" {
 		m.failedChecks = 0

@@ -34,11 +34,7 @@ func (p *checkpointPeer) Recv() (*nodev1.FetchCheckpointResponse, error) {
 	return &nodev1.FetchCheckpointResponse{Index: 7, State: []byte(p.pieces[0])}, nil
 }
 
-func (*checkpointPeer) FetchCheckpoint(context.Context, *nodev1.FetchCheckpointRequest, ...grpc.CallOption) (*nodev1.FetchCheckpointResponse, error) {
-	return &nodev1.FetchCheckpointResponse{Index: 7, State: []byte("whole")}, nil
-}
-
-func TestACheckpointComesFromPeersWithAndWithoutTheStream(t *testing.T) {
+func TestACheckpointComesInPieces(t *testing.T) {
 	errCut := errors.New("cut")
 	for want, c := range map[string]struct {
 		peer checkpointPeer
@@ -46,7 +42,6 @@ func TestACheckpointComesFromPeersWithAndWithoutTheStream(t *testing.T) {
 	}{
 		"in pieces": {peer: checkpointPeer{pieces: []string{"", "in ", "pieces"}, end: io.EOF}},
 		"half":      {checkpointPeer{pieces: []string{"", "half"}, end: errCut}, errCut},
-		"whole":     {peer: checkpointPeer{end: status.Error(codes.Unimplemented, "unknown method")}},
 	} {
 		ckpt, err := openCheckpoint(t.Context(), &c.peer, 9, func() {})
 		require.NoError(t, err)
@@ -55,4 +50,11 @@ func TestACheckpointComesFromPeersWithAndWithoutTheStream(t *testing.T) {
 		require.ErrorIs(t, err, c.err)
 		require.Equal(t, want, string(state))
 	}
+}
+
+// An empty result would tell the repair that the peer has no checkpoint.
+func TestAPeerWithoutTheStreamFails(t *testing.T) {
+	old := &checkpointPeer{end: status.Error(codes.Unimplemented, "unknown method")}
+	_, err := openCheckpoint(t.Context(), old, 9, func() {})
+	require.ErrorIs(t, err, old.end)
 }

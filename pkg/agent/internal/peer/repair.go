@@ -1,15 +1,12 @@
 package peer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"time"
-
-	"google.golang.org/grpc"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -22,8 +19,6 @@ const (
 	// transferTimeout is how long a peer may take to send the next part of a checkpoint or of its entries. That is enough
 	// for 4 MiB on the slowest link (I33 of replica). Keepalives notice a dead peer sooner.
 	transferTimeout = 80 * time.Second
-	// maxCheckpointBytes is more than any FetchCheckpoint response takes.
-	maxCheckpointBytes = 16 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -106,15 +101,11 @@ func openCheckpoint(ctx context.Context, node nodev1.NodeClient, max uint64, onP
 	if err != nil {
 		return repair.Checkpoint{}, err
 	}
-	var state io.Reader = &stateReader{stream: stream, onProgress: onProgress}
-	head, streamErr := stream.Recv()
-	if streamErr != nil { // nodes that read only formats 1 and 2 lack the stream
-		head, err = node.FetchCheckpoint(ctx, req, grpc.MaxCallRecvMsgSize(maxCheckpointBytes))
-		if err != nil {
-			return repair.Checkpoint{}, errors.Join(streamErr, err)
-		}
-		state = bytes.NewReader(head.GetState())
+	head, err := stream.Recv()
+	if err != nil {
+		return repair.Checkpoint{}, err
 	}
+	state := &stateReader{stream: stream, onProgress: onProgress}
 	return repair.Checkpoint{
 		Index: head.GetIndex(), Term: head.GetTerm(), Next: record.Position(head.GetNextOffset()), Bytes: head.GetLogBytes(),
 		Config: head.GetConfiguration(), ConfigIndex: head.GetConfigurationIndex(), State: io.NopCloser(state),
