@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/memberlist"
@@ -20,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/internal/net/dial"
-	"github.com/logd-io/logd/internal/wait"
 )
 
 // Config says how a member takes part in gossip and how it finds the others.
@@ -59,27 +56,6 @@ type Config struct {
 
 // ErrClosed is returned by calls after Close.
 var ErrClosed = errors.New("gossip: closed")
-
-// ConflictError reports that this process ended because another process has the same id and keeps
-// running.
-type ConflictError struct {
-	ID   string
-	Addr string // where the other process answers
-}
-
-func (e *ConflictError) Error() string {
-	return fmt.Sprintf("name conflict: another process is node %s, at %s, and keeps running. "+
-		"If this data_dir is a copy, move it away and start with an empty one; if the node has moved here, stop the other process first. "+
-		"In a cluster of one node, either directory may have records that the other lacks", e.ID, e.Addr)
-}
-
-// view is what Members, Unanswered and Changes return. It is immutable; changed is closed when
-// the next view is in place.
-type view struct {
-	members    []Member
-	unanswered []string // addresses of retryJoin that have not answered since Open
-	changed    chan struct{}
-}
 
 // Gossip is this process's part in gossip. It is safe for concurrent use.
 type Gossip struct {
@@ -235,202 +211,8 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	return g, nil
 }
 
-// ExchangeInterval is how often a member exchanges its whole list with another over TCP. Above 32 members, each
-// doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
-const ExchangeInterval = 10 * time.Second
-
-// queryTimeout is how long a query, such as for the keys, waits for answers. Above nine members, each power of ten adds
-// that time once more.
-const queryTimeout = 2 * time.Second
-
-// serfConfig returns Serf's LAN profile, with faster probes for nodes and slower gossip for proxies. Members learn of a
-// node's change in about a fifth of a second, and of its failure in two to three seconds.
-func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger, adv hostPort, port int) *serf.Config {
-	c := serf.DefaultConfig()
-	c.NodeName = cfg.ID
-	c.Tags = tags
-	c.EventCh = g.events
-	c.Logger, c.LogOutput = std, nil
-	c.DisableCoordinates = true            // unused
-	c.EnableNameConflictResolution = false // moved.go says why
-	c.MinQueueDepth = 4096                 // queues grow with the cluster and drop nothing
-	c.ReconnectInterval = 5 * time.Second
-	c.ReconnectTimeout = 72 * time.Hour
-	c.ReconnectTimeoutOverride = reconnectTimeout{}
-	c.Merge = guard{g: g, ownAddr: adv.String()}
-
-	ml := memberlist.DefaultLANConfig()
-	ml.Transport = sharedTransport{g.transport}
-	ml.Logger, ml.LogOutput = std, nil
-	ml.BindPort = port // also the port of join addresses without one
-	ml.AdvertiseAddr = adv.host
-	ml.AdvertisePort = adv.port
-	if cfg.Role == RoleProxy {
-		// A proxy learns of changes from the nodes, so it probes rarely. But it accepts a node's new address only
-		// after it has declared the old one dead, and if all nodes have moved, no member confirms its suspicions.
-		// These settings keep failed probes and missing confirmations from lengthening its timeouts.
-		ml.SuspicionMult = 3
-		ml.SuspicionMaxTimeoutMult = 1
-		ml.AwarenessMaxMultiplier = 1
-		// Each tick wakes an idle proxy. With four to nine members, one tick is enough to send a message.
-		ml.GossipInterval = 500 * time.Millisecond
-		ml.RetransmitMult = ml.GossipNodes
-		c.LeavePropagateDelay = 600 * time.Millisecond // three rounds of the nodes' gossip
-	} else {
-		// Each probe wakes two members. A suspicion lasts 1.5 s if another member confirms it, and 4.5 s otherwise.
-		ml.ProbeInterval, ml.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
-		ml.SuspicionMult = 3
-		ml.SuspicionMaxTimeoutMult = 3
-		ml.AwarenessMaxMultiplier = 4
-	}
-	ml.PushPullInterval = ExchangeInterval
-	// A dead member may come back at another address at once. Two processes with one id are told
-	// apart in moved.go, not by the address.
-	ml.DeadNodeReclaimTime = time.Millisecond
-	ml.EnableCompression = false // it allocates 64 KiB for each packet; members read both forms
-	ml.Label = cfg.Label
-	ml.Keyring = g.ring
-	c.KeyringFile = cfg.KeyringPath
-	c.QueryTimeoutMult = int(queryTimeout / ml.GossipInterval)
-	c.MemberlistConfig = ml
-	return c
-}
-
 // Addr returns the host:port that gossip is bound to.
 func (g *Gossip) Addr() string { return g.bound }
-
-// Members returns all known members, this one included, sorted by id. The slice is shared and
-// must not be changed. It follows changes only while Run runs.
-func (g *Gossip) Members() []Member { return g.view.Load().members }
-
-// Unanswered returns the configured addresses that have not answered since Open. For every address that has answered,
-// Members already includes the members that it reported. The slice must not be changed.
-func (g *Gossip) Unanswered() []string { return g.view.Load().unanswered }
-
-// Changes returns a channel that is closed when Members or Unanswered change. Get the channel
-// first, then call them.
-func (g *Gossip) Changes() <-chan struct{} { return g.view.Load().changed }
-
-// SetTags calls the given function to edit the tags that this member announces. It does not block: Run announces
-// the newest result. Tags that are too long are logged, and the old ones stay.
-func (g *Gossip) SetTags(change func(*Tags)) {
-	g.tagsMu.Lock()
-	defer g.tagsMu.Unlock()
-	next := *g.wanted.Load()
-	change(&next)
-	if _, err := encodeTags(g.role, next); err != nil {
-		g.log.Error("cannot encode the new gossip tags; this node keeps the old ones", "err", err)
-		return
-	}
-	g.wanted.Store(&next)
-	wait.Wake(g.retag)
-}
-
-// RetryJoin returns the addresses that Run joins. The slice must not be changed.
-func (g *Gossip) RetryJoin() []string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.retryJoin
-}
-
-// SetRetryJoin replaces the addresses that Run joins. Known members stay. It does not block.
-func (g *Gossip) SetRetryJoin(addrs []string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if slices.Equal(addrs, g.retryJoin) {
-		return
-	}
-	g.retryJoin = slices.Clone(addrs)
-	maps.DeleteFunc(g.answered, func(addr string, _ bool) bool { return !slices.Contains(addrs, addr) })
-	wait.Wake(g.rejoin)
-	wait.Wake(g.dirty)
-}
-
-// rememberedAddrs returns the members from before the start, or the last change of address. The slice must not be changed.
-func (g *Gossip) rememberedAddrs() []string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.remembered
-}
-
-// unanswered returns a new slice with the addresses of retryJoin that have not answered.
-func (g *Gossip) unanswered() []string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
-}
-
-// Join contacts members and returns how many answered. The error is nil if at least one did. Join
-// blocks for up to ten seconds per address.
-func (g *Gossip) Join(addrs []string) (int, error) {
-	if !g.beginWork() {
-		return 0, ErrClosed
-	}
-	defer g.worker.Done()
-	n, err := g.tryJoin(addrs)
-	if err != nil {
-		return n, fmt.Errorf("join gossip: %w", err)
-	}
-	return n, nil
-}
-
-// tryJoin contacts members, one join at a time. It must not overlap with Leave: if a join ended
-// after Leave, the others would believe that this member had come back, and then that it had
-// failed.
-func (g *Gossip) tryJoin(addrs []string) (int, error) {
-	select {
-	case g.joining <- struct{}{}:
-		defer func() { <-g.joining }()
-	case <-g.closing:
-		return 0, ErrClosed
-	}
-	addrs, err := g.resolveAll(addrs)
-	if err != nil {
-		return 0, err
-	}
-	defer g.hedge(addrs)()
-	return g.serf().Join(addrs, true)
-}
-
-// leaveJoinTimeout is how long Leave waits before it ends a join in progress. A join that reaches a
-// member takes less.
-const leaveJoinTimeout = 2 * time.Second
-
-// Leave tells the others that this member leaves permanently, and blocks for a few seconds until the
-// news has spread. A node that only restarts must not call it. Close comes after Leave.
-func (g *Gossip) Leave() error {
-	if !g.beginWork() {
-		return ErrClosed
-	}
-	defer g.worker.Done()
-	timer := time.NewTimer(leaveJoinTimeout)
-	defer timer.Stop()
-	select {
-	case g.joining <- struct{}{}:
-	case <-timer.C:
-		g.transport.endDials()
-		g.joining <- struct{}{}
-	}
-	defer func() { <-g.joining }()
-	if err := g.serf().Leave(); err != nil {
-		return fmt.Errorf("leave gossip: %w", err)
-	}
-	return nil
-}
-
-// Forget makes all members treat a failed member as one that left: they stop trying to reach it,
-// and no longer count it as missing. If it is alive after all, it appears again. Forget blocks
-// for seconds, until the news has spread.
-func (g *Gossip) Forget(id string) error {
-	if !g.beginWork() {
-		return ErrClosed
-	}
-	defer g.worker.Done()
-	if err := g.serf().RemoveFailedNode(id); err != nil {
-		return fmt.Errorf("forget %s in gossip: %w", id, err)
-	}
-	return nil
-}
 
 // Close ends gossip without leaving, so that the others will see this member as failed. It waits
 // for a Leave in progress and for all goroutines of this package. Serf's own goroutines end
@@ -469,75 +251,4 @@ func (g *Gossip) beginWork() bool {
 	}
 	g.worker.Add(1)
 	return true
-}
-
-// pump continuously drains Serf's events. Serf sends them while it holds its member lock, and blocks when the channel
-// is full. So pump must never call a method that takes that lock, such as Serf.Members. It treats an event only as a
-// signal that something changed.
-func (g *Gossip) pump() {
-	defer close(g.pumpDone)
-	if g.switches.held != nil {
-		<-g.switches.held
-	}
-	for {
-		select {
-		case <-g.events:
-			wait.Wake(g.dirty)
-		case <-g.stopPump:
-			for {
-				select {
-				case <-g.events:
-				default:
-					return
-				}
-			}
-		}
-	}
-}
-
-// refresh publishes the members that Serf knows, if they changed.
-func (g *Gossip) refresh() {
-	if !g.viewMu.TryLock() {
-		return // readdress asks for a refresh when it is done
-	}
-	defer g.viewMu.Unlock()
-	// Read g.answered before the members, so that the list includes every member that an answered address reported.
-	unanswered := g.unanswered()
-	known := g.serf().Members()
-	members := make([]Member, 0, len(known))
-	for _, m := range known {
-		if x, err := memberOf(m); err == nil { // guard has already reported members with invalid tags
-			members = append(members, x)
-		}
-	}
-	sortMembers(members)
-	g.hintAddresses(members)
-	old := g.view.Load()
-	if slices.Equal(old.members, members) && slices.Equal(old.unanswered, unanswered) {
-		return
-	}
-	g.view.Store(&view{members: members, unanswered: unanswered, changed: make(chan struct{})})
-	g.metrics.setMembers(members)
-	close(old.changed)
-}
-
-// isAliveAt reports whether a live member has that gossip address.
-func (g *Gossip) isAliveAt(addr string) bool {
-	return slices.ContainsFunc(g.serf().Members(), func(m serf.Member) bool {
-		return m.Status == serf.StatusAlive && gossipAddr(&m) == addr
-	})
-}
-
-// hasLiveOthers reports whether another member is alive.
-func (g *Gossip) hasLiveOthers() bool {
-	return slices.ContainsFunc(g.serf().Members(), func(m serf.Member) bool {
-		return m.Name != g.id && m.Status == serf.StatusAlive
-	})
-}
-
-// hasLiveNode reports whether a storage node other than this member is alive.
-func (g *Gossip) hasLiveNode() bool {
-	return slices.ContainsFunc(g.serf().Members(), func(m serf.Member) bool {
-		return m.Name != g.id && m.Status == serf.StatusAlive && Role(m.Tags[tagRole]) == RoleStorage
-	})
 }

@@ -2,9 +2,6 @@ package membership
 
 import (
 	"fmt"
-	"net"
-	"strconv"
-	"time"
 
 	"github.com/hashicorp/serf/serf"
 )
@@ -61,52 +58,4 @@ func (d guard) NotifyMerge(members []*serf.Member) error {
 		return err
 	}
 	return nil
-}
-
-// reconnectTimeout makes Serf forget failed proxies early: a new proxy has a new id, and there
-// can be many. For storage nodes, the configured timeout applies.
-type reconnectTimeout struct{}
-
-const forgetProxyAfter = 10 * time.Minute
-
-func (reconnectTimeout) ReconnectTimeout(m *serf.Member, otherwise time.Duration) time.Duration {
-	if Role(m.Tags[tagRole]) == RoleProxy {
-		return min(otherwise, forgetProxyAfter)
-	}
-	return otherwise
-}
-
-// resolve returns the IP address of addr, since memberlist takes nothing else. An empty host stands for
-// all addresses of the machine.
-func resolve(what, addr string) (*net.TCPAddr, error) {
-	a, err := net.ResolveTCPAddr("tcp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("%s %q: %w", what, addr, err)
-	}
-	if a.IP == nil {
-		a.IP = net.IPv4zero
-	}
-	return a, nil
-}
-
-type hostPort struct {
-	host string // an IP address
-	port int
-}
-
-func (a hostPort) String() string { return net.JoinHostPort(a.host, strconv.Itoa(a.port)) }
-
-// advertised returns the address to announce. Port 0 stands for the bound port.
-func advertised(addr string, bound int) (hostPort, error) {
-	a, err := resolve("advertise address", addr)
-	if err != nil {
-		return hostPort{}, err
-	}
-	if a.IP.IsUnspecified() {
-		return hostPort{}, fmt.Errorf("advertise address %q: other members cannot reach %s", addr, a.IP)
-	}
-	if a.Port == 0 {
-		a.Port = bound
-	}
-	return hostPort{host: a.IP.String(), port: a.Port}, nil
 }

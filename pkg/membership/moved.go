@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"time"
 
@@ -31,6 +32,19 @@ const (
 	Weaker                 // another process, which has to end
 	Stronger               // another process, which keeps running: this one ends
 )
+
+// ConflictError reports that this process ended because another process has the same id and keeps
+// running.
+type ConflictError struct {
+	ID   string
+	Addr string // where the other process answers
+}
+
+func (e *ConflictError) Error() string {
+	return fmt.Sprintf("name conflict: another process is node %s, at %s, and keeps running. "+
+		"If this data_dir is a copy, move it away and start with an empty one; if the node has moved here, stop the other process first. "+
+		"In a cluster of one node, either directory may have records that the other lacks", e.ID, e.Addr)
+}
 
 // claim passes another address of this member's id to handleClaims. It does not block.
 func (g *Gossip) claim(c Claim) {

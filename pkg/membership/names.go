@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/logd-io/logd/internal/net/dial"
@@ -84,4 +85,39 @@ func (g *Gossip) hintAddresses(members []Member) {
 			g.names.Hint(host, at.Addr())
 		}
 	}
+}
+
+// resolve returns the IP address of addr, since memberlist takes nothing else. An empty host stands for
+// all addresses of the machine.
+func resolve(what, addr string) (*net.TCPAddr, error) {
+	a, err := net.ResolveTCPAddr("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("%s %q: %w", what, addr, err)
+	}
+	if a.IP == nil {
+		a.IP = net.IPv4zero
+	}
+	return a, nil
+}
+
+type hostPort struct {
+	host string // an IP address
+	port int
+}
+
+func (a hostPort) String() string { return net.JoinHostPort(a.host, strconv.Itoa(a.port)) }
+
+// advertised returns the address to announce. Port 0 stands for the bound port.
+func advertised(addr string, bound int) (hostPort, error) {
+	a, err := resolve("advertise address", addr)
+	if err != nil {
+		return hostPort{}, err
+	}
+	if a.IP.IsUnspecified() {
+		return hostPort{}, fmt.Errorf("advertise address %q: other members cannot reach %s", addr, a.IP)
+	}
+	if a.Port == 0 {
+		a.Port = bound
+	}
+	return hostPort{host: a.IP.String(), port: a.Port}, nil
 }

@@ -1,9 +1,12 @@
 package membership
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Tags is what a member announces about itself. It may change while the member runs.
@@ -120,4 +123,43 @@ func decodeTags(m map[string]string) (Role, Tags, error) {
 		t.Expect = n
 	}
 	return role, t, nil
+}
+
+// SetTags calls the given function to edit the tags that this member announces. It does not block: Run announces
+// the newest result. Tags that are too long are logged, and the old ones stay.
+func (g *Gossip) SetTags(change func(*Tags)) {
+	g.tagsMu.Lock()
+	defer g.tagsMu.Unlock()
+	next := *g.wanted.Load()
+	change(&next)
+	if _, err := encodeTags(g.role, next); err != nil {
+		g.log.Error("cannot encode the new gossip tags; this node keeps the old ones", "err", err)
+		return
+	}
+	g.wanted.Store(&next)
+	wait.Wake(g.retag)
+}
+
+// keepTagged announces changed tags. Only keepTagged calls Serf's SetTags, which blocks for up to
+// five seconds until the change has been sent.
+func (g *Gossip) keepTagged(ctx context.Context) {
+	for waitFor(ctx, g, g.retag) {
+		s := g.serf()
+		want := *g.wanted.Load()
+		if want == s.announced {
+			continue
+		}
+		tags, err := encodeTags(g.role, want)
+		if err != nil {
+			g.log.Error("cannot encode the new gossip tags; this node keeps the old ones", "err", err)
+			continue
+		}
+		// An error means that the change was not sent in time. It is in effect all the same, and
+		// spreads with the next exchange.
+		if err := s.SetTags(tags); err != nil {
+			g.log.Warn("the new gossip tags spread slowly", "err", err)
+		}
+		s.announced = want
+		wait.Wake(g.dirty)
+	}
 }
