@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/autopilot"
 )
 
-// A server that never answered has no last contact, which must differ from 0.
+// A server that never responded has no last contact, which must differ from 0.
 func TestNoContactIsNotZero(t *testing.T) {
 	require.Equal(t, int64(-1), serverHealth(autopilot.Server{LastContact: -1}).GetLastContactMs())
 	require.Equal(t, int64(20), serverHealth(autopilot.Server{LastContact: 20 * time.Millisecond}).GetLastContactMs())

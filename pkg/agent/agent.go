@@ -141,6 +141,7 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 			return nil, err
 		}
 	}
+	// This comes last. The file says that the node has a log, so after an earlier failure it would forbid the next start.
 	if err := a.dir.SaveAddrs(datadir.Addrs{ID: a.id, RPC: a.addrs.RPC, Gossip: a.addrs.Gossip, Admin: a.addrs.Admin}); err != nil {
 		return nil, err
 	}

@@ -246,8 +246,8 @@ func TestFourthNodeJoinsAndIsPromoted(t *testing.T) {
 	}
 	fourth.waitUntil("ready", isReady)
 	require.Equal(t, "ready\n", readiness(""))
-	if answer := readiness("?voter"); slices.Contains(fourth.View().Peers, replica.Peer{ID: fourth.ID()}) {
-		require.Equal(t, "does not vote yet\n", answer)
+	if response := readiness("?voter"); slices.Contains(fourth.View().Peers, replica.Peer{ID: fourth.ID()}) {
+		require.Equal(t, "does not vote yet\n", response)
 	}
 	fourth.waitUntil("a voter", func(v replica.View) bool {
 		for _, p := range v.Peers {

@@ -104,7 +104,9 @@ func (a *Agent) openGossip() error {
 		return explainPort("ports.gossip", err)
 	}
 	a.closers.push(g)
-	a.gossip, a.keyring, a.addrs.Gossip = g, keyring{g}, g.Addr()
+	a.gossip = g
+	a.keyring = keyring{g}
+	a.addrs.Gossip = g.Addr()
 	return nil
 }
 

@@ -23,6 +23,7 @@ func (a *Agent) openDir() (err error) {
 
 func (a *Agent) openReplica() (err error) {
 	dir := a.dir.RaftDir()
+	// Opening the replica would create an empty log, and the node would vote as if it still had its records.
 	if err := a.dir.CheckLog(); err != nil {
 		return err
 	}
@@ -69,7 +70,9 @@ func (a *Agent) openReplica() (err error) {
 		return fmt.Errorf("open the log in %s: %w", dir, err)
 	}
 	a.closers.push(a.replica)
-	a.policy.Replica, a.roster.Replica, source.Replica = a.replica, a.replica, a.replica
+	a.policy.Replica = a.replica
+	a.roster.Replica = a.replica
+	source.Replica = a.replica
 	a.promises, err = a.dir.OpenPromises(a.replica)
 	return err
 }

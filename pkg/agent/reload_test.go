@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAReloadAnswersWithDoubtsAboutThePolicy(t *testing.T) {
+func TestAReloadRespondsWithDoubtsAboutThePolicy(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)

@@ -69,7 +69,7 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 
 // The operator reads the warning in the output of logd reload. The warning counts only the topics to which the node's
 // retain settings apply.
-func TestAReloadAnswersWithTheTopicsThatLoseRecords(t *testing.T) {
+func TestAReloadRespondsWithTheTopicsThatLoseRecords(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)

@@ -42,6 +42,7 @@ func (a *Agent) Run(ctx context.Context) error {
 				return nil //nolint:nilerr // the part was cancelled
 			}
 			if err == nil {
+				// Without an error, the node would keep running with a part missing.
 				err = errors.New("stopped unexpectedly")
 			}
 			err = fmt.Errorf("%s: %w", name, err)
@@ -51,6 +52,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			return err
 		})
 	}
+	// Claim before the RPC server starts, or a copy that starts now could find this process the weaker one.
 	a.duplicates.Claim()
 	// The parts that use the node's id begin once Settle has found that the id belongs to this
 	// process.
@@ -143,13 +145,16 @@ func (a *Agent) serve(ctx, life context.Context, end func()) error {
 	a.logger.Info("draining", "node", a.id, "timeout", a.cfg.DrainTimeout)
 	drain, cancel := context.WithTimeoutCause(life, a.cfg.DrainTimeout, fmt.Errorf("drain_timeout of %s has expired", a.cfg.DrainTimeout))
 	defer cancel()
+	// Announce the drain first, so that proxies move away before calls are refused.
 	a.gossip.SetTags(func(t *membership.Tags) { t.Draining = true })
 	a.server.SetDraining()
+	// Transfer before the drain closes the port, which Raft's connections need too.
 	a.handOver(drain)
 	if err := a.server.Drain(drain); err != nil {
 		a.logger.Warn("not all calls ended in time", "node", a.id, "err", err)
 	}
 	err := <-served
+	// Only now has the last produce ended. An earlier restore point could lack acknowledged records.
 	a.savePoint(drain)
 	end()
 	return err
@@ -192,6 +197,7 @@ func (a *Agent) Close() error {
 		cancel()
 	}
 	if ended != nil {
+		// Releasing the directory's lock while a part still writes would let a second process in.
 		<-ended
 	}
 	if closed {

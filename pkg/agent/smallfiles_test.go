@@ -20,9 +20,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// damages lists what a power loss, a full disk or an editor can do to a small file. A nil result means
+// corruptions lists what a power loss, a full disk or an editor can do to a small file. A nil result means
 // that the file is gone.
-var damages = map[string]func(text []byte) []byte{
+var corruptions = map[string]func(text []byte) []byte{
 	"cut short":         func(b []byte) []byte { return b[:len(b)/2] },
 	"zeros":             func(b []byte) []byte { return make([]byte, len(b)) },
 	"empty":             func([]byte) []byte { return []byte{} },
@@ -82,8 +82,8 @@ func (s stoppedNode) requireOpens(t *testing.T, c config.Node) string {
 	return log.String()
 }
 
-// damage applies a function from the damages table to a file.
-func damage(t *testing.T, name string, how func([]byte) []byte) {
+// corrupt applies a function from the corruptions table to a file.
+func corrupt(t *testing.T, name string, how func([]byte) []byte) {
 	t.Helper()
 	text, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -95,7 +95,7 @@ func damage(t *testing.T, name string, how func([]byte) []byte) {
 	require.NoError(t, os.WriteFile(name, text, 0o600))
 }
 
-// After any damage to any small file, the node keeps its id and its cluster, and the next start has
+// After any corruption of any small file, the node keeps its id and its cluster, and the next start has
 // nothing left to repair.
 func TestSmallFiles(t *testing.T) {
 	t.Parallel()
@@ -112,9 +112,9 @@ func TestSmallFiles(t *testing.T) {
 	}))
 	require.Subset(t, files, []string{"addrs.json", "gossip.snapshot", "node-id", "peers.json", "promise", "raft/cluster-id", "raft/raft-state"})
 	for _, file := range files {
-		for what, how := range damages {
+		for what, how := range corruptions {
 			t.Run(file+"/"+what, func(t *testing.T) {
-				c := s.modifiedCopy(t, func(dir string) { damage(t, filepath.Join(dir, file), how) })
+				c := s.modifiedCopy(t, func(dir string) { corrupt(t, filepath.Join(dir, file), how) })
 				first := s.requireOpens(t, c)
 				if file == "node-id" || file == "raft/cluster-id" {
 					harmless := what == "a byte-order mark" || what == "CRLF line ends"
@@ -152,21 +152,21 @@ func TestIDsThatTheLogDoesNotNameYetAreKept(t *testing.T) {
 	require.NotContains(t, s.requireOpens(t, s.Node), "has been restored")
 
 	require.NoError(t, os.WriteFile(filepath.Join(s.DataDir, "peers.json"), []byte(`{"n1.01234567": "127.0.0.1:1"}`), 0o600))
-	damage(t, filepath.Join(s.DataDir, "node-id"), damages["another digit"])
+	corrupt(t, filepath.Join(s.DataDir, "node-id"), corruptions["another digit"])
 	require.Contains(t, s.requireOpens(t, s.Node), "has been restored", "addrs.json and peers.json agree")
 }
 
-// A file that forbids a node to start still does so when it is damaged, and the error says what to do.
-func TestDamagedFilesThatForbidAStart(t *testing.T) {
+// A file that forbids a node to start still does so when it is corrupt, and the error says what to do.
+func TestCorruptFilesThatForbidAStart(t *testing.T) {
 	t.Parallel()
 	s := newWorld(t).stoppedNode()
 	for file, advice := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
-		for what, how := range damages {
+		for what, how := range corruptions {
 			t.Run(file+"/"+what, func(t *testing.T) {
 				c := s.modifiedCopy(t, func(dir string) {
 					name := filepath.Join(dir, "raft", file)
 					require.NoError(t, os.WriteFile(name, []byte("{\"node\": \"n1\", \"index\": 7\n"), 0o600))
-					damage(t, name, how)
+					corrupt(t, name, how)
 				})
 				a, err := agent.Open(c, agent.Deps{})
 				if what == "missing" {
@@ -239,8 +239,8 @@ func TestAnUncertainNodeIDIsNotGuessed(t *testing.T) {
 	})
 }
 
-// A promise that is damaged before the cluster began is neither forgotten nor guessed.
-func TestAPromiseThatIsDamaged(t *testing.T) {
+// A promise that is corrupt before the cluster began is neither forgotten nor guessed.
+func TestAPromiseThatIsCorrupt(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 2)
@@ -254,7 +254,7 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 	}
 	const uuid = "0f1e2d3c-4b5a-4978-8695-a4b3c2d1e0f1"
 	promise(uuid)
-	damage(t, filepath.Join(c.DataDir, "promise"), damages["zeros"])
+	corrupt(t, filepath.Join(c.DataDir, "promise"), corruptions["zeros"])
 	_, err = agent.Open(c, agent.Deps{})
 	require.ErrorContains(t, err, "promise")
 	require.ErrorContains(t, err, "move its data_dir aside")
@@ -266,14 +266,14 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, a.Close())
 	promise(uuid)
-	damage(t, filepath.Join(c.DataDir, "raft/cluster-id"), damages["empty"])
+	corrupt(t, filepath.Join(c.DataDir, "raft/cluster-id"), corruptions["empty"])
 	a, err = agent.Open(c, agent.Deps{})
 	require.NoError(t, err)
 	require.Equal(t, uuid, a.View().ClusterID)
 	require.NoError(t, a.Close())
 
 	require.NoError(t, os.Remove(filepath.Join(c.DataDir, "promise")))
-	damage(t, filepath.Join(c.DataDir, "raft/cluster-id"), damages["empty"])
+	corrupt(t, filepath.Join(c.DataDir, "raft/cluster-id"), corruptions["empty"])
 	_, err = agent.Open(c, agent.Deps{})
 	require.ErrorContains(t, err, "cluster-id")
 	require.ErrorContains(t, err, "move all of data_dir aside")

@@ -52,9 +52,9 @@ func (o *operatedNode) reload() []string {
 	o.saved.Store(new(o.cfg))
 	admin, err := (&cli.AdminConnect{Address: o.AdminAddr(), Program: "logd"}).Open()
 	require.NoError(o.t, err)
-	answer, err := admin.Reload(o.ctx)
+	response, err := admin.Reload(o.ctx)
 	require.NoError(o.t, err)
-	return answer.Warnings
+	return response.Warnings
 }
 
 func (o *operatedNode) write(topic string, records, size int) {
@@ -85,7 +85,7 @@ func (o *operatedNode) get(path string) string {
 	return testutil.Get(o.ctx, o.t, "http://"+o.AdminAddr()+path).Body
 }
 
-// awaitPage waits until the admin server's answer matches all patterns.
+// awaitPage waits until the admin server's response matches all patterns.
 func (o *operatedNode) awaitPage(path string, patterns ...string) {
 	o.t.Helper()
 	testutil.Eventually(o.t, timeout/2, func() error {

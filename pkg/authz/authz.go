@@ -95,13 +95,16 @@ func (a *Authorizer) Check(c Caller, method string) (Grant, error) {
 // lasts only as long as the permission on that topic. If actions are given, the call needs all of them in place of the
 // method's action.
 func (a *Authorizer) CheckTopic(g Grant, topic string, actions ...Action) (Grant, error) {
-	g.topic, g.needs = topic, setOf(actions...)
+	g.topic = topic
+	g.needs = setOf(actions...)
 	return a.Renew(g)
 }
 
 // Renew decides again about a call in progress, by the rules that are in force now.
 func (a *Authorizer) Renew(g Grant) (Grant, error) {
-	g.authorizer, g.version = a, a.current.Load()
+	// The grant keeps the version that decides. With a second load, a reload in between would never make it stale.
+	g.authorizer = a
+	g.version = a.current.Load()
 	if denied := g.version.check(g.caller, g.method, g.topic, g.needs); denied != nil {
 		a.metrics.denied.WithLabelValues(denied.label()).Inc()
 		return Grant{}, denied
@@ -141,6 +144,7 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 	if IsPublic(method) {
 		return nil
 	}
+	// A method without a rule has no roles, so a new RPC is closed until its rule is written.
 	r := rules[method]
 	if !slices.Contains(r.roles, c.Role) {
 		return deny(wrongRole, 0)
@@ -155,9 +159,12 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 		return deny(notAllowed, Manage)
 	case c.Proxied:
 	case c.Role == proxy && r.needsPrincipal:
+		// The call would otherwise pass on the proxy's permission to impersonate, whatever the topic.
 		return deny(noPrincipal, 0)
 	case c.Role == proxy && len(actions) > 0:
-		actions, object = impersonates, everything // a proxy makes its own calls only in order to serve others
+		// A proxy makes its own calls only in order to serve others.
+		actions = impersonates
+		object = everything
 	case c.Role == admin && len(actions) == 0:
 		actions = operates
 	}
@@ -191,6 +198,7 @@ func (v *version) canAny(c Caller, object string, actions []Action) bool {
 func (v *version) can(principal, object string, possible, granted actionSet, a Action) bool {
 	switch {
 	case !possible.has(a.parent()):
+		// Rules name no role. A client with an administrator's name would otherwise get that administrator's rights.
 		return false
 	case v.policy == nil:
 		return granted.has(a.parent())

@@ -100,12 +100,14 @@ func (f Files) compile(src sources) (p *policy, err error) {
 	errPath := f.Policy
 	defer func() {
 		if r := recover(); r != nil { // casbin slices its input unchecked, so a malformed file can make it panic
-			p, err = nil, &FileError{Path: errPath, Err: fmt.Errorf("casbin cannot read it: %v", r)}
+			p = nil
+			err = &FileError{Path: errPath, Err: fmt.Errorf("casbin cannot read it: %v", r)}
 		}
 	}()
 	text := DefaultModel
 	if f.Model != "" {
-		text, errPath = src.model, f.Model
+		text = src.model
+		errPath = f.Model
 	}
 	m, err := model.NewModelFromString(text)
 	if err != nil {
@@ -144,7 +146,9 @@ func (f Files) newPolicy(m model.Model) (*policy, error) {
 		return nil, err
 	}
 	p := &policy{enforcer: e, cache: make(map[query]bool), onError: func(error) {}}
-	p.canDeny, p.anyMatcher, p.parts = canDeny(m), anyTopicMatcher(m), namedParts(m)
+	p.canDeny = canDeny(m)
+	p.anyMatcher = anyTopicMatcher(m)
+	p.parts = namedParts(m)
 	p.hasNarrowRules = slices.ContainsFunc(m["p"]["p"].Policy, func(rule []string) bool { return isNarrowRule(m, rule) })
 	if f.Model == "" {
 		p.index = index(m)

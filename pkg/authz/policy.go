@@ -59,10 +59,13 @@ func (p *policy) decideCached(q query) bool {
 	}
 	ok, err := p.decide(q)
 	if err != nil {
+		// The rule that failed may be one that denies.
 		ok = false
 		p.onError(err)
 	}
-	q.principal, q.object = strings.Clone(q.principal), strings.Clone(q.object) // a string may be part of a larger one, which would stay in memory
+	// A string may be part of a larger one, which the cache would keep in memory.
+	q.principal = strings.Clone(q.principal)
+	q.object = strings.Clone(q.object)
 	p.cachePut(q, ok)
 	return ok
 }
@@ -95,9 +98,11 @@ func (p *policy) decide(q query) (bool, error) {
 // denies either of them wins, and sets denied.
 func (p *policy) enforce(q query) (ok, denied bool, err error) {
 	all, rule, err := p.enforcer.EnforceEx(q.principal, everything, q.action.String())
+	isAllDenied := !all && len(rule) > 0
+	isDecided := q.object == everything || all && q.object == anyTopic
 	switch {
-	case err != nil, q.object == everything, !all && len(rule) > 0, all && q.object == anyTopic:
-		return all, !all && len(rule) > 0, err
+	case err != nil, isAllDenied, isDecided:
+		return all, isAllDenied, err
 	case q.object == anyTopic:
 		ok, err = p.enforcer.EnforceWithMatcher(p.anyMatcher, q.principal, everything, q.action.String())
 		return ok, false, err

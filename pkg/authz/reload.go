@@ -131,7 +131,10 @@ func (a *Authorizer) poll() {
 		a.failed = nil
 		a.metrics.failing.Set(0)
 		return
-	case !unchanged || a.failed != nil && src == *a.failed:
+	case !unchanged:
+		// A half-written policy may load, and would end the streams of the principals in its missing lines.
+		return
+	case a.failed != nil && src == *a.failed:
 		return
 	}
 	var p *policy
@@ -167,7 +170,8 @@ func (a *Authorizer) reportLoadFailure(src sources, err error) error {
 }
 
 func (a *Authorizer) activate(src sources, p *policy) {
-	a.loaded, a.failed = src, nil
+	a.loaded = src
+	a.failed = nil
 	a.metrics.failing.Set(0)
 	a.metrics.reloaded("ok")
 	// Put the new rules in force first, and then close the channel. A stream that sees it closed

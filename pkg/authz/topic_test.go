@@ -39,7 +39,7 @@ const (
 	allowAndDeny = "some(where (p.eft == allow)) && " + unlessDenied
 )
 
-func TestFilesThatNameNoTopicAnswerAlikeForEveryTopic(t *testing.T) {
+func TestFilesThatNameNoTopicRespondAlikeForEveryTopic(t *testing.T) {
 	const both = "p, bob, *, produce, deny\np, bob, *, produce, allow\np, root, *, produce, allow\n"
 	for name, tc := range map[string]struct{ model, policy string }{
 		"built in":        {"", bookPolicy},

@@ -11,7 +11,7 @@ import (
 )
 
 // cleanup decides which dead servers to remove from the configuration, while this node leads in
-// one term. A server is dead if gossip does not see it alive and it does not answer this leader
+// one term. A server is dead if gossip does not see it alive and it does not respond to this leader
 // either (see prober). Gossip alone is not enough: a node that restarted after a server had died
 // never hears of that server, so it could not tell the dead one from a live one that it has not
 // seen yet. No server counts as dead for longer than this node has led.
@@ -91,6 +91,7 @@ func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
 			c.voters[s.id] = voters
 		}
 		if !s.dead {
+			// The grace period needs an unbroken silence. Separate restarts must not add up to a removal.
 			delete(c.deadSince, s.id)
 			continue
 		}
@@ -110,8 +111,10 @@ func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
 		}
 		needed, seen := c.voters[s.id]
 		if !seen {
+			// An even number may already include the replacement, and the dead voter would then stay for good.
 			needed = voters - (voters+1)%2
 		}
+		// A removed id never comes back. Without a replacement, an outage would shrink the cluster permanently.
 		if maxRemovals > 0 && healthy >= max(needed, c.minQuorum) {
 			remove = append(remove, s.id)
 			maxRemovals--

@@ -36,6 +36,7 @@ func (d *delegate) AutopilotConfig() *lib.Config {
 // NotifyState passes on the library's newest state. Only one goroutine calls it.
 func (d *delegate) NotifyState(st *lib.State) {
 	d.stable.note(time.Now(), st)
+	// Drop an unread state, or the send would block the library while the pilot waits for a removal.
 	select {
 	case <-d.states:
 	default:
@@ -81,7 +82,7 @@ func (d *delegate) KnownServers() map[raft.ServerID]*lib.Server {
 	return known
 }
 
-// FetchServerStats asks all live servers at the same time. A server that fails to answer counts
+// FetchServerStats asks all live servers at the same time. A server that fails to respond counts
 // as unhealthy.
 func (d *delegate) FetchServerStats(ctx context.Context, servers map[raft.ServerID]*lib.Server) map[raft.ServerID]*lib.ServerStats {
 	var mu sync.Mutex

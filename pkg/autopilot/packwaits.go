@@ -45,7 +45,7 @@ func (w *packWaits) postpone(logger hclog.Logger, change, id string, err error) 
 		w.waits = make(map[string]packWait)
 	}
 	attempts := w.waits[id].attempts
-	w.waits[id] = (packWait{attempts + 1, time.Now().Add(packRetryPause)})
+	w.waits[id] = packWait{attempts + 1, time.Now().Add(packRetryPause)}
 	if attempts%packLogEvery == 0 {
 		logger.Info("a change of the voters waits for packs; autopilot keeps trying", "change", change, "node", id, "why", err)
 	}

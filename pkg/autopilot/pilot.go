@@ -118,7 +118,8 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 	defer p.state.Store(nil)
 	d := &delegate{cfg: p.cfg, stable: newStability(p.cfg.Stabilization), states: make(chan *lib.State, 1)}
 	promote := func(id string) error {
-		if err := p.cfg.Replica.Promote(ctx, id); !d.stable.packs.postpone(p.cfg.Logger, "promotion", id, err) {
+		err := p.cfg.Replica.Promote(ctx, id)
+		if !d.stable.packs.postpone(p.cfg.Logger, "promotion", id, err) {
 			return err
 		}
 		return nil // after an error, the library would promote no other node
@@ -132,7 +133,10 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 	ap.Start(ctx)
 	dead := newCleanup(p.cfg.Grace, p.cfg.MinQuorum)
 	probes := newProber(p.cfg.Stats)
-	defer func() { cancel(); probes.wait() }()
+	defer func() {
+		cancel()
+		probes.wait()
+	}()
 	for {
 		changed := p.cfg.Replica.Changes()
 		if v := p.cfg.Replica.View(); !v.IsLeader || v.Term != term {
@@ -173,8 +177,10 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, probes *p
 		if !d.stable.packs.isDue(id) {
 			continue
 		}
+		// The decision is valid only for these peers. After an operator's removal, a second one could cost the quorum.
 		err := p.cfg.Replica.RemovePeerFrom(ctx, id, peers)
-		if d.stable.packs.postpone(p.cfg.Logger, "removal", id, err) || errors.Is(err, replica.ErrPeersChanged) {
+		isPostponed := d.stable.packs.postpone(p.cfg.Logger, "removal", id, err)
+		if isPostponed || errors.Is(err, replica.ErrPeersChanged) {
 			return // the next round decides again
 		}
 		if err != nil && (errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil) {

@@ -49,7 +49,7 @@ type group struct {
 	mu       sync.Mutex
 	members  []membership.Member
 	behind   map[string]bool // reports that it is behind, even if it is not
-	silent   map[string]bool // does not answer
+	silent   map[string]bool // does not respond
 	asked    map[string]int
 	promoted []string
 }
@@ -264,9 +264,9 @@ func TestADeadServerIsReplaced(t *testing.T) {
 	})
 }
 
-// Gossip reports a voter as failed, but it still answers and does its part in Raft. It stays until it stops
-// answering, although another server could replace it.
-func TestAServerThatAnswersIsNotDead(t *testing.T) {
+// Gossip reports a voter as failed, but it still responds and does its part in Raft. It stays until it stops
+// responding, although another server could replace it.
+func TestAServerThatRespondsIsNotDead(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB, idC, idD}, idA, idB, idC, idD)
 		g.grace = 50 * time.Millisecond
@@ -292,7 +292,7 @@ func TestAServerThatAnswersIsNotDead(t *testing.T) {
 }
 
 // Nodes that restarted after a voter died never hear of it in gossip. The voter is still removed once it has
-// been silent for the whole grace period, without a break and while this node leads. As long as it answers,
+// been silent for the whole grace period, without a break and while this node leads. As long as it responds,
 // gossip is merely late, and it stays however long that takes.
 func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	testutil.Heavy(t)

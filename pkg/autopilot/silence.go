@@ -6,29 +6,29 @@ import (
 	"sync"
 )
 
-// ErrRefused is wrapped in an error of Config.Stats if the server answered but refused to report:
+// ErrRefused is wrapped in an error of Config.Stats if the server responded but refused to report:
 // it is alive.
 var ErrRefused = errors.New("the server refused the request")
 
-// prober checks whether the servers that gossip does not see alive also fail to answer this node. If only
+// prober checks whether the servers that gossip does not see alive also fail to respond to this node. If only
 // gossip is blocked or late, a server still does its work and must not count as dead.
 //
 // Probes run in the background, one at a time per server, since a probe of a dead server takes long to fail. A server
-// that answers with a refusal is alive. A server without a known address counts as silent: Raft cannot reach it either.
+// that responds with a refusal is alive. A server without a known address counts as silent: Raft cannot reach it either.
 type prober struct {
 	fetchStats func(ctx context.Context, id string) (Stats, error)
 
 	wg      sync.WaitGroup
 	mu      sync.Mutex
 	probing map[string]bool // guarded by mu
-	silent  map[string]bool // did not answer the last probe; guarded by mu
+	silent  map[string]bool // did not respond to the last probe; guarded by mu
 }
 
 func newProber(fetchStats func(ctx context.Context, id string) (Stats, error)) *prober {
 	return &prober{fetchStats: fetchStats, probing: make(map[string]bool), silent: make(map[string]bool)}
 }
 
-// probe reports whether a server failed to answer the last probe, and starts another in the background. A server that
+// probe reports whether a server failed to respond to the last probe, and starts another in the background. A server that
 // was never probed is not silent.
 func (s *prober) probe(ctx context.Context, id string) bool {
 	s.mu.Lock()
@@ -46,7 +46,7 @@ func (s *prober) probe(ctx context.Context, id string) bool {
 	return s.silent[id]
 }
 
-// forget drops the last answer of a server that gossip sees alive again.
+// forget drops the last response of a server that gossip sees alive again.
 func (s *prober) forget(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

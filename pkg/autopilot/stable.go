@@ -46,7 +46,8 @@ func (s *stability) note(now time.Time, st *lib.State) {
 		if known && was == server.Health.Healthy {
 			continue
 		}
-		s.healthy[id], s.since[id] = server.Health.Healthy, now
+		s.healthy[id] = server.Health.Healthy
+		s.since[id] = now
 	}
 }
 
@@ -68,7 +69,9 @@ func (s *stability) CalculatePromotionsAndDemotions(_ *lib.Config, st *lib.State
 	s.note(now, st)
 	var changes lib.RaftChanges
 	for id, server := range st.Servers {
-		if server.State == lib.RaftNonVoter && server.Health.Healthy && s.unchangedFor(now, string(id)) >= s.minHealthyTime && s.packs.isDue(string(id)) {
+		// A new voter can raise the quorum, so an unsteady one would make the cluster less available.
+		isSteady := server.Health.Healthy && s.unchangedFor(now, string(id)) >= s.minHealthyTime
+		if server.State == lib.RaftNonVoter && isSteady && s.packs.isDue(string(id)) {
 			changes.Promotions = append(changes.Promotions, id)
 		}
 	}

@@ -43,8 +43,9 @@ func stateOf(now time.Time, peers []replica.Peer, st *lib.State, d *delegate, de
 		if h := health[p.ID]; h != nil {
 			s.Leader = h.State == lib.RaftLeader
 			s.Gossip = string(h.Server.NodeStatus)
-			s.Healthy, s.Stable = h.Health.Healthy, d.stable.unchangedFor(now, p.ID)
-			if h.Stats != (lib.ServerStats{}) { // the library has empty stats of a server that never answered
+			s.Healthy = h.Health.Healthy
+			s.Stable = d.stable.unchangedFor(now, p.ID)
+			if h.Stats != (lib.ServerStats{}) { // the library has empty stats of a server that never responded
 				s.LastContact = h.Stats.LastContact
 				s.LastIndex = h.Stats.LastIndex
 				s.LastTerm = h.Stats.LastTerm
@@ -54,7 +55,9 @@ func stateOf(now time.Time, peers []replica.Peer, st *lib.State, d *delegate, de
 			if s.Voter && s.Healthy { // produces need a majority above the reserve
 				out.FailureTolerance = max(out.FailureTolerance-1, 0)
 			}
-			s.IsDiskLow, s.Healthy, out.Healthy = true, false, false
+			s.IsDiskLow = true
+			s.Healthy = false
+			out.Healthy = false
 		}
 		if since, ok := dead.deadSince[p.ID]; ok {
 			s.Dead = max(now.Sub(since), 1)

@@ -53,7 +53,7 @@ type Config struct {
 	Replica Replica
 	Peers   Peers
 	Asker   Asker
-	// Unanswered returns the configured addresses at which no node has answered yet. A node whose Expect is 1 waits
+	// Unanswered returns the configured addresses at which no node has responded yet. A node whose Expect is 1 waits
 	// until that list is empty. It needs no other node's promise, so only this wait keeps it from beginning a second
 	// cluster beside an existing one. Nil stands for an empty list.
 	Unanswered func() []string
@@ -132,8 +132,10 @@ func (b *Bootstrap) Grant(_ context.Context, cluster, initiator string, servers 
 	}
 	_, hadPromised := b.cfg.Store.Promised()
 	if bound := b.cfg.Bound(); !hadPromised && bound != "" && bound != cluster {
+		// A cluster has accepted this node, and its entries are on their way. A promise would put the node in two.
 		return &HasStateError{ID: b.cfg.ID, Cluster: bound}
 	}
+	// The promise is on disk before the response. After a crash, the node could otherwise promise a second cluster (F1).
 	if err := b.cfg.Store.Make(p); err != nil {
 		return err
 	}
@@ -174,6 +176,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
+			// A majority is not enough: a server that has not promised could begin another cluster (F2).
 			if len(granted) == len(p.Servers)-1 {
 				return b.bootstrapCluster(ctx, p)
 			}
@@ -194,7 +197,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 		case b.cfg.Bound() != "":
 			return nil
 		default:
-			unanswered := b.cfg.Unanswered() // read before Peers, so that Peers includes all nodes that have answered
+			unreached := b.cfg.Unanswered() // read before Peers, so that Peers includes all nodes that have responded
 			servers, err := candidatesOf(b.cfg.ID, b.cfg.Expect, b.cfg.Peers.Peers())
 			var exists *PeerStateError
 			var tooMany *TooManyError
@@ -214,9 +217,9 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 			case len(servers) < b.cfg.Expect:
 				b.inform(fmt.Sprintf("waiting for nodes to bootstrap a cluster with: bootstrap_expect is %d, and %d without state are here (%s)",
 					b.cfg.Expect, len(servers), strings.Join(servers, ", ")))
-			case b.cfg.Expect == 1 && len(unanswered) > 0:
+			case b.cfg.Expect == 1 && len(unreached) > 0:
 				b.warn(fmt.Sprintf("bootstrap_expect is 1, and no node has responded yet at %s: this node waits, because a cluster may already exist there. "+
-					"If there are no nodes there yet, take them out of retry_join until there are", strings.Join(unanswered, ", ")))
+					"If there are no nodes there yet, take them out of retry_join until there are", strings.Join(unreached, ", ")))
 			case servers[0] == b.cfg.ID:
 				if err := b.initiate(servers); err != nil {
 					return err
@@ -304,6 +307,7 @@ func candidatesOf(self string, expect int, peers []Peer) ([]string, error) {
 	slices.Sort(candidates)
 	candidates = slices.Compact(candidates)
 	if len(candidates) > expect {
+		// If the nodes chose among the candidates, two disjoint choices could each begin a cluster.
 		return nil, &TooManyError{Expect: expect, Candidates: candidates}
 	}
 	return candidates, nil
@@ -314,6 +318,7 @@ func candidatesOf(self string, expect int, peers []Peer) ([]string, error) {
 func (b *Bootstrap) initiate(servers []string) error {
 	b.granting.Lock()
 	defer b.granting.Unlock()
+	// Check again under the lock, since Grant may have made another promise after Run looked.
 	if _, promised := b.cfg.Store.Promised(); promised || b.cfg.Replica.HasState() || b.cfg.Bound() != "" {
 		return nil
 	}
@@ -328,22 +333,22 @@ func (b *Bootstrap) initiate(servers []string) error {
 // requestPromises asks all nodes that have not promised yet, at the same time. It returns the nodes that have
 // promised, and the refusals.
 func (b *Bootstrap) requestPromises(ctx context.Context, p Promise, granted []string) ([]string, error) {
-	type answer struct {
+	type response struct {
 		id  string
 		err error
 	}
-	answers := make(chan answer, len(p.Servers)) // room for all: no goroutine blocks
+	responses := make(chan response, len(p.Servers)) // buffered, so that no goroutine blocks
 	asked := 0
 	for _, id := range p.Servers {
 		if id == b.cfg.ID || slices.Contains(granted, id) {
 			continue
 		}
 		asked++
-		go func() { answers <- answer{id, b.cfg.Asker.Promise(ctx, id, p)} }()
+		go func() { responses <- response{id, b.cfg.Asker.Promise(ctx, id, p)} }()
 	}
 	var refusals []*RefusedError
 	for range asked {
-		a := <-answers
+		a := <-responses
 		var refusal *RefusedError
 		switch {
 		case a.err == nil:

@@ -367,20 +367,20 @@ func TestRunEnds(t *testing.T) {
 }
 
 // A node that bootstraps alone needs no promise from a peer, so no peer can stop it from creating a second cluster. It
-// therefore first waits for an answer from every configured address.
-func TestASingleNodeBootstrapsOnlyAfterAllAddressesAnswer(t *testing.T) {
+// therefore first waits for a response from every configured address.
+func TestASingleNodeBootstrapsOnlyAfterAllAddressesRespond(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		r := newFakeRaft()
 		store, err := bootstrap.Open(newFS(t), dir)
 		require.NoError(t, err)
 		var mu sync.Mutex
-		unanswered, reasons := []string{"node2:8401"}, ""
+		unreached, reasons := []string{"node2:8401"}, ""
 		b := bootstrap.New(bootstrap.Config{
 			ID: "n1", Expect: 1, Store: store, Replica: r, Peers: fixedPeers{{ID: "n1", Expect: 1, Alive: true}},
 			Unanswered: func() []string {
 				mu.Lock()
 				defer mu.Unlock()
-				return unanswered
+				return unreached
 			},
 			OnWaitReason: func(what string) { reasons = what },
 		})
@@ -390,7 +390,7 @@ func TestASingleNodeBootstrapsOnlyAfterAllAddressesAnswer(t *testing.T) {
 		require.False(t, r.HasState())
 		require.Contains(t, reasons, "node2:8401")
 		mu.Lock()
-		unanswered = nil
+		unreached = nil
 		mu.Unlock()
 		require.NoError(t, <-done)
 		require.Equal(t, []string{"n1"}, r.servers)

@@ -9,13 +9,13 @@
 //
 // Invariants:
 //
-//	I1  A node makes one promise, ever. The promise is on disk before another
+//	F1  A node makes one promise, ever. The promise is on disk before another
 //	    node hears of it. The initiator makes its own promise first.
-//	I2  Only the initiator of a promise bootstraps, exactly that list under
+//	F2  Only the initiator of a promise bootstraps, exactly that list under
 //	    exactly that uuid, and only after every server on the list has promised.
-//	I3  A node with state makes no promise and does not bootstrap.
+//	F3  A node with state makes no promise and does not bootstrap.
 //
-// From I1 and I2 follows: two bootstraps that share a server are the same one.
+// From F1 and F2 follows: two bootstraps that share a server are the same one.
 //
 // The agent calls this package and passes it the network, Raft and gossip as small interfaces.
 // The server passes requests for promises on to Grant, after it has checked that a request comes

@@ -14,7 +14,7 @@ type InvalidError struct{ Reason string }
 
 func (e *InvalidError) Error() string { return "promise: " + e.Reason }
 
-// CorruptError reports a damaged promise file. The node must not treat it as no promise, since
+// CorruptError reports a corrupt promise file. The node must not treat it as no promise, since
 // that could lead to a second cluster.
 type CorruptError struct{ Path, Reason string }
 

@@ -71,7 +71,7 @@ type Store struct {
 }
 
 // Open reads the promise in dir, if there is one. It returns a *CorruptError if the file is
-// damaged.
+// corrupt.
 func Open(fsys vfs.FS, dir string) (*Store, error) {
 	s := &Store{fs: fsys, dir: dir, name: path.Join(dir, fileName)}
 	info, err := fsys.Stat(s.name)
@@ -101,7 +101,7 @@ func Open(fsys vfs.FS, dir string) (*Store, error) {
 	return s, nil
 }
 
-// Discard durably removes a damaged promise. Only a node that is bound to a cluster may do
+// Discard durably removes a corrupt promise. Only a node that is bound to a cluster may do
 // without its promise.
 func Discard(fsys vfs.FS, dir string) (*Store, error) {
 	s := &Store{fs: fsys, dir: dir, name: path.Join(dir, fileName)}
@@ -112,6 +112,7 @@ func Discard(fsys vfs.FS, dir string) (*Store, error) {
 func (s *Store) Promised() (Promise, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Run asks others for the promise that it gets here. A crash must not make this node forget it afterwards (F1).
 	if s.promise == nil || !s.durable {
 		return Promise{}, false
 	}
@@ -139,6 +140,7 @@ func (s *Store) Make(p Promise) error {
 	if err != nil {
 		return fmt.Errorf("encode promise: %w", err)
 	}
+	// Bind before the write. A failed write may have reached the disk, so no other promise may follow it (F1).
 	s.promise, s.durable = &p, false
 	if err := vfs.WriteFileAtomic(s.fs, s.name, data); err != nil {
 		return fmt.Errorf("write promise: %w", err)

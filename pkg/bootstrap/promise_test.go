@@ -31,7 +31,7 @@ func newFS(t *testing.T) *memfs.FS {
 	return fs
 }
 
-// I1: a node makes only one promise. The promise survives a crash, and making the same one again succeeds.
+// F1: a node makes only one promise. The promise survives a crash, and making the same one again succeeds.
 func TestOnePromiseEver(t *testing.T) {
 	fs := newFS(t)
 	s, err := bootstrap.Open(fs, dir)
@@ -129,7 +129,7 @@ func (f *failingFS) SyncDir(dir string) error {
 	return f.FS.SyncDir(dir)
 }
 
-func TestDamagedPromiseIsAnError(t *testing.T) {
+func TestCorruptPromiseIsAnError(t *testing.T) {
 	fs := newFS(t)
 	s, err := bootstrap.Open(fs, dir)
 	require.NoError(t, err)
@@ -137,9 +137,9 @@ func TestDamagedPromiseIsAnError(t *testing.T) {
 	info, err := fs.Stat(dir + "/promise")
 	require.NoError(t, err)
 	for offset := range info.Size {
-		damaged := fs.Kill()
-		require.NoError(t, damaged.Corrupt(dir+"/promise", offset, 0x04))
-		_, err := bootstrap.Open(damaged, dir)
+		corrupted := fs.Kill()
+		require.NoError(t, corrupted.Corrupt(dir+"/promise", offset, 0x04))
+		_, err := bootstrap.Open(corrupted, dir)
 		var ce *bootstrap.CorruptError
 		require.ErrorAs(t, err, &ce, "byte %d", offset)
 		require.Equal(t, dir+"/promise", ce.Path)

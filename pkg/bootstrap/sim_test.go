@@ -25,7 +25,7 @@ var (
 )
 
 // world simulates nodes that start in any order and may die after any disk operation, by a kill or a power loss. Their
-// network loses requests and answers, and their gossip may hide one node from another.
+// network loses requests and responses, and their gossip may hide one node from another.
 type world struct {
 	t      *testing.T
 	expect int
@@ -51,7 +51,7 @@ type bug int
 const (
 	noBug          bug = iota
 	losesPromise       // a crash loses the promise
-	assumesPromise     // the initiator treats a missing answer as a promise
+	assumesPromise     // the initiator treats a missing response as a promise
 	forgetKeepsID      // a node that has forgotten its promise keeps the id it promised under
 	wipeKeepsID        // a node that has lost all its data keeps its old id
 )

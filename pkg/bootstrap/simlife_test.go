@@ -154,7 +154,7 @@ func (l *process) Bootstrap(_ context.Context, uuid string, servers []string) er
 	return l.write("state", string(state))
 }
 
-// Promise simulates the network. A request may be lost, doubled or late, and so may an answer.
+// Promise simulates the network. A request may be lost, doubled or late, and so may a response.
 func (l *process) Promise(ctx context.Context, id string, p bootstrap.Promise) error {
 	w := l.n.w
 	w.pause(ctx, 300*time.Millisecond)

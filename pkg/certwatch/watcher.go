@@ -73,6 +73,7 @@ func New(cfg Config) (*Watcher, error) {
 func (w *Watcher) Prepare() (use func(), err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// Take the digest before loading. Files that change in between would otherwise count as loaded.
 	files := digestOf(w.src.Files())
 	apply, err := w.src.Prepare()
 	if err != nil {

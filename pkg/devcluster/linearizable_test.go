@@ -35,7 +35,7 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 	writer, reader, atLeader := proxyClient(t, c), nodeClient(t, c, follower), nodeClient(t, c, lead)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	// linear makes a linearizable read, and repeats it while the node answers NOT_LEADER or BEHIND. The node must never
+	// linear makes a linearizable read, and repeats it while the node returns NOT_LEADER or BEHIND. The node must never
 	// report that an existing record is missing.
 	repeated := 0
 	linear := func(from logv1.LogClient, off uint64) (*logv1.ConsumeResponse, error) {

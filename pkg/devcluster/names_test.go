@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
-// Nodes that advertise host names elect a leader, and the proxy finds it, while no nameserver answers.
-func TestFailoverWorksWhileNoNameserverAnswers(t *testing.T) {
+// Nodes that advertise host names elect a leader, and the proxy finds it, while no nameserver responds.
+func TestFailoverWorksWhileNoNameserverResponds(t *testing.T) {
 	t.Parallel()
 	s := dnstest.New(t)
 	c := start(t, devcluster.Options{

@@ -33,6 +33,7 @@ func (n *Node) Addr() string {
 
 // Revive starts a node that does not run, with its old data and addresses.
 func (n *Node) Revive() error {
+	// This locks the other nodes. Under n.mu, two concurrent calls could deadlock.
 	others := n.cluster.gossipAddrs(n)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,6 +72,7 @@ func (n *Node) Revive() error {
 		n.cluster.recordFailure(n.Name, a.Close())
 		n.mu.Lock()
 		defer n.mu.Unlock()
+		// The node may have been killed and revived meanwhile, and its new agent must stay.
 		if n.agent == a {
 			n.agent = nil
 			n.cluster.announceNodeChange()
@@ -89,6 +91,7 @@ func (n *Node) Kill() error {
 		return fmt.Errorf("%s does not run", n.Name)
 	}
 	n.cluster.announceNodeChange()
+	// Close and wait outside n.mu, which the goroutine of Run may need before it ends.
 	err := a.Close()
 	<-ended
 	return err

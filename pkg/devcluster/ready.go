@@ -51,6 +51,7 @@ func awaitServing(ctx context.Context, conn *grpc.ClientConn) error {
 // WaitLeader waits until a node leads, and returns it.
 func (c *Cluster) WaitLeader(ctx context.Context) (*Node, error) {
 	for {
+		// Subscribe before looking for the leader, or an election in between would go unnoticed.
 		nodeChanged := c.nextNodeChange()
 		stop := make(chan struct{})
 		changed, done := c.viewChanges(stop)

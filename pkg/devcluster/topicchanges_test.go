@@ -28,8 +28,8 @@ func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
 			follower = n
 		}
 	}
-	// answer repeats a call while elections or the lag keep a node from answering.
-	answer := func(call func() (any, error)) apierr.Reason {
+	// settle repeats a call while elections or the lag keep a node from responding.
+	settle := func(call func() (any, error)) apierr.Reason {
 		for {
 			_, err := call()
 			switch reason := apierr.ReasonOf(err); {
@@ -45,13 +45,13 @@ func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
 	follower.Lag(100 * time.Millisecond)
 	defer follower.Lag(0)
 	for range 3 {
-		answer(func() (any, error) {
+		settle(func() (any, error) {
 			return at[leader(t, c)].CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: "orders"})
 		})
-		require.Equal(t, apierr.ReasonOutOfRange, answer(read))
-		answer(func() (any, error) {
+		require.Equal(t, apierr.ReasonOutOfRange, settle(read))
+		settle(func() (any, error) {
 			return at[leader(t, c)].DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "orders"})
 		})
-		require.Equal(t, apierr.ReasonTopicNotFound, answer(read))
+		require.Equal(t, apierr.ReasonTopicNotFound, settle(read))
 	}
 }

@@ -1,6 +1,6 @@
 // Package membership finds the members of the cluster by gossip (hashicorp/serf).
 //
-// What gossip says is a hint. All members share the key that protects it, so a member can claim
+// What gossip says is a hint. All members share the gossip key that protects it, so a member can claim
 // anything. Certificates prove identity, and Raft knows the leader. A member that gossip calls
 // failed may be alive behind a broken link.
 //
@@ -9,8 +9,8 @@
 //   - Members returns an immutable value, sorted by id, that is at least as new as the last close of the channel from Changes.
 //   - A member that fails stays in the list as Failed. It becomes Left only if it said so itself, or if an operator removed it.
 //
-// The keys change on all members together (keyring.go). A key is used only when every live member
-// has it, and removed only when no member encrypts with it. A member whose key the others refuse reads its key
+// The gossip keys change on all members together (keyring.go). A gossip key is used only when every live member
+// has it, and removed only when no member encrypts with it. A member whose gossip key the others refuse reads its key
 // file again (keyfile.go).
 //
 // A member that advertises a host name follows that name to a new IP address (readdress.go).

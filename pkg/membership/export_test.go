@@ -16,7 +16,7 @@ func OpenHeld(cfg Config) (g *Gossip, release func(), err error) {
 	return g, func() { close(held) }, err
 }
 
-// FillEvents makes events until there is no room for more.
+// FillEvents makes events until there is no space for more.
 func (g *Gossip) FillEvents() error {
 	for range cap(g.events) - len(g.events) {
 		if err := g.serf().UserEvent("filler", nil, false); err != nil {
@@ -26,7 +26,7 @@ func (g *Gossip) FillEvents() error {
 	return nil
 }
 
-// EventsFull returns nil if there is no room for an event.
+// EventsFull returns nil if there is no space for an event.
 func (g *Gossip) EventsFull() error {
 	if len(g.events) < cap(g.events) {
 		return errors.New("there is room for events")

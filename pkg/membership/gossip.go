@@ -28,14 +28,14 @@ type Config struct {
 	AdvertiseAddr string   // host:port others use; empty: the bound one
 	Label         string   // members with another label are ignored
 	Key           []byte   // 16, 24 or 32 bytes; empty: not encrypted, for development only
-	OtherKeys     [][]byte // also accepted, while the keys are being changed
-	KeyringPath   string   // file with the keys that gossip changed. It takes precedence over Key; empty: none
-	RetryJoin     []string // Run joins each of these addresses until it has answered once
+	OtherKeys     [][]byte // also accepted, while the gossip keys are being changed
+	KeyringPath   string   // file with the gossip keys after a rotation. It takes precedence over Key; empty: none
+	RetryJoin     []string // Run joins each of these addresses until it has responded once
 	SnapshotPath  string   // file that keeps the members for the next start; empty: none
 	Tags          Tags     // the initial tags; see SetTags
 
-	// ReadKeys returns the configured keys as they are now. A member whose key the others refuse tries them
-	// (keyfile.go). If it is nil, only the keyring methods change the keys.
+	// ReadKeys returns the configured gossip keys as they are now. A member whose gossip key the others refuse tries them
+	// (keyfile.go). If it is nil, only the keyring methods change the gossip keys.
 	ReadKeys func() ([][]byte, error)
 
 	// Names looks host names up, and gossip tells it the addresses of nodes. Close it after
@@ -47,7 +47,7 @@ type Config struct {
 	// it is nil, gossip assumes that no process is there.
 	Ask func(ctx context.Context, c Claim) Answer
 	// IsGone reports whether the storage node with this id will never come back, so that a change
-	// of keys need not wait for it. It must not block. If it is nil, every node may come back.
+	// of gossip keys need not wait for it. It must not block. If it is nil, every node may come back.
 	IsGone func(id string) bool
 
 	Logger     hclog.Logger          // nil: quiet
@@ -75,7 +75,7 @@ type Gossip struct {
 	transport *transport
 	names     *dial.Names         // nil: memberlist looks names up
 	ring      *memberlist.Keyring // nil: not encrypted
-	keyFile   *keyFile            // nil: the configured keys are read only once
+	keyFile   *keyFile            // nil: the configured gossip keys are read only once
 
 	events   chan serf.Event // from Serf; see pump
 	switches switches        // the zero value in production
@@ -98,11 +98,11 @@ type Gossip struct {
 	mu         sync.Mutex
 	retryJoin  []string        // replaced, never changed in place; guarded by mu
 	remembered []string        // ip:port of the members before the current Serf; never changed in place; guarded by mu
-	answered   map[string]bool // addresses of retryJoin that have answered; guarded by mu
+	responded  map[string]bool // addresses of retryJoin that have responded; guarded by mu
 	closed     bool            // guarded by mu; once it is true, nothing is added to g.worker
 	closeErr   error           // what Close returns; set within closeOnce
 	closeOnce  sync.Once       // the work of Close
-	keysMu     sync.Mutex      // held during a change of the keys
+	keysMu     sync.Mutex      // held during a change of the gossip keys
 	viewMu     sync.Mutex      // held by refresh, and by readdress until the new Serf has tried to join
 	tagsMu     sync.Mutex      // held while g.wanted is read, changed and stored
 	worker     sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
@@ -113,7 +113,7 @@ type switches struct {
 	held <-chan struct{} // pump waits until it is closed; nil: it does not wait
 }
 
-// Open binds the address and begins to answer gossip. It contacts no other member: Join does, and
+// Open binds the address and begins to respond to gossip. It contacts no other member: Join does, and
 // Run, which also contacts the members in the snapshot.
 func Open(cfg Config) (*Gossip, error) {
 	g, err := open(cfg, switches{})
@@ -131,7 +131,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	if len(cfg.Label) > memberlist.LabelMaxSize {
 		return nil, fmt.Errorf("a label of %d bytes exceeds the limit of %d", len(cfg.Label), memberlist.LabelMaxSize)
 	}
-	if err := checkRoom(cfg.Role, cfg.Tags); err != nil {
+	if err := checkSpace(cfg.Role, cfg.Tags); err != nil {
 		return nil, err
 	}
 	ownName := hostName(cfg.AdvertiseAddr)
@@ -179,12 +179,12 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		return nil, err
 	}
 	g := &Gossip{
-		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
+		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), responded: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound:   net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
 		ownName: ownName, seeds: seeds, switches: sw,
 		ask: cfg.Ask, isGone: cfg.IsGone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
-		events:   make(chan serf.Event, 512), // room for a burst while pump is not scheduled
+		events:   make(chan serf.Event, 512), // space for a burst while pump is not scheduled
 		dirty:    make(chan struct{}, 1),
 		claimed:  make(chan Claim, 1),
 		resolved: make(chan hostPort),
@@ -199,7 +199,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	g.configure = func(tags map[string]string, addr hostPort) *serf.Config {
 		return g.serfConfig(cfg, tags, std, addr, port)
 	}
-	g.view.Store(&view{unanswered: g.retryJoin, changed: make(chan struct{})})
+	g.view.Store(&view{unreached: g.retryJoin, changed: make(chan struct{})})
 	go g.pump() // joined by Close
 	if err := g.startSerf(advertise); err != nil {
 		close(g.stopPump)
@@ -229,6 +229,7 @@ func (g *Gossip) Close() error {
 		if err := g.shutdown(); err != nil {
 			g.closeErr = fmt.Errorf("close gossip: %w", err)
 		}
+		// Stop the pump only after Serf, which would block on a full channel of events.
 		close(g.stopPump)
 		<-g.pumpDone
 		g.metrics.unregister(g.reg)
@@ -249,6 +250,7 @@ func (g *Gossip) beginWork() bool {
 	if g.closed {
 		return false
 	}
+	// Add under mu, so that no work begins after Close has started to wait.
 	g.worker.Add(1)
 	return true
 }

@@ -50,9 +50,11 @@ func (d guard) NotifyMerge(members []*serf.Member) error {
 		return fmt.Errorf("member %s: %w", m.Name, err)
 	}
 	own := d.g.wanted.Load().Cluster
+	// A new node has no cluster yet, and could never join one if it were refused.
 	if own != "" && tags.Cluster != "" && own != tags.Cluster {
 		err := &ForeignError{Member: m.Name, Cluster: tags.Cluster, Own: own}
-		if old := d.g.refused.Swap(err); old == nil || *old != *err {
+		old := d.g.refused.Swap(err)
+		if old == nil || *old != *err {
 			d.g.log.Warn("refused a member of another cluster", "err", err)
 		}
 		return err

@@ -33,7 +33,7 @@ func (g *Gossip) SetRetryJoin(addrs []string) {
 		return
 	}
 	g.retryJoin = slices.Clone(addrs)
-	maps.DeleteFunc(g.answered, func(addr string, _ bool) bool { return !slices.Contains(addrs, addr) })
+	maps.DeleteFunc(g.responded, func(addr string, _ bool) bool { return !slices.Contains(addrs, addr) })
 	wait.Wake(g.rejoin)
 	wait.Wake(g.dirty)
 }
@@ -45,14 +45,14 @@ func (g *Gossip) rememberedAddrs() []string {
 	return g.remembered
 }
 
-// unanswered returns a new slice with the addresses of retryJoin that have not answered.
-func (g *Gossip) unanswered() []string {
+// unreached returns a new slice with the addresses of retryJoin that have not responded.
+func (g *Gossip) unreached() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
+	return slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.responded[addr] })
 }
 
-// Join contacts members and returns how many answered. The error is nil if at least one did. Join
+// Join contacts members and returns how many responded. The error is nil if at least one did. Join
 // blocks for up to ten seconds per address.
 func (g *Gossip) Join(addrs []string) (int, error) {
 	if !g.beginWork() {
@@ -80,11 +80,12 @@ func (g *Gossip) tryJoin(addrs []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer g.hedge(addrs)()
+	stopHedging := g.hedge(addrs)
+	defer stopHedging()
 	return g.serf().Join(addrs, true)
 }
 
-// keepJoined contacts every configured address until it has answered once. One answer in total is
+// keepJoined contacts every configured address until it has responded once. One response in total is
 // not enough, since it may come from this process or from another new member.
 //
 // While no other node is alive, keepJoined retries all configured addresses.
@@ -101,7 +102,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			return
 		}
 	}
-	pending := g.unanswered()
+	pending := g.unreached()
 	unasked := slices.Clone(g.rememberedAddrs())
 	hadPeers := false     // another member was alive in the last round
 	var lastLogged string // the last failure that was logged as a warning
@@ -112,7 +113,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		select {
 		case <-timer.C:
 		case <-g.rejoin:
-			pending = g.unanswered()
+			pending = g.unreached()
 			rounds = 0
 		case <-g.closing:
 			return
@@ -128,7 +129,8 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		alone := !g.hasLiveOthers()
 		if alone && hadPeers {
 			g.log.Warn("no other member is alive; joining again", "addresses", g.RetryJoin())
-			hadPeers, rounds = false, 0
+			hadPeers = false
+			rounds = 0
 		}
 		var failure error
 		join := func(addr string) bool {
@@ -146,7 +148,13 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			}
 			return err == nil
 		}
-		pending = slices.DeleteFunc(pending, func(addr string) bool { return join(addr) && g.noteAnswer(addr) })
+		pending = slices.DeleteFunc(pending, func(addr string) bool {
+			hasJoined := join(addr)
+			if hasJoined {
+				g.noteResponse(addr)
+			}
+			return hasJoined
+		})
 		joinRemembered := func(addr string) {
 			if join(addr) {
 				g.log.Info("joined a member of the gossip snapshot", "address", addr)
@@ -166,7 +174,8 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		}
 		switch {
 		case g.hasLiveOthers():
-			hadPeers, lastLogged = true, ""
+			hadPeers = true
+			lastLogged = ""
 		case failure != nil && failure.Error() != lastLogged:
 			lastLogged = failure.Error()
 			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.rememberedAddrs()), "err", failure, "hint", joinHint(failure))
@@ -190,17 +199,16 @@ func distinct(lists ...[]string) []string {
 	return slices.Compact(all)
 }
 
-// noteAnswer records that a configured address has answered. It always returns true.
-func (g *Gossip) noteAnswer(addr string) bool {
+// noteResponse records that a configured address has responded.
+func (g *Gossip) noteResponse(addr string) {
 	g.mu.Lock()
-	g.answered[addr] = true
+	g.responded[addr] = true
 	g.mu.Unlock()
 	wait.Wake(g.dirty)
-	return true
 }
 
-// joinHint returns the usual cause of a failed join. A member with another key answers with an error
-// about it. A member with another cluster name, or one that requires a key, closes the
+// joinHint returns the usual cause of a failed join. A member with another gossip key responds with an error
+// about it. A member with another cluster name, or one that requires a gossip key, closes the
 // connection.
 func joinHint(err error) string {
 	switch why := err.Error(); {

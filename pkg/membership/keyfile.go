@@ -59,6 +59,7 @@ func (f *keyFile) note(keys [][]byte) {
 func (f *keyFile) check() {
 	f.note(f.g.ring.GetKeys())
 	if f.g.hasLiveNode() {
+		// The current gossip key works. A file that lags behind a rotation must not undo it.
 		return
 	}
 	keys := f.load()
@@ -117,6 +118,7 @@ func (f *keyFile) try(addr string, primary []byte, keys [][]byte) bool {
 		_, err = g.tryJoin([]string{addr})
 	}
 	if err != nil {
+		// Go back to the former gossip keys, which other members may still accept.
 		err = errors.Join(err, g.setKeys(before[0], before))
 		g.log.Debug("join with a key of the key file failed", "address", addr, "key", KeyID(primary), "err", err)
 		return false

@@ -23,7 +23,7 @@ import (
 const (
 	// maxKeys limits the size of the keyring, since memberlist tries every key on a packet that it cannot decrypt.
 	maxKeys = 8
-	// keyAttempts is the number of attempts to reach members that do not answer.
+	// keyAttempts is the number of attempts to reach members that do not respond.
 	keyAttempts = 3
 	// maxKeyringBytes is far more than maxKeys keys take.
 	maxKeyringBytes = 64 << 10
@@ -33,7 +33,7 @@ const (
 type Keyring struct {
 	Keys        []Key    // sorted by id
 	Members     int      // live members, this one included
-	Answered    int      // the members that answered
+	Answered    int      // the members that responded
 	Down        []string // ids of failed storage nodes that could not be asked and may come back
 	DownProxies []string // ids of failed proxies, which may only be cut off
 	Silent      []string // ids of live members that did not respond
@@ -97,6 +97,7 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 			logger.Warn("the configured gossip key is not in the keyring, which is used instead; to use the configured key, stop the node and move the keyring file aside",
 				"file", cfg.KeyringPath, "configured", KeyID(cfg.Key), "speaks", KeyID(saved[0]))
 		}
+		// After a rotation, the configured gossip key may be one that the other members have removed.
 		keys = saved
 	}
 	for _, k := range keys {
@@ -157,7 +158,7 @@ func readKeyring(path string) ([][]byte, error) {
 	return keys, nil
 }
 
-// Keyring asks all members for their keys. It blocks for seconds if one of them does not answer.
+// Keyring asks all members for their keys. It blocks for seconds if one of them does not respond.
 func (g *Gossip) Keyring() (Keyring, error) {
 	done, err := g.beginKeys()
 	if err != nil {
@@ -246,11 +247,14 @@ func (g *Gossip) beginKeys() (done func(), err error) {
 		return nil, ErrClosed
 	}
 	g.keysMu.Lock()
-	return func() { g.keysMu.Unlock(); g.worker.Done() }, nil
+	return func() {
+		g.keysMu.Unlock()
+		g.worker.Done()
+	}, nil
 }
 
 // withKey calls change with the keyring and the key with that id, and blocks other keyring operations meanwhile. It
-// fails if a live member has not answered. Without force, it also fails if storage nodes are down.
+// fails if a live member has not responded. Without force, it also fails if storage nodes are down.
 func (g *Gossip) withKey(id string, force bool, change func(Keyring, []byte) (Keyring, error)) (Keyring, error) {
 	done, err := g.beginKeys()
 	if err != nil {
@@ -265,6 +269,7 @@ func (g *Gossip) withKey(id string, force bool, change func(Keyring, []byte) (Ke
 	case !known:
 		return ring, keyringErrorf("no member has a key %q; list shows their ids", id)
 	case ring.Answered < ring.Members:
+		// A silent member may lack the new gossip key, or still encrypt with the old one. The change would cut it off.
 		return ring, keyringErrorf("only %d of %d members have responded%s", ring.Answered, ring.Members, ring.silentRemark())
 	case len(ring.Down) > 0 && !force:
 		return ring, keyringErrorf("%v may lack the key and cannot be asked; bring them back, or force the change and give them the keys before they start", ring.Down)
@@ -286,7 +291,7 @@ func (g *Gossip) changeConfirmed(before Keyring, what string, key []byte, op key
 // keyOp asks every member to change a key, which is given in base64.
 type keyOp func(key string) (*serf.KeyResponse, error)
 
-// confirm lists the keys until check returns nil, at most keyAttempts times, since answers can get
+// confirm lists the keys until check returns nil, at most keyAttempts times, since responses can get
 // lost.
 func (g *Gossip) confirm(check func(Keyring) error) (ring Keyring, err error) {
 	for range keyAttempts {
@@ -301,7 +306,7 @@ func (g *Gossip) confirm(check func(Keyring) error) (ring Keyring, err error) {
 	return ring, err
 }
 
-// change asks every member to make a change, and again if answers are missing. It fails only if a
+// change asks every member to make a change, and again if responses are missing. It fails only if a
 // member refuses. The caller has to check the result with confirm.
 func (g *Gossip) change(what string, key []byte, op keyOp) error {
 	for range keyAttempts {
@@ -326,7 +331,7 @@ func refusals(resp *serf.KeyResponse) string {
 	return fmt.Sprint(all)
 }
 
-// listKeys asks all members for their keys, and again if answers are missing. It also returns the
+// listKeys asks all members for their keys, and again if responses are missing. It also returns the
 // keys by their ids.
 func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 	var resp *serf.KeyResponse

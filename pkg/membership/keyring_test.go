@@ -16,8 +16,8 @@ import (
 
 var newKey = bytes.Repeat([]byte("k"), membership.KeyBytes)
 
-// startKeyedCluster starts a cluster of two nodes that store their keys in a file, and a proxy that does not.
-func startKeyedCluster(t *testing.T) (n1, n2, p1 *testMember, n2conf membership.Config) {
+// startEncryptedCluster starts a cluster of two nodes that store their keys in a file, and a proxy that does not.
+func startEncryptedCluster(t *testing.T) (n1, n2, p1 *testMember, n2conf membership.Config) {
 	t.Helper()
 	node := func(id string) membership.Config {
 		cfg := config(id, membership.RoleStorage)
@@ -47,7 +47,7 @@ func requireRefused(t *testing.T, err error, want string) {
 }
 
 func TestKeysAreRotated(t *testing.T) {
-	n1, n2, p1, n2conf := startKeyedCluster(t)
+	n1, n2, p1, n2conf := startEncryptedCluster(t)
 	before, after := membership.KeyID(key), membership.KeyID(newKey)
 	ring, err := n1.Keyring()
 	require.NoError(t, err)
@@ -109,7 +109,7 @@ func TestKeysAreRotated(t *testing.T) {
 
 // A node that is down has only the old keys.
 func TestKeysWaitForNodesThatAreDown(t *testing.T) {
-	n1, n2, p1, _ := startKeyedCluster(t)
+	n1, n2, p1, _ := startEncryptedCluster(t)
 	require.NoError(t, p1.stop()) // a stopped proxy restarts with the keys of its configuration
 	awaitMembers(t, n1, "n1:alive", "n2:alive", "p1:failed")
 	_, err := n1.InstallKey(newKey)
@@ -173,9 +173,9 @@ func TestKeysWithoutEncryption(t *testing.T) {
 	requireRefused(t, err, "not encrypted")
 }
 
-// Serf writes the file in place. A file that a power loss has damaged must not keep the node down, and
+// Serf writes the file in place. A file that a power loss has corrupted must not keep the node down, and
 // its keys must not get into the log.
-func TestKeyringThatIsDamaged(t *testing.T) {
+func TestKeyringThatIsCorrupt(t *testing.T) {
 	for name, text := range map[string]string{"empty": "", "half": `["MDEyMzQ1`, "no list": "{}", "no keys": "[]", "no key": `["a"]`} {
 		t.Run(name, func(t *testing.T) {
 			n1 := start(t, config("n1", membership.RoleStorage))
@@ -197,7 +197,7 @@ func TestKeyringThatIsDamaged(t *testing.T) {
 // A member that gets no UDP stays alive over TCP, but misses the queries.
 func TestKeysNameAMemberThatDoesNotRespond(t *testing.T) {
 	t.Parallel()
-	n1, _, p1, _ := startKeyedCluster(t)
+	n1, _, p1, _ := startEncryptedCluster(t)
 	p1.DropPackets(true)
 	ring, err := n1.Keyring()
 	require.NoError(t, err)

@@ -21,6 +21,7 @@ func (g *Gossip) Leave() error {
 	select {
 	case g.joining <- struct{}{}:
 	case <-timer.C:
+		// End the join instead of overtaking it. A join after the leave would announce this member as alive again.
 		g.transport.endDials()
 		g.joining <- struct{}{}
 	}

@@ -26,7 +26,7 @@ type State int
 // The states of a member.
 const (
 	Alive  State = iota + 1
-	Failed       // does not answer, and did not leave
+	Failed       // does not respond, and did not leave
 	Left         // has left, or an operator removed it
 )
 

@@ -11,15 +11,15 @@ import (
 
 // Other members may know this id at another address: the old one of a node that has moved, or
 // that of a second process with the same id. Serf would hold a vote, which ends both processes if
-// no answer arrives in time. So this package hides other addresses of this id from Serf, and
-// Config.Ask decides which process keeps running. If no process answers at the old address, the other
+// no response arrives in time. So this package hides other addresses of this id from Serf, and
+// Config.Ask decides which process keeps running. If no process responds at the old address, the other
 // members find it dead within seconds, and accept the new one.
 
 // Claim is another address that other members know for this member's id.
 type Claim struct {
 	Addr    string // ip:port of gossip
 	RPCAddr string // host:port that was announced with it; empty: unknown
-	Gossips bool   // a process with this id answers gossip there
+	Gossips bool   // a process with this id responds to gossip there
 }
 
 // Answer says which process is at the address of a Claim.
@@ -27,7 +27,7 @@ type Answer int
 
 // The values that Config.Ask returns.
 const (
-	NoAnswer Answer = iota // no process with this id answers
+	NoAnswer Answer = iota // no process with this id responds
 	Myself                 // this process, which is reachable at the other address as well
 	Weaker                 // another process, which has to end
 	Stronger               // another process, which keeps running: this one ends
@@ -37,7 +37,7 @@ const (
 // running.
 type ConflictError struct {
 	ID   string
-	Addr string // where the other process answers
+	Addr string // where the other process responds
 }
 
 func (e *ConflictError) Error() string {
@@ -57,8 +57,8 @@ func (g *Gossip) claim(c Claim) {
 const (
 	// pingAttempts is how often an address is tried before it counts as silent.
 	pingAttempts = 5
-	// answerTTL is how long an answer for an address is cached. Gossip repeats claims far more often.
-	answerTTL = time.Second
+	// responseTTL is how long a response for an address is cached. Gossip repeats claims far more often.
+	responseTTL = time.Second
 )
 
 // How a node that has moved announces its new address. Members that know it at the old address do
@@ -83,7 +83,7 @@ func (g *Gossip) handleClaims(ctx context.Context) {
 		until = time.Now().Add(introduceDuration)
 		tick.Reset(introduceInterval)
 	}
-	var cache answerCache
+	var cache responseCache
 	for {
 		select {
 		case addr := <-g.resolved:
@@ -97,10 +97,10 @@ func (g *Gossip) handleClaims(ctx context.Context) {
 			if c.Addr == g.ownAddr() { // this member has taken that address since
 				continue
 			}
-			answer := cache.ask(ctx, g, c)
+			response := cache.ask(ctx, g, c)
 			isNew := c.Addr != lastLogged
 			lastLogged = c.Addr
-			switch answer {
+			switch response {
 			case Stronger:
 				g.concede(c.Addr)
 				return
@@ -150,24 +150,25 @@ func (g *Gossip) introduce(to ...string) {
 	}
 }
 
-// answerCache keeps the last answer of Config.Ask for answerTTL.
-type answerCache struct {
-	addr   string
-	answer Answer
-	until  time.Time
+// responseCache keeps the last response of Config.Ask for responseTTL.
+type responseCache struct {
+	addr     string
+	response Answer
+	until    time.Time
 }
 
 // ask returns which process is at the address of c.
-func (l *answerCache) ask(ctx context.Context, g *Gossip, c Claim) Answer {
+func (l *responseCache) ask(ctx context.Context, g *Gossip, c Claim) Answer {
 	if g.ask == nil || c.RPCAddr == "" {
 		return NoAnswer
 	}
 	if l.addr != c.Addr || !time.Now().Before(l.until) {
 		c.Gossips = g.isGossipingAt(ctx, c.Addr)
-		l.addr, l.answer = c.Addr, g.ask(ctx, c)
-		l.until = time.Now().Add(answerTTL)
+		l.addr = c.Addr
+		l.response = g.ask(ctx, c)
+		l.until = time.Now().Add(responseTTL)
 	}
-	return l.answer
+	return l.response
 }
 
 // concede ends gossip, and so Run, in favour of the process at that address.
@@ -179,8 +180,8 @@ func (g *Gossip) concede(to string) {
 	g.ended <- &ConflictError{ID: g.id, Addr: to}
 }
 
-// isGossipingAt returns whether a process with this member's id answers over UDP at addr. It
-// blocks until a ping is answered or all pings have timed out. A process with another id does not answer.
+// isGossipingAt returns whether a process with this member's id responds over UDP at addr. It
+// blocks until a ping succeeds or all pings have timed out. A process with another id does not respond.
 func (g *Gossip) isGossipingAt(ctx context.Context, addr string) bool {
 	udp, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {

@@ -44,8 +44,8 @@ func TestANodeMoves(t *testing.T) {
 // Two processes have the same id. Config.Ask decides which of them ends, whether or not UDP works.
 func TestTwoProcessesWithOneID(t *testing.T) {
 	for name, tc := range map[string]struct {
-		answer membership.Answer
-		ends   bool
+		response membership.Answer
+		ends     bool
 	}{
 		"the other process is stronger":       {membership.Stronger, true},
 		"the other process is weaker":         {membership.Weaker, false},
@@ -69,7 +69,7 @@ func TestTwoProcessesWithOneID(t *testing.T) {
 					case asked <- c:
 					default:
 					}
-					return tc.answer
+					return tc.response
 				}
 				second, err := membership.Open(cfg)
 				require.NoError(t, err)

@@ -115,7 +115,7 @@ func chooseOwnIP(current netip.Addr, found []netip.Addr, isLocal func(netip.Addr
 
 // readdress replaces Serf with one that announces addr. After an error, gossip has ended.
 func (g *Gossip) readdress(ctx context.Context, addr hostPort) error {
-	g.keysMu.Lock() // a Serf that has not joined yet would change the keys of this member alone
+	g.keysMu.Lock() // a Serf that has not joined yet would change the gossip keys of this member alone
 	defer g.keysMu.Unlock()
 	select {
 	case g.joining <- struct{}{}:
@@ -129,6 +129,7 @@ func (g *Gossip) readdress(ctx context.Context, addr hostPort) error {
 	}
 	g.log.Info("the advertised name has a new address; gossip announces it", "name", g.ownName, "old", old.addr.String(), "new", addr.String())
 	defer wait.Wake(g.dirty)
+	// The new Serf knows only itself at first. Publishing its list would make all other members seem gone.
 	g.viewMu.Lock()
 	defer g.viewMu.Unlock()
 
@@ -154,7 +155,7 @@ func (g *Gossip) readdress(ctx context.Context, addr hostPort) error {
 	if len(others) > 0 {
 		g.remembered = others
 	}
-	clear(g.answered) // the new Serf may lack the members that these addresses reported; see Unanswered
+	clear(g.responded) // the new Serf may lack the members that these addresses reported; see Unanswered
 	wait.Wake(g.rejoin)
 	return nil
 }

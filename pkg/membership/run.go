@@ -6,7 +6,7 @@ import (
 
 // Run keeps Members current, announces the tags, and joins the configured addresses. It joins them again whenever no
 // other node is alive. It blocks until ctx ends or Close is called, and then returns nil. If this process has to
-// yield to another one with the same id, Run returns a *ConflictError. The member answers gossip until Close. Call Run
+// yield to another one with the same id, Run returns a *ConflictError. The member responds to gossip until Close. Call Run
 // once.
 func (g *Gossip) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)

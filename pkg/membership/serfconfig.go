@@ -12,7 +12,7 @@ import (
 // doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
 const ExchangeInterval = 10 * time.Second
 
-// queryTimeout is how long a query, such as for the keys, waits for answers. Above nine members, each power of ten adds
+// queryTimeout is how long a query, such as for the gossip keys, waits for responses. Above nine members, each power of ten adds
 // that time once more.
 const queryTimeout = 2 * time.Second
 
@@ -51,7 +51,8 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 		c.LeavePropagateDelay = 600 * time.Millisecond // three rounds of the nodes' gossip
 	} else {
 		// Each probe wakes two members. A suspicion lasts 1.5 s if another member confirms it, and 4.5 s otherwise.
-		ml.ProbeInterval, ml.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
+		ml.ProbeInterval = 500 * time.Millisecond
+		ml.ProbeTimeout = 200 * time.Millisecond
 		ml.SuspicionMult = 3
 		ml.SuspicionMaxTimeoutMult = 3
 		ml.AwarenessMaxMultiplier = 4

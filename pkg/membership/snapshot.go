@@ -37,7 +37,7 @@ const seedPrefix = "not-alive: retry_join."
 
 // seedLine returns a snapshot line with a checksum of retry_join, by which a proxy notices that the setting has
 // changed. The remembered members may then belong to another cluster, and the proxy would serve that cluster if one of
-// them answered first. seedLine returns "" for a storage node, which is bound to its cluster.
+// them responded first. seedLine returns "" for a storage node, which is bound to its cluster.
 func seedLine(role Role, retryJoin []string) string {
 	if role != RoleProxy {
 		return ""
@@ -46,7 +46,7 @@ func seedLine(role Role, retryJoin []string) string {
 }
 
 // openSnapshot returns the addresses of the members in the file, the newest last. It leaves out ownAddr, which the
-// file may list under an old id. moved is true if the file lists this id at another address. Damaged lines are logged
+// file may list under an old id. moved is true if the file lists this id at another address. Corrupt lines are logged
 // and skipped, since the file only holds hints. An error means that the file cannot be written.
 //
 // seeds is the current seedLine. If it is not empty and the file has a different seedLine, openSnapshot empties the
@@ -97,7 +97,8 @@ func (g *Gossip) keepSnapshot(ctx context.Context) {
 		err := vfs.WriteFileAtomic(vfs.OS{}, g.snapshot, []byte(text))
 		switch {
 		case err == nil:
-			written, lastLogged = text, ""
+			written = text
+			lastLogged = ""
 		case err.Error() != lastLogged:
 			lastLogged = err.Error()
 			g.log.Warn("the gossip snapshot cannot be written; the next start will not know the current members", "err", err)
@@ -130,6 +131,7 @@ func (g *Gossip) snapshotText() string {
 		}
 	}
 	if !others {
+		// A start without contact would otherwise erase the addresses that the next start needs.
 		for i, addr := range g.rememberedAddrs() {
 			lines = append(lines, fmt.Sprintf("alive: once.%d %s\n", i, addr))
 		}
@@ -146,6 +148,7 @@ func readSnapshot(text []byte, ownAddr string) (addrs []string, bad int) {
 		name, addr, ok := parseSnapshotLine(string(whole))
 		switch {
 		case !ok || len(whole) == len(line):
+			// A line without its end may have been cut within the port, and would still parse.
 			bad++
 		case addr != "" && addr != ownAddr:
 			seen = slices.DeleteFunc(seen, func(p entry) bool { return p.name == name || p.addr == addr })

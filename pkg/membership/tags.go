@@ -42,9 +42,9 @@ type TagsError struct{ Reason string }
 
 func (e *TagsError) Error() string { return "gossip tags: " + e.Reason }
 
-// checkRoom fails if the tags that change later, such as Draining, will not fit beside the
+// checkSpace fails if the tags that change later, such as Draining, will not fit beside the
 // constant ones. Otherwise a node could turn out unable to announce that it drains.
-func checkRoom(role Role, t Tags) error {
+func checkSpace(role Role, t Tags) error {
 	t.HasState = true
 	t.Draining = true
 	t.DiskLow = role == RoleStorage

@@ -115,7 +115,7 @@ func (t *transport) listensAt(ip netip.Addr) bool {
 }
 
 // passStreams passes accepted connections on to memberlist. It bounds their number by closing the
-// oldest ones, since any host can open a connection and needs the key only to send.
+// oldest ones, since any host can open a connection and needs the gossip key only to send.
 func (t *transport) passStreams() {
 	limiter := netlimit.NewPendingConns(netlimit.SidePortLimit(netlimit.FileLimit()), nil)
 	for {
@@ -232,6 +232,7 @@ func (t *transport) endDials() {
 	t.open = map[net.Conn]struct{}{}
 	t.ended = true
 	t.mu.Unlock()
+	// Close outside mu, which dialledConn.Close takes.
 	for c := range open {
 		_ = c.Close() // its user gets the error
 	}

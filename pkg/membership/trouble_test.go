@@ -100,8 +100,8 @@ func TestUDPBlocked(t *testing.T) {
 	require.True(t, out.has("over UDP again"))
 }
 
-// A snapshot that is cut short or damaged is used as far as it goes.
-func TestDamagedSnapshot(t *testing.T) {
+// A snapshot that is cut short or corrupt is used as far as it goes.
+func TestCorruptSnapshot(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	alive := "alive: n1 " + n1.Addr() + "\n"
 	made := 1
@@ -137,7 +137,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			})
 			require.NoError(t, n2.stop())
 
-			var again logBuffer // the damaged lines are gone at the next start
+			var again logBuffer // the corrupt lines are gone at the next start
 			cfg.Logger, cfg.BindAddr = again.logger(), n2.Addr()
 			n2 = start(t, cfg)
 			require.False(t, again.has("corrupt or truncated"))
@@ -292,7 +292,7 @@ func TestAMemberIgnoresItsOwnAddressInTheSnapshot(t *testing.T) {
 }
 
 // The tags that a node announces later must fit beside its first ones.
-func TestThereIsRoomForLaterTags(t *testing.T) {
+func TestThereIsSpaceForLaterTags(t *testing.T) {
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Tags = membership.Tags{RPCAddr: "n1:8400", Version: ""}
 	for {

@@ -12,7 +12,7 @@ const (
 	// udpCheckInterval is the time between two checks whether packets come.
 	udpCheckInterval = time.Second
 	// udpSilenceLimit is the time without packets after which watchUDP warns. A member probes another at
-	// least once a second and gets an answer.
+	// least once a second and gets a response.
 	udpSilenceLimit = 5 * time.Second
 )
 
@@ -50,7 +50,8 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 		case !silent && now.Sub(expectedSince) >= udpSilenceLimit:
 			g.log.Warn("members are alive, but none of their gossip comes over UDP; gossip continues over TCP, which is slower: is UDP open to this address?",
 				"address", g.bound, "for", now.Sub(expectedSince).Round(time.Second))
-			silent, warnedAt = true, now
+			silent = true
+			warnedAt = now
 			g.metrics.udpSilent.Set(1)
 		}
 	}

@@ -11,18 +11,18 @@ import (
 // view is what Members, Unanswered and Changes return. It is immutable; changed is closed when
 // the next view is in place.
 type view struct {
-	members    []Member
-	unanswered []string // addresses of retryJoin that have not answered since Open
-	changed    chan struct{}
+	members   []Member
+	unreached []string // addresses of retryJoin that have not responded since Open
+	changed   chan struct{}
 }
 
 // Members returns all known members, this one included, sorted by id. The slice is shared and
 // must not be changed. It follows changes only while Run runs.
 func (g *Gossip) Members() []Member { return g.view.Load().members }
 
-// Unanswered returns the configured addresses that have not answered since Open. For every address that has answered,
+// Unanswered returns the configured addresses that have not responded since Open. For every address that has responded,
 // Members already includes the members that it reported. The slice must not be changed.
-func (g *Gossip) Unanswered() []string { return g.view.Load().unanswered }
+func (g *Gossip) Unanswered() []string { return g.view.Load().unreached }
 
 // Changes returns a channel that is closed when Members or Unanswered change. Get the channel
 // first, then call them.
@@ -58,8 +58,8 @@ func (g *Gossip) refresh() {
 		return // readdress asks for a refresh when it is done
 	}
 	defer g.viewMu.Unlock()
-	// Read g.answered before the members, so that the list includes every member that an answered address reported.
-	unanswered := g.unanswered()
+	// Read g.responded before the members, so that the list includes every member that a responding address reported.
+	unreached := g.unreached()
 	known := g.serf().Members()
 	members := make([]Member, 0, len(known))
 	for _, m := range known {
@@ -70,11 +70,12 @@ func (g *Gossip) refresh() {
 	sortMembers(members)
 	g.hintAddresses(members)
 	old := g.view.Load()
-	if slices.Equal(old.members, members) && slices.Equal(old.unanswered, unanswered) {
+	if slices.Equal(old.members, members) && slices.Equal(old.unreached, unreached) {
 		return
 	}
-	g.view.Store(&view{members: members, unanswered: unanswered, changed: make(chan struct{})})
+	g.view.Store(&view{members: members, unreached: unreached, changed: make(chan struct{})})
 	g.metrics.setMembers(members)
+	// Close last, or a woken reader could find the old view and its closed channel again.
 	close(old.changed)
 }
 

@@ -90,10 +90,18 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 		}
 		c.close()
 		hint = apierr.NotLeader{}
+		// Follow one hint at a time. Two nodes that name each other would cause a loop without a pause.
 		if info, _ := apierr.From(err); !hinted {
 			hint, _ = errors.AsType[apierr.NotLeader](info.Err())
 		}
-		if hint.Address == "" && (time.Since(began) > c.leaderTimeout && c.turn >= lastTurn || wait.Sleep(ctx, backoff.Next()) != nil) {
+		if hint.Address != "" {
+			continue
+		}
+		// Silent addresses can use up the timeout, so each address gets its turn first.
+		if time.Since(began) > c.leaderTimeout && c.turn >= lastTurn {
+			return err
+		}
+		if wait.Sleep(ctx, backoff.Next()) != nil {
 			return err
 		}
 	}
@@ -160,9 +168,11 @@ func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d 
 	}
 	c.id = cmp.Or(c.id, d.GetClusterId())
 	if c.id != d.GetClusterId() {
+		// Topic ids and offsets mean other records in another cluster.
 		return nil, refusedf("the %s was cluster %s, but %s belongs to cluster %s", c.role, c.id, c.address, d.GetClusterId())
 	}
-	c.learned, c.format = d.GetAddresses(), d.GetFormat()
+	c.learned = d.GetAddresses()
+	c.format = d.GetFormat()
 	return d, nil
 }
 

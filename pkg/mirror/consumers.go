@@ -39,6 +39,7 @@ func (s *session) changesOf(due *comparison) (all []entry.CopiedConsumer, _ erro
 			return nil, err
 		}
 		if s.current.lacksLetters(t.GetName()) {
+			// The copied queue would count jobs as dead whose letters the target lacks.
 			changes = slices.DeleteFunc(changes, func(c entry.CopiedConsumer) bool { return c.Queue && !c.Remove })
 		}
 		all = append(all, changes...)
@@ -90,14 +91,17 @@ func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 
 // consumerChanges returns the changes that give a copy the consumers of its origin.
 func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
-	if slices.EqualFunc(origin.GetConsumers(), copied.GetConsumers(), bytes.Equal) && maps.Equal(origin.GetCursorCleans(), copied.GetCursorCleans()) &&
-		storedStop(copied) == 0 && len(origin.GetQueues())+len(copied.GetQueues()) == 0 {
+	hasSameRows := slices.EqualFunc(origin.GetConsumers(), copied.GetConsumers(), bytes.Equal) &&
+		maps.Equal(origin.GetCursorCleans(), copied.GetCursorCleans())
+	hasQueues := len(origin.GetQueues())+len(copied.GetQueues()) > 0
+	if hasSameRows && !hasQueues && storedStop(copied) == 0 {
 		return nil, nil
 	}
 	want, err := decodeConsumers(origin)
 	if err != nil {
 		return nil, err
 	}
+	// The source's stop concerns its own origin. In the target, it would stop a correct copy.
 	delete(want, stopOf(origin))
 	got, err := decodeConsumers(copied)
 	for name := range got {
@@ -110,7 +114,12 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.Copied
 		}
 	}
 	for name, p := range want {
-		if old := got[name]; !p.isOutline && (old == nil || old.isOutline || old.Clean != p.Clean || !bytes.Equal(old.Append(nil), p.Append(nil))) {
+		if p.isOutline {
+			continue // copying an outline would finish all open jobs but the first
+		}
+		old := got[name]
+		isComparable := old != nil && !old.isOutline
+		if !isComparable || old.Clean != p.Clean || !bytes.Equal(old.Append(nil), p.Append(nil)) {
 			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Progress: p.Progress})
 		}
 	}
@@ -136,7 +145,9 @@ func (p *pair) skippingConsumer() string {
 	consumers, _ := decodeConsumers(p.source) // copyConsumers reports the error
 	delete(consumers, stopOf(p.source))
 	for _, name := range slices.SortedFunc(maps.Keys(consumers), record.Consumer.Compare) {
-		if c := consumers[name]; c.Next < begin && (c.Next >= lowest || lacksMuch) || slices.ContainsFunc(c.Open, isDropped) {
+		c := consumers[name]
+		isBeforeCopy := c.Next < begin && (c.Next >= lowest || lacksMuch)
+		if isBeforeCopy || slices.ContainsFunc(c.Open, isDropped) {
 			return fmt.Sprintf("%s has not finished the offsets below %d, which the target has dropped or left out: "+
 				"let it catch up, and check that the target retains as much as the source; moving or deleting it leaves those records unprocessed", name, begin)
 		}
@@ -187,7 +198,7 @@ func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, erro
 		if first := record.Offset(q.GetFirstUnfinished()); first < k.Next {
 			k.Open = []entry.Open{{Offset: first}}
 		}
-		all[k.Consumer] = (&consumer{k.Progress, true})
+		all[k.Consumer] = &consumer{k.Progress, true}
 		if len(q.GetProgress()) > 0 {
 			whole = append(whole, q.GetProgress())
 		}

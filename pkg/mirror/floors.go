@@ -79,12 +79,14 @@ func (s *session) appendLateStart(bindings []entry.Binding, b *nodev1.MirrorBatc
 		return bindings
 	}
 	p := s.current.find(b.GetTopic())
-	if p == nil || !p.isFlowing() || p.source.GetId() != b.GetTopicId() || !p.isFirstCopy() { // the target refuses a gap
+	isStreamed := p != nil && p.isFlowing() && p.source.GetId() == b.GetTopicId()
+	if !isStreamed || !p.isFirstCopy() { // the target refuses a gap
 		return bindings
 	}
 	s.warnOfSkip(p.name, asked, b.GetFirstOffset())
 	late := s.current.binding(p)
-	late.First, late.Keys = record.Offset(b.GetFirstOffset()), entry.SourceKeys{} // the stream keeps its clean offset
+	late.First = record.Offset(b.GetFirstOffset())
+	late.Keys = entry.SourceKeys{} // the stream keeps its clean offset
 	return append(bindings, late)
 }
 
@@ -100,7 +102,9 @@ func (s *session) warnOfSkip(topic string, from, to uint64) {
 func (c *comparison) floorsOf(snapshot *comparison) (floors []entry.Binding) {
 	for _, p := range snapshot.pairs {
 		t := p.source
-		if !p.isFlowing() || !c.isFlowing(t) || c.lacksLetters(p.name) || t.GetFilling() {
+		hasQueuesCopied := p.isFlowing() && c.isFlowing(t) && !c.lacksLetters(p.name)
+		if !hasQueuesCopied || t.GetFilling() {
+			// With a higher floor, the target could delete jobs that its queues do not know yet (R6).
 			continue
 		}
 		if p.target.GetFilling() || t.GetKeepUnfinished() && t.GetLowest() != p.target.GetOrigin().GetLowest() {

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,15 +29,15 @@ const (
 type task struct {
 	patterns  []string // to add to the link
 	rate      config.Size
-	isCatchUp bool // the run ends when it has caught up
-	// hasLink is set once the target has a link that follows the source. The run never creates that link again, even if
-	// a promotion has happened without the run noticing it.
+	isCatchUp bool // the task ends when it has caught up
+	// hasLink is set once the target has a link that follows the source. The task never creates that link again, even if
+	// a promotion has happened without the task noticing it.
 	hasLink bool
 	// awaited is the comparison whose consumers will be copied once the target has its records; nil: there is none.
 	awaited      *comparison
 	refusal      string // why the target has refused one of the consumers that were copied last
-	hasConsumers bool   // the run has copied all consumers of some moment
-	standby      int    // for how many more surveys the run leaves the records to another mirror
+	hasConsumers bool   // the task has copied all consumers of some moment
+	standby      int    // for how many more surveys the task leaves the records to another mirror
 }
 
 // session copies with one stream of the source, until the first error.
@@ -48,7 +47,7 @@ type session struct {
 	current     *comparison
 	read        *nodev1.ReadRequest // Offsets has all topics of the stream
 	isSettled   bool                // the last survey found nothing to do
-	hasCaughtUp bool                // the target has all that the source had at some moment of the run
+	hasCaughtUp bool                // the target has all that the source had at some moment of the task
 	warned      map[string]bool     // the topics for which warnOfSkip has logged
 }
 
@@ -60,7 +59,7 @@ func (m *Mirror) Follow(ctx context.Context) error {
 	return nil
 }
 
-// run runs one session after the other. A catch-up run gives up if its sessions copy nothing within the timeout.
+// run runs one session after the other. A catch-up task gives up if its sessions copy nothing within the timeout.
 func (m *Mirror) run(ctx context.Context, t *task) error {
 	backoff := wait.Backoff{Min: minRetryPause, Max: 4 * maxRetryPause}
 	lastProgress := time.Now()
@@ -77,7 +76,10 @@ func (m *Mirror) run(ctx context.Context, t *task) error {
 		if !errors.Is(err, errReplan) {
 			m.fail(err)
 		}
-		if t.isCatchUp && time.Since(lastProgress) > m.cfg.Timeout || wait.Sleep(ctx, backoff.Next()) != nil {
+		if t.isCatchUp && time.Since(lastProgress) > m.cfg.Timeout {
+			return err
+		}
+		if wait.Sleep(ctx, backoff.Next()) != nil {
 			return err
 		}
 	}
@@ -91,7 +93,10 @@ func (s *session) follow(ctx context.Context) error {
 	}
 	for s.standby > 0 {
 		s.standby--
-		if err := cmp.Or(wait.Sleep(ctx, s.pause()), s.survey(ctx)); err != nil {
+		if err := wait.Sleep(ctx, s.pause()); err != nil {
+			return err
+		}
+		if err := s.survey(ctx); err != nil {
 			return err
 		}
 	}
@@ -118,6 +123,7 @@ func (s *session) follow(ctx context.Context) error {
 	for err == nil && (!s.isCatchUp || !s.hasCaughtUp) {
 		next := messages
 		if d := time.Until(s.resume); d > 0 && s.rate > 0 {
+			// Pause only the records. Sleeping here would also delay the surveys, and so the status.
 			next = nil
 			resume.Reset(d)
 		}
@@ -185,7 +191,8 @@ func (s *session) isStreamCurrent() bool {
 		next, has := s.read.GetOffsets()[id]
 		hasHoles := s.read.GetGaps()[id] == nodev1.GapRule_GAP_RULE_HOLES
 		isOutdated := p.next < next || hasHoles != p.target.GetFilling() || p.clean() != s.read.GetCleans()[id]
-		if (has || id >= s.read.GetNextTopicId()) != p.isFlowing() || p.isFlowing() && isOutdated {
+		isStreamed := has || id >= s.read.GetNextTopicId()
+		if isStreamed != p.isFlowing() || p.isFlowing() && isOutdated {
 			return false
 		}
 	}
@@ -232,7 +239,8 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 			s.read.Offsets[b.GetTopicId()] = b.GetFirstOffset() + uint64(b.GetCount())
 		}
 		batches = append(batches, resp.GetBatches()...)
-		if len(more) == 0 || size >= copyBytes || s.rate > 0 && config.Size(bytes) >= s.rate/10 {
+		isAtRate := s.rate > 0 && config.Size(bytes) >= s.rate/10
+		if len(more) == 0 || size >= copyBytes || isAtRate {
 			break
 		}
 		resp = <-more
@@ -240,10 +248,12 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 	if s.rate > 0 {
 		s.resume = time.Now().Add(time.Duration(bytes) * time.Second / time.Duration(s.rate))
 	}
+	// Bind before copying. The target refuses records without a copy, and must learn of a compaction first (R9).
 	for chunk := range slices.Chunk(bindings, maxChangeItems) {
 		if refusal, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Bindings: chunk}); err != nil {
 			return err
-		} else if refusal != "" {
+		}
+		if refusal != "" {
 			return errReplan // the next survey reports the reason
 		}
 	}

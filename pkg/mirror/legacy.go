@@ -73,10 +73,12 @@ func (s *session) copyLegacyConsumers(ctx context.Context) error {
 	flowing := s.current.flowing()
 	switch now := s.current; {
 	case isCopied(now.source, flowing):
-		due, s.awaited = now, nil
+		due = now
+		s.awaited = nil
 	case due != nil && isCopied(due.source, flowing):
 		s.awaited = now
 	default:
+		// Keep waiting for the older comparison. Under steady writes, the target never has all records of the newest.
 		s.awaited = cmp.Or(due, now)
 		return nil
 	}

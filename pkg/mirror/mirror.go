@@ -93,6 +93,8 @@ func (m *Mirror) compareWith(ctx context.Context, link *nodev1.MirrorLink, detai
 	if wantsPages {
 		req.QueueDetail = nodev1.QueueDetail_QUEUE_DETAIL_SUMS
 	}
+	// Describe the target first. Otherwise another mirror could copy more in between, and the source would seem to have
+	// lost records.
 	target, err := m.target.describe(ctx, req)
 	if err != nil {
 		return nil, err

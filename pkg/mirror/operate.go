@@ -107,6 +107,7 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	if sourceErr == nil {
 		drainErr = m.drain(ctx, c.link, force)
 	}
+	// A promoted target refuses every mirror, so the records that it lacks now can never be copied.
 	if drainErr == nil || force || errors.Is(drainErr, ErrPromoted) {
 		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.Promote, Peer: c.link.GetPeer(), Patterns: c.link.GetPatterns()}); err != nil {
 			return Status{}, fmt.Errorf("%w; the source may be sealed: retry the promotion", err)
@@ -137,12 +138,14 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 // drain seals the source and copies all that it has. The source accepts records until the target has caught up once. If
 // a topic is stopped, drain does not seal the source unless force is set.
 func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool) error {
+	// Catch up before the seal, since producers have no cluster from the seal until the promotion.
 	if err := m.catchUp(ctx); err != nil && (!force || errors.Is(err, ErrPromoted)) {
 		return err
 	}
 	if err := m.seal(ctx, link); err != nil {
 		return err
 	}
+	// The source may have acknowledged more records between the first catch-up and the seal.
 	if err := m.catchUp(ctx); err != nil {
 		return fmt.Errorf("%w; the source is sealed until you run logd mirror unseal", err)
 	}

@@ -18,7 +18,9 @@ func (m *Mirror) view() *adminpage.View {
 	s := m.Last()
 	ready := adminpage.Answer{Question: "Is the target ready for failover?", Text: "Yes", Why: "The mirror copies every topic.", Tone: adminpage.Good}
 	if len(s.Problems) > 0 {
-		ready.Text, ready.Why, ready.Tone = "It may lack records", strings.Join(s.Problems, "; "), adminpage.Bad
+		ready.Text = "It may lack records"
+		ready.Why = strings.Join(s.Problems, "; ")
+		ready.Tone = adminpage.Bad
 	}
 	table := adminpage.Table{
 		ID: "topics", Caption: "Topics", Empty: "No topic matches.", Rows: []adminpage.Row{},

@@ -74,7 +74,8 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 	for _, t := range source.GetTopics() {
 		c.sourceIDs[t.GetId()] = true
 		p := cmp.Or(byName[t.GetName()], &pair{name: t.GetName()})
-		p.source, byName[p.name] = t, p
+		p.source = t
+		byName[p.name] = p
 		for _, encoded := range t.GetConsumers() {
 			c.extraPause += time.Duration(len(encoded)) * periodPerConsumerByte
 		}
@@ -94,7 +95,8 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		default:
 			c.classifyCopy(p)
 		}
-		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && (p.state == New || p.isFlowing()) && stateOf(link) != entry.Promote {
+		takesRecords := (p.state == New || p.isFlowing()) && stateOf(link) != entry.Promote
+		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && takesRecords {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
 		c.stopInexpressible(p)
@@ -132,7 +134,8 @@ func (c *comparison) isFlowing(t *nodev1.MirrorTopic) bool {
 }
 
 func (p *pair) stop(state State, format string, args ...any) {
-	p.state, p.problem = state, fmt.Sprintf("topic %q: ", p.name)+fmt.Sprintf(format, args...)
+	p.state = state
+	p.problem = fmt.Sprintf("topic %q: ", p.name) + fmt.Sprintf(format, args...)
 }
 
 // stopForeign stops a topic whose record at offset in the target is not the source's.
@@ -148,11 +151,15 @@ func (p *pair) stopForeign(offset uint64) {
 func (c *comparison) classifyPromoted(p *pair) {
 	switch o := p.target.GetOrigin(); {
 	case o.GetClusterId() == c.link.GetPeer() && (p.source == nil || p.source.GetId() == o.GetTopicId()):
-		p.state, p.next = Promoted, o.GetCopied()
+		p.state = Promoted
+		p.next = o.GetCopied()
 		if p.source == nil && c.source != nil {
 			p.state = Deleted
 		}
-		if p.source != nil && p.next > 0 && (p.next > p.source.GetNext() || p.hasDifferentAppendTime() || p.isStoppedAt(p.target, p.next)) {
+		if p.source == nil || p.next == 0 {
+			return
+		}
+		if p.next > p.source.GetNext() || p.hasDifferentAppendTime() || p.isStoppedAt(p.target, p.next) {
 			p.stop(Promoted, "the source had lost records of the copy, so the two may differ below offset %d", p.next)
 		}
 	case p.source != nil:
@@ -165,8 +172,9 @@ func (c *comparison) classifyPromoted(p *pair) {
 func (c *comparison) isMirroredBack(p *pair) bool {
 	back := p.source.GetOrigin()
 	own := p.target.GetOrigin()
-	return stateOf(c.link) != entry.Promote && (own == nil || own.GetPromoted()) &&
-		back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == p.target.GetId()
+	isCopy := own != nil && !own.GetPromoted()
+	isFromTarget := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == p.target.GetId()
+	return stateOf(c.link) != entry.Promote && !isCopy && isFromTarget
 }
 
 // classifyNew sets the state of a topic that is not a copy, and the offset at which its copy would begin.
@@ -182,21 +190,29 @@ func (c *comparison) classifyNew(p *pair) {
 	case isMirroredBack && dst.GetNext() == back.GetCopied() && p.hasDifferentAppendTime():
 		p.stopForeign(dst.GetNext() - 1)
 	case isMirroredBack && dst.GetNext() == back.GetCopied():
-		p.state, p.next = New, dst.GetNext()
+		p.state = New
+		p.next = dst.GetNext()
 	case isMirroredBack && dst.GetNext() > back.GetCopied():
+		// The target has records that were not copied before the failover. The source gives their offsets to other
+		// records.
 		p.stopForeign(back.GetCopied())
 	case dst.GetWritten() && src == nil:
 		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
 		p.problem += " (the source has no topic of this name)"
 	case dst.GetWritten():
+		// Appending to the target's own records would mix two histories in one topic.
 		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
 	case src == nil:
 	case dst.GetNext() > src.GetNext():
 		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
-	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0: // created after the link, or started at an offset in the target, so the mirror warns of missing first records
-		p.state, p.next = New, dst.GetNext()
+	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0:
+		// The topic is newer than the link, or the target has started it at an offset. Beginning at the source's floor
+		// would skip first records without a warning.
+		p.state = New
+		p.next = dst.GetNext()
 	default:
-		p.state, p.next = New, oldestOf(src)
+		p.state = New
+		p.next = oldestOf(src)
 	}
 }
 
@@ -204,7 +220,8 @@ func (c *comparison) classifyNew(p *pair) {
 func (c *comparison) classifyCopy(p *pair) {
 	src := p.source
 	origin := p.target.GetOrigin()
-	p.state, p.next = Copying, p.target.GetNext()
+	p.state = Copying
+	p.next = p.target.GetNext()
 	switch {
 	case c.isTopicLost(p):
 		p.stopLost(p.target.GetLowest())
@@ -219,6 +236,7 @@ func (c *comparison) classifyCopy(p *pair) {
 			"and delete it; the mirror then copies the new topic",
 			origin.GetTopicId(), src.GetId())
 	case p.next > src.GetNext():
+		// The source will give these offsets to other records, and the copy would then continue as if they matched.
 		p.stopLost(src.GetNext())
 	case p.isStoppedBy(p.target):
 		p.stopLost(storedStop(p.target) - 1)
@@ -236,7 +254,8 @@ func (c *comparison) isTopicLost(p *pair) bool {
 	if c.source == nil || p.source.GetId() == id {
 		return false
 	}
-	return id >= c.source.GetNextTopicId() || c.sourceIDs[id] || p.source != nil && p.source.GetId() < id
+	hasOlderTopic := p.source != nil && p.source.GetId() < id
+	return id >= c.source.GetNextTopicId() || c.sourceIDs[id] || hasOlderTopic
 }
 
 // isStoppedBy reports whether t has a valid stop (see stopCursor) at or below the target's next offset.
@@ -248,7 +267,8 @@ func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool { return p.isStoppedAt(t,
 func (p *pair) isStoppedAt(t *nodev1.MirrorTopic, next uint64) bool {
 	stop := storedStop(t)
 	isProved := p.hasSameAppendTime() && (stop == next || stop == p.matchedStop)
-	return p.target.GetWritten() && !isProved && stop > 0 && stop <= next
+	isReached := stop > 0 && stop <= next
+	return p.target.GetWritten() && isReached && !isProved
 }
 
 // hasSameAppendTime reports whether both clusters have given the same append time for the record that they were asked
@@ -271,7 +291,8 @@ func (p *pair) hasDifferentAppendTime() bool {
 // copied record.
 func (p *pair) isUnchecked() bool {
 	isCopy := (p.state == Copying || p.state == Promoted) && p.problem == ""
-	return isCopy && p.source != nil && p.next > 0 && p.target.GetWritten() && !p.hasSameAppendTime()
+	hasRecordToCompare := p.source != nil && p.next > 0 && p.target.GetWritten()
+	return isCopy && hasRecordToCompare && !p.hasSameAppendTime()
 }
 
 // stopLost stops a copy whose record at offset came from the source, which has lost it since.
@@ -288,6 +309,7 @@ func (p *pair) checkGap() {
 	case p.isFirstCopy():
 		p.mustSkip = true
 	default:
+		// Skipping deletes the copy's records, which may exist nowhere else. Only an operator may decide that.
 		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied, or never had them: back up the copy, which may be the last; "+
 			"logd mirror skip resumes without them, and deletes the copy's records before the gap", p.next, lowest-1)
 	}
@@ -298,7 +320,8 @@ func (p *pair) isFlowing() bool { return p.state == Copying && p.source != nil }
 
 // dropped returns how many of the source's oldest records the copy has dropped or left out.
 func (p *pair) dropped() uint64 {
-	if p.source == nil || p.source.GetId() != p.target.GetOrigin().GetTopicId() || p.state != Copying && p.state != Promoted {
+	hasOrigin := p.source != nil && p.source.GetId() == p.target.GetOrigin().GetTopicId()
+	if !hasOrigin || p.state != Copying && p.state != Promoted {
 		return 0
 	}
 	end := min(p.target.GetLowest(), p.next)
@@ -307,9 +330,14 @@ func (p *pair) dropped() uint64 {
 
 // isBindingNeeded reports whether the target lacks the copy, or has outdated facts about its origin.
 func (c *comparison) isBindingNeeded(p *pair) bool {
+	if p.state == New {
+		return true
+	}
+	if !p.isFlowing() && p.state != Gap && p.state != Outdated {
+		return false
+	}
 	o := p.target.GetOrigin()
-	return p.state == New || (p.isFlowing() || p.state == Gap || p.state == Outdated) &&
-		(p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || c.configOf(p.source) != apiconf.FromNode(o))
+	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || c.configOf(p.source) != apiconf.FromNode(o)
 }
 
 func (c *comparison) binding(p *pair) entry.Binding {

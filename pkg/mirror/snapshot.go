@@ -30,7 +30,7 @@ func (s *session) syncConsumers(ctx context.Context) error {
 	link := linkTo(now.target, s.source.id)
 	if newest := max(link.GetVersion(), link.GetReached()); now.source.GetVersion() < newest {
 		// The source was described after the target, so it was restored from older disks. Without a reset, the target
-		// would refuse its snapshots as outdated (X3).
+		// would refuse its snapshots as outdated (R3).
 		if _, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Reset, Peer: s.source.id, Version: newest}); err != nil {
 			return err
 		}
@@ -42,6 +42,7 @@ func (s *session) syncConsumers(ctx context.Context) error {
 		s.awaited = now
 	}
 	if s.awaited == nil || !isCopied(s.awaited.source, now.flowing()) {
+		// A snapshot ahead of the records would finish inputs whose outputs the target lacks (R2).
 		return nil
 	}
 	return s.copySnapshot(ctx)
@@ -54,6 +55,7 @@ func (s *session) copySnapshot(ctx context.Context) error {
 	s.awaited = nil
 	w := &snapshotWriter{target: &s.target, change: entry.MirrorChange{Op: entry.Sync, Peer: s.source.id, Version: due.source.GetVersion()}}
 	if link.GetReached() > due.source.GetVersion() {
+		// The target has a newer done, whose job this snapshot would reopen (R3).
 		w.overtaken = refusedForDone
 	}
 	if err := s.writeSnapshot(ctx, due, w); err != nil {
@@ -61,14 +63,18 @@ func (s *session) copySnapshot(ctx context.Context) error {
 	}
 	isWhole := w.refusal == "" && !due.source.GetPartial()
 	if isWhole {
+		// After only part of a snapshot, a higher floor could delete jobs that the target does not know yet (R6).
 		if err := w.settle(ctx, s.current.floorsOf(due)); err != nil {
 			return err
 		}
 	} else if w.refusal == refusedForOffset { // a first copy has yet to pass deleted records, so the next snapshot fits
 		w.refusal = ""
 	}
-	switch isCovered := due.isCovered() && s.current.isCovered(); {
-	case isCovered && isWhole && !link.GetExact() && s.current.hasCopiesOf(due):
+	isCovered := due.isCovered() && s.current.isCovered()
+	// An exact link promises that no job repeats after a promotion, so the snapshot must have reached every copy (R4).
+	canVouch := isCovered && isWhole && s.current.hasCopiesOf(due)
+	switch {
+	case canVouch && !link.GetExact():
 		w.change.Op = entry.Vouch
 	case !isCovered && link.GetExact():
 		w.change.Op = entry.Doubt
@@ -81,7 +87,8 @@ func (s *session) copySnapshot(ctx context.Context) error {
 	}
 	s.refusal = w.refusal
 	isDone := isWhole || w.refusal != "" // a limit would refuse the rest again
-	if s.current.isSealed() {            // the last snapshot of a promotion counts only if nothing came between its comparison and its copy
+	if s.current.isSealed() {
+		// The last snapshot of a promotion counts only if nothing came between its comparison and its copy.
 		isDone = isDone && due == s.current && w.overtaken == ""
 	}
 	s.hasConsumers = s.hasConsumers || isDone
@@ -149,8 +156,8 @@ func (w *snapshotWriter) add(ctx context.Context, k entry.CopiedConsumer, size i
 	} else {
 		w.change.Consumers = append(all, k)
 	}
-	w.size = w.size + size
-	w.pages = w.pages + len(k.Pages)
+	w.size += size
+	w.pages += len(k.Pages)
 	if w.size < cmp.Or(w.target.pageBytes, maxChangeBytes) && w.pages < entry.MaxCopiedPages && len(w.change.Consumers) < entry.MaxCopiedConsumers {
 		return nil
 	}
@@ -188,38 +195,45 @@ func (w *snapshotWriter) send(ctx context.Context, change entry.MirrorChange) er
 	return err
 }
 
-// copyInOrder copies batches. Between them, each at its place in the source's log, it copies the awaited snapshot and begins
-// the new runs of queues.
+// copyInOrder copies batches. Between them, in the order of the source's log, it copies the awaited snapshot and begins
+// the new generations of queues.
 func (s *session) copyInOrder(ctx context.Context, batches []*nodev1.MirrorBatch) error {
 	from := 0
 	for i, b := range batches {
-		run, err := s.newRun(b)
+		generation, err := s.newGeneration(b)
 		if err != nil {
 			return err
 		}
 		isAfterSnapshot := s.awaited != nil && s.awaited.hasChanges && b.GetIndex() > s.awaited.source.GetVersion()
-		if run == nil && !isAfterSnapshot {
+		if generation == nil && !isAfterSnapshot {
 			continue
 		}
-		err = s.copy(ctx, batches[from:i])
-		from = i
-		if err == nil && isAfterSnapshot {
-			err = s.copySnapshot(ctx)
-		}
-		if err == nil && run != nil { // after a refusal, the target notes that it has missed the done
-			_, err = s.target.change(ctx, entry.MirrorChange{Op: entry.BeginRun, Peer: s.source.id, Version: b.GetIndex(), Consumers: run})
-		}
-		if err != nil {
+		// The snapshot must follow the outputs up to its version (R2), and precede the first later done (R3).
+		if err := s.copy(ctx, batches[from:i]); err != nil {
 			return err
-		} else if s.standby > 0 {
+		}
+		from = i
+		if isAfterSnapshot {
+			if err := s.copySnapshot(ctx); err != nil {
+				return err
+			}
+		}
+		if generation != nil {
+			// After a refusal, the target notes that it has missed the done (R4).
+			begin := entry.MirrorChange{Op: entry.BeginRun, Peer: s.source.id, Version: b.GetIndex(), Consumers: generation}
+			if _, err := s.target.change(ctx, begin); err != nil {
+				return err
+			}
+		}
+		if s.standby > 0 {
 			return errReplan
 		}
 	}
 	return s.copy(ctx, batches[from:])
 }
 
-// newRun returns the queue whose run b announces, unless the target is known to have that run.
-func (s *session) newRun(b *nodev1.MirrorBatch) ([]entry.CopiedConsumer, error) {
+// newGeneration returns the queue whose generation b announces, unless the target is known to have that generation.
+func (s *session) newGeneration(b *nodev1.MirrorBatch) ([]entry.CopiedConsumer, error) {
 	if b.GetRun() == nil {
 		return nil, nil
 	}

@@ -130,7 +130,7 @@ func (c *comparison) status() Status {
 			t.LagSeconds = time.Duration(p.source.GetLagNanos()).Seconds()
 		}
 		if p.problem != "" {
-			s.Stopped = s.Stopped + 1
+			s.Stopped++
 			s.Problems = append(s.Problems, p.problem)
 		}
 		if p.isIncomplete() {
@@ -147,7 +147,7 @@ func (c *comparison) status() Status {
 		}
 		t.Dropped = p.dropped()
 		s.Dropped += t.Dropped
-		s.LagRecords = s.LagRecords + t.LagRecords
+		s.LagRecords += t.LagRecords
 		s.LagSeconds = max(s.LagSeconds, t.LagSeconds)
 		s.Topics = append(s.Topics, t)
 	}
@@ -174,6 +174,7 @@ func truncateProblems(problems []string) []string {
 func (m *Mirror) Last() Status {
 	s := *m.last.Load()
 	if since := time.Since(s.At); s.failure != "" || since > 2*(m.period+s.extraPause) {
+		// A mirror that hangs would otherwise keep reporting its last, low lag.
 		s.LagSeconds += since.Seconds()
 	}
 	if s.failure != "" {

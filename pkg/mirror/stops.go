@@ -46,7 +46,8 @@ func (m *Mirror) checkOvertakenStops(ctx context.Context, c *comparison) (*compa
 		if c.isMirroredBack(p) {
 			stop = storedStop(p.source)
 		}
-		if stop > 0 && stop < p.target.GetNext() && p.problem != "" && p.hasSameAppendTime() {
+		isOvertaken := stop > 0 && stop < p.target.GetNext()
+		if isOvertaken && p.problem != "" && p.hasSameAppendTime() {
 			req.Dated[p.name] = stop - 1
 		}
 	}
@@ -115,7 +116,9 @@ func (s *session) withdrawStops(ctx context.Context, c *comparison) error {
 		}
 		var stray []entry.CopiedConsumer
 		for _, t := range target.GetTopics() {
-			if p := c.find(t.GetName()); p != nil && p.isLost && p.target.GetId() != t.GetId() && storedStop(t) > 0 && storedStop(t) == p.target.GetNext() {
+			p := c.find(t.GetName())
+			isReplaced := p != nil && p.isLost && p.target.GetId() != t.GetId()
+			if isReplaced && storedStop(t) > 0 && storedStop(t) == p.target.GetNext() {
 				stray = append(stray, stopRemoval(p.target))
 			}
 		}

@@ -276,7 +276,7 @@ func TestAPromotedCopyIsCompleteIfTheSourceReturnsWithItsNewestDisks(t *testing.
 	require.True(t, s.IsComplete(), s.Problems)
 }
 
-func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasRoom(t *testing.T) {
+func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasSpace(t *testing.T) {
 	t.Parallel()
 	a, b := newSite(t), newSite(t, func(n *config.Node) { n.Cursors.Max = 1 })
 	a.produce("other", 1)

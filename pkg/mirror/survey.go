@@ -61,6 +61,7 @@ func (s *session) survey(ctx context.Context) error {
 		return errReplan
 	}
 	c.hasChanges = detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
+	// Store the stops first. Once the source drops the record that differs, no comparison can find the loss again.
 	stopRefusal, err := s.storeStops(ctx, c)
 	if err != nil {
 		return err
@@ -89,7 +90,9 @@ func (s *session) survey(ctx context.Context) error {
 	if stopRefusal != "" {
 		status.Problems = append(status.Problems, "the target refuses the cursor that keeps a foreign topic stopped: "+stopRefusal)
 	}
-	s.isSettled = status.LagRecords == 0 && len(status.Problems) == 0 && s.awaited == nil && s.hasConsumers
+	// A settled session skips its surveys until a cluster changes, so any work that is left would never be done.
+	hasAll := status.LagRecords == 0 && s.awaited == nil && s.hasConsumers
+	s.isSettled = hasAll && len(status.Problems) == 0
 	s.publish(status)
 	return nil
 }
@@ -121,6 +124,7 @@ func (s *session) attach(ctx context.Context, source, target *nodev1.Description
 		s.hasLink = true
 		return link, nil
 	case stateOf(back) == entry.Follow:
+		// If each cluster followed the other, both would refuse producers.
 		return nil, refusedf("the source is itself a mirror of the target: promote it before you mirror back")
 	case len(patterns) == 0 && back != nil:
 		patterns = back.GetPatterns()
@@ -193,13 +197,18 @@ func (s *session) bind(ctx context.Context, c *comparison) error {
 	if len(fresh) == 0 {
 		return nil
 	}
+	// A change reports only one refusal for all its topics, so ask which copies exist.
 	target, err := s.target.describe(ctx, &nodev1.DescribeRequest{Patterns: c.link.GetPatterns()})
 	if err != nil {
 		return err
 	}
 	for _, t := range target.GetTopics() {
-		if p, o := fresh[t.GetName()], t.GetOrigin(); p != nil && !o.GetPromoted() && o.GetClusterId() == s.source.id && o.GetTopicId() == p.source.GetId() {
-			p.target, p.state, p.next = t, Copying, t.GetNext()
+		o := t.GetOrigin()
+		followsSource := !o.GetPromoted() && o.GetClusterId() == s.source.id
+		if p := fresh[t.GetName()]; p != nil && followsSource && o.GetTopicId() == p.source.GetId() {
+			p.target = t
+			p.state = Copying
+			p.next = t.GetNext()
 			p.checkGap()
 			if t.GetLowest() > 0 {
 				s.log.Info("the copy of a topic does not begin at offset 0", "topic", p.name, "offset", t.GetLowest())

@@ -32,8 +32,8 @@ func delivered(resp *logv1.AckResponse) (values string) {
 	return values
 }
 
-// finish makes one call for alice, as a proxy does, and returns each answer.
-func (r *topicRig) finish(acks ...*logv1.AckRequest) (answers []callResult[*logv1.AckResponse]) {
+// finish makes one call for alice, as a proxy does, and returns each response.
+func (r *topicRig) finish(acks ...*logv1.AckRequest) (responses []callResult[*logv1.AckResponse]) {
 	var req nodev1.FinishRequest
 	for _, ack := range acks {
 		req.Acks = append(req.Acks, call(proto.Marshal(ack)).ok(r.t))
@@ -42,9 +42,9 @@ func (r *topicRig) finish(acks ...*logv1.AckRequest) (answers []callResult[*logv
 		resp, refusal := new(logv1.AckResponse), new(spb.Status)
 		require.NoError(r.t, proto.Unmarshal(a.Response, resp))
 		require.NoError(r.t, proto.Unmarshal(a.Status, refusal))
-		answers = append(answers, call(resp, status.ErrorProto(refusal)))
+		responses = append(responses, call(resp, status.ErrorProto(refusal)))
 	}
-	return answers
+	return responses
 }
 
 func TestAckLeasesTheNextRecords(t *testing.T) {
@@ -101,14 +101,14 @@ func TestFinishChecksEachAckSeparately(t *testing.T) {
 	held := call(r.alice.Receive(r.ctx, mail(4, 0))).ok(t).Deliveries
 	forbidden, retry := doneWith(held[3], 1, ""), doneWith(held[3], 0, "")
 	forbidden.Topic, retry.Action = "secret", logv1.AckAction_ACK_ACTION_RETRY
-	answers := r.finish(
+	responses := r.finish(
 		doneWith(&logv1.Delivery{Receipt: "x"}, 1, ""), forbidden, retry,
 		doneWith(held[0], 1, ""), doneWith(held[1], 2, ""), doneWith(held[2], 1, ""))
-	requireField(t, "receipts", answers[0].err)
-	require.Equal(t, codes.PermissionDenied, status.Code(answers[1].err))
-	requireField(t, "action", answers[2].err)
+	requireField(t, "receipts", responses[0].err)
+	require.Equal(t, codes.PermissionDenied, status.Code(responses[1].err))
+	requireField(t, "action", responses[2].err)
 	for i, want := range []string{"e", "f", ""} {
-		require.Equal(t, want, delivered(answers[3+i].ok(t)), "all answers share 1 MiB")
+		require.Equal(t, want, delivered(responses[3+i].ok(t)), "all answers share 1 MiB")
 	}
 	require.EqualValues(t, 3, r.queue().FirstOpen)
 	requireField(t, "acks", call(r.proxy().Finish(r.ctx, &nodev1.FinishRequest{Acks: make([][]byte, record.MaxFinishes+1)})).err)

@@ -97,7 +97,7 @@ func TestStreamsEndWhenTheirCallerLosesItsRight(t *testing.T) {
 	p := startWithPolicy(t, aliceAndBob)
 	p.put("one")
 	type stream struct {
-		// next returns nil if the stream goes on, that is, if it gets an answer about another record.
+		// next returns nil if the stream goes on, that is, if it gets a response about another record.
 		next func() error
 	}
 	produceOn := func(name string) stream {
@@ -166,7 +166,7 @@ func TestStreamsEndWhenTheirCallerLosesItsRight(t *testing.T) {
 // A read that has waited returns no record that arrived after its caller lost the right.
 func TestAWaitingReadIsAuthorizedAgain(t *testing.T) {
 	p := startWithPolicy(t, aliceAndBob)
-	p.becomeFollower()         // a follower waits; a leader would answer that there is no such position
+	p.becomeFollower()         // a follower waits; a leader would respond that there is no such position
 	got := make(chan error, 1) // buffered, so that the goroutine never blocks
 	go func() {
 		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, Positions: true, WaitMs: 20_000})

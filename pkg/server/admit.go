@@ -103,6 +103,7 @@ func (g *gate) admit(ctx context.Context, method string) (nobody call.Caller, _ 
 	case err != nil:
 		return nobody, err
 	case authz.IsPublic(method):
+		// This comes before the check for a stop, so that a health check can still report NOT_SERVING.
 		return by, nil
 	case wait.IsClosed(g.streams.Stopping()):
 		return nobody, apierr.Draining{}
@@ -120,6 +121,7 @@ func (g *gate) admit(ctx context.Context, method string) (nobody call.Caller, _ 
 		}
 	}
 	if authz.IsAudited(method) {
+		// Audit before the handler runs. A call that fails or never returns may still have changed the cluster.
 		by.Audit()
 	}
 	return by, nil

@@ -53,7 +53,7 @@ func TestEachCallNeedsItsPartOfConsumeOnItsTopic(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLeaderAnswersForConsumers(t *testing.T) {
+func TestOnlyTheLeaderRespondsForConsumers(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
 	r.refuseWith(func(replica.Batch) error { return &replica.NotLeaderError{LeaderID: otherID, Term: 4} }) // as a real follower does

@@ -101,14 +101,14 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b")
 	got := call(r.alice.Receive(r.ctx, mail(2, 0))).ok(t).Deliveries
-	keyed := func(topic, value, done string) *nodev1.Part {
+	withID := func(topic, value, done string) *nodev1.Part {
 		p := partOf(topic, value)
 		p.RequestKey, p.Done = []byte("a key of 16 byte"), done
 		return p
 	}
 	stream := call(r.proxy().Append(r.ctx)).ok(t)
 	parts := []*nodev1.Part{
-		keyed("out", "A", ""), keyed("out", "B", ""), keyed("out", "B", got[0].Receipt), keyed("other", "B", got[1].Receipt),
+		withID("out", "A", ""), withID("out", "B", ""), withID("out", "B", got[0].Receipt), withID("other", "B", got[1].Receipt),
 	}
 	for range 2 {
 		require.Equal(t, []any{0, codes.InvalidArgument, codes.InvalidArgument, 0}, outcomes(t, sendParts(t, stream, 0, parts...).ok(t)))
@@ -118,7 +118,7 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 
-// The answer to a refused group is lost, and its output is appended elsewhere before the proxy sends it again.
+// The response to a refused group is lost, and its output is appended elsewhere before the proxy sends it again.
 func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")

@@ -38,7 +38,7 @@ func TestDrain(t *testing.T) {
 	_, err = fetch.Header()
 	require.NoError(t, err)
 
-	// The server first only announces the drain, and still answers every call.
+	// The server first only announces the drain, and still responds to every call.
 	r.srv.SetDraining()
 	for {
 		resp, err := health.Recv()

@@ -102,18 +102,18 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 		_, err = s.Header()
 		require.NoError(t, err)
 	}
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
 		_, err := client.Produce(ctxOf(t), &logv1.ProduceRequest{})
-		answered <- err
+		responded <- err
 	}()
 	select {
-	case err := <-answered:
+	case err := <-responded:
 		t.Fatalf("a sixth call was admitted: %v", err)
 	case <-time.After(50 * time.Millisecond): // no event signals that the call is waiting
 	}
 	cancel()
-	require.NoError(t, <-answered)
+	require.NoError(t, <-responded)
 }
 
 // The server ends a connection when it reaches ConnectionAge, so that a replaced certificate or a node that is back

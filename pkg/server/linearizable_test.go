@@ -35,7 +35,7 @@ var linearReads = map[string]func(*rig, context.Context, uint64) error{
 	},
 }
 
-// withReadIndex makes the given function answer the ReadIndex calls that this node sends to the leader.
+// withReadIndex makes the given function respond to the ReadIndex calls that this node sends to the leader.
 func withReadIndex(readIndex func(ctx context.Context, leader string) (record.Position, error)) func(*server.Config) {
 	return func(c *server.Config) {
 		if readIndex == nil {
@@ -92,7 +92,7 @@ func TestLinearizableReadOnAFollower(t *testing.T) {
 			r.becomeFollower()
 			r.put("0", "1")
 
-			// Without the flag, the follower answers from its own log, which may be stale.
+			// Without the flag, the follower responds from its own log, which may be stale.
 			_, err := r.client().Consume(ctxOf(t), &logv1.ConsumeRequest{Offset: 1})
 			require.NoError(t, err)
 			require.Zero(t, asked.Load())
@@ -112,7 +112,7 @@ func TestLinearizableReadOnAFollower(t *testing.T) {
 				require.NoError(t, <-got)
 			}
 			require.NoError(t, read(r, ctxOf(t), 2))
-			// It has caught up with the leader, so it may answer that there are no more records.
+			// It has caught up with the leader, so it may respond that there are no more records.
 			require.Equal(t, apierr.OutOfRange{Offset: 3, Next: 3}, reasonOf(t, read(r, ctxOf(t), 3)))
 			require.Equal(t, apierr.OutOfRange{Offset: 9, Next: 3}, reasonOf(t, read(r, ctxOf(t), 9)))
 		})
@@ -173,12 +173,12 @@ func TestLinearizableReadRefused(t *testing.T) {
 // in flight.
 func TestFollowerReadsShareReadIndexCalls(t *testing.T) {
 	asked := make(chan struct{}, 64)
-	answer := make(chan record.Position)
+	response := make(chan record.Position)
 	reg := prometheus.NewRegistry()
 	r := start(t, func(c *server.Config) { c.Registerer = reg }, withReadIndex(func(ctx context.Context, _ string) (record.Position, error) {
 		asked <- struct{}{}
 		select {
-		case at := <-answer:
+		case at := <-response:
 			return at, nil
 		case <-ctx.Done():
 			return 0, ctx.Err()
@@ -203,13 +203,13 @@ func TestFollowerReadsShareReadIndexCalls(t *testing.T) {
 	started := func() float64 { return testutil.Sum(t, reg, "grpc_server_started_total", "grpc_method", "Consume") }
 	require.Eventually(t, func() bool { return started() == 21 }, 20*time.Second, time.Millisecond)
 	// All reads are in their handlers, or about to be, so they need only one more ReadIndex call, or a few.
-	answer <- 1
+	response <- 1
 	calls := 1
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()
 	for finished := false; !finished; {
 		select {
-		case answer <- 1:
+		case response <- 1:
 			calls++
 		case <-done:
 			finished = true

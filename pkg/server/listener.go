@@ -77,8 +77,10 @@ func (sc *serverCreds) accept(raw net.Conn) (net.Conn, credentials.AuthInfo, err
 	case info.protocol != tlsconf.ALPNRaft:
 		err = fmt.Errorf("protocol %q is not supported", info.protocol)
 	case info.identity.Role != tlsconf.RoleStorage:
+		// Raft's connections bypass the gate, so any certificate could otherwise send votes and entries.
 		err = fmt.Errorf("%s of role %s may not use protocol %s", info.identity.Name, info.identity.Role, tlsconf.ALPNRaft)
 	default:
+		// The handshake's deadline would otherwise end Raft's connection.
 		if err := raw.SetDeadline(time.Time{}); err != nil {
 			return nil, nil, err
 		}

@@ -113,15 +113,15 @@ func TestManyReceiversOfOnePrincipalWait(t *testing.T) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
-	answers := make(chan callResult[*logv1.ReceiveResponse], receivers)
+	responses := make(chan callResult[*logv1.ReceiveResponse], receivers)
 	for waiting := perConnection; waiting <= receivers; waiting += perConnection {
 		proxy := logv1.NewTopicsClient(r.dial(tlsconf.RoleProxy, "p1"))
 		for range perConnection {
-			calls.Go(func() { answers <- call(proxy.Receive(ctx, mail(1, longestWaitMs))) })
+			calls.Go(func() { responses <- call(proxy.Receive(ctx, mail(1, longestWaitMs))) })
 		}
 		r.awaitReceivers(waiting)
 	}
 	call(r.alice.Produce(ctxOf(t), recordTo("orders", "a"))).ok(t)
-	require.Len(t, (<-answers).ok(t).Deliveries, 1)
+	require.Len(t, (<-responses).ok(t).Deliveries, 1)
 	r.awaitReceivers(receivers - 1)
 }

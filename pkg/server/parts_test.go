@@ -124,12 +124,12 @@ func TestATopicDeletedUnderAStreamLeavesLaterOutcomesUnknown(t *testing.T) {
 func TestARefusedPartDoesNotAffectOtherGroups(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	s := call(r.proxy().Append(r.ctx)).ok(t)
-	conflict, joined, broken, keyed, reused := partOf("orders", "x"), partOf("default", "x"), partOf("orders", "x"), partOf("orders", "b"), partOf("orders", "x")
+	conflict, joined, broken, withID, reused := partOf("orders", "x"), partOf("default", "x"), partOf("orders", "x"), partOf("orders", "b"), partOf("orders", "x")
 	conflict.ExpectedOffset, joined.Joined, broken.Records = proto.Uint64(0), true, []byte{9}
-	keyed.RequestKey, reused.RequestKey = []byte("0123456789abcdef"), []byte("0123456789abcdef")
-	large := partOf("orders.large", strings.Repeat("x", 600<<10)) // a batch has room for one
+	withID.RequestKey, reused.RequestKey = []byte("0123456789abcdef"), []byte("0123456789abcdef")
+	large := partOf("orders.large", strings.Repeat("x", 600<<10)) // a batch has space for one
 	for range 2 {                                                 // the second is a repeat
-		resp := sendParts(t, s, 0, partOf("orders", "a"), conflict, partOf("orders", "x"), joined, broken, keyed, keyed, reused, large, large).ok(t)
+		resp := sendParts(t, s, 0, partOf("orders", "a"), conflict, partOf("orders", "x"), joined, broken, withID, withID, reused, large, large).ok(t)
 		require.Equal(t, []any{
 			0, codes.FailedPrecondition, codes.PermissionDenied, codes.PermissionDenied, codes.InvalidArgument,
 			1, 1, codes.InvalidArgument, 0, codes.InvalidArgument,

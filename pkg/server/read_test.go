@@ -71,7 +71,7 @@ func TestFetchIsSlicedToTheOffset(t *testing.T) {
 	}
 }
 
-// A node's answer at the end of the log depends on whether it leads.
+// A node's response at the end of the log depends on whether it leads.
 func TestEndOfTheLog(t *testing.T) {
 	t.Parallel()
 	const end = 2
@@ -127,7 +127,7 @@ func TestEndOfTheLog(t *testing.T) {
 }
 
 // A leader that was deposed and does not know it yet never reports an offset as beyond the end of the log, because its
-// successor may have that record. Only a confirmed leader answers OUT_OF_RANGE.
+// successor may have that record. Only a confirmed leader returns OUT_OF_RANGE.
 func TestADeposedLeaderDoesNotReportOutOfRange(t *testing.T) {
 	for name, read := range map[string]func(*rig) error{
 		"Consume": func(r *rig) error {
@@ -149,7 +149,7 @@ func TestADeposedLeaderDoesNotReportOutOfRange(t *testing.T) {
 				return 0, &replica.NotLeaderError{LeaderID: otherID, Term: 5}
 			})
 			require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, read(r)))
-			r.confirmWith(func(ctx context.Context) (record.Position, error) { // no voter answers
+			r.confirmWith(func(ctx context.Context) (record.Position, error) { // no voter responds
 				<-ctx.Done()
 				return 0, context.Cause(ctx)
 			})

@@ -41,6 +41,7 @@ func (r *Readers) endUnary()  { r.end(&r.lastUnary) }
 func (r *Readers) endStream() { r.end(&r.lastStream) }
 
 func (r *Readers) end(last *atomic.Pointer[time.Time]) {
+	// Store the time first, or HasAny could see neither the call nor its end.
 	last.Store(new(time.Now()))
 	r.calls.Add(-1)
 }

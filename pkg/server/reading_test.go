@@ -80,7 +80,7 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
 	p := r.proxy()
-	answers := func(want error) {
+	requireRefusal := func(want error) {
 		t.Helper()
 		for _, req := range []*nodev1.FetchRequest{{Topic: "none"}, {Topic: "orders", TopicId: 99}} {
 			require.IsType(t, want, call(p.FetchTopic(r.ctx, req)).refusal(t))
@@ -88,12 +88,12 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 		}
 		require.IsType(t, want, call(p.TopicOffsets(r.ctx, &nodev1.OffsetsRequest{Topic: "none"})).refusal(t))
 	}
-	answers(apierr.TopicNotFound{})
+	requireRefusal(apierr.TopicNotFound{})
 	r.confirmWith(func(context.Context) (record.Position, error) { return 0, context.DeadlineExceeded })
-	answers(apierr.Behind{})
+	requireRefusal(apierr.Behind{})
 	require.IsType(t, apierr.NotLeader{}, call(r.root.ListTopics(r.ctx, &logv1.ListTopicsRequest{})).refusal(t))
 	r.becomeFollower()
-	answers(apierr.Behind{})
+	requireRefusal(apierr.Behind{})
 
 	s := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "late", WaitMs: 30_000, HeartbeatMs: 30_000})).ok(t)
 	call(s.Header()).ok(t)
@@ -104,21 +104,21 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 }
 
 func TestAFollowerWaitsForTheLeadersChangesOfTopics(t *testing.T) {
-	leaderAnswers := make(chan server.ReadPoint)
+	leaderResponses := make(chan server.ReadPoint)
 	r := startTopics(t, aliceAndBob, func(c *server.Config) {
-		c.ReadIndex = func(context.Context, string) (server.ReadPoint, error) { return <-leaderAnswers, nil }
+		c.ReadIndex = func(context.Context, string) (server.ReadPoint, error) { return <-leaderResponses, nil }
 	})
 	r.fill("orders", "a")
 	readIndex := call(nodev1.NewNodeClient(r.dial(tlsconf.RoleStorage, "n2")).ReadIndex(r.ctx, &nodev1.ReadIndexRequest{})).ok(t)
 	require.NotZero(t, readIndex.TopicChanges)
 	require.Equal(t, r.real.Topics().Changes(), readIndex.TopicChanges)
 	r.becomeFollower()
-	// ahead runs a read while the leader has one more change, which this node applies after the leader's answer.
+	// ahead runs a read while the leader has one more change, which this node applies after the leader's response.
 	ahead := func(apply, read func() error) error {
 		done := make(chan error, 1)
 		go func() { done <- read() }()
 		select {
-		case leaderAnswers <- server.ReadPoint{Position: 1, TopicChanges: r.real.Topics().Changes() + 1}:
+		case leaderResponses <- server.ReadPoint{Position: 1, TopicChanges: r.real.Topics().Changes() + 1}:
 		case err := <-done:
 			t.Fatalf("the node did not ask the leader: %v", err)
 		}

@@ -94,6 +94,7 @@ func (c *clients) followLeader(done <-chan struct{}) {
 			c.markAll()
 			moved = false
 		case v.LeaderID == "":
+			// A client that reconnected now would learn no leader, and would not ask again.
 			moved = false
 		case !moved:
 			moved = true

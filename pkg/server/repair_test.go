@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
-// serveEntries serves the entries [first, last] of a damaged log. The parameter bad is the index at which the damage
+// serveEntries serves the entries [first, last] of a corrupt log. The parameter bad is the index at which the corruption
 // begins.
 func serveEntries(first, last, bad uint64) func(uint64, uint64) (repair.Extract, error) {
 	return func(from, to uint64) (repair.Extract, error) {
@@ -35,7 +35,7 @@ func serveEntries(first, last, bad uint64) func(uint64, uint64) (repair.Extract,
 
 func TestFetchEntries(t *testing.T) {
 	for name, tc := range map[string]struct {
-		first, last, bad uint64 // the indexes of the log's first, last and damaged entries
+		first, last, bad uint64 // the indexes of the log's first, last and corrupt entries
 		from, to         uint64
 		want             []uint64
 	}{

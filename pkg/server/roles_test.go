@@ -163,7 +163,7 @@ func TestPrincipalHashCoversPrincipalAndCertificate(t *testing.T) {
 	require.Equal(t, "alice", r.last().Principal, "request ids count against the principal alone")
 }
 
-func TestRequestKeyBelongsToPrincipal(t *testing.T) {
+func TestRequestIDBelongsToPrincipal(t *testing.T) {
 	r := start(t)
 	key := func(name, id string) [16]byte {
 		ctx := metadata.AppendToOutgoingContext(ctxOf(t), "logd-request-id", id)

@@ -35,7 +35,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	reads := &read.Service{NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams}
 	consuming := &consumers.Service{
 		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		Clock: now, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
+		Clock: now, SendCursor: reads.SendCursor, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
 	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: now}
 	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}
@@ -250,7 +250,9 @@ type handlers map[string]handler
 // register registers a service with these handlers in place of the generated ones. It fails if a method has none.
 func (all handlers) register(to grpc.ServiceRegistrar, desc grpc.ServiceDesc) error {
 	prefix := "/" + desc.ServiceName + "/"
-	desc.Methods, desc.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
+	// The generated descriptors are global. Without copies, the nodes of one process would share their handlers.
+	desc.Methods = slices.Clone(desc.Methods)
+	desc.Streams = slices.Clone(desc.Streams)
 	for i, m := range desc.Methods {
 		h := all[prefix+m.MethodName]
 		info := &grpc.UnaryServerInfo{FullMethod: prefix + m.MethodName}

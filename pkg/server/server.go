@@ -48,8 +48,10 @@ type Server struct {
 // New returns a server. It handles no calls until Serve.
 func New(cfg Config) (*Server, error) {
 	cfg.setDefaults()
+	lacksStorage := cfg.Replica == nil || cfg.Log == nil || cfg.Promises == nil
+	lacksTransport := cfg.TLS == nil || cfg.RaftConn == nil
 	switch {
-	case cfg.Replica == nil || cfg.Log == nil || cfg.Promises == nil || cfg.TLS == nil || cfg.RaftConn == nil:
+	case lacksStorage, lacksTransport:
 		return nil, errors.New("server: Replica, Log, Promises, TLS and RaftConn are needed")
 	case cfg.MaxRecordBytes < 0 || cfg.MaxRecordBytes > MaxRecordBytes:
 		return nil, fmt.Errorf("server: records of %d bytes, at most %d", cfg.MaxRecordBytes, MaxRecordBytes)
@@ -140,9 +142,12 @@ func (s *Server) Serve(lis net.Listener) error {
 // followReadiness updates the health status whenever the replica's view changes.
 func (s *Server) followReadiness(done <-chan struct{}) {
 	for {
+		// Take the channel before the view. A change between the two would otherwise leave the status stale.
 		changed := s.replica.Changes()
 		state, leaderState := healthv1.HealthCheckResponse_NOT_SERVING, healthv1.HealthCheckResponse_NOT_SERVING
-		if v := s.replica.View(); v.Ready && v.EmptyLog == "" && !v.Draining && !wait.IsClosed(s.draining) {
+		v := s.replica.View()
+		isDraining := v.Draining || wait.IsClosed(s.draining)
+		if v.Ready && v.EmptyLog == "" && !isDraining {
 			state = healthv1.HealthCheckResponse_SERVING
 			if v.IsLeader {
 				leaderState = state
@@ -182,6 +187,7 @@ func (s *Server) SetDraining() {
 // the remaining calls.
 func (s *Server) Drain(ctx context.Context) error {
 	s.SetDraining()
+	// End the streams first. The drain waits for every call, and a reader at the tail would never finish.
 	s.streams.Stop()
 	done := make(chan struct{})
 	go func() {

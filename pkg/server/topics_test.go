@@ -130,7 +130,7 @@ func TestAFollowerSendsAFirstUseToTheLeader(t *testing.T) {
 	require.Equal(t, want, sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, partOf("orders", "x")).refusal(t))
 }
 
-func TestNoAnswerRevealsAForbiddenTopic(t *testing.T) {
+func TestNoResponseRevealsAForbiddenTopic(t *testing.T) {
 	r := startTopics(t, onlyOrders+"p, lee, orders*, admin\n")
 	p, lee := r.proxy(), logv1.NewTopicsClient(r.dial(tlsconf.RoleAdmin, "lee"))
 	refusals := func() (texts []string) {

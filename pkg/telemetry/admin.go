@@ -22,9 +22,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// AdminOptions says how the admin server answers.
+// AdminOptions says how the admin server responds.
 type AdminOptions struct {
-	// Program is the name in the Server header of each answer, such as logd. Empty: there is no
+	// Program is the name in the Server header of each response, such as logd. Empty: there is no
 	// header.
 	Program  string
 	Address  string // host:port to bind; port 0 for any
@@ -40,7 +40,7 @@ type AdminOptions struct {
 	// Voter returns the reasons why a ready node does not count for the majority, if any. /readyz?voter
 	// adds them. It must not block. Nil: there are none.
 	Voter func() []string
-	// Status returns the answer of /api/status, which is sent as JSON. It must not block. Nil:
+	// Status returns the response of /api/status, which is sent as JSON. It must not block. Nil:
 	// 404.
 	Status func() any
 	// Page serves all other paths, but only to clients on this machine and, with TLS, to admins. Its owner has to end
@@ -75,7 +75,7 @@ type Admin struct {
 	closeErr  error // set by closeOnce
 }
 
-// OpenAdmin binds the address. The server answers nothing before Run.
+// OpenAdmin binds the address. The server serves nothing before Run.
 func OpenAdmin(o AdminOptions) (*Admin, error) {
 	logger := o.Logger
 	if logger == nil {
@@ -258,7 +258,7 @@ func withServerHeader(program string, next http.Handler) http.Handler {
 	})
 }
 
-// ReloadResult is the answer of a successful POST /api/reload. A failed one answers 409 with the
+// ReloadResult is the response of a successful POST /api/reload. A failed one returns 409 with the
 // reason.
 type ReloadResult struct {
 	Changed  []string `json:"changed"`            // settings, by HCL path
@@ -283,7 +283,7 @@ func isPublicPath(path string) bool {
 // clients on this machine, by the address of the connection.
 //
 // Clients on this machine must also use a name of this machine as the host. Otherwise a web page
-// could resolve its own name to 127.0.0.1 and read the answers. guard refuses all requests from
+// could resolve its own name to 127.0.0.1 and read the responses. guard refuses all requests from
 // pages of other sites.
 func guard(next http.Handler, certs *tlsconf.Source) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// threeAtOnce answers a Watch with one burst of three empty messages.
+// threeAtOnce responds to a Watch with one burst of three empty messages.
 type threeAtOnce struct {
 	healthv1.UnimplementedHealthServer
 }

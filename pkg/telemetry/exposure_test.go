@@ -41,7 +41,7 @@ func startAdminAt(t *testing.T, address string, o telemetry.AdminOptions) string
 	return admintest.Start(t, o).Addr().String()
 }
 
-// Other machines get only probes and metrics, whatever a request claims. The answers do not reveal which
+// Other machines get only probes and metrics, whatever a request claims. The responses do not reveal which
 // other paths exist.
 func TestAdminFromElsewhere(t *testing.T) {
 	addr := startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), telemetry.AdminOptions{Profiling: true})
@@ -95,7 +95,7 @@ func TestProfilingOnlyWhenAsked(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, code)
 }
 
-// The server closes a connection whose request never ends or whose header is too large. It answers
+// The server closes a connection whose request never ends or whose header is too large. It serves
 // others meanwhile.
 func TestSlowAndLargeRequests(t *testing.T) {
 	addr := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
@@ -173,8 +173,8 @@ func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
 	oldest := dial()
 	_, err := io.WriteString(oldest, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n") // the connection stays open
 	require.NoError(t, err)
-	answers := bufio.NewReader(oldest)
-	res, err := http.ReadResponse(answers, nil)
+	responses := bufio.NewReader(oldest)
+	res, err := http.ReadResponse(responses, nil)
 	require.NoError(t, err)
 	_, err = io.ReadAll(res.Body)
 	require.NoError(t, err)
@@ -184,7 +184,7 @@ func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
 	}
 	code, _ := get(t, "http://"+addr+"/healthz", "")
 	require.Equal(t, http.StatusOK, code)
-	_, err = answers.ReadByte()
+	_, err = responses.ReadByte()
 	require.Error(t, err)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the server did not close the oldest connection")
 }

@@ -114,6 +114,7 @@ func (l *Logger) stringifyArgs(args []any) []any {
 			continue
 		}
 		if !copied {
+			// The slice may be the caller's own.
 			args = slices.Clone(args)
 			copied = true
 		}
@@ -239,7 +240,7 @@ func (w *watcherSet) updateLevel() {
 	w.level.Store(int32(lowest))
 }
 
-// monitor answers GET /api/monitor with the new lines of the log, until the client goes or the
+// monitor responds to GET /api/monitor with the new lines of the log, until the client goes or the
 // server stops.
 //
 //	log_level  trace, debug, info (the default), warn or error, regardless of the process's own level

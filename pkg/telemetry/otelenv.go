@@ -67,7 +67,7 @@ func TraceCollector(configured string, getenv func(string) string) (Collector, e
 
 func checkCollector(endpoint string) error {
 	u, err := url.Parse(endpoint)
-	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+	if err == nil && (u.Host == "" || !slices.Contains([]string{"http", "https"}, u.Scheme)) {
 		err = errors.New("it is not http://host:port or https://host:port")
 	}
 	if err != nil {

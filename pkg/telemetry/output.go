@@ -51,9 +51,9 @@ func (o *Output) Write(lines []byte) (int, error) { return o.LevelWrite(hclog.Er
 // LevelWrite is Write for lines of a level. Warnings and errors still fit when other lines do
 // not.
 func (o *Output) LevelWrite(level hclog.Level, lines []byte) (int, error) {
-	room := maxQueuedBytes
+	space := maxQueuedBytes
 	if level < hclog.Warn {
-		room -= reservedBytes
+		space -= reservedBytes
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,7 +61,7 @@ func (o *Output) LevelWrite(level hclog.Level, lines []byte) (int, error) {
 		o.dropped.Add(countLines(lines))
 		return len(lines), nil
 	}
-	if len(o.queued)+len(lines) <= room {
+	if len(o.queued)+len(lines) <= space {
 		o.queued = append(o.queued, lines...)
 	} else {
 		n := countLines(lines)
@@ -167,6 +167,7 @@ func (w *lineWriter) write(lines []byte) (refused uint64) {
 		part := lines[:wholeLines(lines)]
 		lines = lines[len(part):]
 		if w.torn {
+			// End the partial line, or it would make the next one unreadable too.
 			if _, err := w.to.Write([]byte{'\n'}); err != nil {
 				refused += countLines(part)
 				continue

@@ -80,13 +80,13 @@ logd_log_lines_dropped_total %d
 
 // disk is a writer that accepts a limited number of bytes, and then fails like a full disk.
 type disk struct {
-	room  int
+	space int
 	lines strings.Builder
 }
 
 func (d *disk) Write(p []byte) (int, error) {
-	n := min(len(p), d.room)
-	d.room -= n
+	n := min(len(p), d.space)
+	d.space -= n
 	d.lines.Write(p[:n])
 	if n < len(p) {
 		return n, syscall.ENOSPC
@@ -96,7 +96,7 @@ func (d *disk) Write(p []byte) (int, error) {
 
 func TestOutputReportsLinesLostToAFullDisk(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		d := &disk{room: len("one\ntw")}
+		d := &disk{space: len("one\ntw")}
 		out := telemetry.NewOutput(d)
 		for _, line := range []string{"one\n", "two\n", "three\nfour\n"} {
 			n, err := io.WriteString(out, line)
@@ -105,7 +105,7 @@ func TestOutputReportsLinesLostToAFullDisk(t *testing.T) {
 			synctest.Wait()
 		}
 		require.EqualValues(t, 3, out.Dropped())
-		d.room = 1000
+		d.space = 1000
 		_, _ = io.WriteString(out, "five\n")
 		out.Close(t.Context())
 		require.Equal(t, "one\ntw\n==> 3 lines are missing here: they could not be written\nfive\n", d.lines.String())

@@ -137,6 +137,7 @@ func (s *Sink) IncrCounter(key []string, val float32) { s.IncrCounterWithLabels(
 
 func (s *Sink) IncrCounterWithLabels(key []string, val float32, labels []metrics.Label) {
 	if val < 0 {
+		// A Prometheus counter panics if it falls.
 		return
 	}
 	counters, _ := find(s.counters, key)

@@ -99,7 +99,7 @@ func TestTracesByHTTP(t *testing.T) {
 	require.Equal(t, map[string]string{"service.name": "orders-log", "service.version": "1.2.3", "team": "storage"}, attributes)
 }
 
-// If a collector accepts connections and never answers, spans are dropped and counted, and no caller waits.
+// If a collector accepts connections and never responds, spans are dropped and counted, and no caller waits.
 func TestSpansAreDroppedIfTheCollectorHangs(t *testing.T) {
 	lis := testutil.Listen(t)
 	defer lis.Close()

@@ -22,7 +22,8 @@ var errNoCertificate = errors.New("the peer showed no certificate")
 // *ClusterError, *ALPNError or *IdentityError. If the certificate does not verify, Explain turns
 // the error into a *ChainError.
 func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
-	alpn, allow = slices.Clone(alpn), slices.Clone(allow)
+	alpn = slices.Clone(alpn)
+	allow = slices.Clone(allow)
 	var last atomic.Pointer[serverConfig] // connections keep their configuration, so they share one
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -33,8 +34,8 @@ func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
 			// Refuse a wrong protocol here. Later, the client would be told that its certificate
 			// is bad.
 			speaks := func(protocol string) bool { return slices.Contains(alpn, protocol) }
-			if protos := hello.SupportedProtos; len(alpn) > 0 && !slices.ContainsFunc(protos, speaks) &&
-				(len(protos) == 0 || slices.Contains(protos, "http/1.1")) { // crypto/tls refuses all others
+			protos := hello.SupportedProtos
+			if len(alpn) > 0 && !slices.ContainsFunc(protos, speaks) && IsHTTPClient(hello) { // crypto/tls refuses all others
 				return nil, &ALPNError{Want: alpn}
 			}
 			m := s.current.Load()
@@ -95,6 +96,7 @@ func (s *Source) TokenServer(http bool, allow ...Role) *tls.Config {
 		if err != nil {
 			return nil, err
 		}
+		// Handshakes share the configuration, so it must not change.
 		conf = conf.Clone()
 		s.allowAnonymous(conf)
 		return conf, nil
@@ -214,6 +216,7 @@ func (s *Source) Client(alpn string, wantRole Role, wantName string) *tls.Config
 				return err
 			}
 			if wantName != "" && id.Name != wantName {
+				// Addresses come from gossip. Without the name, one node could respond as another.
 				return &NameError{Got: id, Want: wantName}
 			}
 			return nil
@@ -229,7 +232,9 @@ func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error)
 		return Identity{}, err
 	}
 	// If either certificate names no cluster, there is none to compare. The CA is enough.
-	if own := m.identity.Cluster; own != "" && !isSPIFFEID(id.Name) && id.Cluster != "" && id.Cluster != own {
+	own := m.identity.Cluster
+	namesCluster := id.Cluster != "" && !isSPIFFEID(id.Name)
+	if own != "" && namesCluster && id.Cluster != own {
 		return Identity{}, &ClusterError{Got: id, Want: own}
 	}
 	if !slices.Contains(allow, id.Role) {

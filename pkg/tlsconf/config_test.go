@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// handshake connects both ends over loopback, lets the client send one byte and the server answer it, and returns
+// handshake connects both ends over loopback, lets the client send one byte and the server respond to it, and returns
 // the result at each end. In TLS 1.3 the client learns of a refusal only by reading.
 func handshake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
@@ -26,7 +26,7 @@ func handshake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState
 		cs  tls.ConnectionState
 		err error
 	}
-	done := make(chan end, 1) // room for the server's one result
+	done := make(chan end, 1) // space for the server's one result
 	go func() {
 		raw, err := lis.Accept()
 		if err != nil {

@@ -32,7 +32,7 @@ const (
 // CAParams are the parameters of CreateCA.
 type CAParams struct {
 	Cluster           string        // the only cluster that the CA issues certificates for
-	CertFile, KeyFile string        // files to write; the key gets mode 0600
+	CertFile, KeyFile string        // files to write; the private key gets mode 0600
 	ValidFor          time.Duration // 0: DefaultCAValidity
 	Force             bool          // replace existing files
 }
@@ -43,7 +43,7 @@ type CertParams struct {
 	Identity          Identity // an empty Cluster stands for that of the CA
 	DNS               []string
 	IPs               []net.IP
-	CertFile, KeyFile string        // files to write; the key gets mode 0600
+	CertFile, KeyFile string        // files to write; the private key gets mode 0600
 	ValidFor          time.Duration // 0: DefaultCertValidity
 	Force             bool          // replace existing files
 }
@@ -179,8 +179,8 @@ func loadCA(certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, err
 
 var errExists = fmt.Errorf("%w; it is left as it is", fs.ErrExist)
 
-// issue signs tmpl and writes the key and the certificate. It writes the key first: if it fails
-// in between, a certificate without its key would be more confusing.
+// issue signs tmpl and writes the private key and the certificate. It writes the private key first: if it fails
+// in between, a certificate without its private key would be more confusing.
 func issue(tmpl, parent *x509.Certificate, key, signer *ecdsa.PrivateKey, certFile, keyFile string, force bool) error {
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, parent, &key.PublicKey, signer)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // LoadExternal reads the files for dialling a service outside the cluster: the service's CAs, and the client certificate
-// with its key. It does not check the certificate's issuer or holder, since those matter only to that service.
+// with its private key. It does not check the certificate's issuer or holder, since those matter only to that service.
 // Otherwise it checks the files as Load does, and returns the same errors.
 func LoadExternal(files Files) (roots *x509.CertPool, cert tls.Certificate, err error) {
 	cas, errs := readCAs(files.CA)

@@ -32,7 +32,7 @@ func ParseRole(s string) (Role, error) {
 }
 
 // isServer returns whether holders of the role accept connections. Only their certificates are
-// valid for servers, so that the key of a client cannot pose as a node.
+// valid for servers, so that the private key of a client cannot pose as a node.
 func (r Role) isServer() bool { return r == RoleStorage || r == RoleProxy }
 
 const (
@@ -110,6 +110,7 @@ func (m Mapping) identityOf(cert *x509.Certificate) (Identity, error) {
 			return refuse("has neither a role URI nor a CN")
 		}
 		if len(m.rules) > 0 && isSPIFFEID(cn) {
+			// The holder would get the name, and so the permissions, of the mapped id.
 			return refuse("has a SPIFFE id as its CN: put the id into a URI")
 		}
 		return Identity{Role: RoleClient, Name: cn}, nil
@@ -145,8 +146,9 @@ func checkWord(what, s string) error {
 	}
 	for i := 0; i < len(s); i++ {
 		c := s[i]
-		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !letter && (i == 0 || c != '-' && c != '.' && c != '_') {
+		isAlphanumeric := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+		isSeparator := c == '-' || c == '.' || c == '_'
+		if !isAlphanumeric && (i == 0 || !isSeparator) {
 			return fmt.Errorf("%s %q: only letters, digits and, after the first one, . _ - are allowed", what, s)
 		}
 	}

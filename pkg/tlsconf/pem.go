@@ -61,7 +61,7 @@ func poolOf(certs []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// isEncrypted returns whether a key needs a passphrase.
+// isEncrypted returns whether a private key needs a passphrase.
 func isEncrypted(key []byte) bool {
 	for {
 		var block *pem.Block
@@ -75,7 +75,7 @@ func isEncrypted(key []byte) bool {
 	}
 }
 
-// matchingCertNumber returns the number of the certificate in a file that the key belongs to, counted from
+// matchingCertNumber returns the number of the certificate in a file that the private key belongs to, counted from
 // 1. It returns 0 if there is none.
 func matchingCertNumber(key, certs []byte) int {
 	chain, err := parseCertificates(certs)

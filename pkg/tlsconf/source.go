@@ -16,7 +16,7 @@ import (
 type Files struct {
 	CA   string // one or more CA certificates
 	Cert string // the holder's certificate, then intermediates if any
-	Key  string // the holder's key; others must not have access
+	Key  string // the holder's private key; others must not have access
 }
 
 // FileError reports a file that cannot be used.
@@ -41,7 +41,7 @@ func (e FilesError) Unwrap() []error {
 func (e *FileError) Error() string { return fmt.Sprintf("%s: %v", e.Path, e.Err) }
 func (e *FileError) Unwrap() error { return e.Err }
 
-// Source holds a certificate, its key and the CAs, and makes TLS configurations from them. It is
+// Source holds a certificate, its private key and the CAs, and makes TLS configurations from them. It is
 // safe for concurrent use.
 type Source struct {
 	files Files
@@ -60,7 +60,7 @@ type material struct {
 	mapping  Mapping
 }
 
-// Load reads and checks the files. The key must belong to the certificate. The certificate must
+// Load reads and checks the files. The private key must belong to the certificate. The certificate must
 // be valid now, name its holder, and chain to the CA. The error wraps a *FileError for everything
 // that is wrong.
 func Load(files Files) (*Source, error) { return Mapping{}.Load(files) }
@@ -96,6 +96,7 @@ func (s *Source) Prepare() (apply func(), err error) {
 	m, err := (*s.load)()
 	if err == nil {
 		if current := s.Identity(); m.identity != current {
+			// A node's id contains its name, so its peers would refuse every new connection.
 			err = &FileError{s.files.Cert, fmt.Errorf("is the certificate of %s, but this process runs as %s", m.identity, current)}
 		}
 	}
@@ -150,7 +151,7 @@ func load(files Files, mapping Mapping) (*material, error) {
 	return m, nil
 }
 
-// loadHolder loads the certificate, its key and its identity, but not the CAs. chain begins with
+// loadHolder loads the certificate, its private key and its identity, but not the CAs. chain begins with
 // the certificate.
 func loadHolder(files Files, mapping Mapping) (m *material, chain []*x509.Certificate, errs FilesError) {
 	cert, chain, errs := loadPair(files)
@@ -164,7 +165,7 @@ func loadHolder(files Files, mapping Mapping) (m *material, chain []*x509.Certif
 	return &material{cert: cert, identity: identity, mapping: mapping}, chain, nil
 }
 
-// loadPair loads a certificate and its key. It does not read the identity.
+// loadPair loads a certificate and its private key. It does not read the identity.
 func loadPair(files Files) (cert tls.Certificate, chain []*x509.Certificate, errs FilesError) {
 	certPEM, fileErr := readPEM("certificate file", files.Cert)
 	if fileErr != nil {

@@ -33,7 +33,7 @@ type Config struct {
 	Sidecars int      // how many Sidecars there will be
 }
 
-// Join starts a Sidecar, and returns it when at least one node has answered.
+// Join starts a Sidecar, and returns it when at least one node has responded.
 func Join(cfg Config) (*Sidecar, error) {
 	tags, err := proxyTags()
 	if err != nil {
@@ -52,7 +52,8 @@ func Join(cfg Config) (*Sidecar, error) {
 	c.Alive = ignoreSidecars{ownID: cfg.ID, tags: tags}
 	c.EnableCompression = false
 	slowdown := time.Duration(max(1, cfg.Sidecars/max(1, len(cfg.Nodes))))
-	c.ProbeInterval, c.PushPullInterval = slowdown*c.ProbeInterval, slowdown*ExchangeInterval(cfg.Sidecars)
+	c.ProbeInterval = slowdown * c.ProbeInterval
+	c.PushPullInterval = slowdown * ExchangeInterval(cfg.Sidecars)
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", cfg.ID, err)

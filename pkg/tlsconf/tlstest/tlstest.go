@@ -63,7 +63,7 @@ func (ca *CA) Source(t testing.TB, role tlsconf.Role, name string) *tlsconf.Sour
 	return s
 }
 
-// Sign signs any certificate with the CA's key, such as an expired one, or one without a role
+// Sign signs any certificate with the CA's private key, such as an expired one, or one without a role
 // URI. It sets the serial number and the validity if they are missing. It does not check the
 // certificate.
 func (ca *CA) Sign(t testing.TB, tmpl *x509.Certificate) tlsconf.Files {
@@ -72,7 +72,8 @@ func (ca *CA) Sign(t testing.TB, tmpl *x509.Certificate) tlsconf.Files {
 		tmpl.SerialNumber = big.NewInt(time.Now().UnixNano())
 	}
 	if tmpl.NotAfter.IsZero() {
-		tmpl.NotBefore, tmpl.NotAfter = time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
+		tmpl.NotBefore = time.Now().Add(-time.Minute)
+		tmpl.NotAfter = time.Now().Add(time.Hour)
 	}
 	pair, err := tls.LoadX509KeyPair(ca.CertFile, ca.KeyFile)
 	require.NoError(t, err)
@@ -100,7 +101,7 @@ func (ca *CA) SVID(t testing.TB, id string) tlsconf.Files {
 	return ca.Sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"}, URIs: []*url.URL{u}})
 }
 
-// KeyPair loads a certificate and its key without the checks of tlsconf.
+// KeyPair loads a certificate and its private key without the checks of tlsconf.
 func KeyPair(t testing.TB, f tlsconf.Files) tls.Certificate {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)

@@ -63,7 +63,9 @@ func NewJoiner(cfg JoinConfig) *Joiner {
 // it joins an existing one. Then Run blocks until ctx ends, and checks whether this node was
 // removed.
 func (j *Joiner) Run(ctx context.Context) error {
-	if p, ok := j.Promises.Promised(); ok && j.Expect > 0 && len(p.Servers) != j.Expect && j.Replica.HasState() {
+	p, hasPromised := j.Promises.Promised()
+	hasOtherSize := hasPromised && j.Expect > 0 && len(p.Servers) != j.Expect
+	if hasOtherSize && j.Replica.HasState() {
 		j.Logger.Info("bootstrap_expect has no effect: this node is in a cluster", "node", j.ID,
 			"bootstrap_expect", j.Expect, "began_with", len(p.Servers))
 	}
@@ -111,6 +113,7 @@ func (j *Joiner) detectRemoval(ctx context.Context) {
 		if !leaderless {
 			j.Readiness.setRemovalReason(nil)
 		}
+		// One check without a leader may be an ordinary election.
 		if !wasLeaderless || !leaderless {
 			continue
 		}
@@ -227,6 +230,7 @@ func (j *Joiner) Promise(ctx context.Context, id string, p bootstrap.Promise) er
 	err := j.Peers.Promise(ctx, id, &nodev1.PromiseRequest{ClusterId: p.Cluster, Initiator: p.Initiator, Servers: p.Servers})
 	info, _ := apierr.From(err)
 	if info.Reason == apierr.ReasonInvalid {
+		// Only this reason is a refusal. After any other error, the peer may have made the promise.
 		return &bootstrap.RefusedError{Peer: id, Err: errors.New(operatorText(err))}
 	}
 	if denied := (apierr.PermissionDenied{}); err != nil && errors.As(info.Err(), &denied) {
@@ -245,6 +249,7 @@ type gossipPeers struct{ membership.Participant }
 
 func (p gossipPeers) Peers() (all []bootstrap.Peer) {
 	for _, m := range p.Members() {
+		// Failed nodes count. One with state may only be cut off, and ignoring it could begin a second cluster.
 		if m.Role == membership.RoleStorage && m.State != membership.Left {
 			all = append(all, bootstrap.Peer{
 				ID: m.ID, Expect: m.Expect, HasState: m.HasState, Cluster: m.Cluster, Alive: m.State == membership.Alive,

@@ -30,10 +30,15 @@ type Roster struct {
 	Logger hclog.Logger
 }
 
+// isOtherNode reports whether m is another storage node, and in the given state.
+func (r *Roster) isOtherNode(m membership.Member, state membership.State) bool {
+	return m.ID != r.ID && m.Role == membership.RoleStorage && m.State == state
+}
+
 // AliveNodes returns the ids of the other storage nodes that gossip sees alive.
 func (r *Roster) AliveNodes() (ids []string) {
 	for _, m := range r.Gossip.Members() {
-		if m.ID != r.ID && m.Role == membership.RoleStorage && m.State == membership.Alive {
+		if r.isOtherNode(m, membership.Alive) {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -44,8 +49,8 @@ func (r *Roster) AliveNodes() (ids []string) {
 // name the leader. A member at this node's own address does not count. It is the id that this node had before it lost
 // its data, which gossip still remembers.
 func (r *Roster) isJoinable(m membership.Member) bool {
-	return m.ID != r.ID && m.Role == membership.RoleStorage && m.State == membership.Alive && m.HasState &&
-		m.RPCAddr != "" && m.RPCAddr != r.Book.Address(r.ID)
+	hasOtherAddress := m.RPCAddr != "" && m.RPCAddr != r.Book.Address(r.ID)
+	return r.isOtherNode(m, membership.Alive) && m.HasState && hasOtherAddress
 }
 
 // Witnesses returns the other nodes of this node's cluster that, according to gossip, are alive and have Raft state.
@@ -65,10 +70,11 @@ func (r *Roster) HasOtherVoters(v replica.View) bool {
 }
 
 // IsRemoved returns whether a node is missing from the Raft configuration. A change of gossip keys need not wait for
-// such a node: a removed node never comes back under its id, and a node that has not joined yet gets the keys from its
+// such a node: a removed node never comes back under its id, and a node that has not joined yet gets the gossip keys from its
 // own settings.
 func (r *Roster) IsRemoved(id string) bool {
 	peers := r.Replica.Peers()
+	// The list is empty while Raft does not run. Every node would then seem removed.
 	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p replica.Peer) bool { return p.ID == id })
 }
 
@@ -76,7 +82,7 @@ func (r *Roster) IsRemoved(id string) bool {
 func (r *Roster) failedNodesText() string {
 	var gone []string
 	for _, m := range r.Gossip.Members() {
-		if m.ID != r.ID && m.Role == membership.RoleStorage && m.State == membership.Failed && m.HasState {
+		if r.isOtherNode(m, membership.Failed) && m.HasState {
 			gone = append(gone, m.ID)
 		}
 	}
@@ -112,6 +118,7 @@ func (r *Roster) Sync(ctx context.Context) error {
 		r.Gossip.SetTags(func(t *membership.Tags) {
 			t.Cluster = v.ClusterID
 			t.HasState = state
+			// The agent sets this tag at its shutdown, and the replica's view must not clear it.
 			t.Draining = t.Draining || v.Draining
 		})
 		select {
@@ -135,9 +142,10 @@ func (r *Roster) ForgetRemoved(ctx context.Context) error {
 	for {
 		gossip := r.Gossip.Changes()
 		raft := r.Replica.Changes()
+		// A follower's configuration may lack a new member, which would then seem removed.
 		if v := r.Replica.View(); v.IsLeader && v.Ready {
 			for _, m := range r.Gossip.Members() {
-				if m.State != membership.Failed || m.Role != membership.RoleStorage || m.Cluster != v.ClusterID || !r.IsRemoved(m.ID) {
+				if !r.isOtherNode(m, membership.Failed) || m.Cluster != v.ClusterID || !r.IsRemoved(m.ID) {
 					continue
 				}
 				if ctx.Err() != nil {

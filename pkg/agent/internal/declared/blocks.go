@@ -30,7 +30,8 @@ func (p *Policy) Run(ctx context.Context) error {
 		var raft, topics <-chan struct{}
 		declared := p.Settings().Declared
 		if len(declared) > 0 {
-			raft, topics = p.Replica.Changes(), p.Replica.Topics().Changed()
+			raft = p.Replica.Changes()
+			topics = p.Replica.Topics().Changed()
 		}
 		var retry <-chan time.Time
 		err := p.applyBlocks(ctx, declared)
@@ -39,6 +40,7 @@ func (p *Policy) Run(ctx context.Context) error {
 		} else {
 			p.failure.Store(new(err.Error()))
 			retry = time.NewTimer(retryPause).C
+			// In a busy cluster, changes of topics would repeat the failing block without a pause.
 			topics = nil
 		}
 		select {
@@ -81,7 +83,9 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 // there is none. The higher of such a limit and the block's applies. Without an agreed limit, ApplyBlock neither lowers
 // the topic's nor sets one for a topic that has none. Keys need a majority too, since a topic never loses them.
 func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
-	d.RetainAge, d.RetainSize = max(d.RetainAge, agreed.RetainAge), max(d.RetainSize, config.Size(agreed.RetainSize))
+	// This node may have missed a reload. Its own lower limits would delete records that the majority keeps.
+	d.RetainAge = max(d.RetainAge, agreed.RetainAge)
+	d.RetainSize = max(d.RetainSize, config.Size(agreed.RetainSize))
 	d.TombstoneAge = max(d.TombstoneAge, agreed.TombstoneAge)
 	if agreed.Keys != record.NoKeys {
 		d.Keys = agreed.Keys.String()
@@ -102,6 +106,7 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 	case errors.Is(err, catalog.ErrNotFound):
 		err = p.Replica.CreateTopic(ctx, d.Name, wanted, 0)
 	case raised != 0: // this change wakes Run for the other fields
+		// Raising a limit deletes nothing, so it needs no majority.
 		var isRaised bool
 		isRaised, err = p.Replica.RaiseTopic(ctx, d.Name, wanted)
 		if !isRaised {
@@ -109,6 +114,7 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 		}
 		fields = raised
 	case err == nil:
+		// Count before the change, which deletes the records.
 		p.warn(p.lossByBlock(d))
 		compacted := p.lossByKeys(d)
 		if err = p.Replica.UpdateTopic(ctx, d.Name, wanted, fields); err == nil { // a topic with queues refuses every retry

@@ -166,7 +166,8 @@ func (p *Policy) lossByBlock(d config.Topic) loss {
 func (p *Policy) lossByKeys(d config.Topic) loss {
 	topics := p.Replica.Topics()
 	t, err := topics.Find(d.Name)
-	if err != nil || topicConfig(d).Keys != record.KeysNewest || t.Config.Keys == record.KeysNewest || !t.HasRecords() {
+	beginsCompaction := topicConfig(d).Keys == record.KeysNewest && t.Config.Keys != record.KeysNewest
+	if err != nil || !beginsCompaction || !t.HasRecords() {
 		return loss{}
 	}
 	lowest, _ := topics.Lowest(t) // 0 gives a bound too

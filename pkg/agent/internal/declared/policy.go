@@ -119,10 +119,12 @@ func (p *Policy) Report() *nodev1.Retention {
 			r.TopicAgeNanos[key] = int64(block.RetainAge)
 		}
 		if block.RetainSize > 0 {
-			r.TopicBytes[key], r.TopicKeepsUnfinished[key] = block.RetainSize, block.KeepUnfinished
+			r.TopicBytes[key] = block.RetainSize
+			r.TopicKeepsUnfinished[key] = block.KeepUnfinished
 		}
 		if block.Keys != record.NoKeys || block.TombstoneAge > 0 {
-			r.TopicKeys[key], r.TopicTombstoneNanos[key] = uint32(block.Keys), int64(block.TombstoneAge)
+			r.TopicKeys[key] = uint32(block.Keys)
+			r.TopicTombstoneNanos[key] = int64(block.TombstoneAge)
 		}
 	}
 	return r
@@ -142,7 +144,8 @@ func (p *Policy) Note(id string, reported *nodev1.Retention) {
 		}
 		for key, mode := range reported.GetTopicKeys() {
 			block := s.Topics[key]
-			block.Keys, block.TombstoneAge = record.KeyMode(mode), time.Duration(reported.GetTopicTombstoneNanos()[key])
+			block.Keys = record.KeyMode(mode)
+			block.TombstoneAge = time.Duration(reported.GetTopicTombstoneNanos()[key])
 			s.Topics[key] = block
 		}
 	}
@@ -181,6 +184,7 @@ func (p *Policy) OutdatedTopics() map[string]record.TopicConfig {
 	outdated := make(map[string]record.TopicConfig)
 	for _, d := range p.Settings().Declared {
 		if t, err := p.Replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && retention.KeepsMore(topicConfig(d), t.Config) {
+			// The block is not applied yet. Retention by the stored settings would delete what the block keeps.
 			outdated[d.Name] = t.Config
 		}
 	}

@@ -82,14 +82,14 @@ func (d *Detector) currentHold() *nodev1.Hold {
 
 // How long this node waits for a process that may have the same id. A connection to a machine
 // that is off fails after dialTimeout. A process that has accepted a connection may be slow to
-// answer.
+// respond.
 const (
 	dialTimeout = time.Second
 	callTimeout = 5 * time.Second
 )
 
 // statsAt returns the stats of the process at addr, the host:port of its RPC listener. It
-// returns nil if no process with this node's name answers.
+// returns nil if no process with this node's name responds.
 func (d *Detector) statsAt(ctx context.Context, addr string) *nodev1.StatsResponse {
 	connecting, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -121,10 +121,11 @@ func (d *Detector) Ask(ctx context.Context, c membership.Claim) membership.Answe
 		return membership.NoAnswer
 	}
 	st := d.statsAt(ctx, net.JoinHostPort(host, port))
+	isDuplicate := st.GetNodeId() == d.ID && st.GetProcess() != d.Process
 	switch {
 	case st == nil && !c.Gossips:
 		return membership.NoAnswer
-	case st == nil || st.GetNodeId() == d.ID && st.GetProcess() != d.Process && st.GetHold() == nil:
+	case st == nil, isDuplicate && st.GetHold() == nil:
 		// The process cannot be asked, or is too old to report its hold. The other nodes decide.
 		if d.isOutvoted(ctx, c) {
 			return membership.Stronger
@@ -134,13 +135,14 @@ func (d *Detector) Ask(ctx context.Context, c membership.Claim) membership.Answe
 	return d.compareTo(st)
 }
 
-// compareTo compares this process with one that answered under this node's name. Stronger and Weaker describe the other
+// compareTo compares this process with one that responded under this node's name. Stronger and Weaker describe the other
 // process.
 func (d *Detector) compareTo(st *nodev1.StatsResponse) membership.Answer {
 	switch {
 	case st.GetNodeId() != d.ID: // a new node with the same name
 		return membership.NoAnswer
 	case st.GetProcess() == d.Process:
+		// Another address leads to this process, which must not yield to itself.
 		return membership.Myself
 	case d.hold.hasToYield(st.GetHold(), st.GetProcess()):
 		return membership.Stronger
@@ -167,14 +169,15 @@ func (d *Detector) isOutvoted(ctx context.Context, c membership.Claim) bool {
 			there++
 		}
 	}
+	// A tie ends neither process. Otherwise both could yield, and the node would be down.
 	return there > here
 }
 
 // ownAddrsKnownTo asks the nodes at the same time for the RPC address at which they know this node. It
-// returns the first answers to arrive, at most maxAnswers of them.
-func (d *Detector) ownAddrsKnownTo(ctx context.Context, ids []string, maxAnswers int) (addrs []string) {
+// returns the first responses to arrive, at most maxResponses of them.
+func (d *Detector) ownAddrsKnownTo(ctx context.Context, ids []string, maxResponses int) (addrs []string) {
 	ctx, cancel := context.WithCancel(ctx)
-	answers := make(chan string, len(ids)) // room for all: no goroutine blocks
+	responses := make(chan string, len(ids)) // buffered, so that no goroutine blocks
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
@@ -188,14 +191,14 @@ func (d *Detector) ownAddrsKnownTo(ctx context.Context, ids []string, maxAnswers
 					}
 				}
 			}
-			answers <- addr
+			responses <- addr
 		})
 	}
 	for range ids {
-		if addr := <-answers; addr != "" && len(addrs) < maxAnswers {
+		if addr := <-responses; addr != "" && len(addrs) < maxResponses {
 			addrs = append(addrs, addr)
 		}
-		if len(addrs) == maxAnswers {
+		if len(addrs) == maxResponses {
 			break
 		}
 	}
@@ -270,6 +273,7 @@ func (d *Detector) Settle(ctx context.Context) error {
 			return nil
 		}
 	}
+	// Settle only after the search. Until then a copy must lose against the process at the node's usual address.
 	d.hold.settle()
 	if d.hasConflict() {
 		name := filepath.Join(d.DataDir, conflictFile)
@@ -294,7 +298,7 @@ func (d *Detector) suspectAddrs(ctx context.Context) (addrs []string) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(d.Book.IDs(), func(id string) bool { return id == d.ID })
-	for _, addr := range d.ownAddrsKnownTo(ctx, others, 1) { // one answer is enough: all nodes share the same gossip
+	for _, addr := range d.ownAddrsKnownTo(ctx, others, 1) { // one response is enough: all nodes share the same gossip
 		if addr != own && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
@@ -305,7 +309,7 @@ func (d *Detector) suspectAddrs(ctx context.Context) (addrs []string) {
 // findConflict asks all addresses at the same time. It returns a *membership.ConflictError if a process
 // there has the stronger hold on this node's id.
 func (d *Detector) findConflict(ctx context.Context, addrs []string) (conflict error) {
-	results := make(chan error, len(addrs)) // room for all: no goroutine blocks
+	results := make(chan error, len(addrs)) // buffered, so that no goroutine blocks
 	for _, addr := range addrs {
 		go func() {
 			st := d.statsAt(ctx, addr)

@@ -35,12 +35,15 @@ func (h *hold) report() *nodev1.Hold {
 // renew updates and returns the hold. The caller holds mu.
 func (h *hold) renew() *nodev1.Hold {
 	if h.yielded {
+		// If the hold kept growing, the other process could find it stronger, and both would end.
 		return h.current
 	}
 	next := h.measure()
 	next.Settled = h.settled
 	if old := h.current; cmp.Or(cmp.Compare(old.GetTerm(), next.GetTerm()), cmp.Compare(old.GetIndex(), next.GetIndex())) > 0 {
-		next.Term, next.Index = old.GetTerm(), old.GetIndex()
+		// The measure falls to 0 when the node stops being ready. The other process may have yielded to the old value.
+		next.Term = old.GetTerm()
+		next.Index = old.GetIndex()
 	}
 	h.current = next
 	return next

@@ -111,9 +111,13 @@ func (s *Surveyor) measure(now time.Time) *survey {
 		c := &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}}
 		if c.Queue {
 			v.queues++
-			c.Activity, c.lastLoss = s.Activity(state), s.LastLoss(state.Consumer)
-		} else if v.cursors++; adminpage.IsRedrive(c.Topic, c.Name) {
-			continue
+			c.Activity = s.Activity(state)
+			c.lastLoss = s.LastLoss(state.Consumer)
+		} else {
+			v.cursors++
+			if adminpage.IsRedrive(c.Topic, c.Name) {
+				continue
+			}
 		}
 		all = append(all, c)
 		byTopic[c.Topic] = append(byTopic[c.Topic], c)
@@ -152,11 +156,13 @@ func (s *Surveyor) measure(now time.Time) *survey {
 
 func (v *survey) add(f *consumerStats) {
 	t := &v.total
-	t.Records, t.Age, v.maxLag = t.Records+f.Records, max(t.Age, f.Age), max(v.maxLag, f.Records)
-	t.InFlight = t.InFlight + f.InFlight
-	t.Waiting = t.Waiting + f.Waiting
-	t.dead = t.dead + f.dead
-	t.skipped = t.skipped + f.skipped
+	t.Records += f.Records
+	t.Age = max(t.Age, f.Age)
+	v.maxLag = max(v.maxLag, f.Records)
+	t.InFlight += f.InFlight
+	t.Waiting += f.Waiting
+	t.dead += f.dead
+	t.skipped += f.skipped
 	for state, n := range f.jobs {
 		t.jobs[state] += n
 	}
@@ -173,6 +179,7 @@ func (s *Surveyor) count(consumers []*surveyedConsumer) {
 	for _, c := range consumers {
 		lowest := lowest
 		if c.Queue && t.HasPins() {
+			// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
 			lowest = t.Pins.From
 		}
 		c.first, c.Records = c.Unfinished(lowest, t.Next)
@@ -186,7 +193,8 @@ func (s *Surveyor) measureAges(consumers []*surveyedConsumer, now time.Time) {
 	for _, c := range consumers {
 		if c.Records > 0 && !c.hasAge {
 			lag, _ := s.Catalog.Lag(c.Consumer, now) // zero after an error, as in count
-			c.Age, c.hasAge = lag.Age, true
+			c.Age = lag.Age
+			c.hasAge = true
 		}
 	}
 }
@@ -214,7 +222,8 @@ func (s *Surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (fail
 		} else if s.last != nil {
 			c.lastDead = now
 		}
-		queues[name], failing = c, append(failing, c)
+		queues[name] = c
+		failing = append(failing, c)
 	}
 	s.queues = queues
 	slices.SortStableFunc(failing, func(a, b *surveyedConsumer) int { return b.lastDead.Compare(a.lastDead) })

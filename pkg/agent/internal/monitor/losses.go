@@ -65,7 +65,7 @@ func (w *LossWatch) check() {
 			w.Events.Addf("jobs_lost", events.Warning, w.ID, "%s", text)
 			q.unreported = 0
 			q.warned = began
-			warnings = warnings + 1
+			warnings++
 		}
 	}
 	for name, q := range w.queues {
@@ -83,6 +83,7 @@ func (w *LossWatch) stateOf(c *machine.Consumer) *queueLoss {
 	}
 	q := w.queues[c.Consumer]
 	if q == nil || !record.IsSameConsumer(q.epoch, c.Epoch) {
+		// A recreated queue counts from 0, so the counts of its predecessor would hide its losses.
 		q = &queueLoss{epoch: c.Epoch, lost: [2]uint64{c.Skipped}}
 		w.queues[c.Consumer] = q
 	}
@@ -95,6 +96,7 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
 	if err != nil {
 		return
 	}
+	// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
 	t = t.WithPins()
 	if t.FloorVersion() != q.floor && c.FirstOpen() < t.Next {
 		q.lowest, err = w.Catalog.Lowest(t.NoWait())
@@ -105,7 +107,8 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
 	}
 	lost := c.Skipped + gone(c, q.lowest, t.Next)
 	if known := max(q.lost[0], q.lost[1]); lost > known {
-		q.unreported, q.lastLoss = q.unreported+lost-known, w.Clock()
+		q.unreported += lost - known
+		q.lastLoss = w.Clock()
 	}
 	q.lost = [2]uint64{lost, q.lost[0]}
 }

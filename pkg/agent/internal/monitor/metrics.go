@@ -61,7 +61,7 @@ func (g *peerGauges) Collect(ch chan<- prometheus.Metric) {
 		if s.ID == g.id {
 			continue
 		}
-		if s.LastIndex > 0 { // the server has answered
+		if s.LastIndex > 0 { // the server has responded
 			gauge(ch, g.lag, float64(last-min(last, s.LastIndex)), s.ID)
 		}
 		if s.LastContact >= 0 {
@@ -212,7 +212,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 
 func jobGauges(ch chan<- prometheus.Metric, d *prometheus.Desc, counts jobs.Counts, labels ...string) {
 	for state := range jobs.Finished {
-		if state != jobs.Fresh { // users see those as ready
+		if state != jobs.Fresh { // users see fresh jobs as ready
 			gauge(ch, d, float64(counts[state]), append(labels, state.String())...)
 		}
 	}

@@ -119,7 +119,9 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 		a.Tone = adminpage.Warn
 		a.Why = "this node's disk is below its reserve: writes need the leader and a majority above theirs"
 	default:
-		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "at the leader "+identity.NameOf(v.LeaderID)
+		a.Text = "Yes"
+		a.Tone = adminpage.Good
+		a.Why = "at the leader " + identity.NameOf(v.LeaderID)
 	}
 	return a
 }
@@ -146,7 +148,8 @@ func leaderAnswer(v replica.View) adminpage.Answer {
 func topicsAnswer(t TopicSummary) adminpage.Answer {
 	a := adminpage.Answer{Question: "Named topics", Text: strconv.Itoa(t.Count), Why: "well within their limits"}
 	if len(t.Warnings) > 0 {
-		a.Tone, a.Why = adminpage.Warn, strings.Join(t.Warnings, "; ")
+		a.Tone = adminpage.Warn
+		a.Why = strings.Join(t.Warnings, "; ")
 	}
 	return a
 }

@@ -63,7 +63,8 @@ func (m *TopicMeter) measure() *topicUsage {
 	topics := m.Replica.Topics()
 	st := m.Replica.Stats()
 	u := &topicUsage{Usage: topics.Usage(), differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
-	u.quotas, u.jobs = topics.Quotas(), topics.JobUsage()
+	u.quotas = topics.Quotas()
+	u.jobs = topics.JobUsage()
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
 	u.capacity = unknownCapacity
 	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space

@@ -54,8 +54,8 @@ func TestAddressBookWorksOnAFullDisk(t *testing.T) {
 	require.Equal(t, "10.0.0.1:8400", again.Address("n1.00000001"))
 }
 
-// A damaged address book only delays a node, which learns the addresses from gossip again.
-func TestAddressBookStartsAnewWhenDamaged(t *testing.T) {
+// A corrupt address book only delays a node, which learns the addresses from gossip again.
+func TestAddressBookStartsAnewWhenCorrupt(t *testing.T) {
 	for name, text := range map[string]string{"empty": "", "cut off": `{"n1.00000001": "10.0`, "not an object": "[1]", "nothing": "null", "huge": string(make([]byte, 2<<20))} {
 		disk := memfs.New()
 		require.NoError(t, disk.MkdirAll("/data"))

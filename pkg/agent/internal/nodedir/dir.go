@@ -114,6 +114,7 @@ func (p *pinnedFS) Lock(name string) (io.Closer, error) {
 func (l pinnedLock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
+	// Change a copy, since check reads the old slice without the mutex.
 	l.fs.locks = slices.DeleteFunc(slices.Clone(l.fs.locks), func(f lockFile) bool { return f == l.file })
 	return l.file.Close()
 }
@@ -127,7 +128,8 @@ func (p *pinnedFS) check() error {
 	for _, lock := range locks {
 		named, err := os.Stat(lock.Name())
 		held, heldErr := lock.Stat() // fails if the lock has been released meanwhile
-		if heldErr == nil && (errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(named, held)) {
+		isReplaced := errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(named, held)
+		if heldErr == nil && isReplaced {
 			err := fmt.Errorf("%s is not the directory in which this node started: it was moved or emptied, or a disk was mounted or unmounted there",
 				filepath.Dir(lock.Name()))
 			select {

@@ -77,6 +77,7 @@ func (d *Dir) loadNodeID(name string) (err error) {
 		d.ID, err = datadir.LoadNodeID(d.FS, d.path, name)
 		return err
 	}
+	// The log may have votes and acknowledgements under the old id, so the node must neither take a new id nor guess.
 	id, candidates := d.inferID(name, known)
 	if id == "" {
 		hint := ""
@@ -200,6 +201,7 @@ func (d *Dir) restoreClusterID(uuid string, cause error) error {
 func (d *Dir) promisedCluster(known offline.StoredIdentity) string {
 	p := d.storedPromise()
 	if !slices.Contains(p.Servers, d.ID) || known.Servers != nil && !slices.Equal(known.Servers, p.Servers) {
+		// The node may have joined another cluster since its promise, and would bind its log to the wrong one.
 		return ""
 	}
 	return p.Cluster
@@ -241,6 +243,7 @@ func (d *Dir) OpenPromises(r Replica) (*bootstrap.Store, error) {
 	}
 	p, ok := store.Promised()
 	if !ok || slices.Contains(p.Servers, d.ID) || r.HasState() {
+		// Forgetting a promise that still binds this node could begin a second cluster.
 		return store, nil
 	}
 	if bound := r.View().ClusterID; bound != "" && bound != p.Cluster {

@@ -164,6 +164,7 @@ func (c *Client) Probe(ctx context.Context, id string) error {
 	case err != nil:
 		return err
 	case st.GetNodeId() != id:
+		// A wiped node has the old name and address, but cannot vote for the old id.
 		return fmt.Errorf("node %s responded instead of %s", st.GetNodeId(), id)
 	case st.GetDiskLow():
 		return server.ErrDiskLow
@@ -202,7 +203,8 @@ func (c *Client) awaitStats(ctx context.Context, id string) (*nodev1.StatsRespon
 func (c *Client) Compare(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error) {
 	err = c.call(ctx, id, func(ctx context.Context, node nodev1.NodeClient) error {
 		resp, err := node.CompareHash(ctx, &nodev1.CompareHashRequest{Index: index, Hash: digest})
-		known, theirs = resp.GetKnown(), resp.GetHash()
+		known = resp.GetKnown()
+		theirs = resp.GetHash()
 		return err
 	})
 	return known, theirs, err
@@ -239,6 +241,7 @@ func (l *Leader) ReadPoint(ctx context.Context, id string) (point server.ReadPoi
 	}
 	resp, err := nodev1.NewNodeClient(conn).ReadIndex(ctx, &nodev1.ReadIndexRequest{})
 	if err != nil && apierr.ReasonOf(err) == "" && !errors.Is(ctx.Err(), context.Canceled) {
+		// The transport has failed. On the same connection, gRPC's backoff would delay the next reads.
 		l.conn.drop(id, conn)
 	}
 	return server.ReadPoint{Position: record.Position(resp.GetPosition()), TopicChanges: resp.GetTopicChanges()}, err

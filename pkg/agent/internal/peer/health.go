@@ -24,6 +24,7 @@ func (h *HealthCheck) Fetch(ctx context.Context, id string) (autopilot.Stats, er
 	st, err := h.Client.Stats(ctx, id)
 	switch {
 	case apierr.Answered(err):
+		// A node that refuses the call is alive. Autopilot would remove a silent one.
 		return autopilot.Stats{}, fmt.Errorf("stats of %s: %w: %w", id, autopilot.ErrRefused, err)
 	case err != nil:
 		return autopilot.Stats{}, fmt.Errorf("stats of %s: %w", id, err)

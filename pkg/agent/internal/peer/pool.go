@@ -65,6 +65,7 @@ func (p *pool) get(id, addr string) (*pooledConn, error) {
 func (p *pool) drop(id string, c *pooledConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// Another call may have replaced the connection already, and the new one must stay.
 	if p.conns[id] == c {
 		delete(p.conns, id)
 		_ = c.Close()

@@ -17,16 +17,16 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-type answeringNode struct{ nodev1.UnimplementedNodeServer }
+type respondingNode struct{ nodev1.UnimplementedNodeServer }
 
-func (answeringNode) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
+func (respondingNode) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
 	return new(nodev1.StatsResponse), nil
 }
 
 func TestCallsWithShortDeadlinesReachADistantNode(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		lis, server := bufconn.Listen(1<<16), grpc.NewServer()
-		nodev1.RegisterNodeServer(server, answeringNode{})
+		nodev1.RegisterNodeServer(server, respondingNode{})
 		go func() { _ = server.Serve(lis) }() // ends with Stop
 		defer server.Stop()
 

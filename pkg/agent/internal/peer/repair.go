@@ -36,8 +36,10 @@ func (s *RepairSource) Known() []string { return s.Client.Book.IDs() }
 // PeerState implements repair.Source.
 func (s *RepairSource) PeerState(ctx context.Context, id string) (st repair.PeerState, err error) {
 	err = s.ask(ctx, id, callTimeout, func(_ context.Context, _ func(), _ nodev1.NodeClient, stats *nodev1.StatsResponse) error {
-		st.Newest.Index, st.Newest.Term = stats.GetLastIndex(), stats.GetLastTerm()
-		st.Term, st.Frontiers = stats.GetTerm(), stats.GetFrontiers()
+		st.Newest.Index = stats.GetLastIndex()
+		st.Newest.Term = stats.GetLastTerm()
+		st.Term = stats.GetTerm()
+		st.Frontiers = stats.GetFrontiers()
 		st.Running = stats.GetState() != string(replica.StateIdle) && stats.GetState() != string(replica.StateShutdown)
 		st.Leads = stats.GetState() == string(replica.StateLeader)
 		for _, p := range stats.GetPeers() {
@@ -68,6 +70,7 @@ func (s *RepairSource) Entries(ctx context.Context, id string, first, last uint6
 			onProgress()
 			x := repair.Extract{Commit: resp.GetCommitIndex(), First: resp.GetFirstIndex(), Last: resp.GetLastIndex()}
 			for _, e := range resp.GetEntries() {
+				// The log would store a wrong entry under a fresh checksum, and no later check would find it.
 				if e.GetIndex() != next || next > last || crc32.Checksum(e.GetData(), castagnoli) != e.GetPayloadCrc() {
 					return fmt.Errorf("%s sent entry %d of term %d, which is out of sequence or has a wrong checksum; the next entry is %d", id, e.GetIndex(), e.GetTerm(), next)
 				}
@@ -158,6 +161,7 @@ func (s *RepairSource) ask(ctx context.Context, id string, idleTimeout time.Dura
 		}
 		onProgress()
 		if cluster := s.Replica.View().ClusterID; stats.GetNodeId() != id || stats.GetClusterId() != cluster {
+			// Another cluster has other entries at the same indexes, and a wiped node knows nothing of the old id's log.
 			return fmt.Errorf("the node at %s is %s of cluster %q, not %s of %q", addr, stats.GetNodeId(), stats.GetClusterId(), id, cluster)
 		}
 		return f(ctx, onProgress, node, stats)

@@ -23,5 +23,6 @@ func (c *Client) DialTunnel(ctx context.Context, id, address string) (net.Conn, 
 	if err := check.HandshakeContext(ctx); err != nil {
 		return nil, tlsconf.Explain(err)
 	}
+	// Dial the IP address that was checked. A second lookup of the name could lead elsewhere.
 	return c.cfg.Names.DialContext(ctx, "tcp", raw.RemoteAddr().String())
 }

@@ -64,6 +64,7 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 			return err
 		}
 	}
+	// Without this wait, a follower's backup could lack acknowledged records.
 	if err := s.Progress.CatchUp(ctx, progress.WaitOf(req.GetWaitMs())); err != nil {
 		return err
 	}
@@ -127,6 +128,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 	by := call.CallerOf(ctx)
 	s.Catalog.LearnFloors(ctx, pack.MaxWait, selected...)
 	for _, t := range selected {
+		// Refuse instead of skipping the topic, or the backup would look complete without it.
 		if _, err := by.PermitSelected(t.Name, "backup"); err != nil {
 			return snap, err
 		}
@@ -137,11 +139,15 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		row := backupTopic(&t, lowest)
 		begin := t.Floor
 		if t.HasKeys() {
-			row.Clean, row.Horizon = uint64(cleans[t.ID]), uint64(s.Catalog.KeysOf(t.ID).Horizon)
+			row.Clean = uint64(cleans[t.ID])
+			row.Horizon = uint64(s.Catalog.KeysOf(t.ID).Horizon)
 			row.Through = uint64(t.Next)
 		}
 		if t.HasPins() {
-			row.First, row.Floor, begin = uint64(min(t.Pins.From, t.Next)), uint64(min(t.Pins.To, t.Next)), t.Pins.Floor
+			// Unfinished jobs keep records below the floor. A backup from the floor would lose these jobs.
+			row.First = uint64(min(t.Pins.From, t.Next))
+			row.Floor = uint64(min(t.Pins.To, t.Next))
+			begin = t.Pins.Floor
 		}
 		snap.rows = append(snap.rows, row)
 		if row.GetFirst() < row.GetNext() {

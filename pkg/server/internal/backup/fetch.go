@@ -68,15 +68,19 @@ func (s *Service) FetchBackup(req *nodev1.FetchBackupRequest, rest pages.Source[
 	case cluster == "":
 		return apierr.Draining{} // the node may be about to join a cluster
 	case cluster != plan.GetClusterId():
+		// The plan's positions and topic ids mean other records here.
 		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %s, but the backup belongs to %.40q", cluster, plan.GetClusterId())}
 	}
 	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
+		// The plan may come from another node. Records and topics that this node has yet to apply would look deleted.
 		if _, err := s.Progress.AwaitPosition(ctx, record.Position(plan.GetEnd()), progress.WaitOf(req.GetWaitMs())); err != nil {
 			return err
 		}
-		b.hold, b.memory = s.holds.join(plan.GetHold()), membudget.From(ctx).Reserve(membudget.Streams)
+		b.hold = s.holds.join(plan.GetHold())
+		b.memory = membudget.From(ctx).Reserve(membudget.Streams)
 		defer b.memory.Release()
 		err := pages.Each(req, rest, b.add)
+		// After an error the hold stays, so that the backup can resume before its files are deleted.
 		defer func() { s.holds.leave(b.hold, err == nil) }()
 		for err == nil {
 			select {
@@ -127,7 +131,7 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 			return err
 		}
 		if err != nil || t.ID != want.GetId() { // this node has reached the topic's records, so it is not merely behind
-			t = (catalog.Topic{})
+			t = catalog.Topic{}
 			if b.hold == nil || b.hold.names[want.GetId()] != want.GetName() || want.GetName() == "" {
 				return deletedTopicError(want)
 			}
@@ -165,10 +169,15 @@ func (b *backupStream) send(ctx context.Context, snd *call.Sender) (err error) {
 	default:
 		err = b.readAll(ctx, resp)
 	}
-	if err != nil || len(resp.Batches) == 0 && len(b.missing) > 0 && b.scanner == nil {
+	if err != nil {
 		return err
 	}
-	resp.Position, resp.Unheld = uint64(b.position), b.lacksHold()
+	// An empty message serves only to end the stream, or to show a scanner's progress.
+	if len(resp.Batches) == 0 && len(b.missing) > 0 && b.scanner == nil {
+		return nil
+	}
+	resp.Position = uint64(b.position)
+	resp.Unheld = b.lacksHold()
 	return snd.Send(resp)
 }
 
@@ -198,6 +207,7 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 	}
 	wants := func(id uint64) bool { return b.missing[id] != nil }
 	if b.scanner == nil || time.Since(b.reservedAt) >= memoryTurn && membudget.From(ctx).IsShort(membudget.Streams) {
+		// Release before waiting. Streams that kept their memory meanwhile could block each other for good.
 		b.scanner = nil
 		b.memory.Release()
 		cost := messageMemory + chunkMemory*min(1+len(b.missing), maxScanMemory/chunkMemory)
@@ -213,6 +223,7 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 		err = nil
 		if len(resp.Batches) == 0 {
 			b.scanner = b.s.Catalog.Scan(nil, b.position, wants)
+			// The current files may be compacted beyond the plan, so passGap must check each hole from now on.
 			b.isUnheld = true
 			err = b.scan(resp)
 		}
@@ -224,7 +235,9 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 // scan fills a message. It may leave it empty, so that the receiver sees progress while other records are skipped.
 func (b *backupStream) scan(resp *nodev1.FetchBackupResponse) error {
 	began := time.Now()
-	for size := 0; size < backupReadBytes && len(resp.Batches) < backupBatches && len(b.missing) > 0 && b.position < b.stopPosition; {
+	size := 0
+	hasSpace := func() bool { return size < backupReadBytes && len(resp.Batches) < backupBatches }
+	for hasSpace() && len(b.missing) > 0 && b.position < b.stopPosition {
 		batch, err := b.scanner.Peek(min(b.position+skipPositions, b.stopPosition))
 		if batch == nil {
 			b.position = min(b.scanner.Position(), b.stopPosition)
@@ -233,7 +246,8 @@ func (b *backupStream) scan(resp *nodev1.FetchBackupResponse) error {
 			}
 			continue
 		}
-		if t, first := b.missing[batch.Topic], uint64(batch.First); t != nil && t.GetFirst() < first {
+		first := uint64(batch.First)
+		if t := b.missing[batch.Topic]; t != nil && t.GetFirst() < first {
 			if err := b.passGap(resp, batch.Topic, min(first, t.GetNext()), batch.Timestamp); err != nil {
 				return err
 			}
@@ -263,10 +277,12 @@ func (b *backupStream) passGap(resp *nodev1.FetchBackupResponse, id, to uint64, 
 	t := b.missing[id]
 	switch floor := min(to, t.GetFloor()); {
 	case t.GetKeys() != 0 && (!b.lacksHold() || b.isCompactedWithinPlan(id)):
+		// A hole is safe only if the backup has the record that replaced it. Otherwise a restore would lose the key.
 		b.addRange(resp, id, pack.Hole(record.Offset(t.GetFirst()), record.Offset(to), 0, timestamp))
 	case t.GetFirst() < floor && floor < t.GetNext():
 		t.First = floor // the receiver checks that no job needs the records between
 	default:
+		// Skipping these offsets would give a backup that lacks records and looks complete.
 		return b.explainGap(id)
 	}
 	return nil
@@ -290,7 +306,8 @@ func (b *backupStream) explainGap(id uint64) error {
 	t, err := b.s.Catalog.FindID(id)
 	if errors.Is(err, catalog.ErrNotFound) {
 		return deletedTopicError(want)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	if lowest, err := b.s.Catalog.Lowest(t); err != nil || want.GetFirst() < uint64(lowest) || t.HasKeys() {
@@ -312,6 +329,7 @@ func (b *backupStream) addRange(resp *nodev1.FetchBackupResponse, id uint64, bat
 	if t == nil || t.GetFirst() < first || t.GetFirst() >= uint64(batch.Next()) {
 		return
 	}
+	// Records after the plan's end would not match the saved progress of the consumers.
 	next := min(t.GetNext(), uint64(batch.Next()))
 	if len(batch.Records) > 0 { // otherwise it is a hole
 		batch.Records = record.Slice(batch.Records, t.GetFirst()-first, next-first)

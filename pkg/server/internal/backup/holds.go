@@ -39,6 +39,7 @@ func (x *holds) add(files *catalog.Hold, names map[uint64]string) *hold {
 	if len(x.all) == maxHolds {
 		i := slices.IndexFunc(x.all, func(h *hold) bool { return h.streams == 0 })
 		if i < 0 {
+			// Every hold is in use. Ending one could fail a backup that is in flight.
 			files.Release()
 			return nil
 		}
@@ -48,6 +49,7 @@ func (x *holds) add(files *catalog.Hold, names map[uint64]string) *hold {
 	h.expiry = time.AfterFunc(holdTimeout, func() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
+		// join does not stop the timer, so it may fire while a stream reads the files.
 		if h.streams == 0 {
 			x.end(h)
 		}

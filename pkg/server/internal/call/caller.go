@@ -71,6 +71,7 @@ func (s *callerStream) Context() context.Context { return s.ctx }
 // Permit decides by the rules in force whether a call may use a topic, and audits a refusal. It returns
 // the caller with a grant that lasts as long as the permission on that topic. actions are as in CheckTopic.
 func (c Caller) Permit(topic string, actions ...authz.Action) (Caller, error) {
+	// Check the name first: authz gives "", "*" and "?" their own meanings.
 	if err := record.CheckTopic(topic); err != nil {
 		return c, recorderr.Refusal("", err)
 	}
@@ -129,6 +130,7 @@ func (c Caller) Redact(err error) error {
 // principal. If the caller administers all those topics, it returns 0, to which no such limits apply.
 func (c Caller) Creator(parts ...record.Part) uint64 {
 	if slices.ContainsFunc(parts, func(p record.Part) bool { return !c.CanAdminister(p.Topic) }) {
+		// A hash of 0 would exempt the principal from its limits.
 		creator := max(hashNames(c.Principal), 1)
 		c.guard.catalog.NameCreator(creator, c.Principal)
 		return creator
@@ -146,6 +148,7 @@ func (c Caller) PrincipalHash() uint64 {
 func hashNames(names ...string) uint64 {
 	b := make([]byte, 0, 256)
 	for _, s := range names {
+		// Without the lengths, the names "ab", "c" and "a", "bc" would have one hash.
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(s))), s...)
 	}
 	sum := sha256.Sum256(b)
@@ -191,10 +194,13 @@ func (g *Guard) Authorize(id tlsconf.Identity, claimed []string, method string) 
 	subject := authz.Caller{Role: string(id.Role), Name: id.Name}
 	if len(claimed) > 0 {
 		name, err := principalOf(claimed)
+		// Check refuses any other role for naming a principal at all, which is the more useful message.
 		if err != nil && id.Role == tlsconf.RoleProxy {
 			return by, g.deny(by, method, err)
 		}
-		by.Principal, subject.Principal, subject.Proxied = name, name, true
+		by.Principal = name
+		subject.Principal = name
+		subject.Proxied = true
 	}
 	by.Grant, err = g.authz.Check(subject, method)
 	if err != nil {

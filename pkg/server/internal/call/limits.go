@@ -26,7 +26,8 @@ func (e Errors) topicLimitRefusal(refused *replica.TopicError) error {
 	return nil
 }
 
-// consumerLimitRefusal does the same for a cursor or a queue.
+// consumerLimitRefusal translates a verdict that there is no capacity for a cursor or a queue. It returns nil for
+// any other.
 func (e Errors) consumerLimitRefusal(refused *dispatch.RefusedError) error {
 	limit, why := e.explainLimit(refused.Verdict)
 	if limit == "" {
@@ -97,6 +98,7 @@ func (e Errors) explainJobs() string {
 	u := e.Catalog.JobUsage()
 	largest := u.LargestUser()
 	if u.ByLargest > u.Dead && (e.canSee == nil || !e.canSee(u.Largest.Topic)) {
+		// The queue's name would reveal a topic on which the caller has no permission.
 		largest = fmt.Sprintf("the largest queue has %d", u.ByLargest)
 	}
 	return fmt.Sprintf("waiting jobs may fill 80%% of queues.max_jobs (%d), and %s; "+

@@ -46,8 +46,7 @@ func (e Errors) StatusFor(by Caller, method string, err error) error {
 // here, and nowhere else.
 func (e Errors) Status(method string, err error) error {
 	if apiErr := e.toAPIError(err); apiErr != nil {
-		var damaged apierr.Corrupt
-		if errors.As(apiErr, &damaged) {
+		if errors.As(apiErr, new(apierr.Corrupt)) {
 			e.Logger.Error("this node found corrupt data while serving a call", "method", method, "err", err)
 		}
 		return apiErr
@@ -101,6 +100,7 @@ func (e Errors) toAPIError(err error) error {
 	case errors.As(err, &notLeader):
 		return apierr.NotLeader{Leader: notLeader.LeaderID, Address: e.Address(notLeader.LeaderID), Term: notLeader.Term}
 	case errors.As(err, &partial):
+		// An earlier call with this request id has appended some of the records, so a refusal would be untrue.
 		return apierr.OutcomeUnknown{Topic: partial.Topic, Offset: uint64(partial.Offset)}
 	case errors.Is(err, replica.ErrOutcomeUnknown): // before the refusals, because it may wrap one
 		return apierr.OutcomeUnknown{}

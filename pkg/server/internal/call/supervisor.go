@@ -133,6 +133,7 @@ func (s *Supervisor) Supervise(snd *Sender, stuckErr error, onEnd func(why error
 		wait.Wake(s.recheck) // the stop waits for the goroutine
 	}
 	if st.isCut {
+		// The handler's own error comes from the interruption, and would hide its cause.
 		return st.stuckErr
 	}
 	return err
@@ -143,6 +144,7 @@ func (s *Supervisor) add(st *supervised) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.streams[st] = struct{}{}
+	// Check at once. The goroutine may have handled a stop or a change of the rules just before this stream was added.
 	s.check(st)
 	if st.onEnd == nil { // the stop or the change came before
 		wait.Wake(s.recheck)
@@ -159,6 +161,7 @@ func (s *Supervisor) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for stopping := s.stopping; ; {
+		// Take the channel before the checks, or a revocation during them would wait for the timer.
 		changed := s.rules.Changed()
 		limit, ok := s.checkAll()
 		if !ok {
@@ -185,6 +188,7 @@ func (s *Supervisor) checkAll() (limit time.Duration, ok bool) {
 		s.check(st)
 		limit = min(limit, st.limit)
 	}
+	// Decide under mu. Otherwise add could rely on a goroutine that is about to return.
 	s.isRunning = len(s.streams) > 0
 	return limit, s.isRunning
 }

@@ -29,19 +29,19 @@ func (s *Keys) ListKeys(context.Context, *nodev1.ListKeysRequest) (*nodev1.Keyri
 	return s.withKeyring(Keyring.ListKeys)
 }
 
-// InstallKey gives a key to all members of gossip.
+// InstallKey gives a gossip key to all members.
 func (s *Keys) InstallKey(ctx context.Context, req *nodev1.InstallKeyRequest) (*nodev1.Keyring, error) {
 	s.Logger.Info("installing a gossip key", "by", call.CallerOf(ctx).Identity.Name)
 	return s.withKeyring(func(k Keyring) (*nodev1.Keyring, error) { return k.InstallKey(req.GetKey()) })
 }
 
-// UseKey makes all members of gossip encrypt with a key.
+// UseKey makes all members encrypt with a gossip key.
 func (s *Keys) UseKey(ctx context.Context, req *nodev1.UseKeyRequest) (*nodev1.Keyring, error) {
 	s.Logger.Info("rotating the gossip key", "by", call.CallerOf(ctx).Identity.Name, "key", req.GetId(), "force", req.GetForce())
 	return s.withKeyring(func(k Keyring) (*nodev1.Keyring, error) { return k.UseKey(req.GetId(), req.GetForce()) })
 }
 
-// RemoveKey makes all members of gossip forget a key.
+// RemoveKey makes all members forget a gossip key.
 func (s *Keys) RemoveKey(ctx context.Context, req *nodev1.RemoveKeyRequest) (*nodev1.Keyring, error) {
 	s.Logger.Info("removing a gossip key", "by", call.CallerOf(ctx).Identity.Name, "key", req.GetId(), "force", req.GetForce())
 	return s.withKeyring(func(k Keyring) (*nodev1.Keyring, error) { return k.RemoveKey(req.GetId(), req.GetForce()) })

@@ -89,6 +89,7 @@ func (m *Members) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Jo
 	if err := checkIDOf("id", req.GetId(), name); err != nil {
 		return nil, err
 	}
+	// Two nodes with one name must not both pass the check of the configuration below.
 	m.joinMu.Lock()
 	defer m.joinMu.Unlock()
 	if err := m.checkLeader(); err != nil {
@@ -102,8 +103,10 @@ func (m *Members) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Jo
 	for _, p := range v.Peers {
 		switch {
 		case p.ID == req.GetId():
+			// A member repeats its request after a lost response, and to learn whether it was removed.
 			return &nodev1.JoinResponse{ClusterId: v.ClusterID}, nil
 		case isIDOf(p.ID, name):
+			// Certificates prove only the name. With two ids, one holder could count as two members.
 			why := fmt.Sprintf("%s is in the configuration as %s; remove that id first: logd operator raft remove-peer %s", name, p.ID, p.ID)
 			if at := m.Address(m.NodeID); at != "" {
 				why += " -address " + at // the joining node cannot forward the command to the leader
@@ -146,6 +149,7 @@ func isIDOf(id, name string) bool {
 
 // Promise binds this node to one cluster and first configuration.
 func (m *Members) Promise(ctx context.Context, req *nodev1.PromiseRequest) (*nodev1.PromiseResponse, error) {
+	// A node promises only once. A request in another node's name could bind it to a cluster that never begins.
 	if err := checkIDOf("initiator", req.GetInitiator(), call.CallerOf(ctx).Identity.Name); err != nil {
 		return nil, err
 	}
@@ -206,7 +210,6 @@ func (m *Members) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest)
 		attempted := time.Now()
 		err := m.tryRemoval(ctx, req.GetId(), req.GetForce())
 		lacking, isLacking := errors.AsType[*packer.LackingError](err)
-		deadline, hasDeadline := ctx.Deadline()
 		switch {
 		case err == nil:
 			m.Logger.Info("peer removed", "by", call.CallerOf(ctx).Identity.Name, "node", req.GetId(), "forced", req.GetForce())
@@ -214,16 +217,30 @@ func (m *Members) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest)
 		case errors.Is(err, replica.ErrPeersChanged): // autopilot and joins change the configuration too
 		case !isLacking:
 			return nil, err
-		case hasDeadline && time.Until(deadline) < time.Since(attempted)+2*packsPause, // the caller must still get the reason
-			time.Since(began) >= packsTimeout, wait.IsClosed(m.Streams.Stopping()), wait.Sleep(ctx, packsPause) != nil:
+		default:
+			if time.Since(began) < packsTimeout && m.pauseForPacks(ctx, time.Since(attempted)) {
+				continue
+			}
 			return nil, apierr.Precondition{Why: fmt.Sprintf("without %s, %v. Retry when they have fetched them; logd members shows the progress. "+
 				"If %[1]s is lost for good, give up the records that only it has: logd operator raft remove-peer -force %[1]s", req.GetId(), lacking)}
 		}
 	}
 }
 
+// pauseForPacks waits between two attempts of a removal, and reports whether there is time for another.
+func (m *Members) pauseForPacks(ctx context.Context, attempt time.Duration) bool {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < attempt+2*packsPause {
+		return false // the caller would get a timeout instead of the reason
+	}
+	if wait.IsClosed(m.Streams.Stopping()) {
+		return false
+	}
+	return wait.Sleep(ctx, packsPause) == nil
+}
+
 // tryRemoval is one attempt of RemovePeer, on one configuration.
 func (m *Members) tryRemoval(ctx context.Context, id string, isForced bool) error {
+	// Two removals could otherwise each count the other's node towards the remaining quorum.
 	m.removeMu.Lock()
 	defer m.removeMu.Unlock()
 	if err := m.checkLeader(); err != nil {
@@ -245,6 +262,7 @@ func (m *Members) tryRemoval(ctx context.Context, id string, isForced bool) erro
 	if isForced {
 		remove = m.Replica.ForceRemovePeerFrom
 	}
+	// The replica refuses if the configuration is no longer the one that was checked.
 	if err := remove(ctx, id, peers); err != nil {
 		if errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil { // Raft may still commit the entry
 			m.Logger.Warn("peer may have been removed", "by", call.CallerOf(ctx).Identity.Name, "node", id, "err", err)
@@ -299,7 +317,8 @@ func (m *Members) checkRemoval(ctx context.Context, id string, peers []replica.P
 		if need == 0 {
 			return nil
 		}
-		if a := <-results; a.err == nil || errors.Is(a.err, ErrDiskLow) && !isTargetHealthy() {
+		a := <-results
+		if a.err == nil || errors.Is(a.err, ErrDiskLow) && !isTargetHealthy() {
 			need--
 		} else {
 			unavailable = append(unavailable, a.id)

@@ -66,6 +66,7 @@ func (r *Repairs) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serv
 			if err != nil {
 				return err
 			}
+			// The first message goes out even without entries, since it tells the peer the bounds of this log.
 			if len(x.Entries) == 0 && !isFirst {
 				return nil
 			}
@@ -97,6 +98,7 @@ func (r *Repairs) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpoint
 		resp = head
 		resp.State, err = io.ReadAll(io.LimitReader(state, maxFetchedState+1))
 		if len(resp.GetState()) > maxFetchedState {
+			// The peer would otherwise get a truncated state as if it were whole.
 			return apierr.Invalid{Field: "max_index", Why: "the checkpoint exceeds this call's limit of 4 MiB; use StreamCheckpoint"}
 		}
 		return err

@@ -117,6 +117,7 @@ func (s *Status) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 		defer heartbeatTimer.Stop()
 		draining := s.Draining
 		for {
+			// Take the channel before the view, or a proxy could learn of a new leader only with the next heartbeat.
 			changed := s.Replica.Changes()
 			var grown <-chan struct{} // obtained before reading the log's end, so that no growth is missed
 			if step > 0 {
@@ -142,7 +143,8 @@ func (s *Status) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 				case <-heartbeatTimer.C:
 					due = true
 				case <-draining:
-					draining, due = nil, true // the channel stays closed, so stop selecting on it
+					draining = nil // the channel stays closed, so stop selecting on it
+					due = true
 				case <-ctx.Done():
 					if draining != nil {
 						_ = snd.Send(s.clusterView(req.GetPositions(), denial)) // the last view; the stream ends either way

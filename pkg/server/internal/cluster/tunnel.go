@@ -77,6 +77,7 @@ func (t *Tunnels) connect(ctx context.Context, id string) (net.Conn, error) {
 	case t.Dial == nil:
 		return nil, apierr.Precondition{Why: t.NodeID + " relays to no other node"}
 	case !slices.ContainsFunc(t.View().Peers, func(p replica.Peer) bool { return p.ID == id }):
+		// Addresses come from gossip, which also knows nodes that were removed or never accepted.
 		return nil, apierr.Invalid{Field: "node_id", Why: fmt.Sprintf("%.100q is not in the configuration", id)}
 	case address == "":
 		return nil, apierr.NotSent{Why: fmt.Sprintf("%s knows no address of %s", t.NodeID, id)}

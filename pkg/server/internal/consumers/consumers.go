@@ -34,8 +34,8 @@ type Service struct {
 	Streams  *call.Supervisor
 	Errors   call.Errors
 	Clock    func() time.Time
-	// SendHeld streams the records of a held cursor.
-	SendHeld func(context.Context, *call.Sender, *dispatch.Hold, *logv1.TopicConsumeRequest) error
+	// SendCursor streams the records from a cursor's offset on.
+	SendCursor func(context.Context, *call.Sender, *dispatch.Hold, *logv1.TopicConsumeRequest) error
 	// A connection closes AgeGrace after it has reached ConnectionAge, so a long poll must end before that.
 	ConnectionAge, AgeGrace time.Duration
 }
@@ -44,7 +44,7 @@ type Service struct {
 // another leader refuses the call here, before it has sent headers or written an audit line.
 func (s *Service) permitConsumer(ctx context.Context, name record.Consumer, actions ...authz.Action) (call.Caller, error) {
 	by, err := call.CallerOf(ctx).Permit(name.Topic, actions...)
-	if err = cmp.Or(err, name.Check()); err != nil {
+	if err := cmp.Or(err, name.Check()); err != nil {
 		return by, err
 	}
 	if v := s.Replica.View(); v.LeaderID != "" && v.LeaderID != s.NodeID {
@@ -109,10 +109,11 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return false, err
 		}
-		if topic != "" && (c.Topic != topic || name != "" && c.Name != name) {
-			break
+		hasOtherName := name != "" && c.Name != name
+		if topic != "" && (c.Topic != topic || hasOtherName) {
+			break // the list is sorted, so no later consumer matches
 		}
-		if name != "" && c.Name != name || !search.Matches(c.Topic, c.Name) || !canSee(c.Topic) {
+		if hasOtherName || !search.Matches(c.Topic, c.Name) || !canSee(c.Topic) {
 			continue
 		}
 		if remaining == 0 {
@@ -135,6 +136,7 @@ func (s *Service) checkListRequest(ctx context.Context, by call.Caller, topic st
 	if topic == "" {
 		return s.Progress.ConfirmLeader(ctx)
 	}
+	// Check the permission before the lookup, so that the error does not reveal whether the topic exists.
 	if _, err := by.Permit(topic); err != nil {
 		return err
 	}
@@ -181,6 +183,7 @@ func (s *Service) longPoll(ctx context.Context, by call.Caller, waitMs uint32, r
 	}
 	p, err := read(ctx, wait)
 	if err == nil {
+		// A record can arrive between a revocation and the moment at which Watch cancels the call.
 		err = by.Recheck()
 	}
 	if err != nil {

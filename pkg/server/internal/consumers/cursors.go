@@ -52,6 +52,7 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 			return pollResult{}, apierr.TombstonesMissed{Topic: name.Topic, Offset: uint64(missed.Offset)}
 		}
 		if record.IsTombstone(step.Record) && by.Identity.Role == tlsconf.RoleProxy && !req.GetWithHoles() {
+			// An older proxy's client would take the tombstone for an empty value.
 			return pollResult{}, read.RefuseOldReader(name.Topic, step.Done.Offset-1)
 		}
 		if !step.Found {
@@ -107,8 +108,8 @@ func (c consumerState) asCursor() *logv1.Cursor {
 	}
 }
 
-// holdRequest is a request for a stream of a cursor.
-type holdRequest interface {
+// ownershipRequest is a request for a stream of a cursor.
+type ownershipRequest interface {
 	cursorRequest
 	GetDone() string
 	GetExclusive() bool
@@ -116,8 +117,8 @@ type holdRequest interface {
 	GetTakeOverAfterMs() uint32
 }
 
-// hold blocks until the stream may deliver.
-func (s *Service) hold(ctx context.Context, by call.Caller, req holdRequest) (*dispatch.Hold, error) {
+// acquire blocks until the stream may deliver.
+func (s *Service) acquire(ctx context.Context, by call.Caller, req ownershipRequest) (*dispatch.Hold, error) {
 	d := s.Replica.Consumers()
 	name := cursorOf(req)
 	caller := dispatchCaller(by, name)
@@ -130,27 +131,28 @@ func (s *Service) hold(ctx context.Context, by call.Caller, req holdRequest) (*d
 	return d.Hold(ctx, caller, name, req.GetDone(), req.GetExclusive())
 }
 
-// withCursorHold takes hold of a cursor and runs the callback as a reading stream (see call.Supervisor.ServeRead). When
-// the hold ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck
-// in a send.
-func (s *Service) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
+// withOwnership acquires a cursor and runs the callback as a reading stream (see call.Supervisor.ServeRead). When the
+// ownership ends, the callback's context is cancelled and the cursor is released at once, even if the callback is
+// stuck in a send.
+func (s *Service) withOwnership(stream grpc.ServerStream, req ownershipRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
 	by, err := s.permitCursorRead(stream.Context(), cursorOf(req))
 	if err != nil {
 		return err
 	}
 	return s.Streams.ServeRead(by.WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
-		hold, err := s.hold(ctx, by, req)
+		ownership, err := s.acquire(ctx, by, req)
 		if err != nil {
 			return err
 		}
-		held, cancel := context.WithCancelCause(ctx)
+		owned, cancel := context.WithCancelCause(ctx)
 		defer cancel(call.ErrEnded)
 		s.Streams.Go(func() {
-			defer hold.Release()
-			cancel(hold.Wait(held))
+			defer ownership.Release()
+			cancel(ownership.Wait(owned))
 		})
-		err = work(held, snd, hold)
-		return cmp.Or(context.Cause(held), err)
+		err = work(owned, snd, ownership)
+		// The callback sees only a cancellation. The client must learn that the cursor has moved or has another owner.
+		return cmp.Or(context.Cause(owned), err)
 	})
 }
 
@@ -160,7 +162,7 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 	if err := call.ReceiveRequest(stream, &req); err != nil {
 		return err
 	}
-	return s.withCursorHold(stream, &req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
+	return s.withOwnership(stream, &req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
 		err := snd.Send(&nodev1.HoldCursorResponse{
 			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
 			RecordChecks: true, CleanOffset: uint64(h.Clean),
@@ -168,6 +170,7 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 		if err != nil {
 			return err
 		}
+		// The proxy reads the records elsewhere. Returning would release the cursor while it still delivers them.
 		<-ctx.Done()
 		return nil
 	})
@@ -178,7 +181,7 @@ func (s *Service) StreamCursor(req *logv1.TopicConsumeRequest, stream grpc.Serve
 	if err := cmp.Or(record.CheckCursorFields(req, true), record.CheckStreamRead(req.GetLinearizable())); err != nil {
 		return err
 	}
-	return s.withCursorHold(stream, req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
-		return s.SendHeld(ctx, snd, h, req)
+	return s.withOwnership(stream, req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
+		return s.SendCursor(ctx, snd, h, req)
 	})
 }

@@ -171,7 +171,12 @@ func (s *Service) AckStream(stream grpc.ServerStream) error {
 		}
 		return snd.Send(out)
 	}
-	return s.Streams.Supervise(snd, apierr.OutcomeUnknown{}, func(why error) bool { end(why); return true },
+	onEnd := func(why error) (cut bool) {
+		end(why)
+		return true
+	}
+	// A response that is stuck belongs to an acknowledgement that has taken effect, so the error is no refusal.
+	return s.Streams.Supervise(snd, apierr.OutcomeUnknown{}, onEnd,
 		func() error { return lockstep.Serve(stop, stream, s.Streams.Go, handle) })
 }
 
@@ -219,10 +224,11 @@ func (s *Service) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev
 	resp := &nodev1.FinishResponse{Position: uint64(position), Answers: make([]*nodev1.FinishAnswer, len(acks))}
 	for i := range calls {
 		response, err := calls[i].response(by)
-		resp.Answers[i] = (&nodev1.FinishAnswer{Response: response})
+		resp.Answers[i] = &nodev1.FinishAnswer{Response: response}
 		if err == nil {
 			continue
 		}
+		// Each call gets its own status. An error for the whole request would hide that the others have taken effect.
 		refusal := status.Convert(s.Errors.StatusFor(by, nodev1.Node_Finish_FullMethodName, err))
 		resp.Answers[i].Status, err = proto.Marshal(refusal.Proto())
 		if err != nil {
@@ -242,6 +248,7 @@ func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) erro
 	action, known := ackActions[req.GetAction()]
 	switch {
 	case !known:
+		// Guessing at a newer client's action could finish a job that it wanted to keep.
 		return apierr.Invalid{Field: "action", Why: fmt.Sprintf("this node knows no action %d", req.GetAction())}
 	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a client that forgot to set Retry would finish the record
 		return apierr.Invalid{Field: "delay_ms", Why: "only the action retry has a delay"}
@@ -250,12 +257,20 @@ func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) erro
 	case req.GetNextRecords() != 0 && action != dispatch.Done:
 		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}
 	}
-	c.action, c.Queue, c.Receipts, c.Worker, c.Process = action, queueOf(req), req.GetReceipts(), req.GetWorker(), req.GetProcess()
+	c.action = action
+	c.Queue = queueOf(req)
+	c.Receipts = req.GetReceipts()
+	c.Worker = req.GetWorker()
+	c.Process = req.GetProcess()
 	by, err := s.permitConsumer(ctx, c.Queue)
-	if err == nil && req.GetNextRecords() > 0 && by.Grant.Can(c.Queue.Topic, authz.Receive) && by.Rates.CheckRead(by.Principal) == nil {
+	if err != nil || req.GetNextRecords() == 0 {
+		return err
+	}
+	// Without these checks, the permission to acknowledge would be enough to receive records, and at any rate.
+	if by.Grant.Can(c.Queue.Topic, authz.Receive) && by.Rates.CheckRead(by.Principal) == nil {
 		c.Next = int(min(req.GetNextRecords(), math.MaxInt32))
 	}
-	return err
+	return nil
 }
 
 // response returns the encoded AckResponse, and counts its records as read.

@@ -47,6 +47,7 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	if err := patterns.Check(); err != nil {
 		return err
 	}
+	// A stale source could end before its copy, and the mirror would stop the topic as lost.
 	if err := s.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
@@ -81,7 +82,10 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
 			return err
 		}
-		if consumers.detail == nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED && (!t.IsCopy() || t.HasKeys()) && t.Config != entry.LegacyTopicConfig(t.Config) {
+		isOldMirror := consumers.detail == nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED
+		needsSettings := !t.IsCopy() || t.HasKeys()
+		if isOldMirror && needsSettings && t.Config != entry.LegacyTopicConfig(t.Config) {
+			// The mirror would drop the settings that it does not know, and the copy would keep other records.
 			return apierr.Failed{Why: fmt.Sprintf("topic %q has keys, retain_size or keep_unfinished, which this version of logd mirror cannot copy: "+
 				"use a logd of the nodes' version", t.Name)}
 		}
@@ -119,12 +123,13 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 func (s *snapshot) joinRequest(first *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *consumerWriter) (*nodev1.DescribeRequest, error) {
 	whole := &nodev1.DescribeRequest{Copied: make(map[uint64]uint64, len(s.Topics)), Dated: make(map[string]uint64, len(s.Topics))}
 	for _, t := range s.Topics {
-		whole.Copied[t.ID], whole.Dated[t.Name] = 0, uint64(t.Next)-1
+		whole.Copied[t.ID] = 0
+		whole.Dated[t.Name] = uint64(t.Next) - 1
 	}
 	return whole, pages.Each(first, rest, func(page *nodev1.DescribeRequest) error {
 		overwrite(whole.Copied, page.GetCopied())
 		overwrite(whole.Dated, page.GetDated())
-		return w.hold(page.GetHeld())
+		return w.noteHeld(page.GetHeld())
 	})
 }
 

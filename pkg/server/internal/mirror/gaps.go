@@ -46,10 +46,12 @@ func (r *mirrorStream) checkGaps(resp *nodev1.ReadResponse, since record.Positio
 		}
 		if err != nil {
 			return err
-		} else if w.gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED || w.next >= t.Next || max(t.Floor, v.Lowest) <= since {
+		}
+		if w.gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED || w.next >= t.Next || max(t.Floor, v.Lowest) <= since {
 			continue
 		}
 		if lowest, err := r.s.Catalog.ReadableFrom(t, w.next); err != nil || w.next < lowest {
+			// If the stream continued, the target would no longer have a prefix of the source's log (R5).
 			return r.s.Catalog.OutOfRange(t, w.next)
 		}
 	}
@@ -117,7 +119,7 @@ func (r *mirrorStream) addRetained(ctx context.Context, resp *nodev1.ReadRespons
 }
 
 // addLastHoles adds the holes that no record follows. They carry the time of the topic's last record, which the mirror compares.
-// Compaction leaves those only in packs, so the stream looks for them when it has passed the packs since a position.
+// Compaction leaves such holes only in packs, so the stream looks for them when it has passed the packs since a position.
 func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse, since record.Position) error {
 	ids := maps.Keys(r.fills)
 	at := r.scanner.Position()
@@ -126,10 +128,16 @@ func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse, since record.Posi
 	}
 	for id := range ids {
 		t, err := r.current(id)
-		if err == nil && t.PositionAfter <= at && (r.fills[id] != nil || r.wanted[id] != nil && t.HasKeys()) {
-			err = r.addHole(resp, t.Next, &pack.Batch{Topic: id, Index: 1, Batch: record.Batch{Timestamp: t.LastWrite}})
-		}
 		if err != nil {
+			return err
+		}
+		takesHoles := r.fills[id] != nil || r.wanted[id] != nil && t.HasKeys()
+		// While records of the topic lie ahead of the scanner, a hole up to its end would replace them.
+		if !takesHoles || t.PositionAfter > at {
+			continue
+		}
+		last := &pack.Batch{Topic: id, Index: 1, Batch: record.Batch{Timestamp: t.LastWrite}}
+		if err := r.addHole(resp, t.Next, last); err != nil {
 			return err
 		}
 	}
@@ -152,10 +160,12 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 	case err != nil:
 		return err
 	case isFill && to > lowest && !t.HasKeys():
+		// Without keys, every record above the floor exists. A hole would drop it from the copy for good.
 		return catalog.ErrRestoring
 	case w.next < lowest && !isFill, to > lowest && !w.hasKeys:
 		return r.refuseKeys(&t, w)
 	}
+	// The target must learn of the compaction before it gets the holes, or its copy would look complete (R9).
 	if err := r.checkCompaction(resp, &t, w); err != nil {
 		return err
 	}

@@ -31,6 +31,7 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 	switch {
 	case max(now.Through, now.Horizon) <= w.next:
 	case !w.hasKeys, now.Horizon > max(w.next, w.keys.Clean):
+		// The copy takes no holes yet (R7), or would miss tombstones and keep deleted keys (R8).
 		return r.refuseKeys(t, w)
 	case now.Through > w.keys.Through, now.Horizon > w.keys.Horizon:
 		w.keys.Through = now.Through

@@ -75,7 +75,9 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 		}}
 		if len(b.GetDone()) == 0 {
 			continue
-		} else if !by.CanAdminister("*") {
+		}
+		if !by.CanAdminister("*") {
+			// A done moves a consumer of any topic, and the version of the whole link.
 			return nil, errNotAdministrator
 		}
 		batches[i].InputID = b.GetInputTopicId()
@@ -129,7 +131,9 @@ func (s *Service) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequ
 // decode returns the change in a request. It refuses a change whose op is outside [first, last].
 func (s *Service) decode(req *nodev1.MirrorChangeRequest, first, last entry.MirrorOp) (*entry.MirrorChange, error) {
 	c, err := entry.DecodeControl(req.GetChange())
-	if err != nil || c.Mirror == nil || c.Mirror.Op < first || c.Mirror.Op > last {
+	// The methods need different permissions. Without the range, one topic's administrator could change the link.
+	isChange := err == nil && c.Mirror != nil
+	if !isChange || c.Mirror.Op < first || c.Mirror.Op > last {
 		return nil, apierr.Invalid{Field: "change", Why: "this method does not accept that change in this version of logd"}
 	}
 	return c.Mirror, s.checkCluster(req.GetClusterId())

@@ -51,8 +51,8 @@ func newConsumerWriter(w *descriptionWriter, detail nodev1.QueueDetail, all []*m
 	return &consumerWriter{descriptionWriter: w, detail: detail, held: held}
 }
 
-// hold notes the queues in one page of the request.
-func (w *consumerWriter) hold(queues []*nodev1.MirrorQueue) error {
+// noteHeld notes the queues in one page of the request.
+func (w *consumerWriter) noteHeld(queues []*nodev1.MirrorQueue) error {
 	for _, q := range queues {
 		head, err := entry.DecodeCopiedConsumer(q.GetHead())
 		if err != nil || head.Pages != nil {
@@ -60,6 +60,7 @@ func (w *consumerWriter) hold(queues []*nodev1.MirrorQueue) error {
 		}
 		h, exists := w.held[head.Consumer]
 		if !exists {
+			// Keeping queues that this cluster lacks would let a request take any amount of memory.
 			continue
 		} else if h == nil {
 			h = &heldQueue{head, jobs.Sums{}}
@@ -150,6 +151,7 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 // writeChanges writes what the target lacks of a queue.
 func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedConsumer) {
 	var sums jobs.Sums
+	// A new generation replaces the target's table, so the sums of the old one must not spare any page.
 	if h := w.held[c.Consumer]; h != nil && !c.Run.Replaces(h.Run) {
 		sums = h.sums
 		if bytes.Equal(h.Encode(), change.Encode()) {
@@ -158,6 +160,7 @@ func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedCo
 	}
 	for p := range c.Jobs.Diff(sums) {
 		if w.pageBytes >= maxPageBytes {
+			// Without the flag, the mirror would vouch for a snapshot that lacks jobs.
 			w.Page(0).Partial = true
 			return
 		}

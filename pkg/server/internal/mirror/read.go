@@ -66,26 +66,34 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		fills: map[uint64]*manifest.Rule{},
 	}
 	if req.GetWithJobs() {
-		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, runs: map[record.Consumer]uint64{}}
+		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
 	}
 	if err := cmp.Or(r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
 		return err
 	}
 	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
+		// A stale node could be less compacted than the clean offset that the copy has stored (R8).
 		if err := s.Progress.ConfirmLeader(ctx); err != nil {
 			return err
 		}
 		if err := pages.Each(req, rest, r.open); err != nil {
 			return err
 		}
-		err := r.openFills(ctx)
+		if err := r.openFills(ctx); err != nil {
+			return err
+		}
 		r.scanner = s.Catalog.Scan(nil, r.position, r.wants)
-		for err == nil {
-			if err = r.send(ctx, snd); err == nil {
-				err = cmp.Or(ctx.Err(), s.Log.Wait(ctx, uint64(r.scanner.Position())))
+		for {
+			if err := r.send(ctx, snd); err != nil {
+				return err
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := s.Log.Wait(ctx, uint64(r.scanner.Position())); err != nil {
+				return err
 			}
 		}
-		return err
 	})
 }
 
@@ -100,7 +108,8 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 		t, err := r.s.Catalog.FindID(id)
 		if errors.Is(err, catalog.ErrNotFound) {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		if err := cmp.Or(permitMatch(r.by, t.Name), r.refuseOldTarget(&t)); err != nil {
@@ -108,7 +117,8 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 		}
 		w := &wantedTopic{name: t.Name, next: record.Offset(asked), gaps: page.GetGaps()[id]}
 		if clean, ok := page.GetCleans()[id]; ok {
-			w.hasKeys, w.keys.Clean = true, min(record.Offset(clean), r.s.keysOf(&t).Clean)
+			w.hasKeys = true
+			w.keys.Clean = min(record.Offset(clean), r.s.keysOf(&t).Clean)
 		}
 		r.wanted[id] = w
 		if w.gaps == nodev1.GapRule_GAP_RULE_HOLES {
@@ -127,7 +137,8 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 	}
 	position, _, err := r.s.Catalog.Locate(t, offset)
 	if errors.As(err, new(*commitlog.OutOfRangeError)) && r.wanted[t.ID].gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
-		position, err = t.Floor, nil
+		position = t.Floor
+		err = nil
 	}
 	r.position = min(r.position, position)
 	return err
@@ -138,7 +149,8 @@ func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
 	why := "keep_unfinished, and the target would delete its unfinished jobs"
 	if r.dones != nil || !t.Config.KeepUnfinished && !t.HasKeys() {
 		return nil
-	} else if t.HasKeys() {
+	}
+	if t.HasKeys() {
 		why = "keys, and the target would keep its deleted keys"
 	}
 	return apierr.Failed{Why: fmt.Sprintf("topic %q has %s: upgrade the mirror and the target, and run logd operator upgrade in the target", t.Name, why)}
@@ -173,8 +185,15 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 	if err := r.collect(ctx, resp); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.checkGaps(resp, from), r.addLastHoles(resp, from)); err != nil || len(resp.Batches)+len(resp.Topics) == 0 {
+	// Check after the read and before the send, since retention may delete records while the scanner runs (R5).
+	if err := r.checkGaps(resp, from); err != nil {
 		return err
+	}
+	if err := r.addLastHoles(resp, from); err != nil {
+		return err
+	}
+	if len(resp.Batches)+len(resp.Topics) == 0 {
+		return nil
 	}
 	return snd.Send(resp)
 }
@@ -195,9 +214,16 @@ func (r *mirrorStream) peek(ctx context.Context, end record.Position) (*pack.Bat
 // log. But it may stop where compaction has split one, since the holes of one batch can exceed the limit of a request.
 func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) error {
 	var last pack.Batch
-	for size, end := 0, r.s.Progress.NextPosition(); ; r.scanner.Advance() {
+	size := 0
+	end := r.s.Progress.NextPosition()
+	for {
 		next, err := r.peek(ctx, end)
-		if next == nil || size >= mirrorReadBytes && (next.Index != last.Index || next.Timestamp != last.Timestamp || r.isAfterCompacted(next, &last)) {
+		if next == nil {
+			return err
+		}
+		// The target may commit each message alone. A promotion between two would leave it half of an atomic batch.
+		isOtherBatch := next.Index != last.Index || next.Timestamp != last.Timestamp
+		if size >= mirrorReadBytes && (isOtherBatch || r.isAfterCompacted(next, &last)) {
 			return err
 		}
 		n := len(resp.Batches)
@@ -205,10 +231,11 @@ func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) e
 			return err
 		}
 		last = *next
-		size = size + len(next.Records)
+		size += len(next.Records)
 		for _, b := range resp.Batches[n:] {
 			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetDone()) + len(b.GetRun())
 		}
+		r.scanner.Advance()
 	}
 }
 
@@ -229,6 +256,7 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 	if t == nil || t.next >= b.Next() {
 		return nil
 	}
+	// Check in each message, since the stream's own grant survives the loss of one topic's permission.
 	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != b.Topic {
 		if err := permitMatch(r.by, t.name); err != nil {
 			return err
@@ -245,6 +273,7 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 		if err := r.followFloor(b.Topic, t); err != nil || t.next >= b.Next() {
 			return err
 		}
+		// Only the start may move. A later gap would lose records in the middle of the copy.
 		t.gaps = nodev1.GapRule_GAP_RULE_UNSPECIFIED
 	default:
 	}
@@ -254,7 +283,8 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 	}
 	if b.IsHole() { // this cluster is a copy, or was restored
 		return r.addHole(resp, b.Next(), b)
-	} else if err := r.addHole(resp, b.First, b); err != nil {
+	}
+	if err := r.addHole(resp, b.First, b); err != nil {
 		return err
 	}
 	return r.addRecords(ctx, resp, t, b, b.Next())
@@ -262,7 +292,8 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 
 // addRecords adds the records [t.next, to) of b to resp.
 func (r *mirrorStream) addRecords(ctx context.Context, resp *nodev1.ReadResponse, t *wantedTopic, b *pack.Batch, to record.Offset) error {
-	records, count := b.Records, to-t.next
+	records := b.Records
+	count := to - t.next
 	if count < record.Offset(b.Count) {
 		records = record.Slice(records, uint64(t.next-b.First), uint64(to-b.First))
 	}

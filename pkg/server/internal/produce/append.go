@@ -44,7 +44,8 @@ func (s *Service) Append(stream grpc.ServerStream) error {
 			w, err := s.parseAppend(by, in)
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
-			w.batch.SentAt, sentAt = sentAt, nil
+			w.batch.SentAt = sentAt
+			sentAt = nil // it describes only the stream's first batch
 			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
 				err = s.Progress.ConfirmLeader(ctx) // a new leader would refuse the batch until it has applied its log
 			}
@@ -81,7 +82,10 @@ func (s *Service) parseAppend(by call.Caller, in []byte) (w write, err error) {
 	default:
 		w, err = s.legacyAppend(by, &r)
 	}
-	w.batch.Producer, w.batch.Epoch, w.batch.FirstSeq, w.traceparent = r.Producer, r.Epoch, r.FirstSequence, slices.Clone(r.Traceparent)
+	w.batch.Producer = r.Producer
+	w.batch.Epoch = r.Epoch
+	w.batch.FirstSeq = r.FirstSequence
+	w.traceparent = slices.Clone(r.Traceparent) // the pipeline frees the message before it submits the batch
 	return w, err
 }
 
@@ -107,6 +111,7 @@ func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]
 			refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
 			encoded, err := proto.Marshal(refusal)
 			if err != nil {
+				// The batch is committed, so the error must not look like a refusal of its other parts.
 				return nil, call.OutcomeError(err)
 			}
 			part = appendBytesField(nil, 2, encoded)

@@ -44,7 +44,10 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 	}
 	b := &w.batch
 	b.Parts[0] = record.Part{Topic: r.Topic, Count: 1, Records: b.Parts[0].Records, Expected: r.Expected, Conditional: r.Conditional, Done: r.Done}
-	b.Legacy, b.Creator = false, by.Creator(b.Parts...)
+	b.Legacy = false
+	b.Creator = by.Creator(b.Parts...)
+	// A condition, a done token or the creation of a topic may be refused at the commit. With later records in flight, a
+	// stream could then report only an unknown outcome.
 	_, findErr := s.Catalog.Find(r.Topic)
 	w.exclusive = !plain || findErr != nil
 	return w, nil
@@ -62,11 +65,11 @@ func (s *Service) groupParser(parse func(in []byte, limit int) ([]record.Part, e
 	}
 }
 
-// requestKey returns the key of the caller's request id, or zero if the call has none.
-func requestKey(ctx context.Context) (record.Key, error) {
+// requestID returns the hash of the caller's request id, or zero if the call has none.
+func requestID(ctx context.Context) (record.Key, error) {
 	ids := append(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID), metadata.ValueFromIncomingContext(ctx, record.MetadataRawRequestID)...)
-	key, err := record.KeyOf(call.CallerOf(ctx).Principal, ids)
-	return key, recorderr.ToAPI(err)
+	id, err := record.KeyOf(call.CallerOf(ctx).Principal, ids)
+	return id, recorderr.ToAPI(err)
 }
 
 // Produce returns the handler of Log.Produce or Topics.Produce.
@@ -105,7 +108,7 @@ func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r
 		return r, err
 	}
 	w.batch.Principal = by.Principal
-	w.batch.Parts[0].Key, err = requestKey(ctx)
+	w.batch.Parts[0].Key, err = requestID(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -119,6 +122,7 @@ func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r
 	select {
 	case <-b.pending.Done():
 	case <-ctx.Done():
+		// The batch may still commit. After any other error, the caller could send the records a second time.
 		return r, apierr.OutcomeUnknown{}
 	}
 	r, err = b.pending.Result()
@@ -135,6 +139,7 @@ func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r
 // ProduceStream returns the handler of Log.ProduceStream or Topics.ProduceStream.
 func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) error {
 	return func(stream grpc.ServerStream) error {
+		// A stream does not deduplicate by request id. Ignoring one would let the client believe that a retry is safe.
 		if err := record.CheckStreamIDs(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)); err != nil {
 			return recorderr.ToAPI(err)
 		}

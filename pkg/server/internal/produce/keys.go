@@ -35,8 +35,8 @@ func (s *Service) DeleteKey(ctx context.Context, req *call.Frame) (*call.Frame, 
 	return s.Produce(s.groupParser(record.ParseDeleteKey))(ctx, req)
 }
 
-// storeKeyed checks the key of a stored part with a condition or a deletion, and makes its tombstone.
-func storeKeyed(p *record.Part, now int64) error {
+// storeKeyChange checks the key of a stored part with a condition or a deletion, and makes its tombstone.
+func storeKeyChange(p *record.Part, now int64) error {
 	if !p.AsksForKeys() {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package produce
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,6 +124,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 	in := new(call.Frame)
 	for {
 		*in = call.Frame{UsePool: true} // an idle stream keeps no message
+		// Take the slot before receiving, so that flow control slows a client whose window is full.
 		select {
 		case p.slots <- struct{}{}:
 		case <-ctx.Done():
@@ -148,9 +148,13 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 		}
 		cost := min(int64(len(in.In)), p.maxBytes) // a larger message takes the whole budget
 		if w.exclusive {
+			// The whole budget is free only once all earlier batches are acknowledged, and no later one fits beside it.
 			cost = p.maxBytes
 		}
-		if p.byteBudget.Acquire(ctx, cost) != nil || !p.trySubmit(w, cost) {
+		if err := p.byteBudget.Acquire(ctx, cost); err != nil {
+			return
+		}
+		if !p.trySubmit(w, cost) {
 			return
 		}
 	}
@@ -162,10 +166,12 @@ func (p *pipeline) trySubmit(w write, cost int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ended {
+		// The end marker is queued. A batch behind it would be appended, but never acknowledged.
 		return false
 	}
 	b, err := p.submit(w)
 	if err != nil {
+		// If the stream continued, later records would be appended without the refused ones before them.
 		p.endLocked(err)
 		return false
 	}
@@ -202,6 +208,7 @@ func (p *pipeline) endLocked(err error) {
 		return
 	}
 	p.ended = true
+	// The end waits behind the submitted batches, so that the client gets their acknowledgements before the error.
 	p.enqueueLocked(submission{err: err})
 }
 
@@ -215,7 +222,11 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *call.Sender) error {
 		}
 		batches = p.takeQueued(batches)
 		ended, err := p.settleAll(ctx, &out, batches)
-		if err = cmp.Or(out.flush(ctx), err); ended || err != nil {
+		// Flush also after an error. The client would otherwise apply that error to batches that were appended.
+		if err := out.flush(ctx); err != nil {
+			return err
+		}
+		if ended || err != nil {
 			return err
 		}
 	}
@@ -289,7 +300,7 @@ func (a *ackBuffer) add(ctx context.Context, ack []byte, cost int64) error {
 	return nil
 }
 
-// flush sends the gathered acknowledgements, and makes room for more batches.
+// flush sends the gathered acknowledgements, and frees their slots for more batches.
 func (a *ackBuffer) flush(ctx context.Context) error {
 	count := a.gathered.Count()
 	cost := a.cost
@@ -300,6 +311,7 @@ func (a *ackBuffer) flush(ctx context.Context) error {
 	if err := a.gathered.Flush(ctx, a.snd.Send); err != nil {
 		return err
 	}
+	// Release only after the send. A client that reads no acknowledgements could otherwise queue them without limit.
 	a.p.byteBudget.Release(cost)
 	for range count {
 		<-a.p.slots
@@ -313,6 +325,7 @@ func (a *ackBuffer) flush(ctx context.Context) error {
 func (p *pipeline) refuse(b submission, refusal error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// End the stream and compare under one lock, so that no batch is submitted after the comparison.
 	p.endLocked(refusal)
 	if p.count == b.number {
 		return refusal

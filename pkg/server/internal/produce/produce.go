@@ -46,8 +46,10 @@ func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
 	bytesLeft := entry.MaxBatchBytes
 	for at, group := range record.Groups(parts) {
 		if err := s.storeGroup(by, group, w.batch.Timestamp, bytesLeft); err != nil {
+			// A proxy's batch has the groups of many calls. Refusing the whole batch would fail all of them.
 			w.batch.Refuse(at, len(group), err)
 		}
+		// Refused records count too. The proxy has numbered them, so its next batch would otherwise be a gap.
 		for i := range group {
 			w.batch.Count += group[i].Count
 		}
@@ -70,13 +72,15 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, byt
 			return recorderr.Refusal("", err)
 		}
 		p.Records = stored
-		if err := storeKeyed(p, now); err != nil {
+		if err := storeKeyChange(p, now); err != nil {
 			return err
 		}
 	}
+	// Measure the stored form, since a record grows when it gets a timestamp.
 	if n := partBytes(group); n > bytesLeft {
 		return apierr.Invalid{Field: "records", Why: fmt.Sprintf("%d bytes, but the batch has space for only %d", n, bytesLeft)}
 	}
+	// Without this check, the permission to produce would be enough to finish another consumer's records.
 	return permitDone(by, group[0].Done)
 }
 

@@ -31,7 +31,7 @@ func (s *Service) parseSchedule(ctx context.Context, by call.Caller, in []byte) 
 	now := s.Clock.Await().Now
 	delay, delayErr := record.ParseDelay(in, now)
 	parts, err := record.ParseSchedule(in, s.MaxRecordBytes)
-	if err = cmp.Or(err, delayErr); err != nil {
+	if err := cmp.Or(err, delayErr); err != nil {
 		return write{}, recorderr.Refusal("", err)
 	}
 	w := s.prepareParts(by, parts)
@@ -60,6 +60,7 @@ func (s *Service) checkRetained(topic string, delay time.Duration) error {
 		age = time.Duration(s.Retention().GetAgeNanos())
 	}
 	if age > 0 && delay >= age && !t.Config.KeepUnfinished {
+		// The job would be acknowledged, and then deleted before any worker could receive it.
 		return apierr.Invalid{Field: "due", Why: fmt.Sprintf(
 			"the job is due in %s, but topic %q keeps records for only %s; schedule it earlier, or raise the retention period with logd topic set, which also has -keep-unfinished",
 			syntax.Duration(delay.Round(time.Second)), topic, syntax.Duration(age))}

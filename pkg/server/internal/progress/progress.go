@@ -124,6 +124,7 @@ func (t *Tracker) AwaitPosition(ctx context.Context, position record.Position, t
 func (t *Tracker) ConfirmLeader(ctx context.Context) error {
 	_, err := t.confirm(ctx)
 	if errors.As(err, new(apierr.Behind)) {
+		// No majority has confirmed this node in time. It may be deposed, so the caller must look for the leader.
 		return apierr.NotLeader{Term: t.replica.View().Term}
 	}
 	return err
@@ -151,6 +152,7 @@ func (t *Tracker) confirm(ctx context.Context) (ReadPoint, error) {
 	if errors.Is(err, errUnconfirmed) || errors.Is(err, context.DeadlineExceeded) {
 		err = t.BehindError()
 	}
+	// Count the changes after the confirmation. An earlier count could miss an acknowledged change.
 	return ReadPoint{position, t.topics.Changes()}, err
 }
 
@@ -165,6 +167,7 @@ func (t *Tracker) CatchUp(ctx context.Context, timeout time.Duration) error {
 	if err != nil || t.topics.Changes() >= point.TopicChanges {
 		return err
 	}
+	// A change of a topic takes no position. Without this wait, a read could miss a new topic, or find a deleted one.
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err = t.topics.WaitChanges(bounded, point.TopicChanges); err != nil && ctx.Err() == nil {
@@ -181,6 +184,7 @@ func (t *Tracker) linearize(ctx context.Context) (point ReadPoint, err error) {
 	}
 	ctx, cancel := withLinearizableTimeout(ctx)
 	defer cancel()
+	// Do waits for a request that begins after this call. An earlier request could miss an acknowledged record.
 	point, err = t.readIndexCalls.Do(ctx)
 	switch {
 	case err == nil:

@@ -60,6 +60,7 @@ func (r *Buffer) frameOf(pieces [][]byte, size int) *call.Frame {
 		return call.Response(slices.Concat(pieces...))
 	}
 	f := &call.Frame{Out: pieces, OutBuffer: r.buf}
+	// The frame owns the memory now. If Free returned it to the pool, another read could overwrite the queued message.
 	r.buf = nil
 	return f
 }
@@ -96,10 +97,12 @@ func (r *Buffer) Read(from *catalog.Catalog, t catalog.Topic, off record.Offset,
 			return nil, err
 		}
 		bytes += len(b.Records)
+		// The first batch passes at any size, or a reader could never get past a large one.
 		if len(batches) > 0 && bytes > limit {
 			break
 		}
 		if len(batches) > 0 && b.First != batches[len(batches)-1].Next() {
+			// Readers continue after the last batch, so they would skip or repeat records unnoticed.
 			return nil, fmt.Errorf("read from %d: batch at %d does not follow %d", off, b.First, batches[len(batches)-1].Next())
 		}
 		batches = append(batches, b)
@@ -114,16 +117,18 @@ func (r *Buffer) Read(from *catalog.Catalog, t catalog.Topic, off record.Offset,
 func trimBefore(g record.Batch, off record.Offset) (record.Batch, error) {
 	b := g
 	if b.IsHole() && b.Has(off) {
-		b.First, b.Position, b.Count = off, g.PositionOf(off), uint32(g.Next()-off)
+		b.First = off
+		b.Position = g.PositionOf(off)
+		b.Count = uint32(g.Next() - off)
 	}
 	for b.First < off && b.Count > 0 {
 		_, rest, err := record.Cut(b.Records)
 		if err != nil {
 			return b, err
 		}
-		b.First = b.First + 1
-		b.Position = b.Position + 1
-		b.Count = b.Count - 1
+		b.First++
+		b.Position++
+		b.Count--
 		b.Records = rest
 	}
 	if b.Count == 0 {

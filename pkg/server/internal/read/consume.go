@@ -26,8 +26,10 @@ const consumeBytes = 256 << 10
 // logRead returns the read that a request asks for.
 func (s *Service) logRead(by call.Caller, req *logv1.ConsumeRequest) readCall {
 	q := s.readDefault(by)
-	q.offset, q.linearizable = record.Offset(req.GetOffset()), req.GetLinearizable()
-	q.clean, q.withHoles = record.CleanSince(req.CleanOffset), req.GetWithHoles()
+	q.offset = record.Offset(req.GetOffset())
+	q.linearizable = req.GetLinearizable()
+	q.clean = record.CleanSince(req.CleanOffset)
+	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
 	return q
 }
@@ -38,8 +40,10 @@ func (s *Service) topicRead(by call.Caller, req *logv1.TopicConsumeRequest) (rea
 		return readCall{}, err
 	}
 	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
-	q.offset, q.linearizable = record.Offset(req.GetOffset()), req.GetLinearizable()
-	q.clean, q.withHoles = record.CleanSince(req.CleanOffset), req.GetWithHoles()
+	q.offset = record.Offset(req.GetOffset())
+	q.linearizable = req.GetLinearizable()
+	q.clean = record.CleanSince(req.CleanOffset)
+	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
 	return q, err
 }
@@ -85,6 +89,7 @@ func (s *Service) consumeOne(ctx context.Context, q *readCall) (*call.Frame, err
 	if err := r.reserveBriefly(ctx, 1); err != nil {
 		return nil, err
 	}
+	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
 	if err := by.Recheck(); err != nil {
 		return nil, err
 	}
@@ -123,13 +128,15 @@ func (s *Service) StreamTopic(req *logv1.TopicConsumeRequest, stream grpc.Server
 	return s.streamFrom(stream, q)
 }
 
-// SendHeld sends the records from a held cursor on, each with its done token, until ctx ends. If retention overtakes
+// SendCursor sends the records from a cursor's offset on, each with its done token, until ctx ends. If retention overtakes
 // the stream, it resumes at the lowest offset.
-func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Hold, req *logv1.TopicConsumeRequest) (err error) {
+func (s *Service) SendCursor(ctx context.Context, snd *call.Sender, h *dispatch.Hold, req *logv1.TopicConsumeRequest) (err error) {
 	q := readCall{s: s, by: call.CallerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
-	q.clean, q.withHoles = record.CleanSince(new(uint64(h.Clean))), req.GetWithHoles()
+	q.clean = record.CleanSince(new(uint64(h.Clean)))
+	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
-	done, skipped := h.At, h.Skipped
+	done := h.At
+	skipped := h.Skipped
 	respond := responder{extra: record.MaxDone, finish: func(to []byte, next record.Offset) []byte {
 		done.Offset = next
 		to = record.AppendDone(to, &done, skipped)
@@ -139,12 +146,14 @@ func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Ho
 	respond.beginBatch = func(b record.Batch) {
 		done.Epoch = h.At.Epoch
 		if !b.IsHole() {
+			// After disks were restored, a token without the check would fit another record at this offset.
 			done.Epoch ^= record.CheckOf(b.Timestamp)
 		}
 	}
 	for err == nil && ctx.Err() == nil {
 		err = s.sendNextRecords(ctx, snd, &q, respond)
 		if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(q.offset) < e.Lowest {
+			// The next response reports the count, or the client would lose these records unnoticed.
 			skipped += e.Lowest - uint64(q.offset)
 			q.offset = record.Offset(e.Lowest)
 			err = nil
@@ -185,6 +194,7 @@ func (s *Service) sendNextRecords(ctx context.Context, snd *call.Sender, q *read
 			batches, err = q.readForClient(ctx, &r, consumeBytes)
 		}
 		if err != nil {
+			// Await may now wait for the bucket, and other streams need the memory meanwhile.
 			r.Free()
 		}
 		return batches, err
@@ -194,6 +204,7 @@ func (s *Service) sendNextRecords(ctx context.Context, snd *call.Sender, q *read
 	}
 	q.by.Rates.ChargeStreamed(q.by.Principal, recordBytes(batches))
 	r.memory.Set(max(r.size, recordBytes(batches))) // what a slow reader makes the stream hold
+	// Advance before dropping the holes, or the stream would read a final hole forever.
 	q.offset = batches[len(batches)-1].Next()
 	if !q.withHoles {
 		batches = slices.DeleteFunc(batches, record.Batch.IsHole)
@@ -232,7 +243,8 @@ func (q *readCall) sendRecords(ctx context.Context, snd *call.Sender, batches []
 		for off, records := b.First, b.Records; off < b.Next(); off++ {
 			rec, rest, err := record.Cut(records)
 			if err != nil {
-				return cmp.Or(flush(), err)
+				flushErr := flush() // the records before the corrupt one are intact
+				return cmp.Or(flushErr, err)
 			}
 			size := times.ConsumeResponseSize(len(rec), off) + respond.extra
 			if err := makeSpace(size); err != nil {

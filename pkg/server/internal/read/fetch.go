@@ -48,7 +48,9 @@ func (s *Service) parseFetch(by call.Caller, in []byte, named bool) (f *fetchCal
 		return nil, recorderr.Refusal("", err)
 	}
 	f.readCall, err = s.readForProxy(by, &f.req, named)
-	f.id, f.offset, f.linearizable = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
+	f.id = f.req.GetTopicId()
+	f.offset = record.Offset(f.req.GetOffset())
+	f.linearizable = f.req.GetLinearizable()
 	f.withHoles = f.req.GetWithHoles()
 	return f, err
 }
@@ -84,6 +86,7 @@ func (s *Service) fetchOnce(ctx context.Context, f *fetchCall) (*call.Frame, err
 	if err := r.reserveBriefly(ctx, fetchBytes(f.req.GetMaxBytes())); err != nil {
 		return nil, err
 	}
+	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
 	if err := f.by.Recheck(); err != nil {
 		return nil, err
 	}
@@ -98,6 +101,7 @@ func (s *Service) nextFetchResponse(f *fetchCall, r *Buffer, count func(t *throt
 		return nil, err
 	}
 	if state.HasKeys && !f.withHoles {
+		// An older caller would take a tombstone for an empty value, and a hole for corruption.
 		batches = plainPrefix(batches)
 		if len(batches) == 0 {
 			return nil, RefuseOldReader(f.name, f.offset)
@@ -181,6 +185,7 @@ func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCal
 		cancel()
 	}
 	if !canSend {
+		// A proxy takes a silent node for a failed one.
 		return snd.Send(&call.Frame{Out: f.response(nil)})
 	}
 	out, err := s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeStreamed)

@@ -64,21 +64,25 @@ func (s *Service) parseKey(by call.Caller, in *call.Frame, history bool) (*keyCa
 	var err error
 	if history {
 		r := new(logv1.ReadKeyRequest)
-		req, err = r, in.Decode(r)
+		req = r
+		err = in.Decode(r)
 		k.query = catalog.KeyQuery{
 			From: record.Offset(r.GetOffset()), WithDeleted: r.GetWithDeleted(),
 			MaxRecords: int(min(cmp.Or(r.GetLimit(), keyPageRecords), keyPageRecords)), MaxBytes: keyPageBytes,
 		}
 	} else {
 		r := new(logv1.GetKeyRequest)
-		req, err = r, in.Decode(r)
+		req = r
+		err = in.Decode(r)
 		k.query = catalog.KeyQuery{OnlyNewest: true, ScanBefore: record.Offset(r.GetScanBefore())}
 	}
 	if err != nil {
 		return nil, err
 	}
 	k.readCall, err = s.readTopic(by, req.GetTopic(), req.GetTopicId())
-	k.query.Key, k.query.Patience, k.linearizable = req.GetKey(), pack.NoWait, req.GetLinearizable()
+	k.query.Key = req.GetKey()
+	k.query.Patience = pack.NoWait
+	k.linearizable = req.GetLinearizable()
 	k.withTimes = req.GetWithTimes()
 	return &k, cmp.Or(err, record.CheckKey(req.GetKey()))
 }
@@ -99,6 +103,7 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	if err := r.reserveBriefly(ctx, k.query.MaxBytes+record.MaxBytes); err != nil {
 		return nil, err
 	}
+	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
 	if err := k.by.Recheck(); err != nil {
 		return nil, err
 	}
@@ -108,12 +113,18 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	})
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
-		return nil, cmp.Or(k.lookup(ctx), k.s.Progress.BehindError())
+		// The topic has vanished since the call opened it. Only lookup can tell a deletion from a node that is behind.
+		if err := k.lookup(ctx); err != nil {
+			return nil, err
+		}
+		return nil, k.s.Progress.BehindError()
 	case errors.Is(err, catalog.ErrNotIndexed), errors.Is(err, catalog.ErrKeyFile):
+		// The key may exist, so the response must not say that it is absent.
 		return nil, apierr.NotRead{Why: call.ExplainLookup(k.name, err)}
 	case err != nil:
 		return nil, err
 	}
+	// Scanned bytes count, or a search for absent keys could read the whole topic at no cost.
 	k.by.Rates.ChargeRead(k.by.Principal, max(recordBytes(k.page.Records), k.page.Scanned))
 	return k.encode()
 }

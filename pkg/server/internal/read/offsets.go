@@ -117,6 +117,7 @@ func (s *Service) awaitOwnTerm(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-timeout:
+			// The caller retries after DRAINING. A response could report an end below acknowledged records.
 			return apierr.Draining{}
 		case <-s.Streams.Stopping():
 			return apierr.Draining{}

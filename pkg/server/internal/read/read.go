@@ -55,7 +55,7 @@ type readCall struct {
 	name         string
 	id           uint64        // the id that the topic must have; 0: any, until the first lookup
 	offset       record.Offset // to read next
-	linearizable bool          // linearizable: once opened, this node has caught up and may respond like the leader
+	linearizable bool          // once opened, this node has caught up and may respond like the leader
 	// positions is true if the caller counts in positions. Other callers see the topic as the whole log. So the
 	// progress that a caller sends or receives is a position or an offset, depending on the caller's version, and
 	// stays a plain uint64.
@@ -121,6 +121,7 @@ func (q *readCall) open(ctx context.Context, seen uint64, timeout time.Duration)
 		}
 	}
 	if q.positions {
+		// Without this wait, a client that moves to a slower node would see the log go back.
 		timeout, err = q.s.Progress.AwaitPosition(ctx, record.Position(seen), timeout)
 		if err != nil {
 			return 0, err
@@ -155,9 +156,11 @@ func (q *readCall) lookupLocal() error {
 	case err != nil:
 		return err
 	case q.id != 0 && t.ID != q.id:
+		// The name belongs to another topic, whose offsets mean other records.
 		return catalog.ErrNotFound
 	}
-	q.topic, q.id = t, t.ID
+	q.topic = t
+	q.id = t.ID // from now on, a recreated topic ends the read
 	return nil
 }
 
@@ -165,7 +168,12 @@ func (q *readCall) lookupLocal() error {
 func (q *readCall) awaitTopic(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for changed := q.s.Catalog.Changed(); q.lookupLocal() != nil; changed = q.s.Catalog.Changed() {
+	for {
+		// Take the channel before the lookup, or a creation between the two would go unnoticed.
+		changed := q.s.Catalog.Changed()
+		if q.lookupLocal() == nil {
+			return
+		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -180,7 +188,10 @@ func (q *readCall) awaitTopic(ctx context.Context, timeout time.Duration) {
 func (q *readCall) lookup(ctx context.Context) error {
 	err := q.lookupLocal()
 	if errors.Is(err, catalog.ErrNotFound) && !q.linearizable {
-		if q.failsOver && !q.s.Replica.View().IsLeader || q.s.Progress.CatchUp(ctx, progress.LinearizableTimeout) != nil {
+		if q.failsOver && !q.s.Replica.View().IsLeader {
+			return cmp.Or(context.Cause(ctx), q.s.Progress.BehindError())
+		}
+		if err := q.s.Progress.CatchUp(ctx, progress.LinearizableTimeout); err != nil {
 			return cmp.Or(context.Cause(ctx), q.s.Progress.BehindError())
 		}
 		err = q.lookupLocal()
@@ -240,10 +251,15 @@ func (q *readCall) checkPastEnd(ctx context.Context, off record.Offset) error {
 		cancel()
 		authoritative = err == nil
 	}
-	if err := q.lookup(ctx); err != nil || off < q.topic.Next || aboveNext && off == q.topic.Next {
+	// Look again. The end from before the confirmation may lack records that were acknowledged before the call.
+	if err := q.lookup(ctx); err != nil {
 		return err
 	}
+	if off < q.topic.Next || aboveNext && off == q.topic.Next {
+		return nil
+	}
 	if !authoritative {
+		// OUT_OF_RANGE would tell the caller that a record does not exist, although the cluster may have it.
 		return q.s.Progress.BehindError()
 	}
 	return q.s.Catalog.OutOfRange(q.topic, off)
@@ -256,7 +272,8 @@ func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leade
 	if off < q.topic.Next {
 		return nil
 	}
-	if (q.linearizable || q.s.Replica.View().IsLeader) && (off > q.topic.Next || !leaderWaits) {
+	knowsEnd := q.linearizable || q.s.Replica.View().IsLeader
+	if knowsEnd && (off > q.topic.Next || !leaderWaits) {
 		if err := q.checkPastEnd(ctx, off); err != nil {
 			return err
 		}
@@ -293,7 +310,11 @@ func awaitPack[T record.Offset | []record.Batch](ctx context.Context, q *readCal
 	const pause = 50 * time.Millisecond
 	for waited := time.Duration(0); ; waited += pause {
 		got, err := read()
-		if q.failsOver || !errors.Is(err, pack.ErrMissing) || pack.InBucket(err) != nil || waited >= packWait || wait.Sleep(ctx, pause) != nil {
+		awaitsPeer := errors.Is(err, pack.ErrMissing) && pack.InBucket(err) == nil
+		if q.failsOver || !awaitsPeer || waited >= packWait {
+			return got, err
+		}
+		if wait.Sleep(ctx, pause) != nil {
 			return got, err
 		}
 	}
@@ -318,6 +339,7 @@ func (q *readCall) readForClient(ctx context.Context, r *Buffer, limit int) ([]r
 	return awaitPack(ctx, q, func() ([]record.Batch, error) {
 		batches, state, err := q.read(r, limit)
 		if err == nil && !q.clean.Admit(q.offset, state) {
+			// Compaction may have removed tombstones that this reader has not seen. It would keep deleted keys for good.
 			return nil, apierr.TombstonesMissed{Topic: q.name, Offset: uint64(q.offset)}
 		}
 		return batches, err

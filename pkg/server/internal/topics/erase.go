@@ -58,7 +58,8 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 	purge, err := s.Replica.Erase(ctx, name, erase)
 	if errors.Is(err, replica.ErrTooManyErasures) {
 		return nil, apierr.Overloaded{RetryAfter: time.Second, Why: err.Error(), Limit: "erasures"}
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	return &logv1.EraseResponse{ErasureId: purge, ClusterId: s.Progress.ClusterID(), HasDeadLetters: s.mayHaveLetters(name)}, nil
@@ -69,7 +70,8 @@ func (s *Service) deleteKey(ctx context.Context, req *logv1.EraseRequest) (*logv
 	by, err := call.CallerOf(ctx).Permit(req.GetTopic())
 	if err != nil {
 		return nil, err
-	} else if len(req.GetRanges()) > 0 {
+	}
+	if len(req.GetRanges()) > 0 {
 		return nil, apierr.Invalid{Field: "delete_key", Why: "it excludes ranges; make two calls"}
 	}
 	by.Audit("topic", req.GetTopic(), "tombstones", 1)
@@ -79,6 +81,7 @@ func (s *Service) deleteKey(ctx context.Context, req *logv1.EraseRequest) (*logv
 	}
 	result, err := pending.Wait(ctx)
 	if err != nil {
+		// The tombstone was submitted, and may still commit.
 		return nil, call.OutcomeError(err)
 	} else if err := result.Parts[0].Err; err != nil {
 		return nil, err

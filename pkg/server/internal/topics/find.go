@@ -45,7 +45,8 @@ func (s *Service) findAtLeader(ctx context.Context, name string) (catalog.Topic,
 	t, err := s.Catalog.Find(name)
 	if errors.Is(err, catalog.ErrNotFound) {
 		return t, nil, apierr.TopicNotFound{Topic: name}
-	} else if err != nil {
+	}
+	if err != nil {
 		return t, nil, err
 	}
 	s.Catalog.LearnFloors(ctx, floorWait, t)

@@ -21,6 +21,7 @@ func (s *Service) describeLetters(ctx context.Context, req *logv1.GetErasureRequ
 	if req.GetErasureId() != 0 {
 		return nil, apierr.Invalid{Field: "topic", Why: "it excludes erasure_id; make two calls"}
 	}
+	// A stale node could miss a topic of dead letters, and the erasure would leave the copies there.
 	if err := s.Progress.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
@@ -44,7 +45,8 @@ func (s *Service) findLetters(name string) (*logv1.DeadLetters, error) {
 		t, err := s.Catalog.Find(name)
 		if errors.Is(err, catalog.ErrNotFound) {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		letters.HadRecords = letters.HadRecords || t.Next > 0

@@ -78,6 +78,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	var queues jobs.Tables
 	for _, q := range s.Catalog.QueuesOf(t.Name) {
+		// The state machine keeps changing the table while the count waits for lookups.
 		queues = append(queues, q.Jobs.Clone())
 	}
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
@@ -114,13 +115,14 @@ func (e *expiry) firstKept(ctx context.Context) record.Offset {
 	cutoff := e.now.Add(-e.age).UnixNano()
 	offset, err := pack.Await(ctx, countTimeout, func() (record.Offset, error) { return e.catalog.OffsetAt(e.topic, cutoff) })
 	if err != nil {
+		// In doubt, count every record as lost. A low count would make a harmful change look safe.
 		e.hasGuessed = true
 		return e.topic.Next
 	}
 	if offset == e.topic.Next || e.isKept(ctx, offset) {
 		return offset
 	}
-	// The search has stopped at a stamp from the future, in any topic. Retention passes those.
+	// The search has stopped at a stamp from the future, in any topic. Retention passes such stamps.
 	e.hasGuessed = true
 	expired := sort.Search(int(e.topic.Next-offset), func(i int) bool { return e.isKept(ctx, offset+record.Offset(i)) })
 	return offset + record.Offset(expired)

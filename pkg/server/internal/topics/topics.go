@@ -106,6 +106,7 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 	case isManager:
 		creator = 0 // only here: a manager's produce to a misspelt name still obeys topics.create
 	case config.NonZero() != 0:
+		// Settings decide which records are deleted, so the permission to produce is not enough.
 		return nil, by.Deny(fmt.Errorf("setting %s of topic %q needs the permission manage for "+
 			"both the principal and its proxy, or the permission admin on a node", config.NonZero(), name))
 	}
@@ -132,6 +133,7 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 	switch {
 	case err != nil:
 	case fields == 0:
+		// No entry proves that this node leads, and a deposed leader would describe a stale topic.
 		err = s.Progress.ConfirmLeader(ctx)
 	default:
 		by.Audit(config.LogPairs(fields, "topic", name)...)

@@ -16,17 +16,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// damagedIndex is a log of one record, whose index is corrupt until a certain time.
-type damagedIndex struct {
+// corruptIndex is a log of one record, whose index is corrupt until a certain time.
+type corruptIndex struct {
 	catalog.Log
 	repaired time.Time
 }
 
-func (damagedIndex) Visible() uint64         { return 1 }
-func (damagedIndex) Lowest() uint64          { return 0 }
-func (damagedIndex) BytesBelow(uint64) int64 { return 0 }
+func (corruptIndex) Visible() uint64         { return 1 }
+func (corruptIndex) Lowest() uint64          { return 0 }
+func (corruptIndex) BytesBelow(uint64) int64 { return 0 }
 
-func (d damagedIndex) SeekChain(commitlog.Chain, uint64) (offset, bytes uint64, err error) {
+func (d corruptIndex) SeekChain(commitlog.Chain, uint64) (offset, bytes uint64, err error) {
 	if time.Now().Before(d.repaired) {
 		err = new(commitlog.CorruptError)
 	}
@@ -52,7 +52,7 @@ func TestADescriptionOfATopicWaitsForTheRepairOfTheIndex(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				began := time.Now()
-				s := &Service{Catalog: catalog.New(damagedIndex{repaired: began.Add(tc.repair)})}
+				s := &Service{Catalog: catalog.New(corruptIndex{repaired: began.Add(tc.repair)})}
 				s.Catalog.Load(m)
 				ctx, cancel := context.WithTimeout(t.Context(), tc.deadline)
 				defer cancel()
