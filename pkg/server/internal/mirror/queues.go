@@ -82,7 +82,8 @@ func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.
 	page.Topics = append(page.Topics, t)
 	w.topic = t
 	for _, c := range consumers {
-		if c.Queue && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
+		// A cursor has no table. Neither has a queue while a restarted Raft replays entries from before the switch.
+		if c.Jobs != nil && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
 			w.writeQueue(c, t)
 			continue
 		}

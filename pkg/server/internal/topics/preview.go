@@ -78,6 +78,9 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	var queues jobs.Tables
 	for _, q := range s.Catalog.QueuesOf(t.Name) {
+		if q.Jobs == nil {
+			continue // Raft has restarted during the call, and replays entries from before the switch
+		}
 		// The state machine keeps changing the table while the count waits for lookups.
 		queues = append(queues, q.Jobs.Clone())
 	}
