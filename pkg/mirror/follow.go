@@ -250,7 +250,8 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 	}
 	// Bind before copying. The target refuses records without a copy, and must learn of a compaction first (R9).
 	for chunk := range slices.Chunk(bindings, maxChangeItems) {
-		if refusal, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Bindings: chunk}); err != nil {
+		refusal, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Bindings: chunk})
+		if err != nil {
 			return err
 		}
 		if refusal != "" {
