@@ -127,8 +127,7 @@ linters:
       # programs and test drivers.
       - { path: "_test\\.go$|test/[a-z]+\\.go$", linters: [forbidigo], text: "time\\." }
       - { path: "^test/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print|`print|time\\." }
-      - { path: "^(cmd|examples|tools)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
-      - { path: "^internal/cli/", linters: [forbidigo], text: "fmt\\.Print" }
+      - { path: "^(cmd/(logd|logproxy)|examples|tools)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
       # The rules for input apply to the code that takes it from users.
       - { path-except: "^(cmd|config|internal/(cli|recordjson)|pkg/proxy/httpdoor)/", linters: [forbidigo], text: "with internal/syntax" }
       - { path: "_test\\.go$|test(util)?/|^(examples|tools)/", linters: [forbidigo], text: "with internal/(syntax|files)" }

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/backup"
+	"github.com/logd-io/logd/cmd/internal/inspect"
+	"github.com/logd-io/logd/cmd/internal/recovery"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/backup"
-	"github.com/logd-io/logd/internal/cli/inspect"
-	"github.com/logd-io/logd/internal/cli/recovery"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/offline"
 )

@@ -17,12 +17,12 @@ import (
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/testutil/exporttest"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 // fakeBackupNode is a fake node for backups. The test supplies its answers.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/testutil/exporttest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -19,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 func TestABackupKeepsJobsInEveryState(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/loadgen"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/loadgen"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/loadgen"
+	"github.com/logd-io/logd/cmd/internal/loadgen"
 	"github.com/logd-io/logd/internal/testutil"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/inspect"
-	"github.com/logd-io/logd/internal/cli/recovery"
+	"github.com/logd-io/logd/cmd/internal/inspect"
+	"github.com/logd-io/logd/cmd/internal/recovery"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/replica/bucket"

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/consume"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/sample"
+	"github.com/logd-io/logd/internal/sample"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/replica/election"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/logd-io/logd/cmd/internal/provision"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/provision"
 )
 
 func initCommand() cli.Command {

@@ -16,10 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/cmd/internal/provision"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
-	"github.com/logd-io/logd/internal/cli/provision"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/offline"
 )

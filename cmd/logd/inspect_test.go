@@ -17,9 +17,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/cli/backup"
+	"github.com/logd-io/logd/cmd/internal/backup"
+	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/internal/cli/clitest"
-	"github.com/logd-io/logd/internal/cli/inspect"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/record"

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/consume"
+	"github.com/logd-io/logd/cmd/internal/produce"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/consume"
-	"github.com/logd-io/logd/internal/cli/produce"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/logd-io/logd/cmd/internal/provision"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/provision"
 )
 
 func kubernetesSecretsCommand() cli.Command {

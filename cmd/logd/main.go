@@ -6,8 +6,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/nodes"
 	"github.com/logd-io/logd/internal/rpc/tunnel"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"

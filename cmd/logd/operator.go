@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/nodes"
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/inspect"
 )
 
 // positionWord returns the word for the number of a record in the whole log. Without topics that

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/produce"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/produce"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/standalone"
+	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/standalone"
-	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

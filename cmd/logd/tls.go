@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/provision"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/provision"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )

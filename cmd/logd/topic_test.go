@@ -20,13 +20,13 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/testutil/exporttest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 // shell runs command lines in an environment.

@@ -5,9 +5,9 @@ import (
 	"flag"
 	"fmt"
 
+	"github.com/logd-io/logd/cmd/internal/nodes"
+	"github.com/logd-io/logd/cmd/internal/standalone"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/nodes"
-	"github.com/logd-io/logd/internal/cli/standalone"
 )
 
 type upgradeResult struct {

@@ -5,9 +5,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/pkg/replica/datadir"

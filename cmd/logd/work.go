@@ -6,8 +6,8 @@ import (
 	"flag"
 	"strconv"
 
+	"github.com/logd-io/logd/cmd/internal/worker"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/worker"
 	"github.com/logd-io/logd/internal/syntax"
 )
 

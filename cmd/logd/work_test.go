@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/worker"
+	"github.com/logd-io/logd/cmd/internal/worker"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 	"github.com/logd-io/logd/pkg/record"

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/proxy"
 )
 

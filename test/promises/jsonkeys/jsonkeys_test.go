@@ -18,7 +18,7 @@ import (
 
 // checkedDirs has patterns for the folders whose types are encoded as JSON for users and other programs.
 var checkedDirs = []string{
-	"cmd/logd", "cmd/logproxy", "internal/cli", "internal/cli/*",
+	"cmd/logd", "cmd/logproxy", "cmd/internal/*", "internal/cli",
 	"pkg/agent", "pkg/proxy", "pkg/telemetry", "internal/observe/events", "internal/observe/adminpage",
 }
 

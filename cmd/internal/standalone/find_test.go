@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/nodes"
 	"github.com/logd-io/logd/pkg/replica"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/cli/consume"
+	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"

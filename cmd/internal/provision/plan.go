@@ -15,8 +15,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/logd-io/logd/cmd/internal/standalone"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/standalone"
 	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"

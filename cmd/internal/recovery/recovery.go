@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/replica/datadir"

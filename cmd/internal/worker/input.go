@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/logd-io/logd/internal/cli/consume"
+	"github.com/logd-io/logd/cmd/internal/consume"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )

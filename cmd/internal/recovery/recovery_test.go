@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
