@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/net/lookup"
@@ -71,9 +72,9 @@ agent -config /etc/logd -log-level debug`,
 					return err
 				}
 				if conf.Admin.PProf {
-					cli.ResumeHeapProfile()
+					daemon.ResumeHeapProfile()
 				}
-				return asFatal(cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) }))
+				return asFatal(daemon.RunAgent(ctx, env, func() (daemon.Service, error) { return agentService(ctx, from, conf, build, env) }))
 			}
 		},
 	}
@@ -92,13 +93,13 @@ func asFatal(err error) error {
 
 // agentService opens the node with conf and returns it as a service. A reload reads the same configuration sources
 // again.
-func agentService(ctx context.Context, from config.From, conf config.Node, build telemetry.Build, env cli.Env) (cli.Service, error) {
+func agentService(ctx context.Context, from config.From, conf config.Node, build telemetry.Build, env cli.Env) (daemon.Service, error) {
 	load := func() (config.Node, error) { return config.LoadNode(from) }
 	a, err := openAgent(ctx, conf, load, build, env)
 	if err != nil {
-		return cli.Service{}, err
+		return daemon.Service{}, err
 	}
-	return cli.Service{
+	return daemon.Service{
 		Title: "logd agent running!", Facts: agentFacts(conf, build, a), Process: a, DrainTimeout: conf.DrainTimeout,
 		Reload: func() error {
 			_, err := a.Reload(load)
@@ -108,7 +109,7 @@ func agentService(ctx context.Context, from config.From, conf config.Node, build
 }
 
 func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, error), build telemetry.Build, env cli.Env) (*agent.Agent, error) {
-	tel, err := cli.StartTelemetry(env, "logd", build, conf.LogLevel, conf.LogFormat)
+	tel, err := daemon.StartTelemetry(env, "logd", build, conf.LogLevel, conf.LogFormat)
 	if err != nil {
 		return nil, err
 	}
@@ -118,17 +119,17 @@ func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, 
 	for _, doubt := range agent.PolicyWarnings(conf) {
 		tel.Logger.Warn(agent.PolicyWarningMessage, "policy", doubt)
 	}
-	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, tel.Logger.Warn); err != nil {
+	if err := daemon.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, tel.Logger.Warn); err != nil {
 		return nil, err
 	}
-	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "gossip_advertise_addr", conf.GossipAdvertiseAddr, tel.Logger.Warn); err != nil {
+	if err := daemon.AwaitHost(ctx, env, new(lookup.Resolver), "gossip_advertise_addr", conf.GossipAdvertiseAddr, tel.Logger.Warn); err != nil {
 		return nil, err
 	}
 	tracing, err := tel.OpenTracing(conf.Telemetry.OTLPEndpoint, conf.Telemetry.SampleRatio)
 	if err != nil {
 		return nil, err
 	}
-	defer cli.ExtendStartTimeout(env, "reading the log in "+conf.DataDir)()
+	defer daemon.ExtendStartTimeout(env, "reading the log in "+conf.DataDir)()
 	return agent.Open(conf, agent.Deps{Logger: tel.Logger, Registry: tel.Registry, Tracing: tracing, Version: build.Version, Load: load})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/cmd/internal/bucketcheck"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -53,7 +54,7 @@ func TestBucketCheck(t *testing.T) {
 
 	server.SetFault(nil)
 	put(bucket.ConflictName)
-	var result bucketCheck
+	var result bucketcheck.Result
 	require.NoError(t, json.Unmarshal([]byte(sh.exitsWith(1, "bucket check -format json").stdout), &result))
 	require.True(t, result.HasConflict && !result.IsOK, result)
 	require.Contains(t, result.Error, "Stop all but one")

@@ -3,8 +3,8 @@ package main
 import (
 	"context"
 	"flag"
-	"fmt"
 
+	"github.com/logd-io/logd/cmd/internal/erasure"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -26,33 +26,20 @@ by up to 2h, which counts only if you give -wait-timeout.` + manageHelp,
 			c := &eraseCall{topicCall: topicFlags(fs, env, cli.SidecarOrNode)}
 			c.waitTimeoutFlag(fs, "all members")
 			return func(ctx context.Context, args []string) error {
-				c.hasOwnTimeout = cli.IsSet(fs, "wait-timeout")
+				c.HasOwnTimeout = cli.IsSet(fs, "wait-timeout")
 				return c.compact(ctx, args)
 			}
 		},
 	}
 }
 
-// compact is an erasure of no records.
 func (c *eraseCall) compact(ctx context.Context, args []string) error {
 	t, err := c.call(ctx, args, (*client.Topic).Describe)
 	if err != nil {
 		return err
 	}
-	leader, err := c.connect.DialLeader()
-	if err != nil {
+	if err := erasure.Compact(ctx, c.env, c.connect, t, c.Options); err != nil {
 		return err
-	}
-	defer leader.Close()
-	leader.LearnServers(ctx)
-	e := c.newErasure(leader)
-	started, err := e.cluster.Compact(ctx, t.GetName(), t.GetId())
-	if err != nil {
-		return err
-	}
-	e.ID = started.GetErasureId()
-	if err := c.waitForDisks(ctx, e); err != nil {
-		return fmt.Errorf("the compaction continues, and %w", err)
 	}
 	return c.show("Compacted topic", (*client.Topic).Describe)(ctx, args)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/logd-io/logd/cmd/internal/queuejobs"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -57,6 +58,10 @@ func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func
 
 // title returns the consumer's name for the first line of a result.
 func (c *consumerCall) title() string { return c.Name + " of topic " + c.Topic }
+
+func (c *consumerCall) queue() queuejobs.Queue {
+	return queuejobs.Queue{Connect: c.connect, Topic: c.Topic, Name: c.Name}
+}
 
 // atLeader runs the callback with a client for the consumer's topic, connected to a proxy or the leader.
 func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *client.Topic) error) error {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/cmd/internal/dev"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -130,7 +131,7 @@ func TestDevConsole(t *testing.T) {
 	var out testutil.Log
 	keys := make(chan byte)
 	done := make(chan error, 1) // 1: run's result
-	go func() { done <- (&console{out: &out, cluster: c}).run(ctx, keys) }()
+	go func() { done <- (&dev.Console{Out: &out, Cluster: c}).Run(ctx, keys) }()
 	press := func(key byte, want string) {
 		keys <- key
 		require.Eventually(t, func() bool { return strings.Contains(out.String(), want) }, testTimeout, 10*time.Millisecond, "%s", want)
@@ -187,7 +188,7 @@ func TestDevWithoutATerminal(t *testing.T) {
 	var out, errs testutil.Log
 	done := make(chan error, 1) // 1: dev's result
 	go func() {
-		done <- dev(ctx, cli.Env{Stdin: strings.NewReader("q"), Stdout: &out, Stderr: &errs}, devOptions(t), true)
+		done <- runDev(ctx, cli.Env{Stdin: strings.NewReader("q"), Stdout: &out, Stderr: &errs}, devOptions(t), true)
 	}()
 	require.Eventually(t, func() bool {
 		return strings.Contains(out.String(), "grpcurl") || len(done) > 0
@@ -217,7 +218,7 @@ func TestDevPrintsAbsolutePaths(t *testing.T) {
 	require.NoError(t, os.Mkdir("kept/node2", 0o700))
 	done := make(chan error, 1) // 1: dev's result
 	go func() {
-		done <- dev(ctx, cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs}, opt, false)
+		done <- runDev(ctx, cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs}, opt, false)
 	}()
 	require.Eventually(t, func() bool { return strings.Contains(out.String(), "list-peers") || len(done) > 0 }, testTimeout, 10*time.Millisecond)
 	require.Contains(t, out.String(), " -ca-cert "+cwd+"/kept/tls/ca.pem")

@@ -4,14 +4,10 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"slices"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/rpc/jobrange"
 	"github.com/logd-io/logd/internal/syntax"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // changeJobsHelp ends the help of the commands that change jobs.
@@ -40,7 +36,7 @@ their jobs. On a terminal, the command asks first.` + changeJobsHelp,
 				if err := c.ask(*yes, "This cancels %d of the jobs of queue %s.", len(offsets), c.title()); err != nil {
 					return err
 				}
-				n, err := c.change(ctx, (*client.Queue).Cancel, offsets)
+				n, err := c.queue().Cancel(ctx, offsets)
 				if err != nil {
 					return err
 				}
@@ -63,7 +59,7 @@ func queueRunCommand() cli.Command {
 				if len(offsets) == 0 {
 					return errNoOffsets
 				}
-				n, err := c.change(ctx, (*client.Queue).RunNow, offsets)
+				n, err := c.queue().RunNow(ctx, offsets)
 				if err != nil {
 					return err
 				}
@@ -100,49 +96,25 @@ queue redrive -topic orders -n 1 mail`,
 				case cli.IsSet(fs, "n"):
 					return cli.Usagef("give either -n or offsets")
 				}
-				return c.redriveChosen(ctx, offsets)
+				n, err := c.queue().RedriveChosen(ctx, offsets)
+				if err != nil {
+					return err
+				}
+				defer c.warnOfUnchanged(offsets, n, "not dead")
+				return c.writeRedriven(client.Redriven{InPlace: n})
 			})
 		},
 	}
 }
 
-// redriveChosen leaves out the jobs that are not dead, so that a wrong offset does not run a scheduled job early.
-func (c *consumerCall) redriveChosen(ctx context.Context, offsets []uint64) error {
-	var dead []uint64
-	for j, err := range c.jobs(ctx, logv1.JobState_JOB_STATE_DEAD, offsets[0]) {
-		if err != nil {
-			return err
-		}
-		if i, found := slices.BinarySearch(offsets, j.GetOffset()); found {
-			dead = append(dead, j.GetOffset())
-		} else if i == len(offsets) {
-			break
-		}
-	}
-	n, err := c.change(ctx, (*client.Queue).RunNow, dead)
-	if err != nil {
-		return err
-	}
-	defer c.warnOfUnchanged(offsets, n, "not dead")
-	return c.writeRedriven(client.Redriven{InPlace: n})
-}
-
 func (c *consumerCall) redriveAll(ctx context.Context, limit uint64) error {
-	if _, err := c.connect.Queues(ctx, c.Topic); err != nil { // fail early: RedriveDead would keep retrying a wrong address
-		return err
-	}
-	leader, err := c.connect.DialLeader()
-	if err != nil {
-		return err
-	}
-	defer leader.Close()
 	progress := cli.ShowCounter(c.env, "redriving", "dead jobs")
-	sent, err := leader.Topic(c.Topic).Queue(c.Name).RedriveDead(ctx, client.RedriveOptions{Limit: limit, Progress: progress.Store})
+	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{Limit: limit, Progress: progress.Store})
 	progress.Stop()
 	if err != nil {
-		return fmt.Errorf("%w (dead letters sent back: %d)", err, sent.Total())
+		return err
 	}
-	if dead, err := leader.Topic(c.Topic + record.DeadSuffix).Describe(ctx); err == nil && dead.GetLowest() > 0 {
+	if dead.GetLowest() > 0 {
 		fmt.Fprintf(c.env.Stderr, "Retention has deleted the first %d records of %s, whether they were sent back or not. To keep dead letters longer: logd topic set -retain-age\n",
 			dead.GetLowest(), dead.GetName())
 	}
@@ -175,7 +147,7 @@ queue purge -topic orders -before 2h -yes mail`,
 				if err != nil {
 					return err
 				}
-				q, end, err := c.locate(ctx, at)
+				q, end, err := c.queue().Locate(ctx, at)
 				if err != nil {
 					return err
 				}
@@ -219,45 +191,19 @@ queue rewind -topic orders -to earliest -yes mail`,
 }
 
 func (c *consumerCall) rewindQueue(ctx context.Context, to syntax.Start, yes bool) error {
-	q, offset, err := c.locate(ctx, to)
+	q, offset, err := c.queue().Locate(ctx, to)
 	if err != nil {
 		return err
 	}
 	if err := c.ask(yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), offset); err != nil {
 		return err
 	}
-	err = c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		q, err = jobrange.Rewind(ctx, jobrange.Over(leader.Conn()), c.Topic, c.Name, offset, to.Exact)
-		return err
-	})
+	q, err = c.queue().Rewind(ctx, offset, to.Exact)
 	if err != nil {
 		return err
 	}
 	defer warnOfLoss(c.env, q)
 	return writeQueue(c.env.Stdout, *c.format, "Rewound queue "+c.title(), q)
-}
-
-// locate returns the queue, and the offset of a point. A command fixes that offset before it asks, so that it does
-// what the user has confirmed.
-func (c *consumerCall) locate(ctx context.Context, at syntax.Start) (q *logv1.Queue, offset uint64, _ error) {
-	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
-		q, err = t.Queue(c.Name).Describe(ctx)
-		return err
-	})
-	if err != nil {
-		return nil, 0, err
-	}
-	point, err := locateJobs(ctx, c.connect, c.Topic, at)
-	return q, point.Offset, err
-}
-
-// locateJobs asks the leader for a point in a topic, as its queues see it.
-func locateJobs(ctx context.Context, connect *cli.Connect, topic string, at syntax.Start) (point jobrange.Point, err error) {
-	err = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		point, err = jobrange.Locate(ctx, jobrange.Over(leader.Conn()), topic, at)
-		return err
-	})
-	return point, err
 }
 
 // ask makes a user on a terminal confirm a warning, unless the command has -yes.
@@ -266,19 +212,6 @@ func (c *consumerCall) ask(yes bool, warning string, args ...any) error {
 		return nil
 	}
 	return confirm(c.env, *c.format, fmt.Sprintf(warning, args...), c.Name)
-}
-
-// change calls a method of the queue, and returns how many jobs it has changed.
-func (c *consumerCall) change(ctx context.Context, method func(*client.Queue, context.Context, ...uint64) (uint64, error), offsets []uint64) (total uint64, err error) {
-	err = c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
-		n, err := method(t.Queue(c.Name), ctx, offsets...)
-		total += n
-		return err
-	})
-	if err != nil && total > 0 {
-		err = fmt.Errorf("%w (jobs changed: %d)", err, total)
-	}
-	return total, err
 }
 
 // warnOfUnchanged reports jobs that a command has ignored. They are no error, so that the command is idempotent.

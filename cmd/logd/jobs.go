@@ -14,8 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -64,7 +62,7 @@ func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
 	}
 	var next *logv1.Job
 	err := write(c.env.Stdout, func(yield func(*logv1.Job, error) bool) {
-		for j, err := range c.jobs(ctx, f.State, f.From) {
+		for j, err := range c.queue().Jobs(ctx, f.State, f.From) {
 			if left == 0 {
 				next = j
 				return
@@ -79,40 +77,6 @@ func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
 		warnf(c.env)("more jobs follow: continue with -from %d, or list all with -n 0", next.GetOffset())
 	}
 	return err
-}
-
-// jobs yields the jobs in a state from an offset on. It fetches them in pages, so that -timeout limits neither the length of
-// the list nor the time that its reader takes.
-func (c *consumerCall) jobs(ctx context.Context, state logv1.JobState, from uint64) iter.Seq2[*logv1.Job, error] {
-	const pageJobs, pageBytes = 1000, 4 << 20
-	return func(yield func(*logv1.Job, error) bool) {
-		for more := true; more; {
-			var page []*logv1.Job
-			size := 0
-			err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
-				for j, err := range t.Queue(c.Name).Jobs(ctx, client.JobFilter{State: state, From: from}) {
-					if err != nil {
-						return err
-					}
-					page, size, from = append(page, j), size+proto.Size(j), j.GetOffset()+1
-					if len(page) == pageJobs || size >= pageBytes {
-						return nil
-					}
-				}
-				more = false
-				return nil
-			})
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			for _, j := range page {
-				if !yield(j, nil) {
-					return
-				}
-			}
-		}
-	}
 }
 
 func queueJobCommand() cli.Command {

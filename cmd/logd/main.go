@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/logd-io/logd/cmd/internal/admincmd"
+	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -17,7 +19,7 @@ var version = "dev"
 func main() { os.Exit(run()) }
 
 func run() int {
-	cli.StopHeapProfile()
+	daemon.StopHeapProfile()
 	ctx, stop := cli.Signals(context.Background())
 	defer stop()
 	build := telemetry.ReadBuild(version)
@@ -33,7 +35,7 @@ func commands(build telemetry.Build) []cli.Command {
 			initCommand(),
 			agentCommand(build),
 			validate.Command(nodeConfigKind()),
-			cli.ReloadCommand("node", "log_level, retain, topics, topic, the rates\nof limits, the certificates and the acl", adminFlags),
+			admincmd.Reload("node", "log_level, retain, topics, topic, the rates\nof limits, the certificates and the acl", adminFlags),
 		),
 		cli.Task("Write and read records",
 			produceCommand(),
@@ -81,8 +83,8 @@ func commands(build telemetry.Build) []cli.Command {
 			waitCommand(),
 			membersCommand(),
 			serversCommand(),
-			cli.MonitorCommand("node", adminFlags),
-			cli.DebugCommand("logd", build.Version, "node", adminFlags),
+			admincmd.Monitor("node", adminFlags),
+			admincmd.Debug("logd", build.Version, "node", adminFlags),
 			cli.Command{Name: "bench", Synopsis: "Measure throughput and latency"},
 			benchProduceCommand(),
 			benchConsumeCommand(),

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/logd-io/logd/cmd/internal/admincmd"
 	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/rpc/tunnel"
@@ -117,7 +118,7 @@ If it is lost, remove the old id, and the node joins:
 
 // gossipMembers asks a node's admin server for the gossip members that the node knows, and prints them.
 func gossipMembers(ctx context.Context, env cli.Env, admin cli.AdminConnect, format cli.Format) error {
-	st, err := cli.ReadStatus[agent.Status](ctx, &admin)
+	st, err := admincmd.ReadStatus[agent.Status](ctx, &admin)
 	if err != nil {
 		return err
 	}

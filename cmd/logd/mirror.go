@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/mirror"
@@ -53,7 +54,7 @@ mirror -from a1:8400 -to b1:8400 -topic 'orders.*' -rate 20MiB`,
 const maxLagUsage = "`duration` that the target may lag before the mirror reports a problem. Default: 1m"
 
 func runMirror(ctx context.Context, conf config.MirrorFile, build telemetry.Build, env cli.Env) error {
-	defer cli.TuneRuntime()()
+	defer daemon.TuneRuntime()()
 	registry := telemetry.NewRegistry("logd_mirror", build)
 	logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "mirror", Level: conf.LogLevel, Format: conf.LogFormat, Output: env.Stderr})
 	if err != nil {
@@ -68,7 +69,7 @@ func runMirror(ctx context.Context, conf config.MirrorFile, build telemetry.Buil
 	if err != nil {
 		return err
 	}
-	return cli.Serve(ctx, env, cli.Service{Title: "logd mirror running!", Process: p, Facts: []cli.Fact{
+	return daemon.Serve(ctx, env, daemon.Service{Title: "logd mirror running!", Process: p, Facts: []cli.Fact{
 		{Name: "Version", Value: build.String()},
 		{Name: "Source", Value: strings.Join(conf.Mirror.From.Addresses, ", ")},
 		{Name: "Target", Value: strings.Join(conf.Mirror.To.Addresses, ", ")},

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/cmd/internal/standalone"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
@@ -50,11 +51,11 @@ serve -data-dir data -listen :8410 -tls-cert fullchain.pem -tls-key privkey.pem`
 					return cli.Usagef("-data-dir is required: the directory for the records, as in 'logd serve -data-dir data'")
 				}
 				if conf.Admin.PProf {
-					cli.ResumeHeapProfile()
+					daemon.ResumeHeapProfile()
 				}
-				ctx, stop := cli.UntilTerminalCloses(ctx, env)
+				ctx, stop := daemon.UntilTerminalCloses(ctx, env)
 				defer stop()
-				return asFatal(cli.RunAgent(ctx, env, func() (cli.Service, error) { return serveService(*from, conf, build, env) }))
+				return asFatal(daemon.RunAgent(ctx, env, func() (daemon.Service, error) { return serveService(*from, conf, build, env) }))
 			}
 		},
 	}
@@ -112,31 +113,31 @@ func serveConfigKind() validate.Kind {
 	}
 }
 
-func serveService(from config.From, conf config.Serve, build telemetry.Build, env cli.Env) (cli.Service, error) {
-	tel, err := cli.StartTelemetry(env, "logd", build, conf.LogLevel, conf.LogFormat)
+func serveService(from config.From, conf config.Serve, build telemetry.Build, env cli.Env) (daemon.Service, error) {
+	tel, err := daemon.StartTelemetry(env, "logd", build, conf.LogLevel, conf.LogFormat)
 	if err != nil {
-		return cli.Service{}, err
+		return daemon.Service{}, err
 	}
 	for _, typo := range config.ServeTypos(env.Environ) {
 		tel.WarnOfTypo(typo.Name, typo.Meant)
 	}
 	tracing, err := tel.OpenTracing(conf.Telemetry.OTLPEndpoint, conf.Telemetry.SampleRatio)
 	if err != nil {
-		return cli.Service{}, err
+		return daemon.Service{}, err
 	}
-	defer cli.ExtendStartTimeout(env, "reading the log in "+conf.DataDir)()
+	defer daemon.ExtendStartTimeout(env, "reading the log in "+conf.DataDir)()
 	s, err := standalone.Open(conf, standalone.Deps{
 		Logger: tel.Logger, Registry: tel.Registry, Tracing: tracing, Build: build,
 		Token: env.Getenv(standalone.TokenVariable), Load: func() (config.Serve, error) { return config.LoadServe(from) },
 	})
 	if err != nil {
-		return cli.Service{}, err
+		return daemon.Service{}, err
 	}
 	if env.Getenv("LOGD_TOKEN_FILE") != "" {
 		tel.Logger.Warn("ignoring LOGD_TOKEN_FILE, which only the client commands read; to choose the server's token, set LOGD_TOKEN or listener.token_file",
 			"required_token", cmp.Or(s.TokenPlace(), "none"))
 	}
-	return cli.Service{
+	return daemon.Service{
 		Title: "logd serve running!", Facts: serveFacts(conf, s), Process: s,
 		DrainTimeout: conf.DrainDelay + conf.DrainTimeout, StartedWhenReady: true, FactsWhenReady: true,
 		Reload: func() error {
@@ -168,7 +169,7 @@ func serveFacts(conf config.Serve, s *standalone.Server) []cli.Fact {
 		facts = append(facts, cli.Fact{Name: "Bucket", Value: conf.Bucket.URL})
 	}
 	if l := conf.Listener; l.HTTP && !l.DisableConsole {
-		facts = append(facts, cli.ConsoleFacts(l.Address, s.Addr(), !l.TLS.IsZero())...)
+		facts = append(facts, daemon.ConsoleFacts(l.Address, s.Addr(), !l.TLS.IsZero())...)
 	}
 	if place := s.TokenPlace(); place != "" {
 		return append(facts, cli.Fact{Name: "Token", Value: "required; it is in " + place})

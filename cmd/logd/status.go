@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/admincmd"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
@@ -24,14 +25,14 @@ certificate of role admin.`,
 			admin := adminFlags(fs, env)
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, _ []string) error {
-				return cli.ShowStatus(ctx, env, admin, *format, writeStatus)
+				return admincmd.ShowStatus(ctx, env, admin, *format, writeStatus)
 			}
 		},
 	}
 }
 
 func writeStatus(env cli.Env, st agent.Status) error {
-	facts := cli.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
+	facts := admincmd.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
 	for _, warning := range st.Warnings {
 		facts.Add("Unhealthy", warning)
 	}
@@ -129,7 +130,7 @@ It does not notice a disk that is only below its reserve, and an older node igno
 		Examples: `wait -timeout 1m
 wait -voter`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return cli.WaitAction(fs, adminFlags(fs, env), fs.Bool("voter", false, "also wait until the node votes and does not refuse records"))
+			return admincmd.WaitAction(fs, adminFlags(fs, env), fs.Bool("voter", false, "also wait until the node votes and does not refuse records"))
 		},
 	}
 }

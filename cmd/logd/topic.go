@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/topicconfig"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/syntax"
@@ -82,7 +84,7 @@ topic create -retain-size 50GiB clicks
 topic create -keys history accounts
 topic create -keys newest -tombstone-age 7d prices`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			settings := cli.TopicSettingsFlags(fs, true)
+			settings := topicSettingsFlags(fs, true)
 			return topicFlags(fs, env, cli.Sidecar).show("Created topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) {
 				return t.CreateWith(ctx, *settings)
 			})
@@ -112,7 +114,7 @@ topic set -keys history orders
 topic set -retain-age 0 -retain-size 0 orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := topicFlags(fs, env, cli.SidecarOrNode)
-			settings := cli.TopicSettingsFlags(fs, false)
+			settings := topicSettingsFlags(fs, false)
 			yes := yesFlag(fs)
 			return func(ctx context.Context, args []string) error {
 				return c.set(ctx, args, *settings, env.Interactive && !*yes)
@@ -224,6 +226,19 @@ func (c topicCall) set(ctx context.Context, args []string, s client.TopicSetting
 	return c.show("Changed topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) { return t.Set(ctx, s) })(ctx, args)
 }
 
+// confirmLosses asks the user if the settings would delete anything.
+func (c topicCall) confirmLosses(ctx context.Context, args []string, s client.TopicSettings) error {
+	t, err := c.call(ctx, args, func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) { return t.Preview(ctx, s) })
+	if err != nil {
+		return err
+	}
+	warnings := topicconfig.LossWarnings(t, s)
+	if len(warnings) == 0 {
+		return nil
+	}
+	return confirm(c.env, *c.format, strings.Join(warnings, "\n"), t.GetName())
+}
+
 func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	t, err := c.call(ctx, args, (*client.Topic).Describe)
 	if err != nil {
@@ -270,7 +285,7 @@ type (
 		Indexing  bool      `json:"indexing,omitempty"`
 		Cursors   uint32    `json:"cursors,omitempty"`
 		Queues    uint32    `json:"queues,omitempty"`
-		cli.TopicConfig
+		topicconfig.Properties
 	}
 	deleteTopicResult struct {
 		Name      string     `json:"name"`
@@ -283,7 +298,7 @@ type (
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(), Indexing: t.GetIndexing(),
-		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), TopicConfig: cli.NewTopicConfig(apiconf.FromTopic(t)),
+		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
 		Cursors: t.GetCursors(), Queues: t.GetQueues(),
 	}
 	if t.GetLastWrite() != 0 {

@@ -17,7 +17,6 @@ import (
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -89,13 +88,6 @@ func TestChangesLoseNothingUnasked(t *testing.T) {
 		s.ok("topic set -keys history settings")
 		require.Empty(t, s.exitsWith(0, "key put -topic settings theme light").stderr)
 	})
-}
-
-func TestTopicSetAsksWithALeaderThatCannotCount(t *testing.T) {
-	topic := &logv1.Topic{Name: "t", Next: 1, RetainSeconds: 60}
-	for age, warnings := range map[time.Duration]int{0: 1, time.Second: 1, time.Minute: 0, time.Hour: 0} {
-		require.Len(t, ageWarnings(topic, client.TopicSettings{RetainAge: &age}), warnings, age)
-	}
 }
 
 func TestSearchesAllowForPinnedJobs(t *testing.T) {

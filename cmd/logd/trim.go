@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 
+	"github.com/logd-io/logd/cmd/internal/queuejobs"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -47,7 +48,7 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 	if err != nil {
 		return err
 	}
-	point, err := locateJobs(ctx, c.connect, t.GetName(), at)
+	point, err := queuejobs.LocateInTopic(ctx, c.connect, t.GetName(), at)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/net/lookup"
@@ -65,9 +66,9 @@ agent -discovery-dns-name logd.logd.svc -discovery-dns-port 8400 -zone eu-west-1
 					return proxyConfigKind().Refuse(env, from, err)
 				}
 				if conf.Admin.PProf {
-					cli.ResumeHeapProfile()
+					daemon.ResumeHeapProfile()
 				}
-				return cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) })
+				return daemon.RunAgent(ctx, env, func() (daemon.Service, error) { return agentService(ctx, from, conf, build, env) })
 			}
 		},
 	}
@@ -75,13 +76,13 @@ agent -discovery-dns-name logd.logd.svc -discovery-dns-port 8400 -zone eu-west-1
 
 // agentService opens the proxy with conf and returns it as a service. A reload reads the same configuration sources
 // again.
-func agentService(ctx context.Context, from config.From, conf config.Proxy, build telemetry.Build, env cli.Env) (cli.Service, error) {
+func agentService(ctx context.Context, from config.From, conf config.Proxy, build telemetry.Build, env cli.Env) (daemon.Service, error) {
 	load := func() (config.Proxy, error) { return config.LoadProxy(from) }
 	p, err := openProxy(ctx, conf, load, build, env)
 	if err != nil {
-		return cli.Service{}, err
+		return daemon.Service{}, err
 	}
-	return cli.Service{
+	return daemon.Service{
 		Title: "logproxy agent running!", Facts: agentFacts(conf, build, p), Process: p, DrainTimeout: conf.DrainDelay + conf.DrainTimeout,
 		Reload: func() error {
 			_, err := p.Reload(load)
@@ -92,7 +93,7 @@ func agentService(ctx context.Context, from config.From, conf config.Proxy, buil
 }
 
 func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy, error), build telemetry.Build, env cli.Env) (*proxy.Proxy, error) {
-	tel, err := cli.StartTelemetry(env, "logproxy", build, conf.LogLevel, conf.LogFormat)
+	tel, err := daemon.StartTelemetry(env, "logproxy", build, conf.LogLevel, conf.LogFormat)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +105,7 @@ func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy
 		if err != nil {
 			return nil, err
 		}
-		if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "gossip.advertise_address", host, tel.Logger.Warn); err != nil {
+		if err := daemon.AwaitHost(ctx, env, new(lookup.Resolver), "gossip.advertise_address", host, tel.Logger.Warn); err != nil {
 			return nil, err
 		}
 	}
@@ -138,7 +139,7 @@ func agentFacts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.
 		{Name: "Discovery", Value: strings.Join(sources, ", ")},
 	}
 	if l := conf.Listener; l.HTTP && !l.DisableConsole {
-		facts = append(facts, cli.ConsoleFacts(l.Address, p.Addr(), !l.TLS.IsZero())...)
+		facts = append(facts, daemon.ConsoleFacts(l.Address, p.Addr(), !l.TLS.IsZero())...)
 	}
 	if conf.HasGossip() {
 		facts = append(facts, cli.Fact{Name: "Gossip", Value: p.GossipAddr()})

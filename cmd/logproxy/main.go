@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/logd-io/logd/cmd/internal/admincmd"
+	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -17,7 +19,7 @@ var version = "dev"
 func main() { os.Exit(run()) }
 
 func run() int {
-	cli.StopHeapProfile()
+	daemon.StopHeapProfile()
 	ctx, stop := cli.Signals(context.Background())
 	defer stop()
 	build := telemetry.ReadBuild(version)
@@ -29,14 +31,14 @@ func commands(build telemetry.Build) []cli.Command {
 		cli.Task("Run a proxy",
 			agentCommand(build),
 			validate.Command(proxyConfigKind()),
-			cli.ReloadCommand("proxy", "gossip.retry_join, log_level, the rates of limits\nand the certificates", adminFlags),
+			admincmd.Reload("proxy", "gossip.retry_join, log_level, the rates of limits\nand the certificates", adminFlags),
 			drainCommand(),
 		),
 		cli.Task("Monitor and troubleshoot",
 			statusCommand(),
 			waitCommand(),
-			cli.MonitorCommand("proxy", adminFlags),
-			cli.DebugCommand("logproxy", build.Version, "proxy", adminFlags),
+			admincmd.Monitor("proxy", adminFlags),
+			admincmd.Debug("logproxy", build.Version, "proxy", adminFlags),
 		),
 		cli.Task("Other commands",
 			cli.CompletionCommand("logproxy"),

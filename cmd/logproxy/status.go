@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/cmd/internal/admincmd"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/proxy"
 )
@@ -35,7 +36,7 @@ status -format json`,
 				if *follow {
 					return watch(ctx, env, admin, *format == cli.JSON)
 				}
-				return cli.ShowStatus(ctx, env, admin, *format, writeStatus)
+				return admincmd.ShowStatus(ctx, env, admin, *format, writeStatus)
 			}
 		},
 	}
@@ -107,7 +108,7 @@ func formatCapability(c proxy.Availability) string {
 }
 
 func writeStatus(env cli.Env, st proxy.Status) error {
-	facts := cli.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
+	facts := admincmd.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
 	facts.Add("Can write", formatCapability(st.Write))
 	facts.Add("Can read", formatCapability(st.Read))
 	facts.Add("Listener", st.Addrs.Listener)

@@ -3,6 +3,7 @@ package main
 import (
 	"flag"
 
+	"github.com/logd-io/logd/cmd/internal/admincmd"
 	"github.com/logd-io/logd/internal/cli"
 )
 
@@ -23,7 +24,7 @@ func waitCommand() cli.Command {
 shows why and exits with 1. It is meant for startup probes and for scripts that start a proxy.`,
 		Examples: "wait -timeout 1m",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return cli.WaitAction(fs, adminFlags(fs, env), nil)
+			return admincmd.WaitAction(fs, adminFlags(fs, env), nil)
 		},
 	}
 }

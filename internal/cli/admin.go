@@ -28,7 +28,8 @@ type Admin struct {
 	program string // the program that has to respond; empty: any
 	command string // the command that asks
 
-	needsVoter bool // a node is ready only if it counts for the majority
+	// NeedsVoter makes a node count as ready only if it counts for the majority.
+	NeedsVoter bool
 }
 
 // AdminFlags adds the flags -admin, -ca-cert, -cert and -key. -admin defaults to the value of the environment variable
@@ -90,9 +91,15 @@ func NewAdmin(address string) (*Admin, error) {
 	return &Admin{
 		scheme:  "http",
 		address: address,
-		client:  http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 5 * time.Second},
+		client:  http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: AdminTimeout},
 	}, nil
 }
+
+// AdminTimeout limits a request that is no stream.
+const AdminTimeout = 5 * time.Second
+
+// Address returns the host:port to which a connects.
+func (a *Admin) Address() string { return a.address }
 
 // maxAdminBody is how much of a response is read.
 const maxAdminBody = 1 << 20
@@ -170,7 +177,7 @@ func (a *Admin) isLocal() bool {
 // Ready returns nil if the process can serve, and otherwise the reasons why not.
 func (a *Admin) Ready(ctx context.Context) error {
 	path := "/readyz"
-	if a.needsVoter {
+	if a.NeedsVoter {
 		path += "?voter"
 	}
 	code, body, err := a.get(ctx, path)
@@ -307,4 +314,23 @@ func (a *Admin) unexpectedStatus(code int) error {
 		return fmt.Errorf("%s returns %d %s: from another machine, a certificate of role admin is needed", a.address, code, http.StatusText(code))
 	}
 	return fmt.Errorf("%s returns %d %s: is it the admin server of this program, on this machine?", a.address, code, http.StatusText(code))
+}
+
+// Copy gets urlPath from the admin server and writes the response body to w. It fails after the timeout.
+func (a *Admin) Copy(ctx context.Context, w io.Writer, urlPath string, timeout time.Duration) error {
+	client := a.client
+	client.Timeout = timeout
+	res, err := a.send(ctx, &client, http.MethodGet, urlPath)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	switch {
+	case res.StatusCode == http.StatusOK, urlPath == "/readyz" && res.StatusCode == http.StatusServiceUnavailable:
+		_, err := io.Copy(w, res.Body)
+		return err
+	case res.StatusCode == http.StatusNotFound && strings.HasPrefix(urlPath, "/debug/pprof/"):
+		return errors.New("it is not served without admin { pprof = true }")
+	}
+	return a.unexpectedStatus(res.StatusCode)
 }

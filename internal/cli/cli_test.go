@@ -12,7 +12,6 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -312,59 +311,6 @@ func TestProgressOnlyOnATerminal(t *testing.T) {
 	p = cli.ShowProgress(cli.Env{Stderr: &none}, func() string { return "at 7" })
 	p.Stop()
 	require.Empty(t, none.String())
-}
-
-// process runs until it is told to stop.
-type process struct {
-	closed   int
-	reloaded atomic.Int32
-	err      error
-}
-
-func (p *process) reload() error {
-	p.reloaded.Add(1)
-	return errors.New("ports.rpc: a restart is needed")
-}
-
-func (p *process) Run(ctx context.Context) error {
-	<-ctx.Done()
-	return p.err
-}
-
-func (p *process) Close() error {
-	p.closed++
-	return nil
-}
-
-func TestServeRunsThenCloses(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var out, errs testutil.Log
-	p := &process{err: errors.New("disk gone")}
-	done := make(chan error, 1) // 1: Serve's result
-	go func() {
-		done <- cli.Serve(ctx, cli.Env{Stdout: &out, Stderr: &errs}, cli.Service{Title: "prog agent running!", Facts: []cli.Fact{{"Node ID", "n1"}}, Process: p, Reload: p.reload})
-	}()
-	require.Eventually(t, func() bool { return strings.Contains(out.String(), "Node ID: n1\n") }, time.Minute, 10*time.Millisecond)
-	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
-	require.Eventually(t, func() bool { return strings.Contains(errs.String(), "Nothing was changed: ports.rpc") }, time.Minute, 10*time.Millisecond)
-	cancel()
-	require.ErrorContains(t, <-done, "disk gone")
-	require.Equal(t, 1, p.closed)
-	require.Eventually(t, func() bool { return strings.Contains(errs.String(), "Draining") }, time.Minute, 10*time.Millisecond)
-}
-
-func TestAHangupDuringTheStartIsAReload(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var out, errs testutil.Log
-	require.NoError(t, cli.RunAgent(ctx, cli.Env{Stdout: &out, Stderr: &errs}, func() (cli.Service, error) {
-		arrived := make(chan os.Signal, 1)
-		signal.Notify(arrived, syscall.SIGHUP)
-		defer signal.Stop(arrived)
-		require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
-		<-arrived
-		return cli.Service{Process: &process{}, Reload: func() error { cancel(); return nil }}, nil
-	}))
 }
 
 func TestFirstSignalEndsTheContext(t *testing.T) {

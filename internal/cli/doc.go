@@ -8,9 +8,8 @@
 // The output of -format json follows the rule for keys in docs/ops/monitoring.md, which
 // test/promises/jsonkeys checks.
 //
-// The logic of logd's commands is in the subpackages, which take options and return values; cmd/logd
-// parses the flags and prints. An error may name a flag as its remedy. This package imports none of its
-// subpackages, so that logproxy links no Raft and no storage.
+// The commands' workflows are in cmd/internal. They take options and return values; cmd/logd parses the flags and
+// prints. An error may name a flag as its remedy. This package is outside cmd because tests elsewhere use it.
 //
 // The package never ends the process: only main does.
 package cli

@@ -18,7 +18,11 @@ func (a *Admin) Events(ctx context.Context, onEvent func(kind string, data []byt
 	return a.events(ctx, "", onEvent)
 }
 
-// events is Events with a query.
+// EventsWithRecent is Events, but begins with the past events that the process remembers.
+func (a *Admin) EventsWithRecent(ctx context.Context, onEvent func(kind string, data []byte) error) error {
+	return a.events(ctx, "?after=0", onEvent)
+}
+
 func (a *Admin) events(ctx context.Context, query string, onEvent func(kind string, data []byte) error) error {
 	body, err := a.stream(ctx, "/api/events"+query, http.StatusServiceUnavailable)
 	if err != nil {

@@ -20,7 +20,7 @@ func ShowProgress(env Env, line func() string) *Progress {
 	if !env.Terminal {
 		return &Progress{stop: func() {}}
 	}
-	stopUpdates := runEvery(progressInterval, func() { fmt.Fprint(env.Stderr, eraseLine+line()) })
+	stopUpdates := RunEvery(progressInterval, func() { fmt.Fprint(env.Stderr, eraseLine+line()) })
 	return &Progress{stop: func() {
 		stopUpdates()
 		fmt.Fprint(env.Stderr, eraseLine) // remove the line, since the result follows
@@ -66,4 +66,27 @@ func Warn(env Env, line string) {
 		line = eraseLine + line
 	}
 	fmt.Fprintln(env.Stderr, line)
+}
+
+// RunEvery calls f at intervals until the caller calls the returned function.
+func RunEvery(d time.Duration, f func()) (stop func()) {
+	quit := make(chan struct{})
+	done := make(chan struct{})
+	go func() { // stop ends it and waits for it
+		defer close(done)
+		tick := time.NewTicker(d)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				f()
+			case <-quit:
+				return
+			}
+		}
+	}()
+	return func() {
+		close(quit)
+		<-done
+	}
 }

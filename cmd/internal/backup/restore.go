@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/cmd/internal/topicconfig"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/export"
@@ -31,7 +31,7 @@ type Topic struct {
 	Name  string        `json:"name"`
 	First record.Offset `json:"first_offset"`
 	Next  record.Offset `json:"next_offset"`
-	cli.TopicConfig
+	topicconfig.Properties
 	Floor record.Offset `json:"floor_offset,omitempty"` // below it, the backup has only the records of jobs
 }
 
@@ -54,7 +54,7 @@ type Consumer struct {
 func NewContents(topics []export.Topic, consumers []export.Consumer, records uint64) Contents {
 	c := Contents{Consumers: NewConsumers(consumers), Records: records}
 	for _, t := range topics {
-		c.Topics = append(c.Topics, Topic{t.Name, t.First, t.Next, cli.NewTopicConfig(t.Config), t.Floor})
+		c.Topics = append(c.Topics, Topic{t.Name, t.First, t.Next, topicconfig.New(t.Config), t.Floor})
 	}
 	return c
 }

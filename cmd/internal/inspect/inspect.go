@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/backup"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/cmd/internal/topicconfig"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/membership"
@@ -174,7 +174,7 @@ type (
 		ID     uint64 `json:"id"`
 		Lowest uint64 `json:"lowest_offset"`
 		Next   uint64 `json:"next_offset"`
-		cli.TopicConfig
+		topicconfig.Properties
 		Clean   record.Offset `json:"clean_offset,omitempty"`
 		Horizon record.Offset `json:"horizon_offset,omitempty"`
 	}
@@ -291,7 +291,7 @@ func (o *Node) listing(next offline.NextStart) Listing {
 	}
 	o.CheckSizes(state.Manifest.Runs)
 	for _, t := range state.Topics {
-		d.Topics = append(d.Topics, Topic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), cli.NewTopicConfig(t.Config), t.Keys.Clean, t.Keys.Horizon})
+		d.Topics = append(d.Topics, Topic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), topicconfig.New(t.Config), t.Keys.Clean, t.Keys.Horizon})
 		d.Consumers = append(d.Consumers, backup.NewConsumers(t.Consumers)...)
 		if t.ID == record.DefaultTopicID {
 			d.NextStart.Lowest = uint64(t.Lowest)

@@ -1,0 +1,3 @@
+// Package admincmd has the commands that logd and logproxy both send to the admin server of a running process:
+// status, wait, reload, monitor and debug.
+package admincmd

@@ -1,0 +1,157 @@
+// Package queuejobs lists and changes the jobs of a queue, through a proxy or any node.
+package queuejobs
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/rpc/jobrange"
+	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Queue names a queue and the way to its cluster.
+type Queue struct {
+	Connect     *cli.Connect
+	Topic, Name string
+}
+
+func (q Queue) atLeader(ctx context.Context, do func(context.Context, *client.Queue) error) error {
+	return q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
+		return do(ctx, leader.Topic(q.Topic).Queue(q.Name))
+	})
+}
+
+// Jobs yields the jobs in a state from an offset on. It fetches them in pages, so that -timeout limits neither the length of
+// the list nor the time that its reader takes.
+func (q Queue) Jobs(ctx context.Context, state logv1.JobState, from uint64) iter.Seq2[*logv1.Job, error] {
+	const pageJobs, pageBytes = 1000, 4 << 20
+	return func(yield func(*logv1.Job, error) bool) {
+		for more := true; more; {
+			var page []*logv1.Job
+			size := 0
+			err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
+				for j, err := range queue.Jobs(ctx, client.JobFilter{State: state, From: from}) {
+					if err != nil {
+						return err
+					}
+					page, size, from = append(page, j), size+proto.Size(j), j.GetOffset()+1
+					if len(page) == pageJobs || size >= pageBytes {
+						return nil
+					}
+				}
+				more = false
+				return nil
+			})
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, j := range page {
+				if !yield(j, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Cancel finishes the jobs at the offsets, and returns how many it has changed.
+func (q Queue) Cancel(ctx context.Context, offsets []uint64) (uint64, error) {
+	return q.change(ctx, (*client.Queue).Cancel, offsets)
+}
+
+// RunNow makes the jobs at the offsets ready, and returns how many it has changed.
+func (q Queue) RunNow(ctx context.Context, offsets []uint64) (uint64, error) {
+	return q.change(ctx, (*client.Queue).RunNow, offsets)
+}
+
+// change calls a method of the queue, and returns how many jobs it has changed.
+func (q Queue) change(ctx context.Context, method func(*client.Queue, context.Context, ...uint64) (uint64, error), offsets []uint64) (total uint64, err error) {
+	err = q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
+		n, err := method(queue, ctx, offsets...)
+		total += n
+		return err
+	})
+	if err != nil && total > 0 {
+		err = fmt.Errorf("%w (jobs changed: %d)", err, total)
+	}
+	return total, err
+}
+
+// RedriveChosen runs the dead jobs at the offsets again, and returns their number. The offsets must ascend, and there
+// must be at least one.
+func (q Queue) RedriveChosen(ctx context.Context, offsets []uint64) (uint64, error) {
+	// RunNow takes other jobs too, so without this filter a wrong offset would run a scheduled job early.
+	var dead []uint64
+	for j, err := range q.Jobs(ctx, logv1.JobState_JOB_STATE_DEAD, offsets[0]) {
+		if err != nil {
+			return 0, err
+		}
+		if i, found := slices.BinarySearch(offsets, j.GetOffset()); found {
+			dead = append(dead, j.GetOffset())
+		} else if i == len(offsets) {
+			break
+		}
+	}
+	return q.RunNow(ctx, dead)
+}
+
+// RedriveAll runs the dead jobs again, oldest first. It also returns the topic with the dead letters, or nil if that
+// cannot be described.
+func (q Queue) RedriveAll(ctx context.Context, o client.RedriveOptions) (sent client.Redriven, letters *logv1.Topic, _ error) {
+	// Fail early: RedriveDead would keep retrying a wrong address.
+	if _, err := q.Connect.Queues(ctx, q.Topic); err != nil {
+		return sent, nil, err
+	}
+	leader, err := q.Connect.DialLeader()
+	if err != nil {
+		return sent, nil, err
+	}
+	defer leader.Close()
+	sent, err = leader.Topic(q.Topic).Queue(q.Name).RedriveDead(ctx, o)
+	if err != nil {
+		return sent, nil, fmt.Errorf("%w (dead letters sent back: %d)", err, sent.Total())
+	}
+	letters, _ = leader.Topic(q.Topic + record.DeadSuffix).Describe(ctx) // the redrive has succeeded in any case
+	return sent, letters, nil
+}
+
+// Locate returns the queue, and the offset of a point. A command fixes that offset before it asks, so that it does
+// what the user has confirmed.
+func (q Queue) Locate(ctx context.Context, at syntax.Start) (state *logv1.Queue, offset uint64, _ error) {
+	err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) (err error) {
+		state, err = queue.Describe(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	point, err := LocateInTopic(ctx, q.Connect, q.Topic, at)
+	return state, point.Offset, err
+}
+
+// LocateInTopic asks the leader for a point in a topic, as its queues see it.
+func LocateInTopic(ctx context.Context, connect *cli.Connect, topic string, at syntax.Start) (point jobrange.Point, err error) {
+	err = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		point, err = jobrange.Locate(ctx, jobrange.Over(leader.Conn()), topic, at)
+		return err
+	})
+	return point, err
+}
+
+// Rewind restarts the queue at an offset from Locate. isExact says that the user has named that offset.
+func (q Queue) Rewind(ctx context.Context, offset uint64, isExact bool) (state *logv1.Queue, err error) {
+	err = q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		state, err = jobrange.Rewind(ctx, jobrange.Over(leader.Conn()), q.Topic, q.Name, offset, isExact)
+		return err
+	})
+	return state, err
+}

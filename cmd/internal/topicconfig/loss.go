@@ -1,0 +1,90 @@
+package topicconfig
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// LossWarnings describes what the settings would delete. t is the topic as client.Topic.Preview returns it for them.
+func LossWarnings(t *logv1.Topic, s client.TopicSettings) []string {
+	return append(ageWarnings(t, s), otherLossWarnings(t, s)...)
+}
+
+// ageWarnings describes what retention by age deletes once t has the settings.
+func ageWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
+	p := t.GetPreview()
+	if p == nil && t.GetNext() > t.GetLowest() && mayShortenAge(t, s) {
+		return []string{fmt.Sprintf("Topic %s has the offsets [%d, %d). This may permanently delete its older records, and scheduled jobs before they are due. "+
+			"The leader's version of logd cannot count them.", t.GetName(), t.GetLowest(), t.GetNext())}
+	}
+	period := "A retention period of "
+	if followsCluster(t, s) {
+		period = "The cluster's retention period of "
+	}
+	period += syntax.Duration(time.Duration(p.GetRetainSeconds()) * time.Second)
+	var bound string
+	if p.GetAtMost() {
+		bound = "up to "
+	}
+	if n := p.GetRecords(); n > 0 {
+		lines = append(lines, fmt.Sprintf("%s permanently deletes %s%d of the %d records of topic %s now.", period, bound, n, t.GetNext()-t.GetLowest(), t.GetName()))
+	}
+	if n := p.GetScheduledJobs(); n > 0 {
+		lines = append(lines, fmt.Sprintf("%s deletes %s%d of the scheduled or delayed jobs of topic %s before they are due; -keep-unfinished keeps them.", period, bound, n, t.GetName()))
+	}
+	return lines
+}
+
+// followsCluster reports whether the cluster's retention applies once t has the settings.
+func followsCluster(t *logv1.Topic, s client.TopicSettings) bool {
+	hasAge := t.GetRetainSeconds() > 0
+	if s.RetainAge != nil {
+		hasAge = *s.RetainAge > 0
+	}
+	hasSize := t.GetRetainBytes() > 0
+	if s.RetainSize != nil {
+		hasSize = *s.RetainSize > 0
+	}
+	hasKeys := t.GetKeys() != 0 || s.Keys != nil
+	return !hasAge && !hasSize && !hasKeys
+}
+
+// mayShortenAge judges without a preview, and so without the cluster's settings.
+func mayShortenAge(t *logv1.Topic, s client.TopicSettings) bool {
+	if s.RetainAge != nil && *s.RetainAge > 0 {
+		was := time.Duration(t.GetRetainSeconds()) * time.Second
+		return was == 0 || *s.RetainAge < was
+	}
+	return followsCluster(t, s) && !followsCluster(t, client.TopicSettings{})
+}
+
+// otherLossWarnings describes what sizes, keep_unfinished and keys delete at once.
+func otherLossWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
+	hasRecords := t.GetNext() > t.GetLowest()
+	if size := s.RetainSize; size != nil && *size > 0 && t.GetBytes() > *size {
+		lines = append(lines, fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first.",
+			t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size)))
+	}
+	lowersSize := s.RetainSize != nil && *s.RetainSize > 0 && *s.RetainSize < t.GetRetainBytes()
+	if lowersSize && t.GetPinnedJobs() > 0 {
+		lines = append(lines, fmt.Sprintf("The %d pinned jobs of topic %s count towards its size. Beyond %s, its queues forget their dead jobs, and then it refuses produces.",
+			t.GetPinnedJobs(), t.GetName(), syntax.Size(*s.RetainSize)))
+	}
+	if size := t.GetPreview().GetClusterBytes(); size > 0 && hasRecords {
+		lines = append(lines, fmt.Sprintf("Topic %s holds %s, which will count towards the cluster's size of %s. Beyond that, the largest topics lose their oldest records.",
+			t.GetName(), syntax.Size(t.GetHeldBytes()), syntax.Size(size)))
+	}
+	if t.GetKeepUnfinished() && s.KeepUnfinished != nil && !*s.KeepUnfinished {
+		lines = append(lines, fmt.Sprintf("This permanently deletes the unfinished jobs of topic %s that are beyond its age or size, including %d pinned.", t.GetName(), t.GetPinnedJobs()))
+	}
+	setsNewest := s.Keys != nil && *s.Keys == client.KeysNewest
+	if setsNewest && t.GetKeys() != client.KeysNewest && hasRecords {
+		lines = append(lines, fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes all but the newest record of each key; -keys history keeps them all.",
+			t.GetName(), t.GetLowest(), t.GetNext()))
+	}
+	return lines
+}

@@ -1,0 +1,62 @@
+// Package topicconfig describes a topic's settings for the commands' output, and what a change of them deletes.
+package topicconfig
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Properties are a topic's settings in the output of all commands. The JSON of a topic embeds them, whether the topic
+// is in a cluster, a stopped node or a backup.
+type Properties struct {
+	Retain         float64 `json:"retain_seconds"` // if this and the size are 0 and it has no keys, the cluster's retention applies
+	RetainSize     int64   `json:"retain_bytes"`
+	KeepUnfinished bool    `json:"keep_unfinished"`
+	Keys           string  `json:"keys,omitempty"`
+	TombstoneAge   float64 `json:"tombstone_seconds,omitempty"`
+}
+
+// New converts c.
+func New(c record.TopicConfig) Properties {
+	out := Properties{Retain: c.RetainAge.Seconds(), RetainSize: c.RetainSize, KeepUnfinished: c.KeepUnfinished, TombstoneAge: c.TombstoneAge.Seconds()}
+	if c.Keys != record.NoKeys {
+		out.Keys, out.TombstoneAge = c.Keys.String(), c.EffectiveTombstoneAge().Seconds()
+	}
+	return out
+}
+
+// RetainText returns the topic's own retention as one word, like "7d,1GiB,unfinished,keys=history". It is empty if there is none.
+func (c Properties) RetainText() string {
+	if c.Keys == "" {
+		return c.limits()
+	}
+	return strings.TrimPrefix(c.limits()+",keys="+c.Keys, ",")
+}
+
+func (c Properties) limits() string {
+	text := cli.AgeText(c.Retain)
+	if c.RetainSize > 0 {
+		text += "," + syntax.ExactSize(c.RetainSize)
+	}
+	if c.KeepUnfinished {
+		text += ",unfinished"
+	}
+	return strings.TrimPrefix(text, ",")
+}
+
+// Facts returns the properties for people.
+func (c Properties) Facts() []cli.Fact {
+	text := strings.NewReplacer(",unfinished", ", and all unfinished jobs", ",", ", up to ").Replace(c.limits())
+	if c.Keys != "" {
+		return []cli.Fact{
+			{Name: "Retain", Value: cmp.Or(text, "without a limit")},
+			{Name: "Keys", Value: c.Keys},
+			{Name: "Tombstones", Value: "kept for " + cli.AgeText(c.TombstoneAge)},
+		}
+	}
+	return []cli.Fact{{Name: "Retain", Value: cmp.Or(text, "as the cluster does")}}
+}

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package cli
-
-import "time"
-
-// monotonic returns 0: only systemd needs it, which runs on Linux.
-func monotonic() time.Duration { return 0 }
