@@ -7,5 +7,5 @@
 //
 // The package reads only the files that it is given, apart from the kernel's network information when it chooses an
 // address to advertise. It opens no listener and no connection. From this module it imports only pkg/record and a few
-// small packages in internal. Other modules can import it, but its API has no compatibility promise.
+// small packages in internal. Its API is stable: see docs/promises.md.
 package config

@@ -115,7 +115,7 @@ type Log struct {
 
 	// Free disk space to keep. Produces get OVERLOADED while the leader or a majority has less. A node with less than
 	// half accepts only 8 MiB more. 0: four segments or 256 MiB, whichever is more, but at most a quarter of the used
-	// and free space. It is at least one segment and four checkpoints. Format 3 adds one pack, of up to 64 MiB. Give a
+	// and free space. It is at least one segment and four checkpoints. One pack, of up to 64 MiB, is added. Give a
 	// fixed value two segments and four checkpoints.
 	// With too low a value, a burst can fill the disk. A high one leaves capacity unused.
 	Reserve Size `hcl:"reserve,optional"`
@@ -132,8 +132,7 @@ type Retain struct {
 	// applies only while the clocks of a majority of voters agree within a minute.
 	Age time.Duration `hcl:"age,optional" reload:"yes"`
 	// The stored size of all topics that are not exempt. The largest lose their oldest records first. Allow extra disk space
-	// for a quarter of size, a dozen segments, and the records of the last few seconds. Before format 3, it limits the
-	// leader's segments, and the oldest records of all topics go first.
+	// for a quarter of size, a dozen segments, and the records of the last few seconds.
 	Size Size `hcl:"size,optional" reload:"yes"`
 	// Whether a single server believes its clock. By default it cannot tell a stop from a clock that has jumped ahead, so
 	// both delay all deletions by age. With true, one start with a wrong date can delete every record that has an age.

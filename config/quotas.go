@@ -5,7 +5,7 @@ import "time"
 // maxQuota bounds the number of topics, of cursors and of queues.
 const maxQuota = 10_000_000
 
-// Cursors bounds the cursors of the cluster, from format 3 on. The leader's limits apply: use the same on all nodes.
+// Cursors bounds the cursors of the cluster. The leader's limits apply: use the same on all nodes.
 // A lower limit deletes nothing.
 type Cursors struct {
 	// How many cursors may exist. Each takes memory on every node.
@@ -14,7 +14,7 @@ type Cursors struct {
 	MaxPerPrincipal int `hcl:"max_per_principal,optional" reload:"yes"`
 }
 
-// Queues bounds the queues of the cluster, from format 3 on. The leader's limits apply: use the same on all nodes.
+// Queues bounds the queues of the cluster. The leader's limits apply: use the same on all nodes.
 // A lower limit deletes nothing.
 type Queues struct {
 	// How many queues may exist. Each takes memory on every node.
@@ -26,7 +26,7 @@ type Queues struct {
 	MaxJobs int `hcl:"max_jobs,optional" reload:"yes"`
 }
 
-// RequestIDs sets how long the cluster deduplicates retries, from format 3 on. The leader's settings apply: use the
+// RequestIDs sets how long the cluster deduplicates retries. The leader's settings apply: use the
 // same on all nodes. The newest 65,536 ids are always kept.
 type RequestIDs struct {
 	// How many request ids the cluster keeps. Each takes about 32 bytes of memory on every node. At the limit, a new id

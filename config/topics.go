@@ -16,10 +16,9 @@ const maxAge = 100 * 365 * 24 * time.Hour
 // Topics bounds the topics of the cluster. The leader's limits apply: use the same on all nodes.
 // A lower limit deletes nothing.
 type Topics struct {
-	// How many topics may exist. Each takes memory on every node. Before format 3, they share 1.8 MB of state with
-	// cursors and queues, which may be full sooner.
+	// How many topics may exist. Each takes memory on every node.
 	Max int `hcl:"max,optional" reload:"yes"`
-	// How many of them one principal may create, from format 3 on. 0: 80% of max, but at least 3000.
+	// How many of them one principal may create. 0: 80% of max, but at least 3000.
 	MaxPerPrincipal int `hcl:"max_per_principal,optional" reload:"yes"`
 	// Whether clients may create topics, by writing or with CreateTopic. Administrators always may.
 	Create bool `hcl:"create,optional" reload:"yes"`
@@ -31,8 +30,7 @@ type Topics struct {
 }
 
 // Topic is a topic that the leader creates whenever it is missing: use the same blocks on all nodes.
-// Removing a block changes nothing in the cluster. A block enables topics, after which you cannot go back
-// to a version without them.
+// Removing a block changes nothing in the cluster.
 type Topic struct {
 	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
 	Name string `hcl:"name,label" reload:"yes"`
@@ -40,14 +38,14 @@ type Topic struct {
 	// once the leader and a majority have it. 0: keep the current period, which logd topic set can change.
 	RetainAge time.Duration `hcl:"retain_age,optional" reload:"yes"`
 	// The size of the records that the topic keeps, before compression: at least 1MiB. It exempts the topic from the retain
-	// block, and switches an upgraded cluster to format 3. A smaller size deletes records once the leader and a majority
+	// block. A smaller size deletes records once the leader and a majority
 	// have it. 0: keep the current size.
 	RetainSize Size `hcl:"retain_size,optional" reload:"yes"`
 	// Whether retention deletes only the jobs that all queues have finished. It needs retain_size; if unfinished jobs fill
 	// that, produces to the topic are refused. false: keep the current setting, which logd topic set can change.
 	KeepUnfinished bool `hcl:"keep_unfinished,optional" reload:"yes"`
 	// Indexes the records' keys. "history" keeps every record of a key. "newest" deletes all but the newest, once the leader
-	// and a majority have it. Either exempts the topic from the retain block, and switches an upgraded cluster to format 3.
+	// and a majority have it. Either exempts the topic from the retain block.
 	// Empty: keep the current mode. A topic never loses its keys.
 	Keys string `hcl:"keys,optional" reload:"yes"`
 	// How long readers have to see the deletion of a key. A slower reader must start over, but an erased key stays on disk

@@ -209,7 +209,7 @@ func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	follower := otherNode(c, leader)
 	s, log := adminShell(t, c, follower), clustertest.Dial(t, c)
 	produce := func(value string) {
-		testutil.Eventually(t, time.Minute, func() error { // the first topic needs an answer from every node
+		testutil.Eventually(t, time.Minute, func() error { // it may have to wait for an election
 			_, err := log.Topic("t").ProduceOnce(t.Context(), value, &logv1.Record{Value: []byte(value)})
 			return err
 		})

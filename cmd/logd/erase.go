@@ -35,9 +35,7 @@ A running backup delays its node by up to 2h, which counts only if you give -wai
 
 With a bucket, -wait also waits until its objects are deleted, which takes about an hour
 (bucket.delete_delay). It allows 2h more for that, unless you give -wait-timeout. A bucket with
-versioning keeps old versions of the objects.
-
-The first erasure switches an upgraded cluster to format 3, which older versions cannot read.` + manageHelp,
+versioning keeps old versions of the objects.` + manageHelp,
 		Examples: `erase -topic orders -offset 17,20-29
 erase -topic orders -key customer-42 -wait -mirror mirror.hcl
 erase -topic orders -all -yes

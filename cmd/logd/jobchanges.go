@@ -13,8 +13,7 @@ import (
 // changeJobsHelp ends the help of the commands that change jobs.
 const changeJobsHelp = `
 
-You need the permission that deletes the queue. The command switches an upgraded cluster to
-format 3, as 'logd operator upgrade' does. -address is a proxy or any node.`
+You need the permission that deletes the queue. -address is a proxy or any node.`
 
 var errNoOffsets = cli.Usagef("give the jobs' offsets after the queue; 'logd queue jobs' lists them")
 

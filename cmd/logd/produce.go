@@ -47,8 +47,7 @@ from exactly that offset on, or none is.
 
 With -delay, the records are scheduled jobs: queues deliver them later, but cursors and plain
 readers see them at once. A duration counts from each record's append. A time without a zone is
-local. The jobs must be due within the topic's retention period. -delay switches an upgraded
-cluster to format 3, as 'logd operator upgrade' does.`,
+local. The jobs must be due within the topic's retention period.`,
 		Examples: `produce -topic orders hello "and good morning"
 produce -topic orders -record-key user-7 -header source=shop paid
 produce -topic orders -key-separator : <records.txt

@@ -44,7 +44,7 @@ With -accept-damage, readers get placeholders for the rest, or begin after them.
 -accept-damage also salvages a corrupt log, such as that of a single server. Intact records keep
 their offsets. The command lists what is lost before it asks, and copies the original log to a
 folder corrupt-* in the data directory. If a change of settings may be lost, it suspends
-retention, and prints the commands that resume it. It switches an older log to format 3.
+retention, and prints the commands that resume it.
 
 The new cluster has a new uuid. So nodes of the old cluster cannot connect to it if they come
 back, and you have to restart the proxies. But the old nodes could then continue as the old

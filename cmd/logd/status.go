@@ -43,7 +43,7 @@ func writeStatus(env cli.Env, st agent.Status) error {
 	switch {
 	case st.Format >= replica.Format:
 		facts.Add("Format", st.Format)
-	case st.Format > 0 && st.Ready: // older nodes report none, and a starting node may not have applied the switch
+	case st.Format > 0 && st.Ready: // a node of an older release, since this one is ready only after the switch
 		facts.Add("Format", fmt.Sprintf("%d; logd operator upgrade switches to %d", st.Format, replica.Format))
 	}
 	offsets := fmt.Sprintf("%d to %d", st.Lowest, st.Next)
@@ -126,7 +126,7 @@ why and exits with 1. It is meant for health checks, and for restarting one node
 
 A ready node does not always count for the majority: one that started empty votes some seconds
 later, and one with an almost full disk refuses records. Use -voter before you stop another node.
-It does not notice a disk that is only below its reserve, and an older node ignores it.`,
+It does not notice a disk that is only below its reserve.`,
 		Examples: `wait -timeout 1m
 wait -voter`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

@@ -33,7 +33,7 @@ func topicListCommand() cli.Command {
 		Long: `Lists, by name, the topics on which you have any permission. -address is a proxy or any node.
 
 SIZE is the size of a topic's records before compression. HOLDS is what they take on each node's
-disk. Before format 3, it includes the later records of other topics.`,
+disk.`,
 		Examples: `topic list
 topic list -prefix orders. -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -74,10 +74,7 @@ func topicCreateCommand() cli.Command {
 		Args:     "<name>",
 		Long: `Creates a topic, and fails if it exists. A name has 1 to 128 of A-Z a-z 0-9 . _ - and begins
 with a letter or a digit. -address is a proxy or any node. A setting needs the same permission
-as 'logd topic set'.
-
-The first topic of a cluster needs every node up and of a version with topics. From then on,
-you cannot go back to a version without them.`,
+as 'logd topic set'.`,
 		Examples: `topic create orders
 topic create -retain-age 7d audit
 topic create -retain-size 50GiB clicks
@@ -106,8 +103,7 @@ cluster's, deletes records now or scheduled jobs before they are due, and counts
 permanently deletes all but the newest record of each key.
 
 A topic with keys, or its own period or size, is exempt from the cluster's retention, so it can
-fill the disk. Any setting but -retain-age switches an upgraded cluster to format 3, which older
-versions cannot read.` + manageHelp,
+fill the disk.` + manageHelp,
 		Examples: `topic set -retain-age 24h orders
 topic set -retain-size 10GiB -keep-unfinished jobs
 topic set -keys history orders
@@ -160,8 +156,7 @@ func topicDeleteCommand() cli.Command {
 For an hour, only 'logd topic create' brings the name back.
 
 The nodes then free its space; 'logd erase -wait' waits for that. Dead letters and mirrors keep
-their copies. Before format 3, the space is free only when the other topics have deleted their
-older records. The command names the remaining topic that holds the most.` + manageHelp,
+their copies. The command names the remaining topic that holds the most.` + manageHelp,
 		Examples: `topic delete orders
 topic delete -yes -format json orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

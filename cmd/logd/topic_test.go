@@ -210,7 +210,7 @@ func (r *backupInterrupter) FetchBackup(req *nodev1.FetchBackupRequest, out node
 func TestBackupOfTopicsSurvivesARestartAndIsRestored(t *testing.T) {
 	c, user, admin := oneNode(t)
 	file := func(name string) string { return filepath.Join(t.TempDir(), name) }
-	user.ok("produce before topics")
+	user.ok("produce only default")
 	require.EqualValues(t, 1, admin.ok("backup")[8], "the version of the file")
 	admin.ok("topic create -retain-age 1h empty")
 	for _, topic := range []string{"a", "gone", "default", "a"} {

@@ -20,9 +20,7 @@ func topicTrimCommand() cli.Command {
 queues have not finished. The others keep their offsets. On a terminal, the command asks first.
 
 The nodes free the space when at least half of a file is deleted. 'logd erase -wait' frees all
-of it, and leaves none of the records on any member's disk.
-
-The first trim switches an upgraded cluster to format 3, which older versions cannot read.` + manageHelp,
+of it, and leaves none of the records on any member's disk.` + manageHelp,
 		Examples: `topic trim -before 1000 orders
 topic trim -before 30d -yes orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

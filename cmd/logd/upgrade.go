@@ -20,11 +20,12 @@ func upgradeCommand() cli.Command {
 	return cli.Command{
 		Name:     "operator upgrade",
 		Synopsis: "Switch the cluster to the newest storage format",
-		Long: `Lifts the limits of older formats on topics, cursors, queues and request ids. This cannot be
-undone: nodes of older versions can no longer read the data. Proxies and clients keep working.
+		Long: `Switches a running cluster to the newest format that its version has. This cannot be undone:
+older versions can no longer read the data. Proxies and clients keep working. A new cluster
+needs no switch; docs/ops/upgrade.md says which upgrades need one.
 
-Every node must be running the new version. Otherwise the command names the nodes that are old
-or do not respond, and changes nothing.
+Every node must be running a version that reads the format. Otherwise the command names the nodes
+that are old or do not respond, and changes nothing.
 
 Give the address of any node and a certificate of role admin, or -data-dir.`,
 		Examples: "operator upgrade -address node1:8400 -dry-run\noperator upgrade -data-dir data",

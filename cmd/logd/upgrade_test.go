@@ -1,10 +1,14 @@
 package main
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 )
 
@@ -17,4 +21,48 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	waitClusterReady(t, c)
 	require.Equal(t, result{0, "==> The cluster already has format 3\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
 	require.Regexp(t, `Format\W+3\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
+}
+
+// olderLeader is the only node of a cluster of an older release.
+type olderLeader struct {
+	fakeNode
+	canSwitch bool
+	format    atomic.Uint32
+}
+
+func (l *olderLeader) Upgrade(ctx context.Context, req *nodev1.UpgradeRequest) (*nodev1.UpgradeResponse, error) {
+	if !l.canSwitch {
+		return l.fakeNode.Upgrade(ctx, req)
+	}
+	previous := l.format.Load()
+	if !req.GetDryRun() {
+		l.format.Store(3)
+	}
+	return &nodev1.UpgradeResponse{PreviousFormat: previous, Format: 3}, nil
+}
+
+// start serves in format 2, and returns the command line that switches it.
+func (l *olderLeader) start(t *testing.T) []string {
+	l.format.Store(2)
+	l.view = &nodev1.ClusterView{LeaderId: "n1.00000001"}
+	addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, l) })
+	l.view.Peers = []*nodev1.Peer{{Id: "n1.00000001", RpcAddr: addr, Voter: true}}
+	return []string{"operator", "upgrade", "-address", addr}
+}
+
+func TestUpgradeSwitchesAnOlderClusterOnlyWhenConfirmed(t *testing.T) {
+	leader := &olderLeader{canSwitch: true}
+	command := leader.start(t)
+	require.Contains(t, logd(t, "", append(command, "-dry-run")...).stdout, "can switch from format 2 to format 3")
+	require.Equal(t, 1, logd(t, "no\n", command...).code)
+	require.EqualValues(t, 2, leader.format.Load())
+
+	require.Contains(t, logd(t, "upgrade\n", command...).stdout, "switched permanently to format 3")
+	require.EqualValues(t, 3, leader.format.Load())
+}
+
+func TestUpgradeNamesBothWaysIfTheLeaderCannotSwitch(t *testing.T) {
+	got := logd(t, "", new(olderLeader).start(t)...)
+	require.Equal(t, 1, got.code)
+	require.Regexp(t, "n1.00000001.*release 60640dff.*or stop all nodes", got.stderr)
 }

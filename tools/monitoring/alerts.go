@@ -94,7 +94,7 @@ func nodeAlerts() []Rule {
 		alert(warning, "LogdLeaderFlaps", "1m",
 			`max by (`+by+`) (increase(logd_replica_leader_changes_total[15m])) >= 1 + max by (`+by+`) (max_over_time(logd_replica_voters[15m]))`,
 			"{{ $labels.job }} changed its leader {{ printf \"%.0f\" $value }} times in 15 minutes.",
-			"The usual causes are a slow disk, packet loss or an overloaded machine. Each change pauses writes for a few heartbeat timeouts. Before format 3, queues also redeliver the records in flight."),
+			"The usual causes are a slow disk, packet loss or an overloaded machine. Each change pauses writes for a few heartbeat timeouts."),
 		alert(warning, "LogdTwoVoters", "30m",
 			`max by (`+by+`) (logd_replica_voters) == 2`,
 			"{{ $labels.job }} has only two voters.",
@@ -218,7 +218,7 @@ func nodeAlerts() []Rule {
 			`logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes`,
 			"A topic with its own retention period holds {{ $value | humanize1024 }}B at {{ $labels.instance }}.",
 			"That is more than 80 % of retain.size or of the disk, and retain cannot free it. Clients notice nothing yet. When the disk is full, writes to all topics fail."),
-		// From format 3 on, the ratio of the bytes is that of the fullest quota, so one rule serves all formats.
+		// The ratio of the bytes is that of the fullest quota.
 		alert(warning, "LogdTopicsNearLimit", "10m",
 			`max by (`+by+`) (logd_topics / logd_topics_limit) >= 0.8 or max by (`+by+`) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8`+
 				` or max by (`+by+`) (logd_topics_fullest_share_ratio) >= 0.8`,

@@ -144,7 +144,9 @@ func (b *job) try(ctx context.Context, w io.Writer) (transient bool, err error) 
 
 // makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
 func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
-	for _, b.source = range []source{pagedSource(b.node), b.node, legacySource(b.node)} {
+	// Every released node is a source, whatever its format: an operator backs a cluster up before upgrading it.
+	for _, candidate := range []source{pagedSource(b.node), b.node, legacySource(b.node)} {
+		b.source = candidate
 		b.plan, err = b.source.plan(ctx, b.Topic)
 		_, isPaged := b.source.(pagedSource)
 		isOldProxy := isPaged && err != nil && strings.Contains(err.Error(), "is not for clients of a proxy")

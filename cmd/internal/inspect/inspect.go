@@ -161,7 +161,7 @@ type (
 		Damage       []Finding       `json:"damage"`
 		Format       int             `json:"format,omitempty"` // absent: unknown
 		Tables       []offline.Table `json:"tables,omitempty"`
-		// Topics is absent until the cluster enables topics. From then on, the record numbers in Start, Offsets and
+		// Topics is absent in a data directory of format 1. In later formats, the record numbers in Start, Offsets and
 		// Checkpoints are positions in the whole log, although their JSON keys say "offset".
 		Topics      []Topic           `json:"topics,omitempty"`
 		Consumers   []backup.Consumer `json:"consumers,omitempty"`

@@ -65,7 +65,8 @@ func Upgrade(ctx context.Context, connect *cli.Connect, dryRun bool) (resp *node
 	err = onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
 		resp, err = leader.Upgrade(ctx, &nodev1.UpgradeRequest{DryRun: dryRun})
 		if cli.Code(err) == "Unimplemented" {
-			return fmt.Errorf("the switch needs every node running the new version; upgrade %s, the leader, and any other old node that logd members shows", view.GetLeaderId())
+			return fmt.Errorf("the version of %s, the leader, cannot switch formats: upgrade all nodes to release 60640dff and run "+
+				"this command again, or stop all nodes and start them with this version", view.GetLeaderId())
 		}
 		return err
 	})

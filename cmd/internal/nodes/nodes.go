@@ -69,7 +69,7 @@ type Peer struct {
 	// data directory.
 	NewID string `json:"new_id,omitempty"`
 
-	HasTopics bool `json:"-"` // the cluster has enabled topics
+	HasTopics bool `json:"-"` // positions differ from the offsets of "default"
 }
 
 // SelfReport is what a peer reports about itself.

@@ -170,8 +170,8 @@ func (t *Topics) Tables() []Table {
 func topicsTable(r rows) Table {
 	return Table{
 		ID: "topics", Caption: "Topics", Rows: r.rows, Empty: r.empty,
-		Note: fmt.Sprintf("These are the %d most recently written topics; logd topic list shows all. Size is before compression, and Holds is the space on disk. "+
-			"Before format 3, that includes later records of other topics.", topicsShown),
+		Note: fmt.Sprintf("These are the %d most recently written topics; logd topic list shows all. "+
+			"Size is before compression, and Holds is the space on disk.", topicsShown),
 		Columns: []Column{
 			{Name: "Topic"}, {Name: "Last write", Numeric: true}, {Name: "Records/s", Numeric: true},
 			{Name: "Lowest offset", Numeric: true}, {Name: "Next offset", Numeric: true},
