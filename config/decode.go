@@ -210,11 +210,11 @@ func (e *overflowError) Error() string {
 const maxSizeText = "8388607TiB"
 
 // applyText sets a field from a flag or a variable.
-func (l *loader) applyText(f field, applyText, where string) {
-	value := cty.StringVal(applyText)
+func (l *loader) applyText(f field, text, where string) {
+	value := cty.StringVal(text)
 	if f.value.Kind() == reflect.Slice {
 		var items []cty.Value
-		for item := range strings.SplitSeq(applyText, ",") {
+		for item := range strings.SplitSeq(text, ",") {
 			item = strings.TrimSpace(item)
 			if item != "" {
 				items = append(items, cty.StringVal(item))

@@ -15,7 +15,7 @@ import (
 // GossipKeyLen is the length of a gossip key in bytes.
 const GossipKeyLen = 32
 
-// parseGossipKey decodes a key in the format of `logd keygen`.
+// parseGossipKey decodes a gossip key in the format of `logd keygen`.
 func parseGossipKey(encoded string) ([]byte, error) {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(encoded))
 	if err != nil {
@@ -27,7 +27,7 @@ func parseGossipKey(encoded string) ([]byte, error) {
 	return key, nil
 }
 
-// gossipKeys returns the key in the configuration or all keys in the file.
+// gossipKeys returns the gossip key in the configuration, or all gossip keys in the file.
 func gossipKeys(inline, file string) ([][]byte, error) {
 	if file == "" {
 		key, err := parseGossipKey(inline)

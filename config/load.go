@@ -40,7 +40,8 @@ func LoadNode(from From) (Node, error) {
 	c := DefaultNode()
 	l := newLoader()
 	l.load(from, nodePrefix, reflect.ValueOf(&c).Elem())
-	c.origins, c.sources = l.origins, l.parser.Files()
+	c.origins = l.origins
+	c.sources = l.parser.Files()
 	return c, l.combineProblems(c.Validate())
 }
 
@@ -49,7 +50,8 @@ func LoadProxy(from From) (Proxy, error) {
 	c := DefaultProxy()
 	l := newLoader()
 	l.load(from, proxyPrefix, reflect.ValueOf(&c).Elem())
-	c.origins, c.sources = l.origins, l.parser.Files()
+	c.origins = l.origins
+	c.sources = l.parser.Files()
 	return c, l.combineProblems(c.Validate())
 }
 
@@ -108,7 +110,8 @@ func (l *loader) expand(path string) (files []string, ok bool) {
 	}
 	for _, e := range entries {
 		ext := filepath.Ext(e.Name())
-		if e.IsDir() || strings.HasPrefix(e.Name(), ".") || ext != ".hcl" && ext != ".json" {
+		isConfig := ext == ".hcl" || ext == ".json"
+		if e.IsDir() || strings.HasPrefix(e.Name(), ".") || !isConfig {
 			continue
 		}
 		files = append(files, filepath.Join(path, e.Name()))
@@ -265,6 +268,7 @@ func (l *loader) combineProblems(invalid error) error {
 		for _, p := range e.Problems {
 			reported[p.Path] = true
 			_, isSet := l.origins[p.Path]
+			// A setting that seems to be missing may be in the part that could not be read.
 			if l.failed[p.Path] || l.partial && !isSet {
 				continue
 			}

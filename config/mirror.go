@@ -66,8 +66,10 @@ func LoadMirror(from From, shared TLS) (MirrorFile, error) {
 	c := DefaultMirror()
 	l := newLoader()
 	l.load(from, nodePrefix, reflect.ValueOf(&c).Elem())
-	c.Mirror.From.TLS, c.Mirror.To.TLS = cmp.Or(c.Mirror.From.TLS, shared), cmp.Or(c.Mirror.To.TLS, shared)
-	c.origins, c.sources = l.origins, l.parser.Files()
+	c.Mirror.From.TLS = cmp.Or(c.Mirror.From.TLS, shared)
+	c.Mirror.To.TLS = cmp.Or(c.Mirror.To.TLS, shared)
+	c.origins = l.origins
+	c.sources = l.parser.Files()
 	return c, l.combineProblems(c.Validate())
 }
 
@@ -85,7 +87,8 @@ func IsMirror(from From) bool {
 				continue // a pipe would be empty when it is loaded
 			}
 			if body := l.parse(file); body != nil {
-				blocks, others = blocks+len(exclusiveRanges(body, mirror, node)), others+len(exclusiveRanges(body, node, mirror))
+				blocks += len(exclusiveRanges(body, mirror, node))
+				others += len(exclusiveRanges(body, node, mirror))
 			}
 		}
 	}

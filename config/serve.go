@@ -100,7 +100,8 @@ func LoadServe(from From) (Serve, error) {
 			l.refuseForServe(path, at)
 		}
 	}
-	c.origins, c.sources = l.origins, l.parser.Files()
+	c.origins = l.origins
+	c.sources = l.parser.Files()
 	return c, l.combineProblems(c.validate())
 }
 
@@ -138,7 +139,8 @@ func (l *loader) refuseForServe(path string, at origin) {
 	if strings.HasPrefix(path, "tls") {
 		p.diag.Detail += " The certificate for clients belongs in listener.tls, or in -tls-cert and -tls-key."
 	}
-	l.failed[path], l.problems = true, append(l.problems, p)
+	l.failed[path] = true
+	l.problems = append(l.problems, p)
 }
 
 func (c *Serve) validate() error {
@@ -147,7 +149,9 @@ func (c *Serve) validate() error {
 		checkRange(v, "limits.memory", c.Limits.Memory, 2*minMemory, 16*1024*GiB)
 	}
 	network, address := c.Listener.Network()
-	if host, _, err := net.SplitHostPort(address); err == nil && network == "tcp" && !lookup.IsLoopback(host) && !c.NeedsToken() {
+	host, _, err := net.SplitHostPort(address)
+	isExposed := err == nil && network == "tcp" && !lookup.IsLoopback(host)
+	if isExposed && !c.NeedsToken() {
 		v.add("listener.address", "%q can be reached from other machines, so it needs TLS: give -tls-cert and -tls-key. "+
 			"In a container or behind a load balancer that ends TLS, give -plaintext (listener.allow_plaintext)", address)
 	}

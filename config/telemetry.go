@@ -15,7 +15,10 @@ type Telemetry struct {
 func defaultTelemetry() Telemetry { return Telemetry{SampleRatio: 1} }
 
 func (v *validator) telemetry(t Telemetry) {
-	if u, err := url.Parse(t.OTLPEndpoint); t.OTLPEndpoint != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+	u, err := url.Parse(t.OTLPEndpoint)
+	hasHost := err == nil && u.Host != ""
+	isHTTP := hasHost && (u.Scheme == "http" || u.Scheme == "https")
+	if t.OTLPEndpoint != "" && !isHTTP {
 		v.add("telemetry.otlp_endpoint", "%q: a URL, like http://127.0.0.1:4317 (plaintext) or https://collector.example.net:4317", t.OTLPEndpoint)
 	}
 	if !(t.SampleRatio >= 0 && t.SampleRatio <= 1) {

@@ -25,7 +25,7 @@ import (
 	"github.com/logd-io/logd/test/exporttest"
 )
 
-// fakeBackupNode is a fake node for backups. The test supplies its answers.
+// fakeBackupNode is a fake node for backups. The test supplies its responses.
 type fakeBackupNode struct {
 	nodev1.UnimplementedNodeServer
 	fetchErr         func() error                                                    // returns the error for a read beyond the end
@@ -271,7 +271,7 @@ func TestBackupRestartsAtTheNewLowestOffset(t *testing.T) {
 	}
 }
 
-// The command also gives up on a node that answers but sends no more records.
+// The command also gives up on a node that responds but sends no more records.
 func TestBackupOfANodeThatMakesNoProgress(t *testing.T) {
 	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for {

@@ -141,9 +141,10 @@ func rangeFlags(fs *flag.FlagSet) func() (consume.Options, error) {
 	return func() (_ consume.Options, err error) {
 		o.Newest = order == "newest"
 		o.From, err = parseFrom(*from, o.Follow)
+		isOneRecord := o.From.Exact && !o.Follow && o.Limit <= 1
 		switch {
 		case err != nil:
-		case o.Linearizable && (!o.From.Exact || o.Follow || o.Limit > 1):
+		case o.Linearizable && !isOneRecord:
 			err = cli.Usagef("-linearizable reads one record: give its offset with -from, and neither -follow nor -n")
 		case o.Linearizable:
 			err = cli.Excludes(fs, "linearizable", rangeOnlyFlags...)
@@ -186,7 +187,8 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 		return err
 	})
 	return func() (consume.Style, error) {
-		s.JSONValues, s.Delimiter = values == "json", cli.Unescape(*delimiter)
+		s.JSONValues = values == "json"
+		s.Delimiter = cli.Unescape(*delimiter)
 		s.JSON = *format == cli.JSON || s.JSONValues || s.AppendTime
 		return s, cli.Excludes(fs, "template", "format", "values", "with-times")
 	}
@@ -233,7 +235,8 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 	default:
 		err = errors.New("interrupted before the last record")
 	}
-	return cmp.Or(out.Close(), err) // Close returns a write's error again
+	closeErr := out.Close() // it returns a write's error again
+	return cmp.Or(closeErr, err)
 }
 
 // flushInterval is how long a line may wait to be written together with others.

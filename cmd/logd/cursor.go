@@ -73,7 +73,8 @@ func rewind(ctx context.Context, c *consumerCall, at syntax.Start) error {
 	out := rewindResult{cursorJSON: newCursorJSON(after)}
 	text := "Created cursor " + c.title() + " at offset"
 	if before != nil {
-		out.Former, text = &before.Next, fmt.Sprintf("Moved cursor %s from offset %d to", c.title(), before.GetNext())
+		out.Former = &before.Next
+		text = fmt.Sprintf("Moved cursor %s from offset %d to", c.title(), before.GetNext())
 	}
 	return c.format.Answer(c.env.Stdout, out, fmt.Sprintf("==> %s %d; its lag is %d\n", text, out.Next, out.Lag))
 }

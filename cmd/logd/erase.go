@@ -63,6 +63,7 @@ erase -wait`,
 			})
 			return func(ctx context.Context, _ []string) (err error) {
 				c.HasOwnTimeout = cli.IsSet(fs, "wait-timeout")
+				// Without -cert, -key names a record's key. It must not replace the private key from the environment.
 				if s.Topic != "" && !cli.IsSet(fs, "cert") {
 					c.connect.Key = env.Getenv("LOGD_KEY")
 					for _, key := range keys.given {
@@ -95,7 +96,7 @@ func (c *eraseCall) waitTimeoutFlag(fs *flag.FlagSet, awaited string) {
 	syntax.DurationVar(fs, &c.WaitTimeout, "wait-timeout", 10*time.Minute, "longest `duration` to wait for "+awaited+"; 0 means no limit. Default: 10m")
 }
 
-// keyFlag collects the values of -key. In all commands it names the key of a certificate, but here people mean that of a record.
+// keyFlag collects the values of -key. In all commands it names a private key, but here people mean a record's key.
 type keyFlag struct {
 	flag.Value
 	given []string
@@ -108,6 +109,7 @@ func (f *keyFlag) Set(text string) error {
 }
 
 func (c *eraseCall) setKey(text string) error {
+	// A second key would silently replace the first, whose records would then stay.
 	if text == "" || c.Selection.Key != nil {
 		return errors.New("give one key that is not empty")
 	}
@@ -118,7 +120,8 @@ func (c *eraseCall) setKey(text string) error {
 func (c *eraseCall) check() error {
 	s := &c.Selection
 	choices := len(slices.DeleteFunc([]bool{s.Offsets != nil, s.Key != nil, s.All}, func(isSet bool) bool { return !isSet }))
-	if s.Topic == "" && choices == 0 && c.ShouldWait && !c.IsDryRun {
+	selectsNothing := s.Topic == "" && choices == 0
+	if selectsNothing && c.ShouldWait && !c.IsDryRun {
 		return nil
 	}
 	if s.Topic == "" || choices != 1 {

@@ -51,7 +51,8 @@ init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.
 			fs.BoolVar(&o.InPlace, "in-place", false, "run everything on this machine and in these directories, to try it")
 			format := cli.FormatFlag(fs)
 			return func(context.Context, []string) error {
-				o.Nodes, o.Proxies = splitList(*nodes), splitList(*proxies)
+				o.Nodes = splitList(*nodes)
+				o.Proxies = splitList(*proxies)
 				made, err := provision.Run(o)
 				if err != nil {
 					return err

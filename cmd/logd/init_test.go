@@ -28,7 +28,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// initIn runs init for a folder, and returns its answer.
+// initIn runs init for a folder, and returns its result.
 func initIn(t *testing.T, dir string, args ...string) (made provision.Result) {
 	t.Helper()
 	got := logd(t, "", append([]string{"init", "-format", "json", "-out", dir}, args...)...)

@@ -63,9 +63,10 @@ func scrubFacts(n *inspect.Scrub) []cli.Fact {
 	at := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	passes := "-"
 	pass := "-"
-	damaged := "-"
+	corrupt := "-"
 	if n != nil {
-		passes, damaged = fmt.Sprint(n.Passes), fmt.Sprintf("%d entries", n.Damaged)
+		passes = fmt.Sprint(n.Passes)
+		corrupt = fmt.Sprintf("%d entries", n.Damaged)
 		if n.Passes > 0 {
 			passes += ", the newest finished " + at(n.Finished)
 		}
@@ -73,7 +74,7 @@ func scrubFacts(n *inspect.Scrub) []cli.Fact {
 			pass = fmt.Sprintf("began %s, was at entry %d, %d bytes read", at(n.Began), n.Index, n.Bytes)
 		}
 	}
-	return []cli.Fact{{Name: "Scrubs", Value: passes}, {Name: "Scrub Begun", Value: pass}, {Name: "Known Corrupt", Value: damaged}}
+	return []cli.Fact{{Name: "Scrubs", Value: passes}, {Name: "Scrub Begun", Value: pass}, {Name: "Known Corrupt", Value: corrupt}}
 }
 
 func writeListing(env cli.Env, d *inspect.Listing) error {

@@ -149,7 +149,7 @@ func TestInspectIsReadOnly(t *testing.T) {
 	require.Equal(t, before, readFiles(t, dataDir))
 }
 
-func TestInspectReportsDamage(t *testing.T) {
+func TestInspectReportsCorruption(t *testing.T) {
 	dataDir, _ := stoppedNode(t)
 	segment := logFile(t, dataDir, "*.seg")
 	f, err := os.OpenFile(segment, os.O_RDWR, 0)
@@ -256,7 +256,7 @@ func recordLines(dump string) (lines []string) {
 	return lines
 }
 
-// logd recover prefers a survivor without damage in old segments. A node does not read those segments when it starts,
+// logd recover prefers a survivor without corruption in old segments. A node does not read those segments when it starts,
 // and the rebuilt cluster would have no other copy of them.
 func TestRecoverPrefersAnIntactSurvivor(t *testing.T) {
 	intact := filepath.Join(t.TempDir(), "n1")

@@ -19,7 +19,7 @@ import (
 
 // After a power loss the offset index may lack everything since the last checkpoint, so only the frames show how far
 // the log is committed.
-func TestAnExportNoticesDamageBeyondTheOffsetIndex(t *testing.T) {
+func TestAnExportNoticesCorruptionBeyondTheOffsetIndex(t *testing.T) {
 	dataDir, _ := stoppedNode(t)
 	onlyFile := func(pattern string) string { return logFile(t, dataDir, pattern) }
 	require.NoError(t, os.Remove(onlyFile("*.off")))

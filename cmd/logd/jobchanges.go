@@ -233,6 +233,6 @@ type (
 	redriveResult struct {
 		consumerJSON
 		Sent     uint64 `json:"sent"`
-		Appended uint64 `json:"appended"` // how many of those are new records
+		Appended uint64 `json:"appended"` // how many of Sent are new records
 	}
 )

@@ -142,7 +142,8 @@ func readValue(ctx context.Context, env cli.Env) (string, error) {
 	}()
 	select {
 	case err := <-done:
-		return string(value), cmp.Or(err, context.Cause(ctx)) // an interrupt also ends the writer of a pipe
+		// An interrupt also ends the writer of a pipe, so the value may be cut although the read has succeeded.
+		return string(value), cmp.Or(err, context.Cause(ctx))
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
@@ -184,7 +185,8 @@ func keyFlags(fs *flag.FlagSet, env cli.Env) keyCall {
 }
 
 func (c *keyCall) parse(args []string) (err error) {
-	if *c.topic == "" || len(args) != 1 || c.connect.Key != "" && c.connect.Cert == "" {
+	isKeyInFlag := c.connect.Key != "" && c.connect.Cert == "" // the user took -key for the record's key
+	if *c.topic == "" || len(args) != 1 || isKeyInFlag {
 		return cli.Usagef("give -topic, and one key as an argument; -key is the file that goes with -cert")
 	}
 	c.key, err = c.decode(args[0])
@@ -209,8 +211,11 @@ func keyReadAction(fs *flag.FlagSet, env cli.Env, read keyReader) cli.Action {
 	getStyle := styleFlags(fs, env)
 	isStale := fs.Bool("stale", false, "do not ask the leader. The result may lack the newest writes")
 	return func(ctx context.Context, args []string) error {
+		if err := c.parse(args); err != nil {
+			return err
+		}
 		style, err := getStyle()
-		if err = cmp.Or(c.parse(args), err); err != nil {
+		if err != nil {
 			return err
 		}
 		return c.run(func(_ *client.Client, key client.Key) error {
@@ -241,7 +246,8 @@ func (c *keyCall) print(ctx context.Context, key client.Key, style consume.Style
 	if cli.Code(err) == "Canceled" {
 		err = cmp.Or(context.Cause(ctx), err)
 	}
-	return cmp.Or(out.Flush(), err)
+	flushErr := out.Flush()
+	return cmp.Or(flushErr, err)
 }
 
 // keyWrite is one run of logd key put or delete.

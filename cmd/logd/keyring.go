@@ -34,7 +34,7 @@ func keygenCommand() cli.Command {
 const keyringHelpFooter = `It asks a node, which asks all members of gossip. Use any node, but make only one change at a
 time. The command needs a certificate of role admin.`
 
-// keyringAction returns the action of a command that makes one call and then shows the keys.
+// keyringAction returns the action of a command that makes one call and then shows the gossip keys.
 func keyringAction(fs *flag.FlagSet, env cli.Env, argCount int, call func(context.Context, nodev1.NodeClient, []string) (*nodev1.Keyring, error)) cli.Action {
 	connect := cli.ConnectFlags(fs, env, cli.Node)
 	format := cli.FormatFlag(fs)
@@ -159,7 +159,7 @@ func readGossipKey(env cli.Env, file string) ([]byte, error) {
 	return key, nil
 }
 
-// gossipKeyID returns arg if that is the id of a key. Otherwise it returns the id of the key in
+// gossipKeyID returns arg if that is the id of a gossip key. Otherwise it returns the id of the gossip key in
 // the file arg.
 func gossipKeyID(env cli.Env, arg string) (string, error) {
 	if _, err := hex.DecodeString(arg); err == nil && len(arg) == len(membership.KeyID(nil)) {
@@ -174,7 +174,7 @@ func gossipKeyID(env cli.Env, arg string) (string, error) {
 
 const forceUsage = "continue although storage nodes are down; before you start those, put the keys into their configuration and remove gossip.keyring"
 
-// changeKeyAction adds -force, and returns the action of a command whose argument is a key's file or id.
+// changeKeyAction adds -force, and returns the action of a command whose argument is a gossip key's file or id.
 func changeKeyAction(fs *flag.FlagSet, env cli.Env, call func(_ context.Context, _ nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error)) cli.Action {
 	force := fs.Bool("force", false, forceUsage)
 	return keyringAction(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {

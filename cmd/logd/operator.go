@@ -297,7 +297,7 @@ func (st autopilotState) rows() *cli.Rows {
 	for _, s := range st.Servers {
 		status := "non-voter"
 		contact := ""
-		index := any(nil)
+		var index any
 		dead := ""
 		switch {
 		case s.Leader:

@@ -32,7 +32,7 @@ func TestAutopilotStateIsInSeconds(t *testing.T) {
 	]}`, string(b))
 }
 
-// leaderlessNode is a node of a cluster without a leader, which answers once and then no more.
+// leaderlessNode is a node of a cluster without a leader, which responds once and then no more.
 type leaderlessNode struct {
 	nodev1.UnimplementedNodeServer
 	asked        atomic.Bool

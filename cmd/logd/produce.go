@@ -113,7 +113,8 @@ produce -topic orders -expected-offset 42 paid shipped`,
 					at, err := produce.Batch(ctx, c, target, in)
 					return errors.Join(writeProduceResult(env.Stdout, *format, at), err)
 				}
-				sendCtx := context.WithoutCancel(ctx) // Close ends it after the last acknowledgement
+				// An interrupt must not end the stream, or the outcome of the records in flight would be unknown.
+				sendCtx := context.WithoutCancel(ctx)
 				p, err := produce.NewStreamer(sendCtx, c, cli.Topic(c, *topic), target, *window)
 				if err != nil {
 					return err
@@ -135,7 +136,8 @@ func parseDue(text string) (client.Due, error) {
 	delay, at, err := syntax.ParseDue(text, time.Now())
 	due := client.After(delay)
 	if at != nil {
-		due, delay = client.At(*at), time.Until(*at)
+		due = client.At(*at)
+		delay = time.Until(*at)
 	}
 	if delay > record.MaxDelay {
 		err = fmt.Errorf("a job can be due at most %s ahead", syntax.Duration(record.MaxDelay))
@@ -243,8 +245,9 @@ func warnOfIgnoredInput(env cli.Env, topic string, values []string) {
 	pipe := stdin.Pipe()
 	hasInput := offset == 0 && size > 0 || pipe.Unread > 0 // a loop has already read from its file
 	isLikeTopic := topic == "" && len(values) == 1 && record.CheckTopic(values[0]) == nil
+	mayGetInput := stdin.IsPipe() && !pipe.Closed
 	switch {
-	case isLikeTopic && (hasInput || stdin.IsPipe() && !pipe.Closed):
+	case isLikeTopic && (hasInput || mayGetInput):
 		warnf(env)("standard input was ignored: %q is a record's value, not a topic. To append the input, write -topic %[1]s; to hide this warning, add </dev/null", values[0])
 	case hasInput:
 		warnf(env)("standard input was ignored, since the command has values or -file. To append the input, leave them out; to hide this warning, add </dev/null")

@@ -140,6 +140,7 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 		if !cli.IsSet(fs, name) {
 			return nil
 		}
+		// A plain conversion could wrap a huge value into the range that the leader accepts.
 		return new(uint32(min(n, math.MaxUint32)))
 	}
 	return func() *logv1.QueueSettings {

@@ -72,7 +72,8 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 				if err != nil {
 					return validate.Show(env, err)
 				}
-				r.Home, r.Cluster = args[0], uuid.NewString()
+				r.Home = args[0]
+				r.Cluster = uuid.NewString()
 				return restore(ctx, env, r, target, from, to, *takeOver, *format)
 			}
 		},
@@ -103,6 +104,7 @@ func restore(ctx context.Context, env cli.Env, r offline.Restore, access *bucket
 		}
 		defer target.Close()
 		r.To = access.retrying(env, target)
+		// A take-over copies nothing, so a node with another bucket would not find its packs.
 		if takeOver && target.URL() != source.URL() {
 			return cli.Usagef("-take-over continues in %s, but the node's bucket is %s. Omit -take-over to copy, or correct the url", source.URL(), target.URL())
 		}
@@ -143,7 +145,7 @@ func restore(ctx context.Context, env cli.Env, r offline.Restore, access *bucket
 
 func writeRestored(env cli.Env, r *offline.Restore, out *offline.RestoreResult) error {
 	point := "of an unknown time"
-	place := "on this disk"
+	location := "on this disk"
 	setting := "no bucket, or an empty prefix"
 	if !out.Time.IsZero() {
 		point = fmt.Sprintf("%s, %s ago", out.Time.Format(time.RFC3339), syntax.Duration(max(time.Since(out.Time), 0).Round(time.Second)))
@@ -152,7 +154,8 @@ func writeRestored(env cli.Env, r *offline.Restore, out *offline.RestoreResult) 
 		point = "the newest complete one, since the head leads to none. Its predecessor: " + point
 	}
 	if r.To != nil {
-		place, setting = "in "+r.To.URL(), "the bucket "+r.To.URL()
+		location = "in " + r.To.URL()
+		setting = "the bucket " + r.To.URL()
 	}
 	failed := cli.WriteFacts(env.Stdout, "Restored", []cli.Fact{
 		{Name: "Data Dir", Value: r.Home},
@@ -161,7 +164,7 @@ func writeRestored(env cli.Env, r *offline.Restore, out *offline.RestoreResult) 
 		{Name: "Restore Point", Value: point},
 		{Name: "Topics", Value: fmt.Sprint(out.Topics)},
 		{Name: "Cursors and Queues", Value: fmt.Sprint(out.Consumers)},
-		{Name: "Records", Value: syntax.Size(uint64(out.Bytes)) + " " + place},
+		{Name: "Records", Value: syntax.Size(uint64(out.Bytes)) + " " + location},
 	})
 	_, err := fmt.Fprintf(env.Stderr, "    Changes after the restore point are not restored, so repeat later erasures.\n"+
 		"    Start logd serve, or logd agent with a certificate for %s, on this directory. Give it %s.\n%s    Then restart the proxies.\n", r.Name, setting, joinAdvice)

@@ -19,7 +19,7 @@ import (
 
 const day = 24 * time.Hour
 
-// outFlags holds the flags of a command that writes a certificate and its key.
+// outFlags holds the flags of a command that writes a certificate and its private key.
 type outFlags struct {
 	dir    string
 	days   int
@@ -35,7 +35,7 @@ func bindOut(fs *flag.FlagSet, days int) *outFlags {
 	return o
 }
 
-// files returns the paths for a certificate and its key. It makes the directory.
+// files returns the paths for a certificate and its private key. It makes the directory.
 func (o *outFlags) files(name string) (cert, key string, err error) {
 	if o.days < 1 || o.days > 36500 {
 		return "", "", cli.Usagef("-days %d: write 1 to 36500", o.days)

@@ -184,7 +184,7 @@ func topicFlags(fs *flag.FlagSet, env cli.Env, address string) topicCall {
 	return topicCall{env, cli.ConnectFlags(fs, env, address), cli.FormatFlag(fs)}
 }
 
-func (c topicCall) call(ctx context.Context, args []string, method topicMethod) (answer *logv1.Topic, err error) {
+func (c topicCall) call(ctx context.Context, args []string, method topicMethod) (t *logv1.Topic, err error) {
 	if len(args) != 1 {
 		return nil, cli.Usagef("name exactly one topic")
 	}
@@ -192,10 +192,10 @@ func (c topicCall) call(ctx context.Context, args []string, method topicMethod) 
 		return nil, &cli.UsageError{Err: err}
 	}
 	err = c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		answer, err = method(leader.Topic(args[0]), ctx)
+		t, err = method(leader.Topic(args[0]), ctx)
 		return err
 	})
-	return answer, err
+	return t, err
 }
 
 // show returns the action that calls method and prints the topic.

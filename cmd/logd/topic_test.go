@@ -130,7 +130,7 @@ func TestTopicUsageAndVersionErrors(t *testing.T) {
 	}
 }
 
-// fakeLister answers ListTopics with its errors in turn, and then with a topic and an invalid name.
+// fakeLister serves ListTopics with its errors in turn, and then with a topic and an invalid name.
 type fakeLister struct {
 	logv1.UnimplementedTopicsServer
 	errs  []error

@@ -54,7 +54,8 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 	if isLatest := at.FromEnd && at.Last == 0; !at.Exact && !isLatest && offset <= t.GetLowest() {
 		offset = 0 // a routine trim that finds no readable record spares the pinned jobs, whatever their age
 	}
-	if ask && (offset > t.GetLowest() || offset > 0 && t.GetKeepUnfinished()) {
+	mayDeletePinned := offset > 0 && t.GetKeepUnfinished() // pinned jobs lie below the lowest offset
+	if ask && (offset > t.GetLowest() || mayDeletePinned) {
 		warning := fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes its records below %d, also unfinished jobs.",
 			t.GetName(), t.GetLowest(), t.GetNext(), offset)
 		if n := t.GetPinnedJobs(); n > 0 {

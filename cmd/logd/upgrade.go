@@ -49,6 +49,7 @@ Give the address of any node and a certificate of role admin, or -data-dir.`,
 }
 
 func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format, yes, dryRun bool) error {
+	// The leader names both formats. Its version may be older than this command's.
 	plan, err := nodes.Upgrade(ctx, connect, true)
 	if err != nil {
 		return err

@@ -254,7 +254,7 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, got.stderr, "404")
 }
 
-// The agent serves from its first answer to its drain, and prints the addresses that it bound.
+// The agent serves from its first response to its drain, and prints the addresses that it bound.
 func TestAgent(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	cert := ca.Files(t, tlsconf.RoleProxy, "p1")

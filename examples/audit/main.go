@@ -48,7 +48,8 @@ func run(ctx context.Context, address string, args []string, out io.Writer) erro
 	}
 	s := newShop(c)
 
-	switch command, args := args[0], args[1:]; {
+	command, args := args[0], args[1:]
+	switch {
 	case command == "setup" && len(args) == 0:
 		return s.setUp(ctx)
 	case command == "record" && len(args) == 2:

@@ -50,9 +50,11 @@ func run(ctx context.Context, address string, args []string, out io.Writer) erro
 	}
 	b := newBank(c)
 	n, _ := strconv.Atoi(args[len(args)-1]) // 0 if it is no number
+	isAccountCount := 0 < n && n <= maxAccounts
 
-	switch command, args := args[0], args[1:]; {
-	case command == "open" && len(args) == 1 && 0 < n && n <= maxAccounts:
+	command, args := args[0], args[1:]
+	switch {
+	case command == "open" && len(args) == 1 && isAccountCount:
 		return b.open(ctx, n)
 	case command == "transfer" && len(args) == 4 && n > 0:
 		return b.transfer(ctx, args[0], args[1], args[2], n)

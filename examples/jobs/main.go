@@ -50,7 +50,8 @@ func run(ctx context.Context, address string, args []string, out io.Writer) erro
 	defer c.Close()
 	m := newMailer(c)
 
-	switch command, args := args[0], args[1:]; {
+	command, args := args[0], args[1:]
+	switch {
 	case command == "setup" && len(args) == 0:
 		return m.setUp(ctx)
 	case command == "signup" && len(args) == 1:

@@ -109,7 +109,8 @@ func (a *Admin) get(ctx context.Context, path string) (int, []byte, error) {
 }
 
 func (a *Admin) exchange(ctx context.Context, method, path string) (int, []byte, error) {
-	if method != http.MethodGet { // make sure that it is the right program
+	// Only a response names the program. Without this request, the wrong one would have acted by then.
+	if method != http.MethodGet {
 		if _, _, err := a.get(ctx, "/healthz"); err != nil {
 			return 0, nil, err
 		}
@@ -129,6 +130,7 @@ func (a *Admin) send(ctx context.Context, client *http.Client, method, path stri
 		return nil, err
 	}
 	res, err := client.Do(req)
+	// Only on this machine: across a network, anyone on the path could force plaintext this way.
 	if errors.Is(err, http.ErrSchemeMismatch) && a.isLocal() {
 		a.scheme = "http"
 		return a.send(ctx, client, method, path)

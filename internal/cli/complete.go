@@ -46,7 +46,7 @@ func (a *adapter) AutocompleteArgs() complete.Predictor {
 // namedKinds are the flags and arguments whose values a server lists.
 var namedKinds = []string{"topic", "cursor", "queue"}
 
-// completionTimeout is how long a shell may wait for those names.
+// completionTimeout is how long a shell may wait for the names of topics, cursors or queues.
 const completionTimeout = 2 * time.Second
 
 // predictNames completes the names of topics, cursors or queues, depending on kind. It asks the server given by the

@@ -205,7 +205,8 @@ func splitScheme(address string) (scheme, rest string, err error) {
 // isLocal returns whether a connection to a valid address stays on this machine.
 func isLocal(address string) bool {
 	host, _, err := net.SplitHostPort(address)
-	return isUnix(address) || err == nil && (lookup.IsLoopback(host) || lookup.IsUnspecified(host))
+	isLocalHost := err == nil && (lookup.IsLoopback(host) || lookup.IsUnspecified(host))
+	return isUnix(address) || isLocalHost
 }
 
 func isUnix(address string) bool {

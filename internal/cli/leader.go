@@ -30,10 +30,12 @@ func retryWhileNotLeader(ctx context.Context, timeout time.Duration, try func(co
 	var lastNotLeader error // why the last attempt found no leader
 	for {
 		err := try(ctx)
+		// After any other error the call may have taken effect, and a retry could repeat it.
 		if apierr.ReasonOf(err) != apierr.ReasonNotLeader {
 			// After a timeout, return the last NOT_LEADER error, which explains more. The timeout usually expires
 			// during a call, and the node may report DeadlineExceeded before ctx ends here.
-			if err != nil && lastNotLeader != nil && (ctx.Err() != nil || Code(err) == "DeadlineExceeded") {
+			hasTimedOut := ctx.Err() != nil || Code(err) == "DeadlineExceeded"
+			if err != nil && hasTimedOut && lastNotLeader != nil {
 				return lastNotLeader
 			}
 			return err

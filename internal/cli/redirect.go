@@ -12,7 +12,7 @@ import (
 )
 
 // LeaderClient is a client for long-running commands, which must follow changes of the leader. It sends calls to the
-// original server until that server names a leader, and then to the leader. If the leader does not answer, it goes
+// original server until that server names a leader, and then to the leader. If the leader does not respond, it goes
 // back to the original server. It never retries a call: the caller does that after NOT_LEADER.
 type LeaderClient struct {
 	*client.Client
@@ -73,10 +73,11 @@ func (l *LeaderClient) target() *grpc.ClientConn {
 }
 
 // updateTarget chooses the target of later calls from the error of a call, and returns err unchanged. If the server did
-// not answer or says to retry elsewhere, the target becomes the leader that err names, or else the original server.
+// not respond or says to retry elsewhere, the target becomes the leader that err names, or else the original server.
 func (l *LeaderClient) updateTarget(err error) error {
 	info, _ := apierr.From(err)
-	if err == nil || apierr.Answered(err) && apierr.RetryOf(info.Reason) != apierr.RetryElsewhere || Code(err) == "Canceled" {
+	isRightServer := apierr.Answered(err) && apierr.RetryOf(info.Reason) != apierr.RetryElsewhere
+	if err == nil || isRightServer || Code(err) == "Canceled" {
 		return err
 	}
 	l.mu.Lock()
@@ -88,9 +89,11 @@ func (l *LeaderClient) updateTarget(err error) error {
 		l.others = append(l.others[1:], next)
 	}
 	l.leader = l.leaders[next]
+	// leaders is nil after Close, when nothing would close a new connection.
 	if l.leader == nil && next.address != "" && l.leaders != nil {
 		if c, err := l.connect.At(next.id, next.address).Dial(); err == nil { // otherwise the caller keeps getting NOT_LEADER
-			l.leader, l.leaders[next] = c, c
+			l.leader = c
+			l.leaders[next] = c
 		}
 	}
 	return err

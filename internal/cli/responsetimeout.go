@@ -63,6 +63,7 @@ type responseTimeoutStream struct {
 
 // SendMsg implements grpc.ClientStream.
 func (s *responseTimeoutStream) SendMsg(m any) error {
+	// Count first: SendMsg may block on a silent server, or the response may arrive before it returns.
 	s.addPending()
 	return s.ClientStream.SendMsg(m)
 }
@@ -77,6 +78,7 @@ func (s *responseTimeoutStream) addPending() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending++
+	// Only the first request starts the timer. Otherwise steady sending would hide a silent server.
 	if s.pending == 1 {
 		s.timer.Reset(s.timeout)
 	}

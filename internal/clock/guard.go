@@ -58,6 +58,7 @@ func New(cfg Config) *Guard {
 	if g.history.Last.IsZero() {
 		g.history.Last = g.own.wall
 	}
+	// The time since the last save becomes a gap. Otherwise a start with a wrong date would expire every record.
 	g.history.advance(g.own.wall, 0)
 	return g
 }
@@ -125,6 +126,7 @@ func (g *Guard) Trust(isTrusted bool) {
 func (g *Guard) Note(id string, wall, sent, received time.Time) {
 	g.lock()
 	defer g.mu.Unlock()
+	// This node must not count twice towards a majority. A reading from before a jump, or a slow one, is of unknown age.
 	if id == g.cfg.ID || sent.Before(g.jumpedAt) || received.Sub(sent) > maxRoundTrip {
 		return
 	}
@@ -147,6 +149,7 @@ func (g *Guard) Await() Time {
 	g.lock()
 	defer g.mu.Unlock()
 	for g.isLeader && g.lacksReadings() && g.own.at.Before(g.waitUntil) {
+		// Take the channel under mu, or a reading could arrive unnoticed before the sleep.
 		compared := g.compared.Next()
 		left := g.waitUntil.Sub(g.own.at)
 		g.mu.Unlock()
@@ -175,6 +178,7 @@ func (g *Guard) current() Time {
 	if g.voters.hasMajority {
 		return Time{Now: now, Stamp: now}
 	}
+	// In doubt the latest time wins: a stamp that is too early would make retention delete its record early.
 	stamp := later(now, g.history.Last)
 	if reached := g.voters.reached; reached != nil {
 		other := reached.continued(g.own.at)

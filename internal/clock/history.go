@@ -48,6 +48,7 @@ type Split struct {
 func (h *History) advance(wall time.Time, elapsed time.Duration) {
 	h.Last = h.Last.Add(elapsed)
 	if h.isAheadOf(wall) {
+		// Last does not follow the clock back. Records stamped with a past date would expire once it is corrected.
 		h.Behind += elapsed
 		return
 	}
@@ -67,6 +68,7 @@ func (h *History) addGap(g Gap) {
 		g.Earlier = h.Split.Kept
 		h.Split = Split{}
 	}
+	// Callers read the old slice through their Time, without the lock.
 	gaps := append(slices.Clone(h.Gaps), g)
 	if len(gaps) > maxGaps { // short ages need the newest gaps, and long ages the longest
 		shortest := slices.MinFunc(gaps[:maxGaps/2], func(a, b Gap) int { return cmp.Compare(a.Length(), b.Length()) })

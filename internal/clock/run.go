@@ -116,6 +116,7 @@ func (g *Guard) save() (pause time.Duration, _ error) {
 	// Stamps fall only now. After a crash, a file with the later time would show no gap to protect them.
 	g.lock()
 	defer g.mu.Unlock()
+	// After another jump during Save, the file would not describe the time to which the stamps fall.
 	if goesBack && g.jumps == jumps {
 		g.setBack += g.history.Last.Sub(g.own.wall)
 		g.history = g.history.backTo(g.own.wall)

@@ -29,6 +29,7 @@ func (t Time) Cutoff(age time.Duration) time.Time {
 	if t.IsInDoubt {
 		return beforeAll
 	}
+	// A time before beforeAll would wrap in Unix nanoseconds, and could land after every stamp.
 	return later(t.WithoutGap(age).Add(-age), beforeAll)
 }
 

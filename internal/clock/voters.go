@@ -40,6 +40,7 @@ func (v *voters) compare(own reading) {
 	}
 	slices.SortFunc(others, time.Time.Compare)
 	all := others
+	// A non-voter's clock must not complete a majority of the voters.
 	if slices.Contains(v.ids, v.self) {
 		all = append([]time.Time{own.wall}, others...)
 	}

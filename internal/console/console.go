@@ -38,7 +38,8 @@ func Files(requiredHeader string) map[string]*File {
 	add := func(from fs.FS, name string) {
 		body, _ := fs.ReadFile(from, "assets/"+name) // embedded, and a test requests each
 		if name == "index.html" {
-			name, body = "", bytes.Replace(body, []byte("{{header}}"), []byte(html.EscapeString(requiredHeader)), 1)
+			name = ""
+			body = bytes.Replace(body, []byte("{{header}}"), []byte(html.EscapeString(requiredHeader)), 1)
 		}
 		files[name] = &File{body, contentTypes[cmp.Or(path.Ext(name), ".html")], fmt.Sprintf(`"%.12x"`, sha256.Sum256(body))}
 	}

@@ -64,14 +64,16 @@ func isTransient(err error) bool {
 // retry runs an idempotent attempt until it succeeds. An attempt that makes progress calls extend, which restarts the timeouts.
 func (c *Cluster) retry(ctx context.Context, attempt func(ctx context.Context, extend func()) error) error {
 	backoff := wait.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
-	for failingSince := (time.Time{}); ; {
+	var failingSince time.Time
+	for {
 		bounded, cancel := context.WithCancel(ctx)
 		timer := time.AfterFunc(c.Timeout, cancel)
 		err := attempt(bounded, func() {
 			failingSince = time.Time{}
 			timer.Reset(c.Timeout)
 		})
-		if !timer.Stop() && err != nil {
+		hasTimedOut := !timer.Stop()
+		if hasTimedOut && err != nil {
 			err = fmt.Errorf("no response within %v: %w", c.Timeout, context.DeadlineExceeded)
 		}
 		cancel()
@@ -123,7 +125,9 @@ func (c *Cluster) queues(ctx context.Context, topic string) (names []string, _ e
 	for req := (&logv1.ListConsumersRequest{Topic: topic}); ; {
 		page, err := call(ctx, c, c.topics().ListQueues, req)
 		for _, q := range page.GetQueues() {
-			names, req.AfterTopic, req.AfterName = append(names, q.GetName()), topic, q.GetName()
+			names = append(names, q.GetName())
+			req.AfterTopic = topic
+			req.AfterName = q.GetName()
 		}
 		if !page.GetMore() {
 			return names, err
@@ -151,6 +155,7 @@ func (c *Cluster) read(ctx context.Context, t *logv1.Topic, r Range, each func(*
 					at = next
 				}
 			}
+			// A stream that ends early has not shown the whole range, and the rest may have copies.
 			if errors.Is(err, io.EOF) {
 				return io.ErrUnexpectedEOF
 			}
@@ -158,11 +163,13 @@ func (c *Cluster) read(ctx context.Context, t *logv1.Topic, r Range, each func(*
 		})
 		info, _ := apierr.From(err)
 		if gone, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok && gone.Lowest > at {
+			// Retention has overtaken the search. Queues may pin what it has passed, so readJobs must cover that too.
 			at, lowest = gone.Lowest, gone.Lowest
 		} else if err != nil && info.Reason != apierr.ReasonTombstonesMissed { // a search needs no tombstones, so it resumes
 			return fmt.Errorf("search topic %s: %w", t.GetName(), err)
 		}
 	}
+	// A stream begins at the lowest offset. Without readJobs, the pinned records below it would stay.
 	r.Next = min(r.Next, lowest)
 	if r.First >= r.Next || !t.GetKeepUnfinished() {
 		return nil
@@ -187,7 +194,8 @@ func (c *Cluster) readKey(ctx context.Context, t *logv1.Topic, key []byte, r Ran
 			filter(rec)
 		}
 		c.searched(Range{max(req.Offset, t.GetLowest()), page.GetNext()})
-		req.Offset, hasMore = page.GetNext(), page.GetMore()
+		req.Offset = page.GetNext()
+		hasMore = page.GetMore()
 	}
 	if !t.GetKeepUnfinished() {
 		return nil
@@ -254,8 +262,11 @@ func (c *Cluster) WaitForDisks(ctx context.Context, id uint64) (pending []*logv1
 func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pending []*logv1.PendingMember, _ error) {
 	var reasons []string
 	for began := time.Now(); ; {
-		switch state, err := call(ctx, c, c.topics().GetErasure, &logv1.GetErasureRequest{ErasureId: id}); {
-		case state.GetDone(), skipsBucket && len(state.GetPending()) == 1 && state.GetPending()[0].GetNodeId() == Bucket:
+		state, err := call(ctx, c, c.topics().GetErasure, &logv1.GetErasureRequest{ErasureId: id})
+		isOnlyBucket := len(state.GetPending()) == 1 && state.GetPending()[0].GetNodeId() == Bucket
+		switch {
+		case state.GetDone(), skipsBucket && isOnlyBucket:
+			// Before shareTime has passed, a proxy could still give a new reader the erased records.
 			return state.GetPending(), wait.Sleep(ctx, shareTime-time.Since(began))
 		case err == nil:
 			pending = state.GetPending()

@@ -67,10 +67,14 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 	}
 	first := p.topics[0]
 	hasOnlyLetters := (len(p.topics) > 1 || p.letters.hidden != nil) && s.Offsets == nil // they outlive their topic
-	if first.info == nil && !hasOnlyLetters || s.TopicID != 0 && s.TopicID != first.info.GetId() {
+	isMissing := first.info == nil && !hasOnlyLetters
+	isRecreated := s.TopicID != 0 && s.TopicID != first.info.GetId()
+	if isMissing || isRecreated {
 		return nil, apierr.TopicNotFound{Topic: s.Topic, Why: "it does not exist, or you have no permission on it"}
 	}
-	if n, next := len(s.Offsets), first.info.GetNext(); n > 0 && s.Offsets[n-1].Next > next && s.Ends == nil {
+	// An offset beyond the end is a mistake, except in a mirror's target, whose copy may have stopped earlier.
+	next := first.info.GetNext()
+	if n := len(s.Offsets); n > 0 && s.Offsets[n-1].Next > next && s.Ends == nil {
 		return nil, apierr.OutOfRange{Offset: s.Offsets[n-1].Next - 1, Lowest: first.info.GetLowest(), Next: next}
 	}
 	p.selection.Offsets = s.Offsets.below(first.info.GetNext())
@@ -106,9 +110,11 @@ func (p *Plan) noteTopic(level int, name string, info *logv1.Topic) error {
 	if level == len(p.topics) {
 		p.topics = append(p.topics, &topic{name: name})
 	} else if info.GetId() != p.topics[level].info.GetId() {
+		// The offsets found so far would name unrelated records of the new topic.
 		return fmt.Errorf("topic %s was deleted or created during the erasure; retry", name)
 	}
 	if end, ok := p.selection.Ends[name]; ok && info != nil {
+		// A mirror's target must keep the records that its source has kept.
 		info.Next = min(info.GetNext(), end)
 	}
 	p.topics[level].info = info
@@ -123,11 +129,14 @@ func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
 			return nil, err
 		}
 	}
-	for named := p.selection.Offsets; len(named) > 0 || slices.ContainsFunc(p.topics, func(t *topic) bool { return len(t.pending) > 0 }); named = nil {
+	named := p.selection.Offsets
+	for len(named) > 0 || slices.ContainsFunc(p.topics, func(t *topic) bool { return len(t.pending) > 0 }) {
 		// A record goes only after those that it identifies: redriven records first, then letters, then the named ones.
+		// In another order, the retry of an interrupted erasure could no longer recognise the copies.
 		order := slices.Clone(p.topics)
 		slices.Reverse(order[1:])
 		for _, t := range order {
+			// The tombstone comes first, or a read by key would return a placeholder.
 			if err := p.deleteKey(ctx, t); err != nil {
 				return nil, err
 			}
@@ -136,14 +145,15 @@ func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
 			}
 			t.pending = nil
 		}
-		err := p.erase(ctx, p.topics[0], named)
-		if err == nil {
-			err = p.refresh(ctx)
+		if err := p.erase(ctx, p.topics[0], named); err != nil {
+			return nil, err
 		}
-		if err == nil {
-			err = p.search(ctx, true)
+		named = nil
+		// A worker or a redrive may have copied a record between the search and its erasure.
+		if err := p.refresh(ctx); err != nil {
+			return nil, err
 		}
-		if err != nil {
+		if err := p.search(ctx, true); err != nil {
 			return nil, err
 		}
 	}
@@ -152,6 +162,7 @@ func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
 
 func (p *Plan) erase(ctx context.Context, t *topic, offsets Offsets) error {
 	for _, some := range slices.Backward(slices.Collect(slices.Chunk(offsets, maxRanges))) {
+		// With the id, a recreated topic of this name refuses the call and keeps its records.
 		req := &logv1.EraseRequest{Topic: t.name, TopicId: t.info.GetId(), Ranges: some.ToAPI()}
 		if _, err := call(ctx, p.cluster, p.cluster.topics().Erase, req); err != nil {
 			return fmt.Errorf("erase in topic %s: %w", t.name, err)
@@ -162,6 +173,7 @@ func (p *Plan) erase(ctx context.Context, t *topic, offsets Offsets) error {
 
 // trimAll empties each topic before it looks where the dead letters end. Then it searches for letters that were sent back meanwhile.
 func (p *Plan) trimAll(ctx context.Context) error {
+	// refresh may add topics, which a range loop would miss.
 	for i := 0; i < len(p.topics); i++ {
 		t := p.topics[i]
 		t.selectAll()
@@ -169,10 +181,14 @@ func (p *Plan) trimAll(ctx context.Context) error {
 			continue
 		}
 		_, err := call(ctx, p.cluster, p.cluster.topics().TrimTopic, &logv1.TrimTopicRequest{Topic: t.name, TopicId: t.info.GetId(), Before: t.searched})
-		if err == nil { // a trim leaves running jobs alone
-			err = cmp.Or(p.erase(ctx, t, Offsets{{0, t.searched}}), p.refresh(ctx))
-		}
 		if err != nil {
+			return err
+		}
+		// A trim leaves running jobs alone, so their records have to be erased too.
+		if err := p.erase(ctx, t, Offsets{{0, t.searched}}); err != nil {
+			return err
+		}
+		if err := p.refresh(ctx); err != nil {
 			return err
 		}
 	}
@@ -180,7 +196,8 @@ func (p *Plan) trimAll(ctx context.Context) error {
 }
 
 func (t *topic) selectAll() {
-	t.found, t.searched = Join(append(t.found, Range{t.info.GetLowest(), t.info.GetNext()})), t.info.GetNext()
+	t.found = Join(append(t.found, Range{t.info.GetLowest(), t.info.GetNext()}))
+	t.searched = t.info.GetNext()
 }
 
 // Found is the records of one topic that a plan erases.
@@ -209,7 +226,7 @@ func (p *Plan) Found() (list []Found) {
 // ForMirror returns the selection that erases the same records in a mirror's target.
 func (p *Plan) ForMirror() Selection {
 	s := p.selection
-	s.TopicID = 0
+	s.TopicID = 0 // the copy has another id
 	s.Ends = make(map[string]uint64)
 	if p.deadTopic() != nil {
 		s.origin = &p.letters.origin

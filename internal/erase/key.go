@@ -48,7 +48,9 @@ func (p *Plan) deleteKey(ctx context.Context, t *topic) error {
 	attempt := func(ctx context.Context, req *logv1.EraseRequest, _ ...grpc.CallOption) (*logv1.EraseResponse, error) {
 		resp, err := p.cluster.topics().Erase(ctx, req)
 		if info, _ := apierr.From(err); info.Reason == apierr.ReasonInvalid || info.Metadata[apierr.KeyDisk] != "" || info.Metadata[apierr.KeyLimit] == "retain_size" {
-			t.key.refusal, err = err, nil
+			// An error would end or stall the erasure, and leave the values. CheckKeyDeleted reports the refusal.
+			t.key.refusal = err
+			return resp, nil
 		}
 		return resp, err
 	}
@@ -56,7 +58,9 @@ func (p *Plan) deleteKey(ctx context.Context, t *topic) error {
 	if err != nil {
 		return fmt.Errorf("delete the key in topic %s: %w", t.name, err)
 	} else if resp != nil {
-		t.key.tombstoneEnd, t.cut = resp.GetTombstoneOffset()+1, resp.GetTombstoneOffset()
+		t.key.tombstoneEnd = resp.GetTombstoneOffset() + 1
+		// The tombstone also deletes what was appended since the search, so the next search must erase that.
+		t.cut = resp.GetTombstoneOffset()
 	}
 	return nil
 }

@@ -71,6 +71,7 @@ func (p *Plan) refreshLetters(ctx context.Context) error {
 			return err
 		}
 		if info == nil {
+			// A topic without permission looks like a missing one, and its copies would stay without a word.
 			if slices.Contains(withLetters, name) {
 				p.letters.hidden = append(p.letters.hidden, name)
 			}
@@ -116,6 +117,7 @@ func (p *Plan) findOrigin() letterOrigin {
 	case dead.GetId() > p.topics[0].info.GetId(): // it was created after the topic
 		return letterOrigin{}
 	}
+	// Any existing letter may be from an earlier topic of this name, so none is erased for its offset alone.
 	return letterOrigin{firstOwn: dead.GetNext(), completeFrom: math.MaxUint64}
 }
 

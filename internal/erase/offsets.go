@@ -44,7 +44,8 @@ func ParseOffsets(text string) (Offsets, error) {
 		}
 		first, err := strconv.ParseUint(strings.TrimSpace(from), 10, 64)
 		last, lastErr := strconv.ParseUint(strings.TrimSpace(to), 10, 64)
-		if err != nil || lastErr != nil || first > last || last == math.MaxUint64 {
+		isParsed := err == nil && lastErr == nil
+		if !isParsed || first > last || last == math.MaxUint64 { // last+1 must not wrap
 			return nil, fmt.Errorf("%.40q: write offsets and ascending ranges, like 3,17,20-29", item)
 		}
 		ranges = append(ranges, Range{first, last + 1})

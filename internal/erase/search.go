@@ -43,6 +43,7 @@ func digestOf(r *logv1.Record) digest {
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%d %q", r.GetTimestamp(), r.GetKey())
 	for _, h := range r.GetHeaders() {
+		// A queue adds these headers to a copy, which would then differ from its original.
 		if h.GetKey() != record.HeaderOnlyQueue && !strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix) {
 			fmt.Fprintf(sum, " %q %q", h.GetKey(), h.GetValue())
 		}
@@ -79,7 +80,7 @@ func (p *Plan) readOriginals(ctx context.Context) error {
 		o.read = extend(o.read, r.GetOffset())
 		if isRedriven(r) {
 			o.hasRedriven = true
-			t.searched = 0
+			t.searched = 0 // its original lies before it
 		}
 	})
 	o.read = Join(o.read)
@@ -115,7 +116,8 @@ func (p *Plan) search(ctx context.Context, isRepeat bool) error {
 		if err != nil {
 			return err
 		}
-		t.pending, t.searched = Join(t.pending), t.info.GetNext()
+		t.pending = Join(t.pending)
+		t.searched = t.info.GetNext()
 		t.found = Join(slices.Concat(t.found, t.pending))
 	}
 	return nil
@@ -123,7 +125,14 @@ func (p *Plan) search(ctx context.Context, isRepeat bool) error {
 
 // isCopy reports whether a record of p.topics[level] may stem from one that Key or All selects. Compaction may have removed that.
 func (p *Plan) isCopy(level int, r *logv1.Record) bool {
-	return isRedriven(r) || level > 0 && (isLetterOf(r, p.topics[level-1].found) || isLetterOf(r, Offsets{{0, p.topics[level-1].cut}}))
+	if isRedriven(r) {
+		return true
+	}
+	if level == 0 {
+		return false
+	}
+	source := p.topics[level-1]
+	return isLetterOf(r, source.found) || isLetterOf(r, Offsets{{0, source.cut}})
 }
 
 // matches reports whether a record of p.topics[level] is to be erased. It notes a letter that it cannot judge.
@@ -135,7 +144,8 @@ func (p *Plan) matches(level int, r *logv1.Record) bool {
 	d := digestOf(r)
 	takesOriginal, isEqual := o.digests[d]
 	// An offset alone counts only if its record is gone, and the letter cannot be from an earlier topic of the same name.
-	if !isEqual && level == 1 && isLetterOf(r, p.selection.Offsets) && !isLetterOf(r, o.read) {
+	lacksOriginal := level == 1 && isLetterOf(r, p.selection.Offsets) && !isLetterOf(r, o.read)
+	if !isEqual && lacksOriginal {
 		if origin := p.letters.origin; origin.isOwn(r) {
 			o.digests[d] = false
 			isEqual = true
@@ -144,5 +154,7 @@ func (p *Plan) matches(level int, r *logv1.Record) bool {
 		}
 	}
 	isJob := r.GetOffset() < p.topics[level].info.GetLowest() // a queue hides the header of a redriven record
-	return isEqual && (level > 0 || takesOriginal || isJob || isRedriven(r))
+	// Equal contents are not enough: a producer may have appended the same record twice, and only one is selected.
+	mayBeCopy := level > 0 || isJob || isRedriven(r)
+	return isEqual && (mayBeCopy || takesOriginal)
 }

@@ -29,6 +29,7 @@ func InheritDirOwner(path string) {
 	if os.Geteuid() != 0 {
 		return
 	}
+	// Without O_NOFOLLOW, the parent's owner could swap in a link, and root would give its target away.
 	d, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return

@@ -21,7 +21,7 @@ func TestAFileOpensAsItIsWrittenAndAsAnEditorSavesIt(t *testing.T) {
 	}
 }
 
-func TestADamagedFileDoesNotOpen(t *testing.T) {
+func TestACorruptFileDoesNotOpen(t *testing.T) {
 	damaged := [][]byte{[]byte(file + "\n"), []byte(file + file)}
 	for i := range len(file) {
 		damaged = append(damaged, []byte(file[:i]))

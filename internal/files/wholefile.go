@@ -55,7 +55,11 @@ func writeViaTemp(file string, mode fs.FileMode, write func(io.Writer) error, re
 	if err = write(f); err == nil && mode != privateMode {
 		err = f.Chmod(mode)
 	}
-	if err = errors.Join(err, syncFile(f), f.Close()); err == nil {
+	// Sync before the rename, or a power loss could leave the name with incomplete content.
+	syncErr := syncFile(f)
+	closeErr := f.Close()
+	err = errors.Join(err, syncErr, closeErr)
+	if err == nil {
 		err = rename(f.Name(), file)
 	}
 	if err != nil {
@@ -78,6 +82,7 @@ func checkFree(file string) error {
 
 // renameNew renames a file, unless the new name is taken.
 func renameNew(from, to string) error {
+	// Unlike a rename, a link fails if another process has taken the name meanwhile.
 	if link(from, to) == nil {
 		_ = os.Remove(from) // at worst the complete file has two names
 		return nil

@@ -15,6 +15,7 @@ var ErrTrailingText = errors.New("text follows the JSON value")
 
 // Decode decodes text, which must be one value without unknown fields, into v. Its errors name no Go types.
 func Decode(text []byte, v any) error {
+	// encoding/json would silently replace invalid bytes, and so change the record.
 	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
 		return errors.New("the text is not UTF-8")
 	}
@@ -23,6 +24,7 @@ func Decode(text []byte, v any) error {
 	if err := dec.Decode(v); err != nil {
 		return explain(err)
 	}
+	// The decoder stops after one value. A second record on the line would be dropped.
 	if len(bytes.TrimSpace(text[dec.InputOffset():])) > 0 {
 		return ErrTrailingText
 	}

@@ -80,7 +80,8 @@ func ParseLine(line []byte) (Line, error) {
 	if err != nil {
 		return Line{}, fmt.Errorf("headers: %w", err)
 	}
-	if r.Tombstone && (len(r.Key) == 0 || len(r.Value) > 0 || len(r.Headers) > 0) {
+	hasOnlyKey := len(r.Key) > 0 && len(r.Value) == 0 && len(r.Headers) == 0
+	if r.Tombstone && !hasOnlyKey {
 		return Line{}, errors.New("a tombstone needs a key, and has no value or headers")
 	}
 	due, err := parseDueValue(in.Due)
@@ -106,9 +107,10 @@ func parseBytes(raw json.RawMessage) ([]byte, error) {
 		Base64 []byte          `json:"base64"`
 	}
 	switch err := Decode(raw, &in); {
-	case err == nil && in.Base64 != nil && in.Text == nil:
+	case err != nil:
+	case in.Base64 != nil && in.Text == nil:
 		return in.Base64, nil
-	case err == nil && in.Base64 == nil && in.Text != nil && in.Text[0] == '"':
+	case in.Base64 == nil && in.Text != nil && in.Text[0] == '"':
 		return unquote(in.Text)
 	}
 	return nil, fmt.Errorf(`%.40s is neither a string, nor {"text":"..."}, nor {"base64":"..."} with valid base64`, raw)

@@ -16,7 +16,8 @@ var worker = client.ReceiveOptions{Worker: "shop-1"}
 // Run appends and consumes a few records a second in a cluster that Fill has filled, and every job that it takes
 // succeeds. It leaves out what a user has deleted. It returns only when ctx ends, with the cause.
 func Run(ctx context.Context, c *client.Client) error {
-	s, second := newShop(rand.Uint64()), 0 // a fixed seed would repeat the keys of orders after a restart
+	s := newShop(rand.Uint64()) // a fixed seed would repeat the keys of orders after a restart
+	second := 0
 	return wait.Poll(ctx, time.Second, func() (bool, error) {
 		step(ctx, c, s, second)
 		second++

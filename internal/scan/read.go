@@ -56,6 +56,7 @@ func (s *Scan) Read(ctx context.Context, page Page, each func(response []byte) e
 	if s.query.Newest {
 		step = s.backward
 	}
+	// A window that overflows uses up the page and delivers nothing. If Read ended there, a client would never advance.
 	for before := s.rest; s.rest.Len() > 0 && (!page.isFull() || s.rest == before); {
 		if err := step(ctx, &page, each); errors.Is(err, ErrStop) {
 			break
@@ -85,6 +86,7 @@ func (s *Scan) forward(ctx context.Context, page *Page, each func([]byte) error)
 				return err
 			}
 		}
+		// Advance only after the delivery, so that a record that the callback refuses is in the next page.
 		s.rest = rest
 		if page.isFull() {
 			return ErrStop
@@ -111,6 +113,7 @@ func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error
 			return nil
 		}
 		size += uint64(len(response) + recordOverhead)
+		// The first record always fits, or a window of one large record would overflow forever.
 		if size > windowBytes && len(held) > 0 {
 			s.overflow = rest.First - 1
 			return ErrStop

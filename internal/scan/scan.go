@@ -100,17 +100,22 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	}
 	// A node that has nothing as new as From cannot place it among the records that it lacks, so its own end applies.
 	isUnplaced := !q.From.Time.IsZero() && first == topic.Next
-	if isOtherTopic || first < topic.First || first > topic.Next || until.Exact && next > topic.Next && !isUnplaced {
+	beginsOutside := first < topic.First || first > topic.Next
+	endsOutside := until.Exact && next > topic.Next && !isUnplaced
+	// The offsets may be those of a follower that lags. Trusting them would refuse or cut a range that exists.
+	if isOtherTopic || beginsOutside || endsOutside {
 		topic, err = askLeader(ctx, src, id)
 		if err != nil {
 			return nil, err
 		}
+		// The offset for a time came from the other topic, and means nothing in this one.
 		if isOtherTopic && (!q.From.Time.IsZero() || !until.Time.IsZero()) {
 			return nil, apierr.NotRead{Why: "a node still has an earlier topic of this name"}
 		}
 		first, next = q.From.Resolve(topic.First, topic.Next, first), until.Resolve(topic.First, topic.Next, next)
 	}
-	if q.From.Exact && (first > topic.Next || first < topic.First && !q.Newest) {
+	wouldSkip := first < topic.First && !q.Newest // a caller that resumes must learn of the gap
+	if q.From.Exact && (first > topic.Next || wouldSkip) {
 		return nil, apierr.OutOfRange{Offset: first, Lowest: topic.First, Next: topic.Next}
 	}
 	first = max(first, topic.First)

@@ -29,11 +29,13 @@ func (f *textFinder) isIn(value []byte) bool {
 
 func (f *textFinder) search(value []byte, unescape bool) bool {
 	overlap := len(f.folded) // a match may span two chunks
-	for f.buffer = f.buffer[:0]; ; f.buffer = append(f.buffer[:0], f.buffer[len(f.buffer)-overlap:]...) {
+	f.buffer = f.buffer[:0]
+	for {
 		f.buffer, value = appendFolded(f.buffer, value, 2*overlap+chunkBytes, unescape)
 		if found := bytes.Contains(f.buffer, f.folded); found || len(value) == 0 {
 			return found
 		}
+		f.buffer = append(f.buffer[:0], f.buffer[len(f.buffer)-overlap:]...)
 	}
 }
 

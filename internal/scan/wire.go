@@ -58,8 +58,13 @@ func occurrences(message []byte, number protowire.Number, kind protowire.Type) i
 				return
 			}
 			size := protowire.ConsumeFieldValue(gotNumber, gotKind, rest[start:])
-			if size < 0 || gotNumber == number && gotKind == kind && !yield(rest[start:start+size]) {
+			if size < 0 {
 				return
+			}
+			if gotNumber == number && gotKind == kind {
+				if !yield(rest[start : start+size]) {
+					return
+				}
 			}
 			rest = rest[start+size:]
 		}

@@ -72,7 +72,8 @@ func Duration(d time.Duration) string {
 	}
 	var text []byte
 	if d < 0 {
-		text, d = []byte("-"), d.Abs()
+		text = []byte("-")
+		d = d.Abs()
 	}
 	take := func(unit time.Duration, name byte) {
 		if d >= unit {

@@ -80,12 +80,13 @@ func cutZone(text string, fallback *time.Location) (string, *time.Location, erro
 	text = strings.Replace(text, m[0], m[1], 1)
 	name := strings.TrimSpace(m[2])
 	offset := strings.TrimSpace(m[3])
+	isUTC := name == "Z" || name == "UTC" || name == "GMT"
 	switch {
 	case offset == "" && m[4] != "": // a second name may only explain an offset, as in +0100 CET
 		return "", nil, errNotTime
 	case name == "" && offset == "":
 		return text, fallback, nil
-	case offset == "" && (name == "Z" || name == "UTC" || name == "GMT"):
+	case offset == "" && isUTC:
 		return text, time.UTC, nil
 	case name != "": // also UTC+02, which POSIX and PostgreSQL place west of Greenwich, and most people east
 		return "", nil, fmt.Errorf("the time zone %s is not supported, because names of zones can be ambiguous: write UTC or an offset like +01:00, as date -Iseconds does", name+offset)

@@ -18,7 +18,8 @@ func CheckZNode(path string) error {
 		return fmt.Errorf("%q: want an absolute path, like /discovery/prod/logd", path)
 	}
 	for name := range strings.SplitSeq(names, "/") {
-		if name == "" || name == "." || name == ".." || !IsVisible(name) {
+		isRelative := name == "." || name == ".."
+		if name == "" || isRelative || !IsVisible(name) {
 			return fmt.Errorf("%q: %q is not a valid part of a path: use printable ASCII without spaces, and neither . nor .. alone", path, name)
 		}
 	}

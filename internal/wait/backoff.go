@@ -38,6 +38,7 @@ func (b *Backoff) Reset() { b.doublings = 0 }
 // Doubled returns d doubled n times, but at most limit. It treats a negative n as 0.
 func Doubled(d time.Duration, n int, limit time.Duration) time.Duration {
 	n = max(n, 0)
+	// Shift the limit, since d<<n may overflow.
 	if d > limit>>n {
 		return limit
 	}

@@ -33,8 +33,8 @@ type round[T any] struct {
 	ctx    context.Context //nolint:containedctx // ends when no call waits any more
 	cancel context.CancelCauseFunc
 	calls  int           // calls that still wait; guarded by Rounds.mu
-	done   chan struct{} // closed once answer and err are final
-	answer T
+	done   chan struct{} // closed once result and err are final
+	result T
 	err    error
 }
 
@@ -46,19 +46,19 @@ func NewRounds[T any](run func(ctx context.Context, calls int) (T, error)) *Roun
 	return g
 }
 
-// Do returns the answer of a round that begins after this call. It blocks until then, or until
+// Do returns the result of a round that begins after this call. It blocks until then, or until
 // ctx ends.
-func (g *Rounds[T]) Do(ctx context.Context) (answer T, err error) {
+func (g *Rounds[T]) Do(ctx context.Context) (result T, err error) {
 	r, err := g.join()
 	if err != nil {
-		return answer, err
+		return result, err
 	}
 	select {
 	case <-r.done:
-		return r.answer, r.err
+		return r.result, r.err
 	case <-ctx.Done():
 		g.leave(r)
-		return answer, context.Cause(ctx)
+		return result, context.Cause(ctx)
 	}
 }
 
@@ -85,6 +85,7 @@ func (g *Rounds[T]) leave(r *round[T]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r.calls--
+	// One caller's cancellation must not fail the others in its round.
 	if r.calls > 0 {
 		return
 	}
@@ -101,6 +102,7 @@ func (g *Rounds[T]) loop() {
 		r := g.next
 		g.next = nil // it begins, so no more calls may join
 		if r == nil {
+			// Clear it under the lock that found no round, or a call could join one that no goroutine runs.
 			g.busy = false
 			g.mu.Unlock()
 			return
@@ -109,7 +111,7 @@ func (g *Rounds[T]) loop() {
 		g.mu.Unlock()
 		r.err = context.Cause(r.ctx)
 		if r.err == nil {
-			r.answer, r.err = g.run(r.ctx, calls)
+			r.result, r.err = g.run(r.ctx, calls)
 		}
 		r.cancel(nil)
 		close(r.done)

@@ -33,18 +33,18 @@ func (s *script) run(ctx context.Context, calls int) (int, error) {
 	}
 }
 
-// A call never gets the answer of a round that had begun before it. Calls that arrive during a round
+// A call never gets the response of a round that had begun before it. Calls that arrive during a round
 // share the next one.
 func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := newScript()
 		g := wait.NewRounds(s.run)
 		defer g.Close()
-		answers := make(chan int, 16)
+		responses := make(chan int, 16)
 		call := func() {
 			n, err := g.Do(context.Background())
 			require.NoError(t, err)
-			answers <- n
+			responses <- n
 		}
 		go call()
 		require.Equal(t, 1, <-s.began)
@@ -53,18 +53,18 @@ func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
 		}
 		synctest.Wait() // all ten wait
 		s.release <- struct{}{}
-		require.Equal(t, 1, <-answers)
+		require.Equal(t, 1, <-responses)
 		require.Equal(t, 10, <-s.began)
 		synctest.Wait()
-		require.Empty(t, answers)
+		require.Empty(t, responses)
 		s.release <- struct{}{}
 		for range 10 {
-			require.Equal(t, 2, <-answers)
+			require.Equal(t, 2, <-responses)
 		}
 		go call()
 		require.Equal(t, 1, <-s.began)
 		s.release <- struct{}{}
-		require.Equal(t, 3, <-answers)
+		require.Equal(t, 3, <-responses)
 	})
 }
 
@@ -90,7 +90,7 @@ func TestARoundEndsWhenAllItsCallsGiveUp(t *testing.T) {
 		second, third := call(), call()
 		second(gone)
 		require.ErrorIs(t, <-ended, gone)
-		first(gone) // the only call of the round under way, which ends
+		first(gone) // the only call of the round in flight, which ends
 		require.ErrorIs(t, <-ended, gone)
 		require.Equal(t, 1, <-s.began, "the second round is for the third call only")
 		s.release <- struct{}{}

@@ -24,6 +24,7 @@ func NewTicker(interval time.Duration) *Ticker {
 	begun := time.Now()
 	phase := begun.Sub(begun.Truncate(interval))
 	untilNext := func() time.Duration { return interval - (phase+time.Since(begun))%interval }
+	// Without the lock, an early first tick would find no timer, and take the Ticker for stopped.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(untilNext(), func() {

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
-// Read returns the header and all batches of an export. It fails the test if the export is damaged.
+// Read returns the header and all batches of an export. It fails the test if the export is corrupt.
 func Read(t testing.TB, file io.Reader) (h export.Header, all []export.Batch) {
 	t.Helper()
 	x, err := export.NewReader(file)

@@ -71,7 +71,7 @@ func Anchor(heading string) string {
 		switch {
 		case r == ' ' || r == '-':
 			b.WriteByte('-')
-		case r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '_':
+		case r >= 'a' && r <= 'z', r >= '0' && r <= '9', r == '_':
 			b.WriteRune(r)
 		}
 	}

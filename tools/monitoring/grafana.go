@@ -165,11 +165,11 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 		for _, p := range r.panels {
 			if x+p.GridPos.W > width {
 				x = 0
-				y = y + height
+				y += height
 				height = 0
 			}
 			place(p, x)
-			x = x + p.GridPos.W
+			x += p.GridPos.W
 			height = max(height, p.GridPos.H)
 		}
 		y += height

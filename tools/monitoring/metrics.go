@@ -65,8 +65,10 @@ func WriteMetrics(all map[string]Metric) string {
 		line := "- " + m.series(name)
 		chapter := m.chapter(name)
 		twin := strings.Replace(name, "logd_", "logproxy_", 1)
-		if p := all[twin]; chapter == nodeChapter && twin != name && p.Kind == m.Kind && p.Help == m.Help {
-			line = line + ", " + p.series(twin)
+		p := all[twin]
+		hasTwin := twin != name && p.Kind == m.Kind && p.Help == m.Help
+		if chapter == nodeChapter && hasTwin {
+			line += ", " + p.series(twin)
 			chapter = sharedChapter
 			shared[twin] = true
 		}

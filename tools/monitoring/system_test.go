@@ -368,23 +368,23 @@ func (p *server) until(what string, ok func() error) {
 	require.NoError(p.t, harness.Within(p.ctx, timeout, what, ok))
 }
 
-// get asks Prometheus' API, and decodes the data of the answer.
+// get asks Prometheus' API, and decodes the data of the response.
 func (p *server) get(path string, form url.Values, data any) error {
 	page, err := testutil.Fetch(p.ctx, http.DefaultClient, p.base+path+"?"+form.Encode())
 	if err != nil {
 		return err
 	}
-	var answer struct {
+	var response struct {
 		Status, Error string
 		Data          json.RawMessage
 	}
-	if err := json.Unmarshal([]byte(page.Body), &answer); err != nil {
+	if err := json.Unmarshal([]byte(page.Body), &response); err != nil {
 		return fmt.Errorf("%s: status %d: %w", path, page.Code, err)
 	}
-	if answer.Status != "success" {
-		return fmt.Errorf("%s: %s: %s", path, form, answer.Error)
+	if response.Status != "success" {
+		return fmt.Errorf("%s: %s: %s", path, form, response.Error)
 	}
-	return json.Unmarshal(answer.Data, data)
+	return json.Unmarshal(response.Data, data)
 }
 
 // grafanaVars replaces Grafana's variables as if All were chosen everywhere.

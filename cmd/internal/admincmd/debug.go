@@ -206,6 +206,7 @@ const maxDebugFileBytes = 16 << 20
 // save adds the output of write to the archive as a file. If write fails without any output,
 // there is only an entry in the list of missing files.
 func (d *debugRun) save(name string, write func(io.Writer) error) {
+	// A tar header needs the size. The buffer also keeps write, which may last the whole run, outside the lock.
 	var w boundedBuffer
 	err := write(&w)
 	b := w.b.Bytes()

@@ -42,7 +42,7 @@ certificate of role admin.`,
 				if err != nil {
 					return err
 				}
-				answer, err := a.Reload(ctx)
+				result, err := a.Reload(ctx)
 				var unchanged *cli.UnchangedError
 				if errors.As(err, &unchanged) && *format == cli.JSON {
 					return errors.Join(cli.WriteJSON(env.Stdout, reloadResult{Changed: []string{}, Error: unchanged.Why}), cli.ErrReported)
@@ -51,13 +51,13 @@ certificate of role admin.`,
 					return err
 				}
 				text := "Reloaded; no setting has changed.\n"
-				if len(answer.Changed) > 0 {
-					text = fmt.Sprintf("Reloaded; changed: %s.\n", strings.Join(answer.Changed, ", "))
+				if len(result.Changed) > 0 {
+					text = fmt.Sprintf("Reloaded; changed: %s.\n", strings.Join(result.Changed, ", "))
 				}
-				for _, warning := range answer.Warnings {
+				for _, warning := range result.Warnings {
 					text += "Warning: " + warning + "\n"
 				}
-				return format.Answer(env.Stdout, reloadResult{Reloaded: true, Changed: answer.Changed, Warnings: answer.Warnings}, text)
+				return format.Answer(env.Stdout, reloadResult{Reloaded: true, Changed: result.Changed, Warnings: result.Warnings}, text)
 			}
 		},
 	}

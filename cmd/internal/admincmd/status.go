@@ -31,12 +31,12 @@ func ShowStatus[S any](ctx context.Context, env cli.Env, admin *cli.AdminConnect
 
 // StatusFacts returns the rows with which the status of every process begins. reasons say why it is not ready.
 func StatusFacts(id, version string, ready bool, reasons []string) *cli.Rows {
-	answer := "yes"
+	readiness := "yes"
 	if !ready {
-		answer = "no: " + strings.Join(reasons, "; ")
+		readiness = "no: " + strings.Join(reasons, "; ")
 	}
 	facts := cli.NewRows("ID", id)
 	facts.Add("Version", version)
-	facts.Add("Ready", answer)
+	facts.Add("Ready", readiness)
 	return facts
 }

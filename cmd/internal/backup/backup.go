@@ -43,6 +43,7 @@ func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Re
 	waitMs := uint32((o.Timeout / 4 * 3).Milliseconds())
 	b := &job{Options: o, node: topicSource{nodev1.NewNodeClient(node.Conn()), o.Timeout, waitMs, o.pageBytes}, reconnect: node.Conn().ResetConnectBackoff}
 	if err := b.copy(ctx, w); err != nil {
+		// The file gets no end, so a partial backup can never pass for a complete one.
 		b.releaseHold(ctx)
 		return Result{}, err
 	}
@@ -103,6 +104,7 @@ func (b *job) releaseHold(ctx context.Context) {
 	if b.plan.GetHold() == 0 {
 		return
 	}
+	// The backup may have failed because ctx has ended.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	s, err := b.node.fetch(ctx, &nodev1.BackupPlan{ClusterId: b.plan.GetClusterId(), Hold: b.plan.GetHold()})
@@ -134,6 +136,7 @@ func (b *job) isTransient(err error) bool {
 // try makes one attempt to continue the backup. Until the file's header is written, each attempt asks the node for a
 // new plan.
 func (b *job) try(ctx context.Context, w io.Writer) (transient bool, err error) {
+	// The header has the plan's offsets and consumers. Records of a later plan would not match them.
 	if b.out == nil {
 		if transient, err := b.makePlan(ctx); err != nil {
 			return transient, err
@@ -159,7 +162,8 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	}
 	b.topics = nil
 	for _, t := range b.plan.GetTopics() {
-		b.topics, b.hasKeys = append(b.topics, exportTopic(t)), b.hasKeys || t.GetKeys() != 0
+		b.topics = append(b.topics, exportTopic(t))
+		b.hasKeys = b.hasKeys || t.GetKeys() != 0
 	}
 	if err := export.Narrow(b.topics, b.From, b.To); err != nil {
 		return false, err
@@ -184,6 +188,7 @@ func newHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header,
 	for _, item := range plan.GetConsumers() {
 		consumers, err = export.AddItem(consumers, item)
 		if err != nil {
+			// Skipping an item that this version cannot read would silently drop a cursor, a queue or jobs.
 			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
 		}
 	}
@@ -201,6 +206,7 @@ func (b *job) remaining() *nodev1.BackupPlan {
 		t.First = uint64(first)
 		t.Next = uint64(next)
 		if b.out != nil {
+			// Only the file knows what has arrived. Any other offset would leave a gap, or repeat records.
 			t.First = uint64(b.out.Next(t.GetName()))
 		}
 	}
@@ -233,6 +239,7 @@ func (b *job) stream(ctx context.Context, w io.Writer) (transient bool, err erro
 			return b.isTransient(err), err
 		}
 		progressed := len(resp.GetBatches()) > 0 || record.Position(resp.GetPosition()) > b.sentPosition
+		// Empty responses reset the idle timer, so a node that never catches up would keep the backup waiting.
 		if !progressed && time.Since(lastProgress) > b.Timeout {
 			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.Timeout)
 		}
@@ -281,6 +288,7 @@ func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err 
 	if resp.GetUnheld() && b.hasKeys { // the holding node would take the offsets skipped meanwhile for its own holes
 		b.plan.Hold = 0
 	}
+	// Advance only once the batches are written: a resumed stream skips everything below this position.
 	b.sentPosition = max(b.sentPosition, record.Position(resp.GetPosition()))
 	return nil
 }

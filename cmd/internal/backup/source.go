@@ -137,11 +137,13 @@ func (s legacyStream) Recv() (*nodev1.FetchBackupResponse, error) {
 	case s.plan.GetClusterId() == "":
 		s.plan.ClusterId = cluster
 	case cluster != s.plan.GetClusterId():
+		// The file would join the records of two clusters under one range of offsets.
 		return nil, apierr.Failed{Why: fmt.Sprintf("the node now belongs to cluster %s, but belonged to %s before", cluster, s.plan.GetClusterId())}
 	}
 	out := &nodev1.FetchBackupResponse{Position: resp.GetVisible()}
 	next := s.plan.GetTopics()[0].GetNext()
 	for _, b := range resp.GetBatches() {
+		// The stream follows the log beyond the plan's end, and the file must end where its header says.
 		if b.GetFirstOffset() >= next {
 			break
 		}

@@ -33,8 +33,13 @@ type Options struct {
 // IsReversed returns whether a range ends before it begins, whatever the topic contains.
 func (o Options) IsReversed() bool {
 	isBefore := func(until, from time.Time) bool { return !until.IsZero() && until.Before(from) }
-	return isBefore(o.Filter.TimeUntil, o.Filter.TimeFrom) ||
-		o.Until != nil && (isBefore(o.Until.Time, o.From.Time) || o.Until.Exact && o.Until.Offset < o.From.Offset)
+	if isBefore(o.Filter.TimeUntil, o.Filter.TimeFrom) {
+		return true
+	}
+	if o.Until == nil {
+		return false
+	}
+	return isBefore(o.Until.Time, o.From.Time) || o.Until.Exact && o.Until.Offset < o.From.Offset
 }
 
 // Range calls show for each record that o selects.
@@ -107,7 +112,8 @@ func follow(ctx context.Context, topic *client.Topic, o Options, show func(*logv
 		}
 		shown++
 		if shown == o.Limit {
-			return cmp.Or(show(r), errEnd)
+			err := show(r)
+			return cmp.Or(err, errEnd)
 		}
 		return show(r)
 	})

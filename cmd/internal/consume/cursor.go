@@ -64,6 +64,7 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 	}
 	defer leader.Close()
 	p.cursor = leader.Topic(p.Consumer.Topic).WithTimes().Cursor(p.Consumer.Name)
+	// SIGPIPE would end the process before it has committed what the reader took.
 	cli.SurviveClosedPipes()
 	return p.stream(ctx)
 }
@@ -94,6 +95,7 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 	p.out = &output{w: p.Out, stream: cli.OutputStream(p.Out)}
 	var reader sync.WaitGroup
 	defer reader.Wait()
+	// An interrupt ends only the printing. The last commit still needs the stream's context.
 	streamCtx, release := context.WithCancel(context.WithoutCancel(ctx))
 	defer release()
 	printCtx, stop := context.WithCancelCause(ctx)
@@ -105,6 +107,7 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 			}
 			if err := p.print(printCtx, res); err != nil {
 				stop(err)
+				// Returning an error would close the stream, and give up the cursor's ownership before the last commit.
 				<-streamCtx.Done()
 			}
 			return nil
@@ -140,6 +143,7 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	offset := res.GetRecord().GetOffset()
+	// ctx is checked under writeMu, so no line can follow the last commit.
 	if ctx.Err() != nil || offset >= p.stopOffset {
 		return errEnd
 	}
@@ -162,7 +166,10 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	if err := p.out.write(text, offset, res.GetDone()); err != nil {
 		return err
 	}
-	return cmp.Or(p.awaitReader(ctx), errEnd)
+	if err := p.awaitReader(ctx); err != nil {
+		return err
+	}
+	return errEnd
 }
 
 // awaitReader waits until the reader of a pipe has taken all lines. It gives up on a stalled reader, which may be
@@ -191,6 +198,7 @@ func (p *cursorPrinter) commitLoop(ctx context.Context) (err error) {
 		}
 		switch delivered, _ := p.out.progress(); {
 		case p.Follow && p.out.stream.Pipe().Closed:
+			// On a quiet topic no write would notice that the reader has gone.
 			err = syscall.EPIPE
 		case p.Follow:
 			err = p.commit(ctx, delivered.done) // waits for the server as long as the stream does
@@ -224,11 +232,14 @@ func (p *cursorPrinter) commitLast(ctx context.Context, isBroken bool) error {
 		}
 		return err
 	}
+	// Wait for a write in flight. Its line would otherwise be printed, and left out of the commit.
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	waitCtx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
 	defer cancel()
-	isBroken = errors.Is(p.awaitReader(waitCtx), syscall.EPIPE) || isBroken
+	if err := p.awaitReader(waitCtx); errors.Is(err, syscall.EPIPE) {
+		isBroken = true
+	}
 	delivered, waiting := p.out.progress()
 	switch {
 	case isBroken:
@@ -266,6 +277,7 @@ func (p *cursorPrinter) commit(ctx context.Context, done string) error {
 	if done == p.committed {
 		return nil
 	}
+	// Sync first. Otherwise a power loss could take lines from the file that the cursor has passed.
 	err := p.out.sync()
 	if err == nil {
 		err = p.cursor.Commit(ctx, done)

@@ -52,6 +52,7 @@ func (o *output) write(text []byte, offset uint64, done string) error {
 	n, err := o.w.Write(text)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	// The bytes of a failed write count too, since trim compares size with what is unread in the pipe.
 	o.size += int64(n)
 	if err != nil {
 		removePartialLine(o.w, n)
@@ -95,6 +96,7 @@ func (o *output) drain(ctx context.Context, patience time.Duration) error {
 	var before span
 	var since time.Time
 	for {
+		// Look at Closed first. Otherwise a reader that takes the rest and exits in between would count as failed.
 		closed := o.stream.Pipe().Closed
 		switch _, waiting := o.progress(); {
 		case waiting.done == "":
@@ -130,7 +132,14 @@ func removePartialLine(w io.Writer, n int) {
 		return
 	}
 	end, err := f.Seek(0, io.SeekCurrent)
-	if info, statErr := f.Stat(); err == nil && statErr == nil && info.Size() == end && f.Truncate(end-int64(n)) == nil {
+	if err != nil {
+		return
+	}
+	// If the file goes on after the partial line, truncating it would destroy another writer's data.
+	if info, err := f.Stat(); err != nil || info.Size() != end {
+		return
+	}
+	if err := f.Truncate(end - int64(n)); err == nil {
 		_, _ = f.Seek(-int64(n), io.SeekCurrent) // the shell may pass the same open file to its next command
 	}
 }

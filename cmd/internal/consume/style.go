@@ -39,7 +39,8 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 	harmless := "\t"
 	if s.Template != nil {
 		var b bytes.Buffer
-		if err := s.Template.Execute(&b, newFields(r)); err != nil && !client.IsErased(r) && !r.GetTombstone() { // they have no value, which must not stop a cursor
+		// A placeholder or a tombstone has no value. If that failed the template, a cursor could never pass it.
+		if err := s.Template.Execute(&b, newFields(r)); err != nil && !client.IsErased(r) && !r.GetTombstone() {
 			return nil, fmt.Errorf("offset %d: %w; 'logd consume -h' lists the fields", r.GetOffset(), err)
 		}
 		text = b.Bytes()
@@ -95,7 +96,9 @@ func Escape(text string) string { return string(appendEscaped(nil, []byte(text),
 func appendEscaped(line, value []byte, harmless string) []byte {
 	for len(value) > 0 {
 		r, size := utf8.DecodeRune(value)
-		if unicode.IsControl(r) && !strings.ContainsRune(harmless, r) || r == utf8.RuneError && size == 1 {
+		isHarmful := unicode.IsControl(r) && !strings.ContainsRune(harmless, r)
+		isInvalid := r == utf8.RuneError && size == 1
+		if isHarmful || isInvalid {
 			quoted := strconv.Quote(string(value[:size]))
 			line = append(line, quoted[1:len(quoted)-1]...)
 		} else {

@@ -48,11 +48,11 @@ func (p *gcPacer) percent(allocated, live uint64) int {
 	p.allocated = allocated
 	lower, upper := gcMinPercent, gcDefaultPercent
 	if p.busy > 0 {
-		p.busy = p.busy - 1
+		p.busy--
 		upper = gcMaxPercent
 	}
 	if p.heavy > 0 {
-		p.heavy = p.heavy - 1
+		p.heavy--
 		lower = gcDefaultPercent
 	}
 	percent := int(gcSlack*100/max(live, 1)) / 50 * 50

@@ -50,6 +50,7 @@ type Service struct {
 // RunAgent returns nil, since the process was told to stop during its start. A SIGHUP during the start takes effect
 // after the start.
 func RunAgent(ctx context.Context, env cli.Env, open func() (Service, error)) error {
+	// Catch SIGHUP before open, which can take minutes. By default the signal ends the process.
 	hangups := catchHangups()
 	defer signal.Stop(hangups)
 	defer TuneRuntime()()
@@ -179,6 +180,7 @@ func onHangup(env cli.Env, n *notifier, hangups chan os.Signal, reload func() er
 		}
 	}()
 	return func() {
+		// Stop comes first, since a signal for a closed channel would panic.
 		signal.Stop(hangups)
 		close(hangups)
 		<-done

@@ -28,7 +28,9 @@ func TuneRuntime() (stop func()) {
 		var release releasePacer
 		tick := wait.NewTicker(gcInterval)
 		defer tick.Stop()
-		for current, age := gcDefaultPercent, time.Duration(0); ; {
+		current := gcDefaultPercent
+		var age time.Duration
+		for {
 			select {
 			case <-tick.C:
 				age += gcInterval

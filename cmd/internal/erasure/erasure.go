@@ -148,9 +148,10 @@ func (e *Cluster) run(ctx context.Context) (err error) {
 	} else {
 		resp, err = e.plan.Run(ctx)
 		e.leftErr = cli.Explain(e.plan.Check())
-		e.noteFound()
+		e.noteFound() // Run may have found copies that are newer than the search
 	}
-	e.ClusterID, e.ID = resp.GetClusterId(), resp.GetErasureId()
+	e.ClusterID = resp.GetClusterId()
+	e.ID = resp.GetErasureId()
 	return err
 }
 

@@ -64,10 +64,10 @@ func (j *job) eraseInTarget(ctx context.Context, m openMirror, source *Cluster) 
 	defer leader.Close()
 	leader.LearnServers(ctx)
 	target := j.newCluster(leader)
-	if err = j.find(ctx, target, selection); err == nil {
-		err = target.run(ctx)
+	if err := j.find(ctx, target, selection); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if err := target.run(ctx); err != nil {
 		return nil, err
 	}
 	if source.plan == nil {
@@ -115,8 +115,10 @@ func (j *job) awaitCopies(ctx context.Context, m openMirror, source *Cluster) (s
 		case err != nil:
 			return selection, err
 		case source.ClusterID != "" && s.Source != source.ClusterID:
+			// In the copy of another cluster, the selected offsets are unrelated records.
 			return selection, fmt.Errorf("it copies cluster %s, but -address belongs to cluster %s", s.Source, source.ClusterID)
 		case !s.SourceAnswers:
+			// Without the source's state, a recreated topic would pass for a true copy.
 			return selection, fmt.Errorf("cannot compare the clusters: %s", strings.Join(s.Problems, "; "))
 		case source.plan == nil:
 			return selection, nil

@@ -85,6 +85,7 @@ func (e *Cluster) notePending(pending []*logv1.PendingMember, err error) error {
 		e.HasBucket = e.HasBucket || m.GetNodeId() == erase.Bucket
 		e.Pending = append(e.Pending, PendingMember{m.GetNodeId(), m.GetReason()})
 	}
+	// The wait for the disks also succeeds while the bucket is pending, so nil alone proves too little.
 	e.IsDone = err == nil && len(pending) == 0
 	return err
 }

@@ -113,8 +113,8 @@ func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error)
 	if err != nil && !errors.Is(err, errRangeEnd) {
 		return err
 	}
-	if damage := o.Findings()[before:]; len(damage) > 0 {
-		return fmt.Errorf("found corruption in %d places; logd inspect verify shows it", len(damage))
+	if found := o.Findings()[before:]; len(found) > 0 {
+		return fmt.Errorf("found corruption in %d places; logd inspect verify shows it", len(found))
 	}
 	return nil
 }
@@ -162,8 +162,11 @@ func (d *DumpOptions) convertEntry(e *offline.Entry) (_ *Entry, past bool) {
 			continue
 		}
 		accepted := b.Verdict == offline.VerdictAccepted
-		if d.ByOffset && (!accepted || b.FirstOffset+record.Offset(b.Count) <= record.Offset(d.From) || b.FirstOffset > record.Offset(d.To)) {
-			past = past || accepted && b.FirstOffset > record.Offset(d.To)
+		isBefore := b.FirstOffset+record.Offset(b.Count) <= record.Offset(d.From)
+		isAfter := b.FirstOffset > record.Offset(d.To)
+		isInRange := accepted && !isBefore && !isAfter
+		if d.ByOffset && !isInRange {
+			past = past || accepted && isAfter
 			continue
 		}
 		s.Batches = append(s.Batches, d.convertBatch(b))
@@ -196,7 +199,9 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	if b.Part.Conditional {
 		s.Expected = &b.Part.Expected
 	}
-	s.If, s.Hole, s.Deletes = conditionText(b.Part.If), len(b.Records) == 0 && !b.Part.Refused, record.TombstoneEnd(b.Records) > 0
+	s.If = conditionText(b.Part.If)
+	s.Hole = len(b.Records) == 0 && !b.Part.Refused
+	s.Deletes = record.TombstoneEnd(b.Records) > 0
 	if first, _, err := record.Cut(b.Records); err == nil { // imported and mirrored parts have it only in their records
 		due, _ := record.CutDue(first)
 		s.Due = dueText(due)
@@ -204,6 +209,7 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	if !d.Records {
 		return s
 	}
+	// The batch's own bytes may still have records that were erased since.
 	rest := d.stored.Visible(b)
 	for i := range uint64(b.Count) {
 		rec, after, err := record.Cut(rest)
@@ -214,7 +220,8 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 		if proto.Unmarshal(rec, &r) != nil {
 			r.Value = rec
 		}
-		r.Offset, r.Tombstone = uint64(b.FirstOffset)+i, record.IsTombstone(rec)
+		r.Offset = uint64(b.FirstOffset) + i
+		r.Tombstone = record.IsTombstone(rec)
 		s.Records = append(s.Records, consume.NewRecordJSON(&r))
 		rest = after
 	}

@@ -100,6 +100,7 @@ func (o *Node) Check(meter Meter) (Verification, error) {
 
 // verifyAgentFiles checks the files of a data directory that do not belong to the replica.
 func verifyAgentFiles(dir string) (found []commitlog.Finding) {
+	// Open may write, and the overlay keeps that away from the data directory.
 	_, err := bootstrap.Open(overlay.New(vfs.OS{}), dir)
 	if corrupt, ok := errors.AsType[*bootstrap.CorruptError](err); ok {
 		found = append(found, commitlog.Finding{Kind: offline.FindPromise, Path: corrupt.Path, What: corrupt.Reason})

@@ -14,7 +14,7 @@ import (
 )
 
 // A record's duration counts from when it was due, not from when a sender was free.
-func TestASlowAnswerDoesNotMoveARecordsDueTime(t *testing.T) {
+func TestASlowResponseDoesNotMoveARecordsDueTime(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		schedule := &sendSchedule{records: 3, rate: 10, start: time.Now()}
 		began := time.Now()
@@ -24,7 +24,7 @@ func TestASlowAnswerDoesNotMoveARecordsDueTime(t *testing.T) {
 			require.Equal(t, time.Duration(i)*100*time.Millisecond, due.Sub(began))
 			require.Equal(t, due, time.Now(), "next blocks until the record is due")
 		}
-		time.Sleep(time.Second) // a slow answer
+		time.Sleep(time.Second) // a slow response
 		due, ok := schedule.next(t.Context())
 		require.True(t, ok)
 		require.Equal(t, 200*time.Millisecond, due.Sub(began), "the record was due 900 ms ago")

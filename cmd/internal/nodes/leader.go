@@ -126,6 +126,7 @@ func TransferLeadership(ctx context.Context, connect *cli.Connect, id string, on
 				return err
 			}
 		}
+		// Probe with a read. After a transfer without a response, forwarding could move leadership a second time.
 		if err := checkReachable(ctx, connect, leader); err != nil {
 			return fmt.Errorf("%w %s: %w", errLeaderUnreachable, view.GetLeaderId(), err)
 		}

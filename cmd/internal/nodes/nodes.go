@@ -100,7 +100,8 @@ func Peers(ctx context.Context, connect *cli.Connect) ([]Peer, error) {
 		out[i] = Peer{ID: p.GetId(), Address: p.GetRpcAddr(), Voter: p.GetVoter(), Leader: p.GetId() == view.GetLeaderId(), HasTopics: hasTopics}
 		wg.Go(func() {
 			if err := out[i].fetchState(ctx, connect); err != nil {
-				out[i].State, out[i].Error = "unreachable", cli.Explain(err).Error()
+				out[i].State = "unreachable"
+				out[i].Error = cli.Explain(err).Error()
 			}
 		})
 	}
@@ -126,6 +127,7 @@ func (p *Peer) fetchState(ctx context.Context, entry *cli.Connect) error {
 	if err != nil {
 		return err
 	}
+	// Otherwise a lost node would look healthy, with the state of the node that has its address now.
 	if stats.GetNodeId() != p.ID {
 		if identity.NameOf(stats.GetNodeId()) == identity.NameOf(p.ID) {
 			p.NewID = stats.GetNodeId()

@@ -39,8 +39,10 @@ func NewBatcher(ctx context.Context, window int, send AppendFunc) *Batcher {
 			size := weight(first)
 			for range len(b.next) {
 				r := <-b.next
-				batch, size = append(batch, r), size+weight(r)
+				batch = append(batch, r)
+				size += weight(r)
 			}
+			// Release only now that the batch is complete. Otherwise more records could join it than a batch may have.
 			b.space.Release(size)
 			b.flush(ctx, batch, send)
 		}
@@ -59,6 +61,7 @@ func weight(r *logv1.Record) int64 {
 
 // flush sends a batch, unless an earlier one has failed.
 func (b *Batcher) flush(ctx context.Context, batch []*logv1.Record, send AppendFunc) {
+	// A batch after a failed one would leave a gap, and -skip could not resume after the acknowledged records.
 	if b.failure() != nil {
 		return
 	}
@@ -66,7 +69,8 @@ func (b *Batcher) flush(ctx context.Context, batch []*logv1.Record, send AppendF
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := uint64(len(batch))
-	b.at.Sent, b.err = b.at.Sent+n, err
+	b.at.Sent += n
+	b.err = err
 	if err != nil {
 		return
 	}

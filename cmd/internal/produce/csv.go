@@ -98,6 +98,7 @@ func (t *tableReader) checkForHeader(row []byte, cells []string) (bool, error) {
 	isSame := slices.Equal(cells, t.header)
 	switch {
 	case beginsFile && !isSame:
+		// Its cells would get the names of the first file's columns.
 		return false, errors.New("a byte-order mark begins a file with other columns: import that file by itself")
 	case !isSame, len(cells) == 1 && !beginsFile: // one cell may equal its column's name by chance
 		return false, nil

@@ -102,7 +102,11 @@ func (r *rowReader) separators() string { return cmp.Or(r.separator, usualSepara
 
 // next returns a row with its line end, or io.EOF. The row is valid until the next call.
 func (r *rowReader) next() ([]byte, error) {
-	for r.line = r.breaks + 1; r.scanner.Scan(); r.line = r.breaks + 1 {
+	for {
+		r.line = r.breaks + 1 // split needs it during the scan
+		if !r.scanner.Scan() {
+			break
+		}
 		row := r.scanner.Bytes()
 		r.breaks += uint64(bytes.Count(row, []byte("\n")) + bytes.Count(row, []byte("\r")) - bytes.Count(row, []byte("\r\n")))
 		if r.line >= r.startLine {
@@ -119,13 +123,17 @@ func (r *rowReader) next() ([]byte, error) {
 func (r *rowReader) split(data []byte, atEOF bool) (end int, _ []byte, err error) {
 	if r.line >= r.startLine {
 		end, err = scanRow(data, r.separators(), nil)
-	} else if end = bytes.IndexAny(data, "\r\n"); end < 0 {
-		end = len(data)
+	} else {
+		end = bytes.IndexAny(data, "\r\n")
+		if end < 0 {
+			end = len(data)
+		}
 	}
 	isLast := atEOF && r.scanner.Err() == nil // a failed read may have cut the row
 	mayGrow := errors.Is(err, errOpenQuote) || end == len(data) || string(data[end:]) == "\r"
 	switch {
 	case len(data) == 0, mayGrow && !isLast:
+		// Ask for more. A read may end anywhere, and a part of a row must not become a record.
 		return 0, nil, nil
 	case err != nil && r.line == 1:
 		return 0, nil, cmp.Or(checkIsTable(data), err)

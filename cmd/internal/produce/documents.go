@@ -14,7 +14,8 @@ func (p Parser) documents(r io.Reader) pieces {
 	unit := "document"
 	values := stream.Documents()
 	if p.Format == Array {
-		unit, values = "element", stream.Elements(p.ArrayField)
+		unit = "element"
+		values = stream.Elements(p.ArrayField)
 	}
 	return func(yield func(piece, error) bool) {
 		at := origin{unit: unit}

@@ -128,6 +128,7 @@ func ReadValue(name string, r io.Reader) ([]byte, error) {
 		defer f.Close()
 		r = f
 	}
+	// The extra byte tells a file that is too large from one at the limit, so that no value is silently cut.
 	content, err := io.ReadAll(io.LimitReader(r, record.MaxBytes+1))
 	if len(content) > record.MaxBytes {
 		return nil, errTooLarge
@@ -274,6 +275,7 @@ func (p Parser) records(all pieces) Input {
 				return
 			}
 		}
+		// This is not the input of the interrupted import, and success would hide that nothing was appended.
 		if skipped < p.Skip {
 			yield(Item{}, fmt.Errorf("-skip %d exceeds the %d records of the input", p.Skip, skipped))
 		}
@@ -288,10 +290,7 @@ func (p Parser) isFiller(line []byte) bool {
 func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 	switch {
 	case p.isJSON():
-		line, err = p.parseJSON(bytes.TrimPrefix(text, []byte(byteOrderMark)))
-		if err != nil { // cat leaves the mark of each file
-			return line, err
-		}
+		return p.parseJSON(bytes.TrimPrefix(text, []byte(byteOrderMark))) // cat leaves the mark of each file
 	case p.KeySeparator != "":
 		key, value, found := bytes.Cut(bytes.Clone(text), []byte(p.KeySeparator))
 		if !found {
@@ -299,6 +298,7 @@ func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 		}
 		line.Record = &logv1.Record{Key: key, Value: value}
 	default:
+		// The scanner overwrites text while the record is still in flight.
 		line.Record = &logv1.Record{Value: bytes.Clone(text)}
 	}
 	return line, nil

@@ -60,7 +60,8 @@ func Stream(ctx context.Context, p *Streamer, in Input, grace time.Duration) err
 	var acked uint64
 	dropAcked := func() {
 		now := p.Progress().Acked
-		unacked, acked = unacked[now-acked:], now
+		unacked = unacked[now-acked:]
+		acked = now
 	}
 	var sendErr error
 	err := in.each(ctx, func(ctx context.Context, item Item) error {
@@ -76,6 +77,7 @@ func Stream(ctx context.Context, p *Streamer, in Input, grace time.Duration) err
 		closeCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), grace)
 	}
 	defer cancel()
+	// Wait after a bad line too. With acknowledgements missing from the count, -skip would duplicate records.
 	closeErr := p.Close(closeCtx)
 	dropAcked()
 	if closeErr != nil && len(unacked) > 0 {
@@ -116,6 +118,7 @@ func (t Target) withDue(due recordjson.Due) Target {
 // through returns the function that appends a batch through c.
 func (t Target) through(c *client.Client) AppendFunc {
 	return func(ctx context.Context, records []*logv1.Record) (_ uint64, err error) {
+		// A batch would store an empty value, and the key would stay.
 		if slices.ContainsFunc(records, (*logv1.Record).GetTombstone) {
 			return 0, errTombstone
 		}
@@ -152,6 +155,7 @@ func Batch(ctx context.Context, c *client.Client, t Target, in Input) (client.Ac
 		return nil
 	})
 	n := uint64(len(records))
+	// The batch is atomic, so the records before a bad line must not be sent.
 	if err != nil || n == 0 {
 		return client.Acked{}, err
 	}

@@ -68,6 +68,7 @@ func (s *Streamer) Send(ctx context.Context, line recordjson.Line) error {
 }
 
 func (s *Streamer) sendTombstone(ctx context.Context, key []byte) error {
+	// The tombstone is a separate call. If it overtook a record in flight, that record would revive the key.
 	if err := s.Close(ctx); err != nil {
 		return err
 	}
@@ -80,6 +81,7 @@ func (s *Streamer) sendTombstone(ctx context.Context, key []byte) error {
 }
 
 func (s *Streamer) reopen(ctx context.Context, due recordjson.Due) error {
+	// Two producers at once would not keep the order of the input.
 	if err := s.Close(ctx); err != nil {
 		return err
 	}
@@ -107,8 +109,8 @@ func sum(a, b client.Acked) client.Acked {
 	if b.Acked > 0 {
 		a.Last = b.Last
 	}
-	a.Sent = a.Sent + b.Sent
-	a.Acked = a.Acked + b.Acked
+	a.Sent += b.Sent
+	a.Acked += b.Acked
 	return a
 }
 

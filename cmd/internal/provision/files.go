@@ -30,7 +30,7 @@ type clusterFiles struct {
 	caKey string
 }
 
-// check returns an error if the CA's key or one of the needed files is missing. It changes nothing.
+// check returns an error if the CA's private key or one of the needed files is missing. It changes nothing.
 func (c *clusterFiles) check(needed ...string) error {
 	for _, path := range needed {
 		if slices.Contains(c.Unmade, path) {
@@ -62,6 +62,7 @@ func (c *clusterFiles) check(needed ...string) error {
 
 // makeAll makes all files in c.Unmade. It writes the plan before and after.
 func (c *clusterFiles) makeAll() error {
+	// The plan comes first. After a crash, the next run would refuse files that have no plan beside them.
 	if err := c.write(c.dir); err != nil {
 		return err
 	}
@@ -77,6 +78,7 @@ func (c *clusterFiles) makeAll() error {
 // make atomically creates one file or directory of the plan. It leaves an existing one unchanged.
 func (c *clusterFiles) make(path string) error {
 	target := filepath.Join(c.dir, path)
+	// An interrupted run may have made it. A second CA or gossip key would not match the files made from the first.
 	if _, err := os.Lstat(target); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -97,6 +99,7 @@ func (c *clusterFiles) make(path string) error {
 			return c.makeJoinConfig(m, target)
 		}
 	}
+	// A directory that exists counts as complete, so it gets its name only when all its files are durable.
 	tempDir := target + vfs.TempSuffix
 	if err := os.RemoveAll(tempDir); err != nil {
 		return err
@@ -146,7 +149,7 @@ func (c *clusterFiles) fill(path, dir string) error {
 	return fmt.Errorf("%s: %s belongs to no machine of the plan", planFile, path)
 }
 
-// writeCertificate writes the certificate <name>.pem, its key and the CA's certificate into dir.
+// writeCertificate writes the certificate <name>.pem, its private key and the CA's certificate into dir.
 func (c *clusterFiles) writeCertificate(dir, name string, holder tlsconf.Identity, dns []string, ips []net.IP) error {
 	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
 		return err
@@ -185,7 +188,8 @@ func (c *clusterFiles) settings(m machine, program string) settings {
 	etc := filepath.Join("/etc", program)
 	data := filepath.Join("/var/lib", program)
 	if c.InPlace {
-		etc, data = filepath.Join(c.dir, m.Name, program), filepath.Join(c.dir, m.Name, program+"-data")
+		etc = filepath.Join(c.dir, m.Name, program)
+		data = filepath.Join(c.dir, m.Name, program+"-data")
 	} else if program == "logd" {
 		data = "/var/lib/logd/data"
 	}
@@ -259,12 +263,15 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 		return err
 	}
 	s := c.settings(m, "logproxy")
-	s.Name, s.Principal = m.proxyName(), "proxy/"+m.proxyName()
+	s.Name = m.proxyName()
+	s.Principal = "proxy/" + m.proxyName()
 	if net.ParseIP(m.Host) != nil {
 		s.Advertise = m.Host
 	}
 	port := func(host string, i int) string { return net.JoinHostPort(host, strconv.Itoa(m.Port+proxyPort+i)) }
-	s.Listener, s.Gossip, s.Admin = port(m.loopbackHost(), 0), port(s.Bind, 1), port(m.loopbackHost(), 2)
+	s.Listener = port(m.loopbackHost(), 0)
+	s.Gossip = port(s.Bind, 1)
+	s.Admin = port(m.loopbackHost(), 2)
 	file := filepath.Join(dir, "logproxy.hcl")
 	if err := writeTemplate(proxyTemplate, file, s); err != nil {
 		return err

@@ -91,6 +91,7 @@ func (p *plan) lock(dir string) (unlock func() error, _ error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
+		// The plan was read without the lock. Writing it now would drop the machines that another run has added.
 		if err == nil && !bytes.Equal(current, p.original) {
 			err = syscall.EWOULDBLOCK
 		}
@@ -196,7 +197,8 @@ func sharedName(nodes []machine) string {
 	domain := ""
 	for i, m := range nodes {
 		_, hostDomain, ok := strings.Cut(m.Host, ".")
-		if !ok || net.ParseIP(m.Host) != nil || i > 0 && hostDomain != domain {
+		hasDomain := ok && net.ParseIP(m.Host) == nil
+		if !hasDomain || i > 0 && hostDomain != domain {
 			return "logd"
 		}
 		domain = hostDomain
@@ -242,6 +244,7 @@ func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested 
 		if err != nil {
 			return nil, err
 		}
+		// Nodes that are added later only join. With bootstrap_expect, they could begin a second cluster.
 		m.First = m.First || isNewCluster && !m.Node
 		m.Node = true
 		requested = append(requested, m.Name)
@@ -253,6 +256,7 @@ func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested 
 		}
 		if app != "" && app != m.proxyName() {
 			files := filepath.Join(dir, m.Name, "logproxy")
+			// Existing files stay, so the proxy would keep its old principal while the plan names the new one.
 			if _, err := os.Lstat(files); err == nil {
 				return nil, cli.Usagef("-app %s: the proxy of %s has a certificate for %s; to replace it, delete %s first", app, m.Host, m.proxyName(), files)
 			}

@@ -83,7 +83,8 @@ func Run(o Options) (*Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(files.makeAll(), unlock()); err != nil {
+		err = files.makeAll()
+		if err := errors.Join(err, unlock()); err != nil {
 			return nil, err
 		}
 	}
@@ -92,6 +93,7 @@ func Run(o Options) (*Result, error) {
 
 // newPlan returns the plan for a new cluster without machines.
 func (o Options) newPlan(dir string) (plan, error) {
+	// Existing files are never replaced, so the new cluster would take over another one's CA or gossip key.
 	for _, path := range sharedFiles {
 		if _, err := os.Lstat(filepath.Join(dir, path)); err == nil {
 			return plan{}, fmt.Errorf("%s exists, and there is no %s beside it: choose another directory with -out", filepath.Join(dir, path), planFile)

@@ -62,7 +62,8 @@ func (c *clusterFiles) report(dir string, requested, made []string) *Result {
 	}
 	i.Steps = append(i.Steps, start)
 	first, grown := c.soleBootstrapNode()
-	if grown && (slices.Contains(made, joinConfigPath(first)) || len(requested) == 0 || slices.Contains(requested, first.Name)) {
+	isRequested := len(requested) == 0 || slices.Contains(requested, first.Name)
+	if grown && (isRequested || slices.Contains(made, joinConfigPath(first))) {
 		file := cli.ShellQuote(filepath.Join(dir, joinConfigPath(first)))
 		copyCommand := "scp " + file + " root@" + first.scpHost() + ":/etc/logd/logd.hcl"
 		if c.InPlace {

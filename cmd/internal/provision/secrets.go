@@ -54,6 +54,7 @@ func Secrets(o SecretsOptions) (*SecretsResult, error) {
 	}
 	d := p.Kubernetes
 	before := *d
+	// update changes the applications in place, and a shared slice would hide that from the comparison below.
 	before.Apps = slices.Clone(d.Apps)
 	if err := d.update(o); err != nil {
 		return nil, err
@@ -130,6 +131,7 @@ func (o SecretsOptions) plan(dir string) (plan, error) {
 
 // replace deletes the outdated certificates, makes all files in c.Unmade and writes the plan.
 func (c *clusterFiles) replace(outdated []string) (err error) {
+	// Check before deleting: without the CA's private key, the certificates could not be issued again.
 	if len(c.Unmade) > 0 {
 		if err := c.check(gossipFile, caDir); err != nil {
 			return err

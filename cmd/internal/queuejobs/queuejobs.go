@@ -42,7 +42,10 @@ func (q Queue) Jobs(ctx context.Context, state logv1.JobState, from uint64) iter
 					if err != nil {
 						return err
 					}
-					page, size, from = append(page, j), size+proto.Size(j), j.GetOffset()+1
+					page = append(page, j)
+					size += proto.Size(j)
+					// After NOT_LEADER this callback runs again, and must not list the page's jobs twice.
+					from = j.GetOffset() + 1
 					if len(page) == pageJobs || size >= pageBytes {
 						return nil
 					}
@@ -77,6 +80,7 @@ func (q Queue) RunNow(ctx context.Context, offsets []uint64) (uint64, error) {
 func (q Queue) change(ctx context.Context, method func(*client.Queue, context.Context, ...uint64) (uint64, error), offsets []uint64) (total uint64, err error) {
 	err = q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
 		n, err := method(queue, ctx, offsets...)
+		// An attempt that fails may have changed some jobs, which the next attempt does not count again.
 		total += n
 		return err
 	})

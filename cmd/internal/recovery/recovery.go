@@ -73,6 +73,7 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 		return nil, err
 	}
 	p := &Plan{Lost: self.Lost}
+	// The operator has accepted the loss of an interrupted salvage already, and the node cannot start until it ends.
 	isAccepted := opt.AcceptCorruption || o.IsSalvaging()
 	if self.NeedsSalvage && isAccepted {
 		err = p.planSalvage(o, opt.Meter)
@@ -132,9 +133,11 @@ func readSurvivor(path string, isDir bool, opt Options) (d inspect.Listing, err 
 	if err == nil {
 		err = json.Unmarshal(b, &d)
 	}
+	// Any JSON object decodes, and would pass for a survivor without data.
 	if err == nil && d.DataDir == "" {
 		err = errors.New("it is not the output of 'logd inspect list -format json'")
 	}
+	// A bad pack stops no start, since peers can repair it. The only node of a new cluster has no peers.
 	for _, f := range d.Damage {
 		if f.Kind == string(offline.FindPack) && d.NextStart.Refused == "" {
 			d.NextStart.Refused = f.File + ": " + f.What
@@ -149,12 +152,14 @@ func readSurvivor(path string, isDir bool, opt Options) (d inspect.Listing, err 
 func compareSurvivors(plan *datadir.Task, self inspect.Listing, others []inspect.Listing) (found []Survivor, behind bool) {
 	best, hasUnknown := self, false
 	for _, d := range others {
+		// The length of a diverged or foreign log says nothing about this cluster's acknowledged records.
 		if d.Diverged != "" || d.Cluster != plan.Former {
 			continue
 		}
 		isIntact := d.NextStart.Refused == ""
 		hasUnknown = hasUnknown || !isIntact && d.NextStart.Last == 0 // its log does not open
-		if isMoreComplete(&d, &best) || isIntact && best.NextStart.Refused != "" && !isMoreComplete(&best, &d) {
+		isHealthier := isIntact && best.NextStart.Refused != ""
+		if isMoreComplete(&d, &best) || isHealthier && !isMoreComplete(&best, &d) {
 			best, behind = d, true
 		}
 	}

@@ -22,7 +22,7 @@ func TestAnIntactSurvivorIsBestOnlyIfItsLogIsAsLong(t *testing.T) {
 	}
 }
 
-func TestRecoverWarnsOfADamagedSurvivorThatMayBeLonger(t *testing.T) {
+func TestRecoverWarnsOfACorruptSurvivorThatMayBeLonger(t *testing.T) {
 	self := inspect.Listing{DataDir: "a", Cluster: former, NextStart: inspect.NextStart{Last: 10}}
 	for last, wantLabel := range map[uint64]string{0: "", 9: "has the most", 10: "has the most", 11: ""} {
 		damaged := inspect.Listing{DataDir: "b", Cluster: former, NextStart: inspect.NextStart{Last: last, Refused: "a bit"}}

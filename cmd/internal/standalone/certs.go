@@ -51,7 +51,7 @@ func (d dir) renewCertificates(nodeName string) error {
 	return nil
 }
 
-// renewCA makes sure that the CA outlives a new certificate. It keeps the CA's key and subject, so that the old and
+// renewCA makes sure that the CA outlives a new certificate. It keeps the CA's private key and subject, so that the old and
 // the new CA accept each other's certificates, whichever part reloads first.
 func renewCA(certFile, keyFile string) error {
 	cert, _ := files.Read(certFile, files.MaxText) // a file that cannot be read gives no pair
@@ -65,7 +65,9 @@ func renewCA(certFile, keyFile string) error {
 	if now.After(ca.NotBefore) && ca.NotAfter.Sub(now) > tlsconf.DefaultCertValidity {
 		return nil
 	}
-	ca.SerialNumber, ca.NotBefore, ca.NotAfter = nil, now.AddDate(0, 0, -1), now.Add(tlsconf.DefaultCAValidity)
+	ca.SerialNumber = nil
+	ca.NotBefore = now.AddDate(0, 0, -1)
+	ca.NotAfter = now.Add(tlsconf.DefaultCAValidity)
 	der, err := x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, pair.PrivateKey)
 	if err != nil {
 		return err
@@ -73,7 +75,7 @@ func renewCA(certFile, keyFile string) error {
 	return writeIfChanged(certFile, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
 }
 
-// isPrivate returns whether tlsconf accepts the mode of a key. A copy or Kubernetes' fsGroup can widen the mode.
+// isPrivate returns whether tlsconf accepts the mode of a private key. A copy or Kubernetes' fsGroup can widen the mode.
 func isPrivate(keyFile string) bool {
 	info, err := os.Stat(keyFile)
 	return err == nil && files.CheckSecretMode(keyFile, info.Mode()) == nil

@@ -39,6 +39,7 @@ func (d dir) claim() (name string, lock io.Closer, err error) {
 	if err := (vfs.OS{}).MkdirAll(string(d)); err != nil {
 		return "", nil, err
 	}
+	// Check before making the folder of generated files, which marks the directory as that of logd serve.
 	name, err = d.nodeName()
 	if err != nil {
 		return "", nil, err

@@ -26,9 +26,11 @@ func (l quietLogger) Info(msg string, args ...any) { l.Log(hclog.Info, msg, args
 func (l quietLogger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...) }
 
 func (l quietLogger) Log(level hclog.Level, msg string, args ...any) {
-	if level == hclog.Info && (l.isRoutine || msg == "raft state" || msg == "logproxy is running") ||
-		strings.HasPrefix(msg, "topics are enabled") || // it warns about versions that have no logd serve
-		strings.HasPrefix(msg, "heartbeat timeout reached") { // Raft's first election begins with this warning
+	isRoutine := l.isRoutine || msg == "raft state" || msg == "logproxy is running"
+	switch {
+	case level == hclog.Info && isRoutine,
+		strings.HasPrefix(msg, "topics are enabled"),        // it warns about versions that have no logd serve
+		strings.HasPrefix(msg, "heartbeat timeout reached"): // Raft's first election begins with this warning
 		level = hclog.Debug
 	}
 	l.Logger.Log(level, msg, args...)

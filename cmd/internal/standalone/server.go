@@ -60,6 +60,7 @@ type Server struct {
 // Open prepares the data directory and binds the ports. conf and deps.Token must have passed Check.
 func Open(conf config.Serve, deps Deps) (_ *Server, err error) {
 	s := &Server{conf: conf, live: conf, deps: deps, dir: dir(conf.DataDir), tokens: tokenSourceOf(conf, deps.Token), proxyMetrics: newProxyRegistry(deps.Build)}
+	// The lock comes first, or a second server would rewrite the tokens and certificates of a running one.
 	s.nodeName, s.lock, err = s.dir.claim()
 	if err != nil {
 		return nil, err
@@ -118,11 +119,13 @@ const renewalFailed = "cannot renew the internal certificates; retrying every mi
 
 // Run serves until ctx ends or a part fails. The proxy drains first, so that its calls in flight still reach the node.
 func (s *Server) Run(ctx context.Context) error {
+	// If ctx stopped the node too, the produces that the proxy is draining would fail.
 	nodeCtx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stopProxy := context.WithCancel(ctx)
 	var parts sync.WaitGroup
 	var nodeErr error
 	parts.Go(func() {
+		// Without its node, the proxy would keep the process alive and serve nothing.
 		defer stopProxy()
 		nodeErr = s.node.Run(nodeCtx)
 	})

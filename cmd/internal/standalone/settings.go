@@ -64,7 +64,8 @@ func proxyConfig(c config.Serve, source tokenSource, nodeAddr string) config.Pro
 	p.Principal = principal
 	p.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{nodeAddr}}}
 	if source == fromFile || source == fromVariable {
-		p.Listener.TokenFile, p.Listener.AllowPlaintext = d.generated(hashesFile), p.Listener.TLS.IsZero()
+		p.Listener.TokenFile = d.generated(hashesFile)
+		p.Listener.AllowPlaintext = p.Listener.TLS.IsZero()
 	}
 	return p
 }

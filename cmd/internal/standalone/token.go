@@ -84,6 +84,7 @@ func (d dir) readTokens() ([]string, error) {
 
 // generateToken writes a new token, unless there is one and replace is false.
 func (d dir) generateToken(replace bool) error {
+	// Only a file that is certainly absent is made again: a new token would lock out all clients.
 	if _, err := os.Lstat(d.file(tokenFile)); !replace && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -114,7 +115,11 @@ func (d dir) publishTokens(source tokenSource, variable string) (err error) {
 func Token(ctx context.Context, dataDir string, rotate bool) (string, error) {
 	for {
 		token, err := dir(dataDir).token(rotate)
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errNoToken) || wait.Sleep(ctx, 100*time.Millisecond) != nil {
+		mayBeStarting := errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNoToken)
+		if !mayBeStarting {
+			return token, err
+		}
+		if wait.Sleep(ctx, 100*time.Millisecond) != nil {
 			return token, err
 		}
 	}
@@ -136,6 +141,7 @@ func (d dir) token(rotate bool) (string, error) {
 		}
 	}
 	if rotate {
+		// In a mistyped directory the rotation would seem to work, and the real token would stay valid.
 		if err := d.checkUsed(); err != nil {
 			return "", err
 		}

@@ -24,7 +24,8 @@ type Properties struct {
 func New(c record.TopicConfig) Properties {
 	out := Properties{Retain: c.RetainAge.Seconds(), RetainSize: c.RetainSize, KeepUnfinished: c.KeepUnfinished, TombstoneAge: c.TombstoneAge.Seconds()}
 	if c.Keys != record.NoKeys {
-		out.Keys, out.TombstoneAge = c.Keys.String(), c.EffectiveTombstoneAge().Seconds()
+		out.Keys = c.Keys.String()
+		out.TombstoneAge = c.EffectiveTombstoneAge().Seconds()
 	}
 	return out
 }

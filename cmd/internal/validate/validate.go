@@ -42,7 +42,8 @@ type Kind struct {
 // detect returns the kind of a configuration: the first of k.Others that a flag or its function Is selects, or else k.
 func (k Kind) detect(from config.From, flags map[string]*bool) Kind {
 	for _, other := range k.Others {
-		if other.Command != "" && *flags[other.Command] || other.Is != nil && other.Is(from) {
+		isChosen := other.Command != "" && *flags[other.Command]
+		if isChosen || other.Is != nil && other.Is(from) {
 			return other
 		}
 	}

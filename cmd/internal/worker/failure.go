@@ -19,6 +19,7 @@ import (
 func (w *worker) judge(ctx context.Context, d *logv1.Delivery, err error) error {
 	failed, hasRun := errors.AsType[*runError](err)
 	if !hasRun {
+		// The command has not started, so the record must not lose an attempt.
 		return client.ErrRelease
 	}
 	note := ""
@@ -26,13 +27,24 @@ func (w *worker) judge(ctx context.Context, d *logv1.Delivery, err error) error 
 	case hasExited && slices.Contains(w.GiveUpCodes, code):
 		err = fmt.Errorf("%w: %w", client.ErrGiveUp, err)
 		note = "; it is not retried (-give-up-code)"
-	case errors.Is(failed.cause, errKilled), hasExited && wait.Sleep(ctx, shutdownLag(code)) != nil:
-		err, note = client.ErrRelease, "; released, since the worker is stopping"
+	case awaitShutdown(ctx, failed):
+		// Otherwise a few restarts of the worker would make a dead letter of a good record.
+		err = client.ErrRelease
+		note = "; released, since the worker is stopping"
 	default:
 		defer w.noteFailure()
 	}
 	w.Warnf("offset %d, attempt %d: %v%s", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause, note)
 	return err
+}
+
+// awaitShutdown reports whether a command has failed because the worker stops. It waits up to shutdownLag to find out.
+func awaitShutdown(ctx context.Context, failed *runError) bool {
+	code, hasExited := failed.exitCode()
+	if !hasExited {
+		return errors.Is(failed.cause, errKilled)
+	}
+	return wait.Sleep(ctx, shutdownLag(code)) != nil
 }
 
 // shutdownLag returns how long after a command's exit a signal to the worker counts as the same shutdown. A service manager

@@ -26,6 +26,7 @@ const (
 // RecordEnviron returns a copy of the inherited environment, plus the variables that describe a delivery. The record's
 // producer can influence only the values of variables, never their names.
 func RecordEnviron(inherited []string, queue record.Consumer, d *logv1.Delivery) []string {
+	// An inherited variable would stand in for an omitted one, and describe another record.
 	environ := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool { return strings.HasPrefix(v, recordPrefix) })
 	var omitted []string
 	set := func(name, value string) {
@@ -79,6 +80,7 @@ func prefilledStdin(value []byte) (*os.File, error) {
 // fillPipe writes value to an empty pipe without blocking, and returns whether all of it has fitted.
 func fillPipe(pipe int, value []byte) bool {
 	growPipe(pipe, len(value))
+	// The pipe has no reader yet, so a write that blocked would never end.
 	if unix.SetNonblock(pipe, true) != nil {
 		return false
 	}

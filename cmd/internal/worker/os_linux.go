@@ -32,8 +32,10 @@ func startTied(cmd *exec.Cmd) (untie func(), _ error) {
 	runtime.LockOSThread()
 	untie = func() {
 		runtime.UnlockOSThread()
+		// Clear O_ASYNC first, or closing the pipe would kill what the command has left running in the background.
 		set(unix.F_SETFL, 0)
-		_, _ = unix.Close(ends[0]), unix.Close(ends[1])
+		_ = unix.Close(ends[0])
+		_ = unix.Close(ends[1])
 	}
 	if err := cmd.Start(); err != nil {
 		untie()

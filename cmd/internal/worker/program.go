@@ -70,7 +70,8 @@ func checkScript(head []byte) error {
 		return errors.New("its line endings are CRLF or CR; save it with LF")
 	}
 	_, err := exec.LookPath(words[0])
-	if err == nil && filepath.Base(words[0]) == "env" && len(words) == 2 && words[1][0] != '-' {
+	isPlainEnv := filepath.Base(words[0]) == "env" && len(words) == 2 && words[1][0] != '-'
+	if err == nil && isPlainEnv {
 		_, err = exec.LookPath(words[1])
 	}
 	if err != nil {
@@ -135,7 +136,9 @@ func (p *Program) run(ctx context.Context, environ []string, value []byte) error
 		return p.startError(err)
 	}
 	defer untie()
-	if err := cmd.Wait(); cmd.ProcessState == nil || !cmd.ProcessState.Success() {
+	err = cmd.Wait()
+	// The exit code decides. Wait also fails if a child keeps the pipes open, and a finished job would run again.
+	if cmd.ProcessState == nil || !cmd.ProcessState.Success() {
 		return &runError{cmp.Or(context.Cause(ctx), err), stderr.tail}
 	}
 	return nil

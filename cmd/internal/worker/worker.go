@@ -66,9 +66,11 @@ func Run(ctx context.Context, connect *cli.Connect, o Options) error {
 		return err
 	}
 	defer leader.Close()
+	// SIGPIPE would end the worker in the middle of its jobs.
 	cli.SurviveClosedPipes()
 	receiveCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	// The commands do not run under ctx, which ends at the first signal: they may finish.
 	runCtx, release := w.untilSecondSignal(leader)
 	defer release()
 

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// Archive returns the contents of the files in a .tar.gz, keyed by base name. It fails the test if users other than the
+// Archive returns the contents of the files in a .tar.gz, by base name. It fails the test if users other than the
 // owner may read a file.
 func Archive(t *testing.T, file string) map[string]string {
 	t.Helper()

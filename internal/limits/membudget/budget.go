@@ -25,9 +25,9 @@ const (
 	Windows              // request bytes that flow control lets a client send before they have a reservation
 	Requests             // requests that are being read or handled
 	Responses            // responses to unary calls that are being fetched, or that their client has not read yet
-	Streams              // the same for the records of streams, whose clients may be busy for long
+	Streams              // the unread records of streams, whose clients may be busy for long
 	Encoding             // the JSON or compressed form of a response
-	Copies               // the same for a stream's message, if it has to last until the client reads
+	Copies               // the encoded form of a stream's message, if it has to last until the client reads
 	useCount
 )
 
@@ -81,7 +81,9 @@ func New(limit int, onRefusal func()) *Budget {
 	b := &Budget{limit: limit, onRefusal: onRefusal}
 	for use := range b.pools {
 		p := &b.pools[use]
-		p.limit, p.held, p.queues = limit/8*uses[use].eighths, map[string]int{}, map[string]*list.Element{}
+		p.limit = limit / 8 * uses[use].eighths
+		p.held = map[string]int{}
+		p.queues = map[string]*list.Element{}
 	}
 	return b
 }
@@ -89,7 +91,8 @@ func New(limit int, onRefusal func()) *Budget {
 // fits returns whether n more bytes are free. The last eighth of the budget is for small calls. An empty pool takes any
 // size, so that every message gets its turn under any limit. mu is held, as for all unexported methods.
 func (b *Budget) fits(use Use, n int) bool {
-	p, limit := &b.pools[use], b.limit
+	p := &b.pools[use]
+	limit := b.limit
 	if use != Calls {
 		limit -= limit / 8
 	}
@@ -116,11 +119,15 @@ func (p *pool) next() (*list.Element, *waiter) {
 // canTake returns whether owner can have n more bytes without passing a waiter.
 func (b *Budget) canTake(use Use, owner string, n int) bool {
 	p := &b.pools[use]
-	if use == Requests && 0 < n && n < p.limit/128 && p.held[owner] < p.limit/8 && p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit {
+	isModest := use == Requests && 0 < n && n < p.limit/128
+	fitsOverdraft := p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit
+	if isModest && fitsOverdraft && p.held[owner] < p.limit/8 {
 		return true // a modest request passes large uploads, which may be slow
 	}
 	_, w := p.next()
-	return w == nil && p.queues[owner] == nil && p.isFair(owner, n) && b.fits(use, n)
+	// If new calls could pass waiters, a large reservation would never find enough free memory.
+	passesNobody := w == nil && p.queues[owner] == nil
+	return passesNobody && p.isFair(owner, n) && b.fits(use, n)
 }
 
 // hasSpare returns whether most of the memory would still be free with n more bytes in use.
@@ -137,6 +144,7 @@ func (b *Budget) add(use Use, owner string, n int) {
 	if owner != "" && use >= Requests { // the limits on calls share out the other uses
 		p.held[owner] += n
 		if p.held[owner] == 0 {
+			// Each anonymous connection is an owner, so the map would grow without bound.
 			delete(p.held, owner)
 		}
 	}

@@ -84,6 +84,7 @@ func (r *Reservation) Wait(ctx context.Context, n int) error {
 	w := &waiter{r.account.owner, n, make(chan struct{})}
 	b.mu.Lock()
 	queued := b.pools[r.use].enqueue(w)
+	// Memory may have become free since Try, and no later release need come to grant it.
 	b.grant()
 	b.mu.Unlock()
 	select {
@@ -92,11 +93,13 @@ func (r *Reservation) Wait(ctx context.Context, n int) error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	// The grant may have raced with the end of ctx. Its bytes are counted, and would leak unless r takes them.
 	if wait.IsClosed(w.granted) {
 		r.n = n
 		return nil
 	}
 	b.pools[r.use].dequeue(queued)
+	// This waiter may have kept smaller ones behind it waiting.
 	b.grant()
 	return context.Cause(ctx)
 }

@@ -59,6 +59,7 @@ func (b *bucket) take(n int) time.Duration {
 		}
 	}
 	if d > 0 {
+		// A refused call costs nothing. Otherwise its retries would push the principal ever deeper into debt.
 		r.CancelAt(now)
 	}
 	return d

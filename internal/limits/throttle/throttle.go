@@ -100,7 +100,7 @@ func (t *Throttle) Set(r Rates) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	previous := t.current.Load()
-	if previous == nil && r == (Rates{}) || previous != nil && previous.Rates == r {
+	if t.rates() == r {
 		return
 	}
 	if r == (Rates{}) {
@@ -331,9 +331,12 @@ func (t *Throttle) accountOf(principal string) *account {
 		return new(account)
 	}
 	a := t.accounts[principal]
+	if a == nil && len(t.accounts) >= maxAccounts {
+		t.sweep(now)
+	}
 	switch {
 	case a != nil:
-	case len(t.accounts) < maxAccounts || t.sweep(now):
+	case len(t.accounts) < maxAccounts:
 		a = current.account(nil, nil)
 		t.accounts[principal] = a
 	default:
@@ -346,20 +349,20 @@ func (t *Throttle) accountOf(principal string) *account {
 	return a
 }
 
-// sweep forgets idle accounts whose buckets are full, and returns whether there were any. The
-// caller holds mu.
-func (t *Throttle) sweep(now time.Time) bool {
+// sweep forgets idle accounts whose buckets are full. The caller holds mu.
+func (t *Throttle) sweep(now time.Time) {
+	// Otherwise each call of a principal without an account would scan all accounts under the lock.
 	if now.Sub(t.lastSweep) < sweepInterval {
-		return false
+		return
 	}
 	t.lastSweep = now
-	before := len(t.accounts)
 	for name, a := range t.accounts {
-		if now.Sub(a.lastUsed) >= idleAfter && a.produce.isFull(now) && a.consume.isFull(now) && a.requests.isFull(now) {
+		// A new account has full buckets, so forgetting any other would cancel the principal's debt.
+		isFull := a.produce.isFull(now) && a.consume.isFull(now) && a.requests.isFull(now)
+		if isFull && now.Sub(a.lastUsed) >= idleAfter {
 			delete(t.accounts, name)
 		}
 	}
-	return len(t.accounts) < before
 }
 
 func (t *Throttle) len() int {
@@ -391,7 +394,8 @@ func (t *Throttle) noteThrottled(principal string, setting limit, result outcome
 	a := t.accounts[principal] // principals that share an account are not named
 	shouldLog := a != nil && now.Sub(a.lastLogged) >= principalLogInterval && now.Sub(t.lastLogged) >= logInterval
 	if shouldLog {
-		a.lastLogged, t.lastLogged = now, now
+		a.lastLogged = now
+		t.lastLogged = now
 	}
 	t.mu.Unlock()
 	if shouldLog {

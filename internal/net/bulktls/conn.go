@@ -79,7 +79,7 @@ func (j *joiner) Write(record []byte) (int, error) {
 			return j.Conn.Write(record)
 		}
 		size := int64(len(record)) + left
-		j.held = buffers.Pool.Get(int(min(size+size/32, joinBytes))) // with room for the headers of records
+		j.held = buffers.Pool.Get(int(min(size+size/32, joinBytes))) // with free space for the headers of records
 		*j.held = (*j.held)[:0]
 	}
 	*j.held = append(*j.held, record...)

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/observe/errline"
 )
 
-// attemptDelay is how long an address has to answer before the next one is tried at the same time, as
+// attemptDelay is how long an address has to respond before the next one is tried at the same time, as
 // RFC 8305 recommends.
 const attemptDelay = 250 * time.Millisecond
 
@@ -68,12 +68,12 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 	if len(known) == 0 {
 		next.Stop()
 	}
-	answer := l.done
+	lookupDone := l.done
 	for {
 		start := true
 		select {
-		case <-answer:
-			answer = nil
+		case <-lookupDone:
+			lookupDone = nil
 			if l.err != nil {
 				r.errs = append(r.errs, l.err)
 				start = r.running == 0
@@ -90,12 +90,12 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 			r.errs = append(r.errs, got.err)
 		case <-ctx.Done():
 			if len(r.tried) == 0 {
-				return nil, unansweredError(ctx, name)
+				return nil, noResponseError(ctx, name)
 			}
 			return nil, append(r.errs, context.Cause(ctx))
 		}
 		if start && len(r.queue) > 0 {
-			if len(r.tried) == 0 && (answer != nil || l.err != nil) {
+			if len(r.tried) == 0 && (lookupDone != nil || l.err != nil) {
 				r.names.metrics.remembered.Inc()
 			}
 			r.try(ctx)

@@ -160,7 +160,7 @@ func TestADialDoesNotWaitForNameservers(t *testing.T) {
 }
 
 // With a silent nameserver and several search domains the first lookup takes longer than
-// any dial may. Later dials have its answer.
+// any dial may. Later dials have its response.
 func TestALookupOutlivesTheDialThatBeganIt(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		w := newFakeNetwork(t)

@@ -63,9 +63,9 @@ type Names struct {
 // host holds the known addresses of a name. It is guarded by the mu of Names.
 type host struct {
 	lastUse     uint64         // value of Names.uses at the last use
-	answer      []netip.Addr   // the result of the newest successful lookup; never changed in place
+	response    []netip.Addr   // the result of the newest successful lookup; never changed in place
 	hint        netip.Addr     // see Names.Hint; the zero value: none
-	hintIsNewer bool           // the hint is more recent than the answer
+	hintIsNewer bool           // the hint is more recent than the response
 	formerHint  netip.Addr     // the hint before the current one
 	hintedAt    time.Time      // when the hint changed
 	pending     *pendingLookup // the current lookup; may be nil
@@ -108,7 +108,7 @@ func (n *Names) Close() error {
 }
 
 // Hint notes that the host was found at addr by other means than a lookup. The address is used if
-// a lookup is late or fails, or if none of the addresses that it found answers. For staleLookupTime, it also
+// a lookup is late or fails, or if none of the addresses that it found responds. For staleLookupTime, it also
 // comes before a lookup that returns the former hint, at which another host may accept connections by now.
 func (n *Names) Hint(name string, addr netip.Addr) {
 	if isAddress(name) || !addr.IsValid() {
@@ -148,7 +148,7 @@ func (n *Names) LookupNetIP(ctx context.Context, name string) ([]netip.Addr, err
 		}
 	case <-late:
 	case <-ctx.Done():
-		return nil, unansweredError(ctx, name)
+		return nil, noResponseError(ctx, name)
 	}
 	n.metrics.remembered.Inc()
 	return known, nil
@@ -161,11 +161,11 @@ func (n *Names) Resolve(ctx context.Context, name string) ([]netip.Addr, error) 
 	case <-l.done:
 		return l.addrs, l.err
 	case <-ctx.Done():
-		return nil, unansweredError(ctx, name)
+		return nil, noResponseError(ctx, name)
 	}
 }
 
-func unansweredError(ctx context.Context, name string) error {
+func noResponseError(ctx context.Context, name string) error {
 	return fmt.Errorf("lookup %s: no nameserver has responded yet: %w", name, context.Cause(ctx))
 }
 
@@ -185,14 +185,14 @@ func (n *Names) ensureLookup(name string) (_ *pendingLookup, known []netip.Addr)
 func (h *host) known() []netip.Addr {
 	switch {
 	case !h.hint.IsValid():
-		return h.answer
+		return h.response
 	case h.hintIsNewer:
-		others := slices.DeleteFunc(slices.Clone(h.answer), func(a netip.Addr) bool { return a == h.hint })
+		others := slices.DeleteFunc(slices.Clone(h.response), func(a netip.Addr) bool { return a == h.hint })
 		return append([]netip.Addr{h.hint}, others...)
-	case slices.Contains(h.answer, h.hint):
-		return h.answer
+	case slices.Contains(h.response, h.hint):
+		return h.response
 	}
-	return append(slices.Clone(h.answer), h.hint)
+	return append(slices.Clone(h.response), h.hint)
 }
 
 // host returns the entry for a name. If there are too many names, it forgets another one.
@@ -227,6 +227,7 @@ func (n *Names) evictOldest() {
 
 // startLookup starts a lookup of name for h. The caller holds mu.
 func (n *Names) startLookup(name string, h *host) *pendingLookup {
+	// The lookup outlasts its dial. With a name server slower than the dials' timeout, none would ever finish.
 	ctx, cancel := context.WithTimeoutCause(n.ctx, lookupTimeout, fmt.Errorf("no response in %s", lookupTimeout))
 	l := &pendingLookup{began: time.Now(), cancel: cancel, done: make(chan struct{})}
 	if n.closed {
@@ -252,8 +253,9 @@ func (n *Names) startLookup(name string, h *host) *pendingLookup {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		h.pending = nil
+		// A failed lookup keeps the old addresses, so that an outage of DNS does not separate the nodes.
 		if err == nil {
-			h.answer = l.addrs
+			h.response = l.addrs
 			h.hintIsNewer = slices.Contains(l.addrs, h.formerHint) && time.Since(h.hintedAt) < staleLookupTime
 			l.candidates = h.known()
 		}

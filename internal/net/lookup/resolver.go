@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// How long a nameserver may take to answer before the next one is asked. The time doubles when a lookup
-// fails because none has answered in time, since some nameservers are slow for names that they do not
+// How long a nameserver may take to respond before the next one is asked. The time doubles when a lookup
+// fails because none has responded in time, since some nameservers are slow for names that they do not
 // know yet.
 const (
 	minTimeout = 500 * time.Millisecond
@@ -55,7 +55,7 @@ func (r *Resolver) LookupSRV(ctx context.Context, service, proto, name string) (
 }
 
 // retry repeats lookup with a longer timeout as long as nameservers are late. Without StrictErrors, "not
-// found" may result from an unanswered query, such as the one in the right search domain. So retry
+// found" may result from a query without a response, such as the one in the right search domain. So retry
 // confirms it with StrictErrors. A successful lookup needs no confirmation.
 func (r *Resolver) retry(ctx context.Context, lookup func(*net.Resolver) error) error {
 	timeout := cmp.Or(r.timeout, minTimeout)
@@ -73,7 +73,8 @@ func (r *Resolver) retry(ctx context.Context, lookup func(*net.Resolver) error) 
 		case notFound, timeout >= maxTimeout:
 			return err
 		default:
-			timeout, strict = 2*timeout, false
+			timeout *= 2
+			strict = false
 		}
 	}
 }

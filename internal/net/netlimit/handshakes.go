@@ -21,15 +21,15 @@ var cpus = runtime.GOMAXPROCS(0)
 type HandshakeLimiter struct {
 	free chan struct{} // a token for each handshake that may begin to compute
 
-	mu      sync.Mutex
-	waiting int       // connections that wait for a token; guarded by mu
-	hasRoom sync.Cond // signalled when t.waiting falls to maxWaiting; its lock is mu
+	mu           sync.Mutex
+	waiting      int       // connections that wait for a token; guarded by mu
+	hasFreeSpace sync.Cond // signalled when t.waiting falls to maxWaiting; its lock is mu
 }
 
 // NewHandshakeLimiter returns a HandshakeLimiter for this process's CPUs.
 func NewHandshakeLimiter() *HandshakeLimiter {
 	t := &HandshakeLimiter{free: make(chan struct{}, cpus)}
-	t.hasRoom.L = &t.mu
+	t.hasFreeSpace.L = &t.mu
 	for range cap(t.free) {
 		t.free <- struct{}{}
 	}
@@ -42,7 +42,7 @@ func (t *HandshakeLimiter) Accept() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.waiting > maxWaiting {
-		t.hasRoom.Wait()
+		t.hasFreeSpace.Wait()
 	}
 }
 
@@ -55,7 +55,7 @@ func (t *HandshakeLimiter) acquire() {
 	defer t.mu.Unlock()
 	t.waiting--
 	if t.waiting == maxWaiting {
-		t.hasRoom.Broadcast()
+		t.hasFreeSpace.Broadcast()
 	}
 }
 

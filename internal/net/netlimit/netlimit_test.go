@@ -140,7 +140,7 @@ func TestFairGate(t *testing.T) {
 	require.NoError(t, g.Enter("a"))
 }
 
-func TestBudgetLeavesRoom(t *testing.T) {
+func TestBudgetLeavesDescriptorsFree(t *testing.T) {
 	for _, files := range []int{200, 1024, 4096, 65536, 1 << 20} {
 		b := netlimit.ClientBudget(files)
 		require.Positive(t, b.New)

@@ -17,8 +17,8 @@ type PendingConns struct {
 	byAge list.List // holds *Conn, oldest first; guarded by mu
 }
 
-// NewPendingConns returns a PendingConns with the given limit on connections. Whenever the PendingConns closes a connection to make
-// room, it calls the callback without holding a lock.
+// NewPendingConns returns a PendingConns with the given limit on connections. Whenever the PendingConns closes a connection for a
+// newer one, it calls the callback without holding a lock.
 func NewPendingConns(limit int, onEvict func()) *PendingConns {
 	return &PendingConns{limit: max(limit, 1), onEvict: onEvict}
 }
@@ -49,6 +49,7 @@ func (n *PendingConns) Add(c net.Conn) *Conn {
 		oldest = n.byAge.Front().Value.(*Conn)
 	}
 	n.mu.Unlock()
+	// Close takes mu, so this comes after the unlock.
 	if oldest != nil {
 		_ = oldest.Close() // its user gets an error
 		if n.onEvict != nil {
@@ -74,6 +75,7 @@ func (c *Conn) Keep(g *Gate) error { return c.KeepFor(g, "") }
 func (c *Conn) KeepFor(g *Gate, client string) error {
 	c.owner.mu.Lock()
 	defer c.owner.mu.Unlock()
+	// The connection was evicted during its handshake, and must not take a slot of the gate.
 	if c.element == nil {
 		return net.ErrClosed
 	}
@@ -98,7 +100,8 @@ func (c *Conn) Strike() int {
 		c.strikes -= forgotten
 		c.countedAt = c.countedAt.Add(time.Duration(forgotten) * strikeLifetime)
 	} else {
-		c.strikes, c.countedAt = 0, now
+		c.strikes = 0
+		c.countedAt = now
 	}
 	c.strikes++
 	return c.strikes
@@ -113,7 +116,7 @@ func (c *Conn) Close() error {
 	}
 	if c.gate != nil {
 		c.gate.Leave(c.client)
-		c.gate = nil
+		c.gate = nil // a second Close must not free another connection's slot
 	}
 	c.owner.mu.Unlock()
 	return c.Conn.Close()

@@ -42,7 +42,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect
 // Config says what a Page shows. Its functions must not block for long, except for Tail.Read.
 type Config struct {
 	View   func() *View
-	Status func() any // the answer of /api/status, sent once a second in /api/events
+	Status func() any // the response of /api/status, sent once a second in /api/events
 	Events *events.Log
 	Tail   *Tail        // nil: records are not shown
 	NoTail string       // why records are not shown, for people
@@ -173,7 +173,7 @@ type stream struct {
 }
 
 // openStream takes a slot of the given semaphore and starts an event stream on w. It returns the stream and a function that
-// frees the slot. If the page is closed or there are too many streams, it answers with an error and returns nil. It
+// frees the slot. If the page is closed or there are too many streams, it responds with an error and returns nil. It
 // also returns nil if the viewer has gone.
 func (p *Page) openStream(w http.ResponseWriter, slots chan struct{}) (*stream, func()) {
 	if wait.IsClosed(p.closed) {
@@ -222,7 +222,7 @@ func appendEvent(b []byte, kind string, id uint64, v any) ([]byte, error) {
 	return fmt.Appendf(b, "event: %s\ndata: %s\n\n", kind, data), nil
 }
 
-// events answers /api/events until the client goes or the process stops.
+// events serves /api/events until the client goes or the process stops.
 //
 //	page=1   send the view of the page instead of the status
 //	after=N  begin with the events above that id, instead of the newest few.
@@ -231,7 +231,8 @@ func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 	kind := "status"
 	snapshot := func() any { return p.cfg.Status() }
 	if r.URL.Query().Get("page") != "" {
-		kind, snapshot = "page", func() any { return p.cfg.View() }
+		kind = "page"
+		snapshot = func() any { return p.cfg.View() }
 	}
 	last, resumes := lastID(r)
 	s, leave := p.openStream(w, p.streams)
@@ -247,11 +248,12 @@ func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	statusDue := true // the status is due
+	statusDue := true
 	for {
+		// Take the channel before reading the events, or one that comes in between would wake nobody.
 		changed := p.cfg.Events.Changes()
-		b := []byte(nil)
-		err := error(nil)
+		var b []byte
+		var err error
 		if statusDue {
 			b, err = appendEvent(b, kind, 0, snapshot())
 		}

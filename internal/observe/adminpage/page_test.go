@@ -65,17 +65,17 @@ func serve(t *testing.T, conf adminpage.Config) (*adminpage.Page, *httptest.Serv
 	return p, s
 }
 
-// answer is the result of get.
-type answer struct {
+// response is the result of get.
+type response struct {
 	StatusCode int
 	Header     http.Header
 }
 
-func get(t *testing.T, url string, header ...string) (answer, string) {
+func get(t *testing.T, url string, header ...string) (response, string) {
 	t.Helper()
 	page, err := testutil.Fetch(t.Context(), http.DefaultClient, url, header...)
 	require.NoError(t, err)
-	return answer{page.Code, page.Header}, page.Body
+	return response{page.Code, page.Header}, page.Body
 }
 
 // message is one server-sent event.

@@ -64,7 +64,8 @@ type content struct {
 func contentOf(b []byte) content {
 	c := content{Bytes: len(b)}
 	if len(b) > maxValueBytes {
-		b, c.Cut = b[:maxValueBytes], true
+		b = b[:maxValueBytes]
+		c.Cut = true
 		for range utf8.UTFMax - 1 { // do not cut within a character
 			if r, n := utf8.DecodeLastRune(b); r != utf8.RuneError || n != 1 {
 				break
@@ -73,7 +74,8 @@ func contentOf(b []byte) content {
 		}
 	}
 	if !isText(b) {
-		c.Base64, c.Text = true, base64.StdEncoding.EncodeToString(b)
+		c.Base64 = true
+		c.Text = base64.StdEncoding.EncodeToString(b)
 		return c
 	}
 	c.Text = string(b)
@@ -87,14 +89,15 @@ func isText(b []byte) bool {
 		return false
 	}
 	for _, r := range string(b) {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' && r != '\r' {
+		isSpace := r == '\n' || r == '\t' || r == '\r'
+		if unicode.IsControl(r) && !isSpace {
 			return false
 		}
 	}
 	return true
 }
 
-// tail answers /api/tail with the last few records and then with new ones, but only as many as a
+// tail serves /api/tail with the last few records and then with new ones, but only as many as a
 // person can follow.
 func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 	if p.cfg.Tail == nil {

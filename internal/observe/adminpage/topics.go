@@ -125,7 +125,9 @@ func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 		rate = fmt.Sprintf("%.1f", float64(topic.Next-before)/now.Sub(previous.at).Seconds())
 	}
 	if t.measure == nil || t.measure(&topic) == nil {
-		lowest, size, held = strconv.FormatUint(topic.Lowest, 10), syntax.Size(topic.Bytes), syntax.Size(topic.Held)
+		lowest = strconv.FormatUint(topic.Lowest, 10)
+		size = syntax.Size(topic.Bytes)
+		held = syntax.Size(topic.Held)
 	}
 	return Row{Key: topic.Name, Cells: []Cell{
 		{Text: topic.Name}, {Text: written}, {Text: rate}, {Text: lowest}, {Text: strconv.FormatUint(topic.Next, 10)},

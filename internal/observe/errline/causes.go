@@ -19,7 +19,9 @@ func (c *Causes) Add(err error) (isNew bool) {
 	switch err := err.(type) { //nolint:errorlint // Add walks the error tree itself
 	case interface{ Unwrap() []error }:
 		for _, cause := range err.Unwrap() {
-			isNew = c.Add(cause) || isNew
+			if c.Add(cause) {
+				isNew = true
+			}
 		}
 		return isNew
 	case interface{ Unwrap() error }:

@@ -73,7 +73,9 @@ func (l *Log) Add(e Event) {
 		return
 	}
 	e.Time = time.Now()
-	e.Kind, e.Node, e.Text = clip(e.Kind, maxNameBytes), clip(e.Node, maxNameBytes), clip(e.Text, maxTextBytes)
+	e.Kind = clip(e.Kind, maxNameBytes)
+	e.Node = clip(e.Node, maxNameBytes)
+	e.Text = clip(e.Text, maxTextBytes)
 	e.Severity = cmp.Or(e.Severity, Info)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -56,6 +56,7 @@ func (r *Repeats) Allow(text string) bool {
 	case now.Sub(q.lastLogged) < q.pause:
 		return false
 	}
-	q.lastLogged, q.pause = now, wait.Doubled(q.pause, 1, maxPause)
+	q.lastLogged = now
+	q.pause = wait.Doubled(q.pause, 1, maxPause)
 	return true
 }

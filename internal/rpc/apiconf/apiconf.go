@@ -45,6 +45,7 @@ func FromTopic(m ClientMessage) record.TopicConfig {
 
 // FromRequest returns the configuration that a client asks for.
 func FromRequest(m ClientMessage) (record.TopicConfig, error) {
+	// A huge number of seconds would wrap in a Duration, and could become a short period that deletes records.
 	if seconds := m.GetRetainSeconds(); seconds > maxRetainSeconds {
 		return record.TopicConfig{}, apierr.Invalid{Field: "retain_seconds", Why: fmt.Sprintf("%d seconds exceed the longest retention period, 100 years", seconds)}
 	}
@@ -76,6 +77,7 @@ func FromNode(m NodeMessage) record.TopicConfig {
 
 // Topic puts c into m, and returns m.
 func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
+	// Round up, since 0 would say that the topic has no period of its own.
 	m.RetainSeconds = uint64((c.RetainAge + time.Second - 1) / time.Second)
 	m.RetainBytes = uint64(c.RetainSize)
 	m.KeepUnfinished = c.KeepUnfinished

@@ -11,11 +11,15 @@ import (
 
 // Applied returns the response to req, or an error if the topic lacks a setting that released nodes ignore.
 func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
-	if req.GetRetainBytes() > 0 && t.GetRetainBytes() == 0 || req.GetKeepUnfinished() && !t.GetKeepUnfinished() {
+	lacksSize := req.GetRetainBytes() > 0 && t.GetRetainBytes() == 0
+	lacksKeepUnfinished := req.GetKeepUnfinished() && !t.GetKeepUnfinished()
+	if lacksSize || lacksKeepUnfinished {
 		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored retain_size and keep_unfinished; "+
 			"upgrade all nodes, and set them again", t.GetName())}
 	}
-	if req.GetKeys() != 0 && t.GetKeys() == 0 || req.GetTombstoneSeconds() > 0 && t.GetTombstoneSeconds() == 0 {
+	lacksKeys := req.GetKeys() != 0 && t.GetKeys() == 0
+	lacksTombstoneAge := req.GetTombstoneSeconds() > 0 && t.GetTombstoneSeconds() == 0
+	if lacksKeys || lacksTombstoneAge {
 		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored keys and tombstone_age; "+
 			"upgrade all nodes, and set them with logd topic set", t.GetName())}
 	}

@@ -48,6 +48,7 @@ func (p *pool) Get(n int) *[]byte {
 func (p *pool) Put(b *[]byte) {
 	size := uint(cap(*b))
 	i := bits.Len(size) - 1 - minBits
+	// Get and the memory budget rely on each pool having a single capacity.
 	if size&(size-1) == 0 && i >= 0 && i < len(p.sizes) {
 		p.sizes[i].Put(b)
 	}

@@ -89,7 +89,7 @@ type Builder struct {
 // Count returns the number of messages that were added since the last Take.
 func (b *Builder) Count() int { return b.count }
 
-// HasRoomFor returns whether the burst has room for a message of size bytes. Any message fits into an empty one.
+// HasRoomFor returns whether the burst has free space for a message of size bytes. Any message fits into an empty one.
 func (b *Builder) HasRoomFor(size int) bool {
 	return b.count == 0 || len(*b.buf)+prefixBytes+size <= MaxBytes
 }

@@ -21,7 +21,7 @@ type flood struct {
 
 func (f *flood) RecvMsg(any) error { f.received++; return nil }
 
-func TestNoRequestIsReadDuringAnAnswer(t *testing.T) {
+func TestNoRequestIsReadDuringAResponse(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		stop, end := context.WithCancelCause(t.Context())
 		defer end(nil)

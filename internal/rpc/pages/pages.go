@@ -44,6 +44,7 @@ func (w *Writer[M]) Err() error { return w.err }
 
 // Close sends the last page, unless a send has failed.
 func (w *Writer[M]) Close() error {
+	// A page after a lost one could make an incomplete message look whole.
 	if w.err != nil {
 		return w.err
 	}

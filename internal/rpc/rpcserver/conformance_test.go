@@ -52,9 +52,9 @@ func gzipped(text string) string {
 	return prefix(1, b.Len()) + b.String()
 }
 
-// Clients were written against grpc-go's server, so this one gives them the same answers, frame by frame. Only the texts
+// Clients were written against grpc-go's server, so this one gives them the same responses, frame by frame. Only the texts
 // of some refusals differ.
-func TestAnswersMatchThoseOfGRPCGo(t *testing.T) {
+func TestResponsesMatchThoseOfGRPCGo(t *testing.T) {
 	type exchange func(p *peer) uint32
 	headers := func(changes ...string) exchange {
 		return func(p *peer) uint32 { return p.finish(p.open(block(changes...)), framed("")) }
@@ -162,16 +162,16 @@ func TestAnswersMatchThoseOfGRPCGo(t *testing.T) {
 				library.RegisterService(service(), nil)
 				testutil.Serve(t, library, lis)
 
-				var got [2]answer
+				var got [2]response
 				for i, p := range []*peer{dial(t, lis).hello().listen(), connect(t, config())} {
-					a := p.answer(tc.do(p))
+					a := p.response(tc.do(p))
 					if a.status() == "0" || tc.isOwnText {
 						delete(a.Trailer, "grpc-message")
 					}
 					if a.Trailer != nil {
 						a.Reset = "" // depends on whether the handler or the end of the request came first
 					}
-					got[i] = answer{Header: a.Header, Data: a.Data, Trailer: a.Trailer, Reset: a.Reset}
+					got[i] = response{Header: a.Header, Data: a.Data, Trailer: a.Trailer, Reset: a.Reset}
 					require.False(t, p.state().isClosed)
 				}
 				require.Equal(t, got[0], got[1])

@@ -42,7 +42,7 @@ type Conn struct {
 	in     input           // only the reader uses it, except for in.conn and in.lastRead
 
 	lastFields   []hpack.HeaderField // the headers of a recent call; only the reader uses them
-	lastIncoming incoming            // their metadata; likewise
+	lastIncoming incoming            // the metadata of lastFields; only the reader uses it
 
 	account  *membudget.Account
 	patience *netlimit.Patience // nil: the limits of cfg always apply
@@ -58,18 +58,18 @@ type Conn struct {
 	streams        map[uint32]*stream // the calls whose last frame is not in out yet
 	lastStream     uint32             // the highest id that the client has used
 	handlers       int                // the running handlers, including those of reset calls
-	unaryCalls     int                // those of handlers that answer with one message
+	unaryCalls     int                // those of handlers that respond with one message
 	uncredited     int                // the received bytes for which the client has no new window yet
 	lastPing       time.Duration      // when the client's last ping came, as c.in.now counts
-	earlyPings     int                // the pings that came too soon; -1: the server has answered since the last ping
-	sendWindow     int                // the connection's window for answers
-	streamWindow   int                // the client's initial window for the answers of a call
+	earlyPings     int                // the pings that came too soon; -1: the server has responded since the last ping
+	sendWindow     int                // the connection's window for responses
+	streamWindow   int                // the client's initial window for the responses of a call
 	maxHeaderBytes int                // the client's limit on a header or a trailer
 
 	out        queue     // whole frames that the writer has not taken yet
 	dataFrames uint64    // how many have been added to out
 	isWriting  bool      // the writer runs
-	sendable   list.List // of *stream: the calls that have data and window, and wait for sendWindow or for room in out
+	sendable   list.List // of *stream: the calls that have data and window, and wait for sendWindow or for free space in out
 	encoder    *hpack.Encoder
 	block      headerBlock // what encoder has written
 }
@@ -133,11 +133,12 @@ func (c *Conn) serve() {
 	c.mu.Lock()
 	c.abandon(phaseClosed)
 	c.mu.Unlock()
-	c.in.conn.Close() // with TLS this says goodbye, unless a write is under way
+	c.in.conn.Close() // with TLS this says goodbye, unless a write is in flight
 	c.raw.Close()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Server.stop waits only for this goroutine, and promises that no handler runs afterwards.
 	for c.handlers > 0 || c.isWriting {
 		c.progress.Wait()
 	}
@@ -154,6 +155,7 @@ func (c *Conn) Close() {
 
 // abandon enters a phase in which no more frames are made, and cancels all calls. mu is held.
 func (c *Conn) abandon(next phase) {
+	// hangUp may run after Close, and must not revive the connection.
 	c.phase = max(c.phase, next)
 	for _, st := range c.streams {
 		st.remove()

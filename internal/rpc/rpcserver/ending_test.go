@@ -40,12 +40,12 @@ func TestResponsesPrecedeTheRefusalOfALaterRequest(t *testing.T) {
 					return tc.result
 				})))
 				id := p.send(p.call("Pipeline", "grpc-encoding", "gzip", "grpc-accept-encoding", "identity"), framed("first")+tc.bad+framed("next"))
-				assert.False(t, p.answer(id).isOver())
+				assert.False(t, p.response(id).isOver())
 				p.finish(id, framed("last"))
 				assert.Zero(t, p.usage().Received)
 				close(committed)
-				require.Equal(t, framed("first"), p.answer(id).Data)
-				require.Equal(t, tc.want, p.answer(id).status())
+				require.Equal(t, framed("first"), p.response(id).Data)
+				require.Equal(t, tc.want, p.response(id).status())
 			})
 		})
 	}
@@ -62,12 +62,12 @@ func TestAnUnreadCallEndsAfterItsDeadline(t *testing.T) {
 
 		time.Sleep(2500 * time.Millisecond)
 		p.grant(slow, 1<<20)
-		require.Equal(t, "4", p.answer(slow).status(), "a client that reads gets the status")
+		require.Equal(t, "4", p.response(slow).status(), "a client that reads gets the status")
 
 		time.Sleep(time.Second)
-		require.Equal(t, "CANCEL", p.answer(stream).Reset)
-		require.Equal(t, "CANCEL", p.answer(unary).Reset)
-		require.False(t, p.answer(patient).isOver())
+		require.Equal(t, "CANCEL", p.response(stream).Reset)
+		require.Equal(t, "CANCEL", p.response(unary).Reset)
+		require.False(t, p.response(patient).isOver())
 		require.Equal(t, 1, p.usage().Streams)
 	})
 }

@@ -13,7 +13,7 @@ const (
 type Usage struct {
 	Streams, Handlers int
 	Out               int // the bytes that the writer has not taken
-	Received, Unsent  int // the most of any call: the memory of its requests, and the bytes of its answers
+	Received, Unsent  int // the most of any call: the memory of its requests, and the bytes of its responses
 }
 
 // Usage returns what c holds.

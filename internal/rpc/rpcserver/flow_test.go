@@ -77,21 +77,21 @@ func TestConcurrentCallsKeepTheirMessages(t *testing.T) {
 	require.NoError(t, all.Wait())
 }
 
-func TestAnswersFollowTheClientsWindows(t *testing.T) {
+func TestResponsesFollowTheClientsWindows(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
 		p.setWindow(100)
 		id := p.call("Flood")
-		require.Len(t, p.answer(id).Data, 100)
+		require.Len(t, p.response(id).Data, 100)
 		require.Less(t, p.usage().Unsent, rpcserver.MaxUnsentBytes+floodBytes+5)
 
 		p.setWindow(50) // the window becomes negative
 		p.grant(id, 60)
-		require.Len(t, p.answer(id).Data, 110)
+		require.Len(t, p.response(id).Data, 110)
 		p.setWindow(1 << 20)
-		require.Len(t, p.answer(id).Data, initialWindow, "the connection's window")
+		require.Len(t, p.response(id).Data, initialWindow, "the connection's window")
 		p.grant(0, 1)
-		require.Len(t, p.answer(id).Data, initialWindow+1)
+		require.Len(t, p.response(id).Data, initialWindow+1)
 	})
 }
 
@@ -100,11 +100,11 @@ func TestCallsTakeTurnsAtTheConnectionsWindow(t *testing.T) {
 		p := connect(t, config())
 		p.setWindow(1 << 30)
 		heavy := p.call("Flood")
-		require.Len(t, p.answer(heavy).Data, initialWindow)
+		require.Len(t, p.response(heavy).Data, initialWindow)
 		light := p.finish(p.call("Echo"), framed("hello"))
-		require.Empty(t, p.answer(light).Data)
+		require.Empty(t, p.response(light).Data)
 		p.grant(0, frameBytes+10)
-		require.Equal(t, "0", p.answer(light).status())
+		require.Equal(t, "0", p.response(light).status())
 	})
 }
 
@@ -116,7 +116,7 @@ func TestACallThatIsNotReadHoldsUpNoOther(t *testing.T) {
 		for range maxStreams - 2 {
 			p.send(p.call("Wait"), strings.Repeat("\x00", window))
 		}
-		require.GreaterOrEqual(t, p.answer(0).credit, 1<<20-initialWindow+4*window, "the connection's window is renewed")
+		require.GreaterOrEqual(t, p.response(0).credit, 1<<20-initialWindow+4*window, "the connection's window is renewed")
 		p.requireServing()
 	})
 }
@@ -124,11 +124,11 @@ func TestACallThatIsNotReadHoldsUpNoOther(t *testing.T) {
 func TestTheWindowGrowsOnlyForAMessageThatTheHandlerAwaits(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p, large := connect(t, config()), framed(strings.Repeat("x", maxMessage))
-		require.Zero(t, p.answer(p.send(p.call("Wait"), large[:window])).credit)
+		require.Zero(t, p.response(p.send(p.call("Wait"), large[:window])).credit)
 
 		id := p.send(p.call("Ignore"), large[:5])
-		require.Equal(t, len(large)+frameBytes-window, p.answer(id).credit)
-		require.Equal(t, "0", p.answer(p.send(id, large[5:])).status())
+		require.Equal(t, len(large)+frameBytes-window, p.response(id).credit)
+		require.Equal(t, "0", p.response(p.send(id, large[5:])).status())
 	})
 }
 
@@ -139,12 +139,12 @@ func TestTheWindowStaysOpenForTheEndOfARequest(t *testing.T) {
 			p, request := connect(t, config()), framed(strings.Repeat("x", size))
 			id := p.call("Echo")
 			for sent := 0; sent < len(request); {
-				allowed := min(window+p.answer(id).credit, len(request))
+				allowed := min(window+p.response(id).credit, len(request))
 				require.Greater(t, allowed, sent)
 				p.send(id, request[sent:allowed])
 				sent = allowed
 			}
-			require.Greater(t, window+p.answer(id).credit, len(request), "a message of %d bytes", size)
+			require.Greater(t, window+p.response(id).credit, len(request), "a message of %d bytes", size)
 		})
 	}
 }
@@ -166,8 +166,8 @@ func TestPaddingIsCreditedBack(t *testing.T) {
 		for range 3 * window / 256 {
 			require.NoError(t, p.WriteDataPadded(id, false, nil, make([]byte, 255)))
 		}
-		require.Empty(t, p.answer(id).Reset)
-		require.Equal(t, 3*window, p.answer(id).credit)
+		require.Empty(t, p.response(id).Reset)
+		require.Equal(t, 3*window, p.response(id).credit)
 	})
 }
 
@@ -182,7 +182,7 @@ func TestAFrameMayArriveByteByByte(t *testing.T) {
 			require.NoError(t, err)
 			p.state()
 		}
-		require.Equal(t, text, p.answer(id).Data)
+		require.Equal(t, text, p.response(id).Data)
 		p.requireServing()
 	})
 }
@@ -191,8 +191,8 @@ func TestAnEarlyStatusTellsTheClientToStopSending(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
 		id := p.send(p.call("Ignore"), framed("one"))
-		require.Equal(t, "0", p.answer(id).status())
-		require.Equal(t, "NO_ERROR", p.answer(id).Reset)
+		require.Equal(t, "0", p.response(id).status())
+		require.Equal(t, "NO_ERROR", p.response(id).Reset)
 		p.finish(id, framed("in transit"))
 		p.requireServing()
 	})
@@ -210,11 +210,11 @@ func TestAnInterruptedHandlerSendsItsStatusAfterWholeMessages(t *testing.T) {
 		rpcserver.Interrupt(<-started)
 		rpcserver.Interrupt(t.Context()) // not a call
 		require.Zero(t, p.usage().Handlers)
-		require.False(t, p.answer(id).isOver())
+		require.False(t, p.response(id).isOver())
 
 		p.grant(0, 1<<20)
 		p.grant(id, 1<<20)
-		a := p.answer(id)
+		a := p.response(id)
 		require.Equal(t, []string{"after Canceled"}, a.Trailer["grpc-message"])
 		require.Zero(t, len(a.Data)%(floodBytes+5))
 		require.Zero(t, p.usage().Streams)
@@ -253,7 +253,7 @@ func TestWaitsEndWithTheCall(t *testing.T) {
 	}
 }
 
-func TestTheAnswerOfAResetCallIsDropped(t *testing.T) {
+func TestTheResponseOfAResetCallIsDropped(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		cfg := config()
 		cfg.Services.RegisterService(&grpc.ServiceDesc{ServiceName: "t", Methods: []grpc.MethodDesc{
@@ -266,7 +266,7 @@ func TestTheAnswerOfAResetCallIsDropped(t *testing.T) {
 		id := p.finish(p.call("Late"), framed(""))
 		require.Equal(t, 1, p.usage().Handlers)
 		require.NoError(t, p.WriteRSTStream(id, http2.ErrCodeCancel))
-		require.Zero(t, p.answer(id))
+		require.Zero(t, p.response(id))
 		require.Zero(t, p.usage())
 	})
 }
@@ -276,12 +276,12 @@ func TestAStreamIsOfNoUseAfterItsHandler(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		leaked := make(chan grpc.ServerStream, 1)
 		p := connect(t, config(bidi("Leak", func(ss grpc.ServerStream) error { leaked <- ss; return nil })))
-		before := p.answer(p.send(p.call("Leak"), framed("unread")))
+		before := p.response(p.send(p.call("Leak"), framed("unread")))
 		ss := <-leaked
 		require.Error(t, ss.Context().Err())
 		require.Error(t, ss.RecvMsg(new(string)))
 		require.Error(t, ss.SendHeader(nil))
 		require.Error(t, ss.SendMsg("late"))
-		require.Equal(t, before, p.answer(1))
+		require.Equal(t, before, p.response(1))
 	})
 }

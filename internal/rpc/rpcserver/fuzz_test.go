@@ -70,7 +70,7 @@ type fuzzedClient struct {
 // push sends up to n bytes of the call with that index, as far as its window allows, and returns how many.
 func (c *fuzzedClient) push(i, n int) int {
 	call, id := c.calls[i], uint32(2*i+1)
-	a := c.answer(id)
+	a := c.response(id)
 	n = min(n, len(call.unsent), window+a.credit-len(call.sent))
 	if call.isGone || a.isOver() {
 		return 0
@@ -114,7 +114,7 @@ func (c *fuzzedClient) act(step, which, size byte) {
 // end ends the client's side of the call with that index, if it has sent all its messages.
 func (c *fuzzedClient) end(i int) {
 	// Like nghttp2, this client needs a window even for an empty frame.
-	if call := c.calls[i]; call.unsent == "" && !call.isEnded && !call.isGone && window+c.answer(uint32(2*i+1)).credit > len(call.sent) {
+	if call := c.calls[i]; call.unsent == "" && !call.isEnded && !call.isGone && window+c.response(uint32(2*i+1)).credit > len(call.sent) {
 		call.isEnded = true
 		c.finish(uint32(2*i+1), "")
 	}
@@ -142,7 +142,7 @@ func FuzzCalls(f *testing.F) {
 					requireBounded(t, c.usage())
 				}
 				c.end(i)
-				switch a := c.answer(uint32(2*i + 1)); {
+				switch a := c.response(uint32(2*i + 1)); {
 				case call.isGone || a.Reset == "REFUSED_STREAM":
 					require.True(t, strings.HasPrefix(call.sent, a.Data))
 				case call.method == "Echo" && call.sent == "":

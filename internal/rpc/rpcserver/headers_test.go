@@ -38,13 +38,13 @@ func TestResponsesFitTheClientsHeaderLimit(t *testing.T) {
 		p := connect(t, config(bidi("Text", failing(long, "why")), bidi("Details", failing("short", long)),
 			bidi("Header", func(ss grpc.ServerStream) error { return ss.SendHeader(metadata.Pairs("a-bin", long)) }),
 			bidi("Trailer", func(ss grpc.ServerStream) error { ss.SetTrailer(metadata.Pairs("a-bin", long)); return nil })))
-		require.Less(t, listSize(p.answer(p.call("Text")).Trailer), 4096, "nginx announces no limit")
+		require.Less(t, listSize(p.response(p.call("Text")).Trailer), 4096, "nginx announces no limit")
 
 		p.grant(0, 1<<20)
 		for limit := 512; limit < 9000; limit += 397 {
 			require.NoError(t, p.WriteSettings(http2.Setting{ID: http2.SettingMaxHeaderListSize, Val: uint32(limit)}))
 			trailer := func(id uint32, want string) map[string][]string {
-				a := p.answer(id)
+				a := p.response(id)
 				require.Equal(t, want, a.status())
 				require.LessOrEqual(t, max(listSize(a.Header), listSize(a.Trailer)), limit)
 				return a.Trailer
@@ -68,16 +68,16 @@ func TestResponsesFitTheClientsHeaderLimit(t *testing.T) {
 		}
 
 		require.NoError(t, p.WriteSettings(http2.Setting{ID: http2.SettingMaxHeaderListSize}))
-		require.Equal(t, "5", p.answer(p.call("Text")).status())
+		require.Equal(t, "5", p.response(p.call("Text")).status())
 	})
 }
 
 func TestBinaryMetadataMayBeJoinedByCommas(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
-		require.Contains(t, p.answer(p.finish(p.call("Describe", "a-bin", "YQ==, Yg,", "a-bin", "Yw"), framed(""))).Data, `a-bin=["a" "b" "" "c"]`)
-		require.Equal(t, "13", p.answer(p.call("Describe", "a-bin", "YQ,*")).status())
-		require.Equal(t, "13", p.answer(p.call("Describe", "a-bin", strings.Repeat(",", 3000))).status())
+		require.Contains(t, p.response(p.finish(p.call("Describe", "a-bin", "YQ==, Yg,", "a-bin", "Yw"), framed(""))).Data, `a-bin=["a" "b" "" "c"]`)
+		require.Equal(t, "13", p.response(p.call("Describe", "a-bin", "YQ,*")).status())
+		require.Equal(t, "13", p.response(p.call("Describe", "a-bin", strings.Repeat(",", 3000))).status())
 	})
 }
 
@@ -85,7 +85,7 @@ func TestBinaryMetadataMayBeJoinedByCommas(t *testing.T) {
 func TestACallHasOnlyItsOwnHeaders(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		describe := func(p *peer, headers []string) string {
-			a := p.answer(p.finish(p.call("Describe", headers...), framed("")))
+			a := p.response(p.finish(p.call("Describe", headers...), framed("")))
 			return a.status() + a.Data
 		}
 		shared := connect(t, config())
@@ -102,12 +102,12 @@ func TestACallHasOnlyItsOwnHeaders(t *testing.T) {
 func TestCompressionIsNegotiated(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
-		refused := p.answer(p.call("Echo", "grpc-encoding", "deflate"))
+		refused := p.response(p.call("Echo", "grpc-encoding", "deflate"))
 		require.Equal(t, "12", refused.status())
 		require.Equal(t, []string{"identity,gzip"}, refused.Trailer["grpc-accept-encoding"])
 
 		for accepted, want := range map[string]string{"identity, deflate, gzip": gzipped("a"), "identity": framed("a"), "gzip2": framed("a"), "": framed("a")} {
-			a := p.answer(p.finish(p.call("Echo", "grpc-encoding", "gzip", "grpc-accept-encoding", accepted), gzipped("a")))
+			a := p.response(p.finish(p.call("Echo", "grpc-encoding", "gzip", "grpc-accept-encoding", accepted), gzipped("a")))
 			require.Equal(t, want, a.Data, accepted)
 			require.Equal(t, want == gzipped("a"), a.Header["grpc-encoding"] != nil, accepted)
 		}

@@ -41,7 +41,7 @@ func (in *input) next(n int) ([]byte, error) {
 			in.lastSize = 0
 		}
 		in.unread = buf[:size]
-		in.lastSize = in.lastSize + size
+		in.lastSize += size
 		in.isWaiting = size < len(buf)
 		in.lastRead.Store(int64(in.now()))
 	}

@@ -17,18 +17,19 @@ const (
 	// warningTimeout limits the wait for a client to confirm that it has seen the first GOAWAY of a drain.
 	warningTimeout = 5 * time.Second
 	// A client has some time to close an ended connection first. If the server closed it while the client sends, the
-	// kernel would reset it, and drop the answers that a slow link has not carried yet. The short time applies after a
+	// kernel would reset it, and drop the responses that a slow link has not carried yet. The short time applies after a
 	// broken rule, and when the server stops.
 	shortLinger, longLinger = time.Second, time.Minute
 )
 
-// warningPing follows the first GOAWAY of a drain. Its answer comes after all calls that the client has begun before.
+// warningPing follows the first GOAWAY of a drain. Its response comes after all calls that the client has begun before.
 var warningPing = [8]byte{'d', 'r', 'a', 'i', 'n'}
 
 // after calls f after d, unless the connection has ended by then. mu is held.
 func (c *Conn) after(d time.Duration, f func()) *time.Timer {
 	t := time.AfterFunc(d, f)
 	c.timers = append(c.timers, t)
+	// abandon has stopped the other timers already. This one would keep the connection in memory.
 	if c.phase == phaseClosed {
 		t.Stop()
 	}
@@ -106,6 +107,7 @@ func (c *Conn) checkAlive() {
 		k.timer.Reset(min(interval, timeout))
 	}
 	c.mu.Unlock()
+	// Close takes mu, so this comes after the unlock.
 	if isDead {
 		if c.patience != nil {
 			c.patience.OnCut(now-lastSign, !isPatient)
@@ -114,8 +116,8 @@ func (c *Conn) checkAlive() {
 	}
 }
 
-// answerPing handles a ping, or the answer to one. mu is held.
-func (c *Conn) answerPing(f *http2.PingFrame) error {
+// handlePing handles a ping, or the response to one. mu is held.
+func (c *Conn) handlePing(f *http2.PingFrame) error {
 	if f.IsAck() {
 		if f.Data == warningPing {
 			c.nameLastStream()
@@ -146,6 +148,7 @@ func (c *Conn) Drain(why string) {
 		return
 	}
 	c.phase = phaseWarned
+	// The first GOAWAY excludes no call: the client may have sent some that have not arrived yet.
 	c.putGoAway(maxStreamID, http2.ErrCodeNo, why)
 	c.putPing(0, warningPing)
 	c.after(warningTimeout, func() {

@@ -93,7 +93,7 @@ func TestASilentClientIsPingedAndThenDropped(t *testing.T) {
 		require.Empty(t, p.state().pings)
 
 		p.call("Wait")
-		for i := range 3 { // the answer comes in the same instant as the ping
+		for i := range 3 { // the response comes in the same instant as the ping
 			time.Sleep(cfg.PingTime)
 			require.Len(t, p.state().pings, i+1)
 			require.NoError(t, p.WritePing(true, p.state().pings[i]))
@@ -106,7 +106,7 @@ func TestASilentClientIsPingedAndThenDropped(t *testing.T) {
 	})
 }
 
-func TestADrainServesTheCallsThatAreUnderWay(t *testing.T) {
+func TestADrainServesTheCallsInFlight(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
 		open := p.call("Echo")
@@ -116,14 +116,14 @@ func TestADrainServesTheCallsThatAreUnderWay(t *testing.T) {
 
 		require.NoError(t, p.WritePing(true, p.state().pings[0]))
 		require.Equal(t, goAway{last: 3}, p.state().goAways[1])
-		require.Zero(t, p.answer(p.finish(p.call("Echo"), framed("too late"))))
+		require.Zero(t, p.response(p.finish(p.call("Echo"), framed("too late"))))
 
 		p.setWindow(0)
 		p.finish(open, framed("slow"))
 		time.Sleep(time.Hour)
 		require.False(t, isDrained(), "the client has not read its answer")
 		p.grant(open, 100)
-		require.Equal(t, "0", p.answer(open).status())
+		require.Equal(t, "0", p.response(open).status())
 		time.Sleep(rpcserver.ShortLinger)
 		require.True(t, isDrained())
 		require.True(t, p.state().isClosed)
@@ -165,7 +165,7 @@ func TestCloseEndsADrainAndWaitsForHandlers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		release := make(chan struct{})
 		p := connect(t, config(bidi("Slow", func(ss grpc.ServerStream) error { <-ss.Context().Done(); <-release; return nil })))
-		p.answer(p.call("Slow"))
+		p.response(p.call("Slow"))
 		isDrained, isClosed := inBackground(p.server.Drain), inBackground(p.server.Close)
 		require.True(t, p.state().isClosed)
 		require.False(t, isDrained() || isClosed())
@@ -294,7 +294,7 @@ func TestABusyClientIsCutOffOnlyWhileItIsWatched(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		cfg, cutAfter := patientConfig(0)
 		p := connect(t, cfg)
-		require.Equal(t, "0", p.answer(p.finish(p.call("Own"), framed(""))).status())
+		require.Equal(t, "0", p.response(p.finish(p.call("Own"), framed(""))).status())
 		for range 10 {
 			require.NoError(t, p.WritePing(false, [8]byte{}))
 		}

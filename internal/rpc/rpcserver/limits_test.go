@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil/http2test"
 )
 
-// Each of these frames gets an answer that flow control does not limit.
+// Each of these frames gets a response that flow control does not limit.
 func TestTheServerStopsReadingAClientThatDoesNotRead(t *testing.T) {
 	for name, provoke := range map[string]func(p *peer){
 		"settings":       func(p *peer) { p.setWindow(-1) },
@@ -69,7 +69,7 @@ func TestLargeWindowsDoNotMakeTheServerBuffer(t *testing.T) {
 	})
 }
 
-func TestSmallAnswersCountWithTheirOverhead(t *testing.T) {
+func TestSmallResponsesCountWithTheirOverhead(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
 		p.setWindow(0)
@@ -109,7 +109,7 @@ func TestResetCallsCountUntilTheirHandlersReturn(t *testing.T) {
 	})
 }
 
-func TestACallCountsUntilItsAnswerIsSent(t *testing.T) {
+func TestACallCountsUntilItsResponseIsSent(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())
 		p.setWindow(0)
@@ -117,7 +117,7 @@ func TestACallCountsUntilItsAnswerIsSent(t *testing.T) {
 			p.finish(p.call("Echo"), framed("held"))
 		}
 		require.Equal(t, rpcserver.Usage{Streams: maxStreams, Unsent: len(framed("held"))}, p.usage())
-		require.Equal(t, "REFUSED_STREAM", p.answer(p.call("Echo")).Reset)
+		require.Equal(t, "REFUSED_STREAM", p.response(p.call("Echo")).Reset)
 	})
 }
 
@@ -126,9 +126,9 @@ func TestAStreamWindowThatOverflowsEndsOnlyItsCall(t *testing.T) {
 		p := connect(t, config())
 		id := p.call("Wait")
 		p.grant(id, math.MaxInt32-initialWindow)
-		require.Empty(t, p.answer(id).Reset)
+		require.Empty(t, p.response(id).Reset)
 		p.grant(id, 1)
-		require.Equal(t, "FLOW_CONTROL_ERROR", p.answer(id).Reset)
+		require.Equal(t, "FLOW_CONTROL_ERROR", p.response(id).Reset)
 		p.requireServing()
 	})
 }
@@ -179,7 +179,7 @@ func TestABrokenRuleEndsTheConnection(t *testing.T) {
 	}
 }
 
-func TestPingsAreLimitedWhileNothingIsAnswered(t *testing.T) {
+func TestPingsAreLimitedWhileNoResponseIsSent(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		cfg := config()
 		cfg.MinPingInterval = 5 * time.Second
@@ -195,9 +195,9 @@ func TestPingsAreLimitedWhileNothingIsAnswered(t *testing.T) {
 		}
 		id := p.call("Chat")
 		for range 5 { // as a client does that measures the bandwidth
-			p.answer(p.call("Other")) // gets only headers
+			p.response(p.call("Other")) // gets only headers
 			ping(3)
-			p.answer(p.send(id, framed("data")))
+			p.response(p.send(id, framed("data")))
 			ping(3)
 		}
 		require.Equal(t, state{pongs: 40}, p.state())

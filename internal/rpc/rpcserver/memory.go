@@ -25,9 +25,12 @@ type callMemory struct {
 
 // admit reserves the memory of a new call with these headers, or returns OVERLOADED. mu is held, as for all methods here.
 func (st *stream) admit(account *membudget.Account, headerBytes int) error {
-	c, m := st.conn, &st.memory
+	c := st.conn
+	m := &st.memory
 	m.account = account
-	m.call, m.window, m.request = account.Reserve(membudget.Calls), account.Reserve(membudget.Windows), account.Reserve(membudget.Requests)
+	m.call = account.Reserve(membudget.Calls)
+	m.window = account.Reserve(membudget.Windows)
+	m.request = account.Reserve(membudget.Requests)
 	m.isWide = c.account == nil
 	size := c.cfg.CallBytes + headerBytes
 	if c.cfg.IsEssential != nil && c.cfg.IsEssential(st.name) {
@@ -104,6 +107,8 @@ func (st *stream) reserveRequest() (err error) {
 	if st.memory.request.Try(cost) {
 		return nil
 	}
+	// Waiting under mu would stop the calls that have to free the memory.
+	// The wait uses its own reservation, since the reader looks at st.memory meanwhile.
 	r := st.memory.account.Reserve(membudget.Requests)
 	c.mu.Unlock()
 	if st.method.IsClientStream {
@@ -139,6 +144,7 @@ func (st *stream) releaseIfOver() {
 		return
 	}
 	st.memory.request.Release()
+	// A call whose status is unsent still takes memory. Otherwise a client that does not read would escape the budget.
 	if st.conn.streams[st.id] != st {
 		st.memory.call.Release()
 	}

@@ -41,39 +41,39 @@ func TestALargeRequestGetsItsWindowAfterItsReservation(t *testing.T) {
 		request := framed(strings.Repeat("x", 500_000))
 		unary, stream, reset := p.send(p.call("Echo"), request[:opening]), p.send(p.call("Ignore"), request[:opening]), p.send(p.call("Ignore"), request[:opening])
 		p.requireServing()
-		require.Zero(t, p.answer(unary).credit)
+		require.Zero(t, p.response(unary).credit)
 		require.Equal(t, 3<<16, b.Usage(membudget.Windows).Reserved)
 		require.NoError(t, p.WriteRSTStream(reset, http2.ErrCodeCancel))
 		time.Sleep(membudget.MaxWait)
-		require.Equal(t, exhausted, p.answer(unary).status())
-		require.Zero(t, p.answer(stream))
+		require.Equal(t, exhausted, p.response(unary).status())
+		require.Zero(t, p.response(stream))
 
 		free()
-		require.Greater(t, p.answer(stream).credit, len(request)-opening)
-		require.Equal(t, "0", p.answer(p.finish(stream, request[opening:])).status())
+		require.Greater(t, p.response(stream).credit, len(request)-opening)
+		require.Equal(t, "0", p.response(p.finish(stream, request[opening:])).status())
 	})
 }
 
 func TestASmallCompressedRequestReservesWhatItCanBecome(t *testing.T) {
 	withBudget(t, membudget.Requests, func(t *testing.T, p *peer, _ *membudget.Budget, free func()) {
 		id := p.finish(p.call("Ignore", "grpc-encoding", "gzip"), gzipped(strings.Repeat("x", 500_000)))
-		require.False(t, p.answer(id).isOver())
+		require.False(t, p.response(id).isOver())
 		free()
-		require.Equal(t, "0", p.answer(id).status())
+		require.Equal(t, "0", p.response(id).status())
 	})
 }
 
 func TestOnlyEssentialCallsPassAFullBudget(t *testing.T) {
 	withBudget(t, membudget.Calls, func(t *testing.T, p *peer, _ *membudget.Budget, _ func()) {
-		require.Equal(t, exhausted, p.answer(p.finish(p.call("Echo"), framed(""))).status())
-		require.Equal(t, "0", p.answer(p.finish(p.call("Describe"), framed(""))).status())
+		require.Equal(t, exhausted, p.response(p.finish(p.call("Echo"), framed(""))).status())
+		require.Equal(t, "0", p.response(p.finish(p.call("Describe"), framed(""))).status())
 	})
 }
 
 func TestAnUnreadResponseCountsAfterItsHandlerHasReturned(t *testing.T) {
 	withBudget(t, membudget.Encoding, func(t *testing.T, p *peer, b *membudget.Budget, _ func()) {
 		p.setWindow(0)
-		require.False(t, p.answer(p.finish(p.call("Echo"), framed(strings.Repeat("x", 50_000)))).isOver())
+		require.False(t, p.response(p.finish(p.call("Echo"), framed(strings.Repeat("x", 50_000)))).isOver())
 		require.Equal(t, 50_000, b.Usage(membudget.Responses).Reserved)
 		require.Zero(t, b.Usage(membudget.Requests))
 	})

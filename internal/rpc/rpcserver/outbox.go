@@ -30,7 +30,7 @@ func (m *message) free() {
 func (m *message) copyTo(b []byte) int {
 	n := copy(b, m.prefix[m.copied:])
 	m.copied += n
-	for ; m.piece < len(m.data); m.piece, m.at = m.piece+1, 0 {
+	for m.piece < len(m.data) {
 		rest := m.data[m.piece].ReadOnlyData()[m.at:]
 		copied := copy(b[n:], rest)
 		n += copied
@@ -38,6 +38,8 @@ func (m *message) copyTo(b []byte) int {
 			m.at += copied
 			break
 		}
+		m.piece++
+		m.at = 0
 	}
 	return n
 }
@@ -52,7 +54,7 @@ type outbox struct {
 	single   [1]message // the memory of messages while the client keeps up
 }
 
-func (o *outbox) hasRoom() bool { return o.size+len(o.messages)*messageOverhead < maxUnsentBytes }
+func (o *outbox) hasFreeSpace() bool { return o.size+len(o.messages)*messageOverhead < maxUnsentBytes }
 
 func (o *outbox) add(m message) {
 	if len(o.messages) == 0 {
@@ -70,7 +72,8 @@ func (o *outbox) moveTo(b []byte) {
 		b = b[first.copyTo(b):]
 		if first.isCopied() {
 			first.free()
-			*first, o.messages = message{}, o.messages[1:]
+			*first = message{}
+			o.messages = o.messages[1:]
 		}
 	}
 	if o.size == 0 {

@@ -37,17 +37,17 @@ type peer struct {
 	tableBytes uint32          // of the header table, from listen on
 
 	mu                       sync.Mutex // guards the rest
-	answers                  map[uint32]*answer
+	responses                map[uint32]*response
 	connWindow, streamWindow int64   // for the server; streamWindow as of the last acknowledged settings
 	settings                 []int64 // the stream windows of the settings that wait for an acknowledgement; -1: unchanged
 	goAways                  []goAway
-	pings                    [][8]byte // that the server has sent, without its answers
+	pings                    [][8]byte // that the server has sent, without its responses
 	pongs                    int
 	isClosed                 bool
 }
 
-// answer is what the server has sent on a stream.
-type answer struct {
+// response is what the server has sent on a stream.
+type response struct {
 	Header, Trailer map[string][]string
 	Data            string
 	Reset           string // the code of the first RST_STREAM
@@ -56,8 +56,8 @@ type answer struct {
 	credit  int   // the window that the server has added
 }
 
-func (a answer) status() string { return append(a.Trailer["grpc-status"], "")[0] }
-func (a answer) isOver() bool   { return a.Trailer != nil || a.Reset != "" }
+func (a response) status() string { return append(a.Trailer["grpc-status"], "")[0] }
+func (a response) isOver() bool   { return a.Trailer != nil || a.Reset != "" }
 
 type goAway struct {
 	last uint32
@@ -70,7 +70,7 @@ func dial(t *testing.T, lis *bufconn.Listener) *peer {
 	conn, err := lis.Dial()
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
-	p := &peer{t: t, conn: conn, Framer: http2.NewFramer(conn, nil), next: 1, tableBytes: 4096, answers: map[uint32]*answer{}, connWindow: initialWindow, streamWindow: initialWindow}
+	p := &peer{t: t, conn: conn, Framer: http2.NewFramer(conn, nil), next: 1, tableBytes: 4096, responses: map[uint32]*response{}, connWindow: initialWindow, streamWindow: initialWindow}
 	p.AllowIllegalWrites = true
 	return p
 }
@@ -123,11 +123,11 @@ func (p *peer) listen() *peer {
 }
 
 // stream returns the record of a stream. mu is held.
-func (p *peer) stream(id uint32) *answer {
-	if p.answers[id] == nil {
-		p.answers[id] = new(answer)
+func (p *peer) stream(id uint32) *response {
+	if p.responses[id] == nil {
+		p.responses[id] = new(response)
 	}
-	return p.answers[id]
+	return p.responses[id]
 }
 
 func (p *peer) record(frame http2.Frame) {
@@ -246,8 +246,8 @@ func (p *peer) state() state {
 	return state{slices.Clone(p.goAways), slices.Clone(p.pings), p.pongs, p.isClosed}
 }
 
-// answer waits until the server has nothing more to do, and returns what it has sent on a stream.
-func (p *peer) answer(id uint32) answer {
+// response waits until the server has nothing more to do, and returns what it has sent on a stream.
+func (p *peer) response(id uint32) response {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -265,7 +265,7 @@ func (p *peer) usage() rpcserver.Usage {
 // requireServing checks that a call succeeds.
 func (p *peer) requireServing() {
 	p.t.Helper()
-	a := p.answer(p.finish(p.call("Echo"), framed("ok")))
+	a := p.response(p.finish(p.call("Echo"), framed("ok")))
 	require.Equal(p.t, framed("ok"), a.Data)
 	require.Equal(p.t, "0", a.status())
 }

@@ -59,6 +59,7 @@ func (c *Conn) readPreface(frames *http2.Framer) error {
 	if settings, ok := first.(*http2.SettingsFrame); !ok || settings.IsAck() {
 		return violation{http2.ErrCodeProtocol, "the first frame must be a SETTINGS frame"}
 	}
+	// The handshake's deadline lasts until here, since no ping would end a client that stalls earlier.
 	if err := c.raw.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
@@ -66,10 +67,11 @@ func (c *Conn) readPreface(frames *http2.Framer) error {
 	return c.handle(first, nil)
 }
 
-// lockForFrame locks mu as soon as the client has read enough of the answers to its earlier frames. It returns an
+// lockForFrame locks mu as soon as the client has read enough of the responses to its earlier frames. It returns an
 // error, with mu locked, if the connection is closed.
 func (c *Conn) lockForFrame() error {
 	c.mu.Lock()
+	// Flow control does not limit the responses to pings and settings, so a client that never reads could fill the memory.
 	for c.out.len() >= maxOutBytes && c.phase < phaseClosed {
 		c.progress.Wait()
 	}
@@ -98,7 +100,7 @@ func (c *Conn) handle(frame http2.Frame, err error) error {
 	case *http2.WindowUpdateFrame:
 		return c.addWindow(f.StreamID, int(f.Increment))
 	case *http2.PingFrame:
-		return c.answerPing(f)
+		return c.handlePing(f)
 	case *http2.RSTStreamFrame:
 		if st := c.streams[f.StreamID]; st != nil {
 			st.remove()
@@ -193,7 +195,9 @@ func (c *Conn) readData(header http2.FrameHeader) error {
 			return violation{http2.ErrCodeProtocol, "the padding is longer than its frame"}
 		}
 	}
-	for left, charge := size-overhead, size; ; charge = 0 {
+	left := size - overhead
+	charge := size
+	for {
 		var piece []byte
 		var err error
 		if left > 0 {
@@ -209,6 +213,7 @@ func (c *Conn) readData(header http2.FrameHeader) error {
 		if left == 0 {
 			break
 		}
+		charge = 0
 	}
 	if overhead > 1 {
 		return c.in.discard(overhead - 1)
@@ -236,10 +241,12 @@ func (c *Conn) deliver(header http2.FrameHeader, charge int, piece []byte, left 
 	case st.isHalfClosed:
 		c.reset(st.id, http2.ErrCodeStreamClosed)
 	case charge > st.recvWindow:
+		// A client that ignores its window could fill the call's buffer faster than the handler empties it.
 		c.reset(st.id, http2.ErrCodeFlowControl)
 	default:
 		st.recvWindow -= charge
 		st.arriving = left
+		// END_STREAM counts only with the frame's last piece, or the handler would take its message for truncated.
 		st.isHalfClosed = left == 0 && header.Flags.Has(http2.FlagDataEndStream)
 		st.store(piece)
 	}

@@ -20,6 +20,7 @@ const prefixBytes = 5
 
 // store adds received data, and wakes the handler if it can go on. mu is held.
 func (st *stream) store(data []byte) {
+	// After a refusal the buffer has lost bytes. Later requests would be misread, or handled after a gap.
 	if st.isEnded || st.refusal != nil {
 		return
 	}
@@ -31,7 +32,10 @@ func (st *stream) store(data []byte) {
 		st.readable.Fire()
 		return
 	}
-	if missing, err := st.missing(); missing <= 0 || err != nil || st.isHalfClosed || !st.isRequestReserved() {
+	missing, err := st.missing()
+	hasOutcome := missing <= 0 || err != nil || st.isHalfClosed
+	// Only the handler reserves a large message's memory. Until it has, the client gets no window for the rest.
+	if hasOutcome || !st.isRequestReserved() {
 		st.readable.Fire()
 	}
 	st.renewWindow()
@@ -46,6 +50,7 @@ func (st *stream) missing() (int, error) {
 	}
 	size := binary.BigEndian.Uint32(have[1:])
 	limit := st.conn.cfg.MaxMessageBytes
+	// Refuse by the prefix, before the client gets window and memory for the message.
 	if uint64(size) > uint64(limit) {
 		return 0, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
 	}
@@ -160,6 +165,7 @@ func (st *stream) takeMessage(end int) (data mem.BufferSlice, format byte) {
 		data = mem.BufferSlice{mem.NewBuffer(pooled, &buffers.Pool)}
 	}
 	st.received.consume(end)
+	// A large message has grown the buffer beyond what the window's reservation covers.
 	if st.received.capacity() > 2*(st.window()+1) {
 		st.received.shrink()
 	}
@@ -187,6 +193,7 @@ func (st *stream) decompress(compressed mem.BufferSlice, format byte) (mem.Buffe
 		defer closer.Close()
 	}
 	limit := st.conn.cfg.MaxMessageBytes
+	// A small message can expand a thousandfold, so the limit applies while reading.
 	data, err := mem.ReadAll(io.LimitReader(plain, int64(limit)+1), &buffers.Pool)
 	switch {
 	case err != nil:

@@ -54,6 +54,7 @@ func (c *Conn) open(f *http2.MetaHeadersFrame) error {
 	c.lastStream = st.id
 	switch {
 	case f.Truncated:
+		// The handler would run without some of the call's metadata.
 		c.reset(st.id, http2.ErrCodeFrameSize)
 	case r.isMalformed:
 		c.reset(st.id, http2.ErrCodeProtocol)
@@ -179,6 +180,7 @@ func (r *incoming) parseMetadata(fields []hpack.HeaderField) {
 		if earlier := r.metadata[f.Name]; earlier != nil {
 			r.metadata[f.Name] = append(earlier, values[i])
 		} else {
+			// The capacity is 1, or a second value of this name would overwrite the next header's.
 			r.metadata[f.Name] = values[i : i+1 : i+1]
 		}
 	}
@@ -247,6 +249,7 @@ func parseTimeout(text string) (_ time.Duration, ok bool) {
 		return 0, false
 	}
 	unit := [...]time.Duration{time.Hour, time.Minute, time.Second, time.Millisecond, time.Microsecond, time.Nanosecond}[i]
+	// An overflow could turn a very long timeout into one that has passed.
 	if time.Duration(n) > math.MaxInt64/unit {
 		return math.MaxInt64, true
 	}
@@ -257,7 +260,8 @@ func parseTimeout(text string) (_ time.Duration, ok bool) {
 // status and a gRPC status.
 func (st *stream) prepare(r *request) (httpStatus int, refusal error) {
 	subtype, ok := strings.CutPrefix(r.contentType, grpcType)
-	if !ok || subtype != "" && subtype[0] != '+' && subtype[0] != ';' {
+	isDelimited := subtype == "" || subtype[0] == '+' || subtype[0] == ';' // unlike application/grpc-web
+	if !ok || !isDelimited {
 		return http.StatusUnsupportedMediaType, status.Errorf(codes.InvalidArgument, "invalid gRPC request content-type %q", r.contentType)
 	}
 	if len(subtype) > 1 && len(subtype) <= maxSubtypeBytes {

@@ -32,7 +32,7 @@ type headerBlock struct{ queue }
 
 func (b *headerBlock) Write(field []byte) (int, error) { return copy(b.extend(len(field)), field), nil }
 
-// putHeader adds the header of the answer, unless it has been sent.
+// putHeader adds the header of the response, unless it has been sent.
 func (st *stream) putHeader() {
 	if st.isHeaderSent {
 		return
@@ -85,7 +85,8 @@ func fitError(p *spb.Status, limit int) []hpack.HeaderField {
 	if sizeOf(errorFields(p)) > limit {
 		p.Details = nil
 	}
-	for p.Message = text; ; p.Message = text + ellipsis {
+	p.Message = text
+	for {
 		if fields := errorFields(p); sizeOf(fields) <= limit {
 			return fields
 		}
@@ -93,6 +94,7 @@ func fitError(p *spb.Status, limit int) []hpack.HeaderField {
 			return nil
 		}
 		text = strings.ToValidUTF8(text[:min(len(text), limit)*3/4], "")
+		p.Message = text + ellipsis
 	}
 }
 
@@ -114,7 +116,7 @@ func sizeOf(fields []hpack.HeaderField) (size int) {
 	return size
 }
 
-// encodeOpening encodes the fields with which every answer begins.
+// encodeOpening encodes the fields with which every response begins.
 func (st *stream) encodeOpening(httpStatus int) {
 	code := "200"
 	if httpStatus != http.StatusOK {
@@ -154,12 +156,16 @@ func appendMetadata(fields []hpack.HeaderField, md metadata.MD) []hpack.HeaderFi
 
 // putBlock adds the encoded fields as a HEADERS frame, and as many CONTINUATION frames as they need.
 func (c *Conn) putBlock(id uint32, flags http2.Flags) {
-	for kind := http2.FrameHeaders; c.block.len() > 0; kind, flags = http2.FrameContinuation, 0 {
+	kind := http2.FrameHeaders
+	for c.block.len() > 0 {
 		size := min(c.block.len(), maxFrameBytes)
 		if size == c.block.len() {
 			flags |= http2.FlagHeadersEndHeaders
 		}
-		c.block.consume(copy(c.putFrame(kind, flags, id, size), c.block.bytes()))
+		copy(c.putFrame(kind, flags, id, size), c.block.bytes())
+		c.block.consume(size)
+		kind = http2.FrameContinuation
+		flags = 0
 	}
 	c.earlyPings = -1
 }

@@ -18,6 +18,7 @@ import (
 func (st *stream) SendMsg(m any) error {
 	encoded, err := st.encode(m)
 	if err != nil {
+		// End the call. If the handler went on, the client would miss this message without noticing.
 		return st.fail(err)
 	}
 	st.conn.mu.Lock()
@@ -27,7 +28,7 @@ func (st *stream) SendMsg(m any) error {
 			encoded.free()
 			return err
 		}
-		if st.unsent.hasRoom() {
+		if st.unsent.hasFreeSpace() {
 			st.enqueue(encoded)
 			return nil
 		}
@@ -49,7 +50,12 @@ func (st *stream) encode(m any) (message, error) {
 	// Each message says whether it is compressed, so it can go plain while memory is short.
 	scratch := st.memory.account.Reserve(membudget.Encoding)
 	defer scratch.Release()
-	if size := encoded.data.Len(); st.compressor != nil && size > 0 && !st.memory.account.IsShort(st.responseUse()) && scratch.Try(compressorBytes+size) {
+	size := encoded.data.Len()
+	compresses := st.compressor != nil && size > 0 && !st.memory.account.IsShort(st.responseUse())
+	if compresses {
+		compresses = scratch.Try(compressorBytes + size)
+	}
+	if compresses {
 		encoded.prefix[0] = 1
 		encoded.data, err = st.compress(encoded.data)
 		if err != nil {
@@ -57,7 +63,7 @@ func (st *stream) encode(m any) (message, error) {
 		}
 	}
 	// The builder of a burst has counted its memory, once for all streams that share it.
-	if _, isShared := m.(burst.Message); (!isShared || encoded.prefix[0] == 1) && encoded.data.Len() > membudget.SmallBytes {
+	if _, isShared := m.(burst.Message); (!isShared || compresses) && encoded.data.Len() > membudget.SmallBytes {
 		encoded.memory = st.memory.account.Reserve(st.responseUse())
 		encoded.memory.Set(encoded.data.Len())
 	}
@@ -83,18 +89,18 @@ func (st *stream) compress(plain mem.BufferSlice) (compressed mem.BufferSlice, e
 	return compressed, nil
 }
 
-// enqueue adds m to the answer, and takes over its memory. mu is held.
+// enqueue adds m to the response, and takes over its memory. mu is held.
 func (st *stream) enqueue(m message) {
 	st.putHeader()
 	st.unsent.add(m)
-	// There is room only while no other call waits for its turn.
-	for st.unsent.size > 0 && st.sendWindow > 0 && st.conn.hasRoom() {
+	// There is free space only while no other call waits for its turn.
+	for st.unsent.size > 0 && st.sendWindow > 0 && st.conn.hasFreeSpace() {
 		st.putData()
 	}
 	st.schedule()
 }
 
-// putData moves queued data into one frame. The call has data and window, and the connection has room.
+// putData moves queued data into one frame. The call has data and window, and the connection has free space.
 func (st *stream) putData() {
 	c := st.conn
 	size := min(st.unsent.size, st.sendWindow, c.sendWindow, maxFrameBytes)
@@ -104,7 +110,7 @@ func (st *stream) putData() {
 	st.lastFrame = c.dataFrames
 	c.sendWindow -= size
 	c.earlyPings = -1
-	if st.unsent.hasRoom() {
+	if st.unsent.hasFreeSpace() {
 		st.writable.Fire()
 	}
 	if st.turn != nil {

@@ -23,7 +23,7 @@ var ErrTaken = errors.New("the connection does not carry gRPC")
 // Config has the services and limits of a Server. All fields are needed, unless their comment says otherwise.
 type Config struct {
 	Services *services.Table
-	// Unknown answers the methods that Services lacks, as streams in both directions. Nil: they are UNIMPLEMENTED.
+	// Unknown serves the methods that Services lacks, as streams in both directions. Nil: they are UNIMPLEMENTED.
 	Unknown grpc.StreamHandler
 
 	// Handshake identifies the client, and returns the connection that carries HTTP/2. After an error other than
@@ -58,7 +58,7 @@ type Config struct {
 	// A client that is silent for PingTime gets a ping, and loses its connection if it stays silent for PingTimeout.
 	PingTime, PingTimeout time.Duration
 	// A client loses its connection at the third ping that comes within MinPingInterval of the one before, unless it
-	// has been sent a part of an answer meanwhile.
+	// has been sent a part of a response meanwhile.
 	MinPingInterval time.Duration
 	// Patience replaces the three limits above for a client. PingTime and PingTimeout then apply only during a
 	// netlimit.Watch. May be nil.
@@ -83,12 +83,12 @@ type Server struct {
 	conns map[net.Conn]*Conn
 }
 
-// New returns a server. It answers no calls until Serve.
+// New returns a server. It serves no calls until Serve.
 func New(cfg Config) *Server {
 	return &Server{cfg: cfg, workers: newWorkers(cfg.Workers), stopped: make(chan struct{}), conns: map[net.Conn]*Conn{}}
 }
 
-// Serve answers on lis, and closes it. After Drain or Close it returns nil, when all connections have ended. Call it
+// Serve accepts connections on lis, and closes it. After Drain or Close it returns nil, when all connections have ended. Call it
 // only once.
 func (s *Server) Serve(lis net.Listener) error {
 	defer lis.Close()
@@ -123,6 +123,7 @@ func isTemporary(err error) bool {
 func (s *Server) accept(raw net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Check under mu. A connection added after stop's loop would never be closed, and stop would wait for it.
 	if wait.IsClosed(s.stopped) {
 		raw.Close()
 		return
@@ -157,6 +158,7 @@ func (s *Server) handshake(raw net.Conn) (*Conn, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// stop may have closed raw during the handshake, and does not look at conns again.
 	if wait.IsClosed(s.stopped) {
 		return nil, net.ErrClosed
 	}
@@ -170,7 +172,7 @@ func (s *Server) forget(raw net.Conn) {
 	delete(s.conns, raw)
 }
 
-// Drain closes the listener, and asks all clients to go away. It returns when they have read the answers to their
+// Drain closes the listener, and asks all clients to go away. It returns when they have read the responses to their
 // open calls, and no handler runs. Close makes it return sooner.
 func (s *Server) Drain() { s.stop((*Conn).drainForStop) }
 
@@ -195,5 +197,6 @@ func (s *Server) stop(end func(*Conn)) {
 	}
 	s.mu.Unlock()
 	s.serving.Wait()
+	// The workers close last: a connection that still started a task would send on a closed channel.
 	s.workers.close()
 }

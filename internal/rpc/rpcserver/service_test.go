@@ -44,7 +44,7 @@ const (
 	maxMessage = 300 << 10
 	maxHeader  = 4 << 10
 	window     = 64 << 10
-	floodBytes = 10_000 // the size of each answer of Flood
+	floodBytes = 10_000 // the size of each response of Flood
 )
 
 // textCodec passes strings. It sends a long one in pieces of pooled memory, as the product's codecs do.
@@ -101,7 +101,7 @@ func service(more ...grpc.StreamDesc) *grpc.ServiceDesc {
 	}
 }
 
-// describe answers with what a handler can learn about its call.
+// describe responds with what a handler can learn about its call.
 func describe(ctx context.Context, _ string) (string, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	method, _ := grpc.Method(ctx)
@@ -137,7 +137,7 @@ func fail(ctx context.Context, kind string) (string, error) {
 	return "", status.Error(codes.Aborted, kind)
 }
 
-// chat answers each request with itself.
+// chat responds to each request with itself.
 func chat(ss grpc.ServerStream) error {
 	for {
 		var text string

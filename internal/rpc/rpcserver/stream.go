@@ -31,7 +31,7 @@ type stream struct {
 	id           uint32
 	name         string
 	method       services.Method
-	contentType  string              // of the answer
+	contentType  string              // of the response
 	compressor   encoding.Compressor // for responses; nil: none
 	decompressor encoding.Compressor // for requests; nil: none
 	ctx          context.Context     //nolint:containedctx // ends with the call
@@ -56,7 +56,7 @@ type stream struct {
 	refusal      error // the status for an invalid request; later ones are discarded
 	readable     wait.Signal
 
-	header, trailer []hpack.HeaderField // the metadata of the answer
+	header, trailer []hpack.HeaderField // the metadata of the response
 	isHeaderSent    bool
 	unsent          outbox
 	lastFrame       uint64 // conn.dataFrames after the last of this call
@@ -79,11 +79,11 @@ func (st *stream) run() {
 	st.finish(&reply, err)
 }
 
-// callUnary runs a unary handler, and stores its encoded answer in reply.
+// callUnary runs a unary handler, and stores its encoded response in reply.
 func (st *stream) callUnary(reply *message) error {
-	answer, err := st.conn.cfg.Services.CallUnary(st.handlerCtx, st.method, st.RecvMsg)
+	response, err := st.conn.cfg.Services.CallUnary(st.handlerCtx, st.method, st.RecvMsg)
 	if err == nil {
-		*reply, err = st.encode(answer)
+		*reply, err = st.encode(response)
 	}
 	return err
 }
@@ -95,6 +95,7 @@ func (st *stream) finish(reply *message, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	becomesWriter := !c.isWriting
+	// Set before any frame is added, or putFrame would start a second writer.
 	c.isWriting = true
 	if st.method.Unary != nil {
 		c.unaryCalls--
@@ -104,6 +105,7 @@ func (st *stream) finish(reply *message, err error) {
 			reply.free()
 		}
 	}
+	// With OK, the client would believe that its discarded requests were handled.
 	st.end(cmp.Or(err, st.refusal))
 	st.hasReturned = true
 	st.releaseIfOver()
@@ -157,6 +159,7 @@ func (st *stream) interrupt() {
 
 // putTrailerIfDue sends the status if it is settled and no message is queued. mu is held.
 func (st *stream) putTrailerIfDue() {
+	// The status ends the stream, so the client would lose any message that it overtook.
 	if st.isEnded && st.unsent.size == 0 {
 		st.putTrailer(http.StatusOK, st.final)
 		st.remove()
@@ -188,6 +191,7 @@ func (st *stream) check() error {
 
 // await unlocks mu until the signal fires or the call's context ends.
 func (st *stream) await(signal *wait.Signal) {
+	// Take the channel under mu, or the signal could fire unnoticed.
 	fired := signal.Next()
 	st.conn.mu.Unlock()
 	select {
@@ -218,7 +222,7 @@ func (st *stream) SendHeader(md metadata.MD) error {
 	return err
 }
 
-// addHeader adds md to the header of the answer. mu is held.
+// addHeader adds md to the header of the response. mu is held.
 func (st *stream) addHeader(md metadata.MD) error {
 	if st.isEnded {
 		return errGone
@@ -233,7 +237,9 @@ func (st *stream) addHeader(md metadata.MD) error {
 // grpc-java would close the whole connection. mu is held.
 func (st *stream) addMetadata(fields *[]hpack.HeaderField, md metadata.MD) error {
 	all := appendMetadata(*fields, md)
-	if size, limit := sizeOf(all)+ownFieldBytes, st.conn.maxHeaderBytes; len(all) > 0 && size > limit {
+	size := sizeOf(all) + ownFieldBytes
+	limit := st.conn.maxHeaderBytes
+	if len(all) > 0 && size > limit {
 		err := status.Errorf(codes.Internal, "the response needs %d bytes of metadata: raise the client's limit of %d", size, limit)
 		st.end(err)
 		return err

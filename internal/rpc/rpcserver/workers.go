@@ -37,6 +37,7 @@ func (w *workers) start(t task) {
 	select {
 	case w.next <- t:
 	default:
+		// Never wait for a worker: the caller holds its connection's lock, which the busy ones may need.
 		w.running.Add(1)
 		go w.work(t)
 	}
@@ -60,7 +61,10 @@ func (w *workers) work(t task) {
 func (w *workers) scheduleTrim() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.isClosed && !w.isTrimDue.Swap(true) {
+	if w.isClosed {
+		return
+	}
+	if wasDue := w.isTrimDue.Swap(true); !wasDue {
 		w.trimTimer = time.AfterFunc(trimDelay, w.trim)
 	}
 }
@@ -70,6 +74,7 @@ func (w *workers) trim() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isTrimDue.Store(false)
+	// The timer may fire after close, when a send on next would panic.
 	for excess := w.idle.Load() - minWorkers; excess > 0 && !w.isClosed; excess-- {
 		select {
 		case w.next <- nil:

@@ -12,7 +12,7 @@ import (
 const (
 	// No DATA frame is added to out once it has writeBytes, so one write takes at most a frame more.
 	writeBytes = 96 << 10
-	// The reader pauses while out has maxOutBytes. A client that does not read thus gets no more answers to hold.
+	// The reader pauses while out has maxOutBytes. A client that does not read thus gets no more responses to hold.
 	maxOutBytes = 128 << 10
 	// maxYields limits how often the writer lets other goroutines go first.
 	maxYields = 6
@@ -22,6 +22,7 @@ const (
 // for all methods that begin with "put".
 func (c *Conn) putFrame(kind http2.FrameType, flags http2.Flags, id uint32, size int) (payload []byte) {
 	if c.phase >= phaseLingering {
+		// The connection's last frame is in out already. The caller fills a payload that is never sent.
 		return make([]byte, size)
 	}
 	frame := c.out.extend(frameHeaderBytes + size)
@@ -58,12 +59,12 @@ func (c *Conn) putGoAway(lastStream uint32, code http2.ErrCode, why string) {
 	copy(payload[8:], why)
 }
 
-// hasRoom returns whether a DATA frame may be added to out. mu is held.
-func (c *Conn) hasRoom() bool { return c.sendWindow > 0 && c.out.len() < writeBytes }
+// hasFreeSpace returns whether a DATA frame may be added to out. mu is held.
+func (c *Conn) hasFreeSpace() bool { return c.sendWindow > 0 && c.out.len() < writeBytes }
 
-// pump lets the sendable calls take turns at adding a frame, while there is room. mu is held.
+// pump lets the sendable calls take turns at adding a frame, while there is free space. mu is held.
 func (c *Conn) pump() {
-	for c.sendable.Len() > 0 && c.hasRoom() {
+	for c.sendable.Len() > 0 && c.hasFreeSpace() {
 		st := c.sendable.Front().Value.(*stream)
 		c.sendable.MoveToBack(st.turn)
 		st.putData()
@@ -88,6 +89,7 @@ func (c *Conn) write() {
 		frames := c.out.take()
 		c.pump()
 		c.progress.Signal()
+		// The write may block on a slow client, and must not stop the reader and the handlers. isWriting keeps the order.
 		c.mu.Unlock()
 		size := frames.len()
 		memory := c.account.Reserve(membudget.Streams)
@@ -101,6 +103,7 @@ func (c *Conn) write() {
 			c.Close()
 		}
 		c.mu.Lock()
+		// The socket takes a ping even if the client is dead, so that write is no sign of life.
 		if size != pingFrameBytes {
 			c.keepalive.wroteAt = c.in.now()
 		}
@@ -111,11 +114,11 @@ func (c *Conn) write() {
 }
 
 // gather lets other goroutines run while they add to out, if more frames are likely to follow at once. One system call
-// then sends the answers to all calls of a commit, or several bursts of a stream. mu is held.
+// then sends the responses to all calls of a commit, or several bursts of a stream. mu is held.
 func (c *Conn) gather() {
 	for range maxYields {
 		before := c.out.len()
-		if !c.hasRoom() || c.unaryCalls == 0 && before < maxFrameBytes/2 {
+		if !c.hasFreeSpace() || c.unaryCalls == 0 && before < maxFrameBytes/2 {
 			return
 		}
 		c.mu.Unlock()

@@ -92,7 +92,7 @@ func (t *Table) GetServiceInfo() map[string]grpc.ServiceInfo {
 	return services
 }
 
-// CallUnary runs m inside the unary interceptors, and returns its answer. decode fills in the request.
+// CallUnary runs m inside the unary interceptors, and returns its response. decode fills in the request.
 func (t *Table) CallUnary(ctx context.Context, m Method, decode func(any) error) (any, error) {
 	return m.Unary(m.Service, ctx, decode, t.intercept)
 }

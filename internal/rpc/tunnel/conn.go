@@ -28,6 +28,7 @@ func (r Route) connectThroughEntry(ctx context.Context) (net.Conn, error) {
 	streamCtx, endStream := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, endStream)
 	stream, err := open(streamCtx, entry, r.NodeID)
+	// If ctx has ended meanwhile, the stream is being cancelled even though open has succeeded.
 	if !detach() {
 		err = ctx.Err()
 	}
@@ -66,6 +67,7 @@ func send(stream nodev1.Node_TunnelClient, from io.Reader) {
 		if err != nil {
 			return
 		}
+		// gRPC may use a message after Send has returned, and the next read overwrites buf.
 		if err := stream.Send(&nodev1.TunnelRequest{Data: slices.Clone(buf[:n])}); err != nil {
 			return // receive gets the cause
 		}

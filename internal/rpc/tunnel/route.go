@@ -110,6 +110,7 @@ func (r Route) connectDirectly(ctx context.Context) (net.Conn, error) {
 	case id != "" && id != r.NodeID:
 		return nil, errors.New("another node responds there: " + id)
 	}
+	// Dial the IP address that has responded. Another lookup of the name could lead to another node.
 	return linger.Dial(ctx, server.Addr.String())
 }
 

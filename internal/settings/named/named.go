@@ -49,7 +49,8 @@ func Certificate(path string, t config.TLS, want Holder) (*tlsconf.Source, confi
 	if want.Cluster != "" && identity.Cluster != want.Cluster {
 		add("cluster", "%q, but %s is a certificate of cluster %q", want.Cluster, t.CertFile, identity.Cluster)
 	}
-	if identity.Cluster == "" && (identity.Role == tlsconf.RoleStorage || identity.Role == tlsconf.RoleProxy) && identity.Role == want.Role {
+	needsCluster := identity.Role == tlsconf.RoleStorage || identity.Role == tlsconf.RoleProxy
+	if needsCluster && identity.Cluster == "" && identity.Role == want.Role {
 		add("cluster", "required: the SPIFFE id in %s does not name the cluster", t.CertFile)
 	}
 	if len(found) > 0 {

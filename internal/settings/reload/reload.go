@@ -81,6 +81,7 @@ func (r *Reloader) All(parts ...Part) error {
 	began := time.Now()
 	var applies []func()
 	var errs []error
+	// Prepare all parts before applying any, or a failure would leave a mix of old and new settings.
 	for _, p := range parts {
 		apply, err := p.Prepare()
 		applies = append(applies, apply)

@@ -28,7 +28,8 @@ func Config(table *services.Table) rpcserver.Config {
 // Serve runs a server on lis until the test ends or calls stop. stop waits for the handlers, and may be called several
 // times.
 func Serve(t testing.TB, cfg rpcserver.Config, lis net.Listener) (_ *rpcserver.Server, stop func()) {
-	s, done := rpcserver.New(cfg), make(chan error, 1) // 1: Serve's result
+	s := rpcserver.New(cfg)
+	done := make(chan error, 1) // 1: Serve's result
 	go func() { done <- s.Serve(lis) }()
 	stop = sync.OnceFunc(func() {
 		s.Close()
