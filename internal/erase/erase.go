@@ -9,7 +9,6 @@
 package erase
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
