@@ -53,6 +53,9 @@ PLANTED      ?=
 RELEASED := 60640dff
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
+# BRIDGE is the last release that serves formats 1 and 2. Their rolling upgrade passes through it.
+BRIDGE     := 60640dff
+BRIDGE_BIN  = $(if $(filter $(BRIDGE),$(OLD)),$(OLD_BIN),$(BIN)/bridge)
 # The last releases of format 1 and of format 2. make upgrade-older starts from them.
 BEFORE_TOPICS := 6b97757
 BEFORE_PACKS  := 32e62148
@@ -187,14 +190,16 @@ old:
 	tag=$$(GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"); \
 	cd "$$tmp" && $(GO) build $${tag:+-tags grpcnotrace,$$tag} -buildvcs=false -ldflags '-s -w -X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
-upgrade: old ## upgrade a cluster under load from OLD (a tag or commit, by default the last release), and roll it back
-	LOGD_OLD_BIN=$(OLD_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
+BUILD_BRIDGE = $(MAKE) --no-print-directory old OLD=$(BRIDGE) OLD_BIN=$(BRIDGE_BIN)
+upgrade: old ## upgrade under load from OLD (a tag or commit, by default the last release) with a rollback, and from formats 1 and 2
+	@$(if $(filter $(BRIDGE),$(OLD)),,$(BUILD_BRIDGE))
+	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BRIDGE_BIN=$(BRIDGE_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
 
-# The tests that suit any release run here too, from BEFORE_PACKS.
-upgrade-older: ## upgrade from the releases of formats 1 and 2, and switch the format; one test needs root
+upgrade-older: ## upgrade from the releases that wrote formats 1 and 2, and use their programs with new nodes; one test needs root
+	@$(BUILD_BRIDGE)
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_PACKS) OLD_BIN=$(BIN)/before-packs
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
-	LOGD_OLD_BIN=$(BIN)/before-packs LOGD_BEFORE_PACKS_BIN=$(BIN)/before-packs LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics \
+	LOGD_BRIDGE_BIN=$(BRIDGE_BIN) LOGD_BEFORE_PACKS_BIN=$(BIN)/before-packs LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics \
 		$(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeLatest' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 SIM_SEEDS=300, SIM_HOURS=50, SIM_FOR=seconds, SIM_SEED=)

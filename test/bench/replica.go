@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -40,8 +41,8 @@ func (b *bench) leadAlone(ctx context.Context, fsys vfs.FS, dir string) *replica
 
 // framed returns n records as a batch holds them.
 func framed(n, size int) (data []byte) {
-	for _, record := range newRecords(n, size) {
-		data = append(binary.AppendUvarint(data, uint64(size)), record...)
+	for _, value := range newRecords(n, size) {
+		data = append(binary.AppendUvarint(data, uint64(size)), value...)
 	}
 	return data
 }
@@ -49,7 +50,10 @@ func framed(n, size int) (data []byte) {
 // submit appends batches of n records, and returns their bytes. Batches that are in flight together may share an entry.
 func submit(ctx context.Context, r *replica.Replica, batches, n, size, inFlight int) int {
 	data := framed(n, size)
-	batch := replica.LegacyBatch(uint32(n), data, time.Now().UnixNano())
+	batch := replica.Batch{
+		Count: uint32(n), Timestamp: time.Now().UnixNano(),
+		Parts: []record.Part{{Topic: record.DefaultTopic, Count: uint32(n), Records: data}},
+	}
 	pending := make([]*replica.PendingBatch, batches)
 	for i := range batches + inFlight {
 		if i >= inFlight {

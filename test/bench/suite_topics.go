@@ -16,7 +16,7 @@ var topicsSuite = suite{
 	},
 }
 
-// topicTargets starts a cluster without topics, one with topics, and one of the other version.
+// topicTargets starts a cluster for the topic default, one for named topics, and one of the other version.
 func (b *bench) topicTargets(ctx context.Context, withMany bool) []target {
 	unnamed := b.up(ctx, harness.Options{})
 	named := b.up(ctx, harness.Options{})

@@ -86,10 +86,12 @@ func (c *workload) startTasks(current *harness.Proxy, format int) *taskLoad {
 func (l *taskLoad) setQueues(format int) {
 	for _, q := range taskQueues {
 		s := &logv1.QueueSettings{LeaseMs: new(uint32(q.lease.Milliseconds())), ByKey: &q.byKey, MaxAttempts: new(uint32(3)), MaxInFlight: new(uint32(taskLeases))}
+		topics := l.topics // a current proxy needs format 3
 		if format >= 3 {
+			topics = logv1.NewTopicsClient(l.conn)
 			s.BackoffMs, s.MaxBlocked = new(uint64(50)), new(uint32(3))
 		}
-		resp, err := logv1.NewTopicsClient(l.conn).SetQueue(l.c.ctx, &logv1.SetQueueRequest{Topic: tasksTopic, Queue: q.name, Create: true, Settings: s})
+		resp, err := topics.SetQueue(l.c.ctx, &logv1.SetQueueRequest{Topic: tasksTopic, Queue: q.name, Create: true, Settings: s})
 		require.NoError(l.c.w.t, err)
 		require.Equal(l.c.w.t, format >= 3, resp.FirstTrackedLetter != nil, "the checker tells the format by this field")
 	}

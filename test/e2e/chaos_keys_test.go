@@ -151,7 +151,10 @@ func (k *keyLoad) randomWrite(key linear.Key) (linear.Write, *logv1.KeyRecords) 
 	defer k.mu.Unlock()
 	if offset, isKnown := k.offsets[key]; isKnown && rand.IntN(2) == 0 {
 		w.If, w.Expected, part.Condition = linear.IfOffset, offset, &logv1.KeyCondition{Expected: &logv1.KeyCondition_Offset{Offset: offset}}
-	} else if w.If = rand.N(linear.IfOffset); w.If != linear.Always {
+		return w, part
+	}
+	w.If = rand.N(linear.IfOffset)
+	if w.If != linear.Always {
 		part.Condition = &logv1.KeyCondition{Expected: &logv1.KeyCondition_Exists{Exists: w.If == linear.IfExists}}
 	}
 	return w, part

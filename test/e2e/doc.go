@@ -6,7 +6,7 @@
 //	TestReleased…, TestSmoke…  make test (go test -short); they need only Go
 //	TestUpgradeLatest…         make upgrade; they need the programs of the last release
 //	TestUpgradeOlder…          make upgrade-older; they need the programs of formats 1 and 2
-//	other TestUpgrade…         make upgrade from the last release, and make upgrade-older from format 2
+//	TestUpgradeFormat…         both targets; each has its own releases serve the stored clusters of formats 1 and 2
 //	TestSystemPackag…          make release-check; they build images
 //	other TestSystem…          make test-system; they need root or other programs, and the build tag system
 //	all others                 make test-e2e; make test-long runs only TestLong…

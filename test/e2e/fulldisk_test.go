@@ -284,13 +284,11 @@ func TestUpgradeOlderWithFullDisks(t *testing.T) {
 	}
 	d.requireRefused(err)
 	for _, n := range d.Nodes {
-		d.restart(n, bin)
 		d.fill(n, 6<<20)
 		d.awaitDiskLow(n, true)
 	}
-	require.ErrorContains(t, d.produce(d.dial("client", d.leader()), 1), "run logd operator upgrade")
 	before := d.timeSearches("default", "big")
-	d.awaitAdminOutput(`"format": 3`, "operator", "upgrade", "-yes", "-format", "json")
+	d.upgradeByFullStop()
 	awaitPacks := func(n *harness.Node, bytes float64) {
 		d.until("packs grow", func() error {
 			if got := d.metric(n, "logd_packs_bytes"); got < bytes {

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"os/exec"
 	"path/filepath"
 	"sort"
 	"time"
@@ -9,22 +8,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// migrate switches to format 3 under load, and waits until all old segments are gone. Searches by time must not change.
+// migrate packs the records of an old format under load, and waits until all old segments are gone. Searches by time must not change.
 func (w *world) migrate(topics ...string) {
 	w.t.Helper()
-	admin := func(args ...string) {
-		cmd := exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...)
-		cmd.Env = w.adminEnv()
-		out, err := cmd.CombinedOutput()
-		require.NoError(w.t, err, "%s", out)
-	}
 	before := w.timeSearches(topics...)
-	w.awaitAdminOutput(`"format": 3`, "operator", "upgrade", "-yes", "-format", "json")
+	w.requireFormat(3, w.Nodes...)
 	load := w.loadOf(w.proxy, "meanwhile")
 	load.more(20)
-	admin("erase", "-wait") // so short a log would wait five minutes for its flush
+	w.admin(bin, "erase", "-wait") // so short a log would wait five minutes for its flush
 	load.finish()
-	admin("topic", "delete", "-yes", "meanwhile")
+	w.admin(bin, "topic", "delete", "-yes", "meanwhile")
 	for _, n := range w.Nodes {
 		first, err := filepath.Glob(filepath.Join(n.DataDir, "raft", "log", "00000000000000000001-*.seg"))
 		require.NoError(w.t, err)

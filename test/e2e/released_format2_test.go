@@ -45,22 +45,26 @@ type (
 	}
 )
 
-// A released cluster with topics, cursors and queues opens with all of its state, and so does its backup.
-func TestReleasedFormat2(t *testing.T) {
-	t.Parallel()
-	archive := filepath.Join(releasedData, "cluster", "format-2.tar.gz")
-	dir := extract(t, archive)
+func readStoredContents(t *testing.T, dir string) *storedContents {
 	text, err := os.ReadFile(filepath.Join(dir, "contents.json"))
 	require.NoError(t, err)
 	var want storedContents
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	require.NoError(t, d.Decode(&want))
+	return &want
+}
+
+// A released cluster with topics, cursors and queues opens with all of its state, and so does its backup.
+func TestReleasedFormat2(t *testing.T) {
+	t.Parallel()
+	dir := extract(t, format2Cluster)
+	want := readStoredContents(t, dir)
 
 	fromDataDirs := func(t *testing.T, before func(*world)) {
 		t.Parallel()
-		dir := extract(t, archive)
-		w := prepare(t, nil, withLongHeartbeat) // a failover would end the leases
+		dir := extract(t, format2Cluster)
+		w := prepare(t, nil, withLongHeartbeat) // a failover would fail a command
 		w.installDataDirs(filepath.Join(dir, "d"))
 		for _, n := range w.Nodes {
 			w.logd("inspect", "verify", n.DataDir)
@@ -74,18 +78,7 @@ func TestReleasedFormat2(t *testing.T) {
 		require.NoError(t, w.NodeReady(w.ctx, joiner))
 		want.requireTopics(w, c)
 		want.requireConsumers(w, c)
-		for name, token := range want.Tokens {
-			cursor := c.Topic("orders").Cursor(name)
-			require.NoError(t, cursor.Commit(w.ctx, token))
-			moved, err := cursor.Describe(w.ctx)
-			require.NoError(t, err)
-			require.Equal(t, want.Cursors["orders/"+name].Next+1, moved.GetNext())
-		}
-		for name, r := range want.Receipts {
-			results, err := c.Topic("jobs").Queue(name).Ack(w.ctx, r.Open, r.Finished)
-			require.NoError(t, err)
-			require.Equal(t, []logv1.AckResult{logv1.AckResult_ACK_RESULT_OK, logv1.AckResult_ACK_RESULT_ALREADY_DONE}, results)
-		}
+		want.requireTokensValid(w, c)
 		want.requireAppends(w, c)
 	}
 	t.Run("data directories", func(t *testing.T) { fromDataDirs(t, func(*world) {}) })
@@ -190,6 +183,22 @@ func (s *storedContents) requireConsumers(w *world, c *client.Client) {
 			got[d.GetRecord().GetOffset()] = d.GetAttempt()
 		}
 		require.Equal(w.t, want, got, q.GetName())
+	}
+}
+
+// requireTokensValid commits the stored tokens, and acknowledges the stored receipts.
+func (s *storedContents) requireTokensValid(w *world, c *client.Client) {
+	for name, token := range s.Tokens {
+		cursor := c.Topic("orders").Cursor(name)
+		require.NoError(w.t, cursor.Commit(w.ctx, token))
+		moved, err := cursor.Describe(w.ctx)
+		require.NoError(w.t, err)
+		require.Equal(w.t, s.Cursors["orders/"+name].Next+1, moved.GetNext())
+	}
+	for name, r := range s.Receipts {
+		results, err := c.Topic("jobs").Queue(name).Ack(w.ctx, r.Open, r.Finished)
+		require.NoError(w.t, err)
+		require.Equal(w.t, []logv1.AckResult{logv1.AckResult_ACK_RESULT_OK, logv1.AckResult_ACK_RESULT_ALREADY_DONE}, results)
 	}
 }
 

@@ -28,6 +28,10 @@ import (
 const (
 	releasedData = "../promises/released/data"
 	recordsFile  = "records"
+
+	// These archives each have the three nodes of a cluster.
+	format1Cluster = releasedData + "/cluster/format-1.tar.gz"
+	format2Cluster = releasedData + "/cluster/format-2.tar.gz"
 )
 
 // Data that a release has stored opens completely. Every record is unchanged, repeated batches are recognised,
@@ -69,7 +73,7 @@ func TestReleasedData(t *testing.T) {
 			orders := w.loadOf(w.proxy, "orders", "audit")
 			orders.more(100)
 			orders.halt()
-			require.Equal(t, repeated, produceWithRequestID(t, w, requestIDValue), "request ids outlast the first use of topics")
+			require.Equal(t, repeated, produceWithRequestID(t, w, requestIDValue))
 			require.Equal(t, again.GetFirstOffset(), appendFixedBatch(t, w).GetFirstOffset())
 			require.Equal(t, next+100, produceWithRequestID(t, w, "beside topics"))
 			want = append(want, &logv1.Record{Offset: next + 100, Value: []byte("beside topics")})
@@ -91,14 +95,14 @@ func TestReleasedData(t *testing.T) {
 func TestReleasedCluster(t *testing.T) {
 	t.Parallel()
 	w, dir := prepare(t, nil), t.TempDir()
-	want := unpack(t, filepath.Join(releasedData, "cluster", "format-1.tar.gz"), dir)
+	want := unpack(t, format1Cluster, dir)
 	w.installDataDirs(dir)
 	w.up()
 	next := want[len(want)-1].GetOffset() + 1
 	require.Equal(t, next, produceWithRequestID(t, w, "after the upgrade"))
 	want = append(want, &logv1.Record{Offset: next, Value: []byte("after the upgrade")})
 	w.migrate("default")
-	require.Equal(t, next, produceWithRequestID(t, w, "after the upgrade"), "request ids outlast the switch")
+	require.Equal(t, next, produceWithRequestID(t, w, "after the upgrade"), "request ids outlast the packing")
 
 	joiner, err := w.AddNode(0)
 	require.NoError(t, err)

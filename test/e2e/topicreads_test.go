@@ -154,30 +154,6 @@ func (w *world) requirePageTail(before string, write func(), after string) {
 	}
 }
 
-func TestUpgradeOlderNodesServeACurrentProxy(t *testing.T) {
-	t.Parallel()
-	old := programsBeforeTopics(t)
-	w := prepare(t, nil)
-	for _, n := range w.Nodes {
-		n.Path = filepath.Join(old, "logd")
-	}
-	w.up()
-	topics := logv1.NewTopicsClient(w.naive())
-	_, err := logv1.NewLogClient(w.naive()).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("v")}})
-	require.NoError(t, err)
-	w.tailOfTopic(topics, "default").requireNext("v")
-	got, err := topics.GetOffsets(w.ctx, &logv1.TopicOffsetsRequest{Topic: "default"})
-	require.NoError(t, err)
-	require.Equal(t, []uint64{1, 1}, []uint64{got.GetNext(), got.GetTopicId()})
-
-	_, listErr := topics.ListTopics(w.ctx, &logv1.ListTopicsRequest{})
-	_, readErr := topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
-	_, tailErr := w.tailOfTopic(topics, "orders").Recv()
-	for _, err := range []error{listErr, readErr, tailErr} {
-		require.ErrorContains(t, err, "runs a version of logd without topics")
-	}
-}
-
 // TestLongIdleTailsOfManyTopics logs the resources that idle tails of 10,000 topics use.
 func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	t.Parallel()

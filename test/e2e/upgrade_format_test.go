@@ -14,65 +14,37 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// adminEnv returns the variables with which a command calls the leader as an administrator.
-func (w *world) adminEnv() []string {
-	f := w.Cert("admin")
-	return []string{"LOGD_ADDR=" + w.leader().RPC, "LOGD_CACERT=" + f.CA, "LOGD_CERT=" + f.Cert, "LOGD_KEY=" + f.Key}
-}
-
-// awaitAdminOutput runs logd against the leader, until its output has the wanted text.
-func (w *world) awaitAdminOutput(want string, args ...string) {
-	w.t.Helper()
-	w.until(want, func() error {
-		cmd := exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...)
-		cmd.Env = w.adminEnv()
-		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
-			return fmt.Errorf("the output is %q", out)
-		}
-		return nil
-	})
-}
-
 // startFormat2 starts the nodes and w.proxy from the programs of format 2 in the folder old, and a current proxy.
 func startFormat2(t *testing.T, tweak func(*harness.Options)) (w *world, old string, current *harness.Proxy) {
 	old = programsBeforePacks(t)
 	w = prepare(t, nil, tweak, func(o *harness.Options) { o.Bin = old })
-	current, err := w.AddProxy("")
-	require.NoError(t, err)
-	current.Path = filepath.Join(bin, "logproxy")
+	current = w.addProxyOf(bin)
 	w.up()
 	require.EqualValues(t, 2, w.stats(w.Nodes[0]).GetFormat())
 	return w, old, current
 }
 
-// Under load through an old and a current proxy, the nodes are upgraded, one is rolled back, and the cluster then
-// switches to format 3. The history has no violation, and old nodes are refused without harm to their data.
+// upgradeWithoutWaiting restarts one node at a time, although none becomes ready. The switch follows the last stop.
+func (w *world) upgradeWithoutWaiting() {
+	w.t.Helper()
+	w.upgradeTooEarly(w.Nodes[0])
+	w.upgradeTooEarly(w.Nodes[1])
+	w.restart(w.Nodes[2], bin)
+	require.NoError(w.t, w.Ready(w.ctx))
+}
+
+// Topics, cursors and queues are in use through an old proxy while the nodes switch from format 2. The history has no
+// violation, and old nodes are refused without harm to their data.
 func TestUpgradeOlderSwitchesTheFormatUnderLoad(t *testing.T) {
 	t.Parallel()
 	w, old, current := startFormat2(t, withAppPrincipal)
-	upgrade := func(want string, flags ...string) {
-		t.Helper()
-		w.awaitAdminOutput(want, append([]string{"operator", "upgrade"}, flags...)...)
-	}
 	c := newWorkload(w, "orders", "audit")
-	c.start()
+	c.startNaive()
 	drain, tasks := c.startConsumers(), c.startTasks(current, 2)
 	c.more()
-	upgrade("the leader, and any other old node", "-yes")
-	for _, n := range w.Nodes {
-		w.restart(n, bin)
-		c.more()
-	}
-	upgrade("can switch from format 2 to format 3", "-dry-run")
-	upgrade("cannot be undone") // the question gets no response
-
-	n := w.Nodes[2]
-	w.restart(n, old)
-	upgrade("; upgrade "+n.Name, "-yes")
-	w.stop(n)
-	upgrade("no response from "+n.Name, "-yes")
-	w.startWith(n, bin)
-	upgrade(`"format": 3`, "-yes", "-format", "json")
+	w.forceCheckpoint(w.Nodes[0], w.proxy)
+	w.upgradeWithoutWaiting()
+	c.startRoaming()
 	tasks.setQueues(3)
 	c.more()
 	topics := logv1.NewTopicsClient(w.naive())
@@ -102,16 +74,22 @@ func TestUpgradeOlderSwitchesTheFormatUnderLoad(t *testing.T) {
 
 	late, err := w.AddNode(0)
 	require.NoError(t, err)
-	late.Path = filepath.Join(old, "logd")
-	w.boot(late)
+	w.bootWith(old, late)
 	w.awaitNotReadyReason(late, "this cluster uses format 3")
 	w.restart(late, bin)
 }
 
-// The proxies, commands and backups of a release work against a cluster that began in format 3.
-func TestUpgradeOldProgramsUseANewCluster(t *testing.T) {
+// The proxy, commands, backups and mirror of a release work against a cluster that began in format 3.
+func TestUpgradeLatestProgramsUseANewCluster(t *testing.T) {
 	t.Parallel()
-	useNewCluster(t, oldPrograms(t))
+	old := oldPrograms(t)
+	useNewCluster(t, old).requireMirrorWith(old)
+}
+
+func TestUpgradeOlderProgramsWithoutPacksUseANewCluster(t *testing.T) {
+	t.Parallel()
+	old := programsBeforePacks(t)
+	useNewCluster(t, old).requireMirrorWith(old)
 }
 
 func TestUpgradeOlderProgramsWithoutTopicsUseANewCluster(t *testing.T) {
@@ -120,7 +98,7 @@ func TestUpgradeOlderProgramsWithoutTopicsUseANewCluster(t *testing.T) {
 }
 
 // useNewCluster runs the proxy and the commands in the folder old against current nodes.
-func useNewCluster(t *testing.T, old string) {
+func useNewCluster(t *testing.T, old string) *world {
 	w := prepare(t, nil)
 	w.proxy.Path = filepath.Join(old, "logproxy")
 	w.up()
@@ -130,14 +108,44 @@ func useNewCluster(t *testing.T, old string) {
 	tr.finish()
 	run := func(args ...string) string {
 		cmd := exec.CommandContext(w.ctx, filepath.Join(old, "logd"), args...)
-		if args[0] == "backup" { // older versions back up only from a node
-			cmd.Env = w.adminEnv()
-		}
 		cmd.Stdin = strings.NewReader("from an old client\n")
 		return testutil.CombinedOutput(t, cmd)
 	}
 	require.Contains(t, run("produce", "-address", w.proxy.Addr), "acked 1")
 	next := w.nextOffset("client")
 	require.Contains(t, run("consume", "-address", w.proxy.Addr, "-linearizable", "-from", fmt.Sprint(next-1)), "from an old client")
-	require.Contains(t, run("backup", "-o", filepath.Join(t.TempDir(), "backup")), fmt.Sprintf("the records [0, %d)", next))
+
+	backup := filepath.Join(t.TempDir(), "backup")
+	require.Contains(t, w.admin(old, "backup", "-o", backup), fmt.Sprintf("the records [0, %d)", next))
+	restored := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
+	restored.logd("inspect", "import", "-i", backup, "-name", restored.Nodes[0].Name, restored.Nodes[0].DataDir)
+	restored.up()
+	w.requireCopyIn(restored)
+	return w
+}
+
+// requireMirrorWith copies the cluster to another current one, with the mirror in the folder old.
+func (w *world) requireMirrorWith(old string) {
+	target := prepare(w.t, nil, func(o *harness.Options) { o.Nodes = 1 })
+	target.up()
+	mirror := harness.NewMirror(w.Cluster, target.Cluster, "*")
+	mirror.Path = filepath.Join(old, "logd")
+	require.NoError(w.t, mirror.Start())
+	w.t.Cleanup(func() { require.NoError(w.t, mirror.Close()) })
+	next := w.nextOffset("client")
+	w.until("the mirror copies", func() error {
+		if target.nextOffset("client") < next {
+			return fmt.Errorf("its log ends with\n%s", mirror.Tail(5))
+		}
+		return nil
+	})
+	w.requireCopyIn(target)
+}
+
+// requireCopyIn requires that another cluster has the records of the topic default.
+func (w *world) requireCopyIn(other *world) {
+	w.t.Helper()
+	want, err := w.ReadNode(w.ctx, w.leader(), w.nextOffset("client"))
+	require.NoError(w.t, err)
+	other.requireRecords(other.Nodes[0], want)
 }

@@ -18,32 +18,47 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Running jobs and retries of a queue with by_key survive leaders of both versions, a rollback and the switch to format 3.
-// A released proxy, worker, redrive and reader keep working.
-func TestUpgradeOlderKeepsJobs(t *testing.T) {
+// Running jobs and retries of a queue with by_key survive the rolling upgrade by way of the bridge. A released proxy,
+// worker, redrive and reader keep working.
+func TestUpgradeOlderKeepsJobsByWayOfTheBridge(t *testing.T) {
 	t.Parallel()
-	for name, switchFormat := range map[string]func(*jobsUpgrade){
-		"an operator switches": func(u *jobsUpgrade) {
-			u.awaitAdminOutput(`"format": 3`, "operator", "upgrade", "-yes", "-format", "json")
-		},
-		"a Schedule switches": func(u *jobsUpgrade) { u.until("the first Schedule", u.scheduleReminder) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			u := startJobsUpgrade(t)
-			finishWorker := u.startReleasedWorker()
-			u.rollForthAndBack()
-			switchFormat(u)
-			u.awaitAdminOutput("already has format 3", "operator", "upgrade")
-			u.requireJobsHeld()
-			u.failOver()
-			u.requireJobsHeld()
-			u.finishJobs()
-			u.redriveWithReleasedCommand()
-			u.readWithReleasedPrograms()
-			finishWorker()
-		})
-	}
+	u := startJobsUpgrade(t)
+	bridge := bridgePrograms(t)
+	finishWorker := u.startReleasedWorker()
+	u.rollTo(bridge)
+	u.mail.requireOK(u.mail.Retry(u.ctx, time.Hour, "", u.mail.receipts[7]))
+	u.awaitOutputOf(bridge, `"format": 3`, "operator", "upgrade", "-yes", "-format", "json")
+	u.requireJobsHeld()
+	u.rollTo(bin)
+	u.failOver()
+	u.requireJobsHeld()
+	u.finishJobs()
+	u.redriveWithReleasedCommand()
+	u.readWithReleasedPrograms()
+	finishWorker()
+}
+
+// Format 2 stores no leases. So after a full stop, a queue with by_key waits for one lease, while old receipts count.
+func TestUpgradeOlderKeepsJobsThroughAFullStop(t *testing.T) {
+	t.Parallel()
+	u := startJobsUpgrade(t)
+	q := u.mail
+	u.kill(u.Nodes...)
+	u.bootWith(bin, u.Nodes...)
+	require.NoError(t, u.Ready(u.ctx))
+	u.requireJobsHeld()
+	q.requireOK(q.Ack(u.ctx, q.receipts[7]))
+	u.failOver()
+	u.awaitState("mail", 0, logv1.JobState_JOB_STATE_LEASED)
+
+	_, err := q.Set(u.ctx, &logv1.QueueSettings{ByKey: new(false)}) // ends the wait
+	require.NoError(t, err)
+	q.requireDue("", attempts{1: 1, 4: 1, 5: 1, 6: 1})
+	_, err = u.current.Topic("mail").Queue(consumerName).RunNow(u.ctx, 2)
+	require.NoError(t, err)
+	u.logd("queue", "redrive", "-address", u.Proxy[1].Addr, "-topic=mail", consumerName) // appends the letter of job 3
+	q.requireDue("", attempts{2: 2, 8: 1})
+	q.requireOK(q.Ack(u.ctx, q.receipts[0]))
 }
 
 // jobsUpgrade is a released cluster, whose first proxy is never upgraded. In the queue mail, the jobs 0, 1 and 7 run, 2 waits
@@ -71,21 +86,13 @@ func (u *jobsUpgrade) requireJobsHeld() {
 	u.mail.requireOK(u.mail.Extend(u.ctx, u.mail.receipts[0]))
 }
 
-// rollForthAndBack ends with upgraded nodes in format 2. Job 7 fails under a current leader.
-func (u *jobsUpgrade) rollForthAndBack() {
-	lead := func(n *harness.Node, programs string) {
+// rollTo restarts each node with the program in that folder, and lets it lead.
+func (u *jobsUpgrade) rollTo(programs string) {
+	for _, n := range u.Nodes {
 		u.restart(n, programs)
 		u.elect(n)
 		u.requireJobsHeld()
 	}
-	lead(u.Nodes[0], bin)
-	u.mail.requireOK(u.mail.Retry(u.ctx, time.Hour, "", u.mail.receipts[7]))
-	require.ErrorContains(u.t, u.scheduleReminder(), u.Nodes[1].Name, "the refusal names the old nodes")
-	lead(u.Nodes[1], bin)
-	lead(u.Nodes[2], bin)
-	u.awaitState("mail", 0, logv1.JobState_JOB_STATE_LEASED) // reading a job must not prevent the rollback
-	lead(u.Nodes[2], u.old)
-	lead(u.Nodes[2], bin)
 }
 
 func (u *jobsUpgrade) awaitState(topic string, offset uint64, want logv1.JobState) {

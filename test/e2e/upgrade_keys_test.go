@@ -40,28 +40,19 @@ func TestUpgradeOlderToKeys(t *testing.T) {
 			return nil
 		})
 	}
-	const tooOld = "without the service log.v1.Keys"
+	const tooOld = "upgrade"
 	requireRefused(tooOld)
 	_, err := get("default", "k")
 	require.ErrorContains(t, err, tooOld)
 	_, err = logv1.NewKeysClient(w.naive()).Delete(w.ctx, &logv1.DeleteKeyRequest{Topic: "t", Key: []byte("k")})
 	require.ErrorContains(t, err, "unknown service log.v1.Keys", "a released proxy")
 
-	_, err = logv1.NewLogClient(testutil.Dial(t, current.Addr, nil)).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Key: []byte("k")}})
+	_, err = w.clientOf(w.proxy).Topic("t").Produce(w.ctx, &logv1.Record{Key: []byte("k")})
 	require.NoError(t, err)
-	w.restart(w.Nodes[0], bin)
-	w.elect(w.Nodes[0])
-	requireRefused("logd topic create -keys history t")
-	_, err = get("default", "k")
-	require.NoError(t, err, "the read passes over released followers, and scans a log without topics")
-	w.elect(w.Nodes[1])
-	requireRefused(tooOld)
-	require.NoError(t, write("t", "k", nil))
-	w.awaitAdminOutput("has ignored keys", "topic", "set", "-keys", "history", "t")
+	out, err := w.adminCommand(bin, "topic", "set", "-keys", "history", "t").CombinedOutput()
+	require.Error(t, err, "%s", out)
 
-	for _, n := range w.Nodes[1:] {
-		w.restart(n, bin)
-	}
+	w.upgradeByFullStop()
 	requireRefused("logd topic set -keys history t")
 	w.awaitAdminOutput(`"keys": "history"`, "topic", "set", "-keys", "history", "-format", "json", "t")
 	info, _ := apierr.From(write("t", "k", absent))

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,9 +20,7 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 		o.NodeConfig = "log { segment_size = \"256KiB\" }\n" // each erasure begins a segment
 	})
 	oldProxy := w.proxy
-	currentProxy, err := w.AddProxy("")
-	require.NoError(t, err)
-	currentProxy.Path = filepath.Join(bin, "logproxy")
+	currentProxy := w.addProxyOf(bin)
 	w.up()
 	require.GreaterOrEqual(t, int(w.stats(w.Nodes[0]).GetFormat()), 3, "make upgrade-older tests the releases without packs")
 

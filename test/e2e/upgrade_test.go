@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -13,7 +12,7 @@ import (
 // A cluster under load is upgraded from the programs in LOGD_OLD_BIN to the current ones, a node at a time. The
 // load goes through an old proxy, and through a current one. No client sees an error, and all nodes have the
 // same records. The test also downgrades, since an upgrade may have to be undone.
-func TestUpgrade(t *testing.T) {
+func TestUpgradeLatest(t *testing.T) {
 	t.Parallel()
 	old := oldPrograms(t)
 	for name, proxies := range map[string]string{"through an old proxy": old, "through a current proxy": bin} {
@@ -38,7 +37,7 @@ func TestUpgrade(t *testing.T) {
 
 // A follower catches up with a leader of the other version, even if that takes many replication requests of the
 // maximum size.
-func TestUpgradeCatchingUp(t *testing.T) {
+func TestUpgradeLatestCatchingUp(t *testing.T) {
 	t.Parallel()
 	old := oldPrograms(t)
 	for name, c := range map[string]struct{ leader, follower string }{
@@ -70,7 +69,7 @@ func TestUpgradeCatchingUp(t *testing.T) {
 }
 
 // The process on a copied data directory also exits when it or the cluster runs the old programs.
-func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
+func TestUpgradeLatestTwoProcessesWithOneID(t *testing.T) {
 	t.Parallel()
 	old := oldPrograms(t)
 	t.Run("the copy runs the old version", func(t *testing.T) {
@@ -92,52 +91,4 @@ func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 		w.up()
 		requireCopyExits(w, bin)
 	})
-}
-
-// oldPrograms returns the folder with the programs of the release from which the upgrade starts.
-func oldPrograms(t *testing.T) string { return programsIn(t, "LOGD_OLD_BIN") }
-
-// programsBeforeTopics returns the folder with the programs of the last release without topics.
-func programsBeforeTopics(t *testing.T) string { return programsIn(t, "LOGD_BEFORE_TOPICS_BIN") }
-
-// programsBeforePacks returns the folder with the programs of the last release of format 2.
-func programsBeforePacks(t *testing.T) string { return programsIn(t, "LOGD_BEFORE_PACKS_BIN") }
-
-// programsIn skips the test only outside the two upgrade targets. Inside them, a skip would hide a misnamed test.
-func programsIn(t *testing.T, variable string) string {
-	t.Helper()
-	dir := os.Getenv(variable)
-	if dir == "" && os.Getenv("LOGD_OLD_BIN") == "" {
-		t.Skip(variable + " is not set; run make upgrade or make upgrade-older")
-	}
-	require.NotEmpty(t, dir, "%s is not set; make upgrade-older sets it for the tests named TestUpgradeOlder…", variable)
-	return dir
-}
-
-// restart stops a node, starts it with the program in that folder, and waits until it is ready.
-func (w *world) restart(n *harness.Node, programs string) {
-	w.t.Helper()
-	w.stop(n)
-	w.startWith(n, programs)
-}
-
-// requireExitWith starts a node with the program in that folder, which must fail.
-func (w *world) requireExitWith(n *harness.Node, programs string) {
-	w.t.Helper()
-	n.Path = filepath.Join(programs, "logd")
-	require.NoError(w.t, n.Start())
-	ctx, cancel := w.withTimeout(waitTimeout)
-	defer cancel()
-	code, err := n.Wait(ctx)
-	require.NoError(w.t, err)
-	require.NotZero(w.t, code)
-	w.t.Logf("the old program ends with:\n%s", n.Tail(3))
-}
-
-// startWith is restart for a stopped node.
-func (w *world) startWith(n *harness.Node, programs string) {
-	w.t.Helper()
-	n.Path = filepath.Join(programs, "logd")
-	require.NoError(w.t, n.Start())
-	require.NoError(w.t, w.NodeReady(w.ctx, n))
 }

@@ -96,10 +96,15 @@ func (c *workload) isStopped() bool {
 func (c *workload) start() {
 	c.startNaive()
 	if len(c.w.Proxy) > 1 {
-		for i := range roamingClients {
-			m := c.newRoamingClient(i, c.w.Proxy...)
-			c.wg.Go(func() { m.run(300 + i) })
-		}
+		c.startRoaming()
+	}
+}
+
+// startRoaming starts the clients that move between the proxies.
+func (c *workload) startRoaming() {
+	for i := range roamingClients {
+		m := c.newRoamingClient(i, c.w.Proxy...)
+		c.wg.Go(func() { m.run(300 + i) })
 	}
 }
 
@@ -207,6 +212,17 @@ func (c *workload) runReader(p int, client logv1.LogClient) {
 		}
 		c.think(20 * time.Millisecond)
 	}
+}
+
+// more waits until the clients have appended 500 more records, or one has failed.
+func (c *workload) more() {
+	want := c.appended.Load() + 500
+	c.w.until("the clients write", func() error {
+		if !c.isStopped() && c.appended.Load() < want {
+			return errors.New("not yet")
+		}
+		return nil
+	})
 }
 
 // finish stops the clients and checks their history against every node's log, even if a client got an error.
