@@ -139,8 +139,8 @@ test-race: ## run all but the end-to-end tests with the race detector, which nee
 	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
 # The product's packages that import sync. Those of WHOLE_CLUSTERS repeat the others' code, at many times the cost.
-WHOLE_CLUSTERS = /pkg/devcluster|/pkg/mirror$$|/internal/cli/standalone$$
-CONCURRENT = $$($(GO) list -f '{{.ImportPath}} {{.Imports}}' ./pkg/... ./internal/... | awk '/[[ \/]sync[] \/]/ { print $$1 }' | grep -Ev '/pkg/api/|test$$|$(WHOLE_CLUSTERS)')
+WHOLE_CLUSTERS = /pkg/devcluster|/pkg/mirror$$|/cmd/internal/standalone$$
+CONCURRENT = $$($(GO) list -f '{{.ImportPath}} {{.Imports}}' ./pkg/... ./internal/... ./cmd/internal/... | awk '/[[ \/]sync[] \/]/ { print $$1 }' | grep -Ev '/pkg/api/|test$$|$(WHOLE_CLUSTERS)')
 test-race-short: ## run the short tests of concurrent packages with the race detector (TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) ./pkg/replica ./pkg/replica/internal/sim $(CONCURRENT)
 

@@ -21,15 +21,15 @@ var designs = []struct {
 	strict   bool
 }{
 	{"pkg/commitlog/DESIGN.md", []string{"pkg/commitlog", "test/crash"}, true},
-	{"pkg/replica/DESIGN.md", []string{"pkg/replica", "pkg/replica/*", "pkg/raftstore"}, true},
+	{"pkg/replica/DESIGN.md", []string{"pkg/replica", "pkg/replica/*", "pkg/replica/internal/*", "pkg/raftstore"}, true},
 	{"pkg/proxy/DESIGN.md", []string{"pkg/proxy", "pkg/proxy/*"}, false},
 	{"pkg/proxy/produce/DESIGN.md", nil, false},
 	{"pkg/proxy/consume/DESIGN.md", nil, false},
 }
 
 var (
-	invariant   = regexp.MustCompile(`(?m)^- \*\*([FIRX][0-9]{1,2})\b`)
-	citation    = regexp.MustCompile(`\b[FIRX][0-9]{1,2}\b`)
+	invariant   = regexp.MustCompile(`(?m)^- \*\*([FILRX][0-9]{1,2})\b`)
+	citation    = regexp.MustCompile(`\b[FILRX][0-9]{1,2}\b`)
 	testName    = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z][A-Za-z0-9_]*`)
 	lineComment = regexp.MustCompile(`//.*`)
 )

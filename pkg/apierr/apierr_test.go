@@ -107,6 +107,10 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.Invalid{Field: "record.value", Why: "too large: yes"}, codes.InvalidArgument, "INVALID",
 			map[string]string{"field": "record.value"}, apierr.RetryNever,
 		},
+		"invalid, too large": {
+			apierr.Invalid{Field: "record", Why: "huge", IsTooLarge: true}, codes.InvalidArgument, "INVALID",
+			map[string]string{"field": "record", "too_large": "true"}, apierr.RetryNever,
+		},
 		"invalid, without a field": {
 			apierr.Invalid{Why: "malformed"}, codes.InvalidArgument, "INVALID",
 			map[string]string{"field": ""}, apierr.RetryNever,

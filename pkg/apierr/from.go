@@ -110,7 +110,7 @@ func (i Info) Err() error {
 		if field != "" {
 			why = strings.TrimPrefix(why, field+": ")
 		}
-		return Invalid{Field: field, Why: why}
+		return Invalid{Field: field, Why: why, IsTooLarge: i.Metadata[KeyTooLarge] != ""}
 	case ReasonRequestIDReused:
 		off, known := i.Uint(KeyOffset)
 		return RequestIDReused{Offset: off, UnderWay: !known}

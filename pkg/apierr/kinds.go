@@ -181,7 +181,11 @@ func (e OtherCluster) GRPCStatus() *status.Status {
 
 // Invalid refuses a request for its content. Field is the request's field by
 // its proto path, and Why completes the sentence "<field>: ...".
-type Invalid struct{ Field, Why string }
+type Invalid struct {
+	Field, Why string
+	// IsTooLarge is true if a record exceeds the size limit. Nodes and proxies of 60640dff do not set it.
+	IsTooLarge bool
+}
 
 func (e Invalid) Error() string {
 	if e.Field == "" {
@@ -192,7 +196,11 @@ func (e Invalid) Error() string {
 
 // GRPCStatus returns e as a gRPC status.
 func (e Invalid) GRPCStatus() *status.Status {
-	return build(codes.InvalidArgument, ReasonInvalid, e.Error(), map[string]string{KeyField: e.Field})
+	md := map[string]string{KeyField: e.Field}
+	if e.IsTooLarge {
+		md[KeyTooLarge] = "true"
+	}
+	return build(codes.InvalidArgument, ReasonInvalid, e.Error(), md)
 }
 
 // RequestIDReused refuses a record whose request id came with another record before.

@@ -36,7 +36,7 @@ func (p *pair) knows(c *nodev1.MirrorCompaction) bool {
 	return c.GetThrough() <= p.target.GetOrigin().GetThrough() && !p.lacksHorizon(c)
 }
 
-// checkHorizon stops a copy that may hold a key whose tombstone it will never get (S9).
+// checkHorizon stops a copy that may hold a key whose tombstone it will never get (K2).
 func (p *pair) checkHorizon() {
 	now := p.source.GetCompaction()
 	if now.GetHorizon() <= max(p.next, min(p.clean(), now.GetClean())) {

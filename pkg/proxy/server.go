@@ -129,8 +129,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 	b := p.bounds
 	var failures netlimit.Failures
 	handshakes := netlimit.Admission{
-		Handshakes:      b.turns,
-		DefersAnonymous: true, // package caller decides when a connection counts, and for whom
+		Handshakes: b.turns,
 		Failed: func(remote net.Addr, err error) {
 			// An HTTP client and an unused connection leave the handshake as errors, but nothing has failed.
 			if _, ok := errors.AsType[*httpHandoff](err); ok || errors.Is(err, errUnused) {

@@ -194,6 +194,8 @@ func (p *Proxy) canWrite() Availability {
 		return Availability{Why: deniedPrefix + t.Denial}
 	case t.OtherID != "":
 		return Availability{Why: "no leader can be reached" + p.clusterRemark()}
+	case t.NeedsUpgrade:
+		return Availability{Why: "the cluster's data is in format 1; upgrade all nodes, and run logd operator upgrade"}
 	case leader == nil && held > 0:
 		return Availability{Why: fmt.Sprintf("no leader can be reached; %d produces are held", held)}
 	case leader == nil:

@@ -96,7 +96,7 @@ func Store(rec []byte, limit int, now int64) ([]byte, error) {
 
 // StoreBatch checks that a batch has the given number of records, each valid and within the size limit. It returns them
 // as the log stores them: without offset, term and type, and with a timestamp. It always copies them, since records may
-// grow and the caller reuses its buffer. The error is an *InvalidError.
+// grow and the caller reuses its buffer. The error wraps an *InvalidError.
 func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, error) {
 	var out []byte // nil while no record needed a change
 	rest := records
@@ -109,7 +109,7 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 		rest = rest[n:]
 		f, err := checkSized(rec, limit)
 		if err != nil {
-			return nil, &InvalidError{fmt.Sprintf("records[%d]", i), err.Error()}
+			return nil, restate(err, fmt.Sprintf("records[%d]", i), err.Error())
 		}
 		asIs := f.hasTimestamp && !f.hasReserved
 		switch {
@@ -142,8 +142,8 @@ const redriveOverhead = maxStoreGrowth + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopic
 // topic may exceed the limit by redriveOverhead bytes.
 func checkSized(rec []byte, limit int) (recordInfo, error) {
 	if excess := len(rec) - limit; excess > redriveOverhead || excess > 0 && Header(rec, HeaderOnlyQueue) == nil {
-		// Proxies, released ones too, turn the words "bytes, the limit is" into HTTP status 413.
-		return recordInfo{}, fmt.Errorf("the record has %d bytes, the limit is %d", len(rec), limit)
+		// Released proxies need the words "bytes, the limit is" to respond with HTTP status 413.
+		return recordInfo{}, tooLargeError{fmt.Errorf("the record has %d bytes, the limit is %d", len(rec), limit)}
 	}
 	return inspect(rec)
 }

@@ -9,7 +9,7 @@ type CleanState struct {
 	Horizon Offset // from after the read: the tombstones from it on still existed
 }
 
-// CleanOffset is the lowest clean offset of a reader's reads (S9). The zero value has read nothing.
+// CleanOffset is the lowest clean offset of a reader's reads (K2). The zero value has read nothing.
 type CleanOffset struct {
 	lowest          Offset
 	isSet           bool

@@ -93,7 +93,7 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 	err = keyRecordsSchema.each(msg, func(num protowire.Number, data []byte, _ uint64) error {
 		if num == recordsRecords {
 			if err := b.addWithKey(data, key); err != nil {
-				return &InvalidError{fmt.Sprintf("records[%d]", p.Count), err.Error()}
+				return restate(err, fmt.Sprintf("records[%d]", p.Count), err.Error())
 			}
 			p.Count++
 		}

@@ -175,7 +175,7 @@ func setTopic(topic *string, name []byte) error {
 // inPart returns err as an *InvalidError that names part i.
 func inPart(i int, err error) error {
 	if e := new(InvalidError); errors.As(err, &e) {
-		return &InvalidError{fmt.Sprintf("parts[%d].%s", i, e.Field), e.Why}
+		return restate(err, fmt.Sprintf("parts[%d].%s", i, e.Field), e.Why)
 	}
 	return &InvalidError{fmt.Sprintf("parts[%d]", i), err.Error()}
 }

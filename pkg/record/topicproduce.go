@@ -128,7 +128,7 @@ func (b *batchParser) part(msg []byte) (p Part, err error) {
 			return setTopic(&p.Topic, data)
 		case recordsRecords:
 			if err := b.add(data); err != nil {
-				return &InvalidError{fmt.Sprintf("records[%d]", p.Count), err.Error()}
+				return restate(err, fmt.Sprintf("records[%d]", p.Count), err.Error())
 			}
 			p.Count++
 		case recordsExpected:

@@ -28,4 +28,3 @@ func WithKey(b Batch, key record.Key) Batch {
 func legacyEntry(value string) []byte {
 	return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Legacy: true, Count: 1, Timestamp: 1, Parts: LegacyBatch(1, Framed(value), 1).Parts})
 }
-

@@ -231,7 +231,7 @@ func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
 						return
 					}
 					for _, n := range f.up() {
-						require.False(t, slices.ContainsFunc(n.r.Topics().Packs.FilesAfter(manifest.Number{}), func(f manifest.File) bool { return f.IsKeys }), "S10")
+						require.False(t, slices.ContainsFunc(n.r.Topics().Packs.FilesAfter(manifest.Number{}), func(f manifest.File) bool { return f.IsKeys }), "S8")
 					}
 				})
 			})

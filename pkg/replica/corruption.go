@@ -88,7 +88,7 @@ func (r *Replica) WaitsFor() string { return r.repair.WaitsFor() }
 // repairNode adapts a Replica to repair.Node.
 type repairNode struct {
 	*Replica
-	interrupted bool // damage ended one of Raft's goroutines, and Raft is not stopped yet
+	interrupted bool // corruption ended one of Raft's goroutines, and Raft is not stopped yet
 }
 
 var _ repair.Node = (*repairNode)(nil)

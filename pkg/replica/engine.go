@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/followers"
 	"github.com/logd-io/logd/pkg/replica/internal/upkeep"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -129,7 +128,6 @@ func (e *engine) startRaft() (err error) {
 	e.batch = batcher.New(batcher.Config{
 		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.term, Log: log,
 		State: e.fsm, Topics: e.topics, MaxBytes: e.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: e.metrics.batches,
-		HasDigests: func() bool { return e.topics.Format() >= entry.FormatTables },
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && e.probe != nil && e.probe.State != nil {
@@ -156,6 +154,7 @@ func (e *engine) startLoops() {
 	e.wg.Go(e.explainMigration)
 	e.wg.Go(func() { e.topics.IndexKeys(e.stop) })
 	e.wg.Go(func() { e.maintainer.run(ctx) })
+	e.wg.Go(func() { e.packer.Run(ctx) })
 
 	h := handover{shared: e.shared, followers: e.followers, transfer: e.transfer}
 	e.wg.Go(func() { h.run(ctx) })

@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -41,13 +42,16 @@ func TestErasingRecordsOfOlderFormats(t *testing.T) {
 		c, w := bootPacked(t, 3, inFormat1), written{"default": {"<first>", "<second>"}}
 		c.produce([16]byte{1}, 0, w["default"]...)
 		require.NoError(t, c.leader().r.SwitchToFormat2())
-		keyed := func() record.Offset {
-			res, err := c.leader().submitAndWait(replica.Batch{Count: 1, Parts: []record.Part{{Topic: "a", Count: 1, Key: record.Key{1}, Records: replica.Framed("\x0a\x07<keyed>")}}})
+		parts := []record.Part{{Topic: "a", Count: 1, Key: record.Key{1}, Records: replica.Framed("\x0a\x09<with id>")}}
+		withoutDigests := entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: 1, Parts: parts})
+		require.NoError(t, c.leader().r.Raft().Apply(withoutDigests, 0).Error())
+		retry := func() record.Offset {
+			res, err := c.leader().submitAndWait(replica.Batch{Count: 1, Parts: parts})
 			require.NoError(t, err)
 			require.NoError(t, res.Parts[0].Err)
 			return res.Parts[0].Offset
 		}
-		w["a"] = make([]string, keyed()+1)
+		w["a"] = make([]string, 1)
 		w.write(c, 100, "a", "default")
 		_, err := c.leader().r.Erase(t.Context(), "a", manifest.Erase{Ranges: []manifest.Range{{To: 1000}}})
 		require.Error(t, err)
@@ -55,8 +59,8 @@ func TestErasingRecordsOfOlderFormats(t *testing.T) {
 
 		w.eraseOne(c, "default", 0)
 		purge := w.eraseOne(c, "a", 0)
-		c.eventually(func() bool { return c.confirmsPurge(purge, "<first>", "<keyed>") }, "purged")
-		require.Zero(t, keyed(), "a retry is still a duplicate")
+		c.eventually(func() bool { return c.confirmsPurge(purge, "<first>", "<with id>") }, "purged")
+		require.Zero(t, retry(), "a retry is still a duplicate")
 		w.requireOn(c, "default", 0)
 		w.requireOn(c, "a", 0)
 	})

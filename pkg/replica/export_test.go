@@ -136,7 +136,7 @@ func (r *Replica) Flip(what string) {
 	case "window":
 		flip(privateField(privateField(producer, "window").Index(0), "at"), 0)
 	case "key": // all of them, since a fingerprint covers only some
-		keys := privateField(m, "keys", "byKey").Interface().(map[[16]byte]requestid.Original)
+		keys := privateField(m, "recent", "byID").Interface().(map[[16]byte]requestid.Original)
 		for key, original := range keys {
 			original.Offset ^= 1 << 20
 			keys[key] = original

@@ -38,7 +38,7 @@ func (s *shared) waitUnlessHung(f func()) {
 }
 
 // guard runs f on a new goroutine and returns its error. That protects the caller: the store ends f's goroutine on
-// damage or a fatal fault, and f never returns if an operation hangs. In those cases the error is errInterrupted or a
+// corruption or a fatal fault, and f never returns if an operation hangs. In those cases the error is errInterrupted or a
 // *FatalError.
 func (s *shared) guard(f func() error) error {
 	result := make(chan error, 1) // capacity 1: f's goroutine never waits

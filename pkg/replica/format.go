@@ -27,7 +27,7 @@ const (
 // Upgrade permanently switches the cluster to Format, unless that has already happened. It works only on the leader,
 // also on a low disk. Unless every member reports that it reads the format, the error is a *FormatError (I29).
 func (r *Replica) Upgrade(ctx context.Context) error {
-	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, Format, r.checkUpgrade) })
+	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, e.term(), Format, r.checkUpgrade) })
 }
 
 // CheckUpgrade returns the *FormatError that Upgrade would return now, and changes nothing.
@@ -55,8 +55,8 @@ func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) 
 	return err
 }
 
-// switchTo commits the switch to a format, if check accepts the members.
-func (e *engine) switchTo(ctx context.Context, format int, check func(context.Context, []Peer) error) error {
+// switchTo commits the switch to a format, if check accepts the members and this node still leads in the term.
+func (e *engine) switchTo(ctx context.Context, term uint64, format int, check func(context.Context, []Peer) error) error {
 	previous := e.topics.Format()
 	var proposed raft.ApplyFuture
 	for proposed == nil {
@@ -66,6 +66,11 @@ func (e *engine) switchTo(ctx context.Context, format int, check func(context.Co
 		}
 		if err := e.lockConfiguration(ctx); err != nil {
 			return err
+		}
+		if !e.isLeaderIn(term) {
+			// The check may have outlasted an election, and the new term may have switched already.
+			e.unlockConfiguration()
+			return e.notLeader()
 		}
 		// A node that has joined while the others responded might stop at the switch.
 		if slices.Equal(asked, e.peers()) {

@@ -22,7 +22,6 @@ func (e *engine) loops() []func(context.Context, lead.Node) {
 		e.ticks.Run,
 		e.limitsLoop().Run,
 		upkeep.Queues{Dispatcher: e.consumers, Wanted: e.wantedLimits, Logger: e.logger}.Run,
-		e.runPacker,
 	}
 }
 

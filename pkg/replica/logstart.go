@@ -176,7 +176,7 @@ func (m *maintainer) beforeSlack(last uint64) uint64 {
 	return last
 }
 
-// advancePurge works towards the removal of the segments with purged records (S10). The last of them must be ended, and
+// advancePurge works towards the removal of the segments with purged records (S8). The last of them must be ended, and
 // followed by a checkpoint whose records are all packed. The result says whether that checkpoint is due.
 func (m *maintainer) advancePurge() (needsCheckpoint bool) {
 	log := m.store.Log()

@@ -39,7 +39,7 @@ func (e *engine) migrate(ctx context.Context, term uint64) bool {
 		if !e.isLeaderIn(term) {
 			return false
 		}
-		err := e.switchTo(ctx, OldestFormat, e.checkMigration)
+		err := e.switchTo(ctx, term, OldestFormat, e.checkMigration)
 		if err == nil {
 			break
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -27,7 +28,7 @@ type oldCluster struct {
 	written  written
 	upgraded sync.Map    // the ids of the nodes that run this release
 	isMute   atomic.Bool // no node reports its release
-	disk     func(*replica.Config)
+	adjust   func(*replica.Config)
 }
 
 // withOldCluster runs test in virtual time, for each old format.
@@ -63,8 +64,8 @@ func (o *oldCluster) configure(cfg *replica.Config) {
 		}
 		return replica.OldestFormat, nil
 	}
-	if o.disk != nil {
-		o.disk(cfg)
+	if o.adjust != nil {
+		o.adjust(cfg)
 	}
 }
 
@@ -182,7 +183,7 @@ func TestTheSwitchSurvivesAPowerLossAtEveryWrite(t *testing.T) {
 		withOldCluster(t, func(t *testing.T, o *oldCluster) {
 			var changes atomic.Int64
 			var isArmed atomic.Bool
-			o.disk = func(cfg *replica.Config) {
+			o.adjust = func(cfg *replica.Config) {
 				isLate := func(faultfs.Op) bool { return isArmed.Load() && changes.Add(1) >= n }
 				isChange := faultfs.Is(faultfs.Create, faultfs.Write, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove)
 				cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(faultfs.All(isChange, isLate), faultfs.Fail(errors.New("no power"))))
@@ -196,9 +197,33 @@ func TestTheSwitchSurvivesAPowerLossAtEveryWrite(t *testing.T) {
 			for _, member := range nodes {
 				member.losePower(uint64(n))
 			}
-			o.disk = nil
+			o.adjust = nil
 			o.upgrade(nodes...)
 			o.requireMigrated()
 		})
 	}
+}
+
+func TestACheckThatOutlastsItsTermSwitchesNothing(t *testing.T) {
+	withOldCluster(t, func(t *testing.T, o *oldCluster) {
+		var log testutil.Log
+		responds := make(chan struct{})
+		o.adjust = func(cfg *replica.Config) {
+			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+			cfg.OldestFormatOf = func(context.Context, string) (uint32, error) {
+				<-responds
+				return replica.OldestFormat, nil
+			}
+		}
+		o.upgrade(o.up()...)
+		time.Sleep(10 * time.Second)
+		first := o.node(o.up()[0].r.View().LeaderID)
+		second := o.others(first)[0]
+		o.eventually(func() bool { return second.r.TakeOver(first.r) }, "another node leads")
+		o.eventually(func() bool { return first.r.TakeOver(second.r) }, "the first node leads again")
+		time.Sleep(time.Second)
+		close(responds)
+		o.requireMigrated()
+		require.Len(t, log.With("has switched its format"), 1)
+	})
 }

@@ -71,20 +71,6 @@ func (e *engine) newPacker() *packer.Packer {
 	})
 }
 
-// runPacker waits for the switch of the format, since an older one has no manifest to judge files by.
-func (e *engine) runPacker(ctx context.Context, n lead.Node) {
-	for {
-		changed := n.Catalog().Changed()
-		if n.Catalog().Format() >= entry.FormatTables {
-			break
-		}
-		if wait.For(ctx, changed) != nil {
-			return
-		}
-	}
-	e.packer.Run(ctx)
-}
-
 // checkPacks is packer.CheckVoters for a change that adds or removes a voter. The caller has locked the configuration.
 func (e *engine) checkPacks(ctx context.Context, id string, isAdded bool) error {
 	voters := votersOf(e.peers())

@@ -69,8 +69,8 @@ func (t *topicLog) fill(entries int) figures {
 			}
 			position++
 			c.End = position
-			c.Next = c.Next + 1
-			c.Bytes = c.Bytes + topicBatchBytes
+			c.Next++
+			c.Bytes += topicBatchBytes
 		}
 		check(t.log.Append([]commitlog.Entry{{Index: t.last, Term: 1, Data: data}}))
 		publishing += timed(func() { check(t.log.Publish(batches[:])) })

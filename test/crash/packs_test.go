@@ -83,7 +83,7 @@ func TestPacksSurviveEveryCrash(t *testing.T) {
 	})
 }
 
-// S10: what a node has reported as purged does not come back.
+// S8: what a node has reported as purged does not come back.
 func TestAPurgeSurvivesAPowerLoss(t *testing.T) {
 	forEachRole(t, func(t *testing.T, role int, mem *memfs.FS, stages []stage) {
 		p, last := &pair{t: t}, len(stages)-1

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/testutil/exporttest"
 	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/test/exporttest"
 	"github.com/logd-io/logd/test/harness"
 )
 

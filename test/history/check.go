@@ -188,7 +188,7 @@ func (r *Report) check(h *History) *checker {
 		c.log = &h.Logs[0]
 	}
 	c.next = c.log.Next()
-	r.Records = r.Records + len(c.log.Records)
+	r.Records += len(c.log.Records)
 	c.count()
 	c.checkNodes()
 	c.matchRecords()

@@ -29,7 +29,6 @@ func (l quietLogger) Log(level hclog.Level, msg string, args ...any) {
 	isRoutine := l.isRoutine || msg == "raft state" || msg == "logproxy is running"
 	switch {
 	case level == hclog.Info && isRoutine,
-		strings.HasPrefix(msg, "topics are enabled"),        // it warns about versions that have no logd serve
 		strings.HasPrefix(msg, "heartbeat timeout reached"): // Raft's first election begins with this warning
 		level = hclog.Debug
 	}

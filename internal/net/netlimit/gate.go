@@ -1,7 +1,6 @@
 package netlimit
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -81,13 +80,6 @@ func (g *Gate) Limit() int { return g.limit }
 
 // Admission says how a server admits connections.
 type Admission struct {
-	Gate *Gate
-	// Caller returns the identity on a connection; nil: callers are not distinguished.
-	Caller func(credentials.AuthInfo) string
-	// DefersAnonymous leaves a connection without an identity pending, until the server calls KeepFor.
-	DefersAnonymous bool
-	// Refused is called for each connection above a limit; may be nil.
-	Refused func(*FullError)
 	// Failed is called for each handshake that failed; may be nil.
 	Failed func(remote net.Addr, err error)
 	// Handshakes limits how many handshakes compute at a time; nil: there is no limit.
@@ -97,8 +89,8 @@ type Admission struct {
 // Handshake identifies the client of raw, and returns the connection that carries its calls.
 type Handshake = func(raw net.Conn) (net.Conn, credentials.AuthInfo, error)
 
-// Admit runs the handshake of a connection from a Listener, and then keeps the connection if the gate admits it. After
-// an error, the caller closes the connection.
+// Admit runs the handshake of a connection from a Listener. The connection stays pending until the server calls KeepFor.
+// After an error, the caller closes the connection.
 func (a Admission) Admit(raw net.Conn, handshake Handshake) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := a.inTurn(raw, handshake)
 	if err != nil {
@@ -106,19 +98,6 @@ func (a Admission) Admit(raw net.Conn, handshake Handshake) (net.Conn, credentia
 			a.Failed(raw.RemoteAddr(), err)
 		}
 		return nil, nil, err
-	}
-	var caller string
-	if a.Caller != nil {
-		caller = a.Caller(info)
-	}
-	if c, ok := raw.(*Conn); ok && (caller != "" || !a.DefersAnonymous) {
-		if err := c.KeepFor(a.Gate, caller); err != nil {
-			var full *FullError
-			if errors.As(err, &full) && a.Refused != nil {
-				a.Refused(full)
-			}
-			return nil, nil, err
-		}
 	}
 	return conn, ConnInfo{AuthInfo: info, Conn: raw}, nil
 }

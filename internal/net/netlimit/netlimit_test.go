@@ -93,29 +93,22 @@ func failingHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("no")
 }
 
-func TestOnlyASuccessfulHandshakeCountsAgainstTheLimit(t *testing.T) {
+func TestAHandshakeLeavesItsConnectionPending(t *testing.T) {
 	n := netlimit.NewPendingConns(8, nil)
 	lis := listen(t, n)
-	refused := 0
-	door := netlimit.Admission{Gate: netlimit.NewGate(1), Refused: func(*netlimit.FullError) { refused++ }}
-	plain := insecure.NewCredentials().ServerHandshake
+	failed := 0
+	admission := netlimit.Admission{Failed: func(net.Addr, error) { failed++ }}
 	s1, c1 := pair(t, lis)
 	s2, _ := pair(t, lis)
-	conn, info, err := door.Admit(s1, plain)
+	conn, info, err := admission.Admit(s1, insecure.NewCredentials().ServerHandshake)
 	require.NoError(t, err)
 	require.Same(t, s1, info.(netlimit.ConnInfo).Conn)
 	require.Equal(t, "insecure", info.AuthType())
-	require.Equal(t, 1, n.Len())
-	_, _, err = door.Admit(s2, plain)
-	var full *netlimit.FullError
-	require.ErrorAs(t, err, &full)
-	require.Equal(t, 1, refused)
 	require.True(t, canTalk(conn, c1))
-	require.NoError(t, conn.Close())
-	_, _, err = door.Admit(s2, failingHandshake)
+	_, _, err = admission.Admit(s2, failingHandshake)
 	require.EqualError(t, err, "no")
-	_, _, err = door.Admit(s2, plain)
-	require.NoError(t, err, "a failed handshake holds no slot")
+	require.Equal(t, 1, failed)
+	require.Equal(t, 2, n.Len())
 }
 
 // One client cannot use up the limit of all clients.

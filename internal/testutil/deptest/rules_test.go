@@ -17,17 +17,13 @@ import (
 var importTable = deptest.May{
 	// The rule "the proxy links no storage" limits the packages of the command line that logproxy imports.
 	{Package: "cmd/logd", Imports: []string{
-		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
+		"cmd/internal/...", "internal/cli", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
 		"pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/bootstrap", "pkg/record", "pkg/mirror", "internal/erase",
 	}},
-	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
-	{Package: "internal/cli", Imports: []string{"pkg/client", "pkg/api/...", "pkg/apierr", "pkg/record"}},
-	{Package: "internal/cli/provision", Imports: []string{"internal/cli/...", "config", "pkg/agent", "pkg/authz", "pkg/client", "pkg/membership", "pkg/proxy", "pkg/record", "pkg/vfs"}},
-	{Package: "internal/cli/standalone", Imports: []string{"internal/cli/...", "config", "pkg/agent", "pkg/api/...", "pkg/authz", "pkg/client", "pkg/membership", "pkg/proxy", "pkg/record", "pkg/replica/...", "pkg/vfs"}},
-	{Package: "internal/cli/...", Imports: []string{
-		"internal/cli/...", "internal/recordjson", "internal/scan", "config", "pkg/client", "pkg/api/...", "pkg/apierr", "pkg/record",
-		"pkg/bootstrap", "pkg/commitlog", "pkg/membership", "pkg/raftstore", "pkg/replica/...", "pkg/vfs/...",
-	}},
+	{Package: "cmd/logproxy", Imports: []string{"cmd/internal/...", "internal/cli", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
+	{Package: "cmd/internal/...", Imports: []string{"cmd/internal/...", "config", "internal/...", "pkg/..."}},
+	{Package: "internal/cli/...", Imports: []string{"internal/cli", "pkg/client", "pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/sample", Imports: []string{"pkg/client", "pkg/api/..."}},
 	{Package: "config", Imports: []string{"pkg/record"}},
 
 	{Package: "pkg/api/..."},
@@ -72,7 +68,8 @@ var importTable = deptest.May{
 	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 	{Package: "pkg/proxy/inproc"},
 	{Package: "pkg/proxy/tokens", Imports: []string{"pkg/apierr"}},
-	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record", "internal/recordjson", "internal/scan", "internal/erase", "internal/console"}},
+	{Package: "pkg/proxy/internal/caller", Imports: []string{"pkg/proxy/tokens", "pkg/apierr", "pkg/record"}},
+	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/internal/caller", "pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record", "internal/recordjson", "internal/scan", "internal/erase", "internal/console"}},
 	{Package: "pkg/proxy", Imports: []string{
 		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record", "pkg/registrar",
 	}},
@@ -110,6 +107,25 @@ var alwaysAllowed = []string{
 var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/leader", "pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
 
 var never = map[string]deptest.Never{
+	"helpers know neither a node nor a proxy": {
+		From: []string{"internal/..."},
+		To: []string{
+			"pkg/agent/...", "pkg/server/...", "pkg/replica/...", "pkg/raftstore/...", "pkg/commitlog/...", "pkg/vfs/...", "pkg/membership/...",
+			"pkg/authz", "pkg/proxy/...",
+		},
+		Why: "both are built on the helpers; the workflow of a command belongs in cmd/internal",
+	},
+	"helpers know only the API and records": {
+		From: []string{"internal/..."},
+		// These extend the client or the settings for several packages.
+		Except: []string{"internal/cli/...", "internal/sample", "internal/rpc/tunnel", "internal/settings/named", "internal/settings/reload", "internal/testutil/admintest"},
+		To:     []string{"config", "pkg/client/...", "pkg/balance/...", "pkg/discovery/...", "pkg/tlsconf/...", "pkg/telemetry/..."},
+		Why:    "imports between internal and pkg run one way",
+	},
+	"libraries know no command line": {
+		From: []string{"config", "pkg/..."}, To: []string{"internal/cli/...", "internal/sample"},
+		Why: "those are outside cmd only because tests need them",
+	},
 	"the proxy links no storage": {
 		From: []string{"pkg/proxy/...", "cmd/logproxy"},
 		To: []string{
@@ -167,7 +183,7 @@ var never = map[string]deptest.Never{
 }
 
 var neverBoth = deptest.NeverBoth{
-	A: "pkg/agent", B: "pkg/proxy", Except: []string{"pkg/devcluster/...", "cmd/logd", "internal/cli/provision", "internal/cli/standalone", "test/..."},
+	A: "pkg/agent", B: "pkg/proxy", Except: []string{"pkg/devcluster/...", "cmd/logd", "cmd/internal/dev", "cmd/internal/provision", "cmd/internal/standalone", "test/..."},
 	Why: "only logd dev and logd serve put a node and a proxy into one process, and provision checks the files of both",
 }
 
@@ -181,7 +197,7 @@ var testOnly = []string{
 var only = map[string]deptest.Only{
 	"testing": {Library: "testing/...", By: testOnly, Why: "test code stays out of binaries"},
 	"testify": {Library: "github.com/stretchr/testify/...", By: testOnly, Why: "test code stays out of binaries"},
-	"flag":    {Library: "flag", By: []string{"cmd/...", "config", "internal/cli", "internal/cli/validate", "internal/cli/clitest", "internal/syntax", "examples/...", "test/..."}, Why: "the logic of a command takes plain options"},
+	"flag":    {Library: "flag", By: []string{"cmd/logd", "cmd/logproxy", "cmd/internal/admincmd", "config", "internal/cli", "cmd/internal/validate", "internal/cli/clitest", "internal/syntax", "examples/...", "test/..."}, Why: "the logic of a command takes plain options"},
 	"porcupine": {
 		Library: "github.com/anishathalye/porcupine/...", By: []string{"test/history/linear"},
 		Why: "it is a second opinion on histories, for tests only",

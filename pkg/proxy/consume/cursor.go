@@ -39,7 +39,7 @@ func (t *tail) beginAtCursor(ctx context.Context, cancel context.CancelCauseFunc
 	clean := own.start.GetCleanOffset()
 	t.clean = record.CleanSince(&clean)
 	if uint64(t.cursor) < clean {
-		// A node that has compacted less could deliver a record whose tombstone this tail will never see (S9).
+		// A node that has compacted less could deliver a record whose tombstone this tail will never see (K2).
 		key.minClean = record.Offset(clean)
 	}
 	if key.topic.isNamed() {

@@ -16,7 +16,7 @@ type hubKey struct {
 	principal, routing string
 	topic              topic // a named topic includes its id, unless the tails are still waiting to learn it
 	// minClean is the clean offset of named cursors that begin below it. The cluster does not learn what a tail has read, so a record
-	// from before that compaction would leave its reader unprotected (S9).
+	// from before that compaction would leave its reader unprotected (K2).
 	minClean  record.Offset
 	withTimes bool // the streams of a hub share encoded responses
 }

@@ -131,7 +131,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			}
 			return t.clientError(ctx, err)
 		}
-		// Compaction may have removed tombstones that this reader needs, and it would keep deleted keys unawares (S9).
+		// Compaction may have removed tombstones that this reader needs, and it would keep deleted keys unawares (K2).
 		if !t.clean.Admit(t.cursor, c.state) {
 			c.release()
 			return apierr.TombstonesMissed{Topic: key.topic.String(), Offset: uint64(t.cursor)}

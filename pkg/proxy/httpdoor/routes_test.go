@@ -127,7 +127,7 @@ func testErrors(w fixture) {
 		s.post(records, "b", header).expect(400, "INVALID")
 	}
 	s.post(records, "b", "Content-Encoding: br").expect(415)
-	s.post(records, strings.Repeat("b", 1<<20-100)).expect(413)
+	s.post(records, strings.Repeat("b", 1<<20-100)).expect(413, `"too_large":"true"`)
 	s.post(records, strings.Repeat("b", 2<<20)).expect(413)
 	for path, status := range map[string]int{"/1": 416, "?from=2": 416, "/x": 400, "?from=x": 400, "?n=0": 400, "?topic_id=9999": 404, "/0?linearizable=x": 400} {
 		s.get(records + path).expect(status)

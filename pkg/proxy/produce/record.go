@@ -34,7 +34,7 @@ func checkRecord(rec []byte, limit int) error {
 }
 
 func tooLarge(n, limit int) error {
-	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", n, limit)}
+	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", n, limit), IsTooLarge: true}
 }
 
 // malformed converts a parse error from package record to the error for the client.

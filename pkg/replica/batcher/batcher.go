@@ -267,7 +267,7 @@ func (b *Batcher) proposeRound(round []*proposal) {
 	for i, pr := range round {
 		for _, p := range pr.waiting {
 			if p.lookups != nil {
-				// Entries were applied since Submit, and the state machine refuses a lookup that has missed any record (S8).
+				// Entries were applied since Submit, and the state machine refuses a lookup that has missed any record (K1).
 				p.lookUp()
 			}
 		}
@@ -392,7 +392,7 @@ func (b *Batcher) takeRound() (round []*proposal) {
 	for len(b.queue) > 0 && len(round) < MaxEntriesInFlight {
 		pr := b.queue[0]
 		if len(round) > 0 && pr.hasConditions {
-			// Its lookups would miss the records of the round's earlier entries (S8).
+			// Its lookups would miss the records of the round's earlier entries (K1).
 			break
 		}
 		b.queue = slices.Delete(b.queue, 0, 1)

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// The state machine has no index of keys, so the leader writes a lookup into each condition (S8). Submit does the part that may
+// The state machine has no index of keys, so the leader writes a lookup into each condition (K1). Submit does the part that may
 // read key files. The rest happens when the entry is proposed: it leads its round, so all earlier entries are applied by then.
 
 // lookup is the leader's result for a condition.

@@ -115,9 +115,9 @@ func (e *TopicError) Why() string {
 	case machine.TooMany:
 		return "the cluster has as many topics as topics.max allows; raise it, or delete unused topics with their records"
 	case machine.StateFull:
-		return "the cluster's table of topics, cursors and queues is full (1.8 MB); lift this limit with logd operator upgrade, or delete unused ones with all they hold"
+		return "the cluster's table of topics, cursors and queues is full (1.8 MB); delete unused ones with all they hold"
 	case machine.ShareFull:
-		return "the topics, cursors and queues of this principal fill its quota, a tenth of the cluster's table; lift this limit with logd operator upgrade, or delete unused ones with all they hold"
+		return "the topics, cursors and queues of this principal fill its quota, a tenth of the cluster's table; delete unused ones with all they hold"
 	}
 	return ""
 }

@@ -244,7 +244,7 @@ func (c *Catalog) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 			one, err = k.load(&rows[0], &batch, q.Key)
 			if err == nil {
 				page.Records = append(page.Records, one)
-				size = size + len(one.Records)
+				size += len(one.Records)
 				page.More = len(rows) > 1 && (len(page.Records) >= q.MaxRecords || size >= q.MaxBytes)
 			} else if pack.IsPending(err) {
 				k.request(rows[1:])
@@ -314,7 +314,7 @@ func (k *topicKeys) appendRows(rows []pack.KeyRow, id pack.KeyID, from record.Of
 	for r := k.file.Seek(id, from); r != nil && r.KeyID == id && n > 0; r = k.file.Next() {
 		if r.Position >= k.Floor {
 			rows = append(rows, *r)
-			n = n - 1
+			n--
 		}
 	}
 	return rows

@@ -67,7 +67,7 @@ func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 	for s.Next < s.Topic.Next && err == nil && !s.More {
 		s.Next, err = s.step(s.Next, s.Topic.Next, func(one record.Batch) bool {
 			s.Records = append(s.Records, one)
-			size = size + len(one.Records)
+			size += len(one.Records)
 			isFull = len(s.Records) >= q.MaxRecords || size >= q.MaxBytes
 			return !isFull
 		})

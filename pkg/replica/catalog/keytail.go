@@ -183,7 +183,7 @@ func (x *keyTail) add(b *record.Batch) (added int64) {
 		// A read returns whole batches, whose first records may have rows already.
 		if r.Offset >= x.next {
 			x.rows = append(x.rows, tailRow{r.Offset, r.Position, x.newest[r.Hash], r.IsTombstone})
-			added = added + 1
+			added++
 			x.newest[r.Hash] = uint32(len(x.rows))
 		}
 	}

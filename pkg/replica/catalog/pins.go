@@ -130,7 +130,7 @@ func (z *JobSizer) inPacks(packs *pack.Store, v *View, t *Topic, queues jobs.Tab
 		ranges = ranges[:0]
 		for begin, end := range queues.Ranges(max(from, k.First), min(to, k.Next), z.Before) {
 			ranges = append(ranges, manifest.Range{From: begin, To: end})
-			n = n + uint64(end-begin)
+			n += uint64(end - begin)
 		}
 		return n
 	}
@@ -156,7 +156,7 @@ func (z *JobSizer) inPacks(packs *pack.Store, v *View, t *Topic, queues jobs.Tab
 					}
 				}
 				known[share] = size
-				bytes = bytes + size
+				bytes += size
 			}
 		}
 	}
@@ -183,8 +183,8 @@ func sizeInPacks(packs *pack.Store, runs manifest.Runs, topic uint64, ranges []m
 			if b.First >= r.From {
 				bytes += uint64(len(b.Records) - len(rest))
 			}
-			b.First = b.First + 1
-			b.Count = b.Count - 1
+			b.First++
+			b.Count--
 			b.Records = rest
 		}
 	}

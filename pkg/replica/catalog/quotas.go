@@ -95,8 +95,8 @@ func (c *Catalog) JobUsage() JobUsage {
 		}
 		s := q.Jobs.Summary()
 		dead := int(s.Counts[jobs.Dead])
-		u.Rows = u.Rows + s.Rows
-		u.Dead = u.Dead + dead
+		u.Rows += s.Rows
+		u.Dead += dead
 		if s.Rows-dead > u.ByLargest {
 			u.Largest = q.Consumer
 			u.ByLargest = s.Rows - dead

@@ -68,7 +68,7 @@ func (c *Catalog) locate(t *Topic, offset record.Offset) (_ record.Batch, isHole
 	return batches[0], a.Len == 0 && batches[0].IsHole(), nil
 }
 
-// WithCleanState runs a read of t, and returns the state of its compaction meanwhile (S9). A topic may have got keys since its lookup.
+// WithCleanState runs a read of t, and returns the state of its compaction meanwhile (K2). A topic may have got keys since its lookup.
 func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 	if t.HasKeys() {
 		s.Clean = c.KeysOf(t.ID).Clean

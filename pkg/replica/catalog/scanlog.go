@@ -40,7 +40,7 @@ type storedGroup struct {
 	Group
 	at   uint32 // where in its entry the group begins
 	done string
-	// A worker's reason may quote its record. So only the dead letter stores it, where an erasure reaches it (S10).
+	// A worker's reason may quote its record. So only the dead letter stores it, where an erasure reaches it (S8).
 	reasonBytes uint32
 }
 

@@ -54,7 +54,7 @@ func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
 			removed = t.Bytes - min(uint64(packed.Records[t.ID])+unpacked, t.Bytes)
 		}
 		s.topics[t.ID] = topicSpace{stored, t.Bytes, removed, t.Floor}
-		s.unpacked = s.unpacked + unpacked
+		s.unpacked += unpacked
 		i, _ := slices.BinarySearchFunc(s.largest, stored, func(id, stored uint64) int { return cmp.Compare(stored, s.topics[id].stored) })
 		s.largest = slices.Insert(s.largest, i, t.ID)[:min(len(s.largest)+1, candidates)]
 	}

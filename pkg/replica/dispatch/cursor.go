@@ -147,7 +147,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 			return err
 		}
 		// Check the horizon after the read. A compaction between an earlier check and the read could remove a tombstone
-		// unnoticed (S9).
+		// unnoticed (K2).
 		if keys := t.topics.KeysOf(r.Topic.ID); keys.HasPassed(s.Done.Offset, cleanOf(r.Consumer, &keys)) {
 			return &MissedError{s.Done.Offset}
 		}

@@ -24,7 +24,7 @@ func refusal(name record.Consumer, v machine.Verdict) error {
 	return &RefusedError{name, v}
 }
 
-// MissedError stops a cursor at an offset, since tombstones that it has not read have expired (S9).
+// MissedError stops a cursor at an offset, since tombstones that it has not read have expired (K2).
 type MissedError struct{ Offset record.Offset }
 
 func (e *MissedError) Error() string {

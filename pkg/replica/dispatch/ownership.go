@@ -27,7 +27,7 @@ type Hold struct {
 	Topic   catalog.Topic
 	At      record.Mark   // its Offset is that of the first record to deliver; it has no record check
 	Skipped uint64        // records before At that retention deleted before they were read
-	Clean   record.Offset // the cursor's clean offset, against which the stream checks its reads (S9)
+	Clean   record.Offset // the cursor's clean offset, against which the stream checks its reads (K2)
 
 	term   *term
 	cursor *cursor       // the cursor that the Hold owns or owned; nil unless the Hold is exclusive

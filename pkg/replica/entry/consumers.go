@@ -33,7 +33,7 @@ type Progress struct {
 	// The records from Next on are open and have no failed attempt. The records below Next are finished, unless they
 	// are in Open, or have a row of package jobs.
 	Next record.Offset
-	// Clean is the topic's clean offset when a cursor was created or rewound. None of its reads has had a lower one (S9).
+	// Clean is the topic's clean offset when a cursor was created or rewound. None of its reads has had a lower one (K2).
 	// Format 2 lacks it.
 	Clean record.Offset
 

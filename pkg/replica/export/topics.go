@@ -18,7 +18,7 @@ type Topic struct {
 	ID          uint64 // an import keeps it, since consumers store it beside their offsets
 	// Below Floor, the export has only the records for which one of its queues has a job. 0: the topic pins no records.
 	Floor record.Offset
-	// With keys: the tombstones below Clean have taken effect, and those from Horizon on are in the export (S9).
+	// With keys: the tombstones below Clean have taken effect, and those from Horizon on are in the export (K2).
 	Clean, Horizon record.Offset
 }
 

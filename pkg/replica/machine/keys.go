@@ -89,7 +89,7 @@ func (w *entryKeys) update() {
 }
 
 // judgeKey returns the verdict on a part that needs keys. The leader's lookup counts only if it has seen the whole topic up to
-// this entry (S8). With a KeyConflict it returns the offset after the key's newest record, or 0 if the key is absent.
+// this entry (K1). With a KeyConflict it returns the offset after the key's newest record, or 0 if the key is absent.
 func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
 	if !t.HasKeys() {
 		return NoKeys, 0

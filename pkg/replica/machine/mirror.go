@@ -36,7 +36,7 @@ type Origin struct {
 	// Format 2 lacks the following.
 	FirstEnd record.Offset // the value of Seen when the copy was last empty or filling
 	Lowest   record.Offset // see entry.Settle
-	Clean    record.Offset // the source's clean offset when the copy was last empty (S9)
+	Clean    record.Offset // the source's clean offset when the copy was last empty (K2)
 	Through  record.Offset // below it, the copy may lack records whose replacements have yet to come
 }
 

@@ -14,7 +14,7 @@ import (
 type Compaction struct {
 	// Each record that compaction has removed was replaced or deleted below Through. 0: it has removed none.
 	Through record.Offset
-	// The tombstones below Clean have taken effect. Those from Horizon on still exist (S9).
+	// The tombstones below Clean have taken effect. Those from Horizon on still exist (K2).
 	Clean, Horizon record.Offset
 
 	// The topic's lowest offset was Lowest when its floor was Floor. Packs no longer tell that once the record there is gone.
@@ -45,7 +45,7 @@ func (p *Compaction) Fields(c *row.Codec) {
 // Follows reports whether p may replace old in a topic with that next offset.
 func (p *Compaction) Follows(old *Compaction, next record.Offset) bool {
 	advances := old.Through <= p.Through && old.Clean <= p.Clean && old.Horizon <= p.Horizon
-	// A tombstone may go only after an earlier swap has removed the records that it deletes, or they would return (S9).
+	// A tombstone may go only after an earlier swap has removed the records that it deletes, or they would return (K2).
 	return advances && p.Horizon <= old.Clean && max(p.Through, p.Clean, p.Lowest) <= next
 }
 

@@ -50,7 +50,7 @@ func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compac
 		if c.removed.Words() > 0 {
 			removal.Topics = append(removal.Topics, c.Compacted)
 			removal.offsets[c.Topic] = c.removed
-			c.words = c.words - c.removed.Words()
+			c.words -= c.removed.Words()
 		}
 	}
 	// A reader that has failed finds nothing. Unchecked, it would let a tombstone go whose key still has records.

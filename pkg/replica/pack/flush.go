@@ -53,7 +53,7 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 			// The writer reuses the frame's memory for the next chunk.
 			p.chunks = append(p.chunks, k)
 			p.frames = append(p.frames, bytes.Clone(frame))
-			p.stored = p.stored + k.Stored
+			p.stored += k.Stored
 		}
 		memory += p.memory()
 		w.footer.times.add(b, &falls)

@@ -185,7 +185,7 @@ func (w *keyWriter) addRow(r *KeyRow) {
 	}
 	w.pending = appendKeyRow(w.pending, r, &w.last)
 	w.last = *r
-	w.rows = w.rows + 1
+	w.rows++
 	if w.rows == blockRows*sectionBlocks {
 		w.endSection()
 	} else if w.rows%blockRows == 0 {

@@ -93,7 +93,7 @@ func (s *Store) readRun(run *manifest.Run, topic uint64, offset record.Offset, m
 				hole := Hole(offset, b.First, b.Position, b.Timestamp)
 				out = append(out, hole)
 				offset = hole.Next()
-				maxBytes = maxBytes - holeBytes
+				maxBytes -= holeBytes
 			}
 			maxBytes -= len(b.Records)
 			// The result must have no gap. Its first batch may exceed the limit, or a reader would never get past a large

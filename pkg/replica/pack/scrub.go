@@ -77,7 +77,7 @@ func (s *Store) adopt(f manifest.File) error {
 	l.isCorrupt.Store(err != nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil || s.files[idOf(f)] == nil && !errors.Is(err, fs.ErrNotExist) { // Remove must find a bad copy too (S10)
+	if err == nil || s.files[idOf(f)] == nil && !errors.Is(err, fs.ErrNotExist) { // Remove must find a bad copy too (S8)
 		s.files[idOf(f)] = l
 	}
 	return err

@@ -361,7 +361,7 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 			return left + len(doomed), err
 		}
 	}
-	// Without the sync, a power loss could bring erased records back after the node has confirmed their purge (S10).
+	// Without the sync, a power loss could bring erased records back after the node has confirmed their purge (S8).
 	// After a failure the files stay known, so the next call tries again.
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return left + len(doomed), err
@@ -372,7 +372,7 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 		delete(s.temps, name)
 	}
 	s.mu.Unlock()
-	// The caches may have erased records too (S10).
+	// The caches may have erased records too (S8).
 	s.chunks.clear()
 	if s.remote != nil { // an evicted pack becomes obsolete along with a local index
 		s.forgetObjects(last, named)

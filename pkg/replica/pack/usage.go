@@ -51,13 +51,13 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 				u.Records[k.Topic] += k.Raw - k.Headers
 			}
 			if rule.HasKeysAt(run.Index.Planned) {
-				keptRows[k.Topic] = keptRows[k.Topic] + k.rows(count)
-				allRows = allRows + k.rows(k.Count)
+				keptRows[k.Topic] += k.rows(count)
+				allRows += k.rows(k.Count)
 			}
 			if count > 0 {
 				u.Topics[k.Topic] += int64(float64(k.share(count)) * factor)
 			}
-			// The pack gets an entry even if a rewrite frees nothing. A purge finds erased records by that (S10).
+			// The pack gets an entry even if a rewrite frees nothing. A purge finds erased records by that (S8).
 			if !isWhole {
 				u.Deleted[run.Packs[k.Pack].Number] += k.Stored - k.share(count)
 			}

@@ -29,7 +29,7 @@ func (s *Store) FloorWithin(runs manifest.Runs, topic uint64, floor record.Posit
 				break
 			}
 			floor = k.End
-			kept = kept - size(k)
+			kept -= size(k)
 		}
 		break
 	}

@@ -55,7 +55,6 @@ func (h *health) note(logger hclog.Logger, work string, err error) {
 func (p *Packer) runBucket(ctx context.Context) {
 	retries := wait.Backoff{Min: tickInterval / 2, Max: min(30*time.Second, p.Bucket.PointInterval)}
 	var wg sync.WaitGroup
-	wg.Go(func() { p.guardEmptyLog(ctx) })
 	wg.Go(func() { repeat(ctx, nil, newEvictor(p, retries).step) })
 	u := &uploader{Packer: p, retries: retries}
 	repeat(ctx, p.upload, u.step)

@@ -85,7 +85,7 @@ const (
 // newTask returns a task that ends with ctx, or when another has changed the manifest of v.
 func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *pack.Task {
 	// The index is read before any rule. Otherwise Planned could cover an erasure that the rules lack, and a purge would
-	// skip the new packs (S10).
+	// skip the new packs (S8).
 	applied := p.Node.Applied()
 	since := time.Now()
 	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), Pace: func() error {

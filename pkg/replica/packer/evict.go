@@ -191,7 +191,7 @@ func (e *evictor) carryOut(ctx context.Context, plan *placement) error {
 	if len(plan.evict)+len(plan.suspect) > 0 {
 		err = e.evict(ctx, plan)
 	}
-	// The keeper must not confirm a purge while a download can still bring an obsolete pack back (S10).
+	// The keeper must not confirm a purge while a download can still bring an obsolete pack back (S8).
 	e.downloads.Store(&plan.download)
 	defer e.downloads.Store(nil)
 	downloadErr := inParallel(plan.download, transfers, func(f manifest.File) error { return e.download(ctx, f) })
@@ -200,7 +200,7 @@ func (e *evictor) carryOut(ctx context.Context, plan *placement) error {
 
 // download gets a file from the bucket, or else from a peer.
 func (e *evictor) download(ctx context.Context, f manifest.File) error {
-	// A file that has left the manifest since the plan may have purged records (S10).
+	// A file that has left the manifest since the plan may have purged records (S8).
 	if e.packs.Has(f) || !e.Catalog.View().Runs.Names(f) {
 		return nil
 	}

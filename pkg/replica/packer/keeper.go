@@ -84,7 +84,7 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 		_, _ = k.call(ctx, c.Leader, &request{op: opFlush}) // the need outlasts a failure
 	}
 	k.lookAhead(ctx, c)
-	// The token excludes fetches. One that ended after the removal could bring purged records back (S10).
+	// The token excludes fetches. One that ended after the removal could bring purged records back (S8).
 	err := withToken(ctx, k.files, func() error { return k.removeAndConfirm(c, logPurged) })
 	if err != nil && ctx.Err() == nil {
 		k.Logger.Warn("cannot remove an obsolete pack", "err", err)
@@ -95,7 +95,7 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 	return k.fetchMissing(ctx, c)
 }
 
-// removeAndConfirm removes obsolete files. It confirms a purge that the log satisfies, once no file can have its records (S10).
+// removeAndConfirm removes obsolete files. It confirms a purge that the log satisfies, once no file can have its records (S8).
 func (k *keeper) removeAndConfirm(c Cluster, logPurged uint64) error {
 	// A deposed leader's task or a download may still add a file. Checking for them after the removal would miss a file
 	// that was finished in between.
@@ -286,7 +286,7 @@ func (p *Packer) fetch(ctx context.Context, from string, f manifest.File) error 
 		case p.packs.Has(f):
 			return nil
 		case f.Compare(v.Last) <= 0 && !v.Runs.Names(f):
-			// The file has become obsolete. It may have the records of a purge that this node has already confirmed (S10).
+			// The file has become obsolete. It may have the records of a purge that this node has already confirmed (S8).
 			return errOutdated
 		}
 		wasCorrupt := p.packs.IsCorrupt(f)

@@ -182,7 +182,7 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	p := &l.keys.pass
 	if t.runs == nil {
 		// The clean offsets rise only after the last run. Otherwise a tombstone could expire while a run still has a
-		// record that it deletes (S9).
+		// record that it deletes (K2).
 		t.done = l.keys.forgetPass
 		return l.endPass(v), nil
 	}
@@ -224,7 +224,7 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	}
 	s, err = l.packs.Merge(work, t.runs, reuse)
 	for _, c := range removal.Topics {
-		// The removal knows only this run's tombstones. A lower horizon would hide earlier removals from readers (S9).
+		// The removal knows only this run's tombstones. A lower horizon would hide earlier removals from readers (K2).
 		c.Horizon = max(c.Horizon, l.Catalog.KeysOf(c.Topic).Horizon)
 		s.Compacted = append(s.Compacted, c)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/bucket"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -123,9 +124,16 @@ func New(c Config) *Packer {
 	return p
 }
 
-// Run works until ctx ends. The node must have applied the switch to format 3, since older formats have no manifest.
+// Run works until ctx ends.
 func (p *Packer) Run(ctx context.Context) {
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	if p.Bucket.Store != nil {
+		wg.Go(func() { p.guardEmptyLog(ctx) }) // at once, so that it has decided when the first leader is elected
+	}
+	if p.awaitManifest(ctx) != nil {
+		return
+	}
 	l := &leader{Packer: p}
 	k := newKeeper(p)
 	wg.Go(func() { repeat(ctx, p.plan, l.step) })
@@ -136,7 +144,19 @@ func (p *Packer) Run(ctx context.Context) {
 		wg.Go(func() { p.runBucket(ctx) })
 	}
 	repeat(ctx, nil, p.measure)
-	wg.Wait()
+}
+
+// awaitManifest waits until the node has replayed the entries of older formats, which have no manifest to judge files by.
+func (p *Packer) awaitManifest(ctx context.Context) error {
+	for {
+		changed := p.Catalog.Changed()
+		if p.Catalog.Format() >= entry.FormatTables {
+			return nil
+		}
+		if err := wait.For(ctx, changed); err != nil {
+			return err
+		}
+	}
 }
 
 // repeat calls step at each tick or signal, and again for as long as it returns true.

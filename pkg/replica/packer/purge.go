@@ -56,7 +56,7 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	if r.dirty == nil {
 		// An earlier measurement may precede the erasure.
 		u := l.Measure()
-		// An unreadable index may hide packs with erased records, and the purge would end without them (S10).
+		// An unreadable index may hide packs with erased records, and the purge would end without them (S8).
 		if u.Unknown != nil {
 			l.lastFailure.Store(new("purge: " + u.Unknown.Error()))
 			return 0

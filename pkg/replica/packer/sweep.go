@@ -86,7 +86,7 @@ func (u *uploader) sweep(ctx context.Context) (err error) {
 		}
 	}
 	err = inParallel(obsolete, 4*transfers, func(name string) error { return u.Bucket.Store.Delete(ctx, name) })
-	// The purge must not be confirmed while obsolete objects may be left (S10).
+	// The purge must not be confirmed while obsolete objects may be left (S8).
 	if err != nil || len(obsolete) == maxDeletes {
 		return err
 	}

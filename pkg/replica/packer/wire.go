@@ -57,7 +57,7 @@ func (r *request) fields(c *row.Codec) {
 type Status struct {
 	Last    manifest.Number   // identifies its manifest
 	Missing []manifest.Number // at most maxListed of the files that it lacks
-	Purged  uint64            // the newest purge that all its files satisfy (S10)
+	Purged  uint64            // the newest purge that all its files satisfy (S8)
 	Erased  uint64            // the newest erasure that its reads obey
 	Space
 	Failure string // why its last task failed, if it leads

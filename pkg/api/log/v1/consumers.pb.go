@@ -491,8 +491,7 @@ type ListConsumersRequest struct {
 	AfterName  string `protobuf:"bytes,4,opt,name=after_name,json=afterName,proto3" json:"after_name,omitempty"`
 	// At most 1,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Lists only those whose name or topic contains this text, ignoring case. An older node ignores
-	// it; a proxy then returns UNIMPLEMENTED instead of other names.
+	// Lists only those whose name or topic contains this text, ignoring case.
 	Contains      string `protobuf:"bytes,6,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -764,11 +763,10 @@ type Queue struct {
 	Dead uint64 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
 	// How many unfinished records retention has deleted.
 	Skipped uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// The jobs by state. Unset if the leader's version lacks the service Jobs.
+	// The jobs by state.
 	Jobs *JobCounts `protobuf:"bytes,11,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	// From this offset of <topic>.dead on, a letter of this queue belongs to a dead job, unless that
-	// was redriven or cancelled. The queue may have forgotten the jobs of earlier letters. Unset
-	// before format 3.
+	// was redriven or cancelled. The queue may have forgotten the jobs of earlier letters.
 	FirstTrackedLetter *uint64 `protobuf:"varint,12,opt,name=first_tracked_letter,json=firstTrackedLetter,proto3,oneof" json:"first_tracked_letter,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache

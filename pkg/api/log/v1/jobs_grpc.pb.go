@@ -40,7 +40,7 @@ const (
 //
 // Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
 // Cancel, Redrive, Purge and Rewind need the same permission as
-// Topics.DeleteQueue. They and Schedule switch an upgraded cluster to format 3.
+// Topics.DeleteQueue.
 // After a failover, Redrive, Purge and Rewind may end with OUTCOME_UNKNOWN.
 type JobsClient interface {
 	// Schedule is Topics.ProduceBatch for records that queues deliver later. Cursors and plain
@@ -185,7 +185,7 @@ func (c *jobsClient) GetOffsets(ctx context.Context, in *TopicOffsetsRequest, op
 //
 // Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
 // Cancel, Redrive, Purge and Rewind need the same permission as
-// Topics.DeleteQueue. They and Schedule switch an upgraded cluster to format 3.
+// Topics.DeleteQueue.
 // After a failover, Redrive, Purge and Rewind may end with OUTCOME_UNKNOWN.
 type JobsServer interface {
 	// Schedule is Topics.ProduceBatch for records that queues deliver later. Cursors and plain

@@ -372,7 +372,7 @@ type KeyCondition struct {
 	// If not 0, the topic must also have this id. A recreated topic reuses offsets, but not its id.
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Only with offset: the record must not be erased. An erasure keeps the offset, so without this
-	// a writer could store again what it had read before. Older servers ignore it.
+	// a writer could store again what it had read before.
 	NotErased     bool `protobuf:"varint,4,opt,name=not_erased,json=notErased,proto3" json:"not_erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

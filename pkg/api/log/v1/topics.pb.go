@@ -353,7 +353,7 @@ type TopicConsumeRequest struct {
 	// ConsumeStream only: report each hole that compaction has left, in a response with hole_end
 	// and no record. A reader that stops at an offset needs this, since a topic can end in a hole.
 	WithHoles bool `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
-	// Set append_time and due in each record. Older servers ignore it.
+	// Set append_time and due in each record.
 	WithTimes     bool `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -627,9 +627,7 @@ type Topic struct {
 	Next uint64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	// The size of the readable records.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The disk space that a node cannot free while the topic keeps its oldest
-	// record. From format 3 on it equals stored_bytes. Before, it includes the
-	// records of other topics that came later.
+	// Equals stored_bytes.
 	HeldBytes uint64 `protobuf:"varint,6,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"`
 	// Unix nanoseconds; 0 if the topic never had a record.
 	LastWrite int64 `protobuf:"varint,7,opt,name=last_write,json=lastWrite,proto3" json:"last_write,omitempty"`
@@ -640,7 +638,7 @@ type Topic struct {
 	RetainBytes uint64 `protobuf:"varint,9,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
 	// Retention deletes no job that a queue has yet to finish. It needs retain_bytes.
 	KeepUnfinished bool `protobuf:"varint,10,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	// About what the topic's records take on each node's disk, after compression. Older nodes omit it.
+	// About what the topic's records take on each node's disk, after compression.
 	StoredBytes uint64 `protobuf:"varint,11,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	// With keep_unfinished: the unfinished jobs below lowest, in all queues. Only those queues read them.
 	PinnedJobs uint64 `protobuf:"varint,12,opt,name=pinned_jobs,json=pinnedJobs,proto3" json:"pinned_jobs,omitempty"`
@@ -650,11 +648,11 @@ type Topic struct {
 	TombstoneSeconds uint64 `protobuf:"varint,14,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3" json:"tombstone_seconds,omitempty"`
 	// The keys of older records are still being indexed. Conditions may have to wait.
 	Indexing bool `protobuf:"varint,15,opt,name=indexing,proto3" json:"indexing,omitempty"`
-	// How many cursors the topic has. Older nodes omit it.
+	// How many cursors the topic has.
 	Cursors uint32 `protobuf:"varint,16,opt,name=cursors,proto3" json:"cursors,omitempty"`
-	// How many queues the topic has. Older nodes omit it.
+	// How many queues the topic has.
 	Queues uint32 `protobuf:"varint,17,opt,name=queues,proto3" json:"queues,omitempty"`
-	// Only in the response to a SetTopicRequest with preview. Older nodes omit it.
+	// Only in the response to a SetTopicRequest with preview.
 	Preview       *TopicPreview `protobuf:"bytes,18,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -908,8 +906,7 @@ type ListTopicsRequest struct {
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// At most 1,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Lists only names that contain this text, ignoring case. An older node ignores it; a proxy then
-	// returns UNIMPLEMENTED instead of other names.
+	// Lists only names that contain this text, ignoring case.
 	Contains      string `protobuf:"bytes,4,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1031,8 +1028,7 @@ type CreateTopicRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The retention period, as in Topic. Setting it needs the same permission as SetTopic.
 	RetainSeconds uint64 `protobuf:"varint,2,opt,name=retain_seconds,json=retainSeconds,proto3" json:"retain_seconds,omitempty"`
-	// The rest are as in Topic, and need that permission too. They switch an upgraded cluster to
-	// format 3. The response of a leader that is too old lacks them.
+	// The rest are as in Topic, and need that permission too.
 	RetainBytes      uint64  `protobuf:"varint,3,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
 	KeepUnfinished   bool    `protobuf:"varint,4,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
 	Keys             KeyMode `protobuf:"varint,5,opt,name=keys,proto3,enum=log.v1.KeyMode" json:"keys,omitempty"`
@@ -1124,7 +1120,7 @@ type SetTopicRequest struct {
 	Keys             *KeyMode `protobuf:"varint,5,opt,name=keys,proto3,enum=log.v1.KeyMode,oneof" json:"keys,omitempty"`
 	TombstoneSeconds *uint64  `protobuf:"varint,6,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3,oneof" json:"tombstone_seconds,omitempty"`
 	// In place of the settings above: check this change, but do not make it. The response is the
-	// unchanged topic with a preview. An older node changes nothing either, and omits the preview.
+	// unchanged topic with a preview.
 	Preview       *TopicChange `protobuf:"bytes,7,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1584,7 +1580,7 @@ type EraseResponse struct {
 	// With delete_key, this is the only field.
 	TombstoneOffset uint64 `protobuf:"varint,3,opt,name=tombstone_offset,json=tombstoneOffset,proto3" json:"tombstone_offset,omitempty"`
 	// <topic>.dead, or one of its own dead-letter topics, has records. They may be copies, and this
-	// call has not erased them. Older nodes omit it.
+	// call has not erased them.
 	HasDeadLetters bool `protobuf:"varint,4,opt,name=has_dead_letters,json=hasDeadLetters,proto3" json:"has_dead_letters,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1652,7 +1648,7 @@ type GetErasureRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId uint64                 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
 	// In place of erasure_id: ask where an erasure in this topic has to search for copies. The topic
-	// may be deleted. This needs the permission of Erase on it. Older nodes refuse it as invalid.
+	// may be deleted. This needs the permission of Erase on it.
 	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

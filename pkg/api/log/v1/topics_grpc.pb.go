@@ -84,7 +84,7 @@ type TopicsClient interface {
 	// a proxy, both the proxy and the principal need `manage`.
 	SetTopic(ctx context.Context, in *SetTopicRequest, opts ...grpc.CallOption) (*Topic, error)
 	// TrimTopic permanently deletes the records below an offset, as retention would. It needs the
-	// same permission as SetTopic, and switches an upgraded cluster to format 3.
+	// same permission as SetTopic.
 	TrimTopic(ctx context.Context, in *TrimTopicRequest, opts ...grpc.CallOption) (*Topic, error)
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse the
 	// name, so that a forgotten producer does not create the topic again. It needs the same
@@ -93,7 +93,7 @@ type TopicsClient interface {
 	// Erase permanently replaces records by placeholders: empty records with the header
 	// `logd-erased`. It does not look for copies, such as dead letters. The nodes then remove all
 	// erased, trimmed and deleted records from their files. It needs the same permission as
-	// SetTopic, and switches an upgraded cluster to format 3. In a topic with keys, placeholders
+	// SetTopic. In a topic with keys, placeholders
 	// keep their key, and any call that names the topic compacts it.
 	Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error)
 	// GetErasure tells which members may still have the records of an erasure in their files. It
@@ -413,7 +413,7 @@ type TopicsServer interface {
 	// a proxy, both the proxy and the principal need `manage`.
 	SetTopic(context.Context, *SetTopicRequest) (*Topic, error)
 	// TrimTopic permanently deletes the records below an offset, as retention would. It needs the
-	// same permission as SetTopic, and switches an upgraded cluster to format 3.
+	// same permission as SetTopic.
 	TrimTopic(context.Context, *TrimTopicRequest) (*Topic, error)
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse the
 	// name, so that a forgotten producer does not create the topic again. It needs the same
@@ -422,7 +422,7 @@ type TopicsServer interface {
 	// Erase permanently replaces records by placeholders: empty records with the header
 	// `logd-erased`. It does not look for copies, such as dead letters. The nodes then remove all
 	// erased, trimmed and deleted records from their files. It needs the same permission as
-	// SetTopic, and switches an upgraded cluster to format 3. In a topic with keys, placeholders
+	// SetTopic. In a topic with keys, placeholders
 	// keep their key, and any call that names the topic compacts it.
 	Erase(context.Context, *EraseRequest) (*EraseResponse, error)
 	// GetErasure tells which members may still have the records of an erasure in their files. It

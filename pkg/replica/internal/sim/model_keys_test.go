@@ -12,10 +12,10 @@ import (
 
 // The rules for keys, from catalog's DESIGN.md.
 const (
-	ruleConditions = "conditions see the newest record" // S8
+	ruleConditions = "conditions see the newest record" // K1
 	ruleKeyReads   = "a key has its records"
 	ruleCompaction = "only obsolete records go"
-	ruleTombstones = "no tombstone is missed" // S9
+	ruleTombstones = "no tombstone is missed" // K2
 )
 
 const simTombstoneAge = 3 * time.Second

@@ -27,7 +27,7 @@ const (
 	ruleDurablePacks = "packs are durable"        // S1
 	ruleNoGap        = "no record between stores" // S3; see also ruleReadable
 	ruleOnlyObsolete = "only obsolete files go"   // S4
-	rulePurged       = "erased means unlinked"    // S10
+	rulePurged       = "erased means unlinked"    // S8
 )
 
 const simPackDir = "data/packs/"

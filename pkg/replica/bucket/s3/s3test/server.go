@@ -143,7 +143,7 @@ func IgnoreConditions(w http.ResponseWriter, r *http.Request, store http.Handler
 	store.ServeHTTP(w, r)
 }
 
-// Refuse answers with an S3 error, like 503 and "SlowDown".
+// Refuse responds with an S3 error, like 503 and "SlowDown".
 func Refuse(status int, code string) Fault {
 	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		w.WriteHeader(status)
