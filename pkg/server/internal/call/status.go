@@ -134,8 +134,6 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
-	case errors.Is(err, replica.ErrTopicsDisabled):
-		return apierr.NotSent{} // Raft has restarted during the call, and has yet to replay the switch
 	case errors.As(err, &evicted): // proxies of all versions retry OVERLOADED, keep its text, and do not blame the node
 		if evicted.Cause == nil {
 			return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
