@@ -203,7 +203,10 @@ func (r *simReader) readAllKeys() bool {
 func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, readsPins bool) {
 	if !b.IsHole() {
 		r.checkBatch(r.want, b)
-	} else if r.counts.Holes++; b.Next() > r.t.Next {
+	} else {
+		r.counts.Holes++
+	}
+	if b.IsHole() && b.Next() > r.t.Next {
 		r.fail(ruleCompaction, "a hole ends at %d", b.Next())
 	}
 	for at := b.First; at < b.Next() && r.found == nil; at++ {
