@@ -427,3 +427,35 @@ func TestAScrubFindsTheCorruptionOfAnUndoneRepair(t *testing.T) {
 	}
 	require.Positive(t, undone)
 }
+
+// An open log does not read a header again. But the next Open names each file by its header, and drops one that then lies
+// below the start. The two corrupt runs also adjoin, and each must go back into its own segment.
+func TestARepairOfSwappedSegmentsSurvivesARestart(t *testing.T) {
+	intact, whole := buildLog(t, 27, 50)
+	for _, e := range whole.slice(1, 12) {
+		fs := intact.Kill()
+		l, err := openCorrupted(fs, whole.last())
+		require.NoError(t, err)
+		m := model{commitlog.Start{Index: e.Index, Term: e.Term}, whole.slice(e.Index+1, whole.last())}
+		require.NoError(t, l.SetStart(m.start))
+		names := segments(t, fs)
+		names = names[len(names)-l.Stats().Segments:]
+		first, second := readFile(t, fs, dir+"/"+names[0]), readFile(t, fs, dir+"/"+names[1])
+		for i, content := range [][]byte{second, first} {
+			f, err := fs.OpenReadWrite(dir + "/" + names[i])
+			require.NoError(t, err)
+			require.NoError(t, f.Truncate(0))
+			_, err = f.WriteAt(content, 0)
+			require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
+		}
+
+		corrupt, err := m.checkEntries(l)
+		require.NoError(t, err)
+		require.Positive(t, corrupt)
+		for _, e := range m.entries { // a peer's response may end anywhere
+			_, err := l.Repair([]commitlog.Entry{e}, m.last())
+			require.NoError(t, err)
+		}
+		m.requireMatches(t, l, fs, fmt.Sprint("start ", e.Index))
+	}
+}

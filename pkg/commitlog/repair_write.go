@@ -63,7 +63,12 @@ func (r *repairer) writeFrames(d *corruption, part []Entry, prevTerm uint64) err
 			return &ProofError{Damage: d.Damage, Reason: fmt.Sprintf("they need %d bytes, but the corrupt range has %d", need, d.end-d.Place)}
 		}
 	}
-	if s.headless && d.First == s.first {
+	if d.First == s.first {
+		// An open log does not notice corruption of the header. If that is another segment's now, the next Open would
+		// rename the file, and might drop it.
+		if term, isKnown := s.termBefore(); isKnown {
+			prevTerm = term
+		}
 		if err := r.writeHeader(s, prevTerm); err != nil {
 			return err
 		}
@@ -204,7 +209,10 @@ func (r *repairer) writeSegments(d *corruption, part []Entry, prevTerm uint64) e
 		at++
 		prev = tail{part[n-1].Index, part[n-1].Term}
 		r.noteRepaired(&rest, prev, byteOffset)
-		r.moveCorruption(prev.index+1, s, byteOffset)
+		if d.Open || prev.index < d.Last {
+			// A run that begins after d belongs to the next segment. If it moved too, two segments would get its entries.
+			r.moveCorruption(prev.index+1, s, byteOffset)
+		}
 		d = &rest
 		d.First = prev.index + 1
 		part = part[n:]
