@@ -52,6 +52,9 @@ func writeStatus(env cli.Env, st agent.Status) error {
 		facts.Add("Topics", fmt.Sprintf("%d besides default", st.Topics.Count))
 		offsets += " in default"
 	}
+	if !st.Ready && st.Next == 0 && st.Position > 0 {
+		offsets = "unknown until the node is ready" // "0 to 0" would look like lost records
+	}
 	facts.Add("Offsets", offsets)
 	disk := fmt.Sprintf("%d MiB free", st.DiskFree>>20)
 	if st.DiskLow {

@@ -43,9 +43,9 @@ func (e *engine) migrate(ctx context.Context, term uint64) bool {
 		if err == nil {
 			break
 		}
-		if older, ok := errors.AsType[*olderMembersError](err); ok {
+		if postponed, ok := errors.AsType[*olderMembersError](err); ok {
 			// This node cannot serve the cluster, so its clients would wait for as long as it leads.
-			e.yieldTo(ctx, older.ids, term)
+			e.yieldTo(ctx, postponed.ids, term)
 		}
 		if wait.Sleep(ctx, migrationPeriod) != nil {
 			return false
@@ -100,19 +100,23 @@ func judgeMigration(format int, voters []string, members FormatError) error {
 	// one new node could switch a running cluster, and so stop all its other nodes.
 	confirmed := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return slices.Contains(members.Silent, id) })
 	if len(confirmed) < election.Quorum(len(voters)) {
-		return fmt.Errorf("the data has format %d, and its switch to format %d needs a majority of the voters to run this release; no response from %s",
-			format, OldestFormat, strings.Join(members.Silent, ", "))
+		return &olderMembersError{format: format, ids: members.Silent, areSilent: true}
 	}
 	return nil
 }
 
-// olderMembersError postpones the switch, since running members still serve the old format.
+// olderMembersError postpones the switch, since some members serve the old format, or might.
 type olderMembersError struct {
-	format int
-	ids    []string
+	format    int
+	ids       []string
+	areSilent bool
 }
 
 func (e *olderMembersError) Error() string {
+	if e.areSilent {
+		return fmt.Sprintf("the data has format %d, and its switch to format %d needs a majority of the voters to run this release; no response from %s",
+			e.format, OldestFormat, strings.Join(e.ids, ", "))
+	}
 	return fmt.Sprintf("the cluster has format %d, which this release does not serve, and an older release runs on %s; nothing was changed. "+
 		"Either stop all nodes and start them with this release, or, without downtime, first upgrade all nodes to 60640dff and run logd operator upgrade",
 		e.format, strings.Join(e.ids, ", "))

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
@@ -104,6 +105,7 @@ func (o *oldCluster) requireNotServing(n *node, why string) {
 	require.Regexp(o.t, why, v.Migration)
 	_, err := n.r.Topics().Find(record.DefaultTopic)
 	require.ErrorIs(o.t, err, catalog.ErrRestoring)
+	require.Equal(o.t, machine.MaxTopicBytes, n.r.Topics().Usage().MaxStateBytes)
 
 	last := n.r.Stats().LastIndex
 	_, err = n.r.Submit(forTopic("orders", "x"))
@@ -166,10 +168,16 @@ func TestANewNodeServesOnceAnOlderLeaderHasSwitched(t *testing.T) {
 func TestSilentMembersAreNotTakenForUpgraded(t *testing.T) {
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		o.isMute.Store(true)
-		o.upgrade(o.up()...)
-		time.Sleep(20 * time.Second)
-		o.requireNotServing(o.node(o.up()[0].r.View().LeaderID), "needs a majority .* no response from")
+		n := o.followers()[0]
+		o.upgrade(n)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, o.leader().r.Transfer(t.Context(), n.id))
+		time.Sleep(10 * time.Second)
+		require.NotEqual(t, n.id, o.leader().id)
+		o.requireNotServing(n, "needs a majority .* no response from")
+
 		o.isMute.Store(false)
+		o.upgrade(o.others(n)...)
 		o.requireMigrated()
 	})
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
-// shared has the parts of a replica that outlive a run of Raft. The Replica and its engine both use them. Nothing in
-// here leads to either, so an engine cannot call the API or meet its successor.
+// shared has the parts of a replica that outlive a run of Raft. The Replica and its engine both use them. Some parts call
+// back into the Replica and find its current engine, so stopEngine waits for an engine's loops before the next one starts.
 type shared struct {
 	cfg         Config
 	logger      hclog.Logger

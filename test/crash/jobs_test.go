@@ -88,7 +88,7 @@ func withNode(t *testing.T, mem *memfs.FS, use func(*node)) {
 	use(&node{r, t, map[record.Offset]string{}})
 }
 
-// queueCalls returns calls that each change the queue by one entry. They begin in format 2.
+// queueCalls returns calls that each change the queue by one entry.
 func (n *node) queueCalls() []func() {
 	ctx, d := n.t.Context(), n.Consumers()
 	must := func(_ any, err error) { require.NoError(n.t, err) }
@@ -101,8 +101,8 @@ func (n *node) queueCalls() []func() {
 	return []func(){
 		func() { change(dispatch.Change{Op: entry.Ensure, Fields: record.SetsByKey, QueueConfig: settings}) },
 		func() { n.produce("aabbcde", 0) },
-		func() { n.receive(1); ack(dispatch.Retry, 0, time.Hour) },
-		func() { must(nil, n.Upgrade(ctx)) },
+		func() { n.receive(1) },
+		func() { ack(dispatch.Retry, 0, time.Hour) },
 		func() { n.produce("fg", time.Hour) },
 		func() { n.receive(4) },
 		func() { change(dispatch.Change{Op: entry.Configure, Fields: record.SetsLease, QueueConfig: settings}) },

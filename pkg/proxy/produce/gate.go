@@ -22,7 +22,7 @@ type gate struct {
 }
 
 // newGate returns the gate of a new stream. Plain records for "default" at its start need not wait: that topic always
-// exists, so whatever refuses the first of them refuses the next ones too.
+// exists. If it is full for one record and not for the next, the stream ends with an unknown outcome, as for any topic.
 func newGate() gate { return gate{topic: record.DefaultTopic} }
 
 // pass registers o as the stream's next record. It returns whether o must wait until all earlier records have their

@@ -57,9 +57,10 @@ func (svc *Service) writeKeys(ctx context.Context, req *relay.ReceivedMessage, p
 	group := o.group
 	size := o.size
 	requestID := o.requestID
+	due := o.due
 	until := svc.now() + int64(svc.relay.HoldTimeout)
-	if o.due != 0 {
-		until = min(until, o.due)
+	if due != 0 {
+		until = min(until, due)
 	}
 	for round := 1; ; round++ {
 		o.group = slices.Clone(group) // an op drops the records of its parts
@@ -78,7 +79,7 @@ func (svc *Service) writeKeys(ctx context.Context, req *relay.ReceivedMessage, p
 		o = svc.ops.get()
 		o.size = size
 		o.requestID = requestID
-		o.due = until // otherwise each attempt could be held for a whole hold timeout
+		o.due = due // not until, which would abandon an attempt in flight though its client still waits
 	}
 }
 

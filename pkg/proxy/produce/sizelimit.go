@@ -27,6 +27,9 @@ func (a *appender) noteHeader(header metadata.MD) {
 	for _, c := range slices.Clone(a.queue.heap) {
 		a.refuseTooLarge(c, &res)
 	}
+	if a.queue.n == 0 && len(a.inflight) == 0 && !a.paused {
+		a.setStalled(0) // no acknowledgement will follow, so the proxy would report a healthy leader as stalled
+	}
 	a.wake()
 	a.mu.Unlock()
 	res.deliver(a.svc)

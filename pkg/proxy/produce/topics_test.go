@@ -459,3 +459,17 @@ func TestAStreamThatIsRefusedBeforeItsHeaderFailsTheWaitingRecords(t *testing.T)
 		})
 	}
 }
+
+func TestRefusingTheOnlyHeldRecordEndsTheStall(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.b.Set(func() { s.b.MaxRecord = 100 })
+		s.Lead("")
+		stream := s.stream(to("default", strings.Repeat("x", 200)))
+		synctest.Wait()
+		require.True(t, s.p.Forwarder.Produces.IsStalled())
+		s.Lead("b")
+		_, err := stream.end()
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
+		require.False(t, s.p.Forwarder.Produces.IsStalled())
+	})
+}

@@ -192,13 +192,19 @@ func TestWaitSurvivesAReplay(t *testing.T) {
 	})
 }
 
-func TestWithoutAStateOnlyALogWithoutTopicsIsRead(t *testing.T) {
+func TestNothingIsReadWithoutAStateOrBelowTheMinimumFormat(t *testing.T) {
 	n := open(t)
-	n.apply(write(1))
-	topic, err := catalog.New(n.log).Find("default")
+	n.MinFormat = entry.FormatTables
+	n.apply(write(1), enable, write(2, "a"))
+	_, err := n.Find("default")
+	require.ErrorIs(t, err, catalog.ErrRestoring)
+	_, err = n.List()
+	require.ErrorIs(t, err, catalog.ErrRestoring)
+
+	n.apply(enableTables)
+	topic, err := n.Find("default")
 	require.NoError(t, err)
 	require.EqualValues(t, 1, topic.Next)
-	n.apply(enable, write(2, "a"))
 	_, err = catalog.New(n.log).Find("default")
 	require.ErrorIs(t, err, catalog.ErrRestoring)
 }

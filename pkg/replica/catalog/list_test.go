@@ -50,6 +50,9 @@ func TestIndexesAgreeWithTheMachine(t *testing.T) {
 		case 200:
 			n.Load(n.m)
 		}
+		if round < 20 {
+			continue // no node reads an older format
+		}
 		n.checkTopics(name()[:rnd.IntN(3)], name(), 1+round%100)
 		n.checkConsumerCounts()
 		n.checkFloors()
@@ -95,24 +98,13 @@ func (n *node) checkFloors() {
 		return cmp.Or(cmp.Compare(b.Floor, a.Floor), cmp.Compare(a.Config.RetainAge, b.Config.RetainAge), cmp.Compare(b.ID, a.ID))
 	})
 	floors := map[time.Duration]record.Position{0: n.m.Next}
-	var holder, aged machine.Topic
 	for _, t := range all {
 		if t.HasRecords() {
-			floors[t.Config.RetainAge], holder = t.Floor, t
-			if t.Config.RetainAge != 0 {
-				aged = t
-			}
+			floors[t.Config.RetainAge] = t.Floor
 		}
 	}
 	require.Equal(n.t, floors, n.Floors())
-	if n.Format() >= entry.FormatTables {
-		n.checkLargest()
-		return
-	}
-	got, _ := n.Holder()
-	require.Equal(n.t, holder, got.Topic)
-	got, _ = n.AgedHolder()
-	require.Equal(n.t, aged, got.Topic)
+	n.checkLargest()
 }
 
 func (n *node) checkLargest() {

@@ -25,7 +25,8 @@ func (c *Catalog) Usage() Usage {
 // which the current mix of kinds would reach a limit. That keeps alerts on the ratio of the two sizes correct.
 func maxStateBytes(s *machine.Summary) int {
 	n, l := s.Counts, &s.Limits
-	if n == (entry.Counts{}) {
+	// Before the switch, the limits on cursors and queues are 0, and their ratios would raise a false alarm.
+	if l.Cursors == 0 || n == (entry.Counts{}) {
 		return machine.MaxTopicBytes
 	}
 	ratio := func(used, limit uint32) float64 { return float64(used) / float64(max(limit, 1)) }

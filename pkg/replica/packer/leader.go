@@ -141,13 +141,13 @@ func (l *leader) runNextTask(ctx context.Context, v *catalog.View, disk Disk, vo
 			l.noteShortage(Shortage{})
 			return false
 		case l.readsBucket(t) && l.mustFlushFirst(v, disk):
-		// Tasks run one at a time, so a slow bucket would delay the flush, and then produces (B5).
+			// Tasks run one at a time, so a slow bucket would delay the flush, and then produces (B5).
 		case lacking > 0:
 			if least.Bytes == 0 || lacking < least.Bytes {
 				least = Shortage{lacking, t.topic}
 			}
 		case time.Now().Before(l.retries[t.id()].at):
-		// A task that keeps failing must not stop the work on other runs.
+			// A task that keeps failing must not stop the work on other runs.
 		default:
 			l.takeTurn(ctx, v, t)
 			l.noteShortage(Shortage{})

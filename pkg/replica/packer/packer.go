@@ -131,6 +131,7 @@ func (p *Packer) Run(ctx context.Context) {
 	if p.Bucket.Store != nil {
 		wg.Go(func() { p.guardEmptyLog(ctx) }) // at once, so that it has decided when the first leader is elected
 	}
+	p.Node.ShortenLog() // the switch may need the space of records that were deleted before the last stop
 	if p.awaitManifest(ctx) != nil {
 		return
 	}

@@ -21,7 +21,7 @@ import (
 // requests. Each value is the MessagePack form of the library's type.
 //
 //	request:  kind u8 | request | for InstallSnapshot, the checkpoint
-//	response:   error text, "" for none | response, or nil
+//	response: error text, "" for none | response, or nil
 const (
 	kindAppendEntries byte = iota
 	kindRequestVote

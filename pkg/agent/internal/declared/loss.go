@@ -3,7 +3,9 @@ package declared
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -39,6 +41,12 @@ func (l loss) String() string {
 // sentences. A typo of one letter can cause such a change. Records are deleted only once the leader and a majority have
 // the new setting, so an operator who sees the warning on the first node can still correct it.
 func (p *Policy) WarnOfLosses(next *config.Node) (warnings []string) {
+	if p.isBlindTo(next) {
+		// No warning would read as "nothing is deleted", and the setting counts for the majority all the same.
+		const warning = "this node cannot read its topics yet, so it cannot tell which records this change deletes; check the new values before you reload other nodes"
+		p.logger.Warn(warning, "node", p.id)
+		return []string{warning}
+	}
 	add := func(l loss, shouldLog bool) {
 		if l.records > 0 {
 			warnings = append(warnings, l.String())
@@ -55,6 +63,16 @@ func (p *Policy) WarnOfLosses(next *config.Node) (warnings []string) {
 		add(p.lossByKeys(d), !p.Replica.View().IsLeader)
 	}
 	return warnings
+}
+
+// isBlindTo reports whether next changes what is kept, while this node cannot count its records.
+func (p *Policy) isBlindTo(next *config.Node) bool {
+	if _, err := p.Replica.Topics().Find(record.DefaultTopic); !errors.Is(err, catalog.ErrRestoring) {
+		return false
+	}
+	from := retentionOf(p.Settings())
+	to := retentionOf(next)
+	return from.Limits != to.Limits || !maps.Equal(from.Topics, to.Topics)
 }
 
 // warn writes l to the log and the events, unless it has no records.

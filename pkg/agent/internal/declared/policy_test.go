@@ -66,3 +66,15 @@ func TestANewLeaderDeletesNothingBeforeAMajorityHasReported(t *testing.T) {
 		require.Empty(t, p.OutdatedTopics())
 	})
 }
+
+func TestANodeThatCannotCountItsRecordsWarnsOfEveryChange(t *testing.T) {
+	r, err := replica.Open(replica.Config{ID: self, FS: memfs.New(), Dir: "data", SegmentBytes: 1 << 20})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, r.Close()) }()
+	p := policyOf(self)
+	p.Replica = r
+	require.Empty(t, p.WarnOfLosses(&config.Node{}))
+	warnings := p.WarnOfLosses(&config.Node{Declared: []config.Topic{{Name: "audit", RetainAge: time.Hour}}})
+	require.Len(t, warnings, 1)
+	require.Contains(t, warnings[0], "cannot tell which records")
+}

@@ -96,7 +96,7 @@ func (s *Server) Lose(lose bool) {
 	clear(s.questionCounts)
 }
 
-// Asked returns how many questions the server has responded.
+// Asked returns how many questions the server has responded to.
 func (s *Server) Asked() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

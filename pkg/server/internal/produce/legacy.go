@@ -76,13 +76,19 @@ func finishLegacyResponse(out []byte, count uint32, r replica.Result) []byte {
 
 // EnableTopics handles the call that a released proxy may make before its first batch with parts. A node serves only
 // with topics, so the call changes nothing. The caller must have the permission to write the named topics.
-func (*Service) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
+func (s *Service) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
 	if n := len(req.GetTopics()); n == 0 || n > record.MaxParts {
 		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("%d names, not 1 to %d", n, record.MaxParts)}
 	}
 	by := call.CallerOf(ctx)
 	for _, topic := range req.GetTopics() {
 		if _, err := by.Permit(topic); err != nil {
+			return nil, err
+		}
+	}
+	if !s.Catalog.IsEnabled() {
+		// This node may follow an older leader, to which the proxy would then send parts that it refuses.
+		if err := s.Progress.ConfirmLeader(ctx); err != nil {
 			return nil, err
 		}
 	}
