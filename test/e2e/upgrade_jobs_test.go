@@ -51,14 +51,13 @@ func TestUpgradeOlderKeepsJobsThroughAFullStop(t *testing.T) {
 	u.failOver()
 	u.awaitState("mail", 0, logv1.JobState_JOB_STATE_LEASED)
 
-	_, err := q.Set(u.ctx, &logv1.QueueSettings{ByKey: new(false)}) // ends the wait
+	_, err := u.current.Topic("mail").Queue(consumerName).RunNow(u.ctx, 1, 2) // ends their waits
 	require.NoError(t, err)
-	q.requireDue("", attempts{1: 1, 4: 1, 5: 1, 6: 1})
-	_, err = u.current.Topic("mail").Queue(consumerName).RunNow(u.ctx, 2)
-	require.NoError(t, err)
-	u.logd("queue", "redrive", "-address", u.Proxy[1].Addr, "-topic=mail", consumerName) // appends the letter of job 3
-	q.requireDue("", attempts{2: 2, 8: 1})
-	q.requireOK(q.Ack(u.ctx, q.receipts[0]))
+	q.requireDue("", attempts{1: 1, 2: 2})
+	q.requireOK(q.Ack(u.ctx, q.receipts[0], q.receipts[1], q.receipts[2]))
+	q.requireDue("", attempts{4: 1, 5: 1, 6: 1})
+	u.logd("queue", "redrive", "-address", u.Proxy[1].Addr, "-topic=mail", consumerName)
+	require.EqualValues(t, 9, u.topicNextOffset("client", "mail"), "the redrive appends the letter of job 3")
 }
 
 // jobsUpgrade is a released cluster, whose first proxy is never upgraded. In the queue mail, the jobs 0, 1 and 7 run, 2 waits

@@ -40,7 +40,8 @@ func TestUpgradeOlderToKeys(t *testing.T) {
 			return nil
 		})
 	}
-	const tooOld = "upgrade"
+	w.createTopics("t") // the release begins in format 1, until its first topic
+	const tooOld = "too old for this call"
 	requireRefused(tooOld)
 	_, err := get("default", "k")
 	require.ErrorContains(t, err, tooOld)

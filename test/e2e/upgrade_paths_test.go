@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,7 +48,10 @@ func fromOldFormats(t *testing.T, test func(*oldCluster)) {
 }
 
 func startOldCluster(t *testing.T, format int, programs string) *oldCluster {
-	w := prepare(t, nil, func(o *harness.Options) { o.Bin = programs })
+	w := prepare(t, nil, func(o *harness.Options) {
+		o.Bin = programs
+		o.Hold = 5 * time.Minute // it outlasts several starts of the whole cluster
+	})
 	o := &oldCluster{world: w, format: format, programs: programs}
 	if format == 1 {
 		o.serveFormat1()
@@ -249,7 +253,6 @@ func TestUpgradeFormatWaitsForOlderMembers(t *testing.T) {
 			require.Error(o.t, err)
 			_, err = logv1.NewLogClient(direct).Consume(o.ctx, &logv1.ConsumeRequest{})
 			require.Error(o.t, err)
-			o.t.Logf("a read gets: %v", err)
 		}
 		o.requireFormat(o.format, upgraded...)
 		for _, n := range upgraded {
