@@ -327,7 +327,7 @@ func TestADuplicateOfTheFirstSignalIsIgnored(t *testing.T) {
 	if os.Getenv(stoppingChildEnv) != "" {
 		ctx, stop := cli.Signals(t.Context())
 		defer stop()
-		fmt.Println("running")
+		fmt.Fprintln(os.Stdout, "running")
 		<-ctx.Done()
 		select {} // in a drain that hangs
 	}
@@ -355,13 +355,13 @@ const stoppingChildEnv = "LOGD_TEST_STOPPING"
 func TestASignalEndsAStoppingCommand(t *testing.T) {
 	if number, err := strconv.Atoi(os.Getenv(stoppingChildEnv)); err == nil {
 		if signal.Ignored(syscall.Signal(number)) {
-			fmt.Println("ignored") // it was inherited, as under nohup or in the background of a script
+			fmt.Fprintln(os.Stdout, "ignored") // it was inherited, as under nohup or in the background of a script
 			return
 		}
 		_, stop := cli.Signals(t.Context())
 		defer stop()
 		cli.ResetSignals()
-		fmt.Println("stopping")
+		fmt.Fprintln(os.Stdout, "stopping")
 		select {} // in a Close that hangs
 	}
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
