@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"math"
 	"net/http"
@@ -40,7 +41,14 @@ func TestEraseNamesTheDeadLettersThatItCannotSee(t *testing.T) {
 	proxy := startTokenProxy(t, c, false)
 	shop := shell{t, []string{"LOGD_ADDR=" + proxy, "LOGD_TOKEN=user"}}
 	const hidden = "dead letters in topic orders.dead were not searched"
-	waitMatch(t, hidden, func() string { return shop.exitsWith(0, "erase -topic orders -all -dry-run").stderr })
+	// An erasure makes several calls, and fails if the policy changes between them. So wait with a single call.
+	testutil.Eventually(t, time.Minute, func() error {
+		if strings.Contains(shop.ok("topic list"), "orders.dead") {
+			return errors.New("the old policy is still in force")
+		}
+		return nil
+	})
+	require.Contains(t, shop.exitsWith(0, "erase -topic orders -all -dry-run").stderr, hidden)
 	post := func(query string, status int) string {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+proxy+"/v1/topics/orders/erase?"+query, nil)
 		require.NoError(t, err)
