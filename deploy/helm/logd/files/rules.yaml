@@ -104,8 +104,7 @@ groups:
   - alert: LogdLeaderFlaps
     annotations:
       description: The usual causes are a slow disk, packet loss or an overloaded
-        machine. Each change pauses writes for a few heartbeat timeouts. Before format
-        3, queues also redeliver the records in flight.
+        machine. Each change pauses writes for a few heartbeat timeouts.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderflaps
       summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times
         in 15 minutes.'
