@@ -131,7 +131,7 @@ check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) vet ./...
 	$(GO) test -short -vet off -p 4 $$($(GO) list ./... | grep -Ev '$(SLOW)')
 
-test: ## run the tests that need only Go, with a few end-to-end tests, in a few minutes (PKG, TEST_FLAGS)
+test: ## run the tests that need only Go, with a few end-to-end tests (PKG, TEST_FLAGS)
 	$(TEST) -short -p $(or $(TEST_P),4) -parallel 8 $(TEST_FLAGS) $(if $(LONGEST),./test/e2e) $(LONGEST) $(PKG)
 
 test-race: TEST_TIMEOUT = 120m

@@ -111,7 +111,7 @@ func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
 		}
 		needed, seen := c.voters[s.id]
 		if !seen {
-			// An even number may already include the replacement, and the dead voter would then stay for good.
+			// An even number may already include the replacement, and the dead voter would then stay permanently.
 			needed = voters - (voters+1)%2
 		}
 		// A removed id never comes back. Without a replacement, an outage would shrink the cluster permanently.

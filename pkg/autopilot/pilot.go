@@ -42,7 +42,7 @@ type Replica interface {
 	Promote(ctx context.Context, id string) error
 	// Peers returns the configuration, which may be newer than the one in View.
 	Peers() []replica.Peer
-	// RemovePeerFrom removes a node for good. It returns replica.ErrPeersChanged unless the configuration equals peers.
+	// RemovePeerFrom removes a node permanently. It returns replica.ErrPeersChanged unless the configuration equals peers.
 	RemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error
 }
 

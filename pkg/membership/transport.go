@@ -224,7 +224,7 @@ func (t *transport) end() {
 	t.endDials()
 }
 
-// endDials makes all dials and dialled connections fail, for good. Packets and accepted connections still pass.
+// endDials makes all dials and dialled connections fail, permanently. Packets and accepted connections still pass.
 func (t *transport) endDials() {
 	t.cancelDials()
 	t.mu.Lock()

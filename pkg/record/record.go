@@ -30,7 +30,7 @@ const FieldHeaders = fieldHeaders
 // Check returns a *StructureError unless rec is a log.v1.Record that every protobuf decoder
 // reads in the same way: known fields have their wire type, the keys of headers are UTF-8,
 // and there are no groups. Unknown fields are allowed. A record in the log that some
-// consumer cannot decode would stop that consumer for good.
+// consumer cannot decode would stop that consumer permanently.
 func Check(rec []byte) error {
 	_, err := inspect(rec)
 	return err

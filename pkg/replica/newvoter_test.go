@@ -37,7 +37,7 @@ func bootWithPromotion(t *testing.T) (c *cluster, lead, lagging, newVoter *node,
 func TestANewVoterIsElected(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, lead, lagging, newVoter, _ := bootWithPromotion(t)
-		_ = lead.stop() // for good
+		_ = lead.stop() // permanently
 		lagging.start()
 		c.eventually(func() bool { return newVoter.r.View().IsLeader }, "two of three voters elect the node with all records")
 		lagging.awaitNext(40)

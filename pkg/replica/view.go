@@ -158,7 +158,7 @@ func (e *engine) proposeClusterID() {
 	})
 }
 
-// raiseLeaderTerm never lowers the term. A slow goroutine of an earlier term would otherwise hide the current leader for good.
+// raiseLeaderTerm never lowers the term. A slow goroutine of an earlier term would otherwise hide the current leader permanently.
 func (e *engine) raiseLeaderTerm(term uint64) {
 	for known := e.leaderTerm.Load(); known < term; known = e.leaderTerm.Load() {
 		e.leaderTerm.CompareAndSwap(known, term)

@@ -69,7 +69,7 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A new leader's entries replace entries that a node had acknowledged. That leader stops for good before the
+// A new leader's entries replace entries that a node had acknowledged. That leader stops permanently before the
 // node has an entry as new as the replaced ones. The remaining nodes still elect a leader.
 func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {

@@ -61,7 +61,7 @@ func (w *world) runAtLeader(args ...string) string {
 	return w.logd(append(args, "-address", w.leader().RPC, "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key)...)
 }
 
-// killFollowers kills n followers for good, and returns their ids. It takes the newest first, because later
+// killFollowers kills n followers permanently, and returns their ids. It takes the newest first, because later
 // nodes join through the first three.
 func (w *world) killFollowers(n int) (ids []string) {
 	w.t.Helper()
@@ -96,7 +96,7 @@ func (w *world) awaitLongDead(grace time.Duration, ids ...string) {
 	}
 }
 
-// Nodes die for good. Without replacements they stay in the configuration indefinitely. Once replacements vote,
+// Nodes die permanently. Without replacements they stay in the configuration indefinitely. Once replacements vote,
 // only the dead nodes are removed.
 func TestLongDeadServersAreReplaced(t *testing.T) {
 	t.Parallel()
@@ -169,7 +169,7 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	tr.finish()
 }
 
-// A node dies for good and the others restart, so gossip never hears of it again. It stays in the configuration
+// A node dies permanently and the others restart, so gossip never hears of it again. It stays in the configuration
 // until a replacement votes.
 func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ func (w *world) logd(args ...string) string {
 	return testutil.CombinedOutput(w.t, exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...))
 }
 
-// Two of three nodes are gone for good. The third continues with all its data as a new cluster, which new nodes
+// Two of three nodes are gone permanently. The third continues with all its data as a new cluster, which new nodes
 // can join and old ones cannot talk to.
 func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	t.Parallel()

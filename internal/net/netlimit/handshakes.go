@@ -84,7 +84,7 @@ func (t *Turn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// End gives the turn back for good.
+// End gives the turn back permanently.
 func (t *Turn) End() {
 	t.release()
 	t.ended = true

@@ -21,7 +21,7 @@ var errRebalance = errors.New("streams are rebalanced")
 
 // homeNode is the node that the policy has chosen for a feed. A feed that had to leave it returns
 // when the node is back. Otherwise all streams that left a node for a second would stay with
-// its neighbour for good. When there is a new follower, the policy chooses again.
+// its neighbour permanently. When there is a new follower, the policy chooses again.
 type homeNode struct {
 	id         string       // empty: none is chosen yet
 	candidates []string     // the followers at the time of that choice

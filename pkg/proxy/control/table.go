@@ -15,7 +15,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		ClusterID: l.cluster, Term: l.lead.term, Policy: l.c.cfg.Policy,
 		Nodes: make(map[string]route.Upstream, len(ms)),
 	}
-	// A leader of an older release in format 1 would switch the format for good at the first batch. Only a node that
+	// A leader of an older release in format 1 would switch the format permanently at the first batch. Only a node that
 	// has caught up knows that the cluster lacks topics, so the table has no leader until the views show either case.
 	spec.NeedsUpgrade = !l.hasTopics && slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetReady() })
 	isFormatKnown := l.hasTopics || spec.NeedsUpgrade

@@ -113,7 +113,7 @@ type PartResult struct {
 }
 
 // Check refuses a batch that nodes could not apply. It counts the records although the
-// server has done so: a wrong count would shift every later offset, on all nodes and for good.
+// server has done so: a wrong count would shift every later offset, on all nodes and permanently.
 func (b *Batch) Check() error {
 	if b.Marks != nil {
 		// A malformed mark in a committed entry would stop every node.

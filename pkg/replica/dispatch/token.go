@@ -59,7 +59,7 @@ func (d *Dispatcher) Resolve(m *record.Mark) error {
 	isResolved := view.Consumer != nil && view.Consumer.Epoch == m.Epoch
 	if err != nil || !isCurrent && !isResolved {
 		// A new leader may have yet to apply the record. The caller can retry this error, while the state machine would
-		// refuse a valid token for good.
+		// refuse a valid token permanently.
 		return d.raft.Refusal()
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 )
 
 // PlanRebuild returns the plan for Rebuild, and changes nothing. The plan is for a node whose cluster has lost its
-// majority for good. The node becomes the only voter of a new cluster, which has the given uuid and begins with all of
+// majority permanently. The node becomes the only voter of a new cluster, which has the given uuid and begins with all of
 // this node's data. If a rebuild is unfinished, PlanRebuild returns its original plan.
 //
 // The new uuid keeps the old cluster out if its nodes come back. They do not talk to this node, and a proxy

@@ -207,7 +207,7 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 	}
 	wants := func(id uint64) bool { return b.missing[id] != nil }
 	if b.scanner == nil || time.Since(b.reservedAt) >= memoryTurn && membudget.From(ctx).IsShort(membudget.Streams) {
-		// Release before waiting. Streams that kept their memory meanwhile could block each other for good.
+		// Release before waiting. Streams that kept their memory meanwhile could block each other permanently.
 		b.scanner = nil
 		b.memory.Release()
 		cost := messageMemory + chunkMemory*min(1+len(b.missing), maxScanMemory/chunkMemory)

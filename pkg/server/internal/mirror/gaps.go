@@ -160,7 +160,7 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 	case err != nil:
 		return err
 	case isFill && to > lowest && !t.HasKeys():
-		// Without keys, every record above the floor exists. A hole would drop it from the copy for good.
+		// Without keys, every record above the floor exists. A hole would drop it from the copy permanently.
 		return catalog.ErrRestoring
 	case w.next < lowest && !isFill, to > lowest && !w.hasKeys:
 		return r.refuseKeys(&t, w)

@@ -339,7 +339,7 @@ func (q *readCall) readForClient(ctx context.Context, r *Buffer, limit int) ([]r
 	return awaitPack(ctx, q, func() ([]record.Batch, error) {
 		batches, state, err := q.read(r, limit)
 		if err == nil && !q.clean.Admit(q.offset, state) {
-			// Compaction may have removed tombstones that this reader has not seen. It would keep deleted keys for good.
+			// Compaction may have removed tombstones that this reader has not seen. It would keep deleted keys permanently.
 			return nil, apierr.TombstonesMissed{Topic: q.name, Offset: uint64(q.offset)}
 		}
 		return batches, err
