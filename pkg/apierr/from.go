@@ -105,6 +105,9 @@ func (i Info) Err() error {
 	case ReasonOtherCluster:
 		return OtherCluster{Served: i.Metadata[KeyServed], Found: i.Metadata[KeyFound]}
 	case ReasonInvalid:
+		if growth, ok := i.Uint(KeyRecordGrowth); ok {
+			return BatchGrowth{Topic: i.Metadata[KeyTopic], PerRecord: growth}
+		}
 		field := i.Metadata[KeyField]
 		why := i.Message
 		if field != "" {
@@ -131,6 +134,8 @@ func (i Info) Err() error {
 	case ReasonTopicNotFound:
 		_, why, _ := strings.Cut(i.Message, ": ")
 		return TopicNotFound{Topic: i.Metadata[KeyTopic], Why: why}
+	case ReasonAppendOnly:
+		return AppendOnly{Topic: i.Metadata[KeyTopic]}
 	case ReasonTopicExists:
 		return TopicExists{Topic: i.Metadata[KeyTopic]}
 	case ReasonTopicLimit:

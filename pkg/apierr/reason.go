@@ -40,6 +40,7 @@ const (
 	ReasonKeysDisabled     Reason = "KEYS_DISABLED"
 	ReasonCompacted        Reason = "COMPACTED"
 	ReasonTombstonesMissed Reason = "TOMBSTONES_MISSED"
+	ReasonAppendOnly       Reason = "APPEND_ONLY"
 )
 
 // Keys of the ErrorInfo metadata. Numbers are decimal.
@@ -56,6 +57,7 @@ const (
 	KeyEpoch        = "epoch"          // the producer's current epoch
 	KeyField        = "field"          // the request field that is wrong
 	KeyTooLarge     = "too_large"      // with INVALID: "true" if a record exceeds the size limit
+	KeyRecordGrowth = "record_growth"  // with INVALID: a batch is too large because each record gains so many bytes
 	KeyRetryAfterMS = "retry_after_ms" // milliseconds
 	KeyLimit        = "limit"          // the name of the rate or other limit that the call has exceeded
 	KeyDisk         = "disk"           // "low" if the disk reserve refuses the call
@@ -102,7 +104,7 @@ func RetryOf(r Reason) Retry {
 		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
 		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit,
 		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonAlreadyDone, ReasonConsumerLimit,
-		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed:
+		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed, ReasonAppendOnly:
 		return RetryNever
 	default:
 		// A broken connection has no reason. Taking it for a refusal could append the batch twice.

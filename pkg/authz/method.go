@@ -83,10 +83,13 @@ var rules = map[string]rule{
 	"/log.v1.Topics/DeleteQueue":   {userRoles, managesConsumers, true, anyTopic},
 
 	"/log.v1.Jobs/Schedule": {userRoles, produces, true, anyTopic},
+	"/log.v1.Jobs/Add":      {userRoles, produces, true, anyTopic},
 	"/log.v1.Jobs/Retry":    {userRoles, acks, true, anyTopic},
 	"/log.v1.Jobs/Release":  {userRoles, acks, true, anyTopic},
 	"/log.v1.Jobs/Get":      {userRoles, receives, true, anyTopic},
 	"/log.v1.Jobs/List":     {userRoles, receives, true, anyTopic},
+	"/log.v1.Jobs/Find":     {userRoles, receives, true, anyTopic},
+	"/log.v1.Jobs/Move":     {userRoles, managesConsumers, true, anyTopic},
 	"/log.v1.Jobs/Cancel":   {userRoles, managesConsumers, true, anyTopic},
 	"/log.v1.Jobs/Redrive":  {userRoles, managesConsumers, true, anyTopic},
 	"/log.v1.Jobs/Purge":    {userRoles, managesConsumers, true, anyTopic},
@@ -94,13 +97,17 @@ var rules = map[string]rule{
 
 	"/log.v1.Jobs/GetOffsets": {userRoles, slices.Concat(consumeParts, manages), true, anyTopic}, // a trim needs it too
 
-	"/log.v1.Keys/Get":    {userRoles, reads, true, anyTopic},
-	"/log.v1.Keys/Read":   {userRoles, reads, true, anyTopic},
-	"/log.v1.Keys/Append": {userRoles, produces, true, anyTopic},
-	"/log.v1.Keys/Delete": {userRoles, produces, true, anyTopic},
+	"/log.v1.Keys/Get":       {userRoles, reads, true, anyTopic},
+	"/log.v1.Keys/Read":      {userRoles, reads, true, anyTopic},
+	"/log.v1.Keys/GetMany":   {userRoles, reads, true, anyTopic},
+	"/log.v1.Keys/ReadRange": {userRoles, reads, true, anyTopic},
+	"/log.v1.Keys/Append":    {userRoles, produces, true, anyTopic},
+	"/log.v1.Keys/Delete":    {userRoles, produces, true, anyTopic},
 
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKeys":         {internalRoles, produces, true, anyTopic},
+	"/node.v1.Node/FetchKeys":          {internalRoles, reads, true, anyTopic},
+	"/node.v1.Node/FetchKeyRange":      {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/FetchKey":           {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/Fetch":              {internalRoles, reads, true, defaultTopic},
 	"/node.v1.Node/FetchStream":        {internalRoles, reads, true, defaultTopic},

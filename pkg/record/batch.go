@@ -139,9 +139,14 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 const redriveOverhead = maxStoreGrowth + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopicName + 1
 
 // checkSized checks the size of rec against the limit, and then calls inspect. A dead letter that is sent back to its
-// topic may exceed the limit by redriveOverhead bytes.
+// topic may exceed the limit by redriveOverhead bytes. The headers of AddWriter do not count, or a record that was read
+// from an append-only topic could not be written again.
 func checkSized(rec []byte, limit int) (recordInfo, error) {
-	if excess := len(rec) - limit; excess > redriveOverhead || excess > 0 && Header(rec, HeaderOnlyQueue) == nil {
+	excess := len(rec) - limit
+	if excess > 0 {
+		excess -= min(writerBytesIn(rec), MaxWriterBytes)
+	}
+	if excess > redriveOverhead || excess > 0 && Header(rec, HeaderOnlyQueue) == nil {
 		// Released proxies need the words "bytes, the limit is" to respond with HTTP status 413.
 		return recordInfo{}, tooLargeError{fmt.Errorf("the record has %d bytes, the limit is %d", len(rec), limit)}
 	}

@@ -15,6 +15,7 @@ type TopicConfig struct {
 	KeepUnfinished bool          // retention deletes no job that a queue has yet to finish
 	Keys           KeyMode
 	TombstoneAge   time.Duration // how long a tombstone outlasts the records that it deletes; 0: a day
+	AppendOnly     bool          // records leave only by RetainAge or an erasure, and name their writer
 }
 
 // TopicFields selects fields of a TopicConfig. An update names the fields that it sets, so that concurrent updates of
@@ -28,11 +29,12 @@ const (
 	SetsKeepUnfinished
 	SetsKeys
 	SetsTombstoneAge
+	SetsAppendOnly
 
 	AllTopicFields TopicFields = 1<<iota - 1
 )
 
-var topicFieldNames = [...]string{"retain_age", "retain_size", "keep_unfinished", "keys", "tombstone_age"}
+var topicFieldNames = [...]string{"retain_age", "retain_size", "keep_unfinished", "keys", "tombstone_age", "append_only"}
 
 // String names the fields as a topic block does.
 func (f TopicFields) String() string {
@@ -61,6 +63,9 @@ func (c TopicConfig) With(update TopicConfig, fields TopicFields) TopicConfig {
 	}
 	if fields&SetsTombstoneAge != 0 {
 		c.TombstoneAge = update.TombstoneAge
+	}
+	if fields&SetsAppendOnly != 0 {
+		c.AppendOnly = update.AppendOnly
 	}
 	return c
 }
@@ -101,6 +106,12 @@ func (c TopicConfig) CheckWhole() error {
 	if c.KeepUnfinished && c.Keys == KeysNewest {
 		return &InvalidError{Field: "keys", Why: `a topic with "newest" has no queues, so it cannot have keep_unfinished; use "history"`}
 	}
+	if c.AppendOnly && c.RetainSize > 0 {
+		return &InvalidError{Field: "append_only", Why: "a retain_size would let any writer push old records out; set the size to 0, and use a retain_age"}
+	}
+	if c.AppendOnly && c.Keys == KeysNewest {
+		return &InvalidError{Field: "append_only", Why: `keys "newest" would let any writer replace records; use "history"`}
+	}
 	return c.Check()
 }
 
@@ -126,7 +137,7 @@ func (c TopicConfig) RaisedBy(other TopicConfig) (fields TopicFields) {
 
 // HasOwnRetention reports whether the topic is exempt from the cluster's retention.
 func (c TopicConfig) HasOwnRetention() bool {
-	return c.RetainAge > 0 || c.RetainSize > 0 || c.Keys != NoKeys
+	return c.RetainAge > 0 || c.RetainSize > 0 || c.Keys != NoKeys || c.AppendOnly
 }
 
 // EffectiveTombstoneAge returns TombstoneAge, or its default.
@@ -148,12 +159,15 @@ func (c TopicConfig) String() string {
 	if c.TombstoneAge > 0 {
 		text += ", tombstone age " + c.TombstoneAge.String()
 	}
+	if c.AppendOnly {
+		text += ", append-only"
+	}
 	return text
 }
 
 // LogPairs appends the selected properties to the keys and values of a log line.
 func (c TopicConfig) LogPairs(fields TopicFields, pairs ...any) []any {
-	for i, value := range []any{c.RetainAge, c.RetainSize, c.KeepUnfinished, c.Keys.String(), c.TombstoneAge} {
+	for i, value := range []any{c.RetainAge, c.RetainSize, c.KeepUnfinished, c.Keys.String(), c.TombstoneAge, c.AppendOnly} {
 		if fields&(1<<i) != 0 {
 			pairs = append(pairs, topicFieldNames[i], value)
 		}
@@ -163,10 +177,16 @@ func (c TopicConfig) LogPairs(fields TopicFields, pairs ...any) []any {
 
 // The bounds of a QueueConfig.
 const (
-	MinLease = 100 * time.Millisecond
-	MaxLease = 12 * time.Hour
-	MaxOpen  = 100_000
+	MinLease     = 100 * time.Millisecond
+	MaxLease     = 12 * time.Hour
+	MaxOpen      = 100_000
+	MaxRateLimit = 1_000_000_000
+	MaxCron      = 512 // bytes of an expression
+	MaxCronZone  = 64  // bytes of a zone's name
 )
+
+// DefaultRatePeriod is what a RatePeriod of 0 stands for.
+const DefaultRatePeriod = time.Second
 
 // QueueConfig holds the properties that a user sets for a queue. Packages pass it whole.
 type QueueConfig struct {
@@ -179,6 +199,12 @@ type QueueConfig struct {
 	Backoff, MaxBackoff time.Duration // the first and the longest delay of a retry
 	MaxBlocked          uint32        // how many jobs may wait for their keys
 	DeadAge             time.Duration // how long the queue keeps a dead job
+
+	// Format 4 adds the following.
+	RateLimit  uint32 // how many leases may begin in a RatePeriod; 0: no limit
+	RatePeriod time.Duration
+	Cron       string // when the leader appends a periodic job; "": never
+	CronZone   string // "": UTC
 }
 
 // Effective returns c with the defaults in place of zeros.
@@ -186,6 +212,7 @@ func (c QueueConfig) Effective() QueueConfig {
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, max(c.Backoff, time.Hour))
 	c.MaxBlocked = cmp.Or(c.MaxBlocked, 250_000)
 	c.DeadAge = cmp.Or(c.DeadAge, 30*24*time.Hour)
+	c.RatePeriod = cmp.Or(c.RatePeriod, DefaultRatePeriod)
 	return c
 }
 
@@ -208,6 +235,10 @@ const (
 	SetsMaxBackoff
 	SetsMaxBlocked
 	SetsDeadAge
+	SetsRateLimit
+	SetsRatePeriod
+	SetsCron
+	SetsCronZone
 )
 
 // With returns c with the selected fields of update.
@@ -239,10 +270,23 @@ func (c QueueConfig) With(update QueueConfig, fields QueueFields) QueueConfig {
 	if fields&SetsDeadAge != 0 {
 		c.DeadAge = update.DeadAge
 	}
+	if fields&SetsRateLimit != 0 {
+		c.RateLimit = update.RateLimit
+	}
+	if fields&SetsRatePeriod != 0 {
+		c.RatePeriod = update.RatePeriod
+	}
+	if fields&SetsCron != 0 {
+		c.Cron = update.Cron
+	}
+	if fields&SetsCronZone != 0 {
+		c.CronZone = update.CronZone
+	}
 	return c
 }
 
-// Check returns an *InvalidError unless a queue can have this configuration.
+// Check returns an *InvalidError unless a queue can have this configuration. It does not parse Cron or CronZone: nodes
+// call it on committed entries, and their parsers and zone data may differ.
 func (c QueueConfig) Check() error {
 	switch {
 	case c.Lease < MinLease || c.Lease > MaxLease:
@@ -251,6 +295,14 @@ func (c QueueConfig) Check() error {
 		return &InvalidError{Field: "max_attempts", Why: "must be from 1 to 255, not 0"}
 	case c.MaxOpen == 0 || c.MaxOpen > MaxOpen:
 		return &InvalidError{Field: "max_in_flight", Why: fmt.Sprintf("must be from 1 to %d, not %d", MaxOpen, c.MaxOpen)}
+	case c.RateLimit > MaxRateLimit:
+		return &InvalidError{Field: "rate_limit", Why: fmt.Sprintf("must be from 0 to %d jobs, like 100, not %d", MaxRateLimit, c.RateLimit)}
+	case c.RatePeriod < 0 || c.RatePeriod > MaxDelay:
+		return &InvalidError{Field: "rate_period_ms", Why: fmt.Sprintf("must be from 0 to 366 days, like 1m, not %s", c.RatePeriod)}
+	case len(c.Cron) > MaxCron:
+		return &InvalidError{Field: "cron", Why: fmt.Sprintf(`%.40q... exceeds the limit of %d bytes; an example is "30 2 * * *"`, c.Cron, MaxCron)}
+	case len(c.CronZone) > MaxCronZone:
+		return &InvalidError{Field: "cron_zone", Why: fmt.Sprintf(`%.40q... exceeds the limit of %d bytes; an example is "Europe/Berlin"`, c.CronZone, MaxCronZone)}
 	}
 	return cmp.Or(CheckDelay("backoff_ms", c.Backoff), CheckDelay("max_backoff_ms", c.MaxBackoff), CheckDelay("dead_age_ms", c.DeadAge))
 }

@@ -62,6 +62,17 @@ func DelayOf(field string, ms uint64) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
+// DelayUntil converts the Unix nanoseconds in a request's field "at". A past time gives 0. Beyond MaxDelay, the error is an
+// *InvalidError.
+func DelayUntil(nanos int64, now time.Time) (time.Duration, error) {
+	at := time.Unix(0, nanos).UTC()
+	delay := max(at.Sub(now), 0)
+	if delay > MaxDelay {
+		return 0, &InvalidError{"at", at.Format(time.RFC3339) + " is more than 366 days ahead"}
+	}
+	return delay, nil
+}
+
 // Field numbers of log.v1.ScheduleRequest.
 const scheduleAt, scheduleDelay = 3, 4
 
@@ -73,11 +84,7 @@ func ParseDelay(req []byte, now time.Time) (delay time.Duration, err error) {
 	err = scheduleSchema.each(req, func(num protowire.Number, _ []byte, n uint64) (err error) {
 		switch num {
 		case scheduleAt:
-			at := time.Unix(0, int64(n)).UTC()
-			delay = max(at.Sub(now), 0)
-			if delay > MaxDelay {
-				err = &InvalidError{"at", at.Format(time.RFC3339) + " is more than 366 days ahead"}
-			}
+			delay, err = DelayUntil(int64(n), now)
 		case scheduleDelay:
 			delay, err = DelayOf("delay_ms", n)
 		}

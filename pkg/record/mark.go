@@ -80,7 +80,11 @@ const (
 	Purge   // cancels the unfinished jobs below the offset
 	Forget  // drops the dead jobs whose letters are below the offset
 
-	LastAction = Forget
+	// Format 4 adds the following action on a queue.
+
+	Tick // makes Time its last tick, if that is still LastTick
+
+	LastAction = Tick
 )
 
 // Mark reports to a cursor or a queue what has happened to a record. Clients get it as a token: the `done` token of a
@@ -94,6 +98,8 @@ type Mark struct {
 	Offset  Offset
 	Attempt uint8  // the number of the delivery, from 1
 	Term    uint64 // the number of the lease; leaders in format 2 used their Raft term
+	// Span is set in the token of a cursor's batch: its first record lies so many offsets below Offset.
+	Span uint64
 
 	// These fields are not encoded in tokens.
 	Action Action
@@ -111,6 +117,7 @@ type JobChange struct {
 	Reason   string // at most MaxJobError bytes
 	Expired  bool   // Fail, Bury: the lease has expired. Cancel: the record is erased, so the job counts as skipped
 	End      Offset // Cancel of a fresh job: it also finishes the adjoining fresh jobs below this offset, which lie in a hole
+	LastTick Millis // Tick: the tick that it replaces
 }
 
 // MaxJobError is how many bytes of its last error a job keeps.
@@ -128,25 +135,37 @@ func CheckOf(appended int64) uint64 {
 // IsSameConsumer reports whether two epochs differ at most by record checks, and by rewinds of a queue.
 func IsSameConsumer(epoch, other uint64) bool { return epoch>>32 == other>>32 }
 
+// IsPartlyDone reports whether m is the token of a batch, and a cursor at next has finished some of its records but not all.
+func (m *Mark) IsPartlyDone(next Offset) bool {
+	return next < m.Offset && uint64(m.Offset-next) < m.Span
+}
+
 // MaxToken is at least the length of the longest token.
 const MaxToken = 2*MaxTopicName + 64
 
 // AppendToken appends the token of m. It needs no quoting in URLs, JSON or shells. Numbers have the base 36:
 //
 //	topic~cursor~epoch~offset~c
+//	topic~cursor~epoch~offset~first~b
 //	topic~queue~epoch~offset~attempt~term~q
 //
 // The last letter shows that the token has not been truncated.
 func (m *Mark) AppendToken(b []byte) []byte {
 	b = append(append(append(b, m.Topic...), '~'), m.Name...)
 	numbers := []uint64{m.Epoch, uint64(m.Offset), uint64(m.Attempt), m.Term}
-	if !m.Queue {
+	kind := m.Kind()[0]
+	switch {
+	case m.Queue:
+	case m.Span > 0:
+		numbers = append(numbers[:2], uint64(m.Offset)-m.Span)
+		kind = 'b'
+	default:
 		numbers = numbers[:2]
 	}
 	for _, n := range numbers {
 		b = strconv.AppendUint(append(b, '~'), n, 36)
 	}
-	return append(b, '~', m.Kind()[0])
+	return append(b, '~', kind)
 }
 
 // Token returns what AppendToken appends.
@@ -154,12 +173,18 @@ func (m *Mark) Token() string { return string(m.AppendToken(make([]byte, 0, 96))
 
 // ParseToken returns the mark of a token, with the action Done. An *InvalidError names the request's field.
 func ParseToken(field, token string) (Mark, error) {
-	if f := strings.SplitN(token, "~", 8); len(token) <= MaxToken && (len(f) == 5 || len(f) == 7) {
+	if f := strings.SplitN(token, "~", 8); len(token) <= MaxToken && len(f) >= 5 && len(f) <= 7 {
 		var n [4]uint64
 		for i, digits := range f[2 : len(f)-1] {
 			n[i], _ = strconv.ParseUint(digits, 36, 64) // a malformed number fails the comparison with m.Token below
 		}
-		m := Mark{Consumer: Consumer{f[0], f[1], len(f) == 7}, Epoch: n[0], Offset: Offset(n[1]), Attempt: uint8(n[2]), Term: n[3]}
+		m := Mark{Consumer: Consumer{f[0], f[1], len(f) == 7}, Epoch: n[0], Offset: Offset(n[1])}
+		if m.Queue {
+			m.Attempt = uint8(n[2])
+			m.Term = n[3]
+		} else if len(f) == 6 && n[2] < n[1] {
+			m.Span = n[1] - n[2]
+		}
 		if m.Check() == nil && m.Token() == token {
 			return m, nil
 		}

@@ -15,6 +15,8 @@ const (
 	consumeResponseSkipped = 4
 	consumeResponseClean   = 5
 	consumeResponseHoleEnd = 6
+	consumeResponseBatches = 7
+	responseDuplicate      = 2
 
 	receiveResponseDeliveries = 1
 	ackResponseDeliveries     = 2
@@ -50,6 +52,17 @@ func AppendProduceBatchResponse(b []byte, offsets []Offset) []byte {
 	}
 	return b
 }
+
+// AppendDuplicate adds the field "duplicate" to a log.v1.ProduceResponse, ProduceBatchResponse or DeleteKeyResponse.
+func AppendDuplicate(b []byte, isDuplicate bool) []byte {
+	if !isDuplicate {
+		return b
+	}
+	return appendNumber(b, responseDuplicate, 1)
+}
+
+// AppendBatchTokens sets the field "batch_tokens" of a log.v1.ConsumeResponse.
+func AppendBatchTokens(b []byte) []byte { return appendNumber(b, consumeResponseBatches, 1) }
 
 // ConsumeResponseSize returns the size of a log.v1.ConsumeResponse with a record of size
 // bytes at offset.

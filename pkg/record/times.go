@@ -8,11 +8,12 @@ import (
 
 // Field numbers of log.v1.Record that only responses have.
 const (
+	fieldPriority   = 2042
 	fieldDue        = 2045
 	fieldAppendTime = 2046
 )
 
-const maxTimesBytes = 2 * (2 + binary.MaxVarintLen64)
+const maxTimesBytes = 2*(2+binary.MaxVarintLen64) + 2 + 1
 
 // Times encodes the records of one batch for a read that may have with_times. The zero value adds nothing.
 type Times struct {
@@ -35,7 +36,7 @@ func (t Times) AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
 	return appendRecordField(b, consumeResponseRecord, rec, offset, t.appendFields(buf[:0], rec))
 }
 
-// AppendKeyRecord appends a stored record to a log.v1.GetKeyResponse or ReadKeyResponse.
+// AppendKeyRecord appends a stored record to a log.v1.GetKeyResponse, ReadKeyResponse or KeyResult.
 func (t Times) AppendKeyRecord(b, rec []byte, offset Offset) []byte {
 	var buf [maxTimesBytes]byte
 	return appendRecordField(b, keyResponseRecords, rec, offset, t.appendFields(buf[:0], rec))
@@ -47,6 +48,8 @@ func (t Times) appendFields(b, rec []byte) []byte {
 		return b
 	}
 	due, _ := CutDue(rec)
-	b = appendNumber(b, fieldDue, uint64(cmp.Or(t.Due, due))*uint64(time.Millisecond))
+	due, priority := cmp.Or(t.Due, due).Split()
+	b = appendNumber(b, fieldPriority, uint64(priority))
+	b = appendNumber(b, fieldDue, uint64(due)*uint64(time.Millisecond))
 	return appendNumber(b, fieldAppendTime, uint64(t.Appended))
 }

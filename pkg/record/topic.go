@@ -63,6 +63,10 @@ type Part struct {
 	// Refused is true if the leader has refused the part, and with it its group. The part has no records. It
 	// goes into the log all the same, so that its producer's sequence moves on.
 	Refused bool
+
+	// An append-only topic takes only parts with one of these marks, and those of a mirror.
+	HasWriter bool // AddWriter has prepared the records
+	IsExempt  bool // an erasure or an import writes the part, so it may have tombstones and lack a writer
 }
 
 // Groups yields each group of parts, with the index of its first part.

@@ -14,7 +14,7 @@ import (
 
 const (
 	// Format is the newest format of entries and checkpoints that this version reads.
-	Format = entry.FormatTables
+	Format = entry.NewestFormat
 	// OldestFormat is the oldest format in which this version serves clients. It migrates older ones.
 	OldestFormat = entry.FormatTables
 

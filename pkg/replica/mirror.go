@@ -75,7 +75,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err != nil {
 		return err
 	}
-	if err := e.awaitMigration(ctx); err != nil {
+	if err := e.gateEntry(ctx, data); err != nil {
 		return err
 	}
 	if err := e.checkEmptyLog(); err != nil {

@@ -32,8 +32,8 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	if !r.isMigrated() {
-		return nil, ErrDraining // the old rules would apply the batch; see awaitMigration
+	if err := e.gateBatch(&b); err != nil {
+		return nil, err
 	}
 	if err := e.checkEmptyLog(); err != nil {
 		return nil, err

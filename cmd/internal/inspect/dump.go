@@ -268,7 +268,7 @@ var markActions = [record.LastAction + 1]string{
 	record.Done: "finish", record.Retry: "retry", record.GiveUp: "give up", record.Skip: "skip below",
 	record.Lease: "lease", record.Adopt: "adopt the lease of", record.Block: "block", record.Delay: "delay", record.Extend: "extend",
 	record.Release: "release", record.Fail: "retry", record.Bury: "give up", record.Cancel: "cancel", record.Redrive: "redrive",
-	record.Purge: "purge below", record.Forget: "forget dead jobs with letters below",
+	record.Purge: "purge below", record.Forget: "forget dead jobs with letters below", record.Tick: "tick",
 }
 
 func dumpMark(m *record.Mark, verdict string) Mark {

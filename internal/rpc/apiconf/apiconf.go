@@ -24,6 +24,7 @@ type ClientMessage interface {
 	GetKeys() logv1.KeyMode
 	GetTombstoneSeconds() uint64
 	GetKeepUnfinished() bool
+	GetAppendOnly() bool
 }
 
 // NodeMessage is a message of node.v1 with a topic's configuration.
@@ -33,13 +34,14 @@ type NodeMessage interface {
 	GetKeys() uint32
 	GetTombstoneNanos() int64
 	GetKeepUnfinished() bool
+	GetAppendOnly() bool
 }
 
 // FromTopic returns the configuration in a message that a node has sent or accepted.
 func FromTopic(m ClientMessage) record.TopicConfig {
 	return record.TopicConfig{
 		RetainAge: time.Duration(m.GetRetainSeconds()) * time.Second, RetainSize: int64(m.GetRetainBytes()), KeepUnfinished: m.GetKeepUnfinished(),
-		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneSeconds()) * time.Second,
+		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneSeconds()) * time.Second, AppendOnly: m.GetAppendOnly(),
 	}
 }
 
@@ -64,14 +66,15 @@ func FromRequest(m ClientMessage) (record.TopicConfig, error) {
 // TopicFields returns the fields that a request sets.
 func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
 	return ifSet(req.RetainSeconds, record.SetsRetainAge) | ifSet(req.RetainBytes, record.SetsRetainSize) |
-		ifSet(req.KeepUnfinished, record.SetsKeepUnfinished) | ifSet(req.Keys, record.SetsKeys) | ifSet(req.TombstoneSeconds, record.SetsTombstoneAge)
+		ifSet(req.KeepUnfinished, record.SetsKeepUnfinished) | ifSet(req.Keys, record.SetsKeys) | ifSet(req.TombstoneSeconds, record.SetsTombstoneAge) |
+		ifSet(req.AppendOnly, record.SetsAppendOnly)
 }
 
 // FromNode returns the configuration in a message for a backup or a mirror.
 func FromNode(m NodeMessage) record.TopicConfig {
 	return record.TopicConfig{
 		RetainAge: time.Duration(m.GetRetainNanos()), RetainSize: m.GetRetainBytes(), KeepUnfinished: m.GetKeepUnfinished(),
-		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneNanos()),
+		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneNanos()), AppendOnly: m.GetAppendOnly(),
 	}
 }
 
@@ -83,6 +86,7 @@ func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = logv1.KeyMode(c.Keys)
 	m.TombstoneSeconds = uint64((c.TombstoneAge + time.Second - 1) / time.Second)
+	m.AppendOnly = c.AppendOnly
 	return m
 }
 
@@ -93,6 +97,7 @@ func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopi
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = uint32(c.Keys)
 	m.TombstoneNanos = int64(c.TombstoneAge)
+	m.AppendOnly = c.AppendOnly
 	return m
 }
 
@@ -103,6 +108,7 @@ func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopi
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = uint32(c.Keys)
 	m.TombstoneNanos = int64(c.TombstoneAge)
+	m.AppendOnly = c.AppendOnly
 	return m
 }
 
@@ -113,6 +119,7 @@ func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOr
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = uint32(c.Keys)
 	m.TombstoneNanos = int64(c.TombstoneAge)
+	m.AppendOnly = c.AppendOnly
 	return m
 }
 
@@ -127,16 +134,24 @@ func FromQueueSettings(s *logv1.QueueSettings) (c record.QueueConfig, _ record.Q
 	backoff, backoffErr := record.DelayOf("backoff_ms", s.GetBackoffMs())
 	maxBackoff, maxErr := record.DelayOf("max_backoff_ms", s.GetMaxBackoffMs())
 	deadAge, ageErr := record.DelayOf("dead_age_ms", s.GetDeadAgeMs())
-	if err := cmp.Or(backoffErr, maxErr, ageErr); err != nil {
+	ratePeriod, periodErr := record.DelayOf("rate_period_ms", s.GetRatePeriodMs())
+	if err := cmp.Or(backoffErr, maxErr, ageErr, periodErr); err != nil {
 		return c, 0, err
+	}
+	if ratePeriod == record.DefaultRatePeriod {
+		// Clients send back the settings that they have read, and format 3 can store only the zero.
+		ratePeriod = 0
 	}
 	c = record.QueueConfig{
 		Lease: time.Duration(s.GetLeaseMs()) * time.Millisecond, MaxAttempts: uint8(s.GetMaxAttempts()), MaxOpen: s.GetMaxInFlight(),
 		ByKey: s.GetByKey(), Paused: s.GetPaused(), Backoff: backoff, MaxBackoff: maxBackoff, MaxBlocked: s.GetMaxBlocked(), DeadAge: deadAge,
+		RateLimit: s.GetRateLimit(), RatePeriod: ratePeriod, Cron: s.GetCron(), CronZone: s.GetCronZone(),
 	}
 	return c, ifSet(s.LeaseMs, record.SetsLease) | ifSet(s.MaxAttempts, record.SetsMaxAttempts) | ifSet(s.MaxInFlight, record.SetsMaxOpen) |
 		ifSet(s.ByKey, record.SetsByKey) | ifSet(s.Paused, record.SetsPaused) | ifSet(s.BackoffMs, record.SetsBackoff) |
-		ifSet(s.MaxBackoffMs, record.SetsMaxBackoff) | ifSet(s.MaxBlocked, record.SetsMaxBlocked) | ifSet(s.DeadAgeMs, record.SetsDeadAge), nil
+		ifSet(s.MaxBackoffMs, record.SetsMaxBackoff) | ifSet(s.MaxBlocked, record.SetsMaxBlocked) | ifSet(s.DeadAgeMs, record.SetsDeadAge) |
+		ifSet(s.RateLimit, record.SetsRateLimit) | ifSet(s.RatePeriodMs, record.SetsRatePeriod) |
+		ifSet(s.Cron, record.SetsCron) | ifSet(s.CronZone, record.SetsCronZone), nil
 }
 
 // QueueSettings returns c as a message in which all fields are set, to the values in effect.
@@ -146,10 +161,11 @@ func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
 		LeaseMs: new(uint32(c.Lease.Milliseconds())), MaxAttempts: new(uint32(c.MaxAttempts)), MaxInFlight: new(c.MaxOpen),
 		ByKey: new(c.ByKey), Paused: new(c.Paused), BackoffMs: new(uint64(c.Backoff.Milliseconds())),
 		MaxBackoffMs: new(uint64(c.MaxBackoff.Milliseconds())), MaxBlocked: new(c.MaxBlocked), DeadAgeMs: new(uint64(c.DeadAge.Milliseconds())),
+		RateLimit: new(c.RateLimit), RatePeriodMs: new(uint64(c.RatePeriod.Milliseconds())), Cron: new(c.Cron), CronZone: new(c.CronZone),
 	}
 }
 
-func ifSet[Value uint32 | uint64 | bool | logv1.KeyMode, Fields ~uint8 | ~uint32](optional *Value, field Fields) Fields {
+func ifSet[Value uint32 | uint64 | bool | string | logv1.KeyMode, Fields ~uint8 | ~uint32](optional *Value, field Fields) Fields {
 	if optional == nil {
 		return 0
 	}

@@ -6,7 +6,7 @@ import logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 func PreviewRequest(req *logv1.SetTopicRequest) *logv1.SetTopicRequest {
 	return &logv1.SetTopicRequest{Topic: req.GetTopic(), Preview: &logv1.TopicChange{
 		RetainSeconds: req.RetainSeconds, RetainBytes: req.RetainBytes, KeepUnfinished: req.KeepUnfinished,
-		Keys: req.Keys, TombstoneSeconds: req.TombstoneSeconds,
+		Keys: req.Keys, TombstoneSeconds: req.TombstoneSeconds, AppendOnly: req.AppendOnly,
 	}}
 }
 
@@ -15,6 +15,6 @@ func Previewed(req *logv1.SetTopicRequest) *logv1.SetTopicRequest {
 	c := req.GetPreview()
 	return &logv1.SetTopicRequest{
 		Topic: req.GetTopic(), RetainSeconds: c.RetainSeconds, RetainBytes: c.RetainBytes, KeepUnfinished: c.KeepUnfinished,
-		Keys: c.Keys, TombstoneSeconds: c.TombstoneSeconds,
+		Keys: c.Keys, TombstoneSeconds: c.TombstoneSeconds, AppendOnly: c.AppendOnly,
 	}
 }

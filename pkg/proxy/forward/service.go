@@ -69,10 +69,13 @@ func (f *Forwarder) jobsService() *grpc.ServiceDesc {
 	desc.HandlerType = (*any)(nil)
 	desc.Methods = []grpc.MethodDesc{
 		unary(logv1.Jobs_Schedule_FullMethodName, f.Produces.Schedule),
+		unary(logv1.Jobs_Add_FullMethodName, f.Produces.AddJobs),
 		unary(logv1.Jobs_Retry_FullMethodName, f.Consumers.Retry),
 		unary(logv1.Jobs_Release_FullMethodName, f.Consumers.Release),
 		unary(logv1.Jobs_Get_FullMethodName, f.Consumers.GetJob),
 		unary(logv1.Jobs_List_FullMethodName, f.Consumers.ListJobs),
+		unary(logv1.Jobs_Find_FullMethodName, f.Consumers.FindJobs),
+		unary(logv1.Jobs_Move_FullMethodName, f.Consumers.MoveJobs),
 		unary(logv1.Jobs_Cancel_FullMethodName, f.Consumers.CancelJobs),
 		unary(logv1.Jobs_Redrive_FullMethodName, f.Consumers.RedriveJobs),
 		unary(logv1.Jobs_Purge_FullMethodName, f.Consumers.PurgeQueue),
@@ -88,6 +91,8 @@ func (f *Forwarder) keysService() *grpc.ServiceDesc {
 	desc.Methods = []grpc.MethodDesc{
 		unary(logv1.Keys_Get_FullMethodName, f.Reads.GetKey),
 		unary(logv1.Keys_Read_FullMethodName, f.Reads.ReadKey),
+		unary(logv1.Keys_GetMany_FullMethodName, f.Reads.GetManyKeys),
+		unary(logv1.Keys_ReadRange_FullMethodName, f.Reads.ReadKeyRange),
 		unary(logv1.Keys_Append_FullMethodName, f.Produces.AppendKeys),
 		unary(logv1.Keys_Delete_FullMethodName, f.Produces.DeleteKey),
 	}

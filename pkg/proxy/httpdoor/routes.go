@@ -35,9 +35,9 @@ const (
 
 func routes() []route {
 	const topic, cursor, queue = topicPath, cursorPath, queuePath
-	const get, history = "topic_id linearizable values", "from n with_deleted topic_id linearizable values preview with_times"
-	const settings = "retain_age retain_size keep_unfinished keys tombstone_age"
-	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age"
+	const get, history = "topic_id linearizable values", "from until order n with_deleted topic_id linearizable values preview with_times"
+	const settings = "retain_age retain_size keep_unfinished keys tombstone_age append_only"
+	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age rate_limit rate_period cron cron_zone"
 	var (
 		records  recordHandler
 		keys     keyHandler
@@ -50,7 +50,7 @@ func routes() []route {
 		info     infoHandler
 	)
 	return []route{
-		{"POST", topic + "/records", "expected_offset done split key_field time_field", "Append a record, or JSON lines", asAppend(records.append)},
+		{"POST", topic + "/records", "expected_offset done split key_field time_field id_field due_field", "Append a record, or JSON lines", asAppend(records.append)},
 		{"GET", topic + "/records/{offset}", get, "Read one value", records.get},
 		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset values preview with_times", "List records, or follow them live", records.list},
 		{"GET", topic + "/keys/{key}", get, "Read a key's newest value", keys.get},
@@ -61,6 +61,7 @@ func routes() []route {
 		{"PUT", topic + "/keys", "key done", "Append a value to ?key=", asAppend(keys.put)},
 		{"DELETE", topic + "/keys", "key done", "Delete ?key=", asAppend(keys.delete)},
 		{"GET", topic + "/history", "key " + history, "List the records of ?key=", keys.history},
+		{"POST", topic + "/lookup", get + " with_times", "Read the newest records of several keys", keys.lookup},
 		{"POST", "/v1/batches", "done", "Write to several keys and topics atomically", asAppend(keys.writeBatch)},
 		{"GET", "/v1/topics", "prefix contains after n", "List the topics", topics.list},
 		{"GET", topic, "", "Tell where a topic begins and ends", topics.get},
@@ -89,9 +90,10 @@ func routes() []route {
 		{"DELETE", queue, "", "Delete a queue", queues.delete},
 		{"GET", topic + "/queues", "after n", "List the queues", queues.describe},
 		{"GET", "/v1/queues", "contains after n", "List the queues of all topics", queues.describe},
-		{"GET", queue + "/jobs", "state after n values preview", "List unfinished and dead jobs", jobs.list},
+		{"GET", queue + "/jobs", "state key after n values preview", "List unfinished and dead jobs", jobs.list},
 		{"GET", queue + "/jobs/{offset}", "values", "Describe a job", jobs.get},
-		{"POST", queue + "/cancel", "offsets", "Cancel jobs", withBody(jobs.cancel)},
+		{"POST", queue + "/cancel", "offsets key", "Cancel jobs", withBody(jobs.cancel)},
+		{"POST", queue + "/move", "offsets key due", "Give jobs another due time", withBody(jobs.move)},
 		{"POST", queue + "/redrive", "offsets all_dead", "Run dead, scheduled or delayed jobs now", withBody(jobs.redrive)},
 		{"POST", queue + "/purge", "before", "Cancel all unfinished jobs", withBody(jobs.purge)},
 		{"POST", queue + "/rewind", "to", "Restart a queue at an offset", withBody(jobs.rewind)},

@@ -5,16 +5,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica/row"
 )
 
-// TopicConfigFields is the stored form of a topic's configuration in format 3.
+// TopicConfigFields is the stored form of a topic's configuration from format 3 on.
 func TopicConfigFields(t *record.TopicConfig, c *row.Codec) {
 	row.Int(c, 1, &t.RetainAge)
 	row.Int(c, 2, &t.RetainSize)
 	c.Bool(3, &t.KeepUnfinished)
 	row.Int(c, 4, &t.Keys)
 	row.Int(c, 5, &t.TombstoneAge)
+	c.Bool(6, &t.AppendOnly)
 }
 
-// QueueConfigFields is the stored form of a queue's configuration in format 3.
+// QueueConfigFields is the stored form of a queue's configuration from format 3 on.
 func QueueConfigFields(q *record.QueueConfig, c *row.Codec) {
 	row.Int(c, 1, &q.Lease)
 	row.Int(c, 2, &q.MaxAttempts)
@@ -25,4 +26,8 @@ func QueueConfigFields(q *record.QueueConfig, c *row.Codec) {
 	row.Int(c, 7, &q.MaxBackoff)
 	row.Int(c, 8, &q.MaxBlocked)
 	row.Int(c, 9, &q.DeadAge)
+	row.Int(c, 10, &q.RateLimit)
+	row.Int(c, 11, &q.RatePeriod)
+	c.String(12, &q.Cron)
+	c.String(13, &q.CronZone)
 }

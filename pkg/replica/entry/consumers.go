@@ -43,6 +43,8 @@ type Progress struct {
 	Open          []Open // only in format 2; sorted by offset, at most MaxOpen
 	// From this offset of the dead letters on, the queue has forgotten no dead job. Format 2 lacks it.
 	FirstLetter record.Offset
+	// LastTick is the time of the newest periodic job, or at which Cron was set. It needs format 4.
+	LastTick record.Millis
 }
 
 // FirstOpen returns the offset of the first unfinished record.

@@ -38,6 +38,7 @@ func markFields(m *record.Mark, c *row.Codec) {
 	c.String(13, &m.Reason)
 	c.Bool(14, &m.Expired)
 	row.Int(c, 15, &m.End)
+	row.Int(c, 16, &m.LastTick)
 }
 
 func isSameQueue(m, previous *record.Mark) bool {
@@ -108,6 +109,8 @@ func (p *Progress) RowFields(c *row.Codec) {
 	row.Int(c, 7, &p.Skipped)
 	row.Int(c, 8, &p.FirstLetter)
 	row.Int(c, 9, &p.Clean)
+	// The numbers from 10 to 29 belong to the messages that embed this one.
+	row.Int(c, 30, &p.LastTick)
 }
 
 func (c *ConsumerChange) fields(codec *row.Codec) {

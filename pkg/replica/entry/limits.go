@@ -18,9 +18,12 @@ const (
 
 // The formats of entries and checkpoints.
 const (
-	FormatLog    = 1 // one unnamed log
-	FormatTopics = 2 // topics, cursors and queues, in 1.8 MB of state
-	FormatTables = 3 // state in tables, with limits that are counts
+	FormatLog      = 1 // one unnamed log
+	FormatTopics   = 2 // topics, cursors and queues, in 1.8 MB of state
+	FormatTables   = 3 // state in tables, with limits that are counts
+	FormatExtended = 4 // the layouts of format 3, with the fields of extension.go and further rules
+
+	NewestFormat = FormatExtended
 )
 
 // Limits bound the replicated state.
@@ -80,7 +83,7 @@ func decodeFormat(body []byte) (Control, error) {
 	c := Control{Format: int(f.U8()), Limits: new(Limits)}
 	err := row.Read(f.Rest, c.Limits, (*Limits).Fields)
 	switch {
-	case c.Format > FormatTables:
+	case c.Format > NewestFormat:
 		// This comes first: the limits of a newer format may not parse, and must not be reported as corruption.
 		return Control{}, &unknownKindError{fmt.Sprintf("switch to format %d", c.Format)}
 	case c.Format < FormatTables || err != nil:

@@ -121,6 +121,8 @@ type Binding struct {
 	Lowest record.Offset // in the source. SkipGap: if it is not 0, a fill brings the pinned records below it
 	Floor  Boundary      // for that fill, as Keep.From; the target's leader sets it
 	Keys   SourceKeys
+
+	AppendOnlyFrom record.Offset // in the source, if Config is append-only
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.

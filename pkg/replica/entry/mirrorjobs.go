@@ -101,6 +101,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 10, &b.Keys.Clean)
 	row.Int(c, 11, &b.Keys.Horizon)
 	row.Int(c, 12, &b.Keys.Through)
+	row.Int(c, 13, &b.AppendOnlyFrom)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -13,7 +13,8 @@ import (
 //	parts  creator u64 | part...
 //	part   flags u8 | name length u8 | topic name | count u32
 //	       | request id 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
-//	       | due time i64, if flags&32 | length u8 and the message of conditionFields, if flags&64 | records length u32 | records
+//	       | due time i64, if flags&32 | length u8 and the message of conditionFields, if flags&64
+//	       | from format 4 on: length u8 and the message of partExtras.fields, if flags&128 | records length u32 | records
 //
 // flags&4 joins a part to the one before it. A part with flags&8 was refused by the leader, and has
 // neither a name nor records.
@@ -25,10 +26,11 @@ const (
 	partDone
 	partScheduled
 	partIf
-	partFlags = 1<<iota - 1
+	partHasExtras
 
 	partFixedBytes    = 1 + 1 + 4 + 4
 	maxConditionBytes = 1 + 2*2 + 6*11
+	maxExtrasBytes    = 1 + 2*2 + 11
 )
 
 func conditionFields(k *record.KeyCondition, c *row.Codec) {
@@ -40,6 +42,57 @@ func conditionFields(k *record.KeyCondition, c *row.Codec) {
 	row.Int(c, 6, &k.Found.Offset)
 	row.Int(c, 7, &k.Found.Position)
 	row.Int(c, 8, &k.TopicID)
+}
+
+// partExtras has what format 4 adds to a part. The flags are used up, so later additions go here too.
+type partExtras struct {
+	hasWriter, isExempt bool
+	span                uint64 // of its done
+}
+
+func extrasOf(p *record.Part) partExtras {
+	if p.Refused {
+		// The cluster's format may be the very reason for the refusal.
+		return partExtras{}
+	}
+	x := partExtras{hasWriter: p.HasWriter, isExempt: p.IsExempt}
+	if p.Done != nil {
+		x.span = p.Done.Span
+	}
+	return x
+}
+
+func (x *partExtras) fields(c *row.Codec) {
+	c.Bool(1, &x.hasWriter)
+	c.Bool(2, &x.isExempt)
+	row.Int(c, 3, &x.span)
+}
+
+func (x *partExtras) append(dst []byte) []byte {
+	at := len(dst)
+	c := row.Writer(append(dst, 0))
+	x.fields(&c)
+	dst = c.Bytes()
+	dst[at] = byte(len(dst) - at - 1)
+	return dst
+}
+
+// extras reads what partExtras.append wrote into p.
+func (f *Fields) extras(p *record.Part) error {
+	var x partExtras
+	c := row.Reader(f.Take(int(f.U8())))
+	x.fields(&c)
+	if !f.Short && c.Close() != nil {
+		// The field may be a condition of a newer version. Ignoring it would append records that other nodes refuse.
+		return &unknownKindError{"part with further fields"}
+	}
+	p.HasWriter = x.hasWriter
+	p.IsExempt = x.isExempt
+	if p.Done != nil {
+		p.Done.Span = x.span
+	}
+	f.Short = f.Short || x == partExtras{} || x != extrasOf(p)
+	return nil
 }
 
 // partsSize returns an upper bound on the bytes that the parts take after the header of their batch.
@@ -55,6 +108,9 @@ func partsSize(parts []record.Part) int {
 		}
 		if parts[i].If != nil {
 			size += maxConditionBytes
+		}
+		if extrasOf(&parts[i]) != (partExtras{}) {
+			size += maxExtrasBytes
 		}
 	}
 	return size
@@ -83,8 +139,11 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 			p.If = nil
 		}
 		hasID := p.Key != record.Key{}
+		extras := extrasOf(&p)
+		hasExtras := extras != partExtras{}
 		dst = append(dst, flagIf(hasID, partRequestID)|flagIf(p.Conditional, partConditional)|flagIf(p.Joined, partJoined)|
-			flagIf(p.Refused, partRefused)|flagIf(p.Done != nil, partDone)|flagIf(p.Due != 0, partScheduled)|flagIf(p.If != nil, partIf))
+			flagIf(p.Refused, partRefused)|flagIf(p.Done != nil, partDone)|flagIf(p.Due != 0, partScheduled)|flagIf(p.If != nil, partIf)|
+			flagIf(hasExtras, partHasExtras))
 		dst = le.AppendUint32(AppendName(dst, p.Topic), p.Count)
 		if hasID {
 			dst = append(dst, p.Key[:]...)
@@ -104,6 +163,9 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 			conditionFields(p.If, &c)
 			dst = c.Bytes()
 			dst[at] = byte(len(dst) - at - 1)
+		}
+		if hasExtras {
+			dst = extras.append(dst)
 		}
 		size := len(p.Records)
 		if i == len(h.Parts)-1 {
@@ -168,10 +230,6 @@ func (h *Batch) decodeParts(body []byte) error {
 	h.Creator = f.U64()
 	for len(f.Rest) > 0 && !f.Short && len(h.Parts) < record.MaxParts {
 		flags := f.U8()
-		if flags&^partFlags != 0 {
-			// The flag may be a condition of a newer version. Ignoring it would append records that other nodes refuse.
-			return &unknownKindError{fmt.Sprintf("part with flags %#x", flags)}
-		}
 		p := record.Part{
 			Topic: f.Name(), Count: f.U32(),
 			Conditional: flags&partConditional != 0, Joined: flags&partJoined != 0, Refused: flags&partRefused != 0,
@@ -193,6 +251,11 @@ func (h *Batch) decodeParts(body []byte) error {
 			p.If = new(record.KeyCondition)
 			conditionFields(p.If, &c)
 			f.Short = f.Short || c.Close() != nil
+		}
+		if flags&partHasExtras != 0 {
+			if err := f.extras(&p); err != nil {
+				return err
+			}
 		}
 		size := f.U32()
 		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)))

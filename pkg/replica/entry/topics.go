@@ -45,6 +45,9 @@ type TopicChange struct {
 	Floor   record.Position    // Trim: the leader has looked the offset up, since the state machine reads no index
 	Creator uint64             // Create: as in Batch
 	Time    int64              // the leader's clock, unix ns
+
+	// AppendOnlyFrom is for an import's Create of an append-only topic: the offset that the original reported.
+	AppendOnlyFrom record.Offset
 }
 
 func (c *TopicChange) String() string {
@@ -97,6 +100,7 @@ func (c *TopicChange) fields(codec *row.Codec) {
 	row.Int(codec, 7, &c.First)
 	row.Int(codec, 8, &c.Creator)
 	row.Int(codec, 9, &c.Time)
+	row.Int(codec, 10, &c.AppendOnlyFrom)
 }
 
 // NeedsTables reports whether only format 3 can store c.

@@ -14,7 +14,7 @@ import (
 // ReadCluster returns the Cluster of the machine that Read would return, without loading its tables.
 func ReadCluster(r io.Reader) (string, error) {
 	state := bufio.NewReader(r)
-	if format, err := state.Peek(1); err != nil || format[0] != entry.FormatTables {
+	if format, err := state.Peek(1); err != nil || format[0] < entry.FormatTables || format[0] > entry.NewestFormat {
 		m, err := Read(state)
 		if err != nil {
 			return "", err

@@ -207,6 +207,9 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	if c.Queue {
 		c.Term = m.term
 	}
+	if c.LastTick == 0 { // a restored queue continues its schedule
+		c.restartTicks(change.Time)
+	}
 	c = s.insertConsumer(c)
 	if c.Queue && s.Format >= entry.FormatTables {
 		c.Run = entry.Run{ID: c.Epoch, First: c.Progress.FirstOpen()}
@@ -228,6 +231,9 @@ func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	if next.Lease < c.Lease {
 		// Leases from format 2 have no rows, so nothing else tells a later leader that they last longer.
 		next.LeasedUntil = max(c.LeasedUntil, change.Time+int64(c.Lease))
+	}
+	if next.Cron != c.Cron || next.CronZone != c.CronZone {
+		next.restartTicks(change.Time)
 	}
 	*c = next
 	return Accepted

@@ -60,10 +60,12 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 	}
 	c := m.topics.consumers.Get(mark.Consumer)
 	switch v := c.Judge(mark, t.Next); {
-	case v == Stale && mark.Action == record.Done, v == Accepted && m.topics.usesErased(t, mark):
+	case v == Stale && mark.Action == record.Done, v == Accepted && mark.Action != record.Tick && m.topics.usesErased(t, mark):
 		return AlreadyDone
 	case v != Accepted || c.Jobs == nil:
 		return v
+	case mark.Action == record.Tick:
+		return c.judgeTick(mark)
 	}
 	rules := m.rules(c, t)
 	return VerdictOf(c.Jobs.Judge(mark, &rules))
@@ -113,6 +115,8 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 		v := c.Judge(mark, rules.End)
 		switch {
 		case v != Accepted:
+		case mark.Action == record.Tick:
+			v = c.applyTick(mark)
 		case c.Queue && s.usesErased(t, mark):
 			// The leader has read the record before its erasure, and would deliver it afterwards.
 			v = Stale

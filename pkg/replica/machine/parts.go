@@ -194,6 +194,11 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 		out[i] = PartOutcome{Offset: next}
 	}
+	if done := group[0].Done; done != nil && done.Span > 0 && done.IsPartlyDone(s.consumers.Get(done.Consumer).Next) {
+		// Another instance has appended the outputs of the batch's first records, and this group would repeat them. After
+		// AlreadyDone, the client would skip the rest. A conflict comes first, since clients already handle it.
+		refuse(Moved, 0, 0)
+	}
 }
 
 // FindDuplicates returns an outcome for each part of the group b.Parts[from:to]: that of FindKey, if the machine knows the

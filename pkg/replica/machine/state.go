@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/table"
 )
 
-// A checkpoint's state begins with its format, in one byte. The files legacy*.go have formats 1 and 2. In format 3, a
+// A checkpoint's state begins with its format, in one byte. The files legacy*.go have formats 1 and 2. From format 3 on, a
 // stream of package table follows, with these sections and then those of tables.go:
 const (
 	sectionHead    = 1 // one row: fingerprint u64 | head (head.go)
@@ -96,16 +96,16 @@ func Read(r io.Reader) (*Machine, error) {
 	switch format[0] {
 	case entry.FormatLog, entry.FormatTopics:
 		return readLegacy(r, format[0] == entry.FormatTopics)
-	case entry.FormatTables:
-		return readTables(r)
+	case entry.FormatTables, entry.FormatExtended:
+		return readTables(r, int(format[0]))
 	}
 	return nil, fmt.Errorf("%w: version %d", ErrMalformed, format[0])
 }
 
-func readTables(r io.Reader) (*Machine, error) {
+func readTables(r io.Reader, format int) (*Machine, error) {
 	m := New()
 	m.topics = newTopics()
-	m.topics.Format = entry.FormatTables
+	m.topics.Format = format
 	var fingerprint uint64
 	var last uint8
 	sections := m.sections()

@@ -78,6 +78,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Message(c, 12, &t.Pins, (*Pins).fields)
 		c.Bool(13, &t.IsFull)
 		row.Message(c, 14, &t.Keys, (*Keys).fields)
+		row.Int(c, 15, &t.AppendOnlyFrom)
 	},
 }
 

@@ -36,6 +36,8 @@ type Topic struct {
 	Pins          Pins
 	Keys          Keys
 	IsFull        bool // unfinished jobs fill its retain_size
+	// AppendOnlyFrom is the offset from which the records of an append-only topic name their true writer.
+	AppendOnlyFrom record.Offset
 }
 
 // HasRecords reports whether the topic keeps any record above its floor.

@@ -56,6 +56,9 @@ const (
 	KeyConflict    // the condition on its key does not hold
 	LookupOutdated // the leader's lookup has failed, or has missed records
 	CompactsJobs   // a queue would use a topic that keeps only the newest record of each key
+
+	AppendOnly  // the change or the part could delete records of an append-only topic
+	LacksWriter // the leader has prepared the part before its topic became append-only
 )
 
 var verdictNames = [...]string{
@@ -71,6 +74,7 @@ var verdictNames = [...]string{
 	OtherRecords: "request id of other records", KeyTaken: "key taken", TooManyJobs: "too many jobs",
 	TooManyErasures: "too many erasures", TopicFull: "full",
 	NoKeys: "has no keys", KeyConflict: "key conflict", LookupOutdated: "lookup outdated", CompactsJobs: "compaction would delete jobs",
+	AppendOnly: "append-only", LacksWriter: "lacks its writer",
 }
 
 // String returns the name that inspect commands show.

@@ -646,7 +646,16 @@ type QueueSettings struct {
 	// 0 means 250,000.
 	MaxBlocked *uint32 `protobuf:"varint,8,opt,name=max_blocked,json=maxBlocked,proto3,oneof" json:"max_blocked,omitempty"`
 	// How long a dead job can be listed and redriven in place, at most 366 days. 0 means 30 days.
-	DeadAgeMs     *uint64 `protobuf:"varint,9,opt,name=dead_age_ms,json=deadAgeMs,proto3,oneof" json:"dead_age_ms,omitempty"`
+	DeadAgeMs *uint64 `protobuf:"varint,9,opt,name=dead_age_ms,json=deadAgeMs,proto3,oneof" json:"dead_age_ms,omitempty"`
+	// How many leases may begin in each rate_period_ms, at most 1,000,000,000. 0, the default, is no limit.
+	RateLimit *uint32 `protobuf:"varint,10,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
+	// At most 366 days. 0 means 1 second.
+	RatePeriodMs *uint64 `protobuf:"varint,11,opt,name=rate_period_ms,json=ratePeriodMs,proto3,oneof" json:"rate_period_ms,omitempty"`
+	// The leader appends a job for this queue at these times: five fields, like "30 2 * * *", or
+	// "@every 10s". Empty: never. Setting this or cron_zone also needs the permission `produce`.
+	Cron *string `protobuf:"bytes,12,opt,name=cron,proto3,oneof" json:"cron,omitempty"`
+	// The time zone of cron, like "Europe/Berlin". Empty means UTC.
+	CronZone      *string `protobuf:"bytes,13,opt,name=cron_zone,json=cronZone,proto3,oneof" json:"cron_zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -744,6 +753,34 @@ func (x *QueueSettings) GetDeadAgeMs() uint64 {
 	return 0
 }
 
+func (x *QueueSettings) GetRateLimit() uint32 {
+	if x != nil && x.RateLimit != nil {
+		return *x.RateLimit
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetRatePeriodMs() uint64 {
+	if x != nil && x.RatePeriodMs != nil {
+		return *x.RatePeriodMs
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetCron() string {
+	if x != nil && x.Cron != nil {
+		return *x.Cron
+	}
+	return ""
+}
+
+func (x *QueueSettings) GetCronZone() string {
+	if x != nil && x.CronZone != nil {
+		return *x.CronZone
+	}
+	return ""
+}
+
 type Queue struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Topic    string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -768,8 +805,10 @@ type Queue struct {
 	// From this offset of <topic>.dead on, a letter of this queue belongs to a dead job, unless that
 	// was redriven or cancelled. The queue may have forgotten the jobs of earlier letters.
 	FirstTrackedLetter *uint64 `protobuf:"varint,12,opt,name=first_tracked_letter,json=firstTrackedLetter,proto3,oneof" json:"first_tracked_letter,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// With cron: when the next periodic job is due, in Unix nanoseconds.
+	NextTick      int64 `protobuf:"varint,13,opt,name=next_tick,json=nextTick,proto3" json:"next_tick,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -882,6 +921,13 @@ func (x *Queue) GetJobs() *JobCounts {
 func (x *Queue) GetFirstTrackedLetter() uint64 {
 	if x != nil && x.FirstTrackedLetter != nil {
 		return *x.FirstTrackedLetter
+	}
+	return 0
+}
+
+func (x *Queue) GetNextTick() int64 {
+	if x != nil {
+		return x.NextTick
 	}
 	return 0
 }
@@ -1613,7 +1659,7 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\bcontains\x18\x06 \x01(\tR\bcontains\"S\n" +
 	"\x13ListCursorsResponse\x12(\n" +
 	"\acursors\x18\x01 \x03(\v2\x0e.log.v1.CursorR\acursors\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xdb\x03\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x9e\x05\n" +
 	"\rQueueSettings\x12\x1e\n" +
 	"\blease_ms\x18\x01 \x01(\rH\x00R\aleaseMs\x88\x01\x01\x12&\n" +
 	"\fmax_attempts\x18\x02 \x01(\rH\x01R\vmaxAttempts\x88\x01\x01\x12'\n" +
@@ -1625,7 +1671,14 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x0emax_backoff_ms\x18\a \x01(\x04H\x06R\fmaxBackoffMs\x88\x01\x01\x12$\n" +
 	"\vmax_blocked\x18\b \x01(\rH\aR\n" +
 	"maxBlocked\x88\x01\x01\x12#\n" +
-	"\vdead_age_ms\x18\t \x01(\x04H\bR\tdeadAgeMs\x88\x01\x01B\v\n" +
+	"\vdead_age_ms\x18\t \x01(\x04H\bR\tdeadAgeMs\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"rate_limit\x18\n" +
+	" \x01(\rH\tR\trateLimit\x88\x01\x01\x12)\n" +
+	"\x0erate_period_ms\x18\v \x01(\x04H\n" +
+	"R\fratePeriodMs\x88\x01\x01\x12\x17\n" +
+	"\x04cron\x18\f \x01(\tH\vR\x04cron\x88\x01\x01\x12 \n" +
+	"\tcron_zone\x18\r \x01(\tH\fR\bcronZone\x88\x01\x01B\v\n" +
 	"\t_lease_msB\x0f\n" +
 	"\r_max_attemptsB\x10\n" +
 	"\x0e_max_in_flightB\t\n" +
@@ -1634,7 +1687,12 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\v_backoff_msB\x11\n" +
 	"\x0f_max_backoff_msB\x0e\n" +
 	"\f_max_blockedB\x0e\n" +
-	"\f_dead_age_ms\"\x88\x03\n" +
+	"\f_dead_age_msB\r\n" +
+	"\v_rate_limitB\x11\n" +
+	"\x0f_rate_period_msB\a\n" +
+	"\x05_cronB\f\n" +
+	"\n" +
+	"_cron_zone\"\xa5\x03\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1649,7 +1707,8 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\askipped\x18\n" +
 	" \x01(\x04R\askipped\x12%\n" +
 	"\x04jobs\x18\v \x01(\v2\x11.log.v1.JobCountsR\x04jobs\x125\n" +
-	"\x14first_tracked_letter\x18\f \x01(\x04H\x00R\x12firstTrackedLetter\x88\x01\x01B\x17\n" +
+	"\x14first_tracked_letter\x18\f \x01(\x04H\x00R\x12firstTrackedLetter\x88\x01\x01\x12\x1b\n" +
+	"\tnext_tick\x18\r \x01(\x03R\bnextTickB\x17\n" +
 	"\x15_first_tracked_letter\"\x9f\x01\n" +
 	"\tJobCounts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x1c\n" +

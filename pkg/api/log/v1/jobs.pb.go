@@ -199,6 +199,403 @@ func (*ScheduleRequest_At) isScheduleRequest_Due() {}
 
 func (*ScheduleRequest_DelayMs) isScheduleRequest_Due() {}
 
+// AddJobsRequest has the size limit of a ScheduleRequest.
+type AddJobsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 64.
+	Jobs []*NewJob `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// As in ProduceBatchRequest. If a job has a request id, the call can have neither this nor the
+	// metadata `logd-request-id`.
+	Done          string `protobuf:"bytes,2,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddJobsRequest) Reset() {
+	*x = AddJobsRequest{}
+	mi := &file_log_v1_jobs_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddJobsRequest) ProtoMessage() {}
+
+func (x *AddJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddJobsRequest.ProtoReflect.Descriptor instead.
+func (*AddJobsRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AddJobsRequest) GetJobs() []*NewJob {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *AddJobsRequest) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
+}
+
+type NewJob struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	// What must hold for the record's key. Such a job must be due within the topic's retention
+	// period, since its key expires then.
+	Condition *KeyCondition `protobuf:"bytes,3,opt,name=condition,proto3" json:"condition,omitempty"`
+	// Optional, at most 512 bytes. It makes a retry of this job idempotent.
+	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Types that are valid to be assigned to Due:
+	//
+	//	*NewJob_At
+	//	*NewJob_DelayMs
+	//	*NewJob_Priority
+	Due isNewJob_Due `protobuf_oneof:"due"`
+	// As in TopicRecords.
+	ExpectedOffset *uint64 `protobuf:"varint,8,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
+	// Append a tombstone for the record's key, in place of a job.
+	Delete        bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewJob) Reset() {
+	*x = NewJob{}
+	mi := &file_log_v1_jobs_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewJob) ProtoMessage() {}
+
+func (x *NewJob) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewJob.ProtoReflect.Descriptor instead.
+func (*NewJob) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NewJob) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *NewJob) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *NewJob) GetCondition() *KeyCondition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
+func (x *NewJob) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *NewJob) GetDue() isNewJob_Due {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *NewJob) GetAt() int64 {
+	if x != nil {
+		if x, ok := x.Due.(*NewJob_At); ok {
+			return x.At
+		}
+	}
+	return 0
+}
+
+func (x *NewJob) GetDelayMs() uint64 {
+	if x != nil {
+		if x, ok := x.Due.(*NewJob_DelayMs); ok {
+			return x.DelayMs
+		}
+	}
+	return 0
+}
+
+func (x *NewJob) GetPriority() uint32 {
+	if x != nil {
+		if x, ok := x.Due.(*NewJob_Priority); ok {
+			return x.Priority
+		}
+	}
+	return 0
+}
+
+func (x *NewJob) GetExpectedOffset() uint64 {
+	if x != nil && x.ExpectedOffset != nil {
+		return *x.ExpectedOffset
+	}
+	return 0
+}
+
+func (x *NewJob) GetDelete() bool {
+	if x != nil {
+		return x.Delete
+	}
+	return false
+}
+
+type isNewJob_Due interface {
+	isNewJob_Due()
+}
+
+type NewJob_At struct {
+	// These two are as in ScheduleRequest.
+	At int64 `protobuf:"varint,5,opt,name=at,proto3,oneof"`
+}
+
+type NewJob_DelayMs struct {
+	DelayMs uint64 `protobuf:"varint,6,opt,name=delay_ms,json=delayMs,proto3,oneof"`
+}
+
+type NewJob_Priority struct {
+	// From 1, the most urgent, to 9. The job runs before all jobs without a priority.
+	Priority uint32 `protobuf:"varint,7,opt,name=priority,proto3,oneof"`
+}
+
+func (*NewJob_At) isNewJob_Due() {}
+
+func (*NewJob_DelayMs) isNewJob_Due() {}
+
+func (*NewJob_Priority) isNewJob_Due() {}
+
+type AddJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each job.
+	Results       []*AddJobResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddJobsResponse) Reset() {
+	*x = AddJobsResponse{}
+	mi := &file_log_v1_jobs_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddJobsResponse) ProtoMessage() {}
+
+func (x *AddJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddJobsResponse.ProtoReflect.Descriptor instead.
+func (*AddJobsResponse) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AddJobsResponse) GetResults() []*AddJobResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type AddJobResult struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Offset uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// As in ProduceResponse.
+	Duplicate bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// Only if jobs have request ids; otherwise the whole call fails. The job was not appended,
+	// unless the reason is OUTCOME_UNKNOWN.
+	Error *JobError `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// As in AppendKeysResponse.
+	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddJobResult) Reset() {
+	*x = AddJobResult{}
+	mi := &file_log_v1_jobs_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddJobResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddJobResult) ProtoMessage() {}
+
+func (x *AddJobResult) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddJobResult.ProtoReflect.Descriptor instead.
+func (*AddJobResult) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AddJobResult) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *AddJobResult) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
+func (x *AddJobResult) GetError() *JobError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *AddJobResult) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+// JobError is the status that a call with this job alone would have got.
+type JobError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The gRPC code.
+	Code    uint32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// These two are those of the status's ErrorInfo, if it has one.
+	Reason        string            `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Metadata      map[string]string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobError) Reset() {
+	*x = JobError{}
+	mi := &file_log_v1_jobs_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobError) ProtoMessage() {}
+
+func (x *JobError) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobError.ProtoReflect.Descriptor instead.
+func (*JobError) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *JobError) GetCode() uint32 {
+	if x != nil {
+		return x.Code
+	}
+	return 0
+}
+
+func (x *JobError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *JobError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *JobError) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
 type RetryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -217,7 +614,7 @@ type RetryRequest struct {
 
 func (x *RetryRequest) Reset() {
 	*x = RetryRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[1]
+	mi := &file_log_v1_jobs_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -229,7 +626,7 @@ func (x *RetryRequest) String() string {
 func (*RetryRequest) ProtoMessage() {}
 
 func (x *RetryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[1]
+	mi := &file_log_v1_jobs_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -242,7 +639,7 @@ func (x *RetryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryRequest.ProtoReflect.Descriptor instead.
 func (*RetryRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{1}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RetryRequest) GetTopic() string {
@@ -301,7 +698,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[2]
+	mi := &file_log_v1_jobs_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +710,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[2]
+	mi := &file_log_v1_jobs_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +723,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{2}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReleaseRequest) GetTopic() string {
@@ -371,14 +768,16 @@ type Job struct {
 	// For a dead job: the offset of its letter in <topic>.dead.
 	DeadLetter *uint64 `protobuf:"varint,7,opt,name=dead_letter,json=deadLetter,proto3,oneof" json:"dead_letter,omitempty"`
 	// Unset if retention has deleted it.
-	Record        *Record `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"`
+	Record *Record `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"`
+	// From 1 to 9, while the job waits for its first attempt; otherwise 0.
+	Priority      uint32 `protobuf:"varint,9,opt,name=priority,proto3" json:"priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_log_v1_jobs_proto_msgTypes[3]
+	mi := &file_log_v1_jobs_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +789,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[3]
+	mi := &file_log_v1_jobs_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +802,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{3}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Job) GetOffset() uint64 {
@@ -462,6 +861,13 @@ func (x *Job) GetRecord() *Record {
 	return nil
 }
 
+func (x *Job) GetPriority() uint32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
 type GetJobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -473,7 +879,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[4]
+	mi := &file_log_v1_jobs_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +891,7 @@ func (x *GetJobRequest) String() string {
 func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[4]
+	mi := &file_log_v1_jobs_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +904,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{4}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetJobRequest) GetTopic() string {
@@ -538,7 +944,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[5]
+	mi := &file_log_v1_jobs_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +956,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[5]
+	mi := &file_log_v1_jobs_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +969,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{5}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListJobsRequest) GetTopic() string {
@@ -612,7 +1018,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_log_v1_jobs_proto_msgTypes[6]
+	mi := &file_log_v1_jobs_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +1030,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[6]
+	mi := &file_log_v1_jobs_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +1043,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{6}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -654,6 +1060,264 @@ func (x *ListJobsResponse) GetMore() bool {
 	return false
 }
 
+type FindJobsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// These five are as in ListJobsRequest.
+	Topic         string   `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Queue         string   `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	State         JobState `protobuf:"varint,3,opt,name=state,proto3,enum=log.v1.JobState" json:"state,omitempty"`
+	Offset        uint64   `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	Limit         uint32   `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Key           []byte   `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindJobsRequest) Reset() {
+	*x = FindJobsRequest{}
+	mi := &file_log_v1_jobs_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindJobsRequest) ProtoMessage() {}
+
+func (x *FindJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindJobsRequest.ProtoReflect.Descriptor instead.
+func (*FindJobsRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *FindJobsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *FindJobsRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *FindJobsRequest) GetState() JobState {
+	if x != nil {
+		return x.State
+	}
+	return JobState_JOB_STATE_UNSPECIFIED
+}
+
+func (x *FindJobsRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *FindJobsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *FindJobsRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+type FindJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Jobs  []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// Further jobs may follow. The page can be empty even so.
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// With more: the offset for the next page.
+	Next          uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindJobsResponse) Reset() {
+	*x = FindJobsResponse{}
+	mi := &file_log_v1_jobs_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindJobsResponse) ProtoMessage() {}
+
+func (x *FindJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindJobsResponse.ProtoReflect.Descriptor instead.
+func (*FindJobsResponse) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *FindJobsResponse) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *FindJobsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *FindJobsResponse) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+type MoveJobsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// 1 to 500 jobs.
+	Offsets []uint64 `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// At most 366 days ahead, and before retention deletes a job's record. A past time means now.
+	//
+	// Types that are valid to be assigned to Due:
+	//
+	//	*MoveJobsRequest_At
+	//	*MoveJobsRequest_DelayMs
+	Due           isMoveJobsRequest_Due `protobuf_oneof:"due"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveJobsRequest) Reset() {
+	*x = MoveJobsRequest{}
+	mi := &file_log_v1_jobs_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveJobsRequest) ProtoMessage() {}
+
+func (x *MoveJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_jobs_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveJobsRequest.ProtoReflect.Descriptor instead.
+func (*MoveJobsRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *MoveJobsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *MoveJobsRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *MoveJobsRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *MoveJobsRequest) GetDue() isMoveJobsRequest_Due {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *MoveJobsRequest) GetAt() int64 {
+	if x != nil {
+		if x, ok := x.Due.(*MoveJobsRequest_At); ok {
+			return x.At
+		}
+	}
+	return 0
+}
+
+func (x *MoveJobsRequest) GetDelayMs() uint64 {
+	if x != nil {
+		if x, ok := x.Due.(*MoveJobsRequest_DelayMs); ok {
+			return x.DelayMs
+		}
+	}
+	return 0
+}
+
+type isMoveJobsRequest_Due interface {
+	isMoveJobsRequest_Due()
+}
+
+type MoveJobsRequest_At struct {
+	// Unix nanoseconds.
+	At int64 `protobuf:"varint,4,opt,name=at,proto3,oneof"`
+}
+
+type MoveJobsRequest_DelayMs struct {
+	// From now on, by the leader's clock.
+	DelayMs uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3,oneof"`
+}
+
+func (*MoveJobsRequest_At) isMoveJobsRequest_Due() {}
+
+func (*MoveJobsRequest_DelayMs) isMoveJobsRequest_Due() {}
+
 type CancelJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -666,7 +1330,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[7]
+	mi := &file_log_v1_jobs_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +1342,7 @@ func (x *CancelJobsRequest) String() string {
 func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[7]
+	mi := &file_log_v1_jobs_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +1355,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{7}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CancelJobsRequest) GetTopic() string {
@@ -729,7 +1393,7 @@ type RedriveJobsRequest struct {
 
 func (x *RedriveJobsRequest) Reset() {
 	*x = RedriveJobsRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[8]
+	mi := &file_log_v1_jobs_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +1405,7 @@ func (x *RedriveJobsRequest) String() string {
 func (*RedriveJobsRequest) ProtoMessage() {}
 
 func (x *RedriveJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[8]
+	mi := &file_log_v1_jobs_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +1418,7 @@ func (x *RedriveJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveJobsRequest.ProtoReflect.Descriptor instead.
 func (*RedriveJobsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RedriveJobsRequest) GetTopic() string {
@@ -797,7 +1461,7 @@ type PurgeQueueRequest struct {
 
 func (x *PurgeQueueRequest) Reset() {
 	*x = PurgeQueueRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[9]
+	mi := &file_log_v1_jobs_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +1473,7 @@ func (x *PurgeQueueRequest) String() string {
 func (*PurgeQueueRequest) ProtoMessage() {}
 
 func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[9]
+	mi := &file_log_v1_jobs_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +1486,7 @@ func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueRequest.ProtoReflect.Descriptor instead.
 func (*PurgeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PurgeQueueRequest) GetTopic() string {
@@ -857,7 +1521,7 @@ type ChangeJobsResponse struct {
 
 func (x *ChangeJobsResponse) Reset() {
 	*x = ChangeJobsResponse{}
-	mi := &file_log_v1_jobs_proto_msgTypes[10]
+	mi := &file_log_v1_jobs_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +1533,7 @@ func (x *ChangeJobsResponse) String() string {
 func (*ChangeJobsResponse) ProtoMessage() {}
 
 func (x *ChangeJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[10]
+	mi := &file_log_v1_jobs_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +1546,7 @@ func (x *ChangeJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeJobsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChangeJobsResponse) GetCount() uint64 {
@@ -904,7 +1568,7 @@ type RewindQueueRequest struct {
 
 func (x *RewindQueueRequest) Reset() {
 	*x = RewindQueueRequest{}
-	mi := &file_log_v1_jobs_proto_msgTypes[11]
+	mi := &file_log_v1_jobs_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1580,7 @@ func (x *RewindQueueRequest) String() string {
 func (*RewindQueueRequest) ProtoMessage() {}
 
 func (x *RewindQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_jobs_proto_msgTypes[11]
+	mi := &file_log_v1_jobs_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1593,7 @@ func (x *RewindQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindQueueRequest.ProtoReflect.Descriptor instead.
 func (*RewindQueueRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_jobs_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_jobs_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RewindQueueRequest) GetTopic() string {
@@ -957,13 +1621,44 @@ var File_log_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_log_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x11log/v1/jobs.proto\x12\x06log.v1\x1a\x16log/v1/consumers.proto\x1a\x10log/v1/log.proto\x1a\x13log/v1/topics.proto\"\x87\x01\n" +
+	"\x11log/v1/jobs.proto\x12\x06log.v1\x1a\x16log/v1/consumers.proto\x1a\x11log/v1/keys.proto\x1a\x10log/v1/log.proto\x1a\x13log/v1/topics.proto\"\x87\x01\n" +
 	"\x0fScheduleRequest\x12*\n" +
 	"\x05parts\x18\x01 \x03(\v2\x14.log.v1.TopicRecordsR\x05parts\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\tR\x04done\x12\x10\n" +
 	"\x02at\x18\x03 \x01(\x03H\x00R\x02at\x12\x1b\n" +
 	"\bdelay_ms\x18\x04 \x01(\x04H\x00R\adelayMsB\x05\n" +
-	"\x03due\"\xc5\x01\n" +
+	"\x03due\"H\n" +
+	"\x0eAddJobsRequest\x12\"\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x0e.log.v1.NewJobR\x04jobs\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"\xc7\x02\n" +
+	"\x06NewJob\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12&\n" +
+	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x122\n" +
+	"\tcondition\x18\x03 \x01(\v2\x14.log.v1.KeyConditionR\tcondition\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x10\n" +
+	"\x02at\x18\x05 \x01(\x03H\x00R\x02at\x12\x1b\n" +
+	"\bdelay_ms\x18\x06 \x01(\x04H\x00R\adelayMs\x12\x1c\n" +
+	"\bpriority\x18\a \x01(\rH\x00R\bpriority\x12,\n" +
+	"\x0fexpected_offset\x18\b \x01(\x04H\x01R\x0eexpectedOffset\x88\x01\x01\x12\x16\n" +
+	"\x06delete\x18\t \x01(\bR\x06deleteB\x05\n" +
+	"\x03dueB\x12\n" +
+	"\x10_expected_offset\"A\n" +
+	"\x0fAddJobsResponse\x12.\n" +
+	"\aresults\x18\x01 \x03(\v2\x14.log.v1.AddJobResultR\aresults\"\x87\x01\n" +
+	"\fAddJobResult\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12&\n" +
+	"\x05error\x18\x03 \x01(\v2\x10.log.v1.JobErrorR\x05error\x12\x19\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\"\xc9\x01\n" +
+	"\bJobError\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12:\n" +
+	"\bmetadata\x18\x04 \x03(\v2\x1e.log.v1.JobError.MetadataEntryR\bmetadata\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x01\n" +
 	"\fRetryRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1a\n" +
@@ -976,7 +1671,7 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x19\n" +
-	"\bdelay_ms\x18\x04 \x01(\x04R\adelayMs\"\x99\x02\n" +
+	"\bdelay_ms\x18\x04 \x01(\x04R\adelayMs\"\xb5\x02\n" +
 	"\x03Job\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12&\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x10.log.v1.JobStateR\x05state\x12\x1a\n" +
@@ -987,7 +1682,8 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x04time\x18\x06 \x01(\x03R\x04time\x12$\n" +
 	"\vdead_letter\x18\a \x01(\x04H\x00R\n" +
 	"deadLetter\x88\x01\x01\x12&\n" +
-	"\x06record\x18\b \x01(\v2\x0e.log.v1.RecordR\x06recordB\x0e\n" +
+	"\x06record\x18\b \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x1a\n" +
+	"\bpriority\x18\t \x01(\rR\bpriorityB\x0e\n" +
 	"\f_dead_letter\"S\n" +
 	"\rGetJobRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -1001,7 +1697,25 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\"G\n" +
 	"\x10ListJobsResponse\x12\x1f\n" +
 	"\x04jobs\x18\x01 \x03(\v2\v.log.v1.JobR\x04jobs\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"Y\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xa5\x01\n" +
+	"\x0fFindJobsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12&\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x10.log.v1.JobStateR\x05state\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x10\n" +
+	"\x03key\x18\x06 \x01(\fR\x03key\"[\n" +
+	"\x10FindJobsResponse\x12\x1f\n" +
+	"\x04jobs\x18\x01 \x03(\v2\v.log.v1.JobR\x04jobs\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\"\x8d\x01\n" +
+	"\x0fMoveJobsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
+	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x10\n" +
+	"\x02at\x18\x04 \x01(\x03H\x00R\x02at\x12\x1b\n" +
+	"\bdelay_ms\x18\x05 \x01(\x04H\x00R\adelayMsB\x05\n" +
+	"\x03due\"Y\n" +
 	"\x11CancelJobsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
@@ -1031,13 +1745,16 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x10JOB_STATE_LEASED\x10\x04\x12\x15\n" +
 	"\x11JOB_STATE_BLOCKED\x10\x05\x12\x12\n" +
 	"\x0eJOB_STATE_DEAD\x10\x06\x12\x16\n" +
-	"\x12JOB_STATE_FINISHED\x10\a2\xf1\x04\n" +
+	"\x12JOB_STATE_FINISHED\x10\a2\xa7\x06\n" +
 	"\x04Jobs\x12C\n" +
-	"\bSchedule\x12\x17.log.v1.ScheduleRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x124\n" +
+	"\bSchedule\x12\x17.log.v1.ScheduleRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x128\n" +
+	"\x03Add\x12\x16.log.v1.AddJobsRequest\x1a\x17.log.v1.AddJobsResponse\"\x00\x124\n" +
 	"\x05Retry\x12\x14.log.v1.RetryRequest\x1a\x13.log.v1.AckResponse\"\x00\x128\n" +
 	"\aRelease\x12\x16.log.v1.ReleaseRequest\x1a\x13.log.v1.AckResponse\"\x00\x12+\n" +
 	"\x03Get\x12\x15.log.v1.GetJobRequest\x1a\v.log.v1.Job\"\x00\x12;\n" +
-	"\x04List\x12\x17.log.v1.ListJobsRequest\x1a\x18.log.v1.ListJobsResponse\"\x00\x12A\n" +
+	"\x04List\x12\x17.log.v1.ListJobsRequest\x1a\x18.log.v1.ListJobsResponse\"\x00\x12;\n" +
+	"\x04Find\x12\x17.log.v1.FindJobsRequest\x1a\x18.log.v1.FindJobsResponse\"\x00\x12=\n" +
+	"\x04Move\x12\x17.log.v1.MoveJobsRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x12A\n" +
 	"\x06Cancel\x12\x19.log.v1.CancelJobsRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x12C\n" +
 	"\aRedrive\x12\x1a.log.v1.RedriveJobsRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x12@\n" +
 	"\x05Purge\x12\x19.log.v1.PurgeQueueRequest\x1a\x1a.log.v1.ChangeJobsResponse\"\x00\x125\n" +
@@ -1058,60 +1775,84 @@ func file_log_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_log_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_log_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_log_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_log_v1_jobs_proto_goTypes = []any{
 	(JobState)(0),                // 0: log.v1.JobState
 	(*ScheduleRequest)(nil),      // 1: log.v1.ScheduleRequest
-	(*RetryRequest)(nil),         // 2: log.v1.RetryRequest
-	(*ReleaseRequest)(nil),       // 3: log.v1.ReleaseRequest
-	(*Job)(nil),                  // 4: log.v1.Job
-	(*GetJobRequest)(nil),        // 5: log.v1.GetJobRequest
-	(*ListJobsRequest)(nil),      // 6: log.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),     // 7: log.v1.ListJobsResponse
-	(*CancelJobsRequest)(nil),    // 8: log.v1.CancelJobsRequest
-	(*RedriveJobsRequest)(nil),   // 9: log.v1.RedriveJobsRequest
-	(*PurgeQueueRequest)(nil),    // 10: log.v1.PurgeQueueRequest
-	(*ChangeJobsResponse)(nil),   // 11: log.v1.ChangeJobsResponse
-	(*RewindQueueRequest)(nil),   // 12: log.v1.RewindQueueRequest
-	(*TopicRecords)(nil),         // 13: log.v1.TopicRecords
-	(*Record)(nil),               // 14: log.v1.Record
-	(*TopicOffsetsRequest)(nil),  // 15: log.v1.TopicOffsetsRequest
-	(*ProduceBatchResponse)(nil), // 16: log.v1.ProduceBatchResponse
-	(*AckResponse)(nil),          // 17: log.v1.AckResponse
-	(*Queue)(nil),                // 18: log.v1.Queue
-	(*TopicOffsetsResponse)(nil), // 19: log.v1.TopicOffsetsResponse
+	(*AddJobsRequest)(nil),       // 2: log.v1.AddJobsRequest
+	(*NewJob)(nil),               // 3: log.v1.NewJob
+	(*AddJobsResponse)(nil),      // 4: log.v1.AddJobsResponse
+	(*AddJobResult)(nil),         // 5: log.v1.AddJobResult
+	(*JobError)(nil),             // 6: log.v1.JobError
+	(*RetryRequest)(nil),         // 7: log.v1.RetryRequest
+	(*ReleaseRequest)(nil),       // 8: log.v1.ReleaseRequest
+	(*Job)(nil),                  // 9: log.v1.Job
+	(*GetJobRequest)(nil),        // 10: log.v1.GetJobRequest
+	(*ListJobsRequest)(nil),      // 11: log.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),     // 12: log.v1.ListJobsResponse
+	(*FindJobsRequest)(nil),      // 13: log.v1.FindJobsRequest
+	(*FindJobsResponse)(nil),     // 14: log.v1.FindJobsResponse
+	(*MoveJobsRequest)(nil),      // 15: log.v1.MoveJobsRequest
+	(*CancelJobsRequest)(nil),    // 16: log.v1.CancelJobsRequest
+	(*RedriveJobsRequest)(nil),   // 17: log.v1.RedriveJobsRequest
+	(*PurgeQueueRequest)(nil),    // 18: log.v1.PurgeQueueRequest
+	(*ChangeJobsResponse)(nil),   // 19: log.v1.ChangeJobsResponse
+	(*RewindQueueRequest)(nil),   // 20: log.v1.RewindQueueRequest
+	nil,                          // 21: log.v1.JobError.MetadataEntry
+	(*TopicRecords)(nil),         // 22: log.v1.TopicRecords
+	(*Record)(nil),               // 23: log.v1.Record
+	(*KeyCondition)(nil),         // 24: log.v1.KeyCondition
+	(*TopicOffsetsRequest)(nil),  // 25: log.v1.TopicOffsetsRequest
+	(*ProduceBatchResponse)(nil), // 26: log.v1.ProduceBatchResponse
+	(*AckResponse)(nil),          // 27: log.v1.AckResponse
+	(*Queue)(nil),                // 28: log.v1.Queue
+	(*TopicOffsetsResponse)(nil), // 29: log.v1.TopicOffsetsResponse
 }
 var file_log_v1_jobs_proto_depIdxs = []int32{
-	13, // 0: log.v1.ScheduleRequest.parts:type_name -> log.v1.TopicRecords
-	0,  // 1: log.v1.Job.state:type_name -> log.v1.JobState
-	14, // 2: log.v1.Job.record:type_name -> log.v1.Record
-	0,  // 3: log.v1.ListJobsRequest.state:type_name -> log.v1.JobState
-	4,  // 4: log.v1.ListJobsResponse.jobs:type_name -> log.v1.Job
-	1,  // 5: log.v1.Jobs.Schedule:input_type -> log.v1.ScheduleRequest
-	2,  // 6: log.v1.Jobs.Retry:input_type -> log.v1.RetryRequest
-	3,  // 7: log.v1.Jobs.Release:input_type -> log.v1.ReleaseRequest
-	5,  // 8: log.v1.Jobs.Get:input_type -> log.v1.GetJobRequest
-	6,  // 9: log.v1.Jobs.List:input_type -> log.v1.ListJobsRequest
-	8,  // 10: log.v1.Jobs.Cancel:input_type -> log.v1.CancelJobsRequest
-	9,  // 11: log.v1.Jobs.Redrive:input_type -> log.v1.RedriveJobsRequest
-	10, // 12: log.v1.Jobs.Purge:input_type -> log.v1.PurgeQueueRequest
-	12, // 13: log.v1.Jobs.Rewind:input_type -> log.v1.RewindQueueRequest
-	15, // 14: log.v1.Jobs.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	16, // 15: log.v1.Jobs.Schedule:output_type -> log.v1.ProduceBatchResponse
-	17, // 16: log.v1.Jobs.Retry:output_type -> log.v1.AckResponse
-	17, // 17: log.v1.Jobs.Release:output_type -> log.v1.AckResponse
-	4,  // 18: log.v1.Jobs.Get:output_type -> log.v1.Job
-	7,  // 19: log.v1.Jobs.List:output_type -> log.v1.ListJobsResponse
-	11, // 20: log.v1.Jobs.Cancel:output_type -> log.v1.ChangeJobsResponse
-	11, // 21: log.v1.Jobs.Redrive:output_type -> log.v1.ChangeJobsResponse
-	11, // 22: log.v1.Jobs.Purge:output_type -> log.v1.ChangeJobsResponse
-	18, // 23: log.v1.Jobs.Rewind:output_type -> log.v1.Queue
-	19, // 24: log.v1.Jobs.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	15, // [15:25] is the sub-list for method output_type
-	5,  // [5:15] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	22, // 0: log.v1.ScheduleRequest.parts:type_name -> log.v1.TopicRecords
+	3,  // 1: log.v1.AddJobsRequest.jobs:type_name -> log.v1.NewJob
+	23, // 2: log.v1.NewJob.record:type_name -> log.v1.Record
+	24, // 3: log.v1.NewJob.condition:type_name -> log.v1.KeyCondition
+	5,  // 4: log.v1.AddJobsResponse.results:type_name -> log.v1.AddJobResult
+	6,  // 5: log.v1.AddJobResult.error:type_name -> log.v1.JobError
+	21, // 6: log.v1.JobError.metadata:type_name -> log.v1.JobError.MetadataEntry
+	0,  // 7: log.v1.Job.state:type_name -> log.v1.JobState
+	23, // 8: log.v1.Job.record:type_name -> log.v1.Record
+	0,  // 9: log.v1.ListJobsRequest.state:type_name -> log.v1.JobState
+	9,  // 10: log.v1.ListJobsResponse.jobs:type_name -> log.v1.Job
+	0,  // 11: log.v1.FindJobsRequest.state:type_name -> log.v1.JobState
+	9,  // 12: log.v1.FindJobsResponse.jobs:type_name -> log.v1.Job
+	1,  // 13: log.v1.Jobs.Schedule:input_type -> log.v1.ScheduleRequest
+	2,  // 14: log.v1.Jobs.Add:input_type -> log.v1.AddJobsRequest
+	7,  // 15: log.v1.Jobs.Retry:input_type -> log.v1.RetryRequest
+	8,  // 16: log.v1.Jobs.Release:input_type -> log.v1.ReleaseRequest
+	10, // 17: log.v1.Jobs.Get:input_type -> log.v1.GetJobRequest
+	11, // 18: log.v1.Jobs.List:input_type -> log.v1.ListJobsRequest
+	13, // 19: log.v1.Jobs.Find:input_type -> log.v1.FindJobsRequest
+	15, // 20: log.v1.Jobs.Move:input_type -> log.v1.MoveJobsRequest
+	16, // 21: log.v1.Jobs.Cancel:input_type -> log.v1.CancelJobsRequest
+	17, // 22: log.v1.Jobs.Redrive:input_type -> log.v1.RedriveJobsRequest
+	18, // 23: log.v1.Jobs.Purge:input_type -> log.v1.PurgeQueueRequest
+	20, // 24: log.v1.Jobs.Rewind:input_type -> log.v1.RewindQueueRequest
+	25, // 25: log.v1.Jobs.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	26, // 26: log.v1.Jobs.Schedule:output_type -> log.v1.ProduceBatchResponse
+	4,  // 27: log.v1.Jobs.Add:output_type -> log.v1.AddJobsResponse
+	27, // 28: log.v1.Jobs.Retry:output_type -> log.v1.AckResponse
+	27, // 29: log.v1.Jobs.Release:output_type -> log.v1.AckResponse
+	9,  // 30: log.v1.Jobs.Get:output_type -> log.v1.Job
+	12, // 31: log.v1.Jobs.List:output_type -> log.v1.ListJobsResponse
+	14, // 32: log.v1.Jobs.Find:output_type -> log.v1.FindJobsResponse
+	19, // 33: log.v1.Jobs.Move:output_type -> log.v1.ChangeJobsResponse
+	19, // 34: log.v1.Jobs.Cancel:output_type -> log.v1.ChangeJobsResponse
+	19, // 35: log.v1.Jobs.Redrive:output_type -> log.v1.ChangeJobsResponse
+	19, // 36: log.v1.Jobs.Purge:output_type -> log.v1.ChangeJobsResponse
+	28, // 37: log.v1.Jobs.Rewind:output_type -> log.v1.Queue
+	29, // 38: log.v1.Jobs.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	26, // [26:39] is the sub-list for method output_type
+	13, // [13:26] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_jobs_proto_init() }
@@ -1120,23 +1861,33 @@ func file_log_v1_jobs_proto_init() {
 		return
 	}
 	file_log_v1_consumers_proto_init()
+	file_log_v1_keys_proto_init()
 	file_log_v1_log_proto_init()
 	file_log_v1_topics_proto_init()
 	file_log_v1_jobs_proto_msgTypes[0].OneofWrappers = []any{
 		(*ScheduleRequest_At)(nil),
 		(*ScheduleRequest_DelayMs)(nil),
 	}
-	file_log_v1_jobs_proto_msgTypes[1].OneofWrappers = []any{}
-	file_log_v1_jobs_proto_msgTypes[3].OneofWrappers = []any{}
-	file_log_v1_jobs_proto_msgTypes[9].OneofWrappers = []any{}
-	file_log_v1_jobs_proto_msgTypes[11].OneofWrappers = []any{}
+	file_log_v1_jobs_proto_msgTypes[2].OneofWrappers = []any{
+		(*NewJob_At)(nil),
+		(*NewJob_DelayMs)(nil),
+		(*NewJob_Priority)(nil),
+	}
+	file_log_v1_jobs_proto_msgTypes[6].OneofWrappers = []any{}
+	file_log_v1_jobs_proto_msgTypes[8].OneofWrappers = []any{}
+	file_log_v1_jobs_proto_msgTypes[14].OneofWrappers = []any{
+		(*MoveJobsRequest_At)(nil),
+		(*MoveJobsRequest_DelayMs)(nil),
+	}
+	file_log_v1_jobs_proto_msgTypes[17].OneofWrappers = []any{}
+	file_log_v1_jobs_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_jobs_proto_rawDesc), len(file_log_v1_jobs_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,10 +23,13 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Jobs_Schedule_FullMethodName   = "/log.v1.Jobs/Schedule"
+	Jobs_Add_FullMethodName        = "/log.v1.Jobs/Add"
 	Jobs_Retry_FullMethodName      = "/log.v1.Jobs/Retry"
 	Jobs_Release_FullMethodName    = "/log.v1.Jobs/Release"
 	Jobs_Get_FullMethodName        = "/log.v1.Jobs/Get"
 	Jobs_List_FullMethodName       = "/log.v1.Jobs/List"
+	Jobs_Find_FullMethodName       = "/log.v1.Jobs/Find"
+	Jobs_Move_FullMethodName       = "/log.v1.Jobs/Move"
 	Jobs_Cancel_FullMethodName     = "/log.v1.Jobs/Cancel"
 	Jobs_Redrive_FullMethodName    = "/log.v1.Jobs/Redrive"
 	Jobs_Purge_FullMethodName      = "/log.v1.Jobs/Purge"
@@ -38,8 +41,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
-// Cancel, Redrive, Purge and Rewind need the same permission as
+// Jobs serves the jobs of queues. Get, List and Find need the same permission as Topics.Receive.
+// Cancel, Move, Redrive, Purge and Rewind need the same permission as
 // Topics.DeleteQueue.
 // After a failover, Redrive, Purge and Rewind may end with OUTCOME_UNKNOWN.
 type JobsClient interface {
@@ -47,6 +50,10 @@ type JobsClient interface {
 	// readers see them at once. Each record counts 11 more bytes towards the size of the batch.
 	// A retry with the same request id keeps the first due time.
 	Schedule(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ProduceBatchResponse, error)
+	// Add appends jobs that each have their own request id, condition, and due time or priority.
+	// Without request ids it appends all of them or none. With any, each job succeeds or fails by
+	// itself, so a retry may have further jobs. It needs the permissions of Topics.ProduceBatch.
+	Add(ctx context.Context, in *AddJobsRequest, opts ...grpc.CallOption) (*AddJobsResponse, error)
 	// Retry ends leases as failed attempts. After its last attempt, a job is dead.
 	Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*AckResponse, error)
 	// Release ends leases without counting an attempt: at a shutdown, or to postpone a job.
@@ -55,6 +62,10 @@ type JobsClient interface {
 	Get(ctx context.Context, in *GetJobRequest, opts ...grpc.CallOption) (*Job, error)
 	// List returns unfinished and dead jobs, by offset.
 	List(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
+	// Find is List for the jobs of one key. A topic without keys gets KEYS_DISABLED.
+	Find(ctx context.Context, in *FindJobsRequest, opts ...grpc.CallOption) (*FindJobsResponse, error)
+	// Move gives a new due time to jobs that are scheduled, dead, or have had no attempt yet.
+	Move(ctx context.Context, in *MoveJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error)
 	// Cancel finishes jobs in any state. A worker that extends the lease of one gets STALE.
 	Cancel(ctx context.Context, in *CancelJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error)
 	// Redrive runs dead, scheduled or delayed jobs now. It appends nothing. A dead job gets all its
@@ -83,6 +94,16 @@ func (c *jobsClient) Schedule(ctx context.Context, in *ScheduleRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProduceBatchResponse)
 	err := c.cc.Invoke(ctx, Jobs_Schedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) Add(ctx context.Context, in *AddJobsRequest, opts ...grpc.CallOption) (*AddJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddJobsResponse)
+	err := c.cc.Invoke(ctx, Jobs_Add_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -123,6 +144,26 @@ func (c *jobsClient) List(ctx context.Context, in *ListJobsRequest, opts ...grpc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListJobsResponse)
 	err := c.cc.Invoke(ctx, Jobs_List_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) Find(ctx context.Context, in *FindJobsRequest, opts ...grpc.CallOption) (*FindJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindJobsResponse)
+	err := c.cc.Invoke(ctx, Jobs_Find_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) Move(ctx context.Context, in *MoveJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeJobsResponse)
+	err := c.cc.Invoke(ctx, Jobs_Move_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -183,8 +224,8 @@ func (c *jobsClient) GetOffsets(ctx context.Context, in *TopicOffsetsRequest, op
 // All implementations must embed UnimplementedJobsServer
 // for forward compatibility.
 //
-// Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
-// Cancel, Redrive, Purge and Rewind need the same permission as
+// Jobs serves the jobs of queues. Get, List and Find need the same permission as Topics.Receive.
+// Cancel, Move, Redrive, Purge and Rewind need the same permission as
 // Topics.DeleteQueue.
 // After a failover, Redrive, Purge and Rewind may end with OUTCOME_UNKNOWN.
 type JobsServer interface {
@@ -192,6 +233,10 @@ type JobsServer interface {
 	// readers see them at once. Each record counts 11 more bytes towards the size of the batch.
 	// A retry with the same request id keeps the first due time.
 	Schedule(context.Context, *ScheduleRequest) (*ProduceBatchResponse, error)
+	// Add appends jobs that each have their own request id, condition, and due time or priority.
+	// Without request ids it appends all of them or none. With any, each job succeeds or fails by
+	// itself, so a retry may have further jobs. It needs the permissions of Topics.ProduceBatch.
+	Add(context.Context, *AddJobsRequest) (*AddJobsResponse, error)
 	// Retry ends leases as failed attempts. After its last attempt, a job is dead.
 	Retry(context.Context, *RetryRequest) (*AckResponse, error)
 	// Release ends leases without counting an attempt: at a shutdown, or to postpone a job.
@@ -200,6 +245,10 @@ type JobsServer interface {
 	Get(context.Context, *GetJobRequest) (*Job, error)
 	// List returns unfinished and dead jobs, by offset.
 	List(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
+	// Find is List for the jobs of one key. A topic without keys gets KEYS_DISABLED.
+	Find(context.Context, *FindJobsRequest) (*FindJobsResponse, error)
+	// Move gives a new due time to jobs that are scheduled, dead, or have had no attempt yet.
+	Move(context.Context, *MoveJobsRequest) (*ChangeJobsResponse, error)
 	// Cancel finishes jobs in any state. A worker that extends the lease of one gets STALE.
 	Cancel(context.Context, *CancelJobsRequest) (*ChangeJobsResponse, error)
 	// Redrive runs dead, scheduled or delayed jobs now. It appends nothing. A dead job gets all its
@@ -227,6 +276,9 @@ type UnimplementedJobsServer struct{}
 func (UnimplementedJobsServer) Schedule(context.Context, *ScheduleRequest) (*ProduceBatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Schedule not implemented")
 }
+func (UnimplementedJobsServer) Add(context.Context, *AddJobsRequest) (*AddJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
+}
 func (UnimplementedJobsServer) Retry(context.Context, *RetryRequest) (*AckResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Retry not implemented")
 }
@@ -238,6 +290,12 @@ func (UnimplementedJobsServer) Get(context.Context, *GetJobRequest) (*Job, error
 }
 func (UnimplementedJobsServer) List(context.Context, *ListJobsRequest) (*ListJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedJobsServer) Find(context.Context, *FindJobsRequest) (*FindJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Find not implemented")
+}
+func (UnimplementedJobsServer) Move(context.Context, *MoveJobsRequest) (*ChangeJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Move not implemented")
 }
 func (UnimplementedJobsServer) Cancel(context.Context, *CancelJobsRequest) (*ChangeJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Cancel not implemented")
@@ -289,6 +347,24 @@ func _Jobs_Schedule_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(JobsServer).Schedule(ctx, req.(*ScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_Add_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).Add(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_Add_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).Add(ctx, req.(*AddJobsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -361,6 +437,42 @@ func _Jobs_List_Handler(srv interface{}, ctx context.Context, dec func(interface
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(JobsServer).List(ctx, req.(*ListJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_Find_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).Find(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_Find_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).Find(ctx, req.(*FindJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_Move_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).Move(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_Move_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).Move(ctx, req.(*MoveJobsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -467,6 +579,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Jobs_Schedule_Handler,
 		},
 		{
+			MethodName: "Add",
+			Handler:    _Jobs_Add_Handler,
+		},
+		{
 			MethodName: "Retry",
 			Handler:    _Jobs_Retry_Handler,
 		},
@@ -481,6 +597,14 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "List",
 			Handler:    _Jobs_List_Handler,
+		},
+		{
+			MethodName: "Find",
+			Handler:    _Jobs_Find_Handler,
+		},
+		{
+			MethodName: "Move",
+			Handler:    _Jobs_Move_Handler,
 		},
 		{
 			MethodName: "Cancel",

@@ -176,6 +176,191 @@ func (x *GetKeyResponse) GetScanBefore() uint64 {
 	return 0
 }
 
+type GetManyKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// 1 to 1,000.
+	Keys [][]byte `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// These three are as in GetKeyRequest.
+	Linearizable  bool   `protobuf:"varint,3,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
+	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	WithTimes     bool   `protobuf:"varint,6,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetManyKeysRequest) Reset() {
+	*x = GetManyKeysRequest{}
+	mi := &file_log_v1_keys_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetManyKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetManyKeysRequest) ProtoMessage() {}
+
+func (x *GetManyKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_keys_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetManyKeysRequest.ProtoReflect.Descriptor instead.
+func (*GetManyKeysRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *GetManyKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *GetManyKeysRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *GetManyKeysRequest) GetLinearizable() bool {
+	if x != nil {
+		return x.Linearizable
+	}
+	return false
+}
+
+func (x *GetManyKeysRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *GetManyKeysRequest) GetWithTimes() bool {
+	if x != nil {
+		return x.WithTimes
+	}
+	return false
+}
+
+type GetManyKeysResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the keys.
+	Results []*KeyResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	TopicId uint64       `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The response has ended after about 1 MiB. Ask again for the keys that have no result.
+	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetManyKeysResponse) Reset() {
+	*x = GetManyKeysResponse{}
+	mi := &file_log_v1_keys_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetManyKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetManyKeysResponse) ProtoMessage() {}
+
+func (x *GetManyKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_keys_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetManyKeysResponse.ProtoReflect.Descriptor instead.
+func (*GetManyKeysResponse) Descriptor() ([]byte, []int) {
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *GetManyKeysResponse) GetResults() []*KeyResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *GetManyKeysResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *GetManyKeysResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type KeyResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if the key does not exist.
+	Record        *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyResult) Reset() {
+	*x = KeyResult{}
+	mi := &file_log_v1_keys_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyResult) ProtoMessage() {}
+
+func (x *KeyResult) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_keys_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyResult.ProtoReflect.Descriptor instead.
+func (*KeyResult) Descriptor() ([]byte, []int) {
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KeyResult) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
 type ReadKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -197,7 +382,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_log_v1_keys_proto_msgTypes[2]
+	mi := &file_log_v1_keys_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +394,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[2]
+	mi := &file_log_v1_keys_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +407,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{2}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReadKeyRequest) GetTopic() string {
@@ -281,6 +466,126 @@ func (x *ReadKeyRequest) GetWithTimes() bool {
 	return false
 }
 
+type ReadKeyRangeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// These eight are as in ReadKeyRequest.
+	Topic        string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Key          []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Linearizable bool   `protobuf:"varint,3,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
+	TopicId      uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Offset       uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	Limit        uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	WithDeleted  bool   `protobuf:"varint,7,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
+	WithTimes    bool   `protobuf:"varint,8,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	// The page has only records below this offset. Unset: the topic's next offset.
+	Until *uint64 `protobuf:"varint,9,opt,name=until,proto3,oneof" json:"until,omitempty"`
+	// The page begins with the newest record of the range. The response's next is then the until of
+	// the next page.
+	NewestFirst   bool `protobuf:"varint,10,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadKeyRangeRequest) Reset() {
+	*x = ReadKeyRangeRequest{}
+	mi := &file_log_v1_keys_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadKeyRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadKeyRangeRequest) ProtoMessage() {}
+
+func (x *ReadKeyRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_keys_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadKeyRangeRequest.ProtoReflect.Descriptor instead.
+func (*ReadKeyRangeRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReadKeyRangeRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ReadKeyRangeRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ReadKeyRangeRequest) GetLinearizable() bool {
+	if x != nil {
+		return x.Linearizable
+	}
+	return false
+}
+
+func (x *ReadKeyRangeRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ReadKeyRangeRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ReadKeyRangeRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ReadKeyRangeRequest) GetWithDeleted() bool {
+	if x != nil {
+		return x.WithDeleted
+	}
+	return false
+}
+
+func (x *ReadKeyRangeRequest) GetWithTimes() bool {
+	if x != nil {
+		return x.WithTimes
+	}
+	return false
+}
+
+func (x *ReadKeyRangeRequest) GetUntil() uint64 {
+	if x != nil && x.Until != nil {
+		return *x.Until
+	}
+	return 0
+}
+
+func (x *ReadKeyRangeRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
 type ReadKeyResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -298,7 +603,7 @@ type ReadKeyResponse struct {
 
 func (x *ReadKeyResponse) Reset() {
 	*x = ReadKeyResponse{}
-	mi := &file_log_v1_keys_proto_msgTypes[3]
+	mi := &file_log_v1_keys_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -310,7 +615,7 @@ func (x *ReadKeyResponse) String() string {
 func (*ReadKeyResponse) ProtoMessage() {}
 
 func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[3]
+	mi := &file_log_v1_keys_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +628,7 @@ func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyResponse.ProtoReflect.Descriptor instead.
 func (*ReadKeyResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{3}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReadKeyResponse) GetRecords() []*Record {
@@ -380,7 +685,7 @@ type KeyCondition struct {
 
 func (x *KeyCondition) Reset() {
 	*x = KeyCondition{}
-	mi := &file_log_v1_keys_proto_msgTypes[4]
+	mi := &file_log_v1_keys_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +697,7 @@ func (x *KeyCondition) String() string {
 func (*KeyCondition) ProtoMessage() {}
 
 func (x *KeyCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[4]
+	mi := &file_log_v1_keys_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +710,7 @@ func (x *KeyCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyCondition.ProtoReflect.Descriptor instead.
 func (*KeyCondition) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{4}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KeyCondition) GetExpected() isKeyCondition_Expected {
@@ -482,7 +787,7 @@ type KeyRecords struct {
 
 func (x *KeyRecords) Reset() {
 	*x = KeyRecords{}
-	mi := &file_log_v1_keys_proto_msgTypes[5]
+	mi := &file_log_v1_keys_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +799,7 @@ func (x *KeyRecords) String() string {
 func (*KeyRecords) ProtoMessage() {}
 
 func (x *KeyRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[5]
+	mi := &file_log_v1_keys_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +812,7 @@ func (x *KeyRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecords.ProtoReflect.Descriptor instead.
 func (*KeyRecords) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{5}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KeyRecords) GetTopic() string {
@@ -557,7 +862,7 @@ type AppendKeysRequest struct {
 
 func (x *AppendKeysRequest) Reset() {
 	*x = AppendKeysRequest{}
-	mi := &file_log_v1_keys_proto_msgTypes[6]
+	mi := &file_log_v1_keys_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -569,7 +874,7 @@ func (x *AppendKeysRequest) String() string {
 func (*AppendKeysRequest) ProtoMessage() {}
 
 func (x *AppendKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[6]
+	mi := &file_log_v1_keys_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -582,7 +887,7 @@ func (x *AppendKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendKeysRequest.ProtoReflect.Descriptor instead.
 func (*AppendKeysRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{6}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendKeysRequest) GetParts() []*KeyRecords {
@@ -604,14 +909,16 @@ type AppendKeysResponse struct {
 	// For each part, the offset of its last record. The key's next condition expects it.
 	Offsets []uint64 `protobuf:"varint,1,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	// For each part, the id of its topic. 0: the topic is deleted by now, or the leader predates keys.
-	TopicIds      []uint64 `protobuf:"varint,2,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	TopicIds []uint64 `protobuf:"varint,2,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	// As in ProduceResponse.
+	Duplicate     bool `protobuf:"varint,3,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendKeysResponse) Reset() {
 	*x = AppendKeysResponse{}
-	mi := &file_log_v1_keys_proto_msgTypes[7]
+	mi := &file_log_v1_keys_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +930,7 @@ func (x *AppendKeysResponse) String() string {
 func (*AppendKeysResponse) ProtoMessage() {}
 
 func (x *AppendKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[7]
+	mi := &file_log_v1_keys_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +943,7 @@ func (x *AppendKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendKeysResponse.ProtoReflect.Descriptor instead.
 func (*AppendKeysResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{7}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AppendKeysResponse) GetOffsets() []uint64 {
@@ -653,6 +960,13 @@ func (x *AppendKeysResponse) GetTopicIds() []uint64 {
 	return nil
 }
 
+func (x *AppendKeysResponse) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
 type DeleteKeyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -664,7 +978,7 @@ type DeleteKeyRequest struct {
 
 func (x *DeleteKeyRequest) Reset() {
 	*x = DeleteKeyRequest{}
-	mi := &file_log_v1_keys_proto_msgTypes[8]
+	mi := &file_log_v1_keys_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +990,7 @@ func (x *DeleteKeyRequest) String() string {
 func (*DeleteKeyRequest) ProtoMessage() {}
 
 func (x *DeleteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[8]
+	mi := &file_log_v1_keys_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +1003,7 @@ func (x *DeleteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeyRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteKeyRequest) GetTopic() string {
@@ -716,14 +1030,16 @@ func (x *DeleteKeyRequest) GetCondition() *KeyCondition {
 type DeleteKeyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The offset of the tombstone.
-	Offset        uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// As in ProduceResponse.
+	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteKeyResponse) Reset() {
 	*x = DeleteKeyResponse{}
-	mi := &file_log_v1_keys_proto_msgTypes[9]
+	mi := &file_log_v1_keys_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +1051,7 @@ func (x *DeleteKeyResponse) String() string {
 func (*DeleteKeyResponse) ProtoMessage() {}
 
 func (x *DeleteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_keys_proto_msgTypes[9]
+	mi := &file_log_v1_keys_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +1064,7 @@ func (x *DeleteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeyResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_keys_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_keys_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteKeyResponse) GetOffset() uint64 {
@@ -756,6 +1072,13 @@ func (x *DeleteKeyResponse) GetOffset() uint64 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *DeleteKeyResponse) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
 }
 
 var File_log_v1_keys_proto protoreflect.FileDescriptor
@@ -776,7 +1099,20 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1f\n" +
 	"\vscan_before\x18\x03 \x01(\x04R\n" +
-	"scanBefore\"\xe7\x01\n" +
+	"scanBefore\"\x9c\x01\n" +
+	"\x12GetManyKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\"\n" +
+	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12\x19\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x1d\n" +
+	"\n" +
+	"with_times\x18\x06 \x01(\bR\twithTimes\"q\n" +
+	"\x13GetManyKeysResponse\x12+\n" +
+	"\aresults\x18\x01 \x03(\v2\x11.log.v1.KeyResultR\aresults\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"3\n" +
+	"\tKeyResult\x12&\n" +
+	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\"\xe7\x01\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
@@ -786,7 +1122,21 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12!\n" +
 	"\fwith_deleted\x18\a \x01(\bR\vwithDeleted\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\b \x01(\bR\twithTimes\"\xa5\x01\n" +
+	"with_times\x18\b \x01(\bR\twithTimes\"\xb4\x02\n" +
+	"\x13ReadKeyRangeRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
+	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12\x19\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x16\n" +
+	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\x12!\n" +
+	"\fwith_deleted\x18\a \x01(\bR\vwithDeleted\x12\x1d\n" +
+	"\n" +
+	"with_times\x18\b \x01(\bR\twithTimes\x12\x19\n" +
+	"\x05until\x18\t \x01(\x04H\x00R\x05until\x88\x01\x01\x12!\n" +
+	"\fnewest_first\x18\n" +
+	" \x01(\bR\vnewestFirstB\b\n" +
+	"\x06_until\"\xa5\x01\n" +
 	"\x0fReadKeyResponse\x12(\n" +
 	"\arecords\x18\x01 \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
@@ -810,19 +1160,23 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x06delete\x18\x05 \x01(\bR\x06delete\"Q\n" +
 	"\x11AppendKeysRequest\x12(\n" +
 	"\x05parts\x18\x01 \x03(\v2\x12.log.v1.KeyRecordsR\x05parts\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\tR\x04done\"K\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"i\n" +
 	"\x12AppendKeysResponse\x12\x18\n" +
 	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\x12\x1b\n" +
-	"\ttopic_ids\x18\x02 \x03(\x04R\btopicIds\"n\n" +
+	"\ttopic_ids\x18\x02 \x03(\x04R\btopicIds\x12\x1c\n" +
+	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"n\n" +
 	"\x10DeleteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x122\n" +
-	"\tcondition\x18\x04 \x01(\v2\x14.log.v1.KeyConditionR\tcondition\"+\n" +
+	"\tcondition\x18\x04 \x01(\v2\x14.log.v1.KeyConditionR\tcondition\"I\n" +
 	"\x11DeleteKeyResponse\x12\x16\n" +
-	"\x06offset\x18\x01 \x01(\x04R\x06offset2\xfd\x01\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate2\x88\x03\n" +
 	"\x04Keys\x126\n" +
-	"\x03Get\x12\x15.log.v1.GetKeyRequest\x1a\x16.log.v1.GetKeyResponse\"\x00\x129\n" +
-	"\x04Read\x12\x16.log.v1.ReadKeyRequest\x1a\x17.log.v1.ReadKeyResponse\"\x00\x12A\n" +
+	"\x03Get\x12\x15.log.v1.GetKeyRequest\x1a\x16.log.v1.GetKeyResponse\"\x00\x12D\n" +
+	"\aGetMany\x12\x1a.log.v1.GetManyKeysRequest\x1a\x1b.log.v1.GetManyKeysResponse\"\x00\x129\n" +
+	"\x04Read\x12\x16.log.v1.ReadKeyRequest\x1a\x17.log.v1.ReadKeyResponse\"\x00\x12C\n" +
+	"\tReadRange\x12\x1b.log.v1.ReadKeyRangeRequest\x1a\x17.log.v1.ReadKeyResponse\"\x00\x12A\n" +
 	"\x06Append\x12\x19.log.v1.AppendKeysRequest\x1a\x1a.log.v1.AppendKeysResponse\"\x00\x12?\n" +
 	"\x06Delete\x12\x18.log.v1.DeleteKeyRequest\x1a\x19.log.v1.DeleteKeyResponse\"\x00B.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
 
@@ -838,40 +1192,50 @@ func file_log_v1_keys_proto_rawDescGZIP() []byte {
 	return file_log_v1_keys_proto_rawDescData
 }
 
-var file_log_v1_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_log_v1_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_log_v1_keys_proto_goTypes = []any{
-	(*GetKeyRequest)(nil),      // 0: log.v1.GetKeyRequest
-	(*GetKeyResponse)(nil),     // 1: log.v1.GetKeyResponse
-	(*ReadKeyRequest)(nil),     // 2: log.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),    // 3: log.v1.ReadKeyResponse
-	(*KeyCondition)(nil),       // 4: log.v1.KeyCondition
-	(*KeyRecords)(nil),         // 5: log.v1.KeyRecords
-	(*AppendKeysRequest)(nil),  // 6: log.v1.AppendKeysRequest
-	(*AppendKeysResponse)(nil), // 7: log.v1.AppendKeysResponse
-	(*DeleteKeyRequest)(nil),   // 8: log.v1.DeleteKeyRequest
-	(*DeleteKeyResponse)(nil),  // 9: log.v1.DeleteKeyResponse
-	(*Record)(nil),             // 10: log.v1.Record
+	(*GetKeyRequest)(nil),       // 0: log.v1.GetKeyRequest
+	(*GetKeyResponse)(nil),      // 1: log.v1.GetKeyResponse
+	(*GetManyKeysRequest)(nil),  // 2: log.v1.GetManyKeysRequest
+	(*GetManyKeysResponse)(nil), // 3: log.v1.GetManyKeysResponse
+	(*KeyResult)(nil),           // 4: log.v1.KeyResult
+	(*ReadKeyRequest)(nil),      // 5: log.v1.ReadKeyRequest
+	(*ReadKeyRangeRequest)(nil), // 6: log.v1.ReadKeyRangeRequest
+	(*ReadKeyResponse)(nil),     // 7: log.v1.ReadKeyResponse
+	(*KeyCondition)(nil),        // 8: log.v1.KeyCondition
+	(*KeyRecords)(nil),          // 9: log.v1.KeyRecords
+	(*AppendKeysRequest)(nil),   // 10: log.v1.AppendKeysRequest
+	(*AppendKeysResponse)(nil),  // 11: log.v1.AppendKeysResponse
+	(*DeleteKeyRequest)(nil),    // 12: log.v1.DeleteKeyRequest
+	(*DeleteKeyResponse)(nil),   // 13: log.v1.DeleteKeyResponse
+	(*Record)(nil),              // 14: log.v1.Record
 }
 var file_log_v1_keys_proto_depIdxs = []int32{
-	10, // 0: log.v1.GetKeyResponse.record:type_name -> log.v1.Record
-	10, // 1: log.v1.ReadKeyResponse.records:type_name -> log.v1.Record
-	10, // 2: log.v1.KeyRecords.records:type_name -> log.v1.Record
-	4,  // 3: log.v1.KeyRecords.condition:type_name -> log.v1.KeyCondition
-	5,  // 4: log.v1.AppendKeysRequest.parts:type_name -> log.v1.KeyRecords
-	4,  // 5: log.v1.DeleteKeyRequest.condition:type_name -> log.v1.KeyCondition
-	0,  // 6: log.v1.Keys.Get:input_type -> log.v1.GetKeyRequest
-	2,  // 7: log.v1.Keys.Read:input_type -> log.v1.ReadKeyRequest
-	6,  // 8: log.v1.Keys.Append:input_type -> log.v1.AppendKeysRequest
-	8,  // 9: log.v1.Keys.Delete:input_type -> log.v1.DeleteKeyRequest
-	1,  // 10: log.v1.Keys.Get:output_type -> log.v1.GetKeyResponse
-	3,  // 11: log.v1.Keys.Read:output_type -> log.v1.ReadKeyResponse
-	7,  // 12: log.v1.Keys.Append:output_type -> log.v1.AppendKeysResponse
-	9,  // 13: log.v1.Keys.Delete:output_type -> log.v1.DeleteKeyResponse
-	10, // [10:14] is the sub-list for method output_type
-	6,  // [6:10] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	14, // 0: log.v1.GetKeyResponse.record:type_name -> log.v1.Record
+	4,  // 1: log.v1.GetManyKeysResponse.results:type_name -> log.v1.KeyResult
+	14, // 2: log.v1.KeyResult.record:type_name -> log.v1.Record
+	14, // 3: log.v1.ReadKeyResponse.records:type_name -> log.v1.Record
+	14, // 4: log.v1.KeyRecords.records:type_name -> log.v1.Record
+	8,  // 5: log.v1.KeyRecords.condition:type_name -> log.v1.KeyCondition
+	9,  // 6: log.v1.AppendKeysRequest.parts:type_name -> log.v1.KeyRecords
+	8,  // 7: log.v1.DeleteKeyRequest.condition:type_name -> log.v1.KeyCondition
+	0,  // 8: log.v1.Keys.Get:input_type -> log.v1.GetKeyRequest
+	2,  // 9: log.v1.Keys.GetMany:input_type -> log.v1.GetManyKeysRequest
+	5,  // 10: log.v1.Keys.Read:input_type -> log.v1.ReadKeyRequest
+	6,  // 11: log.v1.Keys.ReadRange:input_type -> log.v1.ReadKeyRangeRequest
+	10, // 12: log.v1.Keys.Append:input_type -> log.v1.AppendKeysRequest
+	12, // 13: log.v1.Keys.Delete:input_type -> log.v1.DeleteKeyRequest
+	1,  // 14: log.v1.Keys.Get:output_type -> log.v1.GetKeyResponse
+	3,  // 15: log.v1.Keys.GetMany:output_type -> log.v1.GetManyKeysResponse
+	7,  // 16: log.v1.Keys.Read:output_type -> log.v1.ReadKeyResponse
+	7,  // 17: log.v1.Keys.ReadRange:output_type -> log.v1.ReadKeyResponse
+	11, // 18: log.v1.Keys.Append:output_type -> log.v1.AppendKeysResponse
+	13, // 19: log.v1.Keys.Delete:output_type -> log.v1.DeleteKeyResponse
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_keys_proto_init() }
@@ -880,7 +1244,8 @@ func file_log_v1_keys_proto_init() {
 		return
 	}
 	file_log_v1_log_proto_init()
-	file_log_v1_keys_proto_msgTypes[4].OneofWrappers = []any{
+	file_log_v1_keys_proto_msgTypes[6].OneofWrappers = []any{}
+	file_log_v1_keys_proto_msgTypes[8].OneofWrappers = []any{
 		(*KeyCondition_Offset)(nil),
 		(*KeyCondition_Exists)(nil),
 	}
@@ -890,7 +1255,7 @@ func file_log_v1_keys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_keys_proto_rawDesc), len(file_log_v1_keys_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

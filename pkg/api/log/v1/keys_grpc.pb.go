@@ -22,10 +22,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Keys_Get_FullMethodName    = "/log.v1.Keys/Get"
-	Keys_Read_FullMethodName   = "/log.v1.Keys/Read"
-	Keys_Append_FullMethodName = "/log.v1.Keys/Append"
-	Keys_Delete_FullMethodName = "/log.v1.Keys/Delete"
+	Keys_Get_FullMethodName       = "/log.v1.Keys/Get"
+	Keys_GetMany_FullMethodName   = "/log.v1.Keys/GetMany"
+	Keys_Read_FullMethodName      = "/log.v1.Keys/Read"
+	Keys_ReadRange_FullMethodName = "/log.v1.Keys/ReadRange"
+	Keys_Append_FullMethodName    = "/log.v1.Keys/Append"
+	Keys_Delete_FullMethodName    = "/log.v1.Keys/Delete"
 )
 
 // KeysClient is the client API for Keys service.
@@ -37,8 +39,13 @@ const (
 type KeysClient interface {
 	// Get returns the newest record of a key, or KEY_NOT_FOUND.
 	Get(ctx context.Context, in *GetKeyRequest, opts ...grpc.CallOption) (*GetKeyResponse, error)
+	// GetMany returns the newest records of several keys, as of one moment. A topic without keys
+	// gets KEYS_DISABLED.
+	GetMany(ctx context.Context, in *GetManyKeysRequest, opts ...grpc.CallOption) (*GetManyKeysResponse, error)
 	// Read returns a page of a key's records, oldest first. It is empty for a key that does not exist.
 	Read(ctx context.Context, in *ReadKeyRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error)
+	// ReadRange is Read for a range of offsets, in either order.
+	ReadRange(ctx context.Context, in *ReadKeyRangeRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error)
 	// Append writes to one or more keys, in one or more topics: all of them or none. If a condition
 	// does not hold, it returns CONFLICT. To make a retry idempotent, send the metadata
 	// `logd-request-id`.
@@ -66,10 +73,30 @@ func (c *keysClient) Get(ctx context.Context, in *GetKeyRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *keysClient) GetMany(ctx context.Context, in *GetManyKeysRequest, opts ...grpc.CallOption) (*GetManyKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetManyKeysResponse)
+	err := c.cc.Invoke(ctx, Keys_GetMany_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *keysClient) Read(ctx context.Context, in *ReadKeyRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadKeyResponse)
 	err := c.cc.Invoke(ctx, Keys_Read_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) ReadRange(ctx context.Context, in *ReadKeyRangeRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadKeyResponse)
+	err := c.cc.Invoke(ctx, Keys_ReadRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -105,8 +132,13 @@ func (c *keysClient) Delete(ctx context.Context, in *DeleteKeyRequest, opts ...g
 type KeysServer interface {
 	// Get returns the newest record of a key, or KEY_NOT_FOUND.
 	Get(context.Context, *GetKeyRequest) (*GetKeyResponse, error)
+	// GetMany returns the newest records of several keys, as of one moment. A topic without keys
+	// gets KEYS_DISABLED.
+	GetMany(context.Context, *GetManyKeysRequest) (*GetManyKeysResponse, error)
 	// Read returns a page of a key's records, oldest first. It is empty for a key that does not exist.
 	Read(context.Context, *ReadKeyRequest) (*ReadKeyResponse, error)
+	// ReadRange is Read for a range of offsets, in either order.
+	ReadRange(context.Context, *ReadKeyRangeRequest) (*ReadKeyResponse, error)
 	// Append writes to one or more keys, in one or more topics: all of them or none. If a condition
 	// does not hold, it returns CONFLICT. To make a retry idempotent, send the metadata
 	// `logd-request-id`.
@@ -127,8 +159,14 @@ type UnimplementedKeysServer struct{}
 func (UnimplementedKeysServer) Get(context.Context, *GetKeyRequest) (*GetKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
 }
+func (UnimplementedKeysServer) GetMany(context.Context, *GetManyKeysRequest) (*GetManyKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMany not implemented")
+}
 func (UnimplementedKeysServer) Read(context.Context, *ReadKeyRequest) (*ReadKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Read not implemented")
+}
+func (UnimplementedKeysServer) ReadRange(context.Context, *ReadKeyRangeRequest) (*ReadKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadRange not implemented")
 }
 func (UnimplementedKeysServer) Append(context.Context, *AppendKeysRequest) (*AppendKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Append not implemented")
@@ -175,6 +213,24 @@ func _Keys_Get_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_GetMany_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetManyKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).GetMany(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_GetMany_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).GetMany(ctx, req.(*GetManyKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Keys_Read_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReadKeyRequest)
 	if err := dec(in); err != nil {
@@ -189,6 +245,24 @@ func _Keys_Read_Handler(srv interface{}, ctx context.Context, dec func(interface
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KeysServer).Read(ctx, req.(*ReadKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_ReadRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadKeyRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).ReadRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_ReadRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).ReadRange(ctx, req.(*ReadKeyRangeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -241,8 +315,16 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Keys_Get_Handler,
 		},
 		{
+			MethodName: "GetMany",
+			Handler:    _Keys_GetMany_Handler,
+		},
+		{
 			MethodName: "Read",
 			Handler:    _Keys_Read_Handler,
+		},
+		{
+			MethodName: "ReadRange",
+			Handler:    _Keys_ReadRange_Handler,
 		},
 		{
 			MethodName: "Append",

@@ -46,6 +46,9 @@ type Record struct {
 	// The record's own time in Unix nanoseconds. The leader sets it if it is absent. Retention and
 	// GetOffsets go by append time instead.
 	Timestamp int64 `protobuf:"varint,7,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// Only in a read with with_times: the job's priority, from 1 to 9, or 0. Setting it has no
+	// effect: to copy a job, pass it to Jobs.Add.
+	Priority uint32 `protobuf:"varint,2042,opt,name=priority,proto3" json:"priority,omitempty"`
 	// Only in a read with with_times: when the job was scheduled to be due, in Unix nanoseconds, or 0.
 	// Setting it schedules nothing: to copy a job, pass it to Jobs.Schedule.
 	Due int64 `protobuf:"varint,2045,opt,name=due,proto3" json:"due,omitempty"`
@@ -133,6 +136,13 @@ func (x *Record) GetHeaders() []*Header {
 func (x *Record) GetTimestamp() int64 {
 	if x != nil {
 		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *Record) GetPriority() uint32 {
+	if x != nil {
+		return x.Priority
 	}
 	return 0
 }
@@ -257,7 +267,9 @@ func (x *ProduceRequest) GetRecord() *Record {
 type ProduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The offset of the appended record.
-	Offset        uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// An earlier call with the same request id has appended the record, and this one nothing.
+	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -297,6 +309,13 @@ func (x *ProduceResponse) GetOffset() uint64 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *ProduceResponse) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
 }
 
 type ConsumeRequest struct {
@@ -391,7 +410,9 @@ type ConsumeResponse struct {
 	CleanOffset *uint64 `protobuf:"varint,5,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
 	// Only after with_holes, in place of a record: compaction has removed the records up to this
 	// offset, where the stream continues.
-	HoleEnd       uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
+	HoleEnd uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
+	// Only from Consume with a cursor, for proxies: the cluster accepts the done token of a batch.
+	BatchTokens   bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +480,13 @@ func (x *ConsumeResponse) GetHoleEnd() uint64 {
 		return x.HoleEnd
 	}
 	return 0
+}
+
+func (x *ConsumeResponse) GetBatchTokens() bool {
+	if x != nil {
+		return x.BatchTokens
+	}
+	return false
 }
 
 type GetServersRequest struct {
@@ -715,7 +743,7 @@ var File_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x10log/v1/log.proto\x12\x06log.v1\"\x8c\x02\n" +
+	"\x10log/v1/log.proto\x12\x06log.v1\"\xa9\x02\n" +
 	"\x06Record\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -723,7 +751,8 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x04type\x18\x04 \x01(\rR\x04type\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\fR\x03key\x12(\n" +
 	"\aheaders\x18\x06 \x03(\v2\x0e.log.v1.HeaderR\aheaders\x12\x1c\n" +
-	"\ttimestamp\x18\a \x01(\x03R\ttimestamp\x12\x11\n" +
+	"\ttimestamp\x18\a \x01(\x03R\ttimestamp\x12\x1b\n" +
+	"\bpriority\x18\xfa\x0f \x01(\rR\bpriority\x12\x11\n" +
 	"\x03due\x18\xfd\x0f \x01(\x03R\x03due\x12 \n" +
 	"\vappend_time\x18\xfe\x0f \x01(\x03R\n" +
 	"appendTime\x12\x1d\n" +
@@ -732,9 +761,10 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"8\n" +
 	"\x0eProduceRequest\x12&\n" +
-	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\")\n" +
+	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\"G\n" +
 	"\x0fProduceResponse\x12\x16\n" +
-	"\x06offset\x18\x01 \x01(\x04R\x06offset\"\xc3\x01\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xc3\x01\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12&\n" +
@@ -743,13 +773,14 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
 	"\n" +
 	"with_times\x18\r \x01(\bR\twithTimesB\x0f\n" +
-	"\r_clean_offset\"\xc1\x01\n" +
+	"\r_clean_offset\"\xe4\x01\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x04R\askipped\x12&\n" +
 	"\fclean_offset\x18\x05 \x01(\x04H\x00R\vcleanOffset\x88\x01\x01\x12\x19\n" +
-	"\bhole_end\x18\x06 \x01(\x04R\aholeEndB\x0f\n" +
+	"\bhole_end\x18\x06 \x01(\x04R\aholeEnd\x12!\n" +
+	"\fbatch_tokens\x18\a \x01(\bR\vbatchTokensB\x0f\n" +
 	"\r_clean_offsetJ\x04\b\x01\x10\x02\"\x13\n" +
 	"\x11GetServersRequest\">\n" +
 	"\x12GetServersResponse\x12(\n" +

@@ -275,7 +275,9 @@ func (x *TopicRecords) GetExpectedOffset() uint64 {
 type ProduceBatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For each part, the offset of its first record.
-	Offsets       []uint64 `protobuf:"varint,1,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	Offsets []uint64 `protobuf:"varint,1,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// As in ProduceResponse.
+	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +319,13 @@ func (x *ProduceBatchResponse) GetOffsets() []uint64 {
 	return nil
 }
 
+func (x *ProduceBatchResponse) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
 type TopicConsumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The offset of the first record to read.
@@ -353,7 +362,7 @@ type TopicConsumeRequest struct {
 	// ConsumeStream only: report each hole that compaction has left, in a response with hole_end
 	// and no record. A reader that stops at an offset needs this, since a topic can end in a hole.
 	WithHoles bool `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
-	// Set append_time and due in each record.
+	// Set append_time, due and priority in each record.
 	WithTimes     bool `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -653,9 +662,14 @@ type Topic struct {
 	// How many queues the topic has.
 	Queues uint32 `protobuf:"varint,17,opt,name=queues,proto3" json:"queues,omitempty"`
 	// Only in the response to a SetTopicRequest with preview.
-	Preview       *TopicPreview `protobuf:"bytes,18,opt,name=preview,proto3" json:"preview,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Preview *TopicPreview `protobuf:"bytes,18,opt,name=preview,proto3" json:"preview,omitempty"`
+	// Records leave the topic only by its own retention period or by an erasure. Each gets the headers
+	// `logd-writer` and `logd-salt`. The topic is exempt from the cluster's retention.
+	AppendOnly bool `protobuf:"varint,19,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	// With append_only: the first offset that it covers. Earlier records may have forged headers.
+	AppendOnlyFrom uint64 `protobuf:"varint,20,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -812,6 +826,20 @@ func (x *Topic) GetPreview() *TopicPreview {
 		return x.Preview
 	}
 	return nil
+}
+
+func (x *Topic) GetAppendOnly() bool {
+	if x != nil {
+		return x.AppendOnly
+	}
+	return false
+}
+
+func (x *Topic) GetAppendOnlyFrom() uint64 {
+	if x != nil {
+		return x.AppendOnlyFrom
+	}
+	return 0
 }
 
 // TopicPreview says what retention by age would delete after a change, judging by the leader's
@@ -1033,6 +1061,7 @@ type CreateTopicRequest struct {
 	KeepUnfinished   bool    `protobuf:"varint,4,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
 	Keys             KeyMode `protobuf:"varint,5,opt,name=keys,proto3,enum=log.v1.KeyMode" json:"keys,omitempty"`
 	TombstoneSeconds uint64  `protobuf:"varint,6,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3" json:"tombstone_seconds,omitempty"`
+	AppendOnly       bool    `protobuf:"varint,7,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1109,6 +1138,13 @@ func (x *CreateTopicRequest) GetTombstoneSeconds() uint64 {
 	return 0
 }
 
+func (x *CreateTopicRequest) GetAppendOnly() bool {
+	if x != nil {
+		return x.AppendOnly
+	}
+	return false
+}
+
 type SetTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1119,9 +1155,11 @@ type SetTopicRequest struct {
 	KeepUnfinished   *bool    `protobuf:"varint,4,opt,name=keep_unfinished,json=keepUnfinished,proto3,oneof" json:"keep_unfinished,omitempty"`
 	Keys             *KeyMode `protobuf:"varint,5,opt,name=keys,proto3,enum=log.v1.KeyMode,oneof" json:"keys,omitempty"`
 	TombstoneSeconds *uint64  `protobuf:"varint,6,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3,oneof" json:"tombstone_seconds,omitempty"`
-	// In place of the settings above: check this change, but do not make it. The response is the
+	// In place of the settings: check this change, but do not make it. The response is the
 	// unchanged topic with a preview.
-	Preview       *TopicChange `protobuf:"bytes,7,opt,name=preview,proto3" json:"preview,omitempty"`
+	Preview *TopicChange `protobuf:"bytes,7,opt,name=preview,proto3" json:"preview,omitempty"`
+	// As in Topic. A call that clears it must set nothing else.
+	AppendOnly    *bool `protobuf:"varint,8,opt,name=append_only,json=appendOnly,proto3,oneof" json:"append_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1205,6 +1243,13 @@ func (x *SetTopicRequest) GetPreview() *TopicChange {
 	return nil
 }
 
+func (x *SetTopicRequest) GetAppendOnly() bool {
+	if x != nil && x.AppendOnly != nil {
+		return *x.AppendOnly
+	}
+	return false
+}
+
 // TopicChange has the settings of a SetTopicRequest.
 type TopicChange struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -1213,6 +1258,7 @@ type TopicChange struct {
 	KeepUnfinished   *bool                  `protobuf:"varint,3,opt,name=keep_unfinished,json=keepUnfinished,proto3,oneof" json:"keep_unfinished,omitempty"`
 	Keys             *KeyMode               `protobuf:"varint,4,opt,name=keys,proto3,enum=log.v1.KeyMode,oneof" json:"keys,omitempty"`
 	TombstoneSeconds *uint64                `protobuf:"varint,5,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3,oneof" json:"tombstone_seconds,omitempty"`
+	AppendOnly       *bool                  `protobuf:"varint,6,opt,name=append_only,json=appendOnly,proto3,oneof" json:"append_only,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1280,6 +1326,13 @@ func (x *TopicChange) GetTombstoneSeconds() uint64 {
 		return *x.TombstoneSeconds
 	}
 	return 0
+}
+
+func (x *TopicChange) GetAppendOnly() bool {
+	if x != nil && x.AppendOnly != nil {
+		return *x.AppendOnly
+	}
+	return false
 }
 
 type TrimTopicRequest struct {
@@ -1915,9 +1968,10 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\arecords\x18\x02 \x03(\v2\x0e.log.v1.RecordR\arecords\x12,\n" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
-	"\x10_expected_offset\"0\n" +
+	"\x10_expected_offset\"N\n" +
 	"\x14ProduceBatchResponse\x12\x18\n" +
-	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\xa6\x03\n" +
+	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xa6\x03\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -1947,7 +2001,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03nowB\n" +
 	"\n" +
-	"\b_at_time\"\xb2\x04\n" +
+	"\b_at_time\"\xfd\x04\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1970,7 +2024,10 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\bindexing\x18\x0f \x01(\bR\bindexing\x12\x18\n" +
 	"\acursors\x18\x10 \x01(\rR\acursors\x12\x16\n" +
 	"\x06queues\x18\x11 \x01(\rR\x06queues\x12.\n" +
-	"\apreview\x18\x12 \x01(\v2\x14.log.v1.TopicPreviewR\apreview\"\xb4\x01\n" +
+	"\apreview\x18\x12 \x01(\v2\x14.log.v1.TopicPreviewR\apreview\x12\x1f\n" +
+	"\vappend_only\x18\x13 \x01(\bR\n" +
+	"appendOnly\x12(\n" +
+	"\x10append_only_from\x18\x14 \x01(\x04R\x0eappendOnlyFrom\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
@@ -1984,14 +2041,16 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\bcontains\x18\x04 \x01(\tR\bcontains\"O\n" +
 	"\x12ListTopicsResponse\x12%\n" +
 	"\x06topics\x18\x01 \x03(\v2\r.log.v1.TopicR\x06topics\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xef\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x90\x02\n" +
 	"\x12CreateTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04R\rretainSeconds\x12!\n" +
 	"\fretain_bytes\x18\x03 \x01(\x04R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\x04 \x01(\bR\x0ekeepUnfinished\x12#\n" +
 	"\x04keys\x18\x05 \x01(\x0e2\x0f.log.v1.KeyModeR\x04keys\x12+\n" +
-	"\x11tombstone_seconds\x18\x06 \x01(\x04R\x10tombstoneSeconds\"\x8b\x03\n" +
+	"\x11tombstone_seconds\x18\x06 \x01(\x04R\x10tombstoneSeconds\x12\x1f\n" +
+	"\vappend_only\x18\a \x01(\bR\n" +
+	"appendOnly\"\xc1\x03\n" +
 	"\x0fSetTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12*\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
@@ -1999,23 +2058,29 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0fkeep_unfinished\x18\x04 \x01(\bH\x02R\x0ekeepUnfinished\x88\x01\x01\x12(\n" +
 	"\x04keys\x18\x05 \x01(\x0e2\x0f.log.v1.KeyModeH\x03R\x04keys\x88\x01\x01\x120\n" +
 	"\x11tombstone_seconds\x18\x06 \x01(\x04H\x04R\x10tombstoneSeconds\x88\x01\x01\x12-\n" +
-	"\apreview\x18\a \x01(\v2\x13.log.v1.TopicChangeR\apreviewB\x11\n" +
+	"\apreview\x18\a \x01(\v2\x13.log.v1.TopicChangeR\apreview\x12$\n" +
+	"\vappend_only\x18\b \x01(\bH\x05R\n" +
+	"appendOnly\x88\x01\x01B\x11\n" +
 	"\x0f_retain_secondsB\x0f\n" +
 	"\r_retain_bytesB\x12\n" +
 	"\x10_keep_unfinishedB\a\n" +
 	"\x05_keysB\x14\n" +
-	"\x12_tombstone_seconds\"\xc2\x02\n" +
+	"\x12_tombstone_secondsB\x0e\n" +
+	"\f_append_only\"\xf8\x02\n" +
 	"\vTopicChange\x12*\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
 	"\fretain_bytes\x18\x02 \x01(\x04H\x01R\vretainBytes\x88\x01\x01\x12,\n" +
 	"\x0fkeep_unfinished\x18\x03 \x01(\bH\x02R\x0ekeepUnfinished\x88\x01\x01\x12(\n" +
 	"\x04keys\x18\x04 \x01(\x0e2\x0f.log.v1.KeyModeH\x03R\x04keys\x88\x01\x01\x120\n" +
-	"\x11tombstone_seconds\x18\x05 \x01(\x04H\x04R\x10tombstoneSeconds\x88\x01\x01B\x11\n" +
+	"\x11tombstone_seconds\x18\x05 \x01(\x04H\x04R\x10tombstoneSeconds\x88\x01\x01\x12$\n" +
+	"\vappend_only\x18\x06 \x01(\bH\x05R\n" +
+	"appendOnly\x88\x01\x01B\x11\n" +
 	"\x0f_retain_secondsB\x0f\n" +
 	"\r_retain_bytesB\x12\n" +
 	"\x10_keep_unfinishedB\a\n" +
 	"\x05_keysB\x14\n" +
-	"\x12_tombstone_seconds\"[\n" +
+	"\x12_tombstone_secondsB\x0e\n" +
+	"\f_append_only\"[\n" +
 	"\x10TrimTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x19\n" +

@@ -150,7 +150,9 @@ type DescribeRequest struct {
 	PageBytes   uint32      `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
 	QueueDetail QueueDetail `protobuf:"varint,5,opt,name=queue_detail,json=queueDetail,proto3,enum=node.v1.QueueDetail" json:"queue_detail,omitempty"`
 	// For QUEUE_DETAIL_PAGES: the target's queues, as it has described them with their sums.
-	Held          []*MirrorQueue `protobuf:"bytes,6,rep,name=held,proto3" json:"held,omitempty"`
+	Held []*MirrorQueue `protobuf:"bytes,6,rep,name=held,proto3" json:"held,omitempty"`
+	// The newest format that both the caller and its target can store. 0: at most 3.
+	Format        uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,6 +227,13 @@ func (x *DescribeRequest) GetHeld() []*MirrorQueue {
 		return x.Held
 	}
 	return nil
+}
+
+func (x *DescribeRequest) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 // MirrorQueue is a queue in format 3. Further messages with the same head add sums.
@@ -542,9 +551,12 @@ type MirrorTopic struct {
 	// Maps the name of a cursor in consumers to its clean offset, unless that is 0.
 	CursorCleans map[string]uint64 `protobuf:"bytes,20,rep,name=cursor_cleans,json=cursorCleans,proto3" json:"cursor_cleans,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The topic has neither records nor holes above its floor.
-	Empty         bool `protobuf:"varint,21,opt,name=empty,proto3" json:"empty,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Empty bool `protobuf:"varint,21,opt,name=empty,proto3" json:"empty,omitempty"`
+	// These two are as in log.v1.Topic.
+	AppendOnly     bool   `protobuf:"varint,22,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	AppendOnlyFrom uint64 `protobuf:"varint,23,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -724,6 +736,20 @@ func (x *MirrorTopic) GetEmpty() bool {
 	return false
 }
 
+func (x *MirrorTopic) GetAppendOnly() bool {
+	if x != nil {
+		return x.AppendOnly
+	}
+	return false
+}
+
+func (x *MirrorTopic) GetAppendOnlyFrom() uint64 {
+	if x != nil {
+		return x.AppendOnlyFrom
+	}
+	return 0
+}
+
 // MirrorCompaction is how far a topic with keys is compacted.
 type MirrorCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -810,6 +836,7 @@ type MirrorOrigin struct {
 	Clean uint64 `protobuf:"varint,13,opt,name=clean,proto3" json:"clean,omitempty"`
 	// The highest MirrorCompaction.through that a mirror has reported.
 	Through       uint64 `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
+	AppendOnly    bool   `protobuf:"varint,15,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -942,6 +969,13 @@ func (x *MirrorOrigin) GetThrough() uint64 {
 	return 0
 }
 
+func (x *MirrorOrigin) GetAppendOnly() bool {
+	if x != nil {
+		return x.AppendOnly
+	}
+	return false
+}
+
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// These three come from a Description.
@@ -960,7 +994,9 @@ type ReadRequest struct {
 	// Maps an id in this message's offsets to MirrorOrigin.clean, if the copy has keys. The stream
 	// fails with OUT_OF_RANGE at a tombstone or a compacted offset of any other copy, and if it
 	// may have missed a tombstone.
-	Cleans        map[uint64]uint64 `protobuf:"bytes,8,rep,name=cleans,proto3" json:"cleans,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Cleans map[uint64]uint64 `protobuf:"bytes,8,rep,name=cleans,proto3" json:"cleans,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// As in DescribeRequest.
+	Format        uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1049,6 +1085,13 @@ func (x *ReadRequest) GetCleans() map[uint64]uint64 {
 		return x.Cleans
 	}
 	return nil
+}
+
+func (x *ReadRequest) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 type ReadResponse struct {
@@ -1518,7 +1561,7 @@ var File_node_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x14node/v1/mirror.proto\x12\anode.v1\"\x9d\x03\n" +
+	"\x14node/v1/mirror.proto\x12\anode.v1\"\xb5\x03\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12<\n" +
 	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x129\n" +
@@ -1526,7 +1569,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"page_bytes\x18\x04 \x01(\rR\tpageBytes\x127\n" +
 	"\fqueue_detail\x18\x05 \x01(\x0e2\x14.node.v1.QueueDetailR\vqueueDetail\x12(\n" +
-	"\x04held\x18\x06 \x03(\v2\x14.node.v1.MirrorQueueR\x04held\x1a9\n" +
+	"\x04held\x18\x06 \x03(\v2\x14.node.v1.MirrorQueueR\x04held\x12\x16\n" +
+	"\x06format\x18\a \x01(\rR\x06format\x1a9\n" +
 	"\vCopiedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a8\n" +
@@ -1561,7 +1605,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xac\x06\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xf7\x06\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1586,7 +1630,10 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"compaction\x18\x13 \x01(\v2\x19.node.v1.MirrorCompactionR\n" +
 	"compaction\x12K\n" +
 	"\rcursor_cleans\x18\x14 \x03(\v2&.node.v1.MirrorTopic.CursorCleansEntryR\fcursorCleans\x12\x14\n" +
-	"\x05empty\x18\x15 \x01(\bR\x05empty\x1a?\n" +
+	"\x05empty\x18\x15 \x01(\bR\x05empty\x12\x1f\n" +
+	"\vappend_only\x18\x16 \x01(\bR\n" +
+	"appendOnly\x12(\n" +
+	"\x10append_only_from\x18\x17 \x01(\x04R\x0eappendOnlyFrom\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\f\n" +
@@ -1595,7 +1642,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x10MirrorCompaction\x12\x14\n" +
 	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\x02 \x01(\x04R\ahorizon\x12\x18\n" +
-	"\athrough\x18\x03 \x01(\x04R\athrough\"\xa1\x03\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\"\xc2\x03\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1612,7 +1659,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04keys\x18\v \x01(\rR\x04keys\x12'\n" +
 	"\x0ftombstone_nanos\x18\f \x01(\x03R\x0etombstoneNanos\x12\x14\n" +
 	"\x05clean\x18\r \x01(\x04R\x05clean\x12\x18\n" +
-	"\athrough\x18\x0e \x01(\x04R\athrough\"\x92\x04\n" +
+	"\athrough\x18\x0e \x01(\x04R\athrough\x12\x1f\n" +
+	"\vappend_only\x18\x0f \x01(\bR\n" +
+	"appendOnly\"\xaa\x04\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
@@ -1622,7 +1671,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\bpatterns\x18\x05 \x03(\tR\bpatterns\x12\x1b\n" +
 	"\twith_jobs\x18\x06 \x01(\bR\bwithJobs\x122\n" +
 	"\x04gaps\x18\a \x03(\v2\x1e.node.v1.ReadRequest.GapsEntryR\x04gaps\x128\n" +
-	"\x06cleans\x18\b \x03(\v2 .node.v1.ReadRequest.CleansEntryR\x06cleans\x1a:\n" +
+	"\x06cleans\x18\b \x03(\v2 .node.v1.ReadRequest.CleansEntryR\x06cleans\x12\x16\n" +
+	"\x06format\x18\t \x01(\rR\x06format\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aI\n" +

@@ -262,7 +262,9 @@ type PartResult struct {
 	// The group was not appended, unless the reason is OUTCOME_UNKNOWN.
 	Error []byte `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// The topic that has the offset. Older nodes omit it.
-	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The part's request id was known. A batch that is only resent by its sequence does not count.
+	Duplicate     bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,9 +320,16 @@ func (x *PartResult) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *PartResult) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
 type FetchKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// An encoded log.v1.GetKeyRequest, or with history a log.v1.ReadKeyRequest.
+	// The client's encoded request. For FetchKey, history says that it is one of log.v1.Keys.Read.
 	Request []byte `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
 	History bool   `protobuf:"varint,2,opt,name=history,proto3" json:"history,omitempty"`
 	// As in FetchRequest.
@@ -1443,9 +1452,12 @@ type BackupTopic struct {
 	Clean   uint64 `protobuf:"varint,11,opt,name=clean,proto3" json:"clean,omitempty"`
 	Horizon uint64 `protobuf:"varint,12,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	// The topic's next offset at the plan. Without the hold, compaction beyond it fails the backup.
-	Through       uint64 `protobuf:"varint,13,opt,name=through,proto3" json:"through,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Through uint64 `protobuf:"varint,13,opt,name=through,proto3" json:"through,omitempty"`
+	// These two are as in log.v1.Topic.
+	AppendOnly     bool   `protobuf:"varint,14,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	AppendOnlyFrom uint64 `protobuf:"varint,15,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1565,6 +1577,20 @@ func (x *BackupTopic) GetHorizon() uint64 {
 func (x *BackupTopic) GetThrough() uint64 {
 	if x != nil {
 		return x.Through
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetAppendOnly() bool {
+	if x != nil {
+		return x.AppendOnly
+	}
+	return false
+}
+
+func (x *BackupTopic) GetAppendOnlyFrom() uint64 {
+	if x != nil {
+		return x.AppendOnlyFrom
 	}
 	return 0
 }
@@ -2843,8 +2869,10 @@ type Retention struct {
 	// The keys, as a log.v1.KeyMode, and the tombstone_age of the topic blocks that set them.
 	TopicKeys           map[uint64]uint32 `protobuf:"bytes,6,rep,name=topic_keys,json=topicKeys,proto3" json:"topic_keys,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	TopicTombstoneNanos map[uint64]int64  `protobuf:"bytes,7,rep,name=topic_tombstone_nanos,json=topicTombstoneNanos,proto3" json:"topic_tombstone_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The append_only of the topic blocks that set it.
+	TopicAppendOnly map[uint64]bool `protobuf:"bytes,8,rep,name=topic_append_only,json=topicAppendOnly,proto3" json:"topic_append_only,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Retention) Reset() {
@@ -2922,6 +2950,13 @@ func (x *Retention) GetTopicKeys() map[uint64]uint32 {
 func (x *Retention) GetTopicTombstoneNanos() map[uint64]int64 {
 	if x != nil {
 		return x.TopicTombstoneNanos
+	}
+	return nil
+}
+
+func (x *Retention) GetTopicAppendOnly() map[uint64]bool {
+	if x != nil {
+		return x.TopicAppendOnly
 	}
 	return nil
 }
@@ -4483,12 +4518,13 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06delete\x18\t \x01(\bR\x06deleteB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +
-	"_condition\"U\n" +
+	"_condition\"s\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\fR\x05error\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"h\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1c\n" +
+	"\tduplicate\x18\x04 \x01(\bR\tduplicate\"h\n" +
 	"\x0fFetchKeyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\x12\x18\n" +
 	"\ahistory\x18\x02 \x01(\bR\ahistory\x12!\n" +
@@ -4576,7 +4612,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xe7\x02\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xb2\x03\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -4591,7 +4627,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	" \x01(\x03R\x0etombstoneNanos\x12\x14\n" +
 	"\x05clean\x18\v \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\f \x01(\x04R\ahorizon\x12\x18\n" +
-	"\athrough\x18\r \x01(\x04R\athrough\"V\n" +
+	"\athrough\x18\r \x01(\x04R\athrough\x12\x1f\n" +
+	"\vappend_only\x18\x0e \x01(\bR\n" +
+	"appendOnly\x12(\n" +
+	"\x10append_only_from\x18\x0f \x01(\x04R\x0eappendOnlyFrom\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +
@@ -4700,7 +4739,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
 	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\x12,\n" +
 	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\x12#\n" +
-	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xa9\x06\n" +
+	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xc2\a\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
@@ -4710,7 +4749,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x16topic_keeps_unfinished\x18\x05 \x03(\v2,.node.v1.Retention.TopicKeepsUnfinishedEntryR\x14topicKeepsUnfinished\x12@\n" +
 	"\n" +
 	"topic_keys\x18\x06 \x03(\v2!.node.v1.Retention.TopicKeysEntryR\ttopicKeys\x12_\n" +
-	"\x15topic_tombstone_nanos\x18\a \x03(\v2+.node.v1.Retention.TopicTombstoneNanosEntryR\x13topicTombstoneNanos\x1a@\n" +
+	"\x15topic_tombstone_nanos\x18\a \x03(\v2+.node.v1.Retention.TopicTombstoneNanosEntryR\x13topicTombstoneNanos\x12S\n" +
+	"\x11topic_append_only\x18\b \x03(\v2'.node.v1.Retention.TopicAppendOnlyEntryR\x0ftopicAppendOnly\x1a@\n" +
 	"\x12TopicAgeNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
@@ -4725,7 +4765,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1aF\n" +
 	"\x18TopicTombstoneNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\\\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aB\n" +
+	"\x14TopicAppendOnlyEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\\\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -4828,12 +4871,14 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"$\n" +
 	"\x0eTunnelResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data2\xc3\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data2\xcf\x13\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12C\n" +
 	"\n" +
 	"AppendKeys\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12A\n" +
-	"\bFetchKey\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x128\n" +
+	"\bFetchKey\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12B\n" +
+	"\tFetchKeys\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12F\n" +
+	"\rFetchKeyRange\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x128\n" +
 	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
 	"\vFetchStream\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x000\x01\x12>\n" +
 	"\aOffsets\x12\x17.node.v1.OffsetsRequest\x1a\x18.node.v1.OffsetsResponse\"\x00\x12=\n" +
@@ -4883,7 +4928,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -4952,6 +4997,7 @@ var file_node_v1_node_proto_goTypes = []any{
 	nil,                                // 64: node.v1.Retention.TopicKeepsUnfinishedEntry
 	nil,                                // 65: node.v1.Retention.TopicKeysEntry
 	nil,                                // 66: node.v1.Retention.TopicTombstoneNanosEntry
+	nil,                                // 67: node.v1.Retention.TopicAppendOnlyEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -4972,82 +5018,87 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	64, // 15: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
 	65, // 16: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
 	66, // 17: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
-	38, // 18: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	41, // 19: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	59, // 20: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 21: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 22: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	3,  // 23: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	13, // 24: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	13, // 25: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	22, // 26: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	13, // 27: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	13, // 28: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	22, // 29: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	5,  // 30: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	10, // 31: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	7,  // 32: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	16, // 33: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	19, // 34: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	16, // 35: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	19, // 36: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	24, // 37: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	27, // 38: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	29, // 39: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	33, // 40: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	39, // 41: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	42, // 42: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	42, // 43: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	44, // 44: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	46, // 45: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	48, // 46: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	50, // 47: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	52, // 48: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	31, // 49: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	54, // 50: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	55, // 51: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	56, // 52: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	57, // 53: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	60, // 54: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	12, // 55: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	12, // 56: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	4,  // 57: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	14, // 58: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	14, // 59: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	23, // 60: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	14, // 61: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	14, // 62: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	23, // 63: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	6,  // 64: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	11, // 65: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	8,  // 66: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	17, // 67: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	20, // 68: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	17, // 69: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	20, // 70: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	25, // 71: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	28, // 72: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	30, // 73: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	34, // 74: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	40, // 75: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	43, // 76: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	43, // 77: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	45, // 78: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	47, // 79: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	49, // 80: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	51, // 81: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	53, // 82: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	32, // 83: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	58, // 84: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	58, // 85: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	58, // 86: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	58, // 87: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	61, // 88: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	55, // [55:89] is the sub-list for method output_type
-	21, // [21:55] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	67, // 18: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
+	38, // 19: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	41, // 20: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	59, // 21: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 22: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 23: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	3,  // 24: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	3,  // 25: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	3,  // 26: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	13, // 27: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	13, // 28: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	22, // 29: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	13, // 30: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	13, // 31: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	22, // 32: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	5,  // 33: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	10, // 34: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	7,  // 35: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	16, // 36: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	19, // 37: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	16, // 38: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	19, // 39: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	24, // 40: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	27, // 41: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	29, // 42: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	33, // 43: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	39, // 44: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	42, // 45: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	42, // 46: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	44, // 47: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	46, // 48: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	48, // 49: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	50, // 50: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	52, // 51: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	31, // 52: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	54, // 53: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	55, // 54: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	56, // 55: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	57, // 56: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	60, // 57: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	12, // 58: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	12, // 59: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	4,  // 60: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	4,  // 61: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	4,  // 62: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	14, // 63: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	14, // 64: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	23, // 65: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	14, // 66: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	14, // 67: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	23, // 68: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	6,  // 69: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	11, // 70: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	8,  // 71: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	17, // 72: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	20, // 73: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	17, // 74: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	20, // 75: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	25, // 76: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	28, // 77: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	30, // 78: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	34, // 79: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	40, // 80: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	43, // 81: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	43, // 82: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	45, // 83: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	47, // 84: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	49, // 85: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	51, // 86: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	53, // 87: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	32, // 88: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	58, // 89: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	58, // 90: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	58, // 91: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	58, // 92: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	61, // 93: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	58, // [58:94] is the sub-list for method output_type
+	22, // [22:58] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5066,7 +5117,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,8 @@ const (
 	Node_Append_FullMethodName             = "/node.v1.Node/Append"
 	Node_AppendKeys_FullMethodName         = "/node.v1.Node/AppendKeys"
 	Node_FetchKey_FullMethodName           = "/node.v1.Node/FetchKey"
+	Node_FetchKeys_FullMethodName          = "/node.v1.Node/FetchKeys"
+	Node_FetchKeyRange_FullMethodName      = "/node.v1.Node/FetchKeyRange"
 	Node_Fetch_FullMethodName              = "/node.v1.Node/Fetch"
 	Node_FetchStream_FullMethodName        = "/node.v1.Node/FetchStream"
 	Node_Offsets_FullMethodName            = "/node.v1.Node/Offsets"
@@ -77,6 +79,9 @@ type NodeClient interface {
 	AppendKeys(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
 	// FetchKey is log.v1.Keys.Get or Read on a node that has reached a position.
 	FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
+	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
+	FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
+	FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
 	// Fetch reads batches once, waiting a bounded time for the requested position.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// FetchStream reads batches from an offset on, waits at the end of the log,
@@ -204,6 +209,26 @@ func (c *nodeClient) FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FetchKeyResponse)
 	err := c.cc.Invoke(ctx, Node_FetchKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FetchKeyResponse)
+	err := c.cc.Invoke(ctx, Node_FetchKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FetchKeyResponse)
+	err := c.cc.Invoke(ctx, Node_FetchKeyRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -613,6 +638,9 @@ type NodeServer interface {
 	AppendKeys(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
 	// FetchKey is log.v1.Keys.Get or Read on a node that has reached a position.
 	FetchKey(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
+	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
+	FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
+	FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
 	// Fetch reads batches once, waiting a bounded time for the requested position.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// FetchStream reads batches from an offset on, waits at the end of the log,
@@ -718,6 +746,12 @@ func (UnimplementedNodeServer) AppendKeys(grpc.BidiStreamingServer[AppendRequest
 }
 func (UnimplementedNodeServer) FetchKey(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchKey not implemented")
+}
+func (UnimplementedNodeServer) FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FetchKeys not implemented")
+}
+func (UnimplementedNodeServer) FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FetchKeyRange not implemented")
 }
 func (UnimplementedNodeServer) Fetch(context.Context, *FetchRequest) (*FetchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
@@ -861,6 +895,42 @@ func _Node_FetchKey_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServer).FetchKey(ctx, req.(*FetchKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_FetchKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FetchKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).FetchKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_FetchKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).FetchKeys(ctx, req.(*FetchKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_FetchKeyRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FetchKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).FetchKeyRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_FetchKeyRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).FetchKeyRange(ctx, req.(*FetchKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1355,6 +1425,14 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FetchKey",
 			Handler:    _Node_FetchKey_Handler,
+		},
+		{
+			MethodName: "FetchKeys",
+			Handler:    _Node_FetchKeys_Handler,
+		},
+		{
+			MethodName: "FetchKeyRange",
+			Handler:    _Node_FetchKeyRange_Handler,
 		},
 		{
 			MethodName: "Fetch",

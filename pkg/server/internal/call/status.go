@@ -89,6 +89,7 @@ func (e Errors) toAPIError(err error) error {
 		logFatal   *commitlog.FatalError
 		topic      *replica.TopicError
 		format     *replica.FormatError
+		upgrade    *replica.UpgradeError
 		throttled  *throttle.Error
 		consumer   *dispatch.RefusedError
 		limited    *dispatch.LimitError
@@ -134,6 +135,8 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
+	case errors.As(err, &upgrade):
+		return apierr.Precondition{Why: upgrade.Error()}
 	case errors.As(err, &evicted): // proxies of all versions retry OVERLOADED, keep its text, and do not blame the node
 		if evicted.Cause == nil {
 			return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
@@ -195,6 +198,10 @@ func topicRefusal(e *replica.TopicError) error {
 	case machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf(
 			`topic %q holds a queue's jobs or dead letters, which keys "newest" would delete; choose "history", or delete the queue first, which loses its jobs`, e.Topic)}
+	case machine.AppendOnly:
+		return apierr.AppendOnly{Topic: e.Topic}
+	case machine.LacksWriter:
+		return apierr.NotSent{Why: fmt.Sprintf("topic %q has just become append-only; retry", e.Topic)}
 	case machine.KeyReused:
 		return apierr.RequestIDReused{Offset: uint64(e.Next)}
 	}

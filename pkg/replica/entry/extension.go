@@ -1,0 +1,109 @@
+package entry
+
+import "github.com/logd-io/logd/pkg/record"
+
+// An extension is a field that format 4 adds to the layouts of format 3. A node of an older version would stop at it. So until
+// the switch, the leader's gate refuses an entry that has one. Every new field needs a line in this file.
+
+// Extension names a feature that needs format 4, in a user's words. "" stands for none.
+type Extension string
+
+const (
+	appendOnlyExtension Extension = "append_only"
+	rateExtension       Extension = "a rate limit"
+	cronExtension       Extension = "cron"
+	spanExtension       Extension = "the done token of a batch"
+)
+
+// TopicExtension returns a setting of c that needs format 4.
+func TopicExtension(c record.TopicConfig) Extension {
+	if c.AppendOnly {
+		return appendOnlyExtension
+	}
+	return ""
+}
+
+// Extension returns a feature of p that needs format 4.
+func (p *Progress) Extension() Extension {
+	switch {
+	case p.RateLimit != 0, p.RatePeriod != 0:
+		return rateExtension
+	case p.Cron != "", p.CronZone != "", p.LastTick != 0:
+		return cronExtension
+	}
+	return ""
+}
+
+// Extension returns a feature of c that needs format 4.
+func (c *TopicChange) Extension() Extension {
+	if c.Fields&record.SetsAppendOnly != 0 || c.AppendOnlyFrom != 0 {
+		return appendOnlyExtension
+	}
+	return TopicExtension(c.Config)
+}
+
+// Extension returns a feature of c that needs format 4, and the topic that uses it. The switch itself has none.
+func (c Control) Extension() (_ Extension, topic string) {
+	switch {
+	case c.Topic != nil:
+		return c.Topic.Extension(), c.Topic.Name
+	case c.Consumer != nil:
+		return c.Consumer.Extension(), c.Consumer.Topic
+	case c.Mirror != nil:
+		return c.Mirror.extension()
+	}
+	// Cuts and Keep only repeat a configuration that a topic already has.
+	return "", ""
+}
+
+func (c *MirrorChange) extension() (_ Extension, topic string) {
+	for i := range c.Bindings {
+		if b := &c.Bindings[i]; b.Config.AppendOnly || b.AppendOnlyFrom != 0 {
+			return appendOnlyExtension, b.Name
+		}
+	}
+	for i := range c.Consumers {
+		if x := c.Consumers[i].Extension(); x != "" {
+			return x, c.Consumers[i].Topic
+		}
+	}
+	return "", ""
+}
+
+// Extension returns a feature of the batch's parts or marks that needs format 4, and the topic that uses it.
+func (h *Batch) Extension() (_ Extension, topic string) {
+	for i := range h.Marks {
+		if m := &h.Marks[i]; isTick(m) {
+			return cronExtension, m.Topic
+		}
+	}
+	for i := range h.Parts {
+		p := &h.Parts[i]
+		switch x := extrasOf(p); {
+		case x.span != 0:
+			return spanExtension, p.Done.Topic
+		case x != partExtras{}:
+			return appendOnlyExtension, p.Topic
+		case p.Done != nil && isTick(p.Done):
+			return cronExtension, p.Topic
+		}
+	}
+	return "", ""
+}
+
+func isTick(m *record.Mark) bool { return m.Action == record.Tick || m.LastTick != 0 }
+
+// ExtensionOf returns a feature of an encoded entry that needs format 4, and the topic that uses it.
+func ExtensionOf(data []byte) (x Extension, topic string, err error) {
+	if IsControl(data) {
+		c, err := DecodeControl(data)
+		x, topic = c.Extension()
+		return x, topic, err
+	}
+	err = Batches(data, func(b *Batch) {
+		if x == "" {
+			x, topic = b.Extension()
+		}
+	})
+	return x, topic, err
+}
