@@ -21,8 +21,9 @@ func upgradeCommand() cli.Command {
 		Name:     "operator upgrade",
 		Synopsis: "Switch the cluster to the newest storage format",
 		Long: `Switches a running cluster to the newest format that its version has. This cannot be undone:
-older versions can no longer read the data. Proxies and clients keep working. A new cluster
-needs no switch; docs/ops/upgrade.md says which upgrades need one.
+older versions can no longer read the data. Clients keep working. Upgrade the proxies first,
+since an older one refuses the done tokens that a newer one gives to batches. A new cluster needs
+no switch; docs/ops/upgrade.md says which features need one.
 
 Every node must be running a version that reads the format. Otherwise the command names the nodes
 that are old or do not respond, and changes nothing.
@@ -61,7 +62,8 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 	case dryRun:
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format))
 	case !yes:
-		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.", r.Previous, r.Format)
+		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.\n"+
+			"Upgrade all proxies first: an older one refuses the done tokens that a newer one gives to batches.", r.Previous, r.Format)
 		if err := confirm(env, format, warning, "upgrade"); err != nil {
 			return err
 		}

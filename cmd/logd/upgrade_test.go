@@ -19,8 +19,8 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	waitClusterReady(t, c)
-	require.Equal(t, result{0, "==> The cluster already has format 3\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
-	require.Regexp(t, `Format\W+3\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
+	require.Equal(t, result{0, "==> The cluster already has format 4\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
+	require.Regexp(t, `Format\W+4\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
 }
 
 // olderLeader is the only node of a cluster of an older release.

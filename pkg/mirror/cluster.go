@@ -155,6 +155,7 @@ func (c *cluster) probe(ctx context.Context) (*nodev1.Description, error) {
 // describe returns the cluster's description, with the topics that match the request's patterns.
 func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d *nodev1.Description, err error) {
 	req.QueueDetail = cmp.Or(req.GetQueueDetail(), nodev1.QueueDetail_QUEUE_DETAIL_HEADS)
+	req.Format = cmp.Or(req.GetFormat(), entry.NewestFormat)
 	timeout := callTimeout
 	if len(req.GetPatterns()) == 0 {
 		timeout = probeTimeout

@@ -168,6 +168,7 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, err
 	s.read = &nodev1.ReadRequest{
 		ClusterId: d.GetClusterId(), Position: d.GetPosition(), NextTopicId: d.GetNextTopicId(),
 		Patterns: s.current.link.GetPatterns(), Offsets: map[uint64]uint64{}, WithJobs: s.current.hasJobs(),
+		Format: storableFormat(s.current.target),
 	}
 	for _, p := range s.current.pairs {
 		if p.isFlowing() {

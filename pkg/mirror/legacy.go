@@ -47,26 +47,6 @@ func settingOfFormat3(t *nodev1.MirrorTopic) string {
 	return ""
 }
 
-// stopInexpressible stops a topic whose copy in an older target would lose unfinished jobs, or keep deleted keys.
-func (c *comparison) stopInexpressible(p *pair) {
-	setting := settingOfFormat3(p.source)
-	if setting == "" || c.hasJobs() || stateOf(c.link) == entry.Promote {
-		return
-	}
-	mayBeBound := p.state == New || p.state == Outdated || p.state == Gap
-	if mayBeBound || p.isFlowing() {
-		p.stop(Refused, "%s needs format 3: %s", setting, upgradeAdvice)
-	}
-}
-
-// droppedSetting describes a setting that a flowing copy lacks, or returns "".
-func (c *comparison) droppedSetting(p *pair) string {
-	if !p.isFlowing() || p.source.GetRetainBytes() == 0 || c.hasJobs() {
-		return ""
-	}
-	return fmt.Sprintf("topic %q: its copy lacks retain_size, which needs format 3: %s", p.name, upgradeAdvice)
-}
-
 // copyLegacyConsumers copies each changed cursor and queue whole, without dones or pages of jobs.
 func (s *session) copyLegacyConsumers(ctx context.Context) error {
 	due := s.awaited

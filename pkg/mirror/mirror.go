@@ -106,6 +106,7 @@ func (m *Mirror) compareWith(ctx context.Context, link *nodev1.MirrorLink, detai
 		return compare(nil, target, link, nil), nil
 	}
 	req = &nodev1.DescribeRequest{Patterns: link.GetPatterns(), QueueDetail: detail, Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
+	req.Format = storableFormat(target)
 	isPromoted := stateOf(link) == entry.Promote
 	for _, t := range target.GetTopics() {
 		if wantsPages {

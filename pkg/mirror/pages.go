@@ -17,7 +17,7 @@ func (c *cluster) describePages(ctx context.Context, leader nodev1.MirrorClient,
 	if err != nil {
 		return nil, err
 	}
-	head := &nodev1.DescribeRequest{Patterns: req.GetPatterns(), PageBytes: uint32(c.pageBytes), QueueDetail: req.GetQueueDetail()}
+	head := &nodev1.DescribeRequest{Patterns: req.GetPatterns(), PageBytes: uint32(c.pageBytes), QueueDetail: req.GetQueueDetail(), Format: req.GetFormat()}
 	w := pages.NewWriter(head, c.pageBytes, func(page *nodev1.DescribeRequest) error {
 		c.extend()
 		return stream.Send(page)
@@ -60,6 +60,7 @@ func (c *cluster) readPages(ctx context.Context, leader nodev1.MirrorClient, req
 	}
 	head := &nodev1.ReadRequest{
 		ClusterId: req.GetClusterId(), Position: req.GetPosition(), NextTopicId: req.GetNextTopicId(), Patterns: req.GetPatterns(), WithJobs: req.GetWithJobs(),
+		Format: req.GetFormat(),
 	}
 	w := pages.NewWriter(head, c.pageBytes, stream.Send)
 	for id, offset := range req.GetOffsets() {

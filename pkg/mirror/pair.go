@@ -337,7 +337,8 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 		return false
 	}
 	o := p.target.GetOrigin()
-	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || c.configOf(p.source) != apiconf.FromNode(o)
+	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom()
+	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || hasOutdatedSettings
 }
 
 func (c *comparison) binding(p *pair) entry.Binding {
@@ -346,5 +347,6 @@ func (c *comparison) binding(p *pair) entry.Binding {
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
 		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: c.configOf(p.source), Keys: keys,
+		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()),
 	}
 }

@@ -115,6 +115,7 @@ func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapsho
 				return fmt.Errorf("topic %q has jobs that this version cannot read: %w", t.GetName(), err)
 			}
 			k.SourceID = t.GetId()
+			s.current.fitQueue(&k)
 			if err := w.add(ctx, k, len(encoded)); err != nil {
 				return err
 			}
@@ -244,5 +245,6 @@ func (s *session) newGeneration(b *nodev1.MirrorBatch) ([]entry.CopiedConsumer, 
 	if held, ok := s.current.queues[k.Consumer]; ok && held.Run == k.Run {
 		return nil, nil
 	}
+	s.current.fitQueue(&k)
 	return []entry.CopiedConsumer{k}, nil
 }

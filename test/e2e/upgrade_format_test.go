@@ -79,7 +79,7 @@ func TestUpgradeOlderSwitchesTheFormatUnderLoad(t *testing.T) {
 	w.restart(late, bin)
 }
 
-// The proxy, commands, backups and mirror of a release work against a cluster that began in format 3.
+// The proxy, commands, backups and mirror of a release work against a cluster that began in the newest format.
 func TestUpgradeLatestProgramsUseANewCluster(t *testing.T) {
 	t.Parallel()
 	old := oldPrograms(t)
@@ -102,7 +102,7 @@ func useNewCluster(t *testing.T, old string) *world {
 	w := prepare(t, nil)
 	w.proxy.Path = filepath.Join(old, "logproxy")
 	w.up()
-	w.awaitAdminOutput("already has format 3", "operator", "upgrade")
+	w.awaitAdminOutput("already has format 4", "operator", "upgrade")
 	tr := w.load()
 	tr.more(500)
 	tr.finish()

@@ -178,7 +178,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 	return export.Topic{
 		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
 		Config: apiconf.FromNode(t), ID: t.GetId(), Floor: record.Offset(t.GetFloor()),
-		Clean: record.Offset(t.GetClean()), Horizon: record.Offset(t.GetHorizon()),
+		Clean: record.Offset(t.GetClean()), Horizon: record.Offset(t.GetHorizon()), AppendOnlyFrom: record.Offset(t.GetAppendOnlyFrom()),
 	}
 }
 

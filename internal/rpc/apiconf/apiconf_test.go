@@ -25,6 +25,8 @@ func filled[Config record.TopicConfig | record.QueueConfig]() (c Config) {
 			v.SetInt(int64(time.Hour))
 		case v.CanUint():
 			v.SetUint(1)
+		case v.Kind() == reflect.String:
+			v.SetString("text")
 		default:
 			v.SetBool(true)
 		}

@@ -59,6 +59,8 @@ import (
 //
 // Below the Floor of a topic, the batches cover exactly the offsets of its queues' jobs. Above it, a topic with keys may
 // have holes: batches with a count and no records. The end does not count them as records.
+//
+// Version 4 has the layout of version 3. Its number tells an older program that a message has a field of format 4.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
@@ -79,8 +81,9 @@ const (
 
 // The versions that a node and a backup program agree on.
 const (
-	VersionJobs = 3 // the first with the jobs of format 3
-	MaxVersion  = VersionJobs
+	VersionJobs     = 3 // the first with the jobs of format 3
+	VersionExtended = 4 // the first with the settings of format 4
+	MaxVersion      = VersionExtended
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -109,10 +112,17 @@ func (h Header) version() uint32 {
 	switch {
 	case len(h.Topics) == 0:
 		return version
+	case h.needsExtension():
+		return VersionExtended
 	case slices.ContainsFunc(h.Topics, needsRow), slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Pages != nil || c.Clean != 0 }):
 		return VersionJobs
 	}
 	return versionTopics
+}
+
+func (h Header) needsExtension() bool {
+	return slices.ContainsFunc(h.Topics, func(t Topic) bool { return entry.TopicExtension(t.Config) != "" }) ||
+		slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Extension() != "" })
 }
 
 // Batch is a batch of an export.
@@ -304,7 +314,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		h.First = 0
 	}
 	if v < h.version() {
-		return nil, x.errorf("version %d cannot have jobs", v)
+		return nil, x.errorf("version %d cannot have jobs or settings of a later one", v)
 	}
 	x.tally, err = newTally(h)
 	if err != nil {

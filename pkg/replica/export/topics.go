@@ -20,6 +20,7 @@ type Topic struct {
 	Floor record.Offset
 	// With keys: the tombstones below Clean have taken effect, and those from Horizon on are in the export (K2).
 	Clean, Horizon record.Offset
+	AppendOnlyFrom record.Offset // as in machine.Topic
 }
 
 // checkRecords returns an error unless an import can append e to t.
@@ -120,6 +121,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 6, &t.Floor)
 	row.Int(c, 7, &t.Clean)
 	row.Int(c, 8, &t.Horizon)
+	row.Int(c, 9, &t.AppendOnlyFrom)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

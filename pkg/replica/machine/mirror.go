@@ -3,6 +3,8 @@ package machine
 import (
 	"cmp"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -114,6 +116,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		}
 		m.accept(t, b, 0, index, result)
 		m.copyDone(link, b, result)
+		s.copyTick(b, result)
 	}
 	return result.wholeOutcome(b, o.Verdict, o)
 }
@@ -184,6 +187,7 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 				t = s.byID.Edit(t.ID)
 				t.Origin.Promoted = true
 				t.Origin.Until = t.Next
+				t.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next) // this cluster names the writers of its own records
 				m.endFill(t)
 				s.promoteKeys(t, result)
 			}
@@ -232,15 +236,57 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	if s.Format >= entry.FormatTables && (t.PositionAfter == 0 || t.Pins.IsFilling) {
 		t.Origin.FirstEnd = t.Origin.Seen
 	}
-	if changed := t.Origin.Config.Diff(b.Config); changed != 0 { // a property that was set here stays until the source changes its own
-		t.Origin.Config = b.Config
-		m.setConfig(t, t.Config.With(b.Config, changed))
-		s.Changes++
-	}
+	m.inheritConfig(t, b)
 	if t.HasKeys() {
 		t.inheritKeys(b.Keys)
 	}
 	return Accepted
+}
+
+// inheritConfig gives a copy the settings that its source has changed. One that was set here stays until then.
+func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
+	from := b.AppendOnlyFrom
+	if t.Config.AppendOnly && t.PositionAfter > 0 {
+		// A slower mirror's binding must not vouch for records from a time without the property.
+		from = max(from, t.AppendOnlyFrom)
+	}
+	changed := t.Origin.Config.Diff(b.Config)
+	if b.Config.AppendOnly && changed&record.SetsAppendOnly != 0 {
+		// A size or compaction that was set here would let any writer delete records. An age that was set here stays.
+		changed |= record.SetsRetainSize | record.SetsKeepUnfinished | record.SetsKeys
+	}
+	if changed != 0 {
+		t.Origin.Config = b.Config
+		config := t.Config.With(b.Config, changed)
+		if config.AppendOnly && t.HasKeys() {
+			config.Keys = record.KeysHistory // a topic never loses its keys
+		}
+		m.setConfig(t, config)
+		m.topics.Changes++
+	}
+	if t.Config.AppendOnly && t.AppendOnlyFrom != from {
+		t.AppendOnlyFrom = from
+		m.topics.Changes++
+	}
+}
+
+// copyTick advances the schedule of the queue for which a copied batch is a periodic job. Otherwise a promotion before the
+// next snapshot would append that job again.
+func (s *topics) copyTick(b *entry.Batch, result *Result) {
+	p := &b.Parts[0]
+	if p.Count != 1 {
+		return
+	}
+	rec, _, _ := record.Cut(p.Records)
+	topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/")
+	if topic != p.Topic {
+		return
+	}
+	if c := s.consumers.Get(record.Consumer{Topic: topic, Name: queue, Queue: true}); c != nil && c.Cron != "" {
+		c = s.consumers.Edit(c.Consumer)
+		c.LastTick = max(c.LastTick, record.Millis(b.Timestamp/int64(time.Millisecond)))
+		result.touch(c)
+	}
 }
 
 // inheritKeys notes the source's compaction. An empty copy gets only what that has left, so it is just as clean. It may lack

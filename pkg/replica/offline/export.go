@@ -94,7 +94,10 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	}
 	includeFirstHoles(x.topics)
 	for _, t := range x.topics {
-		saved := export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID, Clean: t.Keys.Clean, Horizon: t.Keys.Horizon}
+		saved := export.Topic{
+			Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID,
+			Clean: t.Keys.Clean, Horizon: t.Keys.Horizon, AppendOnlyFrom: t.AppendOnlyFrom,
+		}
 		if t.HasPins() {
 			saved.First = min(t.Pins.From, t.Next)
 			saved.Floor = min(t.Pins.To, t.Next)
@@ -107,7 +110,7 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	}
 	// A queue cannot be imported without the topic for its dead letters.
 	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(c export.Consumer) bool { return c.Queue }) {
-		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID}}
+		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID, AppendOnlyFrom: t.AppendOnlyFrom}}
 	}
 	return nil
 }

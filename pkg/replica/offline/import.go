@@ -104,7 +104,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	}
 	err = runGuarded(func(fail func(error)) error {
 		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
-			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}}
+			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}, isAppendOnly: map[string]bool{}}
 			return i.run(out.NodeID)
 		})
 	})
@@ -129,10 +129,11 @@ type importer struct {
 	result machine.Result // the result of one flush, reused
 	config raft.Configuration
 
-	ages    map[string]time.Duration // by topic
-	expired map[string]uint64        // ImportResult.Expired
-	filled  map[string]record.Offset // the next offset of each topic with pinned records
-	newest  int64                    // the time of the last batch
+	ages         map[string]time.Duration // by topic
+	expired      map[string]uint64        // ImportResult.Expired
+	filled       map[string]record.Offset // the next offset of each topic with pinned records
+	isAppendOnly map[string]bool          // by topic
+	newest       int64                    // the time of the last batch
 
 	data    []byte // batches of the entry being gathered
 	batches int
@@ -277,12 +278,17 @@ func importLimits(h *export.Header) entry.Limits {
 // createTopics sets the format, and creates the topics that the export lists.
 func (i *importer) createTopics() error {
 	topics := i.x.Header.Topics
-	// Any version of an export leads to format 3, so the new cluster has nothing to migrate.
-	if err := i.append(entry.SetFormat(entry.FormatTables, importLimits(&i.x.Header))); err != nil {
+	// Any version of an export leads to the newest format, so the new cluster has nothing to migrate.
+	if err := i.append(entry.SetFormat(entry.NewestFormat, importLimits(&i.x.Header))); err != nil {
 		return err
 	}
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
 		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, First: t.First, Time: i.x.Header.MadeAt}
+		if t.Config.AppendOnly {
+			// A narrowed export may end before that offset, and the new cluster names the writers of its own records.
+			c.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next)
+			i.isAppendOnly[t.Name] = true
+		}
 		if t.Name == record.DefaultTopic {
 			c.Op = entry.Update
 			c.Fields = record.AllTopicFields
@@ -304,7 +310,7 @@ func (i *importer) createTopics() error {
 
 // add puts a batch into the entry being gathered.
 func (i *importer) add(b *export.Batch) error {
-	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records}
+	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, IsExempt: i.isAppendOnly[b.Topic]}
 	if len(b.Records) == 0 { // a hole, which has no time if no record follows it
 		part.Conditional = true
 		part.Expected = b.FirstOffset
@@ -406,6 +412,12 @@ func (i *importer) flush() error {
 		// A refusal is no error of the machine, so the import would otherwise succeed without that topic or consumer.
 		if i.result.Change != machine.Accepted {
 			return fmt.Errorf("the new cluster refuses a topic, a cursor or a queue of the export: %v", i.result.Change)
+		}
+	}
+	for _, o := range i.result.Outcomes {
+		// Each batch has one part. After a refusal, the later records of its topic would get wrong offsets.
+		if v := o.Parts[0].Verdict; v != machine.Accepted {
+			return fmt.Errorf("the new cluster refuses records of the export: %v", v)
 		}
 	}
 	i.logs = nil

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -160,6 +161,9 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 
 // checkVersion refuses a released program that would silently drop a setting of the topic, or its pinned records.
 func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
+	if err := checkExtension(entry.TopicExtension(t.Config), t.Name, req.GetExportVersion()); err != nil {
+		return err
+	}
 	if req.GetExportVersion() < export.VersionJobs && (t.Config != record.TopicConfig{RetainAge: t.Config.RetainAge} || t.HasPins()) {
 		return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save topic %q, which has keys, retain_size or keep_unfinished: "+
 			"use a logd of the nodes' version", t.Name)}
@@ -167,12 +171,22 @@ func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
 	return nil
 }
 
+// checkExtension refuses a released program that cannot save a setting of format 4.
+func checkExtension(x entry.Extension, topic string, version uint32) error {
+	if x == "" || version >= export.VersionExtended {
+		return nil
+	}
+	return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save topic %q, which uses %s: use a logd of the nodes' version", topic, x)}
+}
+
 func findTopic(sorted []catalog.Topic, name string) (int, bool) {
 	return slices.BinarySearchFunc(sorted, name, func(t catalog.Topic, name string) int { return cmp.Compare(t.Name, name) })
 }
 
 func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
-	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next)})
+	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{
+		Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), AppendOnlyFrom: uint64(t.AppendOnlyFrom),
+	})
 }
 
 // planConsumers adds the consumers of the requested topics to the plan.
@@ -200,6 +214,9 @@ func planConsumers(w *planWriter, req *nodev1.PlanBackupRequest, consumers []*ma
 }
 
 func planConsumer(w *planWriter, c *machine.Consumer, version uint32) error {
+	if err := checkExtension(c.Extension(), c.Topic, version); err != nil {
+		return err
+	}
 	items := export.Items(c.Progress, c.Jobs)
 	if version < export.VersionJobs {
 		p, ok := c.LegacyProgress()

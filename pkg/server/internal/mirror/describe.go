@@ -73,6 +73,7 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		}
 	}
 	consumers := newConsumerWriter(w, req.GetQueueDetail(), state.Consumers)
+	knowsExtensions := req.GetFormat() != 0
 	req, err = state.joinRequest(req, rest, consumers)
 	if err != nil {
 		return err
@@ -81,6 +82,10 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	for _, t := range state.Topics {
 		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
 			return err
+		}
+		if x := state.extensionOf(&t); x != "" && !knowsExtensions {
+			// The mirror would drop the setting. A newer one judges by its target's format, and copies the other topics.
+			return apierr.Failed{Why: fmt.Sprintf("topic %q uses %s, which this version of logd mirror cannot copy: use a logd of the nodes' version", t.Name, x)}
 		}
 		isOldMirror := consumers.detail == nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED
 		needsSettings := !t.IsCopy() || t.HasKeys()
@@ -119,6 +124,20 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 	return s.Consumers[search(t.Name):search(t.Name+"\x00")]
 }
 
+// extensionOf returns a setting of t or its queues that needs format 4.
+func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
+	x := entry.TopicExtension(t.Config)
+	for _, c := range s.consumersOf(t) {
+		x = cmp.Or(x, c.Extension())
+	}
+	return x
+}
+
+// settingsOf returns what a mirror needs to make a copy of t.
+func settingsOf(t *catalog.Topic) *nodev1.MirrorTopic {
+	return apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom)})
+}
+
 // joinRequest returns the maps of all pages. It keeps only the topics of s, so that endless pages take no memory.
 func (s *snapshot) joinRequest(first *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *consumerWriter) (*nodev1.DescribeRequest, error) {
 	whole := &nodev1.DescribeRequest{Copied: make(map[uint64]uint64, len(s.Topics)), Dated: make(map[string]uint64, len(s.Topics))}
@@ -151,7 +170,10 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 	if err != nil {
 		return nil, err
 	}
-	d := apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), Written: t.PositionAfter > 0})
+	d := settingsOf(&t)
+	d.Lowest = uint64(lowest)
+	d.Next = uint64(t.Next)
+	d.Written = t.PositionAfter > 0
 	d.Empty = !t.HasRecords()
 	if t.HasPins() {
 		d.FirstPin = new(uint64(t.Pins.From))

@@ -92,5 +92,6 @@ func (d *doneReader) announce(c *machine.Consumer, topicID uint64) []byte {
 	d.generations[c.Consumer] = c.Run.ID
 	k := entry.CopiedConsumer{SourceID: topicID, Progress: entry.Progress{Consumer: c.Consumer, Next: c.Run.First, QueueConfig: c.QueueConfig}}
 	k.Run = c.Run
+	k.LastTick = c.LastTick
 	return k.Encode()
 }

@@ -38,7 +38,8 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 		w.keys.Horizon = now.Horizon
 		w.announce = nil
 		resp.Topics = append(resp.Topics, apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
-			Name: t.Name, Id: t.ID, Compaction: &nodev1.MirrorCompaction{Horizon: uint64(now.Horizon), Through: uint64(now.Through)},
+			AppendOnlyFrom: uint64(t.AppendOnlyFrom),
+			Name:           t.Name, Id: t.ID, Compaction: &nodev1.MirrorCompaction{Horizon: uint64(now.Horizon), Through: uint64(now.Through)},
 		}))
 		return permitMatch(r.by, t.Name)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/pages"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -38,6 +37,7 @@ type mirrorStream struct {
 	s        *Service
 	by       call.Caller
 	patterns entry.Patterns
+	format   uint32          // the newest that the mirror and its target can store
 	position record.Position // where the scanner begins
 	scanner  *catalog.Scanner
 	wanted   map[uint64]*wantedTopic   // by id; nil: a new topic that matches no pattern
@@ -63,7 +63,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 	r := &mirrorStream{
 		s: s, by: call.CallerOf(stream.Context()), patterns: req.GetPatterns(),
 		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
-		fills: map[uint64]*manifest.Rule{},
+		fills: map[uint64]*manifest.Rule{}, format: req.GetFormat(),
 	}
 	if req.GetWithJobs() {
 		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
@@ -144,14 +144,18 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 	return err
 }
 
-// refuseOldTarget returns an error if a mirror or a target from before format 3 would copy t wrongly.
+// refuseOldTarget returns an error if an older mirror or target would copy t wrongly.
 func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
-	why := "keep_unfinished, and the target would delete its unfinished jobs"
-	if r.dones != nil || !t.Config.KeepUnfinished && !t.HasKeys() {
-		return nil
-	}
-	if t.HasKeys() {
+	var why string
+	switch x := entry.TopicExtension(t.Config); {
+	case x != "" && r.format < entry.FormatExtended:
+		why = string(x) + ", which its copy would lack"
+	case r.dones == nil && t.HasKeys():
 		why = "keys, and the target would keep its deleted keys"
+	case r.dones == nil && t.Config.KeepUnfinished:
+		why = "keep_unfinished, and the target would delete its unfinished jobs"
+	default:
+		return nil
 	}
 	return apierr.Failed{Why: fmt.Sprintf("topic %q has %s: upgrade the mirror and the target, and run logd operator upgrade in the target", t.Name, why)}
 }
@@ -170,7 +174,7 @@ func (r *mirrorStream) discover(id uint64) error {
 	case err != nil:
 		return err
 	case r.patterns.Match(t.Name):
-		r.wanted[id] = &wantedTopic{name: t.Name, hasKeys: t.HasKeys(), announce: apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: id})}
+		r.wanted[id] = &wantedTopic{name: t.Name, hasKeys: t.HasKeys(), announce: settingsOf(&t)}
 		return r.refuseOldTarget(&t)
 	default:
 		r.wanted[id] = nil

@@ -1,0 +1,66 @@
+package mirror
+
+import (
+	"fmt"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// This file decides about settings that the target's format lacks. A topic stops if its copy would keep other records.
+// Otherwise the records matter more: they flow without the setting, and the status reports that.
+
+// storableFormat returns the newest format that both this program and the target know.
+func storableFormat(target *nodev1.Description) uint32 {
+	return min(max(target.GetFormat(), entry.FormatTopics), entry.NewestFormat)
+}
+
+func (c *comparison) storesExtensions() bool { return c.target.GetFormat() >= entry.FormatExtended }
+
+// stopInexpressible stops a topic whose copy in an older target would lose records, or keep deleted keys.
+func (c *comparison) stopInexpressible(p *pair) {
+	mayBeBound := p.state == New || p.state == Outdated || p.state == Gap
+	if stateOf(c.link) == entry.Promote || !mayBeBound && !p.isFlowing() {
+		return
+	}
+	if x := entry.TopicExtension(apiconf.FromNode(p.source)); x != "" && !c.storesExtensions() {
+		p.stop(Refused, "%s needs format 4: %s", x, upgradeAdvice)
+	} else if setting := settingOfFormat3(p.source); setting != "" && !c.hasJobs() {
+		p.stop(Refused, "%s needs format 3: %s", setting, upgradeAdvice)
+	}
+}
+
+// droppedSetting describes a setting that a flowing copy lacks, or returns "".
+func (c *comparison) droppedSetting(p *pair) string {
+	if !p.isFlowing() {
+		return ""
+	}
+	if p.source.GetRetainBytes() != 0 && !c.hasJobs() {
+		return fmt.Sprintf("topic %q: its copy lacks retain_size, which needs format 3: %s", p.name, upgradeAdvice)
+	}
+	if c.storesExtensions() {
+		return ""
+	}
+	for _, q := range p.source.GetQueues() {
+		k, _ := entry.DecodeCopiedConsumer(q.GetHead()) // changesOf reports the error
+		if x := k.Progress.Extension(); x != "" {
+			return fmt.Sprintf("topic %q: the copy of queue %q lacks %s, which needs format 4: %s", p.name, k.Name, x, upgradeAdvice)
+		}
+	}
+	return ""
+}
+
+// fitQueue removes the settings that the target cannot store. droppedSetting reports them.
+func (c *comparison) fitQueue(k *entry.CopiedConsumer) {
+	if !c.storesExtensions() {
+		k.QueueConfig = k.With(record.QueueConfig{}, record.SetsRateLimit|record.SetsRatePeriod|record.SetsCron|record.SetsCronZone)
+		k.LastTick = 0
+	}
+}
+
+// hasOutdatedAppendOnlyFrom reports whether the source has cleared append_only and set it again since the last binding.
+func (p *pair) hasOutdatedAppendOnlyFrom() bool {
+	return p.target.GetAppendOnly() && p.source.GetAppendOnlyFrom() > p.target.GetAppendOnlyFrom()
+}
