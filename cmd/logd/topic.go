@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -76,7 +77,8 @@ func topicCreateCommand() cli.Command {
 with a letter or a digit. -address is a proxy or any node. A setting needs the same permission
 as 'logd topic set'.`,
 		Examples: `topic create orders
-topic create -retain-age 7d audit
+topic create -retain-age 7d events
+topic create -append-only -retain-age 2557d audit
 topic create -retain-size 50GiB clicks
 topic create -keys history accounts
 topic create -keys newest -tombstone-age 7d prices`,
@@ -102,11 +104,15 @@ cluster's, deletes records now or scheduled jobs before they are due, and counts
 -keys works at any time: the leader indexes the existing records. With newest, compaction then
 permanently deletes all but the newest record of each key.
 
-A topic with keys, or its own period or size, is exempt from the cluster's retention, so it can
-fill the disk.` + manageHelp,
+With -append-only, the topic refuses deletions, trims, a size, -keys newest, and a first or
+shorter period. -append-only=false ends that, and must be the only setting of its command.
+
+A topic that is append-only, or has keys or its own period or size, is exempt from the cluster's
+retention, so it can fill the disk.` + manageHelp,
 		Examples: `topic set -retain-age 24h orders
 topic set -retain-size 10GiB -keep-unfinished jobs
 topic set -keys history orders
+topic set -append-only audit
 topic set -retain-age 0 -retain-size 0 orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := topicFlags(fs, env, cli.SidecarOrNode)
@@ -211,7 +217,7 @@ func (c topicCall) show(title string, method topicMethod) cli.Action {
 
 func (c topicCall) set(ctx context.Context, args []string, s client.TopicSettings, ask bool) error {
 	if s == (client.TopicSettings{}) {
-		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys or -tombstone-age")
+		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys, -tombstone-age or -append-only")
 	}
 	if ask {
 		if err := c.confirmLosses(ctx, args, s); err != nil {
@@ -242,6 +248,9 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	consumers, err := listConsumerNames(ctx, c.connect, t.GetName())
 	if err != nil {
 		return err
+	}
+	if ask && t.GetAppendOnly() {
+		return apierr.AppendOnly{Topic: t.GetName()} // the leader would refuse after the question
 	}
 	if ask {
 		warning := fmt.Sprintf("This deletes topic %s and its %d records permanently.%s", t.GetName(), t.GetNext()-t.GetLowest(), consumers.text())
@@ -281,6 +290,7 @@ type (
 		Cursors   uint32    `json:"cursors,omitempty"`
 		Queues    uint32    `json:"queues,omitempty"`
 		topicconfig.Properties
+		AppendOnlyFrom *uint64 `json:"append_only_from,omitempty"`
 	}
 	deleteTopicResult struct {
 		Name      string     `json:"name"`
@@ -295,6 +305,9 @@ func newTopicJSON(t *logv1.Topic) *topicJSON {
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(), Indexing: t.GetIndexing(),
 		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
 		Cursors: t.GetCursors(), Queues: t.GetQueues(),
+	}
+	if t.GetAppendOnly() {
+		s.AppendOnlyFrom = new(t.GetAppendOnlyFrom())
 	}
 	if t.GetLastWrite() != 0 {
 		s.LastWrite = time.Unix(0, t.GetLastWrite()).UTC()
@@ -333,6 +346,9 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) er
 		return cli.WriteJSON(w, s)
 	}
 	settings := s.Facts()
+	if s.AppendOnly {
+		settings = append(settings, cli.Fact{Name: "Append Only", Value: fmt.Sprint("from offset ", t.GetAppendOnlyFrom())})
+	}
 	if s.Indexing {
 		settings = append(settings, cli.Fact{Name: "Indexing", Value: "in progress; until it ends, reads by key are slow and conditions wait"})
 	}

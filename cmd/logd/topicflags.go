@@ -26,6 +26,7 @@ func topicSettingsFlags(fs *flag.FlagSet, isNew bool) *client.TopicSettings {
 	fs.BoolFunc("keep-unfinished", "let retention delete only jobs that all queues have finished; needs -retain-size", parseInto(&s.KeepUnfinished, strconv.ParseBool))
 	fs.Func("keys", "`history|newest`: index the keys, and keep every record of a key, or only the newest", parseInto(&s.Keys, parseKeyMode))
 	fs.Func("tombstone-age", usage("`duration` that readers have to see the deletion of a key; 0: a day"), parseInto(&s.TombstoneAge, syntax.ParseDuration))
+	fs.BoolFunc("append-only", "let records leave only by -retain-age or an erasure, and name the writer of each", parseInto(&s.AppendOnly, strconv.ParseBool))
 	return s
 }
 

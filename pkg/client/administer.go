@@ -46,6 +46,10 @@ type TopicSettings struct {
 	// TombstoneAge is how long readers have to see a deletion, in whole seconds; 0: a day. Slower ones must start over.
 	// A tombstone keeps its key on disk for at least that long.
 	TombstoneAge *time.Duration
+
+	// AppendOnly lets records leave only by RetainAge or an erasure, and exempts the topic from the cluster's retention. The leader
+	// adds the headers logd-writer and logd-salt to each new record. A call that clears it must set nothing else.
+	AppendOnly *bool
 }
 
 // The values of [TopicSettings.Keys].
@@ -55,7 +59,7 @@ const (
 )
 
 func (s TopicSettings) request(topic string) (req *logv1.SetTopicRequest, err error) {
-	req = &logv1.SetTopicRequest{Topic: topic, RetainBytes: s.RetainSize, KeepUnfinished: s.KeepUnfinished, Keys: s.Keys}
+	req = &logv1.SetTopicRequest{Topic: topic, RetainBytes: s.RetainSize, KeepUnfinished: s.KeepUnfinished, Keys: s.Keys, AppendOnly: s.AppendOnly}
 	if s.RetainAge != nil {
 		req.RetainSeconds, err = seconds("retain_seconds", *s.RetainAge)
 	}
@@ -83,9 +87,12 @@ func (t *Topic) CreateWith(ctx context.Context, s TopicSettings) (*logv1.Topic, 
 	if err != nil {
 		return nil, err
 	}
+	if err := apiconf.CheckAppendOnly(t.name, req, t.settingsSender(ctx)); err != nil {
+		return nil, err
+	}
 	created, err := t.client.topics.CreateTopic(ctx, &logv1.CreateTopicRequest{
 		Topic: t.name, RetainSeconds: req.GetRetainSeconds(), RetainBytes: req.GetRetainBytes(), KeepUnfinished: req.GetKeepUnfinished(),
-		Keys: req.GetKeys(), TombstoneSeconds: req.GetTombstoneSeconds(),
+		Keys: req.GetKeys(), TombstoneSeconds: req.GetTombstoneSeconds(), AppendOnly: req.GetAppendOnly(),
 	})
 	if err != nil {
 		return nil, err
@@ -100,7 +107,11 @@ func (t *Topic) Set(ctx context.Context, s TopicSettings) (*logv1.Topic, error) 
 	if err != nil {
 		return nil, err
 	}
-	return apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return t.client.topics.SetTopic(ctx, req) })
+	return apiconf.SetTopic(req, t.settingsSender(ctx))
+}
+
+func (t *Topic) settingsSender(ctx context.Context) apiconf.Sender {
+	return func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return t.client.topics.SetTopic(ctx, req) }
 }
 
 // Preview checks the settings as Set does, but changes nothing. It returns the topic, whose field Preview says what

@@ -2,11 +2,14 @@ package recovery
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
 const former = "11111111-0000-4000-8000-000000000001"
@@ -30,4 +33,13 @@ func TestRecoverWarnsOfACorruptSurvivorThatMayBeLonger(t *testing.T) {
 		require.Equal(t, wantLabel, found[0].Says, last)
 		require.Equal(t, wantLabel == "", behind, last)
 	}
+}
+
+func TestRetentionCommandsRestoreAppendOnly(t *testing.T) {
+	s := &offline.Salvage{Suspended: map[string]record.TopicConfig{"a": {AppendOnly: true, RetainAge: time.Hour}, "b": {AppendOnly: true}}}
+	require.Equal(t, []string{
+		"logd topic set -append-only=false a",
+		"logd topic set -retain-age 1h -append-only a",
+		"logd topic set -retain-age 0 -append-only b",
+	}, RetentionCommands(s))
 }

@@ -2,6 +2,7 @@ package topicconfig
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/syntax"
@@ -11,7 +12,18 @@ import (
 
 // LossWarnings describes what the settings would delete. t is the topic as client.Topic.Preview returns it for them.
 func LossWarnings(t *logv1.Topic, s client.TopicSettings) []string {
-	return append(ageWarnings(t, s), otherLossWarnings(t, s)...)
+	return slices.Concat(appendOnlyWarnings(t, s), ageWarnings(t, s), otherLossWarnings(t, s))
+}
+
+// appendOnlyWarnings warns even if nothing expires yet, since the topic was meant to keep its records forever.
+func appendOnlyWarnings(t *logv1.Topic, s client.TopicSettings) []string {
+	p := t.GetPreview()
+	clusterHasLimits := p.GetRetainSeconds() > 0 || p.GetClusterBytes() > 0
+	if !t.GetAppendOnly() || !followsCluster(t, s) || !clusterHasLimits {
+		return nil
+	}
+	return []string{fmt.Sprintf("Without -append-only, the cluster's retention applies to topic %s, and will permanently delete its older records. "+
+		"To keep them, first exempt it with: logd topic set -keys history %[1]s", t.GetName())}
 }
 
 // ageWarnings describes what retention by age deletes once t has the settings.
@@ -50,7 +62,12 @@ func followsCluster(t *logv1.Topic, s client.TopicSettings) bool {
 		hasSize = *s.RetainSize > 0
 	}
 	hasKeys := t.GetKeys() != 0 || s.Keys != nil
-	return !hasAge && !hasSize && !hasKeys
+	isAppendOnly := t.GetAppendOnly()
+	if s.AppendOnly != nil {
+		isAppendOnly = *s.AppendOnly
+	}
+	hasLimit := hasAge || hasSize
+	return !hasLimit && !hasKeys && !isAppendOnly
 }
 
 // mayShortenAge judges without a preview, and so without the cluster's settings.

@@ -13,16 +13,20 @@ import (
 // Properties are a topic's settings in the output of all commands. The JSON of a topic embeds them, whether the topic
 // is in a cluster, a stopped node or a backup.
 type Properties struct {
-	Retain         float64 `json:"retain_seconds"` // if this and the size are 0 and it has no keys, the cluster's retention applies
+	Retain         float64 `json:"retain_seconds"` // without this, a size, keys and append_only, the cluster's retention applies
 	RetainSize     int64   `json:"retain_bytes"`
 	KeepUnfinished bool    `json:"keep_unfinished"`
 	Keys           string  `json:"keys,omitempty"`
 	TombstoneAge   float64 `json:"tombstone_seconds,omitempty"`
+	AppendOnly     bool    `json:"append_only,omitempty"`
 }
 
 // New converts c.
 func New(c record.TopicConfig) Properties {
-	out := Properties{Retain: c.RetainAge.Seconds(), RetainSize: c.RetainSize, KeepUnfinished: c.KeepUnfinished, TombstoneAge: c.TombstoneAge.Seconds()}
+	out := Properties{
+		Retain: c.RetainAge.Seconds(), RetainSize: c.RetainSize, KeepUnfinished: c.KeepUnfinished, TombstoneAge: c.TombstoneAge.Seconds(),
+		AppendOnly: c.AppendOnly,
+	}
 	if c.Keys != record.NoKeys {
 		out.Keys = c.Keys.String()
 		out.TombstoneAge = c.EffectiveTombstoneAge().Seconds()
@@ -32,10 +36,14 @@ func New(c record.TopicConfig) Properties {
 
 // RetainText returns the topic's own retention as one word, like "7d,1GiB,unfinished,keys=history". It is empty if there is none.
 func (c Properties) RetainText() string {
-	if c.Keys == "" {
-		return c.limits()
+	text := c.limits()
+	if c.Keys != "" {
+		text += ",keys=" + c.Keys
 	}
-	return strings.TrimPrefix(c.limits()+",keys="+c.Keys, ",")
+	if c.AppendOnly {
+		text += ",append-only"
+	}
+	return strings.TrimPrefix(text, ",")
 }
 
 func (c Properties) limits() string {
@@ -52,9 +60,12 @@ func (c Properties) limits() string {
 // Facts returns the properties for people.
 func (c Properties) Facts() []cli.Fact {
 	text := strings.NewReplacer(",unfinished", ", and all unfinished jobs", ",", ", up to ").Replace(c.limits())
+	if c.Keys != "" || c.AppendOnly {
+		text = cmp.Or(text, "without a limit")
+	}
 	if c.Keys != "" {
 		return []cli.Fact{
-			{Name: "Retain", Value: cmp.Or(text, "without a limit")},
+			{Name: "Retain", Value: text},
 			{Name: "Keys", Value: c.Keys},
 			{Name: "Tombstones", Value: "kept for " + cli.AgeText(c.TombstoneAge)},
 		}

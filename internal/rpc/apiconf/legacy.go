@@ -23,6 +23,10 @@ func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
 		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored keys and tombstone_age; "+
 			"upgrade all nodes, and set them with logd topic set", t.GetName())}
 	}
+	if req.GetAppendOnly() && !t.GetAppendOnly() {
+		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored append_only; "+
+			"upgrade all nodes, run logd operator upgrade, and set it with logd topic set", t.GetName())}
+	}
 	return t, nil
 }
 
@@ -32,6 +36,12 @@ type Sender func(*logv1.SetTopicRequest) (*logv1.Topic, error)
 // SetTopic sends req as one change, and checks the response with Applied. Older servers may apply only a part of a change
 // that has a retention period and another setting, so it checks such a change first.
 func SetTopic(req *logv1.SetTopicRequest, send Sender) (*logv1.Topic, error) {
+	if IsPreview(req) {
+		return send(req)
+	}
+	if err := CheckAppendOnly(req.GetTopic(), req, send); err != nil {
+		return nil, err
+	}
 	others := FromTopic(req).NonZero() &^ record.SetsRetainAge
 	if req.RetainSeconds != nil && others != 0 {
 		if err := checkWhole(req, others, send); err != nil {
@@ -43,6 +53,29 @@ func SetTopic(req *logv1.SetTopicRequest, send Sender) (*logv1.Topic, error) {
 		return nil, err
 	}
 	return Applied(req, t)
+}
+
+// IsPreview reports whether req changes nothing on a leader of any version. One that ignores the preview also ignores append_only.
+func IsPreview(req *logv1.SetTopicRequest) bool {
+	return req.GetPreview() != nil && TopicFields(req)&^record.SetsAppendOnly == 0
+}
+
+// CheckAppendOnly returns an error if req asks for append_only, and the leader would ignore that. Such a leader would still
+// create the topic or apply the other settings, and leave the records to the cluster's retention. The check changes nothing.
+func CheckAppendOnly(topic string, req ClientMessage, send Sender) error {
+	if !req.GetAppendOnly() {
+		return nil
+	}
+	// A leader refuses any setting that it knows beside a preview, before it looks for the topic.
+	_, err := send(&logv1.SetTopicRequest{Topic: topic, Preview: &logv1.TopicChange{}, AppendOnly: new(true)})
+	switch reason := apierr.ReasonOf(err); {
+	case reason == apierr.ReasonInvalid:
+		return nil
+	case err == nil, reason == apierr.ReasonTopicNotFound:
+		return apierr.Precondition{Why: fmt.Sprintf("nothing has changed for topic %q, since the leader's version of logd has no append_only; "+
+			"upgrade all nodes, and run logd operator upgrade", topic)}
+	}
+	return err
 }
 
 // checkWhole returns an error if the leader would refuse req, or ignore the fields in others. It changes nothing.

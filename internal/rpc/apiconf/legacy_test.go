@@ -16,7 +16,7 @@ func requestFor(c record.TopicConfig, fields record.TopicFields) *logv1.SetTopic
 	t := apiconf.Topic(record.TopicConfig{}.With(c, fields), &logv1.Topic{})
 	return &logv1.SetTopicRequest{
 		Topic: "a", RetainSeconds: unlessZero(t.RetainSeconds), RetainBytes: unlessZero(t.RetainBytes), KeepUnfinished: unlessZero(t.KeepUnfinished),
-		Keys: unlessZero(t.Keys), TombstoneSeconds: unlessZero(t.TombstoneSeconds),
+		Keys: unlessZero(t.Keys), TombstoneSeconds: unlessZero(t.TombstoneSeconds), AppendOnly: unlessZero(t.AppendOnly),
 	}
 }
 
@@ -37,6 +37,9 @@ type fakeLeader struct {
 
 func (l *fakeLeader) set(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 	isPreview := l.hasPreviews && req.Preview != nil
+	if isPreview && apiconf.TopicFields(req)&l.known != 0 {
+		return nil, apierr.Invalid{Field: "preview", Why: "it excludes other settings"}
+	}
 	if isPreview {
 		req = apiconf.Previewed(req)
 	}
@@ -58,7 +61,10 @@ func (l *fakeLeader) set(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 
 func TestAChangeIsOneEntryOrNoneWithEveryLeader(t *testing.T) {
 	c := filled[record.TopicConfig]()
-	for _, version := range []fakeLeader{{known: record.SetsRetainAge}, {known: record.AllTopicFields}, {known: record.AllTopicFields, hasPreviews: true}} {
+	const format3 = record.AllTopicFields &^ record.SetsAppendOnly
+	for _, version := range []fakeLeader{
+		{known: record.SetsRetainAge}, {known: format3}, {known: format3, hasPreviews: true}, {known: record.AllTopicFields, hasPreviews: true},
+	} {
 		for fields := record.TopicFields(1); fields <= record.AllTopicFields; fields++ {
 			for fixed := range record.AllTopicFields + 1 {
 				l := version
@@ -95,4 +101,15 @@ func TestAnOldLeaderKeepsThePeriodOfATopicThatGetsNoKeys(t *testing.T) {
 	_, err := apiconf.SetTopic(&logv1.SetTopicRequest{Topic: "a", RetainSeconds: new(uint64(0)), Keys: new(logv1.KeyMode_KEY_MODE_HISTORY)}, l.set)
 	require.ErrorContains(t, err, "has no keys; upgrade all nodes")
 	require.Zero(t, l.entries)
+}
+
+func TestAnIgnoredAppendOnlyIsNoticed(t *testing.T) {
+	req := &logv1.CreateTopicRequest{Topic: "a", AppendOnly: true}
+	oldLeader := func(*logv1.SetTopicRequest) (*logv1.Topic, error) { return nil, apierr.TopicNotFound{Topic: "a"} }
+	newProxy := func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return apiconf.SetTopic(req, oldLeader) }
+	require.ErrorContains(t, apiconf.CheckAppendOnly("a", req, oldLeader), "nothing has changed")
+	require.ErrorContains(t, apiconf.CheckAppendOnly("a", req, newProxy), "nothing has changed")
+
+	_, err := apiconf.Applied(req, &logv1.Topic{Name: "a"}) // an older node was elected after the check
+	require.ErrorContains(t, err, "has ignored append_only")
 }

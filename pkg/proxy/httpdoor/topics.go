@@ -36,6 +36,8 @@ type topicJSON struct {
 	Indexing       bool      `json:"indexing,omitempty"`
 	Cursors        uint32    `json:"cursors,omitempty"`
 	Queues         uint32    `json:"queues,omitempty"`
+	AppendOnly     bool      `json:"append_only,omitempty"`
+	AppendOnlyFrom *uint64   `json:"append_only_from,omitempty"`
 }
 
 func topicToJSON(t *logv1.Topic) topicJSON {
@@ -44,10 +46,14 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 	if mode := record.KeyMode(t.GetKeys()); mode != record.NoKeys {
 		keys = mode.String()
 	}
+	var appendOnlyFrom *uint64
+	if t.GetAppendOnly() {
+		appendOnlyFrom = new(t.GetAppendOnlyFrom())
+	}
 	return topicJSON{
 		offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()),
 		t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished(), t.GetPinnedJobs(), keys, t.GetTombstoneSeconds(), t.GetIndexing(),
-		t.GetCursors(), t.GetQueues(),
+		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom,
 	}
 }
 
@@ -80,7 +86,7 @@ func (h topicHandler) create(ctx context.Context, x *exchange) error {
 	s := h.settings(x)
 	req := &logv1.CreateTopicRequest{
 		Topic: x.topic, RetainSeconds: s.GetRetainSeconds(), RetainBytes: s.GetRetainBytes(), KeepUnfinished: s.GetKeepUnfinished(),
-		Keys: s.GetKeys(), TombstoneSeconds: s.GetTombstoneSeconds(),
+		Keys: s.GetKeys(), TombstoneSeconds: s.GetTombstoneSeconds(), AppendOnly: s.GetAppendOnly(),
 	}
 	var resp logv1.Topic
 	err := x.backend.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp)
@@ -134,6 +140,6 @@ func (topicHandler) settings(x *exchange) *logv1.SetTopicRequest {
 			mode, err := record.ParseKeyMode(text)
 			return logv1.KeyMode(mode), err
 		}),
-		TombstoneSeconds: x.params.seconds("tombstone_age", "a day"),
+		TombstoneSeconds: x.params.seconds("tombstone_age", "a day"), AppendOnly: x.params.flag("append_only"),
 	}
 }

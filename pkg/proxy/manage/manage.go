@@ -52,6 +52,9 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 	if err != nil {
 		return nil, err
 	}
+	if err := apiconf.CheckAppendOnly(req.GetTopic(), req, svc.sender(ctx, servedBy)); err != nil {
+		return nil, err
+	}
 	var topic *logv1.Topic
 	c := svc.call(leader.Repeatable, servedBy)
 	err = c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -66,13 +69,17 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 
 // SetTopic returns the changed topic, or a preview.
 func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, servedBy *string) (*logv1.Topic, error) {
-	return apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+	return apiconf.SetTopic(req, svc.sender(ctx, servedBy))
+}
+
+func (svc *Service) sender(ctx context.Context, servedBy *string) apiconf.Sender {
+	return func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 		c := svc.call(leader.Once, servedBy)
-		if req.GetPreview() != nil && apiconf.TopicFields(req) == 0 {
+		if apiconf.IsPreview(req) {
 			c.Kind = leader.Repeatable
 		}
 		return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_SetTopic_FullMethodName, req)
-	})
+	}
 }
 
 // TrimTopic returns the trimmed topic.
