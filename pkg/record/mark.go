@@ -116,7 +116,7 @@ type JobChange struct {
 	Duration uint32 // of the lease, in milliseconds
 	Reason   string // at most MaxJobError bytes
 	Expired  bool   // Fail, Bury: the lease has expired. Cancel: the record is erased, so the job counts as skipped
-	End      Offset // Cancel of a fresh job: it also finishes the adjoining fresh jobs below this offset, which lie in a hole
+	End      Offset // Cancel of a fresh job: it also finishes the adjoining fresh jobs below this offset, which lie in a hole. Forget: the settled letters below it go too
 	LastTick Millis // Tick: the tick that it replaces
 }
 

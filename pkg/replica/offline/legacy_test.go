@@ -148,7 +148,7 @@ func importBackup(t *testing.T, backup io.Reader) *memfs.FS {
 	fs := memfs.New()
 	_, err := offline.Import{FS: fs, Home: home, Dir: datadir.Subdir, Name: "n1", Cluster: newCluster, SegmentBytes: 1 << 20}.Run(backup)
 	require.NoError(t, err)
-	require.Equal(t, entry.FormatTables, storedFormat(t, fs))
+	require.Equal(t, entry.NewestFormat, storedFormat(t, fs))
 	return fs
 }
 

@@ -108,6 +108,7 @@ func (s *Salvage) suspendRetention(m *machine.Machine) {
 	for _, t := range slices.Collect(m.Topics()) {
 		s.Suspended[t.Name] = t.Config
 		all := record.TopicConfig{RetainAge: SuspendedAge, KeepUnfinished: t.Config.KeepUnfinished, TombstoneAge: t.Config.TombstoneAge}
+		all.AppendOnly = t.Config.AppendOnly
 		if all.KeepUnfinished { // it needs a size
 			all.RetainSize = suspendedSize
 		}

@@ -481,7 +481,13 @@ type ReadKeyRangeRequest struct {
 	Until *uint64 `protobuf:"varint,9,opt,name=until,proto3,oneof" json:"until,omitempty"`
 	// The page begins with the newest record of the range. The response's next is then the until of
 	// the next page.
-	NewestFirst   bool `protobuf:"varint,10,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	NewestFirst bool `protobuf:"varint,10,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	// Fail where a ConsumeStream of the range would: with OFFSET_OUT_OF_RANGE if retention has deleted
+	// offset or the topic ends before until, and with TOMBSTONES_MISSED. A strict read neither scans
+	// nor waits for the index: it gets KEYS_DISABLED or NOT_READ instead.
+	Strict bool `protobuf:"varint,11,opt,name=strict,proto3" json:"strict,omitempty"`
+	// Only with strict: as in TopicConsumeRequest.
+	CleanOffset   *uint64 `protobuf:"varint,12,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +592,20 @@ func (x *ReadKeyRangeRequest) GetNewestFirst() bool {
 	return false
 }
 
+func (x *ReadKeyRangeRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *ReadKeyRangeRequest) GetCleanOffset() uint64 {
+	if x != nil && x.CleanOffset != nil {
+		return *x.CleanOffset
+	}
+	return 0
+}
+
 type ReadKeyResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -597,6 +617,8 @@ type ReadKeyResponse struct {
 	// The offset after the key's newest tombstone, or 0. Records below it are deleted, also those
 	// of earlier pages.
 	DeletedBefore uint64 `protobuf:"varint,5,opt,name=deleted_before,json=deletedBefore,proto3" json:"deleted_before,omitempty"`
+	// Only after a strict ReadRange: as in ConsumeResponse.
+	CleanOffset   uint64 `protobuf:"varint,6,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -662,6 +684,13 @@ func (x *ReadKeyResponse) GetNext() uint64 {
 func (x *ReadKeyResponse) GetDeletedBefore() uint64 {
 	if x != nil {
 		return x.DeletedBefore
+	}
+	return 0
+}
+
+func (x *ReadKeyResponse) GetCleanOffset() uint64 {
+	if x != nil {
+		return x.CleanOffset
 	}
 	return 0
 }
@@ -1122,7 +1151,7 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12!\n" +
 	"\fwith_deleted\x18\a \x01(\bR\vwithDeleted\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\b \x01(\bR\twithTimes\"\xb4\x02\n" +
+	"with_times\x18\b \x01(\bR\twithTimes\"\x85\x03\n" +
 	"\x13ReadKeyRangeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
@@ -1135,14 +1164,18 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"with_times\x18\b \x01(\bR\twithTimes\x12\x19\n" +
 	"\x05until\x18\t \x01(\x04H\x00R\x05until\x88\x01\x01\x12!\n" +
 	"\fnewest_first\x18\n" +
-	" \x01(\bR\vnewestFirstB\b\n" +
-	"\x06_until\"\xa5\x01\n" +
+	" \x01(\bR\vnewestFirst\x12\x16\n" +
+	"\x06strict\x18\v \x01(\bR\x06strict\x12&\n" +
+	"\fclean_offset\x18\f \x01(\x04H\x01R\vcleanOffset\x88\x01\x01B\b\n" +
+	"\x06_untilB\x0f\n" +
+	"\r_clean_offset\"\xc8\x01\n" +
 	"\x0fReadKeyResponse\x12(\n" +
 	"\arecords\x18\x01 \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12%\n" +
-	"\x0edeleted_before\x18\x05 \x01(\x04R\rdeletedBefore\"\x88\x01\n" +
+	"\x0edeleted_before\x18\x05 \x01(\x04R\rdeletedBefore\x12!\n" +
+	"\fclean_offset\x18\x06 \x01(\x04R\vcleanOffset\"\x88\x01\n" +
 	"\fKeyCondition\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12\x18\n" +
 	"\x06exists\x18\x02 \x01(\bH\x00R\x06exists\x12\x19\n" +

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -37,10 +36,9 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 		w.keys.Through = now.Through
 		w.keys.Horizon = now.Horizon
 		w.announce = nil
-		resp.Topics = append(resp.Topics, apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
-			AppendOnlyFrom: uint64(t.AppendOnlyFrom),
-			Name:           t.Name, Id: t.ID, Compaction: &nodev1.MirrorCompaction{Horizon: uint64(now.Horizon), Through: uint64(now.Through)},
-		}))
+		announced := settingsOf(t)
+		announced.Compaction = &nodev1.MirrorCompaction{Horizon: uint64(now.Horizon), Through: uint64(now.Through)}
+		resp.Topics = append(resp.Topics, announced)
 		return permitMatch(r.by, t.Name)
 	}
 	return nil
