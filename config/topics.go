@@ -51,6 +51,10 @@ type Topic struct {
 	// How long readers have to see the deletion of a key. A slower reader must start over, but an erased key stays on disk
 	// this long. A shorter age needs the leader and a majority. 0: keep the current age, which is a day at first.
 	TombstoneAge time.Duration `hcl:"tombstone_age,optional" reload:"yes"`
+	// Whether records leave the topic only by its retain_age or an erasure, and name their writer. It applies once the leader and a
+	// majority have it, and exempts the topic from the retain block. The topic then refuses a first or shorter retain_age.
+	// false: keep the current setting. Only logd topic set ends the protection.
+	AppendOnly bool `hcl:"append_only,optional" reload:"yes"`
 }
 
 func (v *validator) topics(t Topics, declared []Topic) {
@@ -86,9 +90,22 @@ func (v *validator) topics(t Topics, declared []Topic) {
 		if d.TombstoneAge != 0 {
 			checkRange(v, path+".tombstone_age", d.TombstoneAge, time.Second, maxAge)
 		}
+		v.appendOnly(path+".append_only", d)
 	}
 	if t.Max > 0 && named > t.Max {
 		v.add("topics.max", "%d is too few for the %d topic blocks", t.Max, named)
+	}
+}
+
+func (v *validator) appendOnly(path string, d Topic) {
+	switch mode, _ := record.ParseKeyMode(d.Keys); {
+	case !d.AppendOnly:
+	case d.Name == record.DefaultTopic:
+		v.add(path, `the topic "default" cannot have it; use a topic with a name, like "audit"`)
+	case d.RetainSize != 0:
+		v.add(path, "a retain_size would let any writer push old records out; remove it, and use a retain_age")
+	case mode == record.KeysNewest:
+		v.add(path, `keys "newest" would let any writer replace records; write "history"`)
 	}
 }
 

@@ -71,6 +71,12 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 	if isMissing || isRecreated {
 		return nil, apierr.TopicNotFound{Topic: s.Topic, Why: "it does not exist, or you have no permission on it"}
 	}
+	for _, t := range p.topics {
+		if s.All && t.info.GetAppendOnly() {
+			// Its trim would be refused only after the topics before it were emptied.
+			return nil, apierr.AppendOnly{Topic: t.name}
+		}
+	}
 	// An offset beyond the end is a mistake, except in a mirror's target, whose copy may have stopped earlier.
 	next := first.info.GetNext()
 	if n := len(s.Offsets); n > 0 && s.Offsets[n-1].Next > next && s.Ends == nil {

@@ -43,9 +43,10 @@ func digestOf(r *logv1.Record) digest {
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%d %q", r.GetTimestamp(), r.GetKey())
 	for _, h := range r.GetHeaders() {
-		// A queue adds these headers to a copy, which would then differ from its original.
-		if h.GetKey() != record.HeaderOnlyQueue && !strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix) {
-			fmt.Fprintf(sum, " %q %q", h.GetKey(), h.GetValue())
+		// Queues and append-only topics set these headers in a copy, which would then differ from its original.
+		name := h.GetKey()
+		if name != record.HeaderOnlyQueue && !strings.HasPrefix(name, record.HeaderDeadPrefix) && !record.IsWriterHeader(name) {
+			fmt.Fprintf(sum, " %q %q", name, h.GetValue())
 		}
 	}
 	sum.Write([]byte{'\n'})

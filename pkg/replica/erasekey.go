@@ -19,5 +19,6 @@ func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, 
 	}
 	now := r.stamp()
 	part := record.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now))}
+	part.IsExempt = r.isAppendOnly(topic) // elsewhere the mark would make an erasure need format 4
 	return r.Submit(Batch{Parts: []record.Part{part}, Count: 1, Timestamp: now})
 }

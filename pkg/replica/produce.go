@@ -14,7 +14,7 @@ import (
 )
 
 // Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
-// After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError,
+// After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError, *GrowthError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
 // reports every later outcome.
 func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
@@ -62,6 +62,11 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 				return nil, err
 			}
 		}
+	}
+	r.earlyWriters.mu.RLock()
+	defer r.earlyWriters.mu.RUnlock()
+	if err := r.addWriters(&b); err != nil {
+		return nil, err
 	}
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))

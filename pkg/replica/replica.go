@@ -49,6 +49,7 @@ type Replica struct {
 	restarts      chan struct{} // capacity 1: "start Raft again"; to Run
 	ops           *vfs.Ops      // filesystem operations in progress
 	keyBrake      keyBrake
+	earlyWriters  earlyWriters
 	scrubbedPacks atomic.Uint64 // bytes
 }
 

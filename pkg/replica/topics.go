@@ -26,7 +26,7 @@ func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicCo
 
 // UpdateTopic sets the selected fields of a topic's configuration. It does not bring deleted records back.
 func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error {
-	if fields&^record.SetsRetainAge != 0 { // only these fields can conflict with the topic's other settings
+	if fields&^record.SetsRetainAge != 0 || r.isAppendOnly(name) { // an age conflicts with no other setting
 		if _, err := r.ReadIndex(ctx); err != nil {
 			return err
 		}
@@ -34,16 +34,31 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		if errors.Is(err, catalog.ErrNotFound) {
 			return batcher.Refusal(name, machine.NotFound)
 		}
-		if err := cmp.Or(err, CheckUpdate(t.Config, t.Config.With(c, fields))); err != nil {
+		if err := cmp.Or(err, CheckUpdate(&t.Topic, c, fields)); err != nil {
 			return err
+		}
+		if !t.Config.AppendOnly && !c.AppendOnly {
+			// There is nothing to clear, and format 3 could not store the field.
+			fields &^= record.SetsAppendOnly
+		}
+		if fields == 0 {
+			return nil
 		}
 	}
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Update, Name: name, Config: c, Fields: fields})
 }
 
-// CheckUpdate returns a *record.InvalidError unless a topic's configuration can change from one to the other.
-func CheckUpdate(from, to record.TopicConfig) error {
-	if from.Keys != record.NoKeys && to.Keys == record.NoKeys {
+// CheckUpdate returns a *record.InvalidError or a *TopicError unless a topic can take the selected fields of c.
+func CheckUpdate(t *machine.Topic, c record.TopicConfig, fields record.TopicFields) error {
+	to := t.Config.With(c, fields)
+	switch forbidden := t.ForbiddenFields(c, fields); {
+	case forbidden != 0 && !to.AppendOnly:
+		return &record.InvalidError{Field: "append_only", Why: "ending the protection needs a call of its own; set " + forbidden.String() + " in another"}
+	case forbidden != 0:
+		return batcher.Refusal(t.Name, machine.AppendOnly)
+	case to.AppendOnly && t.Name == record.DefaultTopic:
+		return &record.InvalidError{Field: "append_only", Why: `the topic "default" cannot have it; use a topic with a name, like "audit"`}
+	case t.HasKeys() && to.Keys == record.NoKeys:
 		return &record.InvalidError{Field: "keys", Why: `a topic cannot lose its keys, since its deletions rest on them; "history" keeps every new record`}
 	}
 	return to.CheckWhole()
@@ -67,6 +82,8 @@ func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before 
 		return batcher.Refusal(name, machine.NotFound)
 	case err != nil:
 		return err
+	case t.Config.AppendOnly: // also if nothing would go, so that a periodic trim fails at its first run
+		return batcher.Refusal(name, machine.AppendOnly)
 	case before > t.Next:
 		return r.topics.OutOfRange(t, before)
 	}
@@ -99,6 +116,14 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	}
 	if c.Op == entry.Create { // the other changes free disk space
 		if err := e.space.check(); err != nil {
+			return err
+		}
+	}
+	if r.beginsAppendOnly(&c) {
+		r.earlyWriters.add(c.Name)
+		defer r.earlyWriters.remove(c.Name)
+		// The entry does not pass the batcher, so it would overtake the queued batches that lack the headers.
+		if err := e.batch.WaitSubmitted(ctx); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // appender appends one principal's records to the log in order. It has a queue of records, and at most record.Window
@@ -18,6 +19,7 @@ import (
 type appender struct {
 	svc *Service
 	appenderKey
+	recordGrowth int // the most that the leader adds to a record of this principal, in bytes
 
 	mu           sync.Mutex
 	queue        fairQueue            // guarded by mu
@@ -57,7 +59,7 @@ type appender struct {
 
 func newAppender(svc *Service, k appenderKey) *appender {
 	return &appender{
-		svc: svc, appenderKey: k, producer: newProducer(),
+		svc: svc, appenderKey: k, producer: newProducer(), recordGrowth: record.Overhead + record.WriterBytes(k.principal),
 		clients: make(map[net.Addr]*client), sweepAt: minSweepClients,
 		wakeSender: make(chan struct{}, 1), wakeRun: make(chan struct{}, 1),
 	}
@@ -105,7 +107,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
 		return nil, err
 	}
-	if a.isTooLarge(len(o.rec)) {
+	if a.isTooLarge(o.rec) {
 		// The leader would refuse the whole part, with the records of other clients.
 		return nil, tooLarge(len(o.rec), a.maxRecord)
 	}

@@ -21,7 +21,7 @@ func (svc *Service) AppendKeys(ctx context.Context, req *relay.ReceivedMessage, 
 		return nil, relay.WithPushback(ctx, err)
 	}
 	defer svc.ops.put(o)
-	resp := &logv1.AppendKeysResponse{TopicIds: o.topicIDs}
+	resp := &logv1.AppendKeysResponse{TopicIds: o.topicIDs, Duplicate: o.isKnownByID}
 	for i, first := range o.offsets {
 		resp.Offsets = append(resp.Offsets, uint64(first)+uint64(o.group[i].Count)-1)
 	}
@@ -35,7 +35,7 @@ func (svc *Service) DeleteKey(ctx context.Context, req *relay.ReceivedMessage, s
 		return nil, relay.WithPushback(ctx, err)
 	}
 	defer svc.ops.put(o)
-	return &logv1.DeleteKeyResponse{Offset: uint64(o.offset)}, nil
+	return &logv1.DeleteKeyResponse{Offset: uint64(o.offset), Duplicate: o.isKnownByID}, nil
 }
 
 // writeKeys returns the appended op of a request. While the leader cannot check a condition, it queues the request again.

@@ -50,14 +50,15 @@ type op struct {
 	group       []record.Part // the parts of a ProduceBatch; replaces rec and the four fields above
 	location    partLocation
 
-	offset    record.Offset
-	offsets   []record.Offset // the offsets of the parts of group
-	topicIDs  []uint64        // the ids of their topics
-	position  record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
-	duplicate bool
-	err       error
-	span      trace.Span // the span of the client's call; nil: none is recorded
-	servedBy  string     // the node that decided the outcome; empty: none did
+	offset      record.Offset
+	offsets     []record.Offset // the offsets of the parts of group
+	topicIDs    []uint64        // the ids of their topics
+	position    record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
+	duplicate   bool            // its batch, or any part of that, was in the log already
+	isKnownByID bool            // an earlier call with its request id has appended it
+	err         error
+	span        trace.Span // the span of the client's call; nil: none is recorded
+	servedBy    string     // the node that decided the outcome; empty: none did
 	// done can buffer the one signal that the op is done, so that sending it never blocks.
 	// Lanes do not use it.
 	done  chan struct{}

@@ -84,6 +84,7 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 				o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
 				o.topicIDs = append(o.topicIDs, p.GetTopicId())
 			}
+			o.isKnownByID = r.GetParts()[i].GetDuplicate()
 			res.add(o, record.Offset(r.GetParts()[i].GetOffset())+record.Offset(o.location.recordsBefore), r.GetDuplicate(), nil)
 			continue
 		}
@@ -93,7 +94,7 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 			// record may have caused the refusal.
 			b.restoreOp(o)
 			switch {
-			case a.isTooLarge(len(o.rec)):
+			case a.isTooLarge(o.rec):
 				err = tooLarge(len(o.rec), a.maxRecord)
 			case o.lane != nil || o.abandoned: // later records of a stream may be appended already
 				err = apierr.NotSent{}

@@ -24,13 +24,22 @@ func recordOf(req []byte, limit int) ([]byte, error) {
 
 // checkRecord returns the refusal of a record that is malformed or has more than limit bytes.
 func checkRecord(rec []byte, limit int) error {
-	if len(rec) > limit {
+	if exceeds(rec, limit) {
 		return tooLarge(len(rec), limit)
 	}
 	if err := record.Check(rec); err != nil {
 		return malformed(err)
 	}
 	return nil
+}
+
+// exceeds reports whether a record has more than limit bytes. As on a node, the headers of an append-only topic do not count, so
+// that a record that was read there can be written again.
+func exceeds(rec []byte, limit int) bool {
+	if len(rec) <= limit {
+		return false
+	}
+	return len(rec) > limit+record.MaxWriterBytes || len(record.WithoutWriter(rec)) > limit
 }
 
 func tooLarge(n, limit int) error {
@@ -70,6 +79,7 @@ func responseOf(o *op) *response {
 	} else {
 		r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
 	}
+	r.encoded = record.AppendDuplicate(r.encoded, o.isKnownByID)
 	return r
 }
 

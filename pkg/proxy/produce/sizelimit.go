@@ -40,7 +40,7 @@ func (a *appender) refuseTooLarge(c *client, res *results) {
 	var next *op
 	for o := c.waiting.head; o != nil; o = next {
 		next = o.next
-		if !a.isTooLarge(len(o.rec)) {
+		if !a.isTooLarge(o.rec) {
 			continue
 		}
 		err := tooLarge(len(o.rec), a.maxRecord)
@@ -69,8 +69,8 @@ func (a *appender) truncateLane(first *op, err error, res *results) {
 	first.lane.truncate(dropped, err)
 }
 
-// isTooLarge returns whether the leader is known to refuse a record of n bytes. mu is held.
-func (a *appender) isTooLarge(n int) bool { return a.maxRecord > 0 && n > a.maxRecord }
+// isTooLarge returns whether the leader is known to refuse a record for its size. mu is held.
+func (a *appender) isTooLarge(rec []byte) bool { return a.maxRecord > 0 && exceeds(rec, a.maxRecord) }
 
 // isAboutOneRecord returns whether the leader has refused a part for one of its records, and not for its topic.
 func isAboutOneRecord(err error) bool {

@@ -9,10 +9,6 @@ const (
 	gatherThreshold   = 8
 )
 
-// maxBatchRecords bounds the records of a batch, however small they are: a node adds a
-// timestamp to each, and the batch must stay below its limit with them.
-const maxBatchRecords = 16384
-
 // admission says whose records may go into a new batch.
 type admission int
 
@@ -139,7 +135,10 @@ func (a *appender) addToBatch(b *batch, c *client, maxBytes, full int) bool {
 		b.ops = make([]*op, 0, min(a.queue.n, 1024))
 	case o.alone || b.ops[0].alone:
 		return false
-	case b.bytes+n > maxBytes || b.count+count > maxBatchRecords:
+	case b.bytes+n > maxBytes:
+		return false
+	case b.bytes+n+int(b.count+count)*a.recordGrowth > record.MaxProduceBatch:
+		// Any topic may be append-only. With timestamps and headers, the batch would exceed the leader's limit.
 		return false
 	}
 	before := len(b.parts)

@@ -34,8 +34,12 @@ type Batch struct {
 	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an administrator, who
 	// is exempt from the per-principal size limit and from the limit on creations per minute.
 	Creator uint64
-	// Principal is the client against whose share the batch's request ids count, whichever proxy it uses.
+	// Principal is the client against whose share the batch's request ids count, whichever proxy it uses. It is also
+	// the writer that append-only topics record. The leader's own batches have none.
 	Principal string
+	// IgnoresWriter leaves the headers of record.Part.AddWriter out of the digests of request ids. The replica sets it from
+	// format 4 on. It holds for all topics, since one may become append-only between a request and its retry.
+	IgnoresWriter bool
 	// Timestamp is the leader's clock in unix ns. It is used to look up offsets by time.
 	Timestamp int64
 	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is
@@ -111,6 +115,9 @@ type PartResult struct {
 	// *KeyConflictError, *LookupError, *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
 	Err error
 }
+
+// IsKnownByID reports whether an earlier request with the same request id has appended the part. Clients call that a duplicate.
+func (p PartResult) IsKnownByID() bool { return p.Duplicate && !p.Resent }
 
 // Check refuses a batch that nodes could not apply. It counts the records although the
 // server has done so: a wrong count would shift every later offset, on all nodes and permanently.

@@ -93,6 +93,8 @@ type Batcher struct {
 	idle            wait.Signal // fired when bytes is 0; guarded by mu
 	inFlight        inFlight    // guarded by mu
 
+	newestDone <-chan struct{} // of the batch that was queued last; nil: none was; guarded by mu
+
 	work      chan struct{}  // capacity 1: "a round may be due"
 	proposals chan *proposal // capacity: entries in flight, so sending never blocks
 }
@@ -162,6 +164,7 @@ func (b *Batcher) enqueue(p *PendingBatch) {
 		b.queue = append(b.queue, &proposal{done: make(chan struct{})})
 	}
 	b.queue[len(b.queue)-1].add(p)
+	b.newestDone = p.done
 	b.queued++
 	b.inFlight.add(p)
 	b.bytes += p.size
@@ -358,6 +361,17 @@ func (b *Batcher) WaitDrained(ctx context.Context) error {
 	idle := b.idle.Next()
 	b.mu.Unlock()
 	return wait.For(ctx, idle)
+}
+
+// WaitSubmitted waits for the batches that were submitted before the call. Unlike WaitDrained, it ends under load.
+func (b *Batcher) WaitSubmitted(ctx context.Context) error {
+	b.mu.Lock()
+	done := b.newestDone
+	b.mu.Unlock()
+	if done == nil {
+		return nil
+	}
+	return wait.For(ctx, done)
 }
 
 // Load returns the bytes of the batches that wait or are in flight.

@@ -238,7 +238,7 @@ func (b *Batcher) checkDuplicate(p *PendingBatch, at int, group []record.Part) e
 		// twice.
 		return &PartialRetryError{Topic: e.Topic, Offset: e.Next}
 	}
-	isKnownByID := first.Duplicate && !first.Resent && hasRequestID(group[0])
+	isKnownByID := first.IsKnownByID() && hasRequestID(group[0])
 	if first.Err != nil || !isKnownByID {
 		return first.Err
 	}

@@ -24,17 +24,17 @@ func (b *Batch) addDigests() {
 		}
 		for i := range group {
 			// The machine takes 0 for no digest.
-			b.digests[at+i] = max(uint32(hashRecords(group[i].Records)), 1)
+			b.digests[at+i] = max(uint32(hashRecords(group[i].Records, b.IgnoresWriter)), 1)
 		}
 	}
 }
 
-// hasSameRecords reports whether two batches have the same records in the same order.
-func hasSameRecords(a, b []byte) bool { return hashRecords(a) == hashRecords(b) }
+// hasSameRecords reports whether two batches have the same records in the same order, whatever their writers and salts.
+func hasSameRecords(a, b []byte) bool { return hashRecords(a, true) == hashRecords(b, true) }
 
 // hashRecords hashes the values, keys and headers of a batch. The encoding, the order of headers, timestamps and unknown
 // fields make no difference: they may change between two tries of one client.
-func hashRecords(records []byte) (h uint64) {
+func hashRecords(records []byte, ignoresWriter bool) (h uint64) {
 	const value, key, header, headerKey, headerValue = 1, 5, 6, 1, 2 // the fields of log.v1.Record and log.v1.Header
 	for len(records) > 0 {
 		var rec message
@@ -44,10 +44,15 @@ func hashRecords(records []byte) (h uint64) {
 			headers = 1
 		}
 		for number, m := range rec.fields {
-			if number == header {
-				// A sum ignores the order, which changes between the tries of a client that keeps headers in a map.
-				headers += combine(m.hashField(headerKey), m.hashField(headerValue))
+			if number != header {
+				continue
 			}
+			name := m.field(headerKey)
+			if ignoresWriter && record.IsWriterHeader(string(name)) {
+				continue
+			}
+			// A sum ignores the order, which changes between the tries of a client that keeps headers in a map.
+			headers += combine(xxhash.Sum64(name), m.hashField(headerValue))
 		}
 		h = combine(h, rec.hashField(key), rec.hashField(value), headers)
 	}
@@ -61,15 +66,16 @@ func combine(hashes ...uint64) uint64 {
 // message is an encoded protobuf message.
 type message []byte
 
-// hashField hashes a singular field. In protobuf, its last occurrence counts.
-func (m message) hashField(number protowire.Number) uint64 {
-	var last []byte
+func (m message) hashField(number protowire.Number) uint64 { return xxhash.Sum64(m.field(number)) }
+
+// field returns a singular field. In protobuf, its last occurrence counts.
+func (m message) field(number protowire.Number) (last []byte) {
 	for n, value := range m.fields {
 		if n == number {
 			last = value
 		}
 	}
-	return xxhash.Sum64(last)
+	return last
 }
 
 // fields yields the length-delimited fields.

@@ -49,7 +49,12 @@ func (pr *proposal) merges(yield func([]*PendingBatch) bool) {
 }
 
 func canMerge(a, b *Batch) bool {
-	return a.isPlain() && b.isPlain() && a.Legacy == b.Legacy && a.Parts[0].Topic == b.Parts[0].Topic && a.Creator == b.Creator
+	if !a.isPlain() || !b.isPlain() {
+		return false
+	}
+	// A merged part has one mark, which must not vouch for records that lack their writer.
+	isAlike := a.Parts[0].Topic == b.Parts[0].Topic && a.Parts[0].HasWriter == b.Parts[0].HasWriter
+	return isAlike && a.Legacy == b.Legacy && a.Creator == b.Creator
 }
 
 // isPlain reports whether the batch is records for one topic, and nothing else.
@@ -61,7 +66,8 @@ func (b *Batch) isPlain() bool {
 	p := &b.Parts[0]
 	needsOwnVerdict := hasRequestID(*p) || p.Refused || p.Done != nil
 	mayConflict := p.Conditional || p.NeedsKeys()
-	return !needsOwnVerdict && !mayConflict && p.Due == 0
+	hasOwnFields := p.Due != 0 || p.IsExempt
+	return !needsOwnVerdict && !mayConflict && !hasOwnFields
 }
 
 // encode builds the entry with one allocation. It copies the records, since Raft takes an entry as one slice.
@@ -90,7 +96,7 @@ func appendMerged(out []byte, merged []*PendingBatch) []byte {
 		extra += len(p.batch.Parts[0].Records)
 	}
 	if len(merged) > 1 {
-		h.Parts = []record.Part{{Topic: h.Parts[0].Topic, Count: h.Count, Records: h.Parts[0].Records}}
+		h.Parts = []record.Part{{Topic: h.Parts[0].Topic, Count: h.Count, Records: h.Parts[0].Records, HasWriter: h.Parts[0].HasWriter}}
 	}
 	out = entry.BeginParts(out, &h, extra)
 	for _, p := range merged[1:] {

@@ -21,7 +21,7 @@ type FloorKey struct {
 // KeepAge is the Age in the keys of topics with keep_unfinished. No entry.Floor affects them.
 const KeepAge time.Duration = math.MinInt64
 
-// sizeAge is the Age in the keys of topics that have only a size or keys, so that the cluster's age passes them by.
+// sizeAge is the Age in the keys of topics that have a retention of their own but no age, so that the cluster's age passes them by.
 const sizeAge time.Duration = -1
 
 // FloorKey returns the topic's current key.
@@ -87,6 +87,7 @@ func (s *topics) reindex(t *Topic, was FloorKey) { s.floors.Move(was, t.FloorKey
 
 func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	defer m.topics.reindex(t, t.FloorKey())
+	t.noteAppendOnly(&c)
 	m.setKeyMode(t, &c)
 	t.Config = c
 	if !c.KeepUnfinished {

@@ -154,6 +154,9 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 		v := s.checkWritable(p.Topic)
 		t := s.byName(p.Topic)
+		if v == Accepted && !b.IsHole() {
+			v = t.judgeAppendOnly(p)
+		}
 		switch {
 		case v != Accepted:
 		case b.IsHole() && !t.canSkip(p.Count) && !t.HasKeys():

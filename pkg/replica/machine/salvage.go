@@ -45,6 +45,14 @@ func (s *Salvage) Upgrade() {
 	}
 }
 
+// needExtension switches to format 4 if an entry has one of its features. The entry of the switch may be lost.
+func (s *Salvage) needExtension(x entry.Extension, _ string) {
+	if x != "" && s.m.Format() < entry.FormatExtended {
+		s.Upgrade()
+		s.m.setLimits(entry.FormatExtended, s.m.topics.Limits, new(Result))
+	}
+}
+
 func (s *Salvage) begin(index, term uint64) {
 	m := s.m
 	m.Applied = index
@@ -83,6 +91,7 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 		if b.NeedsTables() || !b.Legacy && !s.m.HasTopics() {
 			s.Upgrade()
 		}
+		s.needExtension(b.Extension())
 		for _, mark := range b.Marks {
 			s.applyMark(mark, mark.Action == record.Lease, 0) // only a leader writes a lease
 		}
@@ -111,6 +120,9 @@ func (s *Salvage) applyPart(b *entry.Batch, from, i int, a *commitlog.Applied) e
 		return err
 	}
 	first := t.Next - record.Offset(p.Count)
+	if !b.Copied && !b.IsHole() && !p.IsExempt {
+		s.inferAppendOnly(t, p.HasWriter, first)
+	}
 	if b.Parts[from].Key != (record.Key{}) {
 		id := requestIDIn(t, b.Parts[from:], i-from)
 		if _, isKnown := m.FindKey(id, 0); !isKnown { // a lost tick may have let it expire
@@ -171,6 +183,7 @@ func (s *Salvage) applyControl(data []byte) error {
 	if c.NeedsTables() || needsTopics(&c) && !m.HasTopics() {
 		s.Upgrade()
 	}
+	s.needExtension(c.Extension())
 	s.useProvisionalIDs()
 	switch {
 	case c.Cluster != "":
@@ -212,7 +225,7 @@ func (s *Salvage) swap(swap *manifest.Swap) {
 	s.m.swap(swap)
 }
 
-// Finish ends the log at an entry, in format 3. It returns the made-up names of the topics whose own are lost.
+// Finish ends the log at an entry, in format 3 or later. It returns the made-up names of the topics whose own are lost.
 func (s *Salvage) Finish(index, term uint64) (unnamed []string) {
 	s.begin(index, term)
 	s.Upgrade()

@@ -107,6 +107,20 @@ func (s *Salvage) needKeys(id uint64, mode record.KeyMode) {
 	}
 }
 
+// inferAppendOnly sets or clears the property as an accepted part at an offset shows it, since a lost entry may have changed it.
+// t is a row from Edit.
+func (s *Salvage) inferAppendOnly(t *Topic, hasWriter bool, first record.Offset) {
+	if !s.HasLostChanges || t.Config.AppendOnly == hasWriter {
+		return
+	}
+	c := t.Config
+	c.AppendOnly = hasWriter
+	s.m.setConfig(t, c)
+	if hasWriter {
+		t.AppendOnlyFrom = first
+	}
+}
+
 func (s *Salvage) changeTopic(c *entry.TopicChange) {
 	if c.Op != entry.Create {
 		c.ID = s.resolve(c.Name, c.ID)

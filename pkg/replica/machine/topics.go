@@ -36,7 +36,7 @@ type Topic struct {
 	Pins          Pins
 	Keys          Keys
 	IsFull        bool // unfinished jobs fill its retain_size
-	// AppendOnlyFrom is the offset from which the records of an append-only topic name their true writer.
+	// AppendOnlyFrom is the offset from which the records of an append-only topic name their true writer. Other topics have 0.
 	AppendOnlyFrom record.Offset
 }
 
@@ -202,7 +202,10 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	s := m.topics
 	t := s.byName(c.Name)
 	setsNewest := c.Op == entry.Update && c.Fields&record.SetsKeys != 0 && c.Config.Keys == record.KeysNewest
+	setsAppendOnly := c.Op == entry.Update && c.Fields&record.SetsAppendOnly != 0 && c.Config.AppendOnly
 	switch {
+	case t.forbidsChange(c) && (c.ID == 0 || c.ID == t.ID):
+		return AppendOnly
 	case c.Op == entry.Start:
 		return m.startTopic(c)
 	case c.Op == entry.Create && t != nil:
@@ -217,6 +220,9 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		t = s.create(c.Name, c.Creator, c.Time)
 		t.Next = c.First
 		m.setConfig(t, c.Config)
+		if c.Config.AppendOnly {
+			t.AppendOnlyFrom = max(c.First, c.AppendOnlyFrom)
+		}
 	case t == nil || c.ID != 0 && c.ID != t.ID:
 		// Without the id, a late deletion or trim would hit a new topic of the same name.
 		return NotFound
@@ -229,6 +235,12 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		s.Changes++
 	case c.Op == entry.Update && c.NeedsTables() && t.Config.With(c.Config, c.Fields).CheckWhole() != nil: // another update came first
 		return Stale
+	case setsAppendOnly && t.ID == record.DefaultTopicID:
+		// Legacy batches cannot name their writer. The leader refuses this change with an explanation.
+		return Refused
+	case setsAppendOnly && t.IsCopy() && !t.Origin.Config.AppendOnly:
+		// The source would go on sending tombstones, and records without a true writer.
+		return Mirrored
 	case setsNewest && (len(s.queues.of(t.Name)) > 0 || s.isDeadLetterTopic(t.Name)):
 		// Compaction would delete unfinished jobs, or dead letters.
 		return CompactsJobs

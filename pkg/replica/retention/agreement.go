@@ -103,7 +103,7 @@ func (a Agreement) Limits() Limits {
 	}
 }
 
-// Topic returns the ages, the size and the keys that the leader may give a topic. Each is 0 unless a majority has one for it.
+// Topic returns the ages, the size, the keys and append_only that the leader may give a topic. Each is zero unless a majority has one for it.
 func (a Agreement) Topic(name string) record.TopicConfig {
 	key := TopicKey(name)
 	return record.TopicConfig{
@@ -111,7 +111,18 @@ func (a Agreement) Topic(name string) record.TopicConfig {
 		RetainSize:   a.agreed(func(s *Settings) int64 { return s.Topics[key].RetainSize }),
 		TombstoneAge: time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].TombstoneAge) })),
 		Keys:         keyLimits[a.agreed(func(s *Settings) int64 { return int64(slices.Index(keyLimits, s.Topics[key].Keys)) })],
+		AppendOnly:   a.own.Topics[key].AppendOnly && a.hasMajority(func(s *Settings) bool { return s.Topics[key].AppendOnly }),
 	}
+}
+
+func (a Agreement) hasMajority(agrees func(*Settings) bool) bool {
+	agreeing := 0
+	for _, s := range a.all {
+		if agrees(s) {
+			agreeing++
+		}
+	}
+	return agreeing >= a.majority
 }
 
 // keyLimits orders the modes like limits: none, and then from the one that keeps least.
@@ -119,6 +130,9 @@ var keyLimits = []record.KeyMode{record.NoKeys, record.KeysNewest, record.KeysHi
 
 // KeepsMore reports whether a topic block may keep records that the topic's current configuration deletes.
 func KeepsMore(block, current record.TopicConfig) bool {
+	if block.AppendOnly && (current.RetainSize > 0 || current.Keys == record.KeysNewest) {
+		return true
+	}
 	return current.RaisedBy(block) != 0 || block.HasOwnRetention() && !current.HasOwnRetention() || block.KeepUnfinished && !current.KeepUnfinished
 }
 
@@ -126,24 +140,12 @@ func KeepsMore(block, current record.TopicConfig) bool {
 // topic block keeps more, and a majority must agree.
 func (a Agreement) CanExpire(name string, current record.TopicConfig) bool {
 	key := TopicKey(name)
-	agreeing := 0
-	for _, s := range a.all {
-		if !KeepsMore(s.Topics[key], current) {
-			agreeing++
-		}
-	}
-	return agreeing >= a.majority
+	return a.hasMajority(func(s *Settings) bool { return !KeepsMore(s.Topics[key], current) })
 }
 
 // SharesTopics reports whether a majority has the leader's blocks for all topics.
 func (a Agreement) SharesTopics() bool {
-	agreeing := 0
-	for _, s := range a.all {
-		if maps.Equal(s.Topics, a.own.Topics) {
-			agreeing++
-		}
-	}
-	return agreeing >= a.majority
+	return a.hasMajority(func(s *Settings) bool { return maps.Equal(s.Topics, a.own.Topics) })
 }
 
 // agreed returns the strictest limit that a majority accepts, or the leader's own if that is milder. 0 is no limit.

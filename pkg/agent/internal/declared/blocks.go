@@ -1,6 +1,7 @@
 package declared
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,10 @@ const (
 
 func topicConfig(d config.Topic) record.TopicConfig {
 	keys, _ := record.ParseKeyMode(d.Keys) // it is valid or empty
-	return record.TopicConfig{RetainAge: d.RetainAge, RetainSize: int64(d.RetainSize), KeepUnfinished: d.KeepUnfinished, Keys: keys, TombstoneAge: d.TombstoneAge}
+	return record.TopicConfig{
+		RetainAge: d.RetainAge, RetainSize: int64(d.RetainSize), KeepUnfinished: d.KeepUnfinished, Keys: keys, TombstoneAge: d.TombstoneAge,
+		AppendOnly: d.AppendOnly,
+	}
 }
 
 // Run applies the topic blocks of the configuration whenever this node leads, until ctx ends: it creates their
@@ -82,6 +86,7 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 // ApplyBlock applies one topic block. agreed has the settings that a majority of voters agrees to, or 0 where
 // there is none. The higher of such a limit and the block's applies. Without an agreed limit, ApplyBlock neither lowers
 // the topic's nor sets one for a topic that has none. Keys need a majority too, since a topic never loses them.
+// So does append_only, since no block can undo it.
 func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
 	// This node may have missed a reload. Its own lower limits would delete records that the majority keeps.
 	d.RetainAge = max(d.RetainAge, agreed.RetainAge)
@@ -115,9 +120,13 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 		fields = raised
 	case err == nil:
 		// Count before the change, which deletes the records.
-		p.warn(p.lossByBlock(d))
+		expired := p.lossByBlock(d)
 		compacted := p.lossByKeys(d)
-		if err = p.Replica.UpdateTopic(ctx, d.Name, wanted, fields); err == nil { // a topic with queues refuses every retry
+		err = p.Replica.UpdateTopic(ctx, d.Name, wanted, fields)
+		if !isRefusedForGood(err) {
+			p.warn(expired)
+		}
+		if err == nil { // a topic with queues refuses every retry
 			p.warn(compacted)
 		}
 	}
@@ -127,8 +136,15 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 		p.logger.Info("a topic block was applied", wanted.LogPairs(fields, "node", p.id, "topic", d.Name)...)
 	case errors.As(err, &refusal) && (refusal.Verdict == machine.Exists || refusal.Verdict == machine.NotFound):
 		return nil // a client changed the topic first, and that change wakes Run
+	case refusal != nil && refusal.Verdict == machine.AppendOnly:
+		return fmt.Errorf("the topic is append-only, and refuses this %s; correct the block", cmp.Or(t.ForbiddenFields(wanted, fields), fields))
 	}
 	return err
+}
+
+// isRefusedForGood reports whether a change has deleted nothing, and fails again until an operator acts.
+func isRefusedForGood(err error) bool {
+	return errors.As(err, new(*replica.UpgradeError)) || errors.As(err, new(*record.InvalidError))
 }
 
 // Unapplied returns why a topic block is not in force. It returns "" if all are, or if this node does not lead.

@@ -139,7 +139,7 @@ func (p *Policy) lossByBlock(d config.Topic) loss {
 	block := topicConfig(d)
 	t, err := topics.Find(d.Name)
 	lowered := block.NonZero() & block.Diff(t.Config) &^ t.Config.RaisedBy(block)
-	if err != nil || lowered == 0 {
+	if err != nil || lowered == 0 || t.Config.AppendOnly {
 		return loss{}
 	}
 	from, err := topics.Lowest(t)
@@ -184,7 +184,7 @@ func (p *Policy) lossByBlock(d config.Topic) loss {
 func (p *Policy) lossByKeys(d config.Topic) loss {
 	topics := p.Replica.Topics()
 	t, err := topics.Find(d.Name)
-	beginsCompaction := topicConfig(d).Keys == record.KeysNewest && t.Config.Keys != record.KeysNewest
+	beginsCompaction := topicConfig(d).Keys == record.KeysNewest && t.Config.Keys != record.KeysNewest && !t.Config.AppendOnly
 	if err != nil || !beginsCompaction || !t.HasRecords() {
 		return loss{}
 	}

@@ -112,7 +112,7 @@ func (p *Policy) Report() *nodev1.Retention {
 	r := &nodev1.Retention{
 		AgeNanos: int64(s.Age), Bytes: s.Bytes,
 		TopicAgeNanos: map[uint64]int64{}, TopicBytes: map[uint64]int64{}, TopicKeepsUnfinished: map[uint64]bool{},
-		TopicKeys: map[uint64]uint32{}, TopicTombstoneNanos: map[uint64]int64{},
+		TopicKeys: map[uint64]uint32{}, TopicTombstoneNanos: map[uint64]int64{}, TopicAppendOnly: map[uint64]bool{},
 	}
 	for key, block := range s.Topics {
 		if block.RetainAge > 0 {
@@ -125,6 +125,9 @@ func (p *Policy) Report() *nodev1.Retention {
 		if block.Keys != record.NoKeys || block.TombstoneAge > 0 {
 			r.TopicKeys[key] = uint32(block.Keys)
 			r.TopicTombstoneNanos[key] = int64(block.TombstoneAge)
+		}
+		if block.AppendOnly {
+			r.TopicAppendOnly[key] = true
 		}
 	}
 	return r
@@ -146,6 +149,11 @@ func (p *Policy) Note(id string, reported *nodev1.Retention) {
 			block := s.Topics[key]
 			block.Keys = record.KeyMode(mode)
 			block.TombstoneAge = time.Duration(reported.GetTopicTombstoneNanos()[key])
+			s.Topics[key] = block
+		}
+		for key, isAppendOnly := range reported.GetTopicAppendOnly() {
+			block := s.Topics[key]
+			block.AppendOnly = isAppendOnly
 			s.Topics[key] = block
 		}
 	}

@@ -90,6 +90,7 @@ func (e Errors) toAPIError(err error) error {
 		topic      *replica.TopicError
 		format     *replica.FormatError
 		upgrade    *replica.UpgradeError
+		growth     *replica.GrowthError
 		throttled  *throttle.Error
 		consumer   *dispatch.RefusedError
 		limited    *dispatch.LimitError
@@ -117,6 +118,8 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.NotSent{Why: emptyLog.Why}
 	case errors.As(err, &invalid):
 		return recorderr.ToAPI(invalid)
+	case errors.As(err, &growth):
+		return apierr.BatchGrowth{Topic: growth.Topic, PerRecord: uint64(growth.PerRecord)}
 	case errors.As(err, &conflict):
 		return apierr.KeyConflict{
 			Topic: conflict.Topic, TopicID: conflict.TopicID, Key: string(conflict.Key), Exists: conflict.Exists, Offset: uint64(conflict.Offset),

@@ -48,6 +48,8 @@ func (s *Service) Append(stream grpc.ServerStream) error {
 			sentAt = nil // it describes only the stream's first batch
 			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
 				err = s.Progress.ConfirmLeader(ctx) // a new leader would refuse the batch until it has applied its log
+			} else {
+				s.awaitTopics(ctx)
 			}
 			return w, err
 		},
@@ -117,6 +119,7 @@ func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]
 			part = appendBytesField(nil, 2, encoded)
 		} else {
 			part = appendVarintField(part, 3, s.topicIDAt(b.parts[i].Topic, p.Offset))
+			part = appendVarintField(part, 4, protowire.EncodeBool(p.IsKnownByID()))
 		}
 		out = appendBytesField(out, 6, part)
 	}

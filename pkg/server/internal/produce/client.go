@@ -45,6 +45,7 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 	b := &w.batch
 	b.Parts[0] = record.Part{Topic: r.Topic, Count: 1, Records: b.Parts[0].Records, Expected: r.Expected, Conditional: r.Conditional, Done: r.Done}
 	b.Legacy = false
+	b.Principal = by.Principal
 	b.Creator = by.Creator(b.Parts...)
 	// A condition, a done token or the creation of a topic may be refused at the commit. With later records in flight, a
 	// stream could then report only an unknown outcome.
@@ -79,7 +80,8 @@ func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame
 		if err != nil {
 			return nil, err
 		}
-		return call.Response(record.AppendProduceResponse(nil, r.FirstOffset)), nil
+		out := record.AppendProduceResponse(nil, r.FirstOffset)
+		return call.Response(record.AppendDuplicate(out, r.Parts[0].IsKnownByID())), nil
 	}
 }
 
@@ -97,7 +99,8 @@ func batchResponse(r replica.Result) *call.Frame {
 	for i, p := range r.Parts {
 		offsets[i] = p.Offset
 	}
-	return call.Response(record.AppendProduceBatchResponse(nil, offsets))
+	out := record.AppendProduceBatchResponse(nil, offsets)
+	return call.Response(record.AppendDuplicate(out, r.Parts[0].IsKnownByID()))
 }
 
 // commit appends what a unary call asks for, and waits for the outcome.
@@ -107,14 +110,25 @@ func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r
 	if err != nil {
 		return r, err
 	}
-	w.batch.Principal = by.Principal
 	w.batch.Parts[0].Key, err = requestID(ctx)
 	if err != nil {
 		return r, err
 	}
-	if err := by.Rates.Produce(by.Principal, len(in)); err != nil {
+	r, err = s.submitAndWait(ctx, w, len(in))
+	if err != nil {
 		return r, err
 	}
+	return r, r.Parts[0].Err
+}
+
+// submitAndWait appends the write of a request with size bytes. A group's refusal is in the result, and not in the error.
+func (s *Service) submitAndWait(ctx context.Context, w write, size int) (r replica.Result, err error) {
+	by := call.CallerOf(ctx)
+	w.batch.Principal = by.Principal
+	if err := by.Rates.Produce(by.Principal, size); err != nil {
+		return r, err
+	}
+	s.awaitTopics(ctx)
 	b, err := s.submit(w, traceCall(ctx, s.Tracer))
 	if err != nil {
 		return r, err
@@ -133,7 +147,7 @@ func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r
 	if err != nil {
 		return r, call.OutcomeError(err)
 	}
-	return r, r.Parts[0].Err
+	return r, nil
 }
 
 // ProduceStream returns the handler of Log.ProduceStream or Topics.ProduceStream.
@@ -145,8 +159,11 @@ func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) err
 		}
 		by := call.CallerOf(stream.Context())
 		return newPipeline(produceWindow, produceBytes, pace(by, 0), stages{
-			prepare: func(_ context.Context, in []byte) (write, error) { return parse(by, in) },
-			submit:  func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
+			prepare: func(ctx context.Context, in []byte) (write, error) {
+				s.awaitTopics(ctx)
+				return parse(by, in)
+			},
+			submit: func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
 			ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
 				return record.AppendProduceResponse(out, r.FirstOffset), r.Parts[0].Err
 			},

@@ -21,7 +21,7 @@ func (s *Service) AppendKeys(ctx context.Context, req *call.Frame) (*call.Frame,
 	if err != nil {
 		return nil, err
 	}
-	var resp logv1.AppendKeysResponse
+	resp := logv1.AppendKeysResponse{Duplicate: r.Parts[0].IsKnownByID()}
 	for i, p := range r.Parts {
 		resp.Offsets = append(resp.Offsets, uint64(p.Offset)+uint64(parts[i].Count)-1)
 		resp.TopicIds = append(resp.TopicIds, s.topicIDAt(parts[i].Topic, p.Offset))

@@ -2,6 +2,7 @@
 package produce
 
 import (
+	"context"
 	"fmt"
 
 	"go.opentelemetry.io/otel/trace"
@@ -75,6 +76,9 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, byt
 		if err := storeKeyChange(p, now); err != nil {
 			return err
 		}
+		if p.Due != 0 {
+			p.Schedule(p.Due)
+		}
 	}
 	// Measure the stored form, since a record grows when it gets a timestamp.
 	if n := partBytes(group); n > bytesLeft {
@@ -104,6 +108,14 @@ func permitDone(by call.Caller, done *record.Mark) (err error) {
 		_, err = by.Permit(done.Topic, authz.Commit)
 	}
 	return err
+}
+
+// awaitTopics lets a new leader apply its log. It would otherwise miss that a topic is append-only, and the state machine would
+// refuse the records. On any other node it returns at once, and submit has the refusal.
+func (s *Service) awaitTopics(ctx context.Context) {
+	if !s.Replica.View().IsLeader {
+		_ = s.Progress.ConfirmLeader(ctx)
+	}
 }
 
 // submit hands a write to the replica, and does not wait for Raft. t may be nil.

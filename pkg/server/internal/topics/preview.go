@@ -35,7 +35,7 @@ func (s *Service) preview(ctx context.Context, req *logv1.SetTopicRequest) (*log
 		return nil, err
 	}
 	next := t.Config.With(change, fields)
-	if err := replica.CheckUpdate(t.Config, next); err != nil {
+	if err := replica.CheckUpdate(&t.Topic, change, fields); err != nil {
 		return nil, err
 	}
 	if change.Keys == record.KeysNewest && s.servesQueues(t.Name) {

@@ -156,7 +156,21 @@ func (s *Service) parseChange(req *logv1.SetTopicRequest) (record.TopicConfig, r
 	if undone := fields & declared.NonZero() & declared.Diff(config); undone != 0 {
 		return config, 0, declaredTopicError(req.GetTopic(), "change "+undone.String()+" in it")
 	}
+	if fields&record.SetsAppendOnly != 0 && !config.AppendOnly {
+		return config, fields, s.checkWaitingBlock(req.GetTopic(), declared)
+	}
 	return config, fields, nil
+}
+
+// checkWaitingBlock refuses to clear append_only while that is all that keeps a topic block from deleting records. No reload
+// has warned of that loss.
+func (s *Service) checkWaitingBlock(name string, block record.TopicConfig) error {
+	t, _ := s.Catalog.Find(name)
+	if waiting := t.ForbiddenFields(block, block.NonZero()); waiting != 0 {
+		return apierr.Precondition{Why: fmt.Sprintf("the configuration has a block topic %q, whose %s would then delete records at once: "+
+			"first remove that from the block on every node, and reload", name, waiting)}
+	}
+	return nil
 }
 
 // TrimTopic deletes a topic's oldest records.
@@ -241,5 +255,6 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 	return apiconf.Topic(t.Config, &logv1.Topic{
 		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
 		PinnedJobs: s.Catalog.PinnedJobs(t), Indexing: s.Catalog.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
+		AppendOnlyFrom: uint64(t.AppendOnlyFrom),
 	}), nil
 }

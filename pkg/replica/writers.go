@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// Every write passes Submit, so that is where the records of append-only topics get their writer and their salt.
+
+// GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic.
+type GrowthError struct {
+	Topic     string
+	PerRecord int // the bytes that each record gains
+}
+
+func (e *GrowthError) Error() string {
+	return fmt.Sprintf("each record gains %d bytes in topic %q, so the batch exceeds the limit of %d bytes", e.PerRecord, e.Topic, entry.MaxBatchBytes)
+}
+
+// earlyWriters lists the topics that are about to become append-only. Their records get the headers already. The state machine
+// would otherwise refuse those in flight, and a stream cannot resend a record once later ones are appended.
+type earlyWriters struct {
+	// Submit holds mu for reading until its batch is queued. So after add, each batch is queued or sees the topic.
+	mu     sync.RWMutex
+	topics []string // once for each change in flight; guarded by mu
+}
+
+func (w *earlyWriters) add(topic string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.topics = append(w.topics, topic)
+}
+
+func (w *earlyWriters) remove(topic string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	i := slices.Index(w.topics, topic)
+	w.topics = slices.Delete(w.topics, i, i+1)
+}
+
+// beginsAppendOnly reports whether c is likely to make a topic append-only.
+func (r *Replica) beginsAppendOnly(c *entry.TopicChange) bool {
+	if !c.Config.AppendOnly {
+		return false
+	}
+	if c.Op == entry.Create {
+		_, err := r.topics.Find(c.Name)
+		return err != nil // a refused creation must not touch the records of the existing topic
+	}
+	return c.Fields&record.SetsAppendOnly != 0
+}
+
+func (r *Replica) isAppendOnly(topic string) bool {
+	t, _ := r.topics.Find(topic)
+	return t.Config.AppendOnly
+}
+
+// addWriters prepares the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
+func (r *Replica) addWriters(b *Batch) error {
+	if r.topics.Format() < entry.FormatExtended {
+		return nil // no topic has the property, and leaders of an older version must find the digests that they compute
+	}
+	b.IgnoresWriter = true
+	selected := make([]int, 0, record.MaxParts)
+	records := 0
+	for i := range b.Parts {
+		p := &b.Parts[i]
+		if p.Refused || p.IsExempt {
+			continue
+		}
+		if slices.Contains(r.earlyWriters.topics, p.Topic) || r.isAppendOnly(p.Topic) {
+			selected = append(selected, i)
+			records += int(p.Count)
+		}
+	}
+	if len(selected) == 0 {
+		return nil
+	}
+	// The check precedes the allocation, since tiny records grow to many times their size.
+	if growth := record.WriterBytes(b.Principal); b.RecordBytes()+records*growth > entry.MaxBatchBytes {
+		// A part may have the records of many clients, and later batches would overtake it. If the whole batch is refused,
+		// a proxy of any version resends its requests one by one, in order.
+		return &GrowthError{Topic: b.Parts[selected[0]].Topic, PerRecord: growth}
+	}
+	b.Parts = slices.Clone(b.Parts) // they are the caller's
+	for _, i := range selected {
+		b.Parts[i].AddWriter(b.Principal)
+	}
+	return nil
+}
