@@ -50,14 +50,20 @@ func TestNodesWithoutPagesAreDescribedAndReadAlike(t *testing.T) {
 	require.NoError(t, checkEqual(a, b, "t0", "t1"))
 }
 
-// inFormat2 makes a cluster report format 2.
-type inFormat2 struct{ grpc.ClientStream }
+// inFormat makes a cluster report an older format.
+type inFormat struct {
+	grpc.ClientStream
+	format uint32
+}
 
-func (s inFormat2) RecvMsg(m any) error { defer lowerFormat(m); return s.ClientStream.RecvMsg(m) }
+func (s inFormat) RecvMsg(m any) error {
+	defer lowerFormat(m, s.format)
+	return s.ClientStream.RecvMsg(m)
+}
 
-func lowerFormat(m any) {
+func lowerFormat(m any, format uint32) {
 	if d, ok := m.(*nodev1.Description); ok {
-		d.Format = entry.FormatTopics
+		d.Format = format
 	}
 }
 
@@ -68,15 +74,17 @@ func newFormat2Mirror(a, b *site) *Mirror {
 	return m
 }
 
-func seeInFormat2(old *cluster) {
+func seeInFormat2(old *cluster) { seeInFormat(old, entry.FormatTopics) }
+
+func seeInFormat(old *cluster, format uint32) {
 	redial(old,
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, resp any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			defer lowerFormat(resp)
+			defer lowerFormat(resp, format)
 			return invoke(ctx, method, req, resp, c, opts...)
 		}),
 		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 			s, err := open(ctx, d, c, method, opts...)
-			return inFormat2{s}, err
+			return inFormat{s, format}, err
 		}))
 }
 

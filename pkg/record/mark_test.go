@@ -32,3 +32,17 @@ func TestTruncatedAndMalformedTokensAreRefused(t *testing.T) {
 		require.Error(t, err, token)
 	}
 }
+
+func TestTheTokenOfABatchNamesItsFirstRecord(t *testing.T) {
+	const token = "t~c~7~a~0~b"
+	m, err := record.ParseToken("done", token)
+	require.NoError(t, err)
+	require.Equal(t, record.Mark{Consumer: record.Consumer{Topic: "t", Name: "c"}, Epoch: 7, Offset: 10, Span: 10}, m)
+	for next, want := range map[record.Offset]bool{0: false, 1: true, 9: true, 10: false, 11: false} {
+		require.Equal(t, want, m.IsPartlyDone(next), next)
+	}
+	for _, bad := range []string{"t~c~7~a~a~b", "t~c~7~a~b~b", "t~c~7~a~0~c", "t~c~7~a~b", "t~c~7~a~0~"} {
+		_, err := record.ParseToken("done", bad)
+		require.Error(t, err, bad)
+	}
+}

@@ -11,7 +11,8 @@ import (
 )
 
 // Topics, cursors, keys and jobs are in use while the nodes are upgraded and rolled back. Each version leads the other,
-// verifies the packs of the other, and starts from its checkpoint. The clients' histories have no violation.
+// verifies the packs of the other, and starts from its checkpoint. Then the cluster is upgraded again, and switches its format.
+// The clients' histories have no violation.
 func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	t.Parallel()
 	old := oldPrograms(t)
@@ -22,7 +23,7 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	oldProxy := w.proxy
 	currentProxy := w.addProxyOf(bin)
 	w.up()
-	require.GreaterOrEqual(t, int(w.stats(w.Nodes[0]).GetFormat()), 3, "make upgrade-older tests the releases without packs")
+	w.requireFormat(3, w.Nodes...)
 
 	c := newWorkload(w, "orders")
 	drain := c.startConsumers()
@@ -40,6 +41,9 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	for _, to := range []string{bin, old} {
 		w.restart(w.Nodes[0], to)
 		w.elect(w.Nodes[0]) // both followers have the other version
+		if to == bin {
+			w.requireGateClosed()
+		}
 		keys.more()
 		tasks.more()
 		w.awaitNewPacks()
@@ -48,10 +52,47 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 		}
 		w.awaitNewPacks()
 	}
+	for _, n := range w.Nodes {
+		w.restart(n, bin)
+	}
+	w.requireFormat(3, w.Nodes...)
+	w.awaitAdminOutput(`"format": 4`, "operator", "upgrade", "-yes", "-format", "json")
+	for _, command := range usesOfFormat4 {
+		w.admin(bin, command...)
+	}
+	leader := w.leader()
+	require.NoError(t, leader.Kill())
+	keys.more()
+	w.requireExitWith(leader, old)
+	w.startWith(leader, bin)
+	tasks.more()
+	w.awaitNewPacks()
+	w.requireFormat(4, w.Nodes...)
 	keys.finish()
 	tasks.drain()
 	drain()
 	c.finish()
+}
+
+var usesOfFormat4 = [][]string{
+	{"topic", "set", "-append-only", "gated"},
+	{"queue", "create", "-topic", "gated", "-rate-limit", "5", "limited"},
+	{"queue", "create", "-topic", "gated", "-cron", "0 3 29 2 *", "periodic"},
+}
+
+// requireGateClosed uses new features on a current leader with older followers, which would stop at an entry of format 4.
+func (w *world) requireGateClosed() {
+	w.t.Helper()
+	w.createTopics("gated")
+	w.awaitAdminOutput("needs every node running a version that reads it", "operator", "upgrade", "-yes")
+	for _, command := range usesOfFormat4 {
+		w.awaitAdminOutput("run logd operator upgrade", command...)
+	}
+	// Format 3 can store these.
+	w.admin(bin, "topic", "set", "-append-only=false", "gated")
+	w.admin(bin, "queue", "create", "-topic", "gated", "-rate-limit", "0", "plain")
+	w.admin(bin, "produce", "-topic", "gated", "-priority", "1", "urgent")
+	w.admin(bin, "queue", "move", "-topic", "gated", "-delay", "1h", "plain", "0")
 }
 
 // awaitNewPacks waits until every node has built or fetched further packs, and has taken another checkpoint. No node may

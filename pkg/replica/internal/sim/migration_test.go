@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -147,6 +148,19 @@ func (w *world) playSwitch() {
 		}
 		if time.Now().After(deadline) {
 			w.o.violate("cluster recovers", "five minutes after the start on old logs, %d nodes are ready", ready)
+		}
+	}
+}
+
+// upgradeLater asks the nodes for the newest format, in the midst of the load and the faults.
+func (w *world) upgradeLater(rng *rand.Rand) {
+	for w.pause(time.Duration(rng.Int64N(int64(w.opt.length/2 + time.Second)))) {
+		for _, h := range w.all() {
+			if n := w.running(h); n != nil {
+				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+				_ = n.r.Upgrade(ctx) // only a leader succeeds
+				cancel()
+			}
 		}
 	}
 }

@@ -344,6 +344,7 @@ func (w *world) boot(n int) {
 	if w.opt.oldLogs {
 		w.writeOldLogs()
 		w.playSwitch()
+		w.spawn(w.upgradeLater)
 		return
 	}
 	for _, h := range w.all() {

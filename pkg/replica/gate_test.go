@@ -1,0 +1,33 @@
+package replica_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// I29.
+func TestTheGateRefusesFormat4UntilTheSwitch(t *testing.T) {
+	withRetention(t, 1, replica.Retain{}, func(cfg *replica.Config) { cfg.FirstFormat = entry.FormatTables }, func(s *retentionSim) {
+		t, r, ctx := s.t, s.leader().r, s.t.Context()
+		appendOnly := record.TopicConfig{AppendOnly: true}
+		require.Equal(t, &replica.UpgradeError{Feature: "append_only", Topic: "audit"}, r.CreateTopic(ctx, "audit", appendOnly, 0))
+		require.ErrorAs(t, s.followers()[0].r.CreateTopic(ctx, "audit", appendOnly, 0), new(*replica.NotLeaderError), "a follower may lag behind the switch")
+
+		// One client's group fails, and its neighbour in the proxy's batch does not.
+		b := forTopic("out", "refused")
+		b.Parts[0].Done = &record.Mark{Consumer: record.Consumer{Topic: "in", Name: "c"}, Offset: 2, Span: 2}
+		b.Parts = append(b.Parts, forTopic("out", "appended").Parts...)
+		b.Count = 2
+		require.ErrorContains(t, s.submitPart(b).Err, "logd operator upgrade")
+		s.requireRange("out", 0, 1)
+		require.Equal(t, entry.FormatTables, r.Topics().Format(), "no use switches")
+
+		require.NoError(t, r.Upgrade(ctx))
+		require.NoError(t, r.CreateTopic(ctx, "audit", appendOnly, 0))
+	})
+}
