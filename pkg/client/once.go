@@ -111,13 +111,21 @@ func produceOnce[T any](ctx context.Context, requestID string, produce func(cont
 		return none, apierr.Invalid{Field: record.MetadataRequestID, Why: "gRPC carries only printable ASCII"}
 	}
 	// All attempts carry one request id, by which the cluster recognises a record that it already has.
-	idCtx := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
+	return retryProduce(ctx, func(ctx context.Context, opt grpc.CallOption) (T, error) {
+		return produce(metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID), opt)
+	}, hasLost)
+}
+
+// retryProduce is produceOnce for a function that sends the request ids itself.
+func retryProduce[T any](ctx context.Context, produce func(context.Context, grpc.CallOption) (T, error),
+	hasLost func(context.Context, apierr.Info) bool,
+) (T, error) {
 	var unknownErr error // the error of the newest attempt that may have appended the record
 	var sent bool        // such an attempt had a connection
 	backoff := newBackoff()
 	for {
 		var server peer.Peer
-		res, err := produce(idCtx, grpc.Peer(&server))
+		res, err := produce(ctx, grpc.Peer(&server))
 		info, _ := apierr.From(err)
 		// If the cluster knows only some parts by the request id, no retry changes that.
 		isPartlyKnown := info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != ""
@@ -168,6 +176,9 @@ func (c *Client) offsetTakenCheck(parts ...*logv1.TopicRecords) func(context.Con
 // isCopy reports whether the record found in the log has the value, the key and all headers of the caller's own record.
 func isCopy(found, own *logv1.Record) bool {
 	for _, h := range own.GetHeaders() {
+		if record.IsWriterHeader(h.GetKey()) {
+			continue // an append-only topic replaces it
+		}
 		if !slices.ContainsFunc(found.GetHeaders(), func(f *logv1.Header) bool { return f.GetKey() == h.GetKey() && bytes.Equal(f.GetValue(), h.GetValue()) }) {
 			return false
 		}
