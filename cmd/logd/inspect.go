@@ -388,6 +388,9 @@ func writeEntry(w io.Writer, format cli.Format, e *inspect.Entry) error {
 		if b.Due != "" {
 			at += ", due " + b.Due
 		}
+		if b.Priority != 0 {
+			at += fmt.Sprintf(", priority %d", b.Priority)
+		}
 		origin := ""
 		if b.Producer != "" {
 			origin = fmt.Sprintf(" producer %s epoch %d sequence %d", b.Producer, b.Epoch, b.Sequence)

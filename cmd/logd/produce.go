@@ -33,7 +33,7 @@ record is limited to 1,044,480 bytes. The first record creates its -topic.
   raw        a value per line; nothing is decoded, and only the line feed is removed
   json       a record per line of up to 8 MiB, as 'logd consume -format json' prints it. A line
              with "tombstone": true deletes its key, which needs a topic with keys. A line with
-             "due", a time or a duration, is a scheduled job; -delay applies to the other lines
+             "due" or "priority" overrides -delay and -priority. "id" is a line's request id
   array      one or more JSON arrays; each element is a value
   documents  one or more JSON documents, which may be indented; each is a value
   csv        a table with a header, separated by commas, semicolons, tabs or |; each row
@@ -47,7 +47,10 @@ from exactly that offset on, or none is.
 
 With -delay, the records are scheduled jobs: queues deliver them later, but cursors and plain
 readers see them at once. A duration counts from each record's append. A time without a zone is
-local. The jobs must be due within the topic's retention period.`,
+local. The jobs must be due within the topic's retention period.
+
+With -id-field, the import is idempotent: a record whose id the cluster remembers, for 24 hours by
+default, counts as a duplicate and is not appended again.`,
 		Examples: `produce -topic orders hello "and good morning"
 produce -topic orders -record-key user-7 -header source=shop paid
 produce -topic orders -key-separator : <records.txt
@@ -57,6 +60,8 @@ produce -topic orders -input array -array-field items <export.json
 produce -topic copy -input json <consumed.jsonl
 produce -topic images -file logo.png
 produce -topic reminders -delay 1d user-7
+produce -topic reminders -input csv -id-field id -due-field send_at <reminders.csv
+produce -topic mail -priority 1 reset-password
 produce -topic orders -expected-offset 42 paid shipped`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
@@ -64,18 +69,14 @@ produce -topic orders -expected-offset 42 paid shipped`,
 			window := fs.Int("window", client.DefaultWindow, fmt.Sprintf("largest `number` of records in flight. Default: %d", client.DefaultWindow))
 			topic := topicFlag(fs, "`topic` to append to"+defaultTopicUsage)
 			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
-			var due *client.Due
-			fs.Func("delay", "`duration` like 1h or 7d, or a time like 2006-01-02T15:04:05Z, until which queues hold the records back.\nAt most 366d; needs -topic. Default: none", func(s string) error {
-				d, err := parseDue(s)
-				due = &d
-				return err
-			})
+			var due dueFlags
+			due.bind(fs)
 			input := bindProduceInput(fs, env)
 			return func(ctx context.Context, values []string) error {
 				if *window < 1 {
 					return cli.Usagef("-window %d: use at least 1", *window)
 				}
-				for _, name := range []string{"expected-offset", "delay"} {
+				for _, name := range []string{"expected-offset", "delay", "priority", "id-field", "due-field"} {
 					if cli.IsSet(fs, name) && *topic == "" {
 						return cli.Usagef("-%s needs -topic; the unnamed log is -topic default", name)
 					}
@@ -107,11 +108,11 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				if len(values)+len(input.files) > 0 && !slices.Contains(input.files, "-") {
 					defer warnOfIgnoredInput(env, *topic, values) // by then, the writer of a pipe has had time to begin
 				}
-				target := produce.Target{Topic: *topic, Due: due, Timeout: connect.Timeout}
+				target := produce.Target{Topic: *topic, Due: due.Due, Timeout: connect.Timeout}
 				if cli.IsSet(fs, "expected-offset") {
 					target.Expected = expected
 					at, err := produce.Batch(ctx, c, target, in)
-					return errors.Join(writeProduceResult(env.Stdout, *format, at), err)
+					return errors.Join(writeProduceResult(env.Stdout, *format, at, 0), err)
 				}
 				// An interrupt must not end the stream, or the outcome of the records in flight would be unknown.
 				sendCtx := context.WithoutCancel(ctx)
@@ -126,7 +127,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				if err != nil && at.Acked > 0 {
 					err = fmt.Errorf("%w\n%s", err, resumeAdvice(at, input.Skip))
 				}
-				return errors.Join(writeProduceResult(env.Stdout, *format, at), err)
+				return errors.Join(writeProduceResult(env.Stdout, *format, at, p.Duplicates()), err)
 			}
 		},
 	}
@@ -172,6 +173,8 @@ func bindProduceInput(fs *flag.FlagSet, env cli.Env) *produceInput {
 	fs.Func("key-separator", "`text` between the key and the value of each line, like : or \\t", separator(&in.KeySeparator))
 	fs.StringVar(&in.Fields.Key, "key-field", "", "JSON `field` or CSV column that is the key, like customer.id; 'id?' may be missing")
 	fs.StringVar(&in.Fields.Time, "time-field", "", "JSON `field` or CSV column that is the time, as text or Unix time; UTC unless it has a zone")
+	fs.StringVar(&in.Fields.ID, "id-field", "", "JSON `field` or CSV column that is the record's request id; needs -topic")
+	fs.StringVar(&in.Fields.Due, "due-field", "", "JSON `field` or CSV column with the job's delay or due time, UTC by default; needs -topic")
 	fs.Uint64Var(&in.Skip, "skip", 0, "`number` of records to leave out at the beginning, to resume an import. Default: 0")
 	headerFlag(fs, &in.Headers)
 	return in
@@ -216,7 +219,7 @@ func (in *produceInput) check(fs *flag.FlagSet, values []string) error {
 			return cli.Usagef("-%s needs -input csv", name)
 		}
 	}
-	switch err := cli.Excludes(fs, "file", "input", "delimiter", "key-separator", "key-field", "time-field"); {
+	switch err := cli.Excludes(fs, "file", "input", "delimiter", "key-separator", "key-field", "time-field", "id-field", "due-field"); {
 	case err != nil:
 		return fmt.Errorf("%w: -file makes one record of a whole file. For a record per line, write <%s", err, cli.ShellQuote(in.files[0]))
 	case len(values) > 0 && len(in.files) > 0:
@@ -231,10 +234,12 @@ func (in *produceInput) check(fs *flag.FlagSet, values []string) error {
 		return cli.Usagef("-input csv takes no -delimiter; -csv-separator names the character between cells")
 	case in.Format == produce.JSON && in.KeySeparator+in.Fields.Key+in.Fields.Time != "":
 		return cli.Usagef("the lines of -input json have their own key and time; for an ordinary JSON Lines file, leave out -input")
+	case in.Format == produce.JSON && in.Fields.ID+in.Fields.Due != "":
+		return cli.Usagef("the lines of -input json have their own id and due; for an ordinary JSON Lines file, leave out -input")
 	case in.Format.SpansLines() && in.KeySeparator+in.Delimiter != "":
 		return cli.Usagef("-input %s takes neither -key-separator nor -delimiter; use -key-field for keys", in.Format)
 	}
-	return cli.Excludes(fs, "key-separator", "key-field", "time-field")
+	return cli.Excludes(fs, "key-separator", "key-field", "time-field", "id-field", "due-field")
 }
 
 // warnOfIgnoredInput warns if standard input seems to be meant for this command, which has not read it. It must not
@@ -271,7 +276,7 @@ func showProduceProgress(env cli.Env, p *produce.Streamer) *cli.Progress {
 func resumeAdvice(at client.Acked, skipped uint64) string {
 	text := fmt.Sprintf("Records appended: %d. To resume after them, run the command with -skip %d.", at.Acked, skipped+at.Acked)
 	if at.Sent > at.Acked {
-		text += fmt.Sprintf(" Up to %d more may be in the log after offset %d, and would then be duplicated.", at.Sent-at.Acked, at.Last)
+		text += fmt.Sprintf(" Up to %d more may be in the log after offset %d, and would then be duplicated unless they have ids.", at.Sent-at.Acked, at.Last)
 	}
 	return text
 }
@@ -281,15 +286,20 @@ type produceResult struct {
 	Acked    uint64  `json:"acked"`
 	First    *uint64 `json:"first_offset,omitempty"` // absent: nothing was acknowledged
 	Last     *uint64 `json:"last_offset,omitempty"`
+
+	Duplicates uint64 `json:"duplicates,omitempty"` // among the acknowledged
 }
 
-func writeProduceResult(w io.Writer, format cli.Format, at client.Acked) error {
-	out := produceResult{Produced: at.Sent, Acked: at.Acked}
+func writeProduceResult(w io.Writer, format cli.Format, at client.Acked, duplicates uint64) error {
+	out := produceResult{Produced: at.Sent, Acked: at.Acked, Duplicates: duplicates}
 	text := fmt.Sprintf("produced %d  acked %d", at.Sent, at.Acked)
 	if at.Acked > 0 {
 		out.First = &at.First
 		out.Last = &at.Last
 		text += fmt.Sprintf("  first offset %d  last offset %d", at.First, at.Last)
+	}
+	if duplicates > 0 {
+		text += fmt.Sprintf("  duplicates %d", duplicates)
 	}
 	return format.Answer(w, out, text+"\n")
 }

@@ -2,6 +2,7 @@ package recordjson
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -12,36 +13,34 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Fields names the fields of a document that hold its record's key and time. An empty name means none.
+// Fields names the fields of a document that hold its record's key, time, request id and due time. An empty name means none.
 //
 // "a.b" is the field of that name, or else the field b of the object a. A missing field is an error, since its name may
-// be misspelt, unless the name ends with "?". A field that is null gives no key or time.
-type Fields struct{ Key, Time string }
+// be misspelt, unless the name ends with "?". A field that is null gives no key, time or due time.
+type Fields struct{ Key, Time, ID, Due string }
 
-// Record returns a record whose value is a copy of the document, without the white space around it.
-func (f Fields) Record(document []byte) (*logv1.Record, error) {
+// Line returns the line of a record whose value is a copy of the document, without the white space around it.
+func (f Fields) Line(document []byte) (Line, error) {
 	var value json.RawMessage
 	if err := Decode(document, &value); err != nil {
-		return nil, err
+		return Line{}, err
 	}
-	r := &logv1.Record{Value: value}
 	if len(value) > record.MaxBytes { // before its fields take memory
-		return nil, ErrTooLarge
+		return Line{}, ErrTooLarge
 	}
 	if f == (Fields{}) {
-		return r, nil
+		return Line{Record: &logv1.Record{Value: value}}, nil
 	}
 	object := objectOf(value)
-	var err error
-	r.Key, err = parseField(object, f.Key, ParseScalar)
-	if err != nil {
-		return nil, err
+	key, keyErr := parseField(object, f.Key, ParseScalar)
+	timestamp, timeErr := parseField(object, f.Time, parseTimeValue)
+	id, idErr := parseField(object, f.ID, parseID)
+	due, dueErr := parseField(object, f.Due, parseDueValue)
+	line := Line{&logv1.Record{Value: value, Key: key, Timestamp: timestamp}, due, id}
+	if err := cmp.Or(keyErr, timeErr, idErr, dueErr, f.CheckHasID(line)); err != nil {
+		return Line{}, err
 	}
-	r.Timestamp, err = parseField(object, f.Time, parseTimeValue)
-	if err != nil {
-		return nil, err
-	}
-	return r, nil
+	return line, nil
 }
 
 type object map[string]json.RawMessage

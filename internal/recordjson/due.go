@@ -13,10 +13,14 @@ import (
 // Due says when queues deliver a record. It stays a time or a delay, as it was written: only the leader's clock may turn one into
 // the other, and a retry must find the same lines equal.
 type Due struct {
-	IsSet bool
-	At    int64 // Unix nanoseconds; 0: Delay applies
-	Delay time.Duration
+	IsSet    bool
+	At       int64 // Unix nanoseconds; 0: Delay applies
+	Delay    time.Duration
+	Priority record.Priority // in place of a time or a delay
 }
+
+// DelayMillis returns the delay rounded up, so that no job runs early.
+func (d Due) DelayMillis() uint64 { return uint64((d.Delay + time.Millisecond - 1).Milliseconds()) }
 
 // ParseDue parses a duration or a time, which is at most record.MaxDelay after now. A time without a zone is in that of now.
 func ParseDue(text string, now time.Time) (Due, error) {
@@ -40,7 +44,11 @@ func parseDueValue(raw json.RawMessage) (Due, error) {
 	if err != nil || isNull(raw) {
 		return Due{}, err
 	}
-	text := string(scalar)
+	return ParseDueField(string(scalar))
+}
+
+// ParseDueField is ParseDue for a value in a file, which may also be a Unix time. A time without a zone is in UTC.
+func ParseDueField(text string) (Due, error) {
 	if unixTime.MatchString(text) {
 		at, _ := parseTime(text) // the pattern has checked it
 		text = at.UTC().Format(time.RFC3339Nano)

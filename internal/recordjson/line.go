@@ -15,19 +15,23 @@ import (
 )
 
 // Form describes a line, for error messages.
-const Form = `a line looks like {"value":"text"} or {"json":{"id":1}}, and may have key, headers, time and due`
+const Form = `a line looks like {"value":"text"} or {"json":{"id":1}}, and may have key, headers, time, id, and due or priority`
 
 // Line is a record, and when queues deliver it.
 type Line struct {
 	Record *logv1.Record
 	Due    Due
+	ID     string // the record's own request id, if any
 }
 
-// Parse is ParseLine for a write that cannot schedule its records.
+// Parse is ParseLine for a record in a part of an atomic batch.
 func Parse(line []byte) (*logv1.Record, error) {
 	parsed, err := ParseLine(line)
 	if parsed.Due.IsSet {
-		return nil, errors.New("due: this write cannot schedule a job; append the line to the topic's records")
+		return nil, errors.New("a batch cannot schedule single records; put due or priority into the part, beside its topic")
+	}
+	if parsed.ID != "" {
+		return nil, errors.New("id: an atomic batch has one request id for all its records; send it as Idempotency-Key")
 	}
 	return parsed.Record, err
 }
@@ -49,6 +53,8 @@ func ParseLine(line []byte) (Line, error) {
 		Tombstone  bool            `json:"tombstone"`
 		Preview    json.RawMessage `json:"preview"`
 		Due        json.RawMessage `json:"due"`
+		Priority   json.RawMessage `json:"priority"`
+		ID         json.RawMessage `json:"id"`
 		AppendTime json.RawMessage `json:"append_time"`
 	}
 	err := Decode(line, &in)
@@ -84,14 +90,18 @@ func ParseLine(line []byte) (Line, error) {
 	if r.Tombstone && !hasOnlyKey {
 		return Line{}, errors.New("a tombstone needs a key, and has no value or headers")
 	}
-	due, err := parseDueValue(in.Due)
+	due, err := ParseDueFields(in.Due, in.Priority)
 	if err != nil {
-		return Line{}, fmt.Errorf("due: %w", err)
+		return Line{}, err
 	}
 	if r.Tombstone && due.IsSet {
-		return Line{}, errors.New("a tombstone deletes its key at once, and has no due time")
+		return Line{}, errors.New("a tombstone deletes its key at once, and has no due time or priority")
 	}
-	return Line{r, due}, nil
+	id, err := parseID(in.ID)
+	if err != nil {
+		return Line{}, fmt.Errorf("id: %w", err)
+	}
+	return Line{r, due, id}, nil
 }
 
 // parseBytes returns the bytes of a string, {"text":…}, {"base64":…} or null.
@@ -177,10 +187,4 @@ func listHeaders(raw json.RawMessage) (list []header, err error) {
 		}
 	}
 	return list, nil
-}
-
-// Line is f.Record, as a Line without a due time.
-func (f Fields) Line(document []byte) (Line, error) {
-	r, err := f.Record(document)
-	return Line{Record: r}, err
 }

@@ -60,12 +60,13 @@ func TestTimes(t *testing.T) {
 func TestFields(t *testing.T) {
 	const document = `{"id": 9007199254740993, "ID":"\u00e9", "a":{"b":{"c":true},"x.y":"in"}, "a.b":"flat", "none":null, "at":1704103200}`
 	for name, want := range map[string]string{"id": "9007199254740993", "ID?": "é", "a.b": "flat", "a.b.c": "true", "a.x.y": "in", "none": "", "id.x?": "", "": ""} {
-		r, err := recordjson.Fields{Key: name, Time: "at"}.Record([]byte(" " + document + "\r\n"))
+		line, err := recordjson.Fields{Key: name, Time: "at"}.Line([]byte(" " + document + "\r\n"))
+		r := line.Record
 		require.NoError(t, err, name)
 		require.True(t, proto.Equal(&logv1.Record{Value: []byte(document), Key: []byte(want), Timestamp: 1704103200e9}, r), "%s gave %v", name, r)
 	}
 	for fields, why := range map[recordjson.Fields]string{{Key: "Id"}: `"Id?"`, {Key: "a"}: "a string or a number", {Time: "ID"}: "a time like", {Key: strings.Repeat("a.", 16)}: "levels"} {
-		_, err := fields.Record([]byte(document))
+		_, err := fields.Line([]byte(document))
 		require.ErrorContains(t, err, why)
 	}
 }
@@ -103,7 +104,8 @@ func checkText(t *testing.T, text string) {
 	got, err := elements(text)
 	require.Equal(t, isArray, err == nil, "%q: %v", text, err)
 	require.Equal(t, want, got)
-	if r, err := (recordjson.Fields{Key: "json.key?", Time: "time?"}).Record([]byte(text)); err == nil {
+	if line, err := (recordjson.Fields{Key: "json.key?", Time: "time?"}).Line([]byte(text)); err == nil {
+		r := line.Record
 		require.Equal(t, strings.TrimSpace(text), string(r.GetValue()))
 	}
 	if !recordjson.IsJSON([]byte("["+text+"]")) || !recordjson.IsJSON([]byte(text)) { // a line adds a level of nesting

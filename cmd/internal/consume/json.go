@@ -13,6 +13,7 @@ type RecordJSON struct {
 	Time       string       `json:"time,omitempty"`
 	AppendTime string       `json:"append_time,omitempty"`
 	Due        string       `json:"due,omitempty"`
+	Priority   uint32       `json:"priority,omitempty"`
 	Key        *BytesJSON   `json:"key,omitempty"`
 	Headers    []HeaderJSON `json:"headers,omitempty"`
 	Tombstone  bool         `json:"tombstone,omitempty"`

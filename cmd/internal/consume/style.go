@@ -69,6 +69,7 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 func (s Style) object(r *logv1.Record) ([]byte, error) {
 	object := NewRecordJSON(r)
 	object.Due = cli.Timestamp(recordjson.DueAhead(r))
+	object.Priority = r.GetPriority()
 	if s.AppendTime {
 		object.AppendTime = cli.Timestamp(r.GetAppendTime())
 		if object.AppendTime == "" && !client.IsErased(r) {

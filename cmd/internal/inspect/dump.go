@@ -63,6 +63,7 @@ type (
 		Key      string               `json:"request_key,omitempty"`
 		Time     string               `json:"time,omitempty"`
 		Due      string               `json:"due,omitempty"` // of its first record
+		Priority record.Priority      `json:"priority,omitempty"`
 		Bytes    int                  `json:"bytes"`
 		Records  []consume.RecordJSON `json:"records,omitempty"`
 	}
@@ -204,6 +205,7 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	s.Deletes = record.TombstoneEnd(b.Records) > 0
 	if first, _, err := record.Cut(b.Records); err == nil { // imported and mirrored parts have it only in their records
 		due, _ := record.CutDue(first)
+		due, s.Priority = due.Split()
 		s.Due = dueText(due)
 	}
 	if !d.Records {

@@ -7,16 +7,19 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Batcher is a producer for scheduled records, which have no stream. One batch is in flight at a time, to keep the order. The
+// AppendFunc appends lines in order. After an error, its result says how far it got.
+type AppendFunc func(context.Context, []recordjson.Line) (client.Acked, error)
+
+// Batcher is a producer for jobs, which have no stream. One batch is in flight at a time, to keep the order. The
 // records that arrive meanwhile form the next one, so a slow input waits for no timer.
 type Batcher struct {
-	next   chan *logv1.Record  // the next batch
-	space  *semaphore.Weighted // its free bytes
+	next   chan recordjson.Line // the next batch
+	space  *semaphore.Weighted  // its free bytes
 	cancel context.CancelFunc
 	sender sync.WaitGroup
 
@@ -29,13 +32,13 @@ type Batcher struct {
 func NewBatcher(ctx context.Context, window int, send AppendFunc) *Batcher {
 	ctx, cancel := context.WithCancel(ctx)
 	b := &Batcher{
-		next:   make(chan *logv1.Record, min(window, record.MaxProduceBatch/record.Overhead)-1), // the sender holds the first record
+		next:   make(chan recordjson.Line, min(window, record.MaxProduceBatch/record.Overhead)-1), // the sender holds the first record
 		space:  semaphore.NewWeighted(record.MaxProduceBatch),
 		cancel: cancel,
 	}
 	b.sender.Go(func() {
 		for first := range b.next {
-			batch := []*logv1.Record{first}
+			batch := []recordjson.Line{first}
 			size := weight(first)
 			for range len(b.next) {
 				r := <-b.next
@@ -51,8 +54,8 @@ func NewBatcher(ctx context.Context, window int, send AppendFunc) *Batcher {
 }
 
 // weight returns how many bytes of a batch r takes. A record over the limit goes alone, so that the refusal names its line.
-func weight(r *logv1.Record) int64 {
-	size := proto.Size(r)
+func weight(r recordjson.Line) int64 {
+	size := proto.Size(r.Record)
 	if size > record.MaxBytes {
 		return record.MaxProduceBatch
 	}
@@ -60,25 +63,16 @@ func weight(r *logv1.Record) int64 {
 }
 
 // flush sends a batch, unless an earlier one has failed.
-func (b *Batcher) flush(ctx context.Context, batch []*logv1.Record, send AppendFunc) {
+func (b *Batcher) flush(ctx context.Context, batch []recordjson.Line, send AppendFunc) {
 	// A batch after a failed one would leave a gap, and -skip could not resume after the acknowledged records.
 	if b.failure() != nil {
 		return
 	}
-	first, err := send(ctx, batch)
+	at, err := send(ctx, batch)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n := uint64(len(batch))
-	b.at.Sent += n
+	b.at = sum(b.at, at)
 	b.err = err
-	if err != nil {
-		return
-	}
-	if b.at.Acked == 0 {
-		b.at.First = first
-	}
-	b.at.Acked = b.at.Sent
-	b.at.Last = first + n - 1
 }
 
 func (b *Batcher) failure() error {
@@ -88,7 +82,7 @@ func (b *Batcher) failure() error {
 }
 
 // Send adds r to the next batch, and waits while that is full.
-func (b *Batcher) Send(ctx context.Context, r *logv1.Record) error {
+func (b *Batcher) Send(ctx context.Context, r recordjson.Line) error {
 	if err := b.space.Acquire(ctx, weight(r)); err != nil {
 		return err
 	}

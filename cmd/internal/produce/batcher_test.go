@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -29,17 +30,18 @@ func TestBatchesKeepTheOrderAndTheLimits(t *testing.T) {
 	for window, maxCalls := range map[int]int{1: 200, 5: 60, 1 << 30: 30} {
 		testutil.Bubble(t, func(t *testing.T) {
 			next, calls := 0, 0
-			b := NewBatcher(t.Context(), window, func(_ context.Context, batch []*logv1.Record) (uint64, error) {
+			b := NewBatcher(t.Context(), window, func(_ context.Context, batch []recordjson.Line) (client.Acked, error) {
 				time.Sleep(time.Millisecond)
 				first, size := next, 0
 				for _, r := range batch {
-					assert.True(t, values[next] == string(r.GetValue()), next)
-					next, size = next+1, size+proto.Size(r)+record.Overhead
+					assert.True(t, values[next] == string(r.Record.GetValue()), next)
+					next, size = next+1, size+proto.Size(r.Record)+record.Overhead
 				}
 				assert.LessOrEqual(t, size, record.MaxProduceBatch)
 				assert.LessOrEqual(t, len(batch), window)
 				calls++
-				return uint64(7 + first), nil
+				n := uint64(len(batch))
+				return client.Acked{Sent: n, Acked: n, First: uint64(7 + first), Last: uint64(6 + next)}, nil
 			})
 			require.NoError(t, Stream(t.Context(), &Streamer{current: b}, Parser{}.Values(values), time.Second))
 			require.Equal(t, client.Acked{Sent: 200, Acked: 200, First: 7, Last: 206}, b.Progress())
@@ -49,8 +51,11 @@ func TestBatchesKeepTheOrderAndTheLimits(t *testing.T) {
 }
 
 func TestNoBatchFollowsAFailedOne(t *testing.T) {
-	b := NewBatcher(t.Context(), 1, func(_ context.Context, batch []*logv1.Record) (uint64, error) {
-		return 0, map[string]error{"b": io.ErrClosedPipe}[string(batch[0].GetValue())]
+	b := NewBatcher(t.Context(), 1, func(_ context.Context, batch []recordjson.Line) (client.Acked, error) {
+		if string(batch[0].Record.GetValue()) == "b" {
+			return client.Acked{Sent: 1}, io.ErrClosedPipe
+		}
+		return client.Acked{Sent: 1, Acked: 1}, nil
 	})
 	require.ErrorContains(t, Stream(t.Context(), &Streamer{current: b}, Parser{}.Values([]string{"a", "b", "c", "d"}), time.Second), "argument 2 was not acknowledged")
 	require.Equal(t, client.Acked{Sent: 2, Acked: 1}, b.Progress())
@@ -59,12 +64,12 @@ func TestNoBatchFollowsAFailedOne(t *testing.T) {
 func TestALoneRecordIsSentAtOnceAndCloseCanAbandonIt(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		isSent := false
-		b := NewBatcher(t.Context(), 10, func(ctx context.Context, _ []*logv1.Record) (uint64, error) {
+		b := NewBatcher(t.Context(), 10, func(ctx context.Context, _ []recordjson.Line) (client.Acked, error) {
 			isSent = true
 			<-ctx.Done()
-			return 0, ctx.Err()
+			return client.Acked{Sent: 1}, ctx.Err()
 		})
-		require.NoError(t, b.Send(t.Context(), new(logv1.Record)))
+		require.NoError(t, b.Send(t.Context(), recordjson.Line{Record: new(logv1.Record)}))
 		synctest.Wait()
 		require.True(t, isSent)
 		require.Error(t, b.Close(testutil.Context(t, time.Second)))

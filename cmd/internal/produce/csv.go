@@ -2,6 +2,7 @@ package produce
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,6 +57,7 @@ type tableReader struct {
 	header    []string // as written; nil before the first row
 	names     []string // of each column's field
 	key, time int      // the columns of the record's key and time, or -1
+	id, due   int      // the columns of its request id and due time, or -1
 	hasWarned bool     // of a repeated header
 }
 
@@ -129,12 +131,12 @@ func (t *tableReader) begin(row []byte) (cells []string, err error) {
 		}
 	}
 	t.names = fieldNames(t.header)
-	t.key, err = t.column(t.parser.Fields.Key)
-	if err != nil {
-		return nil, err
-	}
-	t.time, err = t.column(t.parser.Fields.Time)
-	return cells, err
+	var keyErr, timeErr, idErr, dueErr error
+	t.key, keyErr = t.column(t.parser.Fields.Key)
+	t.time, timeErr = t.column(t.parser.Fields.Time)
+	t.id, idErr = t.column(t.parser.Fields.ID)
+	t.due, dueErr = t.column(t.parser.Fields.Due)
+	return cells, cmp.Or(keyErr, timeErr, idErr, dueErr)
 }
 
 // findSeparator returns the separator that gives a row that many columns, or else the most. It returns "" for a single cell.
@@ -236,13 +238,24 @@ func (t *tableReader) parse(cells []string) (line recordjson.Line, err error) {
 	if t.key >= 0 {
 		r.Key = []byte(cells[t.key])
 	}
-	if t.time >= 0 && hasText(cells[t.time]) {
-		r.Timestamp, err = recordjson.ParseTime(strings.TrimSpace(cells[t.time]))
-		if err != nil {
-			return line, fmt.Errorf("the column %.80q: %w", t.names[t.time], err)
-		}
+	var timeErr, idErr, dueErr error
+	r.Timestamp, timeErr = parseCell(t, cells, t.time, recordjson.ParseTime)
+	line.ID, idErr = parseCell(t, cells, t.id, func(id string) (string, error) { return id, recordjson.CheckID(id) })
+	line.Due, dueErr = parseCell(t, cells, t.due, recordjson.ParseDueField)
+	line.Record = r
+	return line, cmp.Or(timeErr, idErr, dueErr, t.parser.Fields.CheckHasID(line))
+}
+
+// parseCell parses the cell in a column. The column -1 and an empty cell give the zero value.
+func parseCell[T any](t *tableReader, cells []string, column int, parse func(string) (T, error)) (v T, err error) {
+	if column < 0 || !hasText(cells[column]) {
+		return v, nil
 	}
-	return recordjson.Line{Record: r}, nil
+	v, err = parse(strings.TrimSpace(cells[column]))
+	if err != nil {
+		return v, fmt.Errorf("the column %.80q: %w", t.names[column], err)
+	}
+	return v, nil
 }
 
 // object returns a row as JSON. Every cell is a string: a guess at its type would change 007, 1.10 or a long id.

@@ -1,18 +1,17 @@
-// Package produce appends values, files, lines, CSV or JSON to a topic, as a stream, as scheduled batches or as one conditional batch.
+// Package produce appends values, files, lines, CSV or JSON to a topic, as a stream, as batches of jobs or as one conditional batch.
 package produce
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/internal/syntax"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -89,80 +88,45 @@ func Stream(ctx context.Context, p *Streamer, in Input, grace time.Duration) err
 	return errors.Join(err, closeErr)
 }
 
-// AppendFunc appends records atomically, and returns the offset of the first.
-type AppendFunc func(context.Context, []*logv1.Record) (uint64, error)
-
 // Target says where batches go, and on which terms.
 type Target struct {
 	Topic    string
-	Expected *uint64       // the offset that the first record must get; nil: any
-	Due      *client.Due   // when queues deliver the records whose line does not say; nil: at once
-	Timeout  time.Duration // for one batch
+	Expected *uint64        // the offset that the first record must get; nil: any
+	Due      recordjson.Due // when queues deliver the records whose line does not say
+	Timeout  time.Duration  // for one batch
 }
 
-var errTombstone = errors.New("the input has a tombstone, which deletes a key: that needs -topic, and neither -delay nor -expected-offset")
+var errTombstone = errors.New("the input has a tombstone, which deletes a key: that needs -topic, and neither -delay nor -expected-offset nor -priority")
 
-var errDueWithoutTopic = errors.New("the input has a scheduled job, which needs -topic; the unnamed log is -topic default")
-
-// withDue returns the Target of the lines with that due time.
-func (t Target) withDue(due recordjson.Due) Target {
-	switch {
-	case due.At != 0:
-		t.Due = new(client.At(time.Unix(0, due.At)))
-	case due.IsSet:
-		t.Due = new(client.After(due.Delay))
-	}
-	return t
-}
-
-// through returns the function that appends a batch through c.
-func (t Target) through(c *client.Client) AppendFunc {
-	return func(ctx context.Context, records []*logv1.Record) (_ uint64, err error) {
-		// A batch would store an empty value, and the key would stay.
-		if slices.ContainsFunc(records, (*logv1.Record).GetTombstone) {
-			return 0, errTombstone
-		}
-		ctx, cancel := context.WithTimeout(ctx, t.Timeout)
-		defer cancel()
-		var offsets []uint64
-		if part := (&logv1.TopicRecords{Topic: t.Topic, Records: records, ExpectedOffset: t.Expected}); t.Due == nil {
-			offsets, err = c.ProduceBatch(ctx, "", part)
-		} else {
-			offsets, err = c.Schedule(ctx, "", "", *t.Due, part)
-		}
-		if err != nil {
-			return 0, err
-		}
-		return offsets[0], nil
-	}
-}
+var errJobWithoutTopic = errors.New("the input has a job with a due time, a priority or an id, which needs -topic; the unnamed log is -topic default")
 
 // Batch appends all records of the input as one batch.
 func Batch(ctx context.Context, c *client.Client, t Target, in Input) (client.Acked, error) {
-	var due recordjson.Due
-	var records []*logv1.Record
+	const oneBatch = "with -expected-offset, all records are one batch"
+	var lines []recordjson.Line
 	size := 0
 	err := in.each(ctx, func(_ context.Context, item Item) error {
+		item.Due = cmp.Or(item.Due, t.Due)
+		lines = append(lines, item.Line)
 		size += proto.Size(item.Record) + record.Overhead
-		if size > record.MaxProduceBatch {
-			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(records)+1, syntax.CompactSize(record.MaxProduceBatch))
+		switch {
+		case size > record.MaxProduceBatch:
+			return fmt.Errorf("record %d does not fit: %s of at most %s", len(lines), oneBatch, syntax.CompactSize(record.MaxProduceBatch))
+		case item.Record.GetTombstone():
+			return errTombstone // a batch would store an empty value, and the key would stay
+		case item.ID != "":
+			return fmt.Errorf("%s has an id, so it would be appended by itself: %s", item.origin, oneBatch)
+		case item.Due != lines[0].Due:
+			return fmt.Errorf("%s has another due time or priority than the record before it: %s with one due time or priority", item.origin, oneBatch)
+		case item.NeedsAdd() && len(lines) > record.MaxParts:
+			return fmt.Errorf("record %d does not fit: %s, which takes at most %d with a priority", len(lines), oneBatch, record.MaxParts)
 		}
-		if len(records) > 0 && item.Due != due {
-			return fmt.Errorf("%s has another due time than the record before it: with -expected-offset, all records are one batch with one due time", item.origin)
-		}
-		due = item.Due
-		records = append(records, item.Record)
 		return nil
 	})
-	n := uint64(len(records))
 	// The batch is atomic, so the records before a bad line must not be sent.
-	if err != nil || n == 0 {
+	if err != nil || len(lines) == 0 {
 		return client.Acked{}, err
 	}
-	send := t.withDue(due).through(c)
-	first, err := send(ctx, records)
-	if err != nil {
-		return client.Acked{Sent: n}, err
-	}
-	return client.Acked{Sent: n, Acked: n, First: first, Last: first + n - 1}, nil
+	s := sender{client: c, target: t}
+	return s.call(ctx, lines)
 }

@@ -1,27 +1,35 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
 	"github.com/logd-io/logd/internal/recordjson"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// producer appends records with one due time, in order. It is a *client.Producer or a *Batcher.
+// producer appends lines in order. It is a stream or a *Batcher.
 type producer interface {
-	Send(context.Context, *logv1.Record) error
+	Send(context.Context, recordjson.Line) error
 	Progress() client.Acked
 	Close(context.Context) error
 }
 
-// Streamer appends lines in order. A stream carries neither tombstones nor due times. So before a tombstone, and where the due
-// time changes, a Streamer closes its producer. It opens another for the next record.
+// stream is the producer for plain records.
+type stream struct{ *client.Producer }
+
+func (s stream) Send(ctx context.Context, line recordjson.Line) error {
+	return s.Producer.Send(ctx, line.Record)
+}
+
+// Streamer appends lines in order. A stream carries only plain records, so at the first job a Streamer changes to a Batcher.
+// Before a tombstone it closes its producer, and opens another for the next record.
 type Streamer struct {
-	open      func(recordjson.Due) (producer, error)
+	open      func(forJobs bool) (producer, error)
 	deleteKey func(key []byte) (offset uint64, _ error)
-	due       recordjson.Due // of the lines that current takes
+	sender    sender
+	takesJobs bool // current is a Batcher
 
 	mu      sync.Mutex   // held for writes to the fields below, and by Progress
 	current producer     // nil: none is open
@@ -31,41 +39,46 @@ type Streamer struct {
 
 // NewStreamer returns a Streamer for topic, which is the handle of t.Topic in c. The caller must close it.
 func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t Target, window int) (*Streamer, error) {
-	s := &Streamer{
-		open: func(due recordjson.Due) (producer, error) {
-			switch target := t.withDue(due); {
-			case target.Due == nil:
-				return topic.Producer(ctx, window)
-			case target.Topic == "":
-				return nil, errDueWithoutTopic
-			default:
-				return NewBatcher(ctx, window, target.through(c)), nil
-			}
-		},
-		deleteKey: func(key []byte) (uint64, error) {
-			if t.Topic == "" || t.Due != nil {
-				return 0, errTombstone
-			}
-			ctx, cancel := context.WithTimeout(ctx, t.Timeout)
-			defer cancel()
-			return topic.Key(string(key)).Delete(ctx, "")
-		},
+	s := &Streamer{sender: sender{client: c, target: t}}
+	s.open = func(forJobs bool) (producer, error) {
+		switch {
+		case !forJobs:
+			p, err := topic.Producer(ctx, window)
+			return stream{p}, err
+		case t.Topic == "":
+			return nil, errJobWithoutTopic
+		}
+		return NewBatcher(ctx, window, s.sender.appendAll), nil
 	}
-	return s, s.reopen(ctx, recordjson.Due{})
+	s.deleteKey = func(key []byte) (uint64, error) {
+		if t.Topic == "" || t.Due.IsSet {
+			return 0, errTombstone
+		}
+		ctx, cancel := context.WithTimeout(ctx, t.Timeout)
+		defer cancel()
+		return topic.Key(string(key)).Delete(ctx, "")
+	}
+	return s, s.reopen(ctx, t.Due.IsSet)
 }
 
-// Send hands on a line. For a tombstone or another due time, it first waits until all records are acknowledged.
+// Send hands on a line. For a tombstone or the first job, it first waits until all records are acknowledged.
 func (s *Streamer) Send(ctx context.Context, line recordjson.Line) error {
-	if line.Record.GetTombstone() {
+	line.Due = cmp.Or(line.Due, s.sender.target.Due)
+	// A tombstone with an id travels as a job, unless -delay or -priority forbids it.
+	if line.Record.GetTombstone() && (line.ID == "" || line.Due.IsSet) {
 		return s.sendTombstone(ctx, line.Record.GetKey())
 	}
-	if s.current == nil || line.Due != s.due {
-		if err := s.reopen(ctx, line.Due); err != nil {
+	isJob := line.Due.IsSet || line.ID != ""
+	if s.current == nil || isJob && !s.takesJobs {
+		if err := s.reopen(ctx, isJob); err != nil {
 			return err
 		}
 	}
-	return s.current.Send(ctx, line.Record)
+	return s.current.Send(ctx, line)
 }
+
+// Duplicates returns how many of the acknowledged lines had a known id, and were not appended again.
+func (s *Streamer) Duplicates() uint64 { return s.sender.duplicates.Load() }
 
 func (s *Streamer) sendTombstone(ctx context.Context, key []byte) error {
 	// The tombstone is a separate call. If it overtook a record in flight, that record would revive the key.
@@ -80,16 +93,16 @@ func (s *Streamer) sendTombstone(ctx context.Context, key []byte) error {
 	return s.set(nil, sum(s.before, one), err)
 }
 
-func (s *Streamer) reopen(ctx context.Context, due recordjson.Due) error {
+func (s *Streamer) reopen(ctx context.Context, forJobs bool) error {
 	// Two producers at once would not keep the order of the input.
 	if err := s.Close(ctx); err != nil {
 		return err
 	}
-	next, err := s.open(due)
+	next, err := s.open(forJobs)
 	if err != nil {
 		return s.set(nil, s.before, err)
 	}
-	s.due = due
+	s.takesJobs = forJobs
 	return s.set(next, s.before, nil)
 }
 

@@ -18,25 +18,19 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-const (
-	// atomicLines is the number of record lines up to which a body is never split into several batches.
-	atomicLines = 64
-	// batchRecords is the maximum number of records in a batch. A retry must be split at the same records, even by
-	// a proxy of another version, so this number must not change.
-	batchRecords = 1000
-	// batchOverhead is the memory of a kept batch without its records. Each line with a due time may be a batch.
-	batchOverhead = 128
-)
+// atomicLines is the number of record lines up to which a body is never split into several batches.
+const atomicLines = 64
 
 // bodyFormat says how a body holds many records.
 type bodyFormat struct {
-	item        string // what messages call a record's text
-	split       func(text []byte) iter.Seq2[[]byte, error]
-	parse       func(item []byte) (recordjson.Line, error)
-	atomicItems int    // up to this many items must fit into one batch
-	keepsEmpty  bool   // an empty item is a record
-	ifInvalid   string // the remedy for an item that does not parse
-	ifTooLarge  string // the remedy for a body beyond maxLinesBytes
+	item           string // what messages call a record's text
+	split          func(text []byte) iter.Seq2[[]byte, error]
+	parse          func(item []byte) (recordjson.Line, error)
+	atomicItems    int    // up to this many items must fit into one batch
+	keepsEmpty     bool   // an empty item is a record
+	namesJobFields bool   // the request has id_field or due_field
+	ifInvalid      string // the remedy for an item that does not parse
+	ifTooLarge     string // the remedy for a body beyond maxLinesBytes
 }
 
 // bodyFormat returns the format of an append, or nil if its body is one value. The parameter split overrides the
@@ -44,11 +38,12 @@ type bodyFormat struct {
 func (recordHandler) bodyFormat(x *exchange) *bodyFormat {
 	const orParts = ", or post the parts that `split -C 15m FILE` makes"
 	p := &x.params
-	fields := recordjson.Fields{Key: p.Get("key_field"), Time: p.Get("time_field")}
+	fields := recordjson.Fields{Key: p.Get("key_field"), Time: p.Get("time_field"), ID: p.Get("id_field"), Due: p.Get("due_field")}
+	namesJobFields := fields.ID != "" || fields.Due != ""
 	command := "logd produce -topic " + x.topic
 	split := p.choice("split", "text", "lines", "array")
 	hasFields := split == "lines" || split == "array"
-	for _, name := range []string{"key_field", "time_field"} {
+	for _, name := range []string{"key_field", "time_field", "id_field", "due_field"} {
 		if p.Has(name) && (p.Get(name) == "" || !hasFields) {
 			p.refuse(name, "needs the name of a field, and split=lines or split=array")
 		} else if p.Has(name) {
@@ -63,13 +58,13 @@ func (recordHandler) bodyFormat(x *exchange) *bodyFormat {
 		}
 	case "lines":
 		return &bodyFormat{
-			item: "line", split: splitLines, parse: fields.Line,
+			item: "line", split: splitLines, parse: fields.Line, namesJobFields: namesJobFields,
 			ifInvalid:  "split=lines takes one JSON value on each line, split=text takes lines of any text, and split=array takes an array",
 			ifTooLarge: "use `" + command + " <FILE`" + orParts,
 		}
 	case "array":
 		return &bodyFormat{
-			item: "element", split: splitArray, parse: fields.Line,
+			item: "element", split: splitArray, parse: fields.Line, namesJobFields: namesJobFields,
 			ifInvalid:  "split=array takes one JSON array, and split=lines takes JSON Lines",
 			ifTooLarge: "use `" + command + " -input array <FILE`, or post shorter arrays",
 		}
@@ -117,86 +112,75 @@ func splitArray(text []byte) iter.Seq2[[]byte, error] {
 	return recordjson.Elements(bytes.NewReader(text))
 }
 
-// batch has the records of one ProduceBatch. They stay encoded, since small records take ten
-// times the memory when decoded.
-type batch struct {
-	records []byte // a TopicRecords that has only records
-	count   int
-	size    int // the bytes that count towards record.MaxProduceBatch
-	due     recordjson.Due
-
-	tombstones uint64 // a bit for each record that is one; then the batch has at most record.MaxParts records
-}
-
-// takes returns whether the batch of one record can join b.
-func (b batch) takes(one batch) bool {
-	limit := batchRecords
-	if b.tombstones|one.tombstones != 0 {
-		// Each record of such a batch becomes a part.
-		limit = record.MaxParts
-	}
-	fits := b.count < limit && b.size+one.size <= record.MaxProduceBatch
-	// Jobs.Schedule has one due time for all its records.
-	return b.count == 0 || fits && b.due == one.due
-}
-
-// keyParts returns a part for each record, since only the service Keys appends tombstones.
-func (b batch) keyParts(topic string) []*logv1.KeyRecords {
-	parts := make([]*logv1.KeyRecords, b.count)
-	for i := range parts {
-		_, rec, rest, _ := nextField(b.records)
-		parts[i] = &logv1.KeyRecords{Topic: topic}
-		if b.tombstones>>i&1 == 1 {
-			parts[i].Key = record.KeyField(rec)
-			parts[i].Delete = true
-		} else {
-			parts[i].ProtoReflect().SetUnknown(b.records[:len(b.records)-len(rest)])
-		}
-		b.records = rest
-	}
-	return parts
-}
-
 // bulkBody is a body with many records.
 type bulkBody struct {
 	*bodyFormat
-	text           []byte
-	defaultTime    int64
-	defaultDue     recordjson.Due
-	decoding       *decodeBudget
-	kept           []batch // all batches; nil: eachBatch has to parse the text
-	hasTombstone   bool    // set by check
-	hasSeveralDues bool    // set by check
+	text        []byte
+	defaultTime int64
+	defaultDue  recordjson.Due
+	decoding    *decodeBudget
+	mixesDues   bool // a batch may have several due times
+	bodySurvey
 }
 
-// check parses the whole body, and returns the number of batches. It keeps them unless they are larger than the text,
+// bodySurvey is what parsing finds out about a body.
+type bodySurvey struct {
+	kept           []batch // all batches; nil: eachBatch has to parse the text
+	batches, count int
+	hasTombstone   bool
+	hasIDs         bool
+	hasOwnDues     bool // a record has its own due time or priority
+	hasSeveralDues bool // its batches differ in their due times
+	needsAdd       bool // a batch goes through Jobs.Add
+}
+
+// check parses the whole body, and chooses its batches. A body that older proxies accept must be cut as they do, for the sake of
+// retries, and must not need Jobs.Add, which older nodes lack. Only other bodies mix due times.
+func (b *bulkBody) check(ctx context.Context, hasDone bool) error {
+	b.mixesDues = hasDone || b.namesJobFields
+	err := b.survey(ctx)
+	isCutNeedlessly := b.needsAdd && b.hasSeveralDues && !b.mixesDues
+	if err == nil && isCutNeedlessly {
+		b.mixesDues = true
+		err = b.survey(ctx)
+	}
+	switch {
+	case err != nil:
+		return err
+	case b.count == 0:
+		return apierr.Invalid{Field: "body", Why: fmt.Sprintf("has no %s; %s", b.item, b.ifInvalid)}
+	case b.isAtomic() && b.batches > 1:
+		return tooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", b.atomicItems), record.MaxProduceBatch)
+	}
+	return nil
+}
+
+// isAtomic returns whether the body has the promise that so few lines are appended together or not at all.
+func (b *bulkBody) isAtomic() bool {
+	isCutAtDues := b.hasSeveralDues && !b.mixesDues
+	return b.count <= b.atomicItems && !b.hasIDs && !isCutAtDues
+}
+
+// survey sets b.bodySurvey. It keeps the batches unless they are larger than the text,
 // for which memory is reserved. Tiny documents grow several times when they become records.
-func (b *bulkBody) check(ctx context.Context) (batches int, _ error) {
-	var count, size int
+func (b *bulkBody) survey(ctx context.Context) error {
+	b.bodySurvey = bodySurvey{}
+	var size int
 	var lastDue recordjson.Due
-	err := b.parseBatches(func(next batch) error {
-		b.hasSeveralDues = b.hasSeveralDues || batches > 0 && next.due != lastDue
+	return b.parseBatches(func(next batch) error {
+		b.hasSeveralDues = b.hasSeveralDues || b.batches > 0 && next.due != lastDue
 		lastDue = next.due
-		batches++
-		count += next.count
-		size += len(next.records) + batchOverhead
+		b.batches++
+		b.count += next.count
+		size += next.memory()
 		b.hasTombstone = b.hasTombstone || next.tombstones != 0
+		b.needsAdd = b.needsAdd || next.jobs != nil
 		b.kept = append(b.kept, next)
-		if batches > 1 && size > len(b.text) {
+		if b.batches > 1 && size > len(b.text) {
 			b.kept = nil
 		}
 		return context.Cause(ctx)
 	})
-	switch {
-	case err != nil:
-		return 0, err
-	case count == 0:
-		return 0, apierr.Invalid{Field: "body", Why: fmt.Sprintf("has no %s; %s", b.item, b.ifInvalid)}
-	case count <= b.atomicItems && batches > 1 && !b.hasSeveralDues:
-		// Splitting would break the promise that so few lines are appended together or not at all.
-		return 0, tooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", b.atomicItems), record.MaxProduceBatch)
-	}
-	return batches, nil
 }
 
 // eachBatch passes the batches to use, in order.
@@ -227,22 +211,18 @@ func (b *bulkBody) parseBatches(use func(batch) error) error {
 		if err != nil {
 			return b.refusal(number, err)
 		}
-		if !next.takes(one) {
+		if !next.takes(one, b.mixesDues) {
 			if err := use(next); err != nil {
 				return err
 			}
 			next = batch{}
 		}
-		next.records = append(next.records, one.records...)
-		next.tombstones |= one.tombstones << next.count
-		next.count++
-		next.size += one.size
-		next.due = one.due
+		next.add(one)
 	}
 	return use(next)
 }
 
-// encode returns a batch with the record of an item.
+// encode returns a batch with the record of an item, and notes its id and due time in the survey.
 func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 	release := b.decoding.takeTurn(item)
 	defer release()
@@ -258,6 +238,11 @@ func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 		return one, recordjson.ErrTooLarge
 	}
 	one = batch{count: 1, size: size + record.Overhead, due: cmp.Or(line.Due, b.defaultDue)}
+	b.hasIDs = b.hasIDs || line.ID != ""
+	b.hasOwnDues = b.hasOwnDues || line.Due.IsSet
+	if job := (recordjson.Line{ID: line.ID, Due: one.due}); job.NeedsAdd() {
+		one.jobs = []recordjson.Line{job}
+	}
 	if one.due.IsSet {
 		one.size += record.DueBytes
 	}

@@ -27,8 +27,8 @@ type (
 type bookHandler struct{}
 
 func (bookHandler) produce(ctx context.Context, x *exchange) error {
-	x.reportIgnored(func(name string) bool { return name == delayHeader })
-	due, err := parseDelay(x.r.Header)
+	x.reportIgnored(isDueHeader)
+	due, err := dueOfHeaders(x.r.Header)
 	if err != nil {
 		return err
 	}
@@ -43,11 +43,12 @@ func (bookHandler) produce(ctx context.Context, x *exchange) error {
 	if req.Record.Tombstone {
 		return errTombstone
 	}
-	offset, err := x.backend.produceOne(ctx, &logv1.TopicProduceRequest{Record: &logv1.Record{Value: req.Record.Value}}, due)
+	r, err := x.backend.produceOne(ctx, &logv1.TopicProduceRequest{Record: &logv1.Record{Value: req.Record.Value}}, due)
 	if err != nil {
 		return err
 	}
-	return x.respond(http.StatusOK, bookOffset{uint64(offset)})
+	x.reportDuplicate(r.isDuplicate)
+	return x.respond(http.StatusOK, bookOffset{uint64(r.offset)})
 }
 
 func (bookHandler) consume(ctx context.Context, x *exchange) error {

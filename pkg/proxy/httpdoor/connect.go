@@ -272,10 +272,13 @@ func (c *rpcCall) connectCost(message []byte) int {
 	return cost
 }
 
-// refuseDelay refuses Logd-Delay on an RPC that appends. Ignoring the header would deliver the records too early.
+// refuseDelay refuses Logd-Delay and Logd-Priority on an RPC that appends. Ignoring them would deliver the records at the wrong time.
 func (c *rpcCall) refuseDelay() error {
 	name := string(c.method.Name())
-	isAppend := strings.HasPrefix(name, "Produce") || name == "Schedule"
+	isAppend := strings.HasPrefix(name, "Produce") || name == "Schedule" || name == "Add"
+	if isAppend && c.x.r.Header[priorityHeader] != nil {
+		return apierr.Invalid{Field: priorityHeader, Why: "only the plain routes take this header; omit it, and call log.v1.Jobs/Add with priority"}
+	}
 	if !isAppend || c.x.r.Header[delayHeader] == nil {
 		return nil
 	}

@@ -49,7 +49,7 @@ func testKeyConditions(w fixture) {
 	for _, header := range []string{"If-None-Match: *", "If-None-Match: " + first, "If-Match: ", "If-Match: null", "If-Match: 7, 8", "If-Match: " + otherCluster} {
 		require.Equal(w, first, s.put(key, "x", header).expect(412, "CONFLICT").etag(), header)
 	}
-	for _, header := range []string{"If-None-Match: true", "Logd-Delay: 1h", "Logd-Tombstone: true", "Logd-Key: other"} {
+	for _, header := range []string{"If-None-Match: true", "Logd-Delay: soon", "Logd-Tombstone: true", "Logd-Key: other"} {
 		s.put(key, "x", header).expect(400)
 	}
 	s.post(topic+"/records", "x", "Logd-Key: k", "If-Match: 7").expect(400)

@@ -21,13 +21,16 @@ type writtenJSON struct {
 	Topic  string `json:"topic"`
 	Offset uint64 `json:"offset"`
 	ETag   string `json:"etag,omitempty"` // a deleted key has none
+
+	isDuplicate bool
 }
 
 func (h keyHandler) put(ctx context.Context, x *exchange) error {
 	key := x.key()
-	x.reportIgnored(describesRecord)
+	x.reportIgnored(func(name string) bool { return describesRecord(name) || isDueHeader(name) })
 	rec, err := recordOfHeaders(x.r.Header)
-	if err := cmp.Or(x.params.err, err); err != nil {
+	due, dueErr := dueOfHeaders(x.r.Header)
+	if err := cmp.Or(x.params.err, err, dueErr); err != nil {
 		return err
 	}
 	rec.Value, err = x.readBody(record.MaxProduceBatch)
@@ -35,16 +38,32 @@ func (h keyHandler) put(ctx context.Context, x *exchange) error {
 		return err
 	}
 	rec.Key = nil // so that a retry is the same, wherever it has the key
-	return h.write(ctx, x, &logv1.KeyRecords{Topic: x.topic, Key: key, Records: []*logv1.Record{rec}})
+	records, err := proto.Marshal(&logv1.KeyRecords{Records: []*logv1.Record{rec}})
+	if err != nil {
+		return apierr.Invalid{Why: err.Error()}
+	}
+	part := &logv1.KeyRecords{Topic: x.topic, Key: key}
+	part.ProtoReflect().SetUnknown(records)
+	return h.write(ctx, x, keyPart{part, due})
 }
 
 func (h keyHandler) delete(ctx context.Context, x *exchange) error {
-	return h.write(ctx, x, &logv1.KeyRecords{Topic: x.topic, Key: x.key(), Delete: true})
+	x.refuseDueHeaders("does not apply to a deletion, which takes effect at once")
+	return h.write(ctx, x, keyPart{KeyRecords: &logv1.KeyRecords{Topic: x.topic, Key: x.key(), Delete: true}})
+}
+
+// refuseDueHeaders prevents a write that would ignore Logd-Delay or Logd-Priority.
+func (x *exchange) refuseDueHeaders(why string) {
+	for _, name := range []string{delayHeader, priorityHeader} {
+		if x.r.Header[name] != nil {
+			x.params.refuse(name, "%s", why)
+		}
+	}
 }
 
 // write appends part if the request's preconditions hold. A KeyCondition cannot express a list of tags, but its
 // conflict names the key's newest record. If the list allows that one, the next attempt expects it.
-func (keyHandler) write(ctx context.Context, x *exchange, part *logv1.KeyRecords) error {
+func (keyHandler) write(ctx context.Context, x *exchange, part keyPart) error {
 	conditions, err := x.preconditions()
 	if err != nil {
 		return err
@@ -53,10 +72,11 @@ func (keyHandler) write(ctx context.Context, x *exchange, part *logv1.KeyRecords
 	if err != nil {
 		return err
 	}
-	req := &logv1.AppendKeysRequest{Parts: []*logv1.KeyRecords{part}, Done: x.doneToken()}
+	done := x.doneToken()
 	for range maxTags + 1 {
-		written, err := appendKeys(ctx, x, req)
+		written, err := appendKeys(ctx, x, []keyPart{part}, done)
 		if err == nil {
+			x.reportDuplicate(written[0].isDuplicate)
 			if tag := written[0].ETag; tag != "" {
 				x.w.Header().Set("ETag", `"`+tag+`"`)
 			}
@@ -88,15 +108,13 @@ func (b *backend) conflictOf(err error) (current *etag, ok bool) {
 	return current, ok
 }
 
-func appendKeys(ctx context.Context, x *exchange, req *logv1.AppendKeysRequest) (written []writtenJSON, _ error) {
-	// Ignoring these headers would write too early, or without the condition.
-	for _, name := range []string{delayHeader, "Logd-Expected-Offset"} {
-		if x.r.Header[name] != nil {
-			x.params.refuse(name, "does not apply to a write by key")
-		}
+func appendKeys(ctx context.Context, x *exchange, parts []keyPart, done string) (written []writtenJSON, _ error) {
+	// Ignoring the header would write without the condition.
+	if x.r.Header["Logd-Expected-Offset"] != nil {
+		x.params.refuse("Logd-Expected-Offset", "does not apply to a write by key")
 	}
-	var resp logv1.AppendKeysResponse
-	if err := x.backend.call(ctx, logv1.Keys_Append_FullMethodName, req, &resp); err != nil {
+	resp, err := x.backend.writeKeys(ctx, parts, done)
+	if err != nil {
 		if info, _ := apierr.From(err); info.Reason == apierr.ReasonKeysDisabled {
 			method := http.MethodPatch
 			if info.Metadata[apierr.KeyMissing] != "" {
@@ -106,8 +124,8 @@ func appendKeys(ctx context.Context, x *exchange, req *logv1.AppendKeysRequest) 
 		}
 		return nil, err
 	}
-	for i, part := range req.GetParts() {
-		w := writtenJSON{Topic: part.GetTopic(), Offset: resp.GetOffsets()[i]}
+	for i, part := range parts {
+		w := writtenJSON{Topic: part.GetTopic(), Offset: resp.GetOffsets()[i], isDuplicate: resp.GetDuplicate()}
 		if id := resp.GetTopicIds()[i]; id != 0 && !part.GetDelete() {
 			w.ETag = x.backend.tagOf(id, w.Offset).String()
 		}
@@ -124,6 +142,8 @@ type partJSON struct {
 	IfNoneMatch json.RawMessage   `json:"if_none_match"`
 	Records     []json.RawMessage `json:"records"`
 	Delete      bool              `json:"delete"`
+	Due         json.RawMessage   `json:"due"`
+	Priority    json.RawMessage   `json:"priority"`
 }
 
 // writeBatch appends to several keys and topics, atomically.
@@ -132,15 +152,16 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
-	req := &logv1.AppendKeysRequest{Done: x.doneToken()}
+	x.refuseDueHeaders("does not apply to a batch; give its parts due or priority")
+	var parts []keyPart
 	err = x.api.decoding.run(text, func() (err error) {
-		req.Parts, err = parseParts(text, x.backend.servedCluster())
+		parts, err = parseParts(text, x.backend.servedCluster())
 		return err
 	})
 	if err != nil {
 		return withHint(err, `a batch looks like {"parts":[{"topic":"t","key":"k","if_none_match":"*","records":[{"value":"v"}]}]}`)
 	}
-	written, err := appendKeys(ctx, x, req)
+	written, err := appendKeys(ctx, x, parts, x.doneToken())
 	if current, _ := x.backend.conflictOf(err); current != nil {
 		p := problemOf(err)
 		p.Metadata["etag"] = current.String()
@@ -148,10 +169,11 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	} else if err != nil {
 		return err
 	}
+	x.reportDuplicate(written[0].isDuplicate)
 	return x.respond(http.StatusOK, map[string][]writtenJSON{"parts": written})
 }
 
-func parseParts(text []byte, cluster string) (parts []*logv1.KeyRecords, _ error) {
+func parseParts(text []byte, cluster string) (parts []keyPart, _ error) {
 	var body struct {
 		Parts []partJSON `json:"parts"`
 	}
@@ -163,16 +185,25 @@ func parseParts(text []byte, cluster string) (parts []*logv1.KeyRecords, _ error
 	}
 	for i, in := range body.Parts {
 		part, conditions, err := in.parse()
-		if err != nil {
+		due, dueErr := in.parseDue()
+		if err := cmp.Or(err, dueErr); err != nil {
 			return nil, apierr.Invalid{Field: fmt.Sprintf("part %d", i+1), Why: err.Error()}
 		}
 		part.Condition, err = conditions.condition(cluster)
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, part)
+		parts = append(parts, keyPart{part, due})
 	}
 	return parts, nil
+}
+
+func (in partJSON) parseDue() (recordjson.Due, error) {
+	due, err := recordjson.ParseDueFields(in.Due, in.Priority)
+	if in.Delete && due.IsSet {
+		return due, errors.New("a deletion takes effect at once, so it has no due time or priority")
+	}
+	return due, err
 }
 
 func (in partJSON) parse() (_ *logv1.KeyRecords, p preconditions, _ error) {

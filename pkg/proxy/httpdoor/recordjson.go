@@ -17,6 +17,7 @@ type recordJSON struct {
 	Time       time.Time       `json:"time,omitzero"`
 	AppendTime time.Time       `json:"append_time,omitzero"`
 	Due        time.Time       `json:"due,omitzero"`
+	Priority   uint32          `json:"priority,omitempty"`
 	Key        any             `json:"key,omitempty"`
 	Headers    map[string]any  `json:"headers,omitempty"` // a name that comes several times has a list
 	Tombstone  bool            `json:"tombstone,omitempty"`
@@ -104,6 +105,7 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 func (f valueForm) addTimes(out *recordJSON, r *logv1.Record) {
 	if f.showsDue {
 		out.Due = timeOf(recordjson.DueAhead(r))
+		out.Priority = r.GetPriority()
 	}
 	if f.showsAppendTime {
 		out.AppendTime = timeOf(r.GetAppendTime())

@@ -15,32 +15,48 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-const delayHeader = "Logd-Delay"
+const (
+	delayHeader    = "Logd-Delay"
+	priorityHeader = "Logd-Priority"
+)
 
-// parseDelay returns the due time that Logd-Delay gives, if any. An empty value is an error: a script's unset variable
+func isDueHeader(name string) bool { return name == delayHeader || name == priorityHeader }
+
+// dueOfHeaders returns what Logd-Delay or Logd-Priority says, if any. An empty value is an error: a script's unset variable
 // must not run a job early.
-func parseDelay(h http.Header) (recordjson.Due, error) {
-	if h[delayHeader] == nil {
-		return recordjson.Due{}, nil
+func dueOfHeaders(h http.Header) (due recordjson.Due, err error) {
+	field := priorityHeader
+	switch {
+	case h[delayHeader] != nil && h[priorityHeader] != nil:
+		err = recordjson.ErrDueAndPriority
+	case h[priorityHeader] != nil:
+		due, err = recordjson.ParsePriority(strings.Join(h[priorityHeader], "; "))
+	case h[delayHeader] != nil:
+		field = delayHeader
+		due, err = recordjson.ParseDue(strings.Join(h[delayHeader], "; "), time.Now().UTC())
 	}
-	due, err := recordjson.ParseDue(strings.Join(h[delayHeader], "; "), time.Now().UTC())
 	if err != nil {
-		return recordjson.Due{}, apierr.Invalid{Field: delayHeader, Why: err.Error()}
+		return recordjson.Due{}, apierr.Invalid{Field: field, Why: err.Error()}
 	}
 	return due, nil
+}
+
+// addJobs calls Jobs.Add. A response has a result for each job.
+func (b *backend) addJobs(ctx context.Context, done string, jobs ...*logv1.NewJob) (*logv1.AddJobsResponse, error) {
+	resp := new(logv1.AddJobsResponse)
+	return resp, b.call(ctx, logv1.Jobs_Add_FullMethodName, &logv1.AddJobsRequest{Jobs: jobs, Done: done}, resp)
 }
 
 func scheduleRequest(parts []*logv1.TopicRecords, done string, due recordjson.Due) *logv1.ScheduleRequest {
 	req := &logv1.ScheduleRequest{Parts: parts, Done: done, Due: &logv1.ScheduleRequest_At{At: due.At}}
 	if due.At == 0 {
-		// The delay is rounded up, so that no job runs early.
-		req.Due = &logv1.ScheduleRequest_DelayMs{DelayMs: uint64((due.Delay + time.Millisecond - 1).Milliseconds())}
+		req.Due = &logv1.ScheduleRequest_DelayMs{DelayMs: due.DelayMillis()}
 	}
 	return req
 }
 
-// producePart appends or schedules records, and returns their first offset.
-func (b *backend) producePart(ctx context.Context, part *logv1.TopicRecords, done string, due recordjson.Due) (record.Offset, error) {
+// producePart appends or schedules records without a priority, and returns the outcome of the first.
+func (b *backend) producePart(ctx context.Context, part *logv1.TopicRecords, done string, due recordjson.Due) (appended, error) {
 	parts := []*logv1.TopicRecords{part}
 	method := logv1.Topics_ProduceBatch_FullMethodName
 	req := proto.Message(&logv1.ProduceBatchRequest{Parts: parts, Done: done})
@@ -50,15 +66,26 @@ func (b *backend) producePart(ctx context.Context, part *logv1.TopicRecords, don
 	}
 	var resp logv1.ProduceBatchResponse
 	if err := b.call(ctx, method, req, &resp); err != nil {
-		return 0, err
+		return appended{}, err
 	}
-	return record.Offset(resp.GetOffsets()[0]), nil
+	return appended{record.Offset(resp.GetOffsets()[0]), resp.GetDuplicate()}, nil
 }
 
-// produceOne is producePart for one record. An empty topic stands for the listener's.
-func (b *backend) produceOne(ctx context.Context, req *logv1.TopicProduceRequest, due recordjson.Due) (record.Offset, error) {
+// produceOne appends one record. An empty topic stands for the listener's.
+func (b *backend) produceOne(ctx context.Context, req *logv1.TopicProduceRequest, due recordjson.Due) (appended, error) {
+	topic := cmp.Or(req.GetTopic(), b.api.cfg.Topic)
+	if due.Priority != 0 {
+		job := recordjson.Line{Record: req.GetRecord(), Due: due}.Job(topic)
+		job.ExpectedOffset = req.ExpectedOffset
+		resp, err := b.addJobs(ctx, req.GetDone(), job)
+		if err != nil {
+			return appended{}, err
+		}
+		r := resp.GetResults()[0]
+		return appended{record.Offset(r.GetOffset()), r.GetDuplicate()}, nil
+	}
 	if due.IsSet {
-		part := &logv1.TopicRecords{Topic: cmp.Or(req.GetTopic(), b.api.cfg.Topic), Records: []*logv1.Record{req.GetRecord()}, ExpectedOffset: req.ExpectedOffset}
+		part := &logv1.TopicRecords{Topic: topic, Records: []*logv1.Record{req.GetRecord()}, ExpectedOffset: req.ExpectedOffset}
 		return b.producePart(ctx, part, req.GetDone(), due)
 	}
 	method := logv1.Topics_Produce_FullMethodName
@@ -69,5 +96,5 @@ func (b *backend) produceOne(ctx context.Context, req *logv1.TopicProduceRequest
 	}
 	var resp logv1.ProduceResponse
 	err := b.call(ctx, method, message, &resp)
-	return record.Offset(resp.GetOffset()), err
+	return appended{record.Offset(resp.GetOffset()), resp.GetDuplicate()}, err
 }

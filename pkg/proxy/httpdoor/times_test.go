@@ -33,7 +33,7 @@ func testLinesCarryDueTimes(w fixture) {
 	delivered := s.post(copied+"/queues/q/receive?n=9", "").expect(200, `"now"`, `"past"`)
 	require.Equal(w, 2, strings.Count(delivered.body, `"receipt"`))
 
-	s.post(copied+"/records?done="+delivered.field("receipt"), lines, asLines).expect(400, "the same due")
+	s.post(copied+"/records?done="+delivered.field("receipt"), lines+strings.Repeat("\n"+linesOf("x"), 60), asLines).expect(413, "several due times")
 	for _, line := range []string{`{"value":"v","due":"367d"}`, `{"value":"v","due":""}`, `{"key":"k","tombstone":true,"due":"1h"}`} {
 		s.post(copied+"/records", lines+"\n"+line, asLines).expect(400, "line 6", "due")
 	}

@@ -2,7 +2,6 @@ package produce
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/logd-io/logd/internal/rpc/joberr"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/server/internal/call"
@@ -44,7 +42,7 @@ func (s *Service) jobResult(by call.Caller, topic string, p replica.PartResult) 
 	if p.Err != nil {
 		return &logv1.AddJobResult{Error: joberr.Message(s.Errors.StatusFor(by, logv1.Jobs_Add_FullMethodName, p.Err))}
 	}
-	return &logv1.AddJobResult{Offset: uint64(p.Offset), Duplicate: p.Duplicate, TopicId: s.topicIDAt(topic, p.Offset)}
+	return &logv1.AddJobResult{Offset: uint64(p.Offset), Duplicate: p.IsKnownByID(), TopicId: s.topicIDAt(topic, p.Offset)}
 }
 
 // commitJobs appends the parts of a request with size bytes, each with its options. If the jobs have request ids, their
@@ -58,12 +56,7 @@ func (s *Service) commitJobs(ctx context.Context, parts []record.Part, jobs []re
 		return r, err
 	}
 	for i := range parts {
-		refusal := w.batch.Refusal(i)
-		// A smaller job could still fit, and would overtake those that the client has to send again.
-		if errors.As(refusal, new(apierr.BatchGrowth)) {
-			return r, refusal
-		}
-		r.Parts = append(r.Parts, replica.PartResult{Err: refusal})
+		r.Parts = append(r.Parts, replica.PartResult{Err: w.batch.Refusal(i)})
 	}
 	// A caller who may append nothing must not fill the log with refused parts.
 	if slices.ContainsFunc(parts, func(p record.Part) bool { return !p.Refused }) {

@@ -1,0 +1,141 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/recordjson"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// sender appends lines with unary calls, one at a time.
+type sender struct {
+	client *client.Client
+	target Target
+
+	growth       int  // the bytes that the topic adds to each record, once a refusal has told
+	isAddRefused bool // so only the lines that need Jobs.Add use it
+	duplicates   atomic.Uint64
+}
+
+// appendAll is an AppendFunc. It cuts the lines into calls.
+func (s *sender) appendAll(ctx context.Context, lines []recordjson.Line) (total client.Acked, _ error) {
+	for len(lines) > 0 {
+		next := s.nextCall(lines)
+		at, err := s.call(ctx, next)
+		if err != nil && at.Acked == 0 && s.adapt(next, err) {
+			continue
+		}
+		total = sum(total, at)
+		if err != nil {
+			return total, err
+		}
+		lines = lines[len(next):]
+	}
+	return total, nil
+}
+
+// adapt reports whether err has refused all of a call's lines, and smaller calls may succeed. It then arranges those.
+func (s *sender) adapt(lines []recordjson.Line, err error) bool {
+	info, _ := apierr.From(err)
+	if growth, ok := errors.AsType[apierr.BatchGrowth](info.Err()); ok && int(growth.PerRecord) > s.growth {
+		s.growth = int(growth.PerRecord)
+		return true
+	}
+	// An older server lacks Jobs.Add. A newer one has refused all lines for the sake of one, which Jobs.Schedule finds.
+	isRefused := cli.Code(err) == "Unimplemented" || info.Reason == apierr.ReasonInvalid
+	// With ids, the later lines may be appended.
+	hasIDs := slices.ContainsFunc(lines, func(l recordjson.Line) bool { return l.ID != "" })
+	if !isRefused || hasIDs || countAlike(lines) == len(lines) {
+		return false
+	}
+	wasRefused := s.isAddRefused
+	s.isAddRefused = true
+	return !wasRefused
+}
+
+// nextCall returns the first lines, as many as one call takes.
+func (s *sender) nextCall(lines []recordjson.Line) []recordjson.Line {
+	n := countAlike(lines)
+	if !s.isAddRefused {
+		n = max(n, min(len(lines), record.MaxParts))
+	}
+	lines = lines[:max(n, 1)]
+	size := 0
+	for i, line := range lines {
+		size += proto.Size(line.Record) + record.Overhead + record.DueBytes + s.growth
+		if size > record.MaxProduceBatch && i > 0 {
+			return lines[:i]
+		}
+	}
+	return lines
+}
+
+// countAlike returns how many of the first lines Topics.ProduceBatch or Jobs.Schedule can append together.
+func countAlike(lines []recordjson.Line) int {
+	for i, line := range lines {
+		if line.NeedsAdd() || line.Due != lines[0].Due {
+			return i
+		}
+	}
+	return len(lines)
+}
+
+// call appends lines with one call, which is atomic unless they have ids.
+func (s *sender) call(ctx context.Context, lines []recordjson.Line) (client.Acked, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.target.Timeout)
+	defer cancel()
+	if countAlike(lines) < len(lines) {
+		return s.add(ctx, lines)
+	}
+	part := &logv1.TopicRecords{Topic: s.target.Topic, ExpectedOffset: s.target.Expected}
+	for _, line := range lines {
+		part.Records = append(part.Records, line.Record)
+	}
+	n := uint64(len(lines))
+	offsets, err := s.producePart(ctx, part, lines[0].Due)
+	if err != nil {
+		return client.Acked{Sent: n}, err
+	}
+	return client.Acked{Sent: n, Acked: n, First: offsets[0], Last: offsets[0] + n - 1}, nil
+}
+
+func (s *sender) producePart(ctx context.Context, part *logv1.TopicRecords, due recordjson.Due) ([]uint64, error) {
+	switch {
+	case due.At != 0:
+		return s.client.Schedule(ctx, "", "", client.At(time.Unix(0, due.At)), part)
+	case due.IsSet:
+		return s.client.Schedule(ctx, "", "", client.After(due.Delay), part)
+	}
+	return s.client.ProduceBatch(ctx, "", part)
+}
+
+// add counts as acknowledged only the lines before the first failure, so that -skip resumes there.
+func (s *sender) add(ctx context.Context, lines []recordjson.Line) (client.Acked, error) {
+	jobs := make([]*logv1.NewJob, len(lines))
+	for i, line := range lines {
+		jobs[i] = line.Job(s.target.Topic)
+	}
+	jobs[0].ExpectedOffset = s.target.Expected
+	added, err := s.client.AddJobs(ctx, "", "", jobs...)
+	at := client.Acked{Sent: uint64(len(lines))}
+	for _, job := range added {
+		if job.Err != nil {
+			break
+		}
+		if job.Duplicate {
+			s.duplicates.Add(1)
+		}
+		at = sum(at, client.Acked{Acked: 1, First: job.Offset, Last: job.Offset})
+	}
+	return at, err
+}
