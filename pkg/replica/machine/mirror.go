@@ -250,18 +250,9 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 		// A slower mirror's binding must not vouch for records from a time without the property.
 		from = max(from, t.AppendOnlyFrom)
 	}
-	changed := t.Origin.Config.Diff(b.Config)
-	if b.Config.AppendOnly && changed&record.SetsAppendOnly != 0 {
-		// A size or compaction that was set here would let any writer delete records. An age that was set here stays.
-		changed |= record.SetsRetainSize | record.SetsKeepUnfinished | record.SetsKeys
-	}
-	if changed != 0 {
+	if changed := t.Origin.Config.Diff(b.Config); changed != 0 {
 		t.Origin.Config = b.Config
-		config := t.Config.With(b.Config, changed)
-		if config.AppendOnly && t.HasKeys() {
-			config.Keys = record.KeysHistory // a topic never loses its keys
-		}
-		m.setConfig(t, config)
+		m.setConfig(t, t.Config.With(b.Config, changed))
 		m.topics.Changes++
 	}
 	if t.Config.AppendOnly && t.AppendOnlyFrom != from {
