@@ -24,7 +24,13 @@ type Queues struct {
 	// How many leased, scheduled, delayed, blocked and dead jobs all queues together may track. A plain backlog does not
 	// count. Each takes about 120 bytes of memory on every node. Scheduling stops at 80%, which leaves the rest to running jobs.
 	MaxJobs int `hcl:"max_jobs,optional" reload:"yes"`
+	// Whether a receive creates a missing queue. With false it fails, so a misspelt name cannot run finished jobs again.
+	// logd queue create works either way. Unset: true.
+	Create *bool `hcl:"create,optional" reload:"yes"`
 }
+
+// IsImplicit returns whether a receive creates a missing queue.
+func (q Queues) IsImplicit() bool { return q.Create == nil || *q.Create }
 
 // RequestIDs sets how long the cluster deduplicates retries. The leader's settings apply: use the
 // same on all nodes. The newest 65,536 ids are always kept.

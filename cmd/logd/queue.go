@@ -15,6 +15,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -72,9 +73,11 @@ func queueCreateCommand() cli.Command {
 		Synopsis: "Create a queue",
 		Args:     "<name>",
 		Long: `Creates a queue, and fails if it exists. A worker creates its queue by itself, so you need this
-only for other settings or a later start. -address is a proxy or any node.`,
+only for other settings, a later start, or if the nodes have queues { create = false }.
+-address is a proxy or any node.`,
 		Examples: `queue create -topic orders -from latest mail
-queue create -topic orders -by-key -max-attempts 10 ledger`,
+queue create -topic orders -by-key -max-attempts 10 ledger
+queue create -topic reports -cron '30 2 * * *' -cron-zone Europe/Berlin nightly`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			settings := settingsFlags(fs)
 			from := fs.String("from", "earliest", startUsage+". Default: earliest")
@@ -100,6 +103,7 @@ func queueSetCommand() cli.Command {
 		Long:     `Changes the settings that you give, and leaves the others. -address is a proxy or any node.`,
 		Examples: `queue set -topic orders -lease 2m -max-attempts 10 mail
 queue set -topic orders -backoff 10s -max-backoff 1h mail
+queue set -topic orders -rate-limit 100 -rate-period 1m mail
 queue set -topic orders -by-key=false mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			settings := settingsFlags(fs)
@@ -136,6 +140,7 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	backoff := millis("backoff", "`duration` from a job's first failure to its next attempt, unless its worker names one.\nIt doubles with each failure. A new queue has 0: no backoff")
 	maxBackoff := millis("max-backoff", "longest `duration` of the backoff, at most 366d. A new queue has 1h, or -backoff if that is longer")
 	deadAge := millis("dead-age", "`duration` for which a dead job can be listed and redriven in place, at most 366d. A new queue has 30d")
+	rateAndCron := rateAndCronFlags(fs)
 	given := func(name string, n int64) *uint32 {
 		if !cli.IsSet(fs, name) {
 			return nil
@@ -156,8 +161,33 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 		if cli.IsSet(fs, "by-key") {
 			s.ByKey = byKey
 		}
+		proto.Merge(s, rateAndCron)
 		return s
 	}
+}
+
+// rateAndCronFlags adds flags that fill in the returned settings.
+func rateAndCronFlags(fs *flag.FlagSet) *logv1.QueueSettings {
+	s := new(logv1.QueueSettings)
+	fs.Func("rate-limit", "`number` of jobs that all workers together may begin in each -rate-period.\nA new queue has 0: no limit", func(text string) error {
+		n, err := apiconf.ParseRateLimit(text)
+		s.RateLimit = &n
+		return err
+	})
+	fs.Func("rate-period", "`duration` to which -rate-limit applies, at most 366d. A new queue has 1s", func(text string) error {
+		ms, err := apiconf.ParseRatePeriod(text)
+		s.RatePeriodMs = &ms
+		return err
+	})
+	fs.Func("cron", "add a job at the times of this `expression`, like '30 2 * * *' or '@every 10s'.\nIt needs the permission produce. '' ends the series", func(text string) error {
+		s.Cron = &text
+		return nil
+	})
+	fs.Func("cron-zone", "time `zone` of -cron, like Europe/Berlin. A new queue has UTC", func(text string) error {
+		s.CronZone = &text
+		return nil
+	})
+	return s
 }
 
 func queuePauseCommand() cli.Command {
@@ -166,7 +196,7 @@ func queuePauseCommand() cli.Command {
 		Synopsis: "Pause a queue's deliveries",
 		Args:     "<queue>",
 		Long: `Stops deliveries until 'logd queue resume'. Workers finish the records that they have, and wait.
-Producers and retention continue. -address is a proxy or any node.`,
+Periodic jobs stop too. Producers and retention continue. -address is a proxy or any node.`,
 		Examples: `queue pause -topic orders mail`,
 		Setup:    setPaused("Paused queue", true),
 	}
@@ -248,6 +278,12 @@ type (
 		ByKey       bool    `json:"by_key"`
 		Paused      bool    `json:"paused"`
 		*queueJobsJSON
+
+		RateLimit  uint32    `json:"rate_limit"`
+		RatePeriod float64   `json:"rate_period_seconds"`
+		Cron       string    `json:"cron"`
+		CronZone   string    `json:"cron_zone"`
+		NextTick   time.Time `json:"next_tick,omitzero"`
 	}
 	jobCountsJSON struct {
 		Ready     uint64 `json:"ready"`
@@ -273,6 +309,10 @@ func newQueueJSON(q *logv1.Queue) queueJSON {
 		consumerJSON: consumerJSON{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagJSON: newLagJSON(q.GetLag(), q.GetLagMs()),
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
+		RateLimit: s.GetRateLimit(), RatePeriod: float64(s.GetRatePeriodMs()) / 1000, Cron: s.GetCron(), CronZone: s.GetCronZone(),
+	}
+	if q.GetNextTick() != 0 {
+		out.NextTick = time.Unix(0, q.GetNextTick()).UTC()
 	}
 	if n := q.GetJobs(); n != nil {
 		out.queueJobsJSON = &queueJobsJSON{
@@ -327,7 +367,20 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 		{Name: "Max Attempts", Value: fmt.Sprint(s.MaxAttempts)},
 		{Name: "By Key", Value: fmt.Sprint(s.ByKey)},
 		{Name: "Paused", Value: fmt.Sprint(s.Paused)},
-	}, settings))
+	}, settings, s.rateAndCronFacts()))
+}
+
+func (s *queueJSON) rateAndCronFacts() (facts []cli.Fact) {
+	if s.RateLimit > 0 {
+		facts = append(facts, cli.Fact{Name: "Rate Limit", Value: fmt.Sprintf("%d per %s", s.RateLimit, cli.AgeText(s.RatePeriod))})
+	}
+	if s.Cron != "" {
+		facts = append(facts, cli.Fact{Name: "Cron", Value: fmt.Sprintf("%q in %s", s.Cron, cmp.Or(s.CronZone, "UTC"))})
+	}
+	if !s.NextTick.IsZero() {
+		facts = append(facts, cli.Fact{Name: "Next Tick", Value: s.NextTick.Format(time.RFC3339)})
+	}
+	return facts
 }
 
 // warnOfLoss prints one warning if retention has deleted unfinished jobs of any of the queues.

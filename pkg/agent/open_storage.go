@@ -70,6 +70,7 @@ func (a *Agent) openReplica() (err error) {
 		return fmt.Errorf("open the log in %s: %w", dir, err)
 	}
 	a.closers.push(a.replica)
+	a.replica.Consumers().AllowImplicitQueues(a.cfg.Queues.IsImplicit())
 	a.policy.Replica = a.replica
 	a.roster.Replica = a.replica
 	source.Replica = a.replica

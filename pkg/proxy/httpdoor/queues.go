@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -33,6 +35,12 @@ type queueJSON struct {
 	MaxBlocked   *uint32     `json:"max_blocked,omitempty"`
 	DeadAgeMs    *uint64     `json:"dead_age_ms,omitempty"`
 	Jobs         *countsJSON `json:"jobs,omitempty"`
+
+	RateLimit    *uint32   `json:"rate_limit,omitempty"`
+	RatePeriodMs *uint64   `json:"rate_period_ms,omitempty"`
+	Cron         *string   `json:"cron,omitempty"`
+	CronZone     *string   `json:"cron_zone,omitempty"`
+	NextTick     time.Time `json:"next_tick,omitzero"`
 }
 
 func queueToJSON(q *logv1.Queue) queueJSON {
@@ -41,6 +49,7 @@ func queueToJSON(q *logv1.Queue) queueJSON {
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
 		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 		s.BackoffMs, s.MaxBackoffMs, s.MaxBlocked, s.DeadAgeMs, countsToJSON(q.GetJobs()),
+		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()),
 	}
 }
 
@@ -148,12 +157,23 @@ func (queueHandler) set(ctx context.Context, x *exchange) error {
 	req := &logv1.SetQueueRequest{Topic: x.topic, Queue: x.name(), Create: create, Offset: p.number("offset"), Settings: &logv1.QueueSettings{
 		LeaseMs: p.millis("lease"), MaxAttempts: p.count("max_attempts"), MaxInFlight: p.count("max_in_flight"), ByKey: p.flag("by_key"), Paused: p.flag("paused"),
 		BackoffMs: p.longMillis("backoff"), MaxBackoffMs: p.longMillis("max_backoff"), MaxBlocked: p.count("max_blocked"), DeadAgeMs: p.longMillis("dead_age"),
+		RateLimit:    param(p, "rate_limit", apiconf.RateLimitSyntax, apiconf.ParseRateLimit),
+		RatePeriodMs: param(p, "rate_period", apiconf.RatePeriodSyntax, apiconf.ParseRatePeriod),
+		Cron:         textSetting(p, "cron"), CronZone: textSetting(p, "cron_zone"),
 	}}
 	var resp logv1.Queue
 	if err := x.backend.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {
 		return err
 	}
 	return x.respond(http.StatusOK, queueToJSON(&resp))
+}
+
+// textSetting returns a parameter that the leader checks, or nil if it is absent. An empty one clears the setting.
+func textSetting(p *params, name string) *string {
+	if !p.Has(name) {
+		return nil
+	}
+	return new(strings.ToValidUTF8(p.Get(name), "\uFFFD")) // protobuf refuses other strings
 }
 
 func (queueHandler) delete(ctx context.Context, x *exchange) error {

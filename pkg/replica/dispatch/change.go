@@ -26,6 +26,11 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 	if err != nil {
 		return nil, err
 	}
+	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod) != 0 {
+		// Without a receiver, the bucket would learn neither the old limit nor when it has changed.
+		t.noteRate(name)
+		defer t.noteRate(name)
+	}
 	r, err := t.change(ctx, caller, name, c)
 	if err == nil && r.Consumer != nil {
 		t.searchBacklog(ctx, r.Consumer, 1) // Sweep does the rest
@@ -33,12 +38,18 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 	return r.Consumer, err
 }
 
+// AllowImplicitQueues sets whether Receive creates a missing queue, which it does at first. Change always may.
+func (d *Dispatcher) AllowImplicitQueues(isAllowed bool) { d.forbidsImplicitQueues.Store(!isAllowed) }
+
 // ensure returns a consumer, and creates it if it does not exist. If several workers start together, one proposes the
 // entry that creates it, and the others wait.
 func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) (catalog.ConsumerView, error) {
 	for {
 		if r, err := t.lookup(name); err != nil || r.Consumer != nil {
 			return r, err
+		}
+		if name.Queue && t.forbidsImplicitQueues.Load() {
+			return catalog.ConsumerView{}, refusal(name, machine.NoConsumer)
 		}
 		ended := make(chan struct{})
 		other, busy := t.creating.LoadOrStore(name, ended)
@@ -65,6 +76,9 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	if name.Queue {
 		change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
 		change.Fields = c.Fields
+		if err := checkSchedule(&change.QueueConfig); err != nil {
+			return r, err
+		}
 	}
 	canRewind := r.Consumer != nil || !name.Queue // a rewind creates a cursor, but no queue
 	switch {

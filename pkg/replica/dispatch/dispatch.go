@@ -65,6 +65,8 @@ type Dispatcher struct {
 	current atomic.Pointer[term] // nil while the node does not lead
 
 	leaseCount atomic.Uint32 // a node may stop and resume serving within one Raft term
+
+	forbidsImplicitQueues atomic.Bool
 }
 
 // New returns a Dispatcher that does not lead.
@@ -79,7 +81,8 @@ type term struct {
 	began  time.Time
 	ended  chan struct{}
 
-	creating sync.Map // for each record.Consumer being created, a channel that is closed after the attempt
+	creating  sync.Map  // for each record.Consumer being created, a channel that is closed after the attempt
+	tickPlans tickPlans // only Tick uses it
 
 	mu                 sync.Mutex // guards all below, and the fields of cursors
 	cursors            table[cursor]
@@ -100,7 +103,7 @@ func (d *Dispatcher) Lead(number uint64) {
 	var t *term
 	if number != 0 {
 		t = &term{
-			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}),
+			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}), tickPlans: make(tickPlans),
 			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[record.Consumer]record.Mark),
 		}
 	}

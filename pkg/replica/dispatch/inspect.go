@@ -73,7 +73,8 @@ func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
 // Job is a job as users see it. Its state is as in Counts. The Time of a leased job is its lease's end, and that of a ready one is 0.
 type Job struct {
 	jobs.Job
-	Record []byte // as stored; nil if retention or compaction has deleted it
+	Record   []byte          // as stored; nil if retention or compaction has deleted it
+	Priority record.Priority // set while it puts the job ahead of others
 }
 
 // inspection reads the jobs of a queue at one moment.
@@ -133,6 +134,7 @@ func isUnpinned(view *catalog.ConsumerView, offset record.Offset) bool {
 func (in *inspection) get(offset record.Offset) (Job, error) {
 	row := in.table.Get(offset)
 	j := Job{Job: row}
+	j.Since, _ = row.Since.Split()
 	if isUnpinned(&in.ConsumerView, offset) {
 		// The record may still be readable, but retention has deleted it, so it must not be shown.
 		return Job{Job: jobs.Job{Offset: offset, State: jobs.Finished}}, nil
@@ -159,6 +161,7 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 		j.Time = rec.due
 	case j.State == jobs.Ready:
 		j.Time = 0
+		j.Priority = row.Priority()
 	}
 	return j, nil
 }

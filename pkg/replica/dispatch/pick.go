@@ -27,14 +27,15 @@ type pick struct {
 	*round
 	rc *receiver
 
-	deliveries []Delivery
-	bytes      int
-	isAlone    bool // the delivery must have no company
-	leavesJobs bool // jobs are due that only another process may take
-	scanned    int
-	number     uint64 // of its leases
-	free       int    // how many more leases max_in_flight permits
-	summary    jobs.Summary
+	deliveries  []Delivery
+	bytes       int
+	isAlone     bool // the delivery must have no company
+	leavesJobs  bool // jobs are due that only another process may take
+	isThrottled bool // a job waits for the rate limit
+	scanned     int
+	number      uint64 // of its leases
+	free        int    // how many more leases max_in_flight permits
+	summary     jobs.Summary
 
 	err      error               // reading a record has failed
 	evicted  error               // the record of a job is in the bucket
@@ -53,9 +54,11 @@ func (r *round) pick(rc *receiver) *pick {
 	// Either number may be too high: the first if a produce has finished a job, the second while a round is being applied.
 	p.free = int(r.Consumer.MaxOpen) - min(len(r.leases)-r.finishing, int(p.summary.Counts[jobs.Leased])+r.pendingLeases)
 	marks := len(r.marks)
+	r.q.rate.configure(&r.Consumer.QueueConfig, r.t.began, r.now)
 	p.redeliver()
 	// A worker that repeats its call gets only the jobs of the lost response. Otherwise each retry would lease more.
 	if len(p.deliveries) == 0 {
+		p.pickUrgent()
 		p.alternate()
 	}
 	if lowest, gone := lostToRetention(p.err); gone {
@@ -72,18 +75,45 @@ func (r *round) pick(rc *receiver) *pick {
 	return p
 }
 
+// pickUrgent takes the jobs that have a priority.
+func (p *pick) pickUrgent() {
+	for p.summary.Counts[jobs.Scheduled] > 0 && p.wantsMore() && !p.isStrict() {
+		urgent := p.appendDue(nil, p.tableToScan().Urgent)
+		if len(urgent) == 0 {
+			return
+		}
+		for _, j := range urgent {
+			if !p.wantsMore() || !p.hasFreeLease() {
+				return
+			}
+			if !p.take(j) {
+				return
+			}
+		}
+		if p.wantsMore() {
+			// Some may have been blocked or cancelled. Ordinary jobs must not pass the urgent ones behind them.
+			p.rc.lookAhead = entry.MaxMarks
+		}
+	}
+}
+
 // alternate lets due and fresh jobs take turns, so that a backlog of one kind does not stop the other.
 func (p *pick) alternate() {
+	urgent := len(p.deliveries)
 	if p.isFreshTurn {
 		p.pickFresh()
 	}
-	fresh := len(p.deliveries)
+	hasFresh := len(p.deliveries) > urgent
 	p.pickDue()
-	p.isFreshTurn = fresh == 0 && len(p.deliveries) > 0
-	if fresh == 0 {
+	hasOrdinary := len(p.deliveries) > urgent
+	// A pick that urgent jobs or the rate limit have used up is nobody's turn. Otherwise fresh jobs could lose every one of theirs.
+	if hasOrdinary || urgent == 0 && !p.isThrottled {
+		p.isFreshTurn = hasOrdinary && !hasFresh
+	}
+	if !hasFresh {
 		p.pickFresh()
 	}
-	slices.SortFunc(p.deliveries, func(a, b Delivery) int { return cmp.Compare(a.Receipt.Offset, b.Receipt.Offset) })
+	slices.SortFunc(p.deliveries[urgent:], func(a, b Delivery) int { return cmp.Compare(a.Receipt.Offset, b.Receipt.Offset) })
 }
 
 // scheduleRescan requests another pick no later than the given time.
@@ -252,12 +282,13 @@ func (p *pick) pickFresh() {
 	}
 }
 
-// hasFreeLease reports whether max_in_flight permits another lease. If not, it notes that limit for the response.
+// hasFreeLease reports whether max_in_flight and the rate limit permit another lease. Only the first is an error for the
+// response.
 func (p *pick) hasFreeLease() bool {
 	if p.free <= 0 {
 		p.limit = p.inFlightLimit()
 	}
-	return p.free > 0
+	return p.free > 0 && p.isWithinRate()
 }
 
 func (p *pick) inFlightLimit() error {

@@ -19,6 +19,7 @@ type queue struct {
 
 	mu        sync.Mutex // guards all below, and every epochState; held while records are read, but never across a commit
 	state     *epochState
+	rate      leaseRate   // outlasts a rewind
 	changed   wait.Signal // fired when a job may have become free without a change of the replicated state
 	waiting   int
 	turn      chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
@@ -145,6 +146,7 @@ func (r *round) countPending(m *record.Mark, delta int) {
 	}
 	if isLease(m) {
 		r.pendingLeases += delta
+		r.q.rate.reserved += delta
 	}
 	if m.Key != 0 {
 		r.pendingKeys[m.Key] += delta
@@ -202,6 +204,10 @@ func (r *round) settle() {
 				// (Q2).
 				r.nextFresh = 0
 			}
+		}
+		isUnknown := r.applied != nil && r.verdicts == nil
+		if isLease(m) && (isAccepted || isUnknown) {
+			r.q.rate.spend(now)
 		}
 		l := r.leases[m.Offset]
 		if l == nil || l.number != m.Term {

@@ -63,7 +63,7 @@ type receiver struct {
 	hasTurn     bool
 }
 
-// Receive leases records to the caller, and creates the queue if need be. If no record becomes available in time, it
+// Receive leases records to the caller, and creates a missing queue if it may. If no record becomes available in time, it
 // returns no records, with a *LimitError if a limit is the reason. It also returns the position up to which the
 // leader's log is readable.
 func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask ReceiveRequest) (_ []Delivery, position record.Position, err error) {
@@ -305,7 +305,7 @@ func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time)
 			return p, err
 		}
 		p.scheduleRescan(deadline)
-		if p.Consumer.Paused || p.limit != nil {
+		if p.Consumer.Paused || p.limit != nil || p.isThrottled {
 			// New records cannot help, and each produce would wake the receiver in vain.
 			p.Grew = nil
 		}

@@ -75,6 +75,39 @@ func (t *Table) Oldest(s State) iter.Seq[*Job] {
 	}
 }
 
+// Priority returns the priority with which a job waits, or 0. A job loses it when it is leased or blocked.
+func (j *Job) Priority() record.Priority {
+	if j.State != Scheduled {
+		return 0
+	}
+	_, priority := j.Time.Split()
+	return priority
+}
+
+// Urgent yields the jobs that have a priority, by priority and offset.
+func (t *Table) Urgent(yield func(*Job) bool) {
+	t.Oldest(Scheduled)(func(j *Job) bool { return j.Priority() != 0 && yield(j) })
+}
+
+// FirstScheduled returns the first job of each priority, and the one with the earliest due time. It ignores the jobs below an
+// offset. No other Scheduled job has been due for longer than all of these.
+func (t *Table) FirstScheduled(from record.Offset) (first []Job) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for p := record.Priority(1); p <= record.LastPriority; p++ {
+		if j := t.byRank[Scheduled].first(t.at(Job{State: Scheduled, Time: p.Stored(), Offset: from})); j != nil && j.Priority() == p {
+			first = append(first, *j)
+		}
+	}
+	t.byRank[Scheduled].ascend(t.at(Job{State: Scheduled, Time: record.LastPriority.Stored() + 1}), func(j *Job) bool {
+		if j.Offset >= from {
+			first = append(first, *j)
+		}
+		return j.Offset < from
+	})
+	return first
+}
+
 // LeasedTo yields the jobs of a named worker, by offset.
 func (t *Table) LeasedTo(worker uint64) iter.Seq[*Job] {
 	return func(yield func(*Job) bool) {

@@ -85,9 +85,16 @@ func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*lo
 		change.Op = entry.Ensure
 	}
 	var err error
+	// The probe of apiconf.SetQueue relies on this check coming before that of the name.
 	change.QueueConfig, change.Fields, err = apiconf.FromQueueSettings(req.GetSettings())
 	if err != nil {
 		return nil, err
+	}
+	if apiconf.HasCron(req.GetSettings()) {
+		// The leader will append records for the caller. Empty values need no permission, since clients send back what they have read.
+		if _, err := s.permitConsumer(ctx, queueOf(req), authz.Produce); err != nil {
+			return nil, err
+		}
 	}
 	c, err := s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
 	if err != nil {
@@ -111,7 +118,7 @@ func (s *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersReques
 
 func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	n := s.Replica.Consumers().Counts(c.Consumer, c.lag.Records)
-	return &logv1.Queue{
+	q := &logv1.Queue{
 		Topic: c.Topic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
 		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
 		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
@@ -120,6 +127,10 @@ func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 		},
 		FirstTrackedLetter: new(uint64(c.FirstLetter)),
 	}
+	if next, ok := dispatch.NextTick(c.Consumer); ok {
+		q.NextTick = next.UnixNano()
+	}
+	return q
 }
 
 var (
