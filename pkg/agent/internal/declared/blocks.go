@@ -103,6 +103,9 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 	}
 	raised := t.Config.RaisedBy(wanted)
 	if lacking := fields &^ agreed.NonZero() &^ record.SetsKeepUnfinished; lacking != 0 && raised == 0 {
+		if lacking == record.SetsAppendOnly {
+			return errors.New("no majority of voters has append_only for this topic")
+		}
 		return fmt.Errorf("no majority of voters has a %s setting for this topic", lacking)
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
