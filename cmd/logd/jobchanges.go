@@ -108,8 +108,12 @@ queue redrive -topic orders -n 1 mail`,
 
 func (c *consumerCall) redriveAll(ctx context.Context, limit uint64) error {
 	progress := cli.ShowCounter(c.env, "redriving", "dead jobs")
-	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{Limit: limit, Progress: progress.Store})
+	mayRepeat := false
+	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{Limit: limit, Progress: progress.Store, MayRepeat: func() { mayRepeat = true }})
 	progress.Stop()
+	if mayRepeat {
+		warnf(c.env)("the appended dead letters may repeat jobs that were cancelled or redriven before. A cluster remembers those after 'logd operator upgrade'")
+	}
 	if err != nil {
 		return err
 	}

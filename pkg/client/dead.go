@@ -18,6 +18,9 @@ type RedriveOptions struct {
 	Limit uint64
 	// Progress, if set, gets the number of jobs redriven so far.
 	Progress func(total uint64)
+	// MayRepeat, if set, is called at most once: when a letter was appended although the cluster could not tell whether its job
+	// had been cancelled or redriven. Clusters can tell from format 4 on.
+	MayRepeat func()
 }
 
 // Redriven counts the jobs that [Queue.RedriveDead] has sent back.
@@ -81,11 +84,13 @@ type redrive struct {
 	letters    *logv1.Topic // when the call began
 	mustAppend bool         // RunNow was refused
 	shortLists int          // how many lists have lacked jobs that the queue counts as dead
+	hasWarned  bool         // MayRepeat was called
 	sent       Redriven
 
 	// Each run sets these anew:
 
 	firstTracked uint64    // from this letter on, one without a dead job has been dealt with
+	knowsSettled bool      // the cluster refuses the letters of cancelled and redriven jobs
 	dead         []deadJob // those still to be sent, by letter
 	batch        []uint64  // the offsets of the jobs for the next flush
 	done         string    // the token that the next flush commits
@@ -161,6 +166,7 @@ func (r *redrive) readLetters(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.knowsSettled = first.GetBatchTokens() // both come with format 4
 	start := first.GetRecord().GetOffset()
 	end := r.letters.GetNext()
 	if first.GetRecord() == nil {
@@ -216,10 +222,25 @@ func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error 
 		return err
 	}
 	ok, err := r.queue.appendAgain(ctx, res)
-	if ok {
-		r.count(&r.sent.Appended, 1)
+	if err != nil {
+		return err
 	}
-	return err
+	if !ok {
+		r.done = res.GetDone() // the refused append has not moved the cursor
+		return nil
+	}
+	r.count(&r.sent.Appended, 1)
+	if !isDead && !r.knowsSettled {
+		r.warnOfRepeat()
+	}
+	return nil
+}
+
+func (r *redrive) warnOfRepeat() {
+	if !r.hasWarned && r.opt.MayRepeat != nil {
+		r.hasWarned = true
+		r.opt.MayRepeat()
+	}
 }
 
 // addBelow moves the jobs whose letters lie below an offset to the batch.

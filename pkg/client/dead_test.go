@@ -77,7 +77,7 @@ func (d *deadQueue) giveUp(q *client.Queue, n int) {
 func (d *deadQueue) redrive(limit, inPlace, appended uint64) {
 	d.Helper()
 	var progress uint64
-	sent, err := d.queue.RedriveDead(d.Context(), client.RedriveOptions{Limit: limit, Progress: func(n uint64) { progress = n }})
+	sent, err := d.queue.RedriveDead(d.Context(), client.RedriveOptions{Limit: limit, Progress: func(n uint64) { progress = n }, MayRepeat: d.Fail})
 	require.NoError(d, err)
 	require.Equal(d, client.Redriven{InPlace: inPlace, Appended: appended}, sent)
 	require.Equal(d, sent.Total(), progress)
@@ -136,8 +136,19 @@ func TestRedriveDead(t *testing.T) {
 	})
 	run("through an old proxy", 4, func(d *deadQueue) {
 		d.refuse("List", errOldServer)
-		d.redrive(0, 0, 6) // it cannot know of the cancel
-		d.wantJobs(6, 0)
+		d.redrive(0, 0, 5) // the cluster refuses the letter of the cancelled job
+		d.wantJobs(5, 0)
+	})
+	run("past settled letters", 2, func(d *deadQueue) {
+		_, err := d.queue.RunNow(d.Context(), 3)
+		require.NoError(d, err)
+		_, err = d.queue.Rewind(d.Context(), 4)
+		require.NoError(d, err)
+		d.redrive(0, 0, 2)
+		cursor, err := d.client.Topic(d.name + ".dead").Cursor("redrive.q").Describe(d.Context())
+		require.NoError(d, err)
+		require.Zero(d, cursor.GetLag())
+		d.wantJobs(2, 0)
 	})
 	run("with lost responses", 4, func(d *deadQueue) {
 		isLost := map[string]bool{}
@@ -160,8 +171,8 @@ func TestRedriveDead(t *testing.T) {
 			}
 			return invoke()
 		}
-		d.redrive(0, 0, 6)
-		d.wantJobs(6, 0)
+		d.redrive(0, 0, 5)
+		d.wantJobs(5, 0)
 	})
 	run("overtaken by another call", 4, func(d *deadQueue) {
 		d.disturb = func(method string, invoke func() error) error {
@@ -212,8 +223,10 @@ func TestRedriveDeadAppendsAJobThatRetentionHasJustDeleted(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
 		defer cancel()
-		sent, err := s.client.Topic("t").Queue("q").RedriveDead(ctx, client.RedriveOptions{})
+		warnings := 0
+		sent, err := s.client.Topic("t").Queue("q").RedriveDead(ctx, client.RedriveOptions{MayRepeat: func() { warnings++ }})
 		require.NoError(s, err)
 		require.Equal(s, client.Redriven{Appended: 1}, sent)
+		require.Equal(s, 1, warnings, "the responses are those of format 3")
 	})
 }

@@ -19,7 +19,8 @@ import (
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
 // once, even if calls are interrupted or overlap. Redrive retries after transient errors until ctx ends.
 //
-// Prefer [Queue.RedriveDead]: Redrive also sends the letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
+// Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists. Before format 4, Redrive also sends the
+// letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
 func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
 	return q.RedriveWithProgress(ctx, limit, func(uint64) {})
 }
@@ -63,7 +64,7 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 }
 
 // appendAgain appends a dead letter to the queue's topic, and commits the redrive cursor in the same batch. It returns
-// false if another call has passed the letter.
+// false if another call has passed the letter, or if it is settled or erased.
 func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse) (bool, error) {
 	letter := res.GetRecord()
 	_, err := q.client.ProduceDone(ctx, "", res.GetDone(), q.client.Topic(q.topic).Part(q.originalRecord(letter)))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -67,7 +68,7 @@ func (h cursorHandler) next(ctx context.Context, x *exchange) error {
 	}{form.recordToJSON(resp.GetRecord()), resp.GetDone(), resp.GetSkipped()})
 }
 
-// sendBatch responds with up to n records of a cursor, and with the done token of the last one. first is the response of
+// sendBatch responds with up to n records of a cursor, and with one done token for all of them. first is the response of
 // the Consume that has committed the previous batch and waited for a record.
 func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.ConsumeResponse, n uint64, form valueForm) error {
 	page := recordPage{x: x, form: form}
@@ -79,6 +80,7 @@ func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.
 		}
 		if n > 1 {
 			done, _ = h.extendBatch(ctx, x, &page, first, n-1) // a shorter batch is valid, and the next call meets an error that lasts
+			done = batchToken(first, done)
 		}
 	}
 	page.joinLines()
@@ -89,6 +91,22 @@ func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.
 	page.text.WriteString("}\n")
 	return x.send("application/json", page.text.Bytes())
 }
+
+// batchToken adds the offset of a batch's first record to the token of its end, if the leader accepts that. The cluster can then
+// refuse the batch's output after another reader has finished a part of it.
+func batchToken(first *logv1.ConsumeResponse, end string) string {
+	m, err := record.ParseToken("done", end)
+	// Even one record needs the span if a hole follows it, since another reader's token may end before that hole.
+	if err != nil || !first.GetBatchTokens() || end == first.GetDone() {
+		return end
+	}
+	m.Span = uint64(m.Offset) - first.GetRecord().GetOffset()
+	return m.Token()
+}
+
+// batchPatience is how long a batch waits for its second record. That never comes if another reader has just moved the cursor
+// to the topic's end.
+const batchPatience = 3 * time.Second
 
 // extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also
 // with an error. It uses a stream, since another Consume would commit records that the client has not seen.
@@ -102,7 +120,12 @@ func (cursorHandler) extendBatch(ctx context.Context, x *exchange, page *recordP
 	}
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: done, WithHoles: true, WithTimes: true}
 	rest := scan.Span{First: next, Next: topic.GetNext()}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	overtaken := time.AfterFunc(batchPatience, cancel)
+	defer overtaken.Stop()
 	err = topicSource{x}.readExisting(ctx, req, func(response, ownFields []byte) error {
+		overtaken.Stop()
 		var own logv1.ConsumeResponse
 		if err := proto.Unmarshal(ownFields, &own); err != nil || own.GetSkipped() > 0 { // the next call reports what retention has skipped
 			return scan.ErrStop

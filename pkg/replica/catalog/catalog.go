@@ -87,7 +87,8 @@ type Catalog struct {
 	mu           sync.RWMutex // guards all below; never held across a write to the disk
 	summary      machine.Summary
 	shares       shares
-	bytes        uint64 // total size of the applied entries
+	owners       machine.Owners // of the queues below
+	bytes        uint64         // total size of the applied entries
 	links        []machine.Link
 	nextID       uint64 // summary.NextID, as of the last Wake
 	slots        map[string]*slot

@@ -55,11 +55,16 @@ func (c *Catalog) clearConsumers() {
 // show replaces one consumer, or removes it if state is nil; mu is held.
 func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 	s, exists := c.consumers.Get(namedConsumer{name: name})
+	var old *machine.Consumer
 	if exists {
+		old = s.state
 		s.changed.Fire()
 		if state == nil || state.Epoch != s.state.Epoch {
 			s.moved.Fire()
 		}
+	}
+	if name.Queue {
+		c.owners.Replace(old, state)
 	}
 	switch {
 	case state == nil && !exists:
@@ -139,7 +144,8 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	if err != nil || !exists {
 		return ConsumerView{Topic: t}, err
 	}
-	return ConsumerView{t, s.state, c.summary.JobQuota(), c.summary.Format, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
+	quota := c.owners.Quota(&c.summary, s.state)
+	return ConsumerView{t, s.state, quota, c.summary.Format, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
 
 // Lag is how far a consumer is behind its topic.

@@ -36,6 +36,8 @@ type Step struct {
 	Done     record.Mark  // for the next call, with its record check
 	Skipped  uint64       // records that retention deleted before they were read
 	Position record.Position
+	// BatchTokens says that the cluster accepts the done token of a batch; see record.Mark.Span.
+	BatchTokens bool
 }
 
 // Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
@@ -76,6 +78,11 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 			return r, t.step(r, &s)
 		})
 		if err != nil || s.Found || !time.Now().Before(deadline) {
+			if s.Done.Offset == at.Offset {
+				// A caller that has not advanced gets its own token back, also that of a batch.
+				sent, _ := name.ParseToken("done", done)
+				s.Done.Span = sent.Span
+			}
 			return s, err
 		}
 		leave, err := t.addWaiter(caller)
@@ -104,6 +111,8 @@ func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, 
 	if err != nil {
 		return at, err
 	}
+	// Only an append needs the span. The mark becomes the next token, which would otherwise name records that are finished.
+	at.Span = 0
 	r, err := pack.Await(ctx, pack.MaxWait, func() (catalog.ConsumerView, error) {
 		r, err := t.lookup(name)
 		if err == nil {
@@ -136,6 +145,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	cur, next := t.cursorState(r.Consumer)
 	s.Done.Offset = max(s.Done.Offset, next)
 	s.Position = r.Topic.Position
+	s.BatchTokens = r.Format >= entry.FormatExtended
 	for s.Done.Offset < r.Topic.Next {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
 		if lowest, gone := lostToRetention(err); gone {

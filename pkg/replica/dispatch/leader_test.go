@@ -79,7 +79,7 @@ func (l *leader) elect() {
 	l.m = m
 	l.topics.Load(m)
 	l.term++
-	if m.Format() == entry.FormatTables {
+	if m.Format() >= entry.FormatTables {
 		l.d.Lead(l.term)
 	}
 }

@@ -396,7 +396,7 @@ func isStillScheduled(j *jobs.Job, rec stored, now record.Millis) bool {
 // admit reports whether the limits permit the row that a fresh job would get, and counts it.
 func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	// Marks in flight count as rows. Otherwise concurrent rounds would together pass the limit.
-	quota := jobs.Quota{Rows: p.Quota.Rows + len(p.pending), Limit: p.Quota.Limit}
+	quota := p.Quota.Plus(len(p.pending))
 	switch maxBlocked := p.Consumer.Effective().MaxBlocked; {
 	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
 		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}

@@ -19,19 +19,19 @@ const (
 	evictPercent     = 70 // above this, dead jobs make way
 	readAheadPercent = 75 // up to here, a receiver passes scheduled jobs that have no rows
 	deadPercent      = 5  // this many dead jobs never make way
+	settledPercent   = 1  // this many rows of settled letters never make way
 )
 
 // Sweep does what no receiver would: it frees the rows of old dead jobs and of deleted or compacted records, and finds scheduled jobs. It returns
-// how many dead jobs a queue had to forget early. After a failure, the next call tries again.
-func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted int) {
+// what a queue had to forget early. After a failure, the next call tries again.
+func (d *Dispatcher) Sweep(ctx context.Context) Eviction {
 	t := d.current.Load()
 	if t == nil {
-		return from, 0
+		return Eviction{}
 	}
 	var rounds []*round
 	var expiring []*machine.Consumer
-	var largest *machine.Consumer
-	var allDead, mostDead int
+	var dead, settled spareRows
 	searches, holeSearches := maxSearches, maxSearches
 	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
 		searches = t.searchBacklog(ctx, c, searches)
@@ -41,19 +41,16 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 		}
 		r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
 			r.skipDeleted()
+			rows := r.table.Summary()
+			dead.add(r, int(rows.Counts[jobs.Dead]))
+			if !r.dropPassedLetters() { // the count would include rows that are about to go
+				settled.add(r, rows.Settled)
+			}
 			if r.expiredBelow() > 0 {
 				expiring = append(expiring, c)
 			}
 		})
-		if err != nil {
-			continue
-		}
-		dead := int(c.Jobs.Summary().Counts[jobs.Dead])
-		allDead += dead
-		if dead > mostDead {
-			largest, mostDead = c, dead
-		}
-		if len(r.marks) > 0 {
+		if err == nil && len(r.marks) > 0 {
 			rounds = append(rounds, r)
 		}
 	}
@@ -61,18 +58,7 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 		_ = r.await(ctx)
 	}
 	t.forgetExpired(ctx, expiring)
-	if largest == nil {
-		return from, 0
-	}
-	_, err := t.commit(ctx, largest.Consumer, largest.Epoch, func(r *round) {
-		if excess := min(r.Quota.Rows-r.Quota.Limit*evictPercent/100, allDead-r.Quota.Limit*deadPercent/100); excess > 0 {
-			evicted = r.forgetDead(excess)
-		}
-	})
-	if err != nil {
-		return from, 0
-	}
-	return largest.Consumer, evicted
+	return t.evict(ctx, dead, settled)
 }
 
 // forgetExpired drops the dead jobs that are older than the dead_age of their queues. A mark does not carry that setting, so
@@ -154,7 +140,7 @@ func (r *round) findScheduled() (read int) {
 			m.Attempt = j.Attempt()
 			m.Time = rec.due
 			r.add(m)
-			quota.Rows += 2 // it may split a fresh row
+			quota = quota.Plus(2) // it may split a fresh row
 		}
 	}
 	return read
@@ -197,20 +183,4 @@ func (r *round) expiredBelow() (letter record.Offset) {
 		count++
 	}
 	return letter
-}
-
-// forgetDead drops the n oldest dead jobs, up to maxForgotten. It returns their number.
-func (r *round) forgetDead(n int) (count int) {
-	m := r.mark(record.Forget, 0)
-	for j := range r.table.Oldest(jobs.Dead) {
-		if count >= min(n, maxForgotten) {
-			break
-		}
-		m.Offset = j.Link + 1
-		count++
-	}
-	if count > 0 {
-		r.add(m)
-	}
-	return count
 }

@@ -139,6 +139,9 @@ type ConsumerChange struct {
 }
 
 func (c *ConsumerChange) String() string {
+	if len(c.Pages) > 0 && len(c.Pages[0].Settled) > 0 {
+		return fmt.Sprintf("%s %s: %d rows of settled letters", consumerOps[c.Op], c.Consumer, len(c.Pages[0].Settled))
+	}
 	if len(c.Pages) > 0 {
 		return fmt.Sprintf("%s %s: %d rows for the offsets [%d, %d)", consumerOps[c.Op], c.Consumer, len(c.Pages[0].Rows), c.Pages[0].From, c.Pages[0].To)
 	}

@@ -1,6 +1,9 @@
 package entry
 
-import "github.com/logd-io/logd/pkg/record"
+import (
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+)
 
 // An extension is a field that format 4 adds to the layouts of format 3. A node of an older version would stop at it. So until
 // the switch, the leader's gate refuses an entry that has one. Every new field needs a line in this file.
@@ -13,6 +16,7 @@ const (
 	rateExtension       Extension = "a rate limit"
 	cronExtension       Extension = "cron"
 	spanExtension       Extension = "the done token of a batch"
+	settledExtension    Extension = "a settled dead letter"
 )
 
 // TopicExtension returns a setting of c that needs format 4.
@@ -33,6 +37,22 @@ func (p *Progress) Extension() Extension {
 	}
 	return ""
 }
+
+// ConsumerExtension returns a feature of a consumer or its pages that needs format 4.
+func ConsumerExtension(p *Progress, pages []jobs.Page) Extension {
+	for i := range pages {
+		if len(pages[i].Settled) > 0 {
+			return settledExtension
+		}
+	}
+	return p.Extension()
+}
+
+// Extension returns a feature of c that needs format 4.
+func (c *ConsumerChange) Extension() Extension { return ConsumerExtension(&c.Progress, c.Pages) }
+
+// Extension returns a feature of k that needs format 4.
+func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Progress, k.Pages) }
 
 // Extension returns a feature of c that needs format 4.
 func (c *TopicChange) Extension() Extension {

@@ -24,6 +24,9 @@ func NewConsumer(p entry.Progress, table *jobs.Table) Consumer {
 	return Consumer{p, slices.Collect(pagesOf(table, p.Next))}
 }
 
+// Extension returns a feature of c that needs format 4.
+func (c *Consumer) Extension() entry.Extension { return entry.ConsumerExtension(&c.Progress, c.Pages) }
+
 // Rows yields the rows of c's pages, by offset.
 func (c *Consumer) Rows(yield func(*jobs.Job) bool) {
 	for _, p := range c.Pages {
@@ -49,7 +52,7 @@ func (c *Consumer) FirstOpen() record.Offset {
 func (c *Consumer) cut(next record.Offset) {
 	c.Next = next
 	c.Open = slices.DeleteFunc(slices.Clone(c.Open), func(o entry.Open) bool { return o.Offset >= next })
-	if i := slices.IndexFunc(c.Pages, func(p jobs.Page) bool { return p.To >= next }); i >= 0 {
+	if i := slices.IndexFunc(c.Pages, func(p jobs.Page) bool { return p.To >= next && p.Settled == nil }); i >= 0 {
 		last := jobs.New(0)
 		last.Replace(c.Pages[i])
 		c.Pages = append(c.Pages[:i:i], last.Page(c.Pages[i].From, next))

@@ -61,6 +61,7 @@ import (
 // have holes: batches with a count and no records. The end does not count them as records.
 //
 // Version 4 has the layout of version 3. Its number tells an older program that a message has a field of format 4.
+// Pages of settled letters, which cover no offsets, precede the other pages of their queue.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1

@@ -45,6 +45,11 @@ func queueItems(p *entry.Progress, pages iter.Seq[jobs.Page]) iter.Seq[[]byte] {
 
 func pagesOf(table *jobs.Table, next record.Offset) iter.Seq[jobs.Page] {
 	return func(yield func(jobs.Page) bool) {
+		for p := range table.SettledDiff(nil) {
+			if !yield(p) {
+				return
+			}
+		}
 		for p := table.Page(0, next); ; p = table.Page(p.To, next) {
 			p.Rows = slices.Clone(p.Rows) // its array has space for a page of each state
 			if !yield(p) || p.To == next {

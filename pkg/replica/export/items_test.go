@@ -81,3 +81,22 @@ func TestAMissingOrRepeatedItemIsNoticed(t *testing.T) {
 		require.Error(t, err)
 	}
 }
+
+func TestAnExportKeepsSettledLettersWhereverItEnds(t *testing.T) {
+	p, table := randomQueue(rand.New(rand.NewPCG(1, 1)), 12)
+	plain := slices.Collect(Items(p, table))
+	for i := range record.Offset(300) { // more than a page
+		table.Settle(i*jobs.BlockLetters + 99)
+	}
+	require.Equal(t, plain, slices.Collect(Items(p, table.WithoutSettled())))
+	for _, end := range []record.Offset{0, 5, 12} {
+		h, _, err := Check(bytes.NewReader(writeQueue(t, NewConsumer(p, table), end)))
+		require.NoError(t, err)
+		require.EqualValues(t, VersionExtended, h.version())
+		restored := jobs.New(0)
+		for _, page := range h.Consumers[0].Pages {
+			restored.Replace(page)
+		}
+		require.Equal(t, table.SettledSums(), restored.SettledSums())
+	}
+}

@@ -32,26 +32,6 @@ type Rules struct {
 	FirstPin record.Offset
 }
 
-// Quota is the number of rows in all queues, and its limit.
-type Quota struct{ Rows, Limit int }
-
-// smallQueue is the number of rows up to which a queue may use the last tenth of the limit.
-const smallQueue = 1000
-
-// CanWait reports whether n more rows may be scheduled. The rest of the limit keeps queues running (Q4).
-func (q Quota) CanWait(n int) bool { return q.Rows+n <= q.Limit-q.Limit/5 }
-
-// CanBlock reports whether one more job may wait for its key.
-func (q Quota) CanBlock() bool { return q.IsBelow(85) }
-
-// IsBelow reports whether the rows take less than a percentage of the limit.
-func (q Quota) IsBelow(percent int) bool { return 100*q.Rows < percent*q.Limit }
-
-// CanLease reports whether a queue with the given number of rows may get one for a fresh job.
-func (q Quota) CanLease(rows int) bool {
-	return q.Rows < q.Limit-q.Limit/10 || q.Rows < q.Limit && rows <= smallQueue
-}
-
 // IsStalled reports whether a queue has rows of fresh jobs, and runs none. It gets one lease beyond the limit, since only
 // leases free such rows.
 func (n *Counts) IsStalled() bool { return n[Fresh] > 0 && n[Leased]+n[Ready]+n[Delayed] == 0 }
@@ -59,9 +39,10 @@ func (n *Counts) IsStalled() bool { return n[Fresh] > 0 && n[Leased]+n[Ready]+n[
 // Effect is what a mark has done.
 type Effect struct {
 	Verdict Verdict
-	Dropped int           // rows that count against Rules.Budget
-	Skipped uint64        // unfinished jobs whose records are deleted or erased
-	Letters record.Offset // dead jobs were forgotten, whose letters lie below this offset
+	Dropped int             // rows that count against Rules.Budget
+	Skipped uint64          // unfinished jobs whose records are deleted or erased
+	Letters record.Offset   // dead jobs were forgotten, whose letters lie below this offset
+	Settled []record.Offset // the letters of the dead jobs that were cancelled, redriven or erased; see Table.Settle
 }
 
 func isBulk(a record.Action) bool { return a == record.Skip || a == record.Purge || a == record.Forget }
@@ -152,13 +133,13 @@ func (t *contents) hasSpace(own *Job, m *record.Mark, v Verdict, r *Rules) bool 
 		return true
 	case m.Action == record.Done, m.Action == record.Cancel:
 		// Finishing a job amid fresh ones splits their range, which takes a row.
-		return isFirst || r.Rows < r.Limit
+		return isFirst || r.canAdd()
 	case m.Action == record.Lease && v == Accepted:
 		return r.CanLease(t.rows) || t.counts.IsStalled()
 	case m.Action == record.Block, v == KeyTaken:
 		return r.CanBlock()
 	case m.Action == record.Adopt, m.Action == record.Retry, m.Action == record.GiveUp:
-		return r.Rows < r.Limit
+		return r.canAdd()
 	}
 	return r.CanWait(1)
 }
@@ -173,7 +154,9 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 	case v > KeyTaken:
 		return Effect{Verdict: v}
 	case m.Action == record.Forget:
-		return t.forget(m.Offset, r.Budget)
+		e := t.forget(m.Offset, r.Budget)
+		e.Dropped += t.settled.dropBelow(m.End, r.Budget-e.Dropped)
+		return e
 	case m.Action == record.Skip && r.HasPins:
 		// Pinned jobs lie below the floor, but still have their records. Skipping them would break keep_unfinished.
 		return t.dropBelow(min(m.Offset, r.FirstPin), true, r.Budget)
@@ -186,7 +169,15 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 		// jobs.
 		end = max(end, min(m.End, j.End(), r.End))
 	}
+	e := Effect{Verdict: v}
+	if j.State == Dead {
+		e.Settled = []record.Offset{j.Link}
+	}
 	j.change(m, r.Letter, r.ByKey && m.Key != 0 && t.isKeyTaken(m.Key, j.Offset))
+	if j.State == Dead {
+		// After a restore or a promotion, the letter may have the offset of a lost one that was settled.
+		t.settled.remove(j.Link)
+	}
 	t.pass(j.Offset, end)
 	if own != nil {
 		t.cut(own, j.Offset, end)
@@ -199,9 +190,9 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 		t.passKeyOn(own)
 	}
 	if m.Action == record.Cancel && m.Expired {
-		return Effect{Skipped: 1}
+		e.Skipped = 1
 	}
-	return Effect{Verdict: v}
+	return e
 }
 
 // change is the transition of a job that judge has accepted.

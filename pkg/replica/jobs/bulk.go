@@ -93,6 +93,8 @@ const PageRows = 4096
 type Page struct {
 	From, To record.Offset
 	Rows     []Job // by offset
+	// Settled replaces the rows of settled letters for the same ranges. Such a page covers no jobs, and needs format 4.
+	Settled []LetterBlock
 }
 
 // Fields is the stored form of a page.
@@ -100,9 +102,10 @@ func (p *Page) Fields(c *row.Codec) {
 	row.Int(c, 1, &p.From)
 	row.Int(c, 2, &p.To)
 	row.List(c, 3, &p.Rows, PageRows, (*Job).Fields)
+	row.List(c, 4, &p.Settled, pageBlocks, (*LetterBlock).Fields)
 }
 
-// Check returns an error unless Table.Page can have returned p.
+// Check returns an error unless Table.Page or SettledDiff can have returned p.
 func (p *Page) Check() error {
 	from := p.From
 	for i := range p.Rows {
@@ -115,7 +118,7 @@ func (p *Page) Check() error {
 	if from > p.To || len(p.Rows) > PageRows {
 		return row.ErrMalformed
 	}
-	return nil
+	return p.checkSettled()
 }
 
 func (j *Job) portable() Job {
@@ -168,6 +171,9 @@ func (t *Table) Page(from, to record.Offset) Page {
 func (t *Table) Replace(p Page) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	for _, b := range p.Settled {
+		t.settled.put(b)
+	}
 	if p.From >= p.To {
 		return
 	}

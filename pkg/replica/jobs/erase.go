@@ -22,7 +22,9 @@ func (t *Table) Erase(from, to record.Offset, isCopy bool, budget int) (e Effect
 				continue
 			}
 			t.passKeyOn(j)
-			if s != Dead {
+			if s == Dead {
+				e.Settled = append(e.Settled, j.Link)
+			} else {
 				e.Skipped += uint64(j.End() - j.Offset)
 			}
 		}

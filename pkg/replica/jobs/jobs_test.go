@@ -39,6 +39,10 @@ func requireSound(t *testing.T, table *jobs.Table, from, to record.Offset) {
 		require.NoError(t, loaded.Load(*j))
 		require.Error(t, loaded.Load(*j))
 	}
+	for b := range table.Settled {
+		require.NoError(t, loaded.LoadSettled(*b))
+		require.Error(t, loaded.LoadSettled(*b))
+	}
 	require.Equal(t, loaded.Summary(), table.Summary())
 	var byKey [4]jobs.Counts
 	var open []record.Offset
@@ -65,12 +69,16 @@ func TestRandomMarksLeaveASoundTable(t *testing.T) {
 		rng, table, copied := rand.New(rand.NewPCG(seed, 0)), jobs.New(0), jobs.New(0)
 		rules := jobs.Rules{QueueConfig: record.QueueConfig{ByKey: true, MaxOpen: 5}, Quota: jobs.Quota{Limit: 25}, End: end, Budget: 2}
 		table.Schedule(10, 14, 5)
-		for range 200 {
+		for step := range uint64(200) {
 			m, before, clone := randomMark(rng, table), table.Summary(), table.Clone()
 			rules.Rows = before.Rows
 			rules.Letter++
 			v := table.Judge(&m, &rules)
-			require.Equal(t, v, table.Apply(&m, &rules).Verdict)
+			effect := table.Apply(&m, &rules)
+			require.Equal(t, v, effect.Verdict)
+			if step >= 8*seed { // as after the switch to format 4
+				table.Settle(effect.Settled...)
+			}
 			if v > jobs.KeyTaken {
 				require.Equal(t, before, table.Summary())
 			}
@@ -101,12 +109,17 @@ func FuzzPage(f *testing.F) {
 	table := jobs.New(0)
 	table.Schedule(3, 5, 1)
 	f.Add(row.Append(nil, new(table.Page(0, 5)), (*jobs.Page).Fields))
+	for p := range withSettled(1, 5000).SettledDiff(nil) {
+		f.Add(row.Append(nil, &p, (*jobs.Page).Fields))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var p jobs.Page
 		if row.Read(b, &p, (*jobs.Page).Fields) == nil && p.Check() == nil {
 			target := table.Clone()
 			target.Replace(p)
-			require.Equal(t, b, row.Append(nil, new(target.Page(p.From, p.To)), (*jobs.Page).Fields))
+			again := target.Page(p.From, p.To)
+			again.Settled = p.Settled
+			require.Equal(t, b, row.Append(nil, &again, (*jobs.Page).Fields))
 		}
 	})
 }

@@ -164,13 +164,14 @@ func (t *Table) Outcome(m *record.Mark, letter record.Offset) Page {
 	return p
 }
 
-// Fits reports whether Replace would keep within the quota, or at least add no rows.
+// Fits reports whether Replace would keep within the quota, or at least add no rows. A copy may use all shares, since its
+// source has other owners.
 func (t *Table) Fits(p Page, q Quota) bool {
-	if q.Rows+len(p.Rows)+1 <= q.Limit { // it may split a fresh range
+	if q.Rows+len(p.Rows)+len(p.Settled)+1 <= q.ceiling() { // it may split a fresh range
 		return true
 	}
 	// A page that adds no rows must pass even beyond the limit, or a full copy could never shrink.
 	trial := t.Clone()
 	trial.Replace(p)
-	return trial.Summary().Rows-t.Summary().Rows <= max(q.Limit-q.Rows, 0)
+	return trial.Summary().Rows-t.Summary().Rows <= max(q.ceiling()-q.Rows, 0)
 }

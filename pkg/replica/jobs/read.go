@@ -8,17 +8,18 @@ import (
 
 // Summary describes a table at one moment.
 type Summary struct {
-	Next   record.Offset
-	Counts Counts
-	Rows   int
-	Sum    uint64 // of the rows' hashes
+	Next    record.Offset
+	Counts  Counts
+	Rows    int
+	Settled int    // how many of the rows hold settled letters
+	Sum     uint64 // of the rows' hashes
 }
 
 // Summary takes constant time.
 func (t *Table) Summary() Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return Summary{t.next, t.counts, t.rows, t.sum}
+	return Summary{t.next, t.counts, t.rows + t.settled.rows, t.settled.rows, t.sum + t.settled.sum}
 }
 
 // Get returns the job at offset. The table does not know where its topic ends.

@@ -30,6 +30,7 @@ type contents struct {
 	byRank   [Finished]tree
 	byKey    tree
 	blocks   blockTree
+	settled  letterSet
 	counts   Counts
 	rows     int
 	sum      uint64
@@ -53,6 +54,7 @@ func (t *Table) Clone() *Table {
 	}
 	c.byKey = t.byKey.clone()
 	c.blocks = t.blocks.clone()
+	c.settled = t.settled.clone()
 	return c
 }
 

@@ -97,6 +97,7 @@ func (s *topics) indexConsumer(c *Consumer) {
 	s.charge(c.Creator, c.usage())
 	if c.Queue {
 		s.queues.add(c.Consumer)
+		s.owners.Replace(nil, c)
 		s.JobRows += c.JobRows
 	}
 }
@@ -105,6 +106,7 @@ func (s *topics) removeConsumers(all []*Consumer, result *Result) {
 	for _, c := range slices.Backward(all) {
 		if c.Queue {
 			s.queues.remove(c.Consumer)
+			s.owners.Replace(c, nil)
 			s.JobRows -= c.JobRows
 		}
 		s.consumers.Delete(c.Consumer)
@@ -234,6 +236,9 @@ func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	}
 	if next.Cron != c.Cron || next.CronZone != c.CronZone {
 		next.restartTicks(change.Time)
+	}
+	if c.Queue {
+		s.owners.Replace(c, &next) // in format 2, a larger window changes the creator
 	}
 	*c = next
 	return Accepted

@@ -39,6 +39,7 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 			effect := c.Jobs.Erase(r.From, r.To, t.IsCopy(), rowBudget-m.rowsChanged)
 			m.rowsChanged += effect.Dropped
 			c.Skipped += effect.Skipped
+			s.settleLetters(c, effect.Settled...)
 		}
 		s.noteJobs(c)
 		result.touch(c)

@@ -46,6 +46,9 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 		m.adoptRequestIDs(limits.RequestIDs)
 		s.adoptQueues(result)
 	}
+	if s.Format < entry.FormatExtended && format >= entry.FormatExtended {
+		s.adoptSettled(result)
+	}
 	if format > s.Format {
 		s.Format = format
 		s.Changes++

@@ -62,6 +62,8 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 	switch v := c.Judge(mark, t.Next); {
 	case v == Stale && mark.Action == record.Done, v == Accepted && mark.Action != record.Tick && m.topics.usesErased(t, mark):
 		return AlreadyDone
+	case v == Accepted && m.topics.redrivesSettled(mark):
+		return AlreadyDone
 	case v != Accepted || c.Jobs == nil:
 		return v
 	case mark.Action == record.Tick:

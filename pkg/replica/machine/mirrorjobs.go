@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
 // This file has the rules of format 3 for the consumers of copies. pkg/mirror/DESIGN.md has their reasons.
@@ -197,6 +198,10 @@ func (s *topics) finishCopiedJob(c *Consumer, b *entry.Batch) bool {
 	p := c.Jobs.Outcome(&done, b.Parts[0].Expected)
 	if !c.Jobs.Fits(p, s.JobQuota()) {
 		return false
+	}
+	if j := c.Jobs.Get(done.Offset); j.State == jobs.Dead {
+		// The source has redriven the job. A promotion may come before the snapshot that says so.
+		s.settleLetters(c, j.Link)
 	}
 	s.replacePage(c, p)
 	c.Dead += uint64(len(p.Rows))

@@ -188,7 +188,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 			}
 		}
 		jobRows += s.scheduledRows(p)
-		if v == Accepted && jobRows > 0 && !s.JobQuota().CanWait(jobRows) {
+		if v == Accepted && jobRows > 0 && !s.canSchedule(group[:i+1], jobRows) {
 			v = TooManyJobs
 		}
 		if v != Accepted {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -26,24 +25,21 @@ func VerdictOf(v jobs.Verdict) Verdict {
 	}[v]
 }
 
-// JobQuota returns the number of job rows, and its limit.
-func (s *Summary) JobQuota() jobs.Quota {
-	return jobs.Quota{Rows: s.JobRows, Limit: int(s.Limits.Jobs)}
-}
-
 func (m *Machine) rules(c *Consumer, t *Topic) jobs.Rules {
 	return jobs.Rules{
-		QueueConfig: c.QueueConfig, Quota: m.topics.JobQuota(), End: t.Next, Window: c.WindowEnd, HasPins: t.HasPins(), FirstPin: t.Pins.From,
+		QueueConfig: c.QueueConfig, Quota: m.topics.quotaOf(c), End: t.Next, Window: c.WindowEnd, HasPins: t.HasPins(), FirstPin: t.Pins.From,
 	}
 }
 
 func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules) Verdict {
-	// The marks of a batch share the rules. With the counts of the first, they would together pass the limit and the
-	// budget (M1).
-	rules.Rows = m.topics.JobRows
+	rows := c.JobRows
 	rules.Budget = rowBudget - m.rowsChanged
 	e := c.Jobs.Apply(mark, rules)
+	m.topics.settleLetters(c, e.Settled...)
 	m.topics.noteJobs(c)
+	// The marks of a batch share the rules. With the counts of the first, they would together pass the limit and the
+	// budget (M1).
+	rules.Quota = rules.Plus(c.JobRows - rows)
 	m.rowsChanged += e.Dropped
 	c.Skipped += e.Skipped
 	c.FirstLetter = max(c.FirstLetter, e.Letters)
@@ -57,6 +53,7 @@ func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules)
 func (s *topics) noteJobs(c *Consumer) {
 	now := c.Jobs.Summary()
 	s.JobRows += now.Rows - c.JobRows
+	s.owners.add(c, holdings{rows: now.Rows - c.JobRows})
 	c.Next = now.Next
 	c.JobRows = now.Rows
 }
@@ -64,7 +61,7 @@ func (s *topics) noteJobs(c *Consumer) {
 // startJobs gives a queue a new table, with the jobs of c.Open. Letters that exist by then have no rows.
 func (s *topics) startJobs(c *Consumer) {
 	s.replaceJobs(c, 0, math.MaxUint64, func() {
-		c.Jobs = jobs.New(0)
+		s.renewTable(c)
 		c.Jobs.Replace(c.OpenPage(0))
 	})
 	c.Open = nil
@@ -88,9 +85,11 @@ func (s *topics) scheduledRows(p *record.Part) int {
 	if p.Due == 0 {
 		return 0
 	}
-	// The extra row is for the fresh jobs before the part.
-	return len(s.queues.of(p.Topic)) * (int(p.Count) + 1)
+	return len(s.queues.of(p.Topic)) * rowsPerQueue(p)
 }
+
+// rowsPerQueue counts a row for each job of a scheduled part, and one for the fresh jobs before it.
+func rowsPerQueue(p *record.Part) int { return int(p.Count) + 1 }
 
 // schedule adds the jobs of a part to the queues of its topic. A queue beyond the entry's budget finds the due time in the
 // records, as a queue does that is created later.
@@ -105,23 +104,6 @@ func (m *Machine) schedule(p *record.Part, first record.Offset, result *Result) 
 		c.Jobs.Schedule(first, first+record.Offset(p.Count), p.Due)
 		s.noteJobs(c)
 		result.touch(c)
-	}
-}
-
-// dropRedriven finishes the dead job whose letter a released client has appended to its topic again. Such a client
-// commits its cursor in the same group.
-func (s *topics) dropRedriven(mark *record.Mark, result *Result) {
-	topic, isDead := strings.CutSuffix(mark.Topic, record.DeadSuffix)
-	if !isDead || s.Format < entry.FormatTables || !strings.HasPrefix(mark.Name, "redrive") {
-		return
-	}
-	for _, name := range s.queues.of(topic) {
-		if record.RedriveCursor(name.Name) == mark.Name {
-			c := s.consumers.Edit(name)
-			c.Jobs.DropLetter(mark.Offset - 1)
-			s.noteJobs(c)
-			result.touch(c)
-		}
 	}
 }
 
@@ -147,16 +129,18 @@ func (q *queueNames) of(topic string) []record.Consumer {
 // jobSection shows the jobs of all queues as one table.
 type jobSection struct{ s *topics }
 
-// jobRow is a job in a checkpoint. Only the first row of a queue has the names.
+// jobRow is a job in a checkpoint, or a row of settled letters. Only the first row of a queue has the names.
 type jobRow struct {
 	jobs.Job
 	topic, queue string
+	settled      jobs.LetterBlock
 }
 
 func (r *jobRow) fields(c *row.Codec) {
 	r.Fields(c)
 	c.String(20, &r.topic)
 	c.String(21, &r.queue)
+	row.Message(c, 22, &r.settled, (*jobs.LetterBlock).Fields)
 }
 
 func (x jobSection) queues(yield func(*Consumer) bool) {
@@ -183,26 +167,42 @@ func (x jobSection) Snapshot() table.Rows {
 		frozen = append(frozen, c.Frozen())
 	}
 	return func(each func([]byte) error) error {
-		var b []byte
 		for _, c := range frozen {
-			r := jobRow{topic: c.Topic, queue: c.Name}
-			sum := uint64(0)
-			for j := range c.Jobs.All {
-				r.Job = *j
-				sum += j.Hash()
-				b = row.Append(b[:0], &r, (*jobRow).fields)
-				if err := each(b); err != nil {
-					return err
-				}
-				r = jobRow{}
-			}
-			if sum != c.Jobs.Summary().Sum {
-				// A row has changed in memory. A checkpoint would make that permanent (M2).
-				return ErrCorrupt
+			if err := writeJobRows(c, each); err != nil {
+				return err
 			}
 		}
 		return nil
 	}
+}
+
+func writeJobRows(c *Consumer, each func([]byte) error) error {
+	var b []byte
+	var sum uint64
+	r := jobRow{topic: c.Topic, queue: c.Name}
+	write := func(hash uint64) error {
+		sum += hash
+		b = row.Append(b[:0], &r, (*jobRow).fields)
+		r = jobRow{}
+		return each(b)
+	}
+	for j := range c.Jobs.All {
+		r.Job = *j
+		if err := write(j.Hash()); err != nil {
+			return err
+		}
+	}
+	for letters := range c.Jobs.Settled {
+		r.settled = *letters
+		if err := write(letters.Hash()); err != nil {
+			return err
+		}
+	}
+	if sum != c.Jobs.Summary().Sum {
+		// A row has changed in memory. A checkpoint would make that permanent (M2).
+		return ErrCorrupt
+	}
+	return nil
 }
 
 func (x jobSection) loader() func([]byte) error {
@@ -220,6 +220,12 @@ func (x jobSection) loader() func([]byte) error {
 			return errors.New("a job without a queue")
 		}
 		defer x.s.noteJobs(c) // it changes no stored field
-		return c.Jobs.Load(r.Job)
+		switch {
+		case r.settled == jobs.LetterBlock{}:
+			return c.Jobs.Load(r.Job)
+		case r.Job != jobs.Job{}, x.s.Format < entry.FormatExtended:
+			return row.ErrMalformed
+		}
+		return c.Jobs.LoadSettled(r.settled)
 	}
 }

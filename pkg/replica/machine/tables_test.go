@@ -43,6 +43,8 @@ func TestCheckpointsChangeNothingAcrossTheSwitch(t *testing.T) {
 			data := randomEntry(rng, m)
 			if i == switchAt {
 				data = format3(8, 3)
+			} else if i == switchAt+300 {
+				data = entry.SetFormat(entry.FormatExtended, m.Summary().Limits)
 			} else if i == 0 {
 				data = entry.SetLimits(entry.Limits{Max: 9, PerMinute: 9})
 			} else if i > switchAt && i%2 == 0 {
@@ -65,7 +67,7 @@ func TestCheckpointsChangeNothingAcrossTheSwitch(t *testing.T) {
 				require.Equal(t, consumersOf(steady), consumersOf(m))
 			}
 		}
-		require.Equal(t, entry.FormatTables, m.Format())
+		require.Equal(t, entry.FormatExtended, m.Format())
 		require.EqualValues(t, 8, m.Summary().Limits.Queues, "limits of format 2 are ignored after the switch")
 	}
 }

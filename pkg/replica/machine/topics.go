@@ -78,6 +78,7 @@ type topics struct {
 
 	consumers  *table.Table[record.Consumer, Consumer]
 	queues     queueNames
+	owners     Owners
 	links      []Link           // immutable
 	requestIDs *requestid.Table // empty before format 3
 	packs      manifest.Manifest

@@ -87,7 +87,7 @@ func (m *simModel) erase(index uint64, e *manifest.Erase) {
 		}
 		for _, q := range m.queuesOf(t.name) {
 			for _, offset := range q.rowsWithin(r) {
-				m.changeJob(simInput{q, offset}, &record.Mark{Action: record.Skip}, nil)
+				m.changeJob(simInput{q, offset}, erasing, nil)
 			}
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -35,10 +34,13 @@ func TestConsumersAgainstTheModel(t *testing.T) {
 // given map how often marks and parts got each verdict.
 func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 	rng, model, m := rand.New(rand.NewPCG(seed, 0)), newSimModel(1, 1<<(seed%7)), machine.New()
-	data := entry.SetFormat(replica.Format, tinyLimits(rng, 2+uint32(seed%2)))
+	switchAt := 2 + seed%5*250 // some seeds stay in format 3
+	data := entry.SetFormat(entry.FormatTables, tinyLimits(rng, 2+uint32(seed%2)))
 	for index := uint64(1); index < 1000; index, data = index+1, model.randomEntry(rng) {
-		if seed%3 > 0 && rng.IntN(100) == 0 {
-			data = entry.SetFormat(replica.Format, tinyLimits(rng, 2+rng.Uint32N(2)))
+		if index == switchAt {
+			data = entry.SetFormat(entry.FormatExtended, model.limits)
+		} else if index > 1 && seed%3 > 0 && rng.IntN(100) == 0 {
+			data = entry.SetFormat(model.format, tinyLimits(rng, 2+rng.Uint32N(2)))
 		}
 		m.LimitTables(model.maxProducers, model.maxNewestIDs)
 		var made machine.Result
@@ -104,6 +106,9 @@ func (c *simConsumer) randomJobMark(rng *rand.Rand) record.Mark {
 	if a := record.Lease + record.Action(rng.IntN(16)); a <= record.Forget && a != record.Bury {
 		mark.Action = a
 	}
+	if mark.Action == record.Forget {
+		mark.End = record.Offset(rng.IntN(400))
+	}
 	return mark
 }
 
@@ -135,9 +140,15 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 	}
 	if rng.IntN(2) == 0 {
 		parts[0].Done = &mark
+		if !mark.Queue && m.format >= entry.FormatExtended {
+			mark.Span = min(rng.Uint64N(8), uint64(mark.Offset))
+		}
 		if mark.Action >= record.Lease {
 			mark.Action = []record.Action{record.Done, record.GiveUp, record.Bury, record.Bury}[rng.IntN(4)]
 			parts[0].Key = record.Key{} // a dead letter has no request id
+			if mark.Action != record.Done {
+				parts[0].Topic = mark.Topic + record.DeadSuffix
+			}
 		}
 	}
 	if rng.IntN(6) == 0 {

@@ -21,6 +21,8 @@ type simConsumer struct {
 	first, top    record.Offset // all records below c.first are finished; all marks were for records below c.top
 	finished      map[record.Offset]bool
 	dead, skipped uint64
+	settled       map[record.Offset]bool // letters
+	firstLetter   record.Offset
 
 	jobs      map[record.Offset]simJob // the jobs with a row of their own; nil for a cursor. Dead ones count as finished.
 	isStrict  bool                     // MaxOpen has always been 1
@@ -62,6 +64,7 @@ func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, setting
 	}
 	if name.Queue {
 		m.consumers[name].jobs = map[record.Offset]simJob{}
+		m.inheritLetters(m.consumers[name], before)
 		m.consumers[name].confine(before)
 	}
 }
@@ -143,6 +146,9 @@ func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict 
 		} else {
 			m.finish(simInput{c, offset}, mark, output)
 		}
+	}
+	if mark.Action == record.Forget && verdict == machine.Accepted {
+		c.forgetSettled(mark.End)
 	}
 	if mark.Action == record.Lease && verdict != machine.Accepted {
 		m.refusedLeases++

@@ -66,7 +66,7 @@ func (c *simConsumer) isUntouched(offset record.Offset) bool {
 }
 
 func (c *simConsumer) rows() int {
-	rows := len(c.jobs)
+	rows := len(c.jobs) + len(c.settledRows())
 	for offset := c.first; offset < c.top && c.jobs != nil; offset++ {
 		if c.isPassed(offset) && !c.isPassed(offset+1) {
 			rows++
@@ -109,7 +109,7 @@ func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 		return machine.AlreadyDone
 	case c.isStale(j, mark):
 		return machine.Stale
-	case !m.hasRowFor(c, mark):
+	case !m.hasRowFor(c, mark) && !m.fitsShares(map[string]int{c.owner(): 1}):
 		return machine.TooManyJobs
 	case mark.Action == record.Lease && c.isKeyTaken(mark):
 		return machine.KeyTaken
@@ -183,6 +183,7 @@ func (m *simModel) changeJob(in simInput, mark *record.Mark, output *record.Part
 	if j.is(jobs.Dead) {
 		j.letter = record.Offset(len(m.topic(output.Topic).records))
 	}
+	m.noteLetter(in.simConsumer, old, j, mark)
 	in.jobs[in.offset] = j
 	if j.is(jobs.Finished) {
 		delete(in.jobs, in.offset)
@@ -294,6 +295,9 @@ func (c *simConsumer) compareJobs(actual *machine.Consumer) (rule string, _ erro
 			rule = ruleJobRows
 		}
 		return rule, fmt.Errorf("%s is %s %+v; want %s %+v", simInput{c, offset}, got.state, got, want.state, want)
+	}
+	if err := c.compareSettled(actual.Jobs); err != nil {
+		return ruleJobRows, err
 	}
 	if actual.JobRows != c.rows() {
 		return ruleJobRows, fmt.Errorf("%s has %d rows; want %d", c.name, actual.JobRows, c.rows())

@@ -19,7 +19,14 @@ func tinyLimits(rng *rand.Rand, topics uint32) entry.Limits {
 }
 
 // setLimits carries out an entry with limits. The first one is the switch, before which a log has only legacy batches.
-func (m *simModel) setLimits(limits entry.Limits) {
+func (m *simModel) setLimits(format int, limits entry.Limits) {
+	if format < m.format { // it was in flight during a switch
+		return
+	}
+	if m.format < entry.FormatExtended && format >= entry.FormatExtended {
+		m.adoptLetters()
+	}
+	m.format = format
 	m.limits = limits
 	if m.hasSwitched {
 		return

@@ -16,6 +16,7 @@ type simModel struct {
 	topics           []*simTopic   // all that ever existed, by id
 	log              []simLocation // by position
 	tagged           map[string][]simLocation
+	format           int
 	hasSwitched      bool
 	switchedAt       record.Position   // where the log ended at the switch to format 3
 	erasures         manifest.Erasures // that await their purge, as the state machine has them

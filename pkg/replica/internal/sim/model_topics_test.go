@@ -100,7 +100,7 @@ func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
 // control carries out a control entry.
 func (m *simModel) control(index uint64, c entry.Control) {
 	if c.Limits != nil {
-		m.setLimits(*c.Limits)
+		m.setLimits(c.Format, *c.Limits)
 	}
 	if c.Tick != nil {
 		m.tick(*c.Tick)
@@ -195,11 +195,14 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 			return refusal(v, i, end)
 		}
 		rows += len(m.scheduledIn(&p)) * int(p.Count+1)
-		if rows > 0 && !m.canWait(rows) {
+		if rows > 0 && !m.canWait(rows) && !m.fitsShares(m.scheduledBy(group[:i+1])) {
 			return refusal(machine.TooManyJobs, i, next[p.Topic])
 		}
 		out = append(out, machine.PartOutcome{Offset: next[p.Topic]})
 		next[p.Topic] += record.Offset(p.Count)
+	}
+	if done := group[0].Done; done != nil && done.Span > 0 && m.consumers[done.Consumer].isFinished(done.Offset-record.Offset(done.Span)) {
+		return refusal(machine.Moved, 0, 0)
 	}
 	return out
 }

@@ -23,10 +23,14 @@ func (q Queues) Run(ctx context.Context, n lead.Node) {
 		if q.Wanted().Jobs > n.Catalog().Limits().Jobs {
 			return // a raised limit is not replicated yet, and the old one would make queues forget dead jobs
 		}
-		queue, forgotten := q.Dispatcher.Sweep(ctx)
-		if forgotten > 0 {
+		e := q.Dispatcher.Sweep(ctx)
+		if e.Dead > 0 {
 			q.Logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise queues.max_jobs",
-				"topic", queue.Topic, "queue", queue.Name, "jobs", forgotten)
+				"topic", e.Queue.Topic, "queue", e.Queue.Name, "jobs", e.Dead)
+		}
+		if e.Settled > 0 {
+			q.Logger.Warn("a queue forgets which of its oldest dead letters were cancelled or redriven, so a redrive may repeat them. Raise queues.max_jobs",
+				"topic", e.Queue.Topic, "queue", e.Queue.Name, "rows", e.Settled)
 		}
 	})
 }

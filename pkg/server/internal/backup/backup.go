@@ -217,7 +217,12 @@ func planConsumer(w *planWriter, c *machine.Consumer, version uint32) error {
 	if err := checkExtension(c.Extension(), c.Topic, version); err != nil {
 		return err
 	}
-	items := export.Items(c.Progress, c.Jobs)
+	table := c.Jobs
+	if table != nil && version < export.VersionExtended {
+		// Settled letters are no setting: any cancelled dead job makes one, which must not stop an older program's backups.
+		table = table.WithoutSettled()
+	}
+	items := export.Items(c.Progress, table)
 	if version < export.VersionJobs {
 		p, ok := c.LegacyProgress()
 		if !ok {

@@ -68,7 +68,11 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 func cursorResponse(step *dispatch.Step) []byte {
 	offset := step.Done.Offset - 1
 	b := make([]byte, 0, step.Times.ConsumeResponseSize(len(step.Record), offset)+len(step.Done.Topic)+len(step.Done.Name)+responseOverhead)
-	return record.AppendDone(step.Times.AppendConsumeResponse(b, step.Record, offset), &step.Done, step.Skipped)
+	b = record.AppendDone(step.Times.AppendConsumeResponse(b, step.Record, offset), &step.Done, step.Skipped)
+	if step.BatchTokens {
+		b = record.AppendBatchTokens(b)
+	}
+	return b
 }
 
 // Commit moves a cursor forward, and returns when that is durable.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 
 	"google.golang.org/protobuf/proto"
@@ -35,20 +36,21 @@ type heldQueue struct {
 type consumerWriter struct {
 	*descriptionWriter
 	detail    nodev1.QueueDetail
+	format    uint32                         // the newest that the mirror and its target can store
 	held      map[record.Consumer]*heldQueue // has a key for each queue of this cluster
 	heldSums  int
 	pageBytes int
 	topic     *nodev1.MirrorTopic // the last one on the current page
 }
 
-func newConsumerWriter(w *descriptionWriter, detail nodev1.QueueDetail, all []*machine.Consumer) *consumerWriter {
+func newConsumerWriter(w *descriptionWriter, req *nodev1.DescribeRequest, all []*machine.Consumer) *consumerWriter {
 	held := map[record.Consumer]*heldQueue{}
 	for _, c := range all {
 		if c.Queue {
 			held[c.Consumer] = nil
 		}
 	}
-	return &consumerWriter{descriptionWriter: w, detail: detail, held: held}
+	return &consumerWriter{descriptionWriter: w, detail: req.GetQueueDetail(), format: req.GetFormat(), held: held}
 }
 
 // noteHeld notes the queues in one page of the request.
@@ -132,6 +134,9 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 			q.Progress = p.Append(nil)
 		}
 	case nodev1.QueueDetail_QUEUE_DETAIL_SUMS:
+		if w.format >= entry.FormatExtended {
+			maps.Copy(sums, c.Jobs.SettledSums()) // the head has no sum of them, so that an older source can read it
+		}
 		q.Sums = map[uint64]uint64{}
 		for block, sum := range sums {
 			q.Sums[block] = sum
@@ -151,15 +156,22 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 
 // writeChanges writes what the target lacks of a queue.
 func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedConsumer) {
-	var sums jobs.Sums
-	// A new generation replaces the target's table, so the sums of the old one must not spare any page.
-	if h := w.held[c.Consumer]; h != nil && !c.Run.Replaces(h.Run) {
-		sums = h.sums
-		if bytes.Equal(h.Encode(), change.Encode()) {
-			return
-		}
+	h := cmp.Or(w.held[c.Consumer], new(heldQueue))
+	if w.format >= entry.FormatExtended {
+		// The letters go first. Otherwise a promotion amid the snapshot could find a cancelled job gone, and its letter not settled.
+		w.writePages(change, c.Jobs.SettledDiff(h.sums))
 	}
-	for p := range c.Jobs.Diff(sums) {
+	switch {
+	case c.Run.Replaces(h.Run):
+		// A new generation replaces the target's jobs, so the sums of the old one must not spare any page.
+		w.writePages(change, c.Jobs.Diff(nil))
+	case !bytes.Equal(h.Encode(), change.Encode()):
+		w.writePages(change, c.Jobs.Diff(h.sums))
+	}
+}
+
+func (w *consumerWriter) writePages(change entry.CopiedConsumer, pages iter.Seq[jobs.Page]) {
+	for p := range pages {
 		if w.pageBytes >= maxPageBytes {
 			// Without the flag, the mirror would vouch for a snapshot that lacks jobs.
 			w.Page(0).Partial = true
