@@ -26,7 +26,8 @@ func TestTheManualShowsTestedCode(t *testing.T) {
 		"docs/tutorial.md":               "hello/main.go",
 		"docs/guides/other-languages.md": "hello/hello.py",
 		"docs/guides/queues.md":          "jobs/mailer.go",
-		"docs/guides/keys.md":            "bank/bank.go bank/balances.go audit/shop.go",
+		"docs/guides/keys.md":            "bank/bank.go bank/balances.go",
+		"docs/guides/audit.md":           "audit/shop.go",
 		"docs/guides/go-client.md":       "guide_test.go",
 		"docs/guides/exactly-once.md":    "guide_test.go",
 	} {

@@ -28,6 +28,7 @@ You may retry it. If it has to leave a copy, it names the topic and exits with 1
 
 In a topic with keys, -record-key also deletes the key and compacts the topic. The tombstone
 holds the key itself for the topic's tombstone age.
+An append-only topic refuses -all. Keep the printed offsets for 'logd audit verify -erased'.
 
 The nodes then remove all erased, trimmed and deleted records from their files. -wait waits
 for that, also without -topic. Backups and the disks of removed nodes keep their copies.

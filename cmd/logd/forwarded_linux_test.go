@@ -83,6 +83,8 @@ var forwardedSteps = []forwardedStep{
 	{command: "key history", args: "-topic k apple", want: "red"},
 	{command: "key delete", args: "-topic k apple", want: "offset 1"},
 	{command: "topic compact", args: "k"},
+	{command: "audit digest", args: "-topic t DIR/digests", want: "[0-9a-f]{64}"},
+	{command: "audit verify", args: "-topic t DIR/digests -head " + strings.Repeat("0", 64), code: 1, want: "has the head"},
 	{command: "erase", args: "-topic t -offset 1 -yes"},
 	{command: "topic trim", args: "-before 1 -yes t"},
 	{command: "bench produce", args: "-topic b -n 20 -size 200KiB -format json", want: `"records": 20,`},

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -38,6 +39,8 @@ func TestOnePersonLeavesTheDisksAndTheOthersStay(t *testing.T) {
 	audit("setup")
 	audit("setup")
 	audit("record", "customer-8", "signed up")
+	digests := t.TempDir()
+	heads := audit("digest", digests)
 	yearsAgo.Store(6)
 	audit("record", "customer-7", "signed up as ann@example.org")
 	audit("record", "customer-8", "is now bob@example.org")
@@ -52,13 +55,24 @@ func TestOnePersonLeavesTheDisksAndTheOthersStay(t *testing.T) {
 
 	require.Equal(t, "erased from every disk: 1\n", audit("erase", "visitor-1")) // this packs the older records
 	audit("record", "customer-7", "confirmed ann@example.org")
-	require.Regexp(t, `^\S+ "signed up as ann@example.org"\n\S+ "confirmed ann@example.org"\n$`, audit("find", "customer-7"))
+	require.Regexp(t, `^1 \S+ "signed up as ann@example.org" by ".+"\n304 \S+ "confirmed ann@example.org" by ".+"\n$`, audit("find", "customer-7"))
 	require.Len(t, nodesWith(t, cluster, "ann@example.org"), 3)
+	heads += "," + audit("digest", digests)
 
 	require.Equal(t, "erased from every disk: 2\n", audit("erase", "customer-7"))
 	require.Empty(t, nodesWith(t, cluster, "ann@example.org"))
 	require.Empty(t, audit("find", "customer-7"))
-	require.Regexp(t, `^\S+ "is now bob@example.org"\n$`, audit("find", "customer-8"), "six years stay, and eight do not")
+	require.Regexp(t, `^2 \S+ "is now bob@example.org" by ".+"\n$`, audit("find", "customer-8"), "six years stay, and eight do not")
+
+	require.ErrorContains(t, run(ctx, cluster.Proxy(), []string{"verify", digests, heads, "4"}, io.Discard), "removed: 1,304")
+	require.Equal(t, "301 intact, 3 erased, 1 expired\n", audit("verify", digests, heads, "1", "4", "304"))
+}
+
+func TestTheTrailLastsSevenCalendarYearsFromAnyDay(t *testing.T) {
+	for day := range 4 * 366 {
+		appended := time.Date(2024, 1, 1+day, 0, 0, 0, 0, time.UTC)
+		require.GreaterOrEqual(t, sevenYears, appended.AddDate(7, 0, 0).Sub(appended))
+	}
 }
 
 // nodesWith returns the nodes that have the text in any file.

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/audit"
 	"github.com/logd-io/logd/pkg/client"
 )
 
 const (
-	sevenYears = (7*365 + 2) * 24 * time.Hour // with two leap days
+	sevenYears = (7*365 + 2) * 24 * time.Hour // seven calendar years have up to two leap days
 	clicksSize = uint64(1 << 20)              // tiny, so that a short run reaches it
 )
 
@@ -22,10 +23,12 @@ type shop struct {
 	clicks *client.Topic // anonymous
 }
 
-func newShop(c *client.Client) *shop { return &shop{c, c.Topic("audit"), c.Topic("clicks")} }
+func newShop(c *client.Client) *shop {
+	return &shop{c, c.Topic("audit").WithTimes(), c.Topic("clicks")}
+}
 
 func (s *shop) setUp(ctx context.Context) error {
-	_, err := s.trail.Ensure(ctx, client.TopicSettings{Keys: new(client.KeysHistory), RetainAge: new(sevenYears)})
+	_, err := s.trail.Ensure(ctx, client.TopicSettings{AppendOnly: new(true), Keys: new(client.KeysHistory), RetainAge: new(sevenYears)})
 	if err == nil {
 		_, err = s.clicks.Ensure(ctx, client.TopicSettings{RetainSize: new(clicksSize)})
 	}
@@ -60,7 +63,17 @@ func (s *shop) find(ctx context.Context, person string, out io.Writer) error {
 			return err
 		}
 		if !client.IsErased(r) {
-			fmt.Fprintf(out, "%s %q\n", time.Unix(0, r.Timestamp).UTC().Format(time.RFC3339), r.Value)
+			// A writer chooses the record's Timestamp, but not its AppendTime.
+			fmt.Fprintf(out, "%d %s %q by %q\n", r.Offset, time.Unix(0, r.AppendTime).UTC().Format(time.RFC3339), r.Value, writerOf(r))
+		}
+	}
+	return nil
+}
+
+func writerOf(r *logv1.Record) []byte {
+	for _, h := range r.Headers {
+		if h.Key == "logd-writer" {
+			return h.Value
 		}
 	}
 	return nil
@@ -73,4 +86,24 @@ func (s *shop) erase(ctx context.Context, person string) (uint64, error) {
 		return 0, err
 	}
 	return erasure.Records, s.client.WaitErased(ctx, erasure.ID)
+}
+
+// digest stores the hashes of the new actions, and prints the head for the auditor.
+func (s *shop) digest(ctx context.Context, dir string, out io.Writer) error {
+	added, err := audit.Digest(ctx, s.trail, dir, audit.DigestOptions{})
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(out, added.Head)
+	return nil
+}
+
+// verify checks the trail against all the auditor's heads, and the offsets of the approved erasures.
+func (s *shop) verify(ctx context.Context, dir string, known audit.VerifyOptions, out io.Writer) error {
+	report, err := audit.Verify(ctx, audit.ReadTopic(ctx, s.trail), dir, known)
+	if err != nil {
+		return err // after a mismatch, it names the offsets
+	}
+	fmt.Fprintf(out, "%d intact, %d erased, %d expired\n", report.Matched, report.Erased.Count, report.Expired.Count)
+	return nil
 }

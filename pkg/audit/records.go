@@ -1,0 +1,94 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// Records yields records with their append times, oldest first. An error ends it.
+type Records = iter.Seq2[*logv1.Record, error]
+
+// ReadTopic yields the records that the topic has when the iteration begins. It needs a proxy or the leader.
+func ReadTopic(ctx context.Context, topic *client.Topic) Records {
+	return func(yield func(*logv1.Record, error) bool) {
+		// The leader names the end. By the offsets of a follower that lags, the newest records would seem removed.
+		t, err := describe(ctx, topic)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		readRange(ctx, topic, t, 0)(yield)
+	}
+}
+
+// describe is Topic.Describe, but tells a missing permission from a missing topic.
+func describe(ctx context.Context, topic *client.Topic) (*logv1.Topic, error) {
+	t, err := topic.Describe(ctx)
+	if apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
+		_, refusal := topic.Offsets(ctx)
+		err = cmp.Or(refusal, err)
+	}
+	return t, err
+}
+
+var errStopped = errors.New("the iteration has stopped")
+
+// readRange yields the records from an offset to the end of the description t. It skips what is deleted meanwhile.
+func readRange(ctx context.Context, topic *client.Topic, t *logv1.Topic, from uint64) Records {
+	topic = topic.WithID(cmp.Or(topic.ID(), t.GetId())).WithTimes()
+	return func(yield func(*logv1.Record, error) bool) {
+		next := max(from, t.GetLowest())
+		for {
+			first := next
+			err := topic.ConsumeRange(ctx, first, t.GetNext(), func(r *logv1.Record) error {
+				if r.GetAppendTime() == 0 && !isPlaceholder(r) {
+					return fmt.Errorf("the server has sent offset %d without its append time; upgrade the nodes, then the proxies", r.GetOffset())
+				}
+				next = r.GetOffset() + 1
+				if !yield(r, nil) {
+					return errStopped
+				}
+				return nil
+			})
+			if err == nil || errors.Is(err, errStopped) {
+				return
+			}
+			info, _ := apierr.From(err)
+			outside, isOutside := errors.AsType[apierr.OutOfRange](info.Err())
+			switch {
+			case isOutside && outside.Lowest > next:
+				next = outside.Lowest
+			case info.Reason == apierr.ReasonTombstonesMissed && next > first: // that matters only to a copy of the keys' state
+			default:
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+func isPlaceholder(r *logv1.Record) bool { return client.IsErased(r) && !r.GetTombstone() }
+
+// cursor steps through Records.
+type cursor struct {
+	record *logv1.Record // nil before the first record and after the last
+	next   func() (*logv1.Record, error, bool)
+	stop   func()
+}
+
+func pull(records Records) *cursor {
+	next, stop := iter.Pull2(records)
+	return &cursor{next: next, stop: stop}
+}
+
+func (c *cursor) advance() (err error) {
+	c.record, err, _ = c.next()
+	return err
+}
