@@ -17,6 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/rpc/aclrule"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -270,8 +271,31 @@ func (a *adapter) Run(args []string) int {
 	default:
 		err = action(a.ctx, rest)
 	}
+	if err != nil && strings.Contains(err.Error(), aclrule.NarrowHint) {
+		err = rewordedError{err, aclrule.Narrow(Explain(err).Error(), a.topicOf(fs, rest))}
+	}
 	return a.exit(err)
 }
+
+// topicOf returns the topic that a command line names, or "".
+func (a *adapter) topicOf(fs *flag.FlagSet, args []string) string {
+	if f := fs.Lookup("topic"); f != nil {
+		return f.Value.String()
+	}
+	if strings.HasPrefix(a.cmd.Name, "topic ") && len(args) == 1 {
+		return args[0]
+	}
+	return ""
+}
+
+// rewordedError keeps the exit code of its cause.
+type rewordedError struct {
+	cause error
+	text  string
+}
+
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.cause }
 
 // checkNumbers refuses durations, numbers and rates below zero, since no command has a use for
 // them.

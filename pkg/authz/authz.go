@@ -127,11 +127,12 @@ func (g Grant) CanSee(topic string) bool { return g.Can(topic, anyAction...) }
 
 // check returns the refusal of a call, or nil. Without a topic, the method's rule names the object.
 func (v *version) check(c Caller, method, topic string, needs actionSet) *DeniedError {
+	var object string
 	deny := func(r reason, a Action) *DeniedError {
 		if a == Read {
 			a = Consume // the name under which most policies allow it
 		}
-		return &DeniedError{Caller: c, Method: method, Action: a, Topic: topic, reason: r}
+		return &DeniedError{Caller: c, Method: method, Action: a, Topic: topic, reason: r, object: object, version: v}
 	}
 	if c.Proxied {
 		if c.Role != proxy {
@@ -150,7 +151,7 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 		return deny(wrongRole, 0)
 	}
 	actions := r.actions
-	object := cmp.Or(topic, r.object)
+	object = cmp.Or(topic, r.object)
 	switch {
 	case c.Proxied && needsManage(method, r) && !v.canManage(c, object):
 		if v.policy.isManager(c.Principal, object) {

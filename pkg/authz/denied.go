@@ -1,8 +1,9 @@
 package authz
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // DeniedError reports a call that was refused.
@@ -11,7 +12,10 @@ type DeniedError struct {
 	Method string
 	Action Action // the action that was not allowed; unset if the role was wrong
 	Topic  string // the topic that the request named, if the refusal is about one
-	reason reason
+
+	reason  reason
+	object  string   // on which the action was needed
+	version *version // the rules that refused
 }
 
 type reason uint8
@@ -24,36 +28,51 @@ const (
 	proxyMayNotManage               // the principal has Manage, but its proxy does not
 )
 
+// Error ends with the rule to add, or says why none can help.
 func (e *DeniedError) Error() string {
 	c := e.Caller
+	name := showName(c.Name)
+	principal := showName(c.Principal)
 	switch e.reason {
 	case wrongRole:
-		return fmt.Sprintf("%s: role %s (%s) may not call this method", e.Method, c.Role, c.Name)
+		return fmt.Sprintf("%s: role %s (%s) may not call this method, and no rule can change that%s", e.Method, c.Role, name, roleAdvice(e.Method))
 	case notAProxy:
-		return fmt.Sprintf("logd-original-principal: only a proxy speaks for others, %s is of role %s", c.Name, c.Role)
+		return fmt.Sprintf("logd-original-principal: only a proxy speaks for others, %s is of role %s", name, c.Role)
 	case noPrincipal:
-		return fmt.Sprintf("%s: %s must name the principal of the call (logd-original-principal)", e.Method, c.Name)
+		return fmt.Sprintf("%s: %s must name the principal of the call (logd-original-principal)", e.Method, name)
 	}
 	if c.Proxied && e.Action == Impersonate {
-		return e.Method + ": " + mayNotActAs(c)
+		return e.Method + ": " + e.version.mayNotActAs(c)
 	}
+	remedy := e.version.remedy(c, e.object, e.Action)
 	if c.Proxied && e.Action == Manage {
-		lacks := c.Principal
+		lacks := principal
 		if e.reason == proxyMayNotManage {
-			lacks = c.Name
+			lacks = name
 		}
-		return fmt.Sprintf("%s: %s lacks the permission manage, which both the principal %s and the proxy %s need: "+
-			"add p, %[2]s, %[5]s, manage to the nodes' acl policy, or call a node with a certificate of role admin",
-			e.Method, lacks, c.Principal, c.Name, cmp.Or(e.Topic, "<topic>"))
+		return fmt.Sprintf("%s: %s lacks the permission manage, which both the principal %s and the proxy %s need: %s; "+
+			"or call a node with a certificate of role admin", e.Method, lacks, principal, name, remedy)
 	}
 	what := e.Action.String()
 	if e.Topic != "" && e.Action != Impersonate {
 		what += fmt.Sprintf(" on topic %q", e.Topic)
 	}
 	if c.Proxied {
-		return fmt.Sprintf("%s: %s, calling through %s, may not %s", e.Method, c.Principal, c.Name, what)
+		return fmt.Sprintf("%s: %s, calling through %s, may not %s: %s", e.Method, principal, name, what, remedy)
 	}
-	return fmt.Sprintf("%s: %s may not %s", e.Method, c.Name, what)
+	return fmt.Sprintf("%s: %s may not %s: %s", e.Method, name, what, remedy)
+}
+
+// roleAdvice names the callers that a method is for.
+func roleAdvice(method string) string {
+	switch roles := rules[method].roles; {
+	case len(roles) == 0:
+		return ""
+	case slices.Equal(roles, managerRoles):
+		return "; use a certificate of role admin, or call through a proxy with the permission manage"
+	default:
+		return "; use a certificate of role " + strings.Join(roles, " or ")
+	}
 }
 
 // label returns the denied action as metrics show it.

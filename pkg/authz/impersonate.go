@@ -27,18 +27,19 @@ func (a *Authorizer) CheckPrincipal(proxyName, principal string) error {
 	c := Caller{Role: proxy, Name: proxyName, Principal: principal, Proxied: true}
 	switch {
 	case !v.canActAs(c):
-		return errors.New(mayNotActAs(c))
+		return errors.New(v.mayNotActAs(c))
 	case principal != anyPrincipal && !v.canAny(c, anyTopic, anyAction):
-		return fmt.Errorf("%s may neither produce nor consume: the policy needs a rule like p, %[1]s, <topic>, produce", principal)
+		return fmt.Errorf("%s may neither produce nor consume: to let it produce, %s", showName(principal), v.remedy(c, anyTopic, Produce))
 	}
 	return nil
 }
 
-func mayNotActAs(c Caller) string {
+func (v *version) mayNotActAs(c Caller) string {
+	advice := v.policy.advise(query{c.Name, c.Principal, ImpersonateAs})
 	if c.Principal == anyPrincipal {
-		return fmt.Sprintf("%s may not impersonate: the policy needs a rule like p, %[1]s, <principal>, %s", c.Name, ImpersonateAs)
+		return fmt.Sprintf("%s may not impersonate: %s", showName(c.Name), advice)
 	}
-	return fmt.Sprintf("%s may not impersonate %s: the policy needs a rule like p, %[1]s, %[2]s, %s", c.Name, c.Principal, ImpersonateAs)
+	return fmt.Sprintf("%s may not impersonate %s: %s", showName(c.Name), showName(c.Principal), advice)
 }
 
 // canActAs returns whether the proxy may make calls for the principal that it names.

@@ -112,7 +112,7 @@ func TestCheckPrincipalNamesTheMissingRule(t *testing.T) {
 		a := open(t, model, "p, web, s*, impersonate.as\np, shop, jobs, consume.ack\np, staff, *, admin\np, bank, *, produce")
 		require.NoError(t, a.CheckPrincipal("web", "shop"))
 		require.ErrorContains(t, a.CheckPrincipal("web", "bank"), "p, web, bank, impersonate.as")
-		require.ErrorContains(t, a.CheckPrincipal("web", "staff"), "p, staff, <topic>, produce")
+		require.ErrorContains(t, a.CheckPrincipal("web", "staff"), "p, staff, *, produce")
 	}
 	require.NoError(t, authz.ByRole().CheckPrincipal("web", "bank"))
 }

@@ -96,7 +96,16 @@ func readFile(path string) (string, error) {
 }
 
 // compile makes a policy from the content of the files.
-func (f Files) compile(src sources) (p *policy, err error) {
+func (f Files) compile(src sources) (*policy, error) {
+	p, err := f.compileRules(src)
+	if err != nil {
+		return nil, err
+	}
+	p.takesPlainRules = f.Model == "" || f.takesPlainRules(p, src.model)
+	return p, nil
+}
+
+func (f Files) compileRules(src sources) (p *policy, err error) {
 	errPath := f.Policy
 	defer func() {
 		if r := recover(); r != nil { // casbin slices its input unchecked, so a malformed file can make it panic

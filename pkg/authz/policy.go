@@ -26,8 +26,9 @@ type policy struct {
 	anyMatcher string      // decides about anyTopic
 	parts      actionSet   // the parts of Consume that the files name; Consume decides about the others
 
-	hasNarrowRules bool    // some rule is for ImpersonateAs
-	managers       *policy // has only the rules that spell out Manage; nil: there are none
+	takesPlainRules bool    // the rules that a refusal suggests work under the model
+	hasNarrowRules  bool    // some rule is for ImpersonateAs
+	managers        *policy // has only the rules that spell out Manage; nil: there are none
 
 	mu    sync.RWMutex
 	cache map[query]bool // guarded by mu; at most maxCached

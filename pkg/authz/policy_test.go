@@ -165,14 +165,14 @@ func TestADenialNamesTheCallerAndTheReason(t *testing.T) {
 		caller authz.Caller
 		method string
 	}{
-		"/log.v1.Log/Produce: bob may not produce":                                                                      {named("client", "bob"), produce},
-		"/node.v1.Node/Append: bob, calling through gateway, may not produce":                                           {through("gateway", "bob"), "/node.v1.Node/Append"},
-		"/node.v1.Node/Append: lost may not impersonate bob: the policy needs a rule like p, lost, bob, impersonate.as": {through("lost", "bob"), "/node.v1.Node/Append"},
-		"/node.v1.Node/Join: role proxy (gateway) may not call this method":                                             {named("proxy", "gateway"), "/node.v1.Node/Join"},
-		"/node.v1.Node/Append: gateway must name the principal of the call (logd-original-principal)":                   {named("proxy", "gateway"), "/node.v1.Node/Append"},
+		"/log.v1.Log/Produce: bob may not produce":                                                    {named("client", "bob"), produce},
+		"/node.v1.Node/Append: bob, calling through gateway, may not produce":                         {through("gateway", "bob"), "/node.v1.Node/Append"},
+		"/node.v1.Node/Append: lost may not impersonate bob: add p, lost, bob, impersonate.as":        {through("lost", "bob"), "/node.v1.Node/Append"},
+		"/node.v1.Node/Join: role proxy (gateway) may not call this method":                           {named("proxy", "gateway"), "/node.v1.Node/Join"},
+		"/node.v1.Node/Append: gateway must name the principal of the call (logd-original-principal)": {named("proxy", "gateway"), "/node.v1.Node/Append"},
 	} {
 		_, err := a.Check(call.caller, call.method)
-		require.EqualError(t, err, want)
+		require.ErrorContains(t, err, want)
 		var denied *authz.DeniedError
 		require.ErrorAs(t, err, &denied)
 		require.Equal(t, call.caller, denied.Caller)

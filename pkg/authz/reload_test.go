@@ -81,7 +81,7 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 		require.False(t, w.canCall("alice"), "a reload drops cached decisions")
 		require.True(t, wait.IsClosed(grant.Changed()))
 		_, err = w.Renew(grant)
-		require.EqualError(t, err, "/log.v1.Log/Produce: alice may not produce")
+		require.ErrorContains(t, err, "/log.v1.Log/Produce: alice may not produce")
 		require.InDelta(t, 1, w.metric(t, "logd_acl_reloads_total ok"), 0)
 		require.InDelta(t, 3, w.metric(t, "logd_acl_denied_total produce"), 0)
 		require.Equal(t, 1, strings.Count(w.log.String(), "new acl files are in force"))

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/aclrule"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -120,6 +121,8 @@ func (x *exchange) fail(err error) {
 	case p.status == http.StatusTooManyRequests, p.status == http.StatusServiceUnavailable:
 		info, _ := apierr.From(err)
 		x.w.Header().Set("Retry-After", strconv.Itoa(max(1, int((info.RetryAfter()+time.Second-1)/time.Second))))
+	case p.status == http.StatusForbidden:
+		p.Message = aclrule.Narrow(p.Message, x.topic)
 	case p.status == http.StatusUnauthorized:
 		x.w.Header().Set("WWW-Authenticate", `Bearer realm="logd"`)
 	}

@@ -87,10 +87,12 @@ func (c Caller) Permit(topic string, actions ...authz.Action) (Caller, error) {
 // the topic's name if the caller may not see that topic.
 func (c Caller) PermitSelected(topic, job string) (Caller, error) {
 	granted, err := c.Permit(topic)
-	if errors.As(err, new(apierr.PermissionDenied)) && !c.CanSee(topic) {
-		err = apierr.PermissionDenied{Why: fmt.Sprintf("%q needs permission on every topic of the %s; the node's log names a topic and the missing action", c.Principal, job)}
+	if !errors.As(err, new(apierr.PermissionDenied)) || c.CanSee(topic) {
+		return granted, err
 	}
-	return granted, err
+	// The caller has no permission on the topic. With this one it sees the topic, and any further refusal names it.
+	return granted, apierr.PermissionDenied{Why: fmt.Sprintf("%q needs permission on every topic of the %s: %s; the node's log names a topic and a narrower rule",
+		c.Principal, job, c.Grant.Remedy("*", authz.Read))}
 }
 
 // Recheck refuses a read whose caller has lost its permission while the read waited.
@@ -224,6 +226,18 @@ func principalOf(claimed []string) (string, error) {
 
 // Deny audits a denial and returns the error for the caller.
 func (c Caller) Deny(why error) error { return c.guard.deny(c, c.Grant.Method(), why) }
+
+// DenyAdmin is Deny for a change that needs the permission admin or manage on a topic, or on "*". It names the rule to add.
+func (c Caller) DenyAdmin(change, topic string) error {
+	return c.Deny(fmt.Errorf("%s needs the permission %s: %s", change, c.managingAction(), c.Grant.Remedy(topic, authz.Admin)))
+}
+
+func (c Caller) managingAction() authz.Action {
+	if c.Identity.Role == tlsconf.RoleProxy {
+		return authz.Manage
+	}
+	return authz.Admin
+}
 
 func (g *Guard) deny(by Caller, method string, why error) error {
 	g.write(auditRefusal, by, method, "why", why)

@@ -20,8 +20,8 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
 
-// errNotAdministrator refuses a change of consumers, which have one version for the whole link.
-var errNotAdministrator = apierr.PermissionDenied{Why: "copying cursors and queues requires the admin permission on *"}
+// denyConsumers refuses a change of consumers, which have one version for the whole link.
+func denyConsumers(by call.Caller) error { return by.DenyAdmin("copying cursors and queues", "*") }
 
 // Replica is what the service needs of a replica.Replica.
 type Replica interface {
@@ -78,7 +78,7 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 		}
 		if !by.CanAdminister("*") {
 			// A done moves a consumer of any topic, and the version of the whole link.
-			return nil, errNotAdministrator
+			return nil, denyConsumers(by)
 		}
 		batches[i].InputID = b.GetInputTopicId()
 		batches[i].Done, err = entry.DecodeDone(b.GetDone())
@@ -110,7 +110,7 @@ func (s *Service) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequ
 	}
 	by := call.CallerOf(ctx)
 	if (len(c.Consumers) > 0 || c.Op >= entry.Sync) && !by.CanAdminister("*") {
-		return nil, errNotAdministrator
+		return nil, denyConsumers(by)
 	}
 	for i := range c.Consumers {
 		if _, err := by.Permit(c.Consumers[i].Topic); err != nil {
