@@ -54,8 +54,8 @@ Otherwise the command names the offsets, and exits with 1.
 The records come from -topic, which may be a restored or mirrored copy. Or they come from -i, the
 output of 'logd consume -with-times', which needs no server. Nothing is proved about a record
 before its digest. -address is a proxy or any node. You need only the permission consume.read.`,
-		Examples: `audit verify -topic audit -head <hash> digests
-audit verify -i audit.jsonl -head <hash> -erased 3,20-29 digests`,
+		Examples: `audit verify -topic audit -head 7c361ddd854f7038a1bd9210ae7eae9fd08669571241026727042e1d616805b1 digests
+audit verify -i audit.jsonl -head 7c361ddd854f7038a1bd9210ae7eae9fd08669571241026727042e1d616805b1 -erased 3,20-29 digests`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := auditFlags(fs, env)
 			input := fs.String("i", "", "read the records from this `file` of JSON lines in place of -topic; - is stdin")

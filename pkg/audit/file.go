@@ -132,7 +132,7 @@ func (f *fileReader) eachEntry(fn func(entry) error) error {
 		}
 		e, ok := parseEntry(line)
 		if !ok {
-			return f.broken(fmt.Sprintf("%.60q is not a record's digest", line))
+			return f.broken(fmt.Sprintf("the file was edited or cut: %.60q is not a line as logd writes it", line))
 		}
 		if e.offset < f.next || e.offset >= f.Next {
 			return f.broken(fmt.Sprintf("offset %d is outside [%d, %d)", e.offset, f.next, f.Next))
