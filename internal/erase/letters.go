@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/logd-io/logd/internal/rpc/aclrule"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -21,6 +22,7 @@ type letters struct {
 	known    *logv1.DeadLetters // nil: the leader is too old to tell, or has refused
 	refusal  error
 	hidden   []string // the topics with letters on which the caller has no permission
+	advice   string   // about the last of the hidden topics
 	origin   letterOrigin
 	doubtful Offsets // the letters of unknown origin that name a selected offset
 }
@@ -74,6 +76,7 @@ func (p *Plan) refreshLetters(ctx context.Context) error {
 			// A topic without permission looks like a missing one, and its copies would stay without a word.
 			if slices.Contains(withLetters, name) {
 				p.letters.hidden = append(p.letters.hidden, name)
+				p.letters.advice = p.askForRule(ctx, name)
 			}
 			hasDeeper := slices.ContainsFunc(withLetters, func(other string) bool { return len(other) > len(name) })
 			if err := p.checkNoQueues(ctx, p.topics[level-1]); err != nil || !hasDeeper {
@@ -93,9 +96,19 @@ func (p *Plan) checkNoQueues(ctx context.Context, t *topic) error {
 	}
 	queues, err := p.cluster.queues(ctx, t.name)
 	if len(queues) > 0 {
-		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, t.name+record.DeadSuffix)}
+		dead := t.name + record.DeadSuffix
+		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, dead) + p.askForRule(ctx, dead)}
 	}
 	return err
+}
+
+// askForRule returns the leader's refusal to erase in a topic, as the end of a message. Only the leader knows the caller's principal.
+func (p *Plan) askForRule(ctx context.Context, topic string) string {
+	_, err := call(ctx, p.cluster, p.cluster.topics().GetErasure, &logv1.GetErasureRequest{Topic: topic})
+	if info, _ := apierr.From(err); errors.As(info.Err(), new(apierr.PermissionDenied)) {
+		return "; " + aclrule.Narrow(info.Message, topic)
+	}
+	return ""
 }
 
 // deadTopic returns <topic>.dead, or nil.
@@ -140,7 +153,7 @@ func (p *Plan) checkHidden() error {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("the dead letters in topic %s were not searched, and may be copies of the records; "+
-		"repeat the erasure with the permissions manage and consume there too", strings.Join(p.letters.hidden, " and "))}
+		"repeat the erasure with the permissions manage and consume there too", strings.Join(p.letters.hidden, " and ")) + p.letters.advice}
 }
 
 func (p *Plan) checkDoubtful() error {

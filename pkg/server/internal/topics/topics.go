@@ -107,8 +107,7 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 		creator = 0 // only here: a manager's produce to a misspelt name still obeys topics.create
 	case config.NonZero() != 0:
 		// Settings decide which records are deleted, so the permission to produce is not enough.
-		return nil, by.Deny(fmt.Errorf("setting %s of topic %q needs the permission manage for "+
-			"both the principal and its proxy, or the permission admin on a node", config.NonZero(), name))
+		return nil, by.DenyAdmin(fmt.Sprintf("setting %s of topic %q", config.NonZero(), name), name)
 	}
 	if isManager { // auditing every client would crowd out operators' lines
 		by.Audit(config.LogPairs(record.SetsRetainAge|config.NonZero(), "topic", name)...)
