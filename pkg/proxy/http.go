@@ -26,6 +26,9 @@ func (p *Proxy) newHTTPAPI(tls *tlsconf.Source, m *metrics, reg prometheus.Regis
 			st := p.Status()
 			return httpdoor.Availability(st.Write), httpdoor.Availability(st.Read)
 		},
+		Nodes: func() []httpdoor.NodeHealth {
+			return healthOfNodes(p.control.Status().Peers, p.Status().Nodes, uint64(p.cfg.Consume.MaxLag))
+		},
 		Cluster:        func() string { return p.holder.Load().ClusterID },
 		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
 		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,

@@ -66,6 +66,9 @@ type NodeStatus struct {
 	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
+	// BeyondWatchLimit says that the proxy watches enough other nodes, so it knows only this one's connection.
+	BeyondWatchLimit bool `json:"beyond_watch_limit,omitempty"`
+
 	// These cover the clients' calls that the node served in the last ten seconds. The durations cover only unary
 	// calls.
 	Calls  float64  `json:"calls_per_second"`
@@ -104,6 +107,8 @@ func (n NodeStatus) State() string {
 		return "draining"
 	case n.Ejected:
 		return "ejected"
+	case n.BeyondWatchLimit:
+		return stateOK
 	case !n.Watched:
 		return "not heard from"
 	case !n.Ready:
@@ -141,7 +146,7 @@ func (p *Proxy) Status() Status {
 		node := NodeStatus{
 			ID: n.ID, Address: n.Addr, Zone: n.Zone, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
 			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, DiskLow: n.DiskLow, Ejected: n.Ejected, CutOff: n.CutOff,
-			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure,
+			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure, BeyondWatchLimit: n.BeyondWatchLimit,
 			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
 			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
 		}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/connectivity"
 
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 	"github.com/logd-io/logd/pkg/record"
@@ -26,6 +27,9 @@ type Status struct {
 	// when Run began.
 	LastLeaderAt time.Time
 	Nodes        []NodeStatus
+	// Peers is Raft's configuration, or empty until a view has had it. Nodes lacks a peer whose address is unknown,
+	// and has a removed node for as long as discovery names it.
+	Peers []*nodev1.Peer
 
 	seeds []*upstream.Node // the discovered addresses without a live node, sorted
 }
@@ -50,24 +54,25 @@ func (s *Status) Unreachable() (addr string, _ error) {
 
 // NodeStatus is one node in a Status.
 type NodeStatus struct {
-	ID, Addr     string
-	Zone         string // empty: it has reported none
-	Connection   string // grpc's name of the state
-	Watched      bool   // views are coming in
-	HasView      bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
-	OnlyDefault  bool   // Position is also the next offset of "default", although topics are enabled
-	Ready        bool
-	Draining     bool
-	DiskLow      bool
-	Ejected      bool // suspended after requests failed on it
-	CutOff       bool // there is a leader, but this node has known none for a while
-	HasNoCluster bool // it responds, and is in no cluster yet
-	Readable     bool // among the followers of the table
-	Leader       bool // the leader of the table
-	Position     record.Position
-	Lag          uint64 // records behind the newest known
-	Problem      string // why it gets no request at all; empty: no problem
-	Failure      string // why it is ejected; empty: it is not
+	ID, Addr         string
+	Zone             string // empty: it has reported none
+	Connection       string // grpc's name of the state
+	Watched          bool   // views are coming in
+	BeyondWatchLimit bool   // it has identified itself, and is asked for no further views
+	HasView          bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
+	OnlyDefault      bool   // Position is also the next offset of "default", although topics are enabled
+	Ready            bool
+	Draining         bool
+	DiskLow          bool
+	Ejected          bool // suspended after requests failed on it
+	CutOff           bool // there is a leader, but this node has known none for a while
+	HasNoCluster     bool // it responds, and is in no cluster yet
+	Readable         bool // among the followers of the table
+	Leader           bool // the leader of the table
+	Position         record.Position
+	Lag              uint64 // records behind the newest known
+	Problem          string // why it gets no request at all; empty: no problem
+	Failure          string // why it is ejected; empty: it is not
 
 	node *upstream.Node
 }
@@ -112,6 +117,7 @@ func (l *loop) confirmedLeader(ms []*member, spec *route.Spec) string {
 // describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.confirmedLeader(ms, spec), LastLeaderAt: l.lastLeaderAt}
+	st.Peers = l.peers.list
 	st.ReplacedBy = l.replacement(ms)
 	for _, addr := range slices.Sorted(maps.Keys(l.seeds)) {
 		if s := l.seeds[addr]; s.link != nil {
@@ -125,6 +131,7 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 			Ejected: m.isEjected(now), CutOff: spec.Leader != nil && m.isCutOff(now, l.c.cfg.StallAfter), Problem: m.mismatch, Lag: m.lag(top), node: m.node,
 			Leader: spec.Leader == route.Upstream(m.node), Readable: slices.Contains(spec.Followers, route.Upstream(m.node)),
 		}
+		n.BeyondWatchLimit = m.identified && !m.shouldWatch
 		if n.Ejected {
 			n.Failure = m.failure
 		}

@@ -41,7 +41,7 @@ func testConsoleIsPublicAndTheDataIsNot(w fixture) {
 	for _, path := range []string{"/ui/missing.js", "/ui//", "/ui/../v1/topics", "/v1/health"} {
 		s.get(path, "Logd-Client: 1").expect(401)
 	}
-	s.get("/v1/health", "Logd-Client: 1", "Authorization: Bearer good").expect(200, `"write":{"ok":true`, `"read":{"ok":true`, `"principal":"client"`)
+	s.get("/v1/health", "Logd-Client: 1", "Authorization: Bearer good").expect(200, `"write":{"ok":true`, `"read":{"ok":true`, `"principal":"client"`, `"nodes":[{"name":`)
 
 	s = w.start(func(c *config.Proxy) { c.Listener.DisableConsole = true })
 	s.get("/ui/").expect(404)

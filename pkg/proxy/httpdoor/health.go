@@ -11,12 +11,26 @@ type Availability struct {
 	Why string `json:"why"`
 }
 
+// NodeHealth is a node of the cluster, as the proxy sees it. It has no address, since every client may read it.
+type NodeHealth struct {
+	Name   string `json:"name"`
+	OK     bool   `json:"ok"`
+	State  string `json:"state"` // "ok", or its worst fault in a few words
+	Leader bool   `json:"leader"`
+	Voter  bool   `json:"voter"`
+}
+
 // health asks no node, so it responds at once while other requests wait for a leader.
 func (infoHandler) health(_ context.Context, x *exchange) error {
 	write, read := x.api.cfg.Health()
+	var nodes []NodeHealth
+	if x.api.cfg.Nodes != nil {
+		nodes = x.api.cfg.Nodes()
+	}
 	return x.respond(http.StatusOK, struct {
 		Write     Availability `json:"write"`
 		Read      Availability `json:"read"`
 		Principal string       `json:"principal,omitempty"`
-	}{write, read, x.caller.Name})
+		Nodes     []NodeHealth `json:"nodes,omitempty"`
+	}{write, read, x.caller.Name, nodes})
 }

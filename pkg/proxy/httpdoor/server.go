@@ -43,6 +43,7 @@ type Config struct {
 	// the time before and between its gRPC calls.
 	Enter, Leave func()
 	Health       func() (write, read Availability)
+	Nodes        func() []NodeHealth // optional
 	HasConsole   bool
 
 	IsAuthenticated bool                   // callers need a certificate or a token
