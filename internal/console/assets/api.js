@@ -44,16 +44,35 @@ export function withQuery(path, params = {}) {
   return pairs.length ? `${path}?${pairs.join('&')}` : path;
 }
 
-async function request(method, path, params, {signal, body, headers = {}, token = session.token} = {}) {
+export class TooLarge extends Error {}
+
+// readWithin returns the text of a response, and takes its bytes from budget. It stops reading when they are used up.
+async function readWithin(response, budget) {
+  const reader = response.body.getReader();
+  const chunks = [];
+  for (;;) {
+    const {done, value} = await reader.read();
+    if (done) return new Blob(chunks).text();
+    budget.bytes -= value.length;
+    if (budget.bytes < 0) {
+      await reader.cancel();
+      throw new TooLarge();
+    }
+    chunks.push(value);
+  }
+}
+
+async function request(method, path, params, {signal, body, budget, headers = {}, token = session.token} = {}) {
   const required = document.documentElement.dataset.header;
   headers = new Headers({...headers, ...required && {[required]: 'console'}, ...token && {Authorization: 'Bearer ' + token}});
   let response, text;
   try {
     // Under the page's policy "no-referrer", a browser may send "Origin: null", which the proxy refuses.
     response = await fetch(withQuery('../v1/' + path, params), {method, headers, body, signal, referrerPolicy: 'same-origin'});
-    text = await response.text();
-  } catch {
+    text = await (budget ? readWithin(response, budget) : response.text());
+  } catch (error) {
     signal?.throwIfAborted();
+    if (error instanceof TooLarge) throw error;
     throw new Problem(0, {message: 'The proxy does not respond.'});
   }
   if (response.ok) return {text, headers: response.headers};
@@ -66,12 +85,14 @@ export const call = async (...args) => JSON.parse((await request(...args)).text 
 
 export const get = (path, params, signal) => call('GET', path, params, {signal});
 
-// list returns a page of records. If the range has more, rest has the parameters for them.
-export async function list(path, params, signal) {
-  const {text, headers} = await request('GET', path, params, {signal});
+// list returns a page of records, and their lines. If the range has more, rest has the parameters for them.
+export async function list(path, params, signal, budget) {
+  const {text, headers} = await request('GET', path, params, {signal, budget});
+  const lines = text.split('\n').filter(Boolean);
   const link = headers.get('Link')?.match(/<\?(.*?)>/);
   return {
-    records: text.split('\n').filter(Boolean).map((line) => JSON.parse(line)),
+    lines,
+    records: lines.map((line) => JSON.parse(line)),
     rest: link && Object.fromEntries(new URLSearchParams(link[1])),
   };
 }

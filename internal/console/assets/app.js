@@ -6,11 +6,12 @@ import {h, patch} from './dom.js';
 import {field, form, submit} from './forms.js';
 import {jobView} from './jobs.js';
 import {poll, refresh, refreshMs, state} from './live.js';
+import {describeHealth, nodesView} from './nodes.js';
 import {button, heading, link} from './parts.js';
 import {produceView} from './produce.js';
 import {queueView} from './queue.js';
-import {historyView, recordView} from './record.js';
-import {recordsView} from './records.js';
+import {recordView} from './record.js';
+import {historyView, recordsView} from './records.js';
 import {createView, settingsView} from './settings.js';
 import {topicsView} from './topics.js';
 
@@ -31,6 +32,7 @@ const routes = [
   ['(topics/:topic/)?queues', queuesView, 'Queues'],
   ['topics/:topic/queues/:name', queueView, 'Queues'],
   ['topics/:topic/queues/:name/jobs/:offset', jobView, 'Queues'],
+  ['nodes', nodesView, 'Nodes'],
   ['.*', () => [heading('Not found'), state('The console has no page at this address', link('See all topics', 'topics'))]],
 ].map(([path, build, section]) => ({pattern: new RegExp(`^${path.replace(/:\w+/g, (name) => patterns[name])}$`), build, section}));
 
@@ -74,12 +76,6 @@ function loginView() {
     session.token && h('p.state.warn', {role: 'alert'}, 'The proxy no longer accepts your token.'),
     field('Token', 'token', {type: 'password', required: true, hint: 'A bearer token of this proxy. The browser forgets it when you close its tabs.'}),
     h('div.row', submit('Sign in'), session.token && button('Sign out', () => setToken(''))));
-}
-
-function describeHealth({write, read}) {
-  if (write.ok && read.ok) return ['good', 'Can write and read'];
-  if (read.ok) return ['warn', `Can read, but not write: ${write.why}`];
-  return write.ok ? ['warn', `Can write, but not read: ${read.why}`] : ['bad', `Cannot write or read: ${write.why}`];
 }
 
 async function showHealth() {

@@ -11,11 +11,20 @@ import {chart, observe, sparkline} from './series.js';
 import {topicHeading} from './topics.js';
 
 const pathOf = (kind, {topic, name}) => `topics/${topic}/${kind}/${name}`;
-const ageOf = ({lag, lag_ms: ms}) => lag && ms ? duration(ms) : '–';
+
+// The API's lag counts every unfinished job. But a queue is not behind with a job that its producer has scheduled for later.
+const scheduledOf = ({jobs}) => jobs?.scheduled ?? 0;
+const lagOf = (consumer) => Math.max(consumer.lag - scheduledOf(consumer), 0);
+const ageOf = (consumer) => lagOf(consumer) && consumer.lag_ms ? duration(consumer.lag_ms) : '–';
 
 export const lagTiles = (path, consumer) => [
-  ['Lag', number(consumer.lag)], ['Trend', chart(observe(path, consumer.lag))], ['Age of the oldest', ageOf(consumer)],
+  ['Lag', [number(lagOf(consumer)), scheduledOf(consumer) > 0 && h('span.why', `Not counting ${number(scheduledOf(consumer))} scheduled`)]],
+  ['Trend', chart(observe(path, lagOf(consumer)))],
+  ['Age of the oldest', ageOf(consumer)],
 ];
+
+const badgesOf = (c) => [c.paused && badge('paused', 'warn'), c.owned && badge('exclusive'), c.cron && badge('periodic'), c.rate_limit && badge('rate limit')]
+  .filter(Boolean).map((each) => [' ', each]);
 
 const jobsIn = (state) => (queue) => {
   const n = queue.jobs?.[state]; // an older leader does not count them
@@ -40,10 +49,10 @@ const consumerList = (kind, view) => live(view.signal, async () => {
   const keyOf = (row) => topic ? row.name : `${row.topic}/${row.name}`;
   if (rows.length === 0) return [q || after ? state(`No ${kind} match`) : state(`No ${kind}`, purpose), pager(view, false)];
   return [table(`${title}s`, rows, keyOf, [
-    [title, (c) => [link(c.name, pathOf(kind, c)), ' ', c.paused && badge('paused', 'warn'), c.owned && badge('exclusive')], 'title'],
+    [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
     !topic && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
-    ['Lag', (c) => number(c.lag), 'number steady'],
-    ['Trend', (c) => sparkline(observe(pathOf(kind, c), c.lag))],
+    ['Lag', (c) => number(lagOf(c)), 'number steady'],
+    ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
     ['Oldest', ageOf, 'number steady'],
     ...columns,
   ]), pager(view, more && keyOf(rows.at(-1)))];

@@ -26,7 +26,17 @@ const exact = (units) => (n) => {
 export const exactSize = exact(sizes);
 export const exactDuration = exact(durations);
 
-export const date = (time) => time ? time.slice(0, 19).replace('T', ' ') : '';
+export const date = (time) => time ? time.slice(0, 19).replace('T', ' ') + ' UTC' : '';
+
+// dateIn writes a time in a zone, by default the browser's. It returns '' if that equals UTC, or the browser lacks the zone.
+export function dateIn(time, timeZone = new Intl.DateTimeFormat().resolvedOptions().timeZone) {
+  try {
+    const text = new Date(time).toLocaleString('sv', {timeZone}); // Swedish has the order of ISO 8601
+    return date(time).startsWith(text) ? '' : `${text} ${timeZone}`;
+  } catch {
+    return '';
+  }
+}
 
 export function relative(time) {
   const ms = Date.now() - Date.parse(time);
@@ -41,6 +51,34 @@ export const bytesOf = (data) => isText(data) ? new TextEncoder().encode(data) :
 
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
 
+// Small integers are valid UTF-8, but text has no zero bytes.
+export const isBinary = (data) => !isText(data) || data.includes('\0');
+
+export const wholeText = (data) => isBinary(data) ? 'hex ' + hex(bytesOf(data)) : data;
+
+const hexKey = /^\s*hex ((?: *[0-9a-f]{2})+)\s*$/i;
+const hardToSee = /[\p{C}\p{Default_Ignorable_Code_Point}]|[^\S ]|^ | $/u;
+const joiners = /(?<=\P{ASCII})(\u200c|\u200d|\ufe0f)/gu; // these are ordinary in Persian, in Indic scripts and in emoji
+
+// keyText writes a key so that parseKey gets its bytes back. It uses hex where the text would look like another key.
+export function keyText(key) {
+  const isPlain = isText(key) && !hardToSee.test(key.replace(joiners, '')) && !hexKey.test(key);
+  return isPlain ? key : 'hex ' + hex(bytesOf(key));
+}
+
+// parseKey returns the bytes of a key that is text, or like "hex 00 2a". It returns undefined for no key.
+export function parseKey(text) {
+  if (!text) return undefined;
+  const digits = text.match(hexKey)?.[1];
+  return digits ? Uint8Array.from(digits.match(/\w\w/g), (pair) => parseInt(pair, 16)) : bytesOf(text);
+}
+
+// shortKey drops the middle of a long key, since keys tend to differ at an end. 16 bytes in hex stay whole.
+export function shortKey(key) {
+  const characters = [...keyText(key)];
+  return (characters.length > 52 ? [...characters.slice(0, 25), '…', ...characters.slice(-24)] : characters).join('');
+}
+
 // visible escapes the characters that are invisible or reorder their neighbours, so that text cannot pose as other text.
 export const visible = (text) => text.replace(
   /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200b\u202a-\u202e\u2066-\u2069\ufeff]|\r(?!\n)/g,
@@ -48,7 +86,7 @@ export const visible = (text) => text.replace(
 
 // excerpt returns about the first limit characters of data, with binary data in hex.
 export function excerpt(data, limit = Infinity) {
-  const text = isText(data) ? data : 'hex ' + hex(bytesOf(data).subarray(0, limit));
+  const text = isBinary(data) ? 'hex ' + hex(bytesOf(data).subarray(0, limit)) : data;
   return visible(text.length > limit ? text.slice(0, limit).replace(/[\ud800-\udbff]$/, '') + '…' : text);
 }
 

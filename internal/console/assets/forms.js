@@ -71,10 +71,11 @@ export function announce(text) {
   refresh();
 }
 
-function dialog(title, build) {
+function dialog(title, build, stop) {
   document.querySelector('dialog')?.close();
   const onclose = () => {
-    if (element.querySelector('[aria-busy]')) announce('The request was already sent, and may still take effect.');
+    if (stop) stop();
+    else if (element.querySelector('[aria-busy]')) announce('The request was already sent, and may still take effect.');
     element.remove();
   };
   const element = h('dialog', {'aria-label': title, onclose}, h('h2', title), build(() => element.close()));
@@ -83,12 +84,13 @@ function dialog(title, build) {
 }
 
 // ask opens a dialog. send is as in form, and may return what to announce. The focus starts on a field or on the way out.
-export function ask({title, text = [], fields, action, kind = 'danger', send}) {
+// If send can be stopped, stop does that when the dialog closes.
+export function ask({title, text = [], fields, action, kind = 'danger', send, stop}) {
   dialog(title, (close) => form('form.stack', async (...values) => {
     const result = await send(...values);
     close();
     if (result) announce(result);
-  }, text.filter(Boolean).map((line) => h('p', line)), fields, h('div.row.end', button('Back', close), submit(action, kind))));
+  }, text.filter(Boolean).map((line) => h('p', line)), fields, h('div.row.end', button('Back', close), submit(action, kind))), stop);
 }
 
 // act returns the handler of a button. work may return what to announce.
@@ -105,3 +107,5 @@ export const act = (work) => async () => {
 export const pointField = (label) => field(label, 'point', {
   required: true, hint: 'An offset, earliest, latest, or when a record was appended: 2024-03-01 09:00 UTC, or an age like 2h.',
 });
+
+export const keyField = (value) => field('Key', 'key', {value, placeholder: 'whole, or hex 00 2a', 'data-exact': true});

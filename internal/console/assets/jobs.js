@@ -2,10 +2,11 @@
 
 import {call, get, list} from './api.js';
 import {h} from './dom.js';
-import {count, excerpt, headersOf, relative} from './format.js';
-import {act, ask} from './forms.js';
+import {askToDownloadJobs} from './download.js';
+import {count, date, excerpt, headersOf, parseKey, relative, visible} from './format.js';
+import {act, ask, field, form, keyField, submit} from './forms.js';
 import {live, state} from './live.js';
-import {badge, button, facts, heading, link, pageSize, pager, table} from './parts.js';
+import {badge, button, danger, facts, go, heading, href, link, linkButton, pageSize, pager, table} from './parts.js';
 import {fullTime, keyLink, preview, recordDetails, valueCell} from './record.js';
 
 // time names what a job's time means in that state.
@@ -19,21 +20,53 @@ export const states = {
   finished: {title: 'Finished', meaning: 'It is done or cancelled, or the queue has forgotten it.', tone: 'good'},
 };
 
-const stateBadge = (job) => badge(job.state, states[job.state].tone);
+const stateBadge = (job) => [badge(job.state, states[job.state].tone), job.priority > 0 && [' ', badge(`priority ${job.priority}`)]];
+
+const isMovable = ({state, failures}) => ['scheduled', 'dead'].includes(state) || state === 'ready' && failures === 0;
+
+function askToMove(title, text, send) {
+  ask({
+    title, text: [text, 'A dead job runs again, and a job loses its priority.'], action: 'Move', kind: 'primary', send,
+    fields: field('Due', 'due', {required: true, hint: 'A duration from now like 2h, or a time like 2030-03-01 09:00, which is UTC unless it ends like +01:00.'}),
+  });
+}
+
+// keyActions returns the buttons for all jobs of a key, including those that the page does not show.
+function keyActions(path, key) {
+  const change = async (route, params) => count((await call('POST', `${path}/${route}`, {...params, key: parseKey(key)})).count, 'job');
+  return [
+    button('Move all of this key…', () => askToMove('Move the jobs of this key',
+      `All scheduled, dead and untried jobs with the key “${visible(key)}” get a new due time.`, async ({due}) => `Moved ${await change('move', {due})}.`)),
+    danger('Cancel all of this key…', () => ask({
+      title: 'Cancel the jobs of this key?', action: 'Cancel jobs',
+      text: [
+        `This cancels all jobs with the key “${visible(key)}”, in every state. The key and its records stay.`,
+        'A worker that has already begun a job may still complete it.',
+      ],
+      send: async () => `Cancelled ${await change('cancel')}.`,
+    })),
+  ];
+}
+
+export const jobSearch = ({path, query}) => h('div.tools.narrow', form('form.row', ({key}) => go(path, {state: query.state, key}),
+  keyField(query.key), submit('Find jobs', null), query.key && linkButton('Clear', href(path, {state: query.state}))));
 
 // actions returns the buttons for some jobs of the queue at path. Each affects only the jobs in its states.
 function actions(path, jobs, onchange) {
   const offsetsIn = (...wanted) => jobs.filter((job) => wanted.includes(job.state)).map((job) => job.offset);
-  const change = async (route, offsets, report) => {
-    const {count: changed} = await call('POST', `${path}/${route}`, {offsets});
+  const change = async (route, offsets, report, due) => {
+    const {count: changed} = await call('POST', `${path}/${route}`, {offsets, due});
     onchange?.(offsets);
     return `${report} ${count(changed, 'job')}.${changed < offsets.length ? ` ${offsets.length - changed} had changed meanwhile.` : ''}`;
   };
   const run = (text, offsets, report) => button(text, act(() => change('redrive', offsets, report)), {disabled: offsets.length === 0});
   const open = jobs.filter((job) => job.state !== 'finished').map((job) => job.offset);
+  const movable = jobs.filter(isMovable).map((job) => job.offset);
   return [
     run('Redrive', offsetsIn('dead'), 'Redrove'),
     run('Run now', offsetsIn('scheduled', 'delayed'), 'Released'),
+    button('Move…', () => askToMove(`Move ${count(movable.length, 'job')}`, `This sets a new due time for ${movable.length > 1 ? 'jobs' : 'job'} ${movable.join(', ')}.`,
+      ({due}) => change('move', movable, 'Moved', due)), {disabled: movable.length === 0}),
     button('Cancel…', () => ask({
       title: `Cancel ${count(open.length, 'job')}?`, action: `Cancel ${count(open.length, 'job')}`,
       text: [
@@ -48,21 +81,24 @@ function actions(path, jobs, onchange) {
 // jobList has check boxes instead of buttons in its rows, because rows move while the user aims.
 export function jobList(view) {
   const {topic, path, query, signal} = view, selected = new Set();
+  const filter = {state: query.state, key: parseKey(query.key)};
   const checkBox = (label, jobs) => h('input', {type: 'checkbox', 'aria-label': label, checked: jobs.every(({offset}) => selected.has(offset)), onclick({target}) {
     for (const {offset} of jobs) selected[target.checked ? 'add' : 'delete'](offset);
     region.redraw();
   }});
   const draw = ({jobs, more}) => {
-    if (jobs.length === 0) return [state(`No ${query.after ? 'more ' : ''}${query.state ?? 'unfinished or dead'} jobs`), pager(view, false)];
+    if (jobs.length === 0) return [state(`No ${query.after ? 'more ' : ''}${query.state ?? 'unfinished or dead'} jobs${query.key ? ' have this key' : ''}`), pager(view, false)];
     const chosen = jobs.filter(({offset}) => selected.has(offset));
     return [
-      h('div.row', h('label.row', checkBox('Select all', jobs), `${chosen.length} selected`), actions(path, chosen, (offsets) => offsets.forEach((offset) => selected.delete(offset)))),
+      h('div.heading',
+        h('div.row', h('label.row', checkBox('Select all', jobs), `${chosen.length} selected`), actions(path, chosen, (offsets) => offsets.forEach((offset) => selected.delete(offset)))),
+        h('div.row', query.key && keyActions(path, query.key), button('Download…', () => askToDownloadJobs(view, filter)))),
       table('Jobs', jobs, (job) => job.offset, [
         ['Job', (job) => [checkBox(`Select job ${job.offset}`, [job]), link(job.offset, `${path}/jobs/${job.offset}`)]],
         ['State', stateBadge],
         ['Failures', (job) => job.failures, 'number'],
-        ['When', (job) => job.time && `${states[job.state].time} ${relative(job.time)}`],
-        jobs.some((job) => job.record?.key) && ['Key', (job) => keyLink(topic, job.record?.key, 48), 'key'],
+        ['When', (job) => job.time && [`${states[job.state].time} ${relative(job.time)}`, h('div.note', date(job.time))]],
+        jobs.some((job) => job.record?.key) && ['Key', (job) => keyLink(topic, job.record?.key), 'key'],
         ['Value and last error', (job) => [
           job.record ? valueCell(job.record, {hasHeaders: false}) : badge('deleted by retention'),
           job.last_error && h('div.line.error', excerpt(job.last_error)),
@@ -71,7 +107,7 @@ export function jobList(view) {
       pager(view, more && jobs.at(-1).offset),
     ];
   };
-  const region = live(signal, () => get(`${path}/jobs`, {state: query.state, after: query.after, n: pageSize, preview}, signal), {draw});
+  const region = live(signal, () => get(`${path}/jobs`, {...filter, after: query.after, n: pageSize, preview}, signal), {draw});
   return region;
 }
 

@@ -5,9 +5,10 @@ import {askToDelete, askToRewind, lagTiles} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
 import {act, ask, field} from './forms.js';
-import {jobList, states} from './jobs.js';
+import {jobList, jobSearch, states} from './jobs.js';
 import {live} from './live.js';
-import {button, danger, heading, href, link, tabs, tiles} from './parts.js';
+import {button, danger, facts, heading, href, link, tabs, tiles} from './parts.js';
+import {fullTime} from './record.js';
 
 export function queueView(view) {
   const {topic, name, path, query, signal} = view;
@@ -19,6 +20,7 @@ export function queueView(view) {
     });
     return [
       tiles([...lagTiles(path, queue), ['Idle workers', number(queue.waiting)]]),
+      paceOf(queue),
       h('div.row',
         button(paused ? 'Resume' : 'Pause', setPaused, {class: paused && 'primary'}),
         button('Settings…', () => askForSettings(view, queue)),
@@ -31,15 +33,22 @@ export function queueView(view) {
       paused && h('p.state.warn', 'The queue is paused. It delivers no jobs, and still accepts acks.'),
       queue.skipped > 0 && h('p.note', `Retention has deleted ${count(queue.skipped, 'job')} before they were finished.`),
       tabs('Jobs by state', query.state ?? 'all', [
-        ['all', 'All', href(path)],
+        ['all', 'All', href(path, {key: query.key})],
         ...Object.entries(states).filter(([state]) => state in (jobs ?? {})).map(([state, {title}]) => [
-          state, [title, ' ', h('span.count', {class: state === 'dead' && jobs.dead > 0 && 'error'}, number(jobs[state]))], href(path, {state}),
+          state, [title, ' ', !query.key && h('span.count', {class: state === 'dead' && jobs.dead > 0 && 'error'}, number(jobs[state]))],
+          href(path, {state, key: query.key}),
         ]),
       ]),
     ];
   };
-  return [heading(name, [link('Queues', 'queues'), link(topic, `topics/${topic}`)]), h('div.stack.regions', live(signal, load), jobList(view))];
+  return [heading(name, [link('Queues', 'queues'), link(topic, `topics/${topic}`)]), h('div.stack.regions', live(signal, load), jobSearch(view), jobList(view))];
 }
+
+const paceOf = ({rate_limit: limit, rate_period_ms: period, cron, cron_zone: zone, next_tick: next, paused}) => Boolean(limit || cron) && facts([
+  limit && ['Rate limit', `${count(limit, 'job')} in ${exactDuration(period || 1000)}`],
+  cron && ['Schedule', [h('span.data', cron), ' ', h('span.note', zone || 'UTC')]],
+  cron && ['Next job', next && !paused ? fullTime(next, zone || undefined) : `None${paused ? ' while the queue is paused' : ''}`],
+]);
 
 async function locateQueue(topic, point) {
   const [to, {lowest_offset: readable}] = await Promise.all([locateJobs(topic, point), get(`topics/${topic}`)]);
@@ -80,9 +89,17 @@ function askForSettings({name, path}, queue) {
       field('Backoff', 'backoff', {value: exactDuration(queue.backoff_ms), hint: 'Doubles with each failure.'}),
       field('Longest backoff', 'max_backoff', {value: exactDuration(queue.max_backoff_ms), hint: 'By default 1h.'}),
       field('Jobs in flight', 'max_in_flight', {value: queue.max_in_flight, required: true, hint: 'The most leases at a time.'}),
-      field('In order by key', 'by_key', {type: 'checkbox', checked: queue.by_key, hint: 'A job waits for earlier ones with its key.'})),
-    async send(_, changes) {
-      await call('PATCH', path, changes);
+      field('In order by key', 'by_key', {type: 'checkbox', checked: queue.by_key, hint: 'A job waits for earlier ones with its key.'}),
+      field('Rate limit', 'rate_limit', {value: queue.rate_limit || '', hint: 'Jobs in each period. Empty: no limit.'}),
+      field('Rate period', 'rate_period', {value: exactDuration(queue.rate_period_ms), hint: 'By default 1s.'}),
+      field('Schedule', 'cron', {value: queue.cron, hint: 'Adds a job at these times, like 30 2 * * * or @every 10s.'}),
+      field('Time zone', 'cron_zone', {value: queue.cron_zone, hint: 'Of the schedule, like Europe/Berlin. By default UTC.'})),
+    async send(values, changes) {
+      // An empty text resets these two. withQuery would drop it, so the settings go in the body.
+      for (const text of ['cron', 'cron_zone']) {
+        if (text in changes) changes[text] = values[text];
+      }
+      await call('PATCH', path, {}, {body: JSON.stringify(changes), headers: {'Content-Type': 'application/json'}});
       return `Saved the settings of ${name}.`;
     },
   });

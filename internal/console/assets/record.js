@@ -1,19 +1,21 @@
-// One record, a table of records, and a key's history.
+// One record, and a table of records.
 
-import {list} from './api.js';
+import {describeTopic, list} from './api.js';
 import {h, patch} from './dom.js';
-import {bytesOf, date, excerpt, headersOf, hexDump, indentJSON, isJSON, isText, relative, size, visible} from './format.js';
+import {saveFile} from './download.js';
+import {bytesOf, date, dateIn, excerpt, headersOf, hexDump, indentJSON, isBinary, isJSON, isText, keyText, relative, shortKey, size, visible} from './format.js';
 import {live, state} from './live.js';
-import {badge, button, facts, heading, href, link, linkButton, pageSize, pager, table, topicCrumbs} from './parts.js';
+import {badge, button, facts, heading, href, link, linkButton, table, topicCrumbs} from './parts.js';
 
 export const preview = 500; // bytes of a value in a table
 const shownAtFirst = 50_000; // characters of a value: a browser takes seconds to lay out a million
 
 // keyLink leads to a key's history, unless the key is too long for a URL.
-export function keyLink(topic, key, limit) {
+export function keyLink(topic, key, format = shortKey) {
   if (key === undefined) return null;
-  const text = h('span.data', excerpt(key, limit));
-  return bytesOf(key).length > 4096 ? text : link(text, `topics/${topic}/history`, isText(key) ? {key} : {base64: key.base64});
+  const text = h('span.data', format(key));
+  if (bytesOf(key).length > 4096) return text;
+  return h('a', {href: href(`topics/${topic}/history`, {key: keyText(key)}), title: keyText(key)}, text);
 }
 
 // A client can write the header too, but its record always has a time.
@@ -30,6 +32,7 @@ function marked(text, search) {
 export function valueCell(record, {hasHeaders = true, search} = {}) {
   const data = record.preview ?? record.value, reason = headersOf(record).find(([name]) => name === 'logd-dead-reason');
   const others = headersOf(record).filter(([name]) => !reason || !name.startsWith('logd-dead-'));
+  others.sort(([a], [b]) => Number(a === 'logd-salt') - Number(b === 'logd-salt')); // random digits would push the writer out of sight
   const headers = others.slice(0, 8).map(([name, value]) => `${excerpt(name, 40)}: ${excerpt(value, 60)}`);
   return absence(record) || [
     h('div.data.line', record.size > 1024 && [badge(size(record.size)), ' '], data === '' ? badge('empty') : marked(excerpt(data, preview), search), record.size && '…'),
@@ -38,17 +41,35 @@ export function valueCell(record, {hasHeaders = true, search} = {}) {
   ];
 }
 
+// A producer chooses a record's time. So the table adds the append time where the two are over a minute apart.
+function timeCell({time, append_time: appended}) {
+  const differs = Math.abs(Date.parse(time) - Date.parse(appended)) > 60_000;
+  return [date(time), differs && h('div.note', `appended ${date(appended)}`)];
+}
+
 export const recordTable = (topic, records, {hasKeys = records.some(({key}) => key), search} = {}) => table('Records', records, (r) => r.offset, [
   ['Offset', (r) => link(r.offset, `topics/${topic}/records/${r.offset}`), 'number'],
-  ['Time', (r) => date(r.time)],
-  hasKeys && ['Key', (r) => keyLink(topic, r.key, 48), 'key'],
+  ['Time', timeCell],
+  hasKeys && ['Key', (r) => keyLink(topic, r.key), 'key'],
   ['Value', (r) => valueCell(r, {search}), 'wide'],
 ]);
 
-export const fullTime = (time) => [
+export const fullTime = (time, zone) => [
   time.replace('T', ' ').replace('Z', ' UTC '),
-  h('span.note', new Date(time).getTimezoneOffset() !== 0 && `${new Date(time).toLocaleString()} local, `, relative(time)),
+  h('span.note', [dateIn(time, zone), relative(time)].filter(Boolean).join(', ')),
 ];
+
+// writerOf shows the header logd-writer, and whether a client could have forged it. The topic's settings need a leader,
+// so the record does not wait for them.
+function writerOf(topic, record) {
+  const [, writer] = headersOf(record).findLast(([name]) => name === 'logd-writer') ?? [];
+  if (writer === undefined) return null;
+  const verdict = h('span.note', 'not checked');
+  describeTopic(topic).then(({append_only: isAppendOnly, append_only_from: from = 0}) => patch(verdict,
+    isAppendOnly && record.offset >= from ? 'set by the cluster' : [badge('unverified', 'warn'), ' Append-only does not cover this record, so a client may have set it.']),
+  () => {});
+  return ['Writer', [writer === '' ? 'none' : h('span.data', excerpt(writer)), ' ', verdict]];
+}
 
 // recordDetails shows a whole record. It is interactive, so it belongs in a region that loads once.
 export function recordDetails(topic, record) {
@@ -56,7 +77,11 @@ export function recordDetails(topic, record) {
   return [
     facts([
       record.time && ['Time', fullTime(record.time)],
-      ['Key', keyLink(topic, record.key) ?? h('span.note', 'none')],
+      record.append_time && ['Appended', fullTime(record.append_time)],
+      writerOf(topic, record),
+      record.due && ['Scheduled for', fullTime(record.due)],
+      record.priority && ['Priority', record.priority],
+      ['Key', keyLink(topic, record.key, keyText) ?? h('span.note', 'none')],
       ['Headers', headers.length === 0 ? h('span.note', 'none') : [
         headers.slice(0, limit).map(([name, value]) => h('div', h('b.data', excerpt(name)), ': ', h('span.data', excerpt(value)))),
         headers.length > limit && h('p.note', `${headers.length - limit} more are not shown.`),
@@ -74,12 +99,8 @@ function valueViewer(value, fileName) {
     Text: () => isText(value) ? value : new TextDecoder().decode(bytes),
     Hex: () => hexDump(bytes),
   };
-  const [best, extension] = formats.JSON ? ['JSON', 'json'] : isText(value) && !value.includes('\0') ? ['Text', 'txt'] : ['Hex', 'bin'];
-  const download = () => {
-    const url = URL.createObjectURL(new Blob([bytes], {type: 'application/octet-stream'}));
-    h('a', {href: url, download: `${fileName}.${extension}`}).click();
-    setTimeout(URL.revokeObjectURL, 60_000, url);
-  };
+  const [best, extension] = formats.JSON ? ['JSON', 'json'] : isBinary(value) ? ['Hex', 'bin'] : ['Text', 'txt'];
+  const download = () => saveFile(`${fileName}.${extension}`, [bytes]);
   const show = (format, limit = shownAtFirst) => {
     const text = visible(formats[format]());
     patch(element,
@@ -97,7 +118,7 @@ export function recordView({topic, offset, signal}) {
   const first = async (params) => (await list(path, {n: 1, ...params}, signal)).records[0];
   const neighbours = h('div.row');
   const load = async () => {
-    const record = await first({from: offset, until: after});
+    const record = await first({from: offset, until: after, with_times: true});
     const [older, newer] = await Promise.all([{until: offset, order: 'newest'}, {from: after}].map((range) => first({...range, preview: 1}).catch(() => null)));
     patch(neighbours,
       linkButton('← Older', older && href(`${path}/${older.offset}`), 'older'), linkButton('Newer →', newer && href(`${path}/${newer.offset}`), 'newer'),
@@ -105,24 +126,4 @@ export function recordView({topic, offset, signal}) {
     return record ? recordDetails(topic, record) : state('No record has this offset', newer ? 'Compaction has removed it.' : 'It is not written yet, or compaction has removed it.');
   };
   return [heading(`Record ${offset}`, topicCrumbs(topic), neighbours), live(signal, load, {once: true})];
-}
-
-export function historyView(view) {
-  const {topic, path, query, signal} = view;
-  const load = async () => {
-    const key = query.base64 ? {base64: query.base64} : query.key ?? '';
-    const records = [];
-    let rest = {from: query.after && Number(query.after) + 1};
-    for (const end = Date.now() + 3000; rest && records.length < pageSize && Date.now() < end;) { // without an index, pages come short
-      const page = await list(path, {key: bytesOf(key), from: rest.from, n: pageSize - records.length, with_deleted: true, preview}, signal);
-      records.push(...page.records);
-      rest = page.rest;
-    }
-    return [
-      facts([['Key', h('span.data', excerpt(key))]]),
-      records.length > 0 ? recordTable(topic, records, {hasKeys: false}) : state(query.after ? 'The key has no more records' : 'No record has this key'),
-      h('div.heading', pager(view, Boolean(rest) && rest.from - 1), rest && isText(key) && link('Search from the newest', `topics/${topic}`, {key})),
-    ];
-  };
-  return [heading('Key history', topicCrumbs(topic)), live(signal, load, {once: true})];
 }

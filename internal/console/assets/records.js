@@ -1,14 +1,15 @@
-// A topic's records: pages, searches, and following it live.
+// A topic's records: pages, searches, a key's history, and following it live.
 //
 // The query has the filters, the order on the screen, and one of: from (read upwards), until (read downwards),
 // time (find that record, then use from), follow.
 
 import {get, list, offsetIn} from './api.js';
 import {h, patch} from './dom.js';
-import {count, number} from './format.js';
-import {field, form, submit} from './forms.js';
+import {askToDownloadRecords} from './download.js';
+import {count, keyText, number, parseKey, visible} from './format.js';
+import {field, form, keyField, submit} from './forms.js';
 import {live, poll, problem, refreshMs, state, whileWaiting} from './live.js';
-import {badge, button, go, href, link, linkButton, pageSize} from './parts.js';
+import {badge, button, facts, go, heading, href, link, linkButton, pageSize, topicCrumbs} from './parts.js';
 import {preview, recordTable} from './record.js';
 import {topicHeading} from './topics.js';
 
@@ -24,7 +25,7 @@ export function recordsView(view) {
     h('div.tools',
       form('form.row.filters', (values) => go(path, {...values, follow: query.follow}),
         field('Text', 'text', {value: filter.text, placeholder: 'anywhere in a record'}),
-        field('Key', 'key', {value: filter.key, placeholder: 'the whole key', 'data-exact': true}),
+        keyField(filter.key),
         field('Header', 'header', {value: filter.header, placeholder: 'name or name=value'}),
         submit('Search'), isFiltered && linkButton('Clear', href(path, {follow: query.follow}))),
       form('form.row', jump, field('Offset or time', 'point', {required: true, value: query.time, placeholder: '120, 2h, 2024-03-01 09:00', title: 'A time is UTC unless it ends like +01:00.'}), submit('Jump', null))),
@@ -32,13 +33,36 @@ export function recordsView(view) {
   ];
 }
 
+// keyOfLink returns the key of a history's URL, or '' if it has no valid one.
+function keyOfLink({key = '', base64}) {
+  try {
+    return base64 ? keyText({base64}) : key;
+  } catch {
+    return '';
+  }
+}
+
+// historyView is a search for one key, which the proxy serves from the index if the topic has one.
+export function historyView(view) {
+  const key = keyOfLink(view.query);
+  return [heading('Key history', topicCrumbs(view.topic)), key ? [
+    facts([['Key', h('span.data', visible(key))]]),
+    (view.query.follow ? follow : browse)({...view, filter: {key}, isFiltered: true, isHistory: true}),
+  ] : state('This address names no key')];
+}
+
+const paramsOf = (filter) => ({...filter, key: parseKey(filter.key)});
+
+// listRows returns a page of records for a table.
+const listRows = (topic, filter, params, signal) => list(`topics/${topic}/records`, {...params, ...paramsOf(filter), preview, with_times: true}, signal);
+
 // Scan reads one page of records. With a filter that can take many requests.
 class Scan {
   records = [];
   topic = null; // its offsets, once known
 
-  constructor({path, query, filter}) {
-    Object.assign(this, {path, query, filter, wanted: query.time ? 1 : pageSize});
+  constructor({query, filter}) {
+    Object.assign(this, {query, filter, wanted: query.time ? 1 : pageSize});
     this.isUpwards = Boolean(query.from || query.time || query.order === 'oldest' && !query.until);
   }
 
@@ -47,8 +71,8 @@ class Scan {
     // The index knows append times, but the table shows the records' own. The filter covers imported records, where they differ.
     const range = {from: this.startTime ?? this.from, until: this.until, time_from: this.query.time, topic_id: this.topic.id};
     if (range.from === this.topic.lowest_offset) range.from = 'earliest'; // retention may have moved on
-    const {records, rest} = await list(`${this.path}/records`,
-      {...range, ...this.filter, order: this.isUpwards ? 'oldest' : 'newest', n: this.wanted - this.records.length, preview}, signal);
+    const {records, rest} = await listRows(this.topic.name, this.filter,
+      {...range, order: this.isUpwards ? 'oldest' : 'newest', n: this.wanted - this.records.length}, signal);
     this.records.push(...records);
     this.startTime = null;
     if (this.isUpwards) this.from = Number(rest?.from ?? this.until);
@@ -71,7 +95,7 @@ class Scan {
 }
 
 function browse(view) {
-  const {path, query, filter, signal} = view;
+  const {topic, path, query, filter, signal} = view;
   const scan = new Scan(view), notice = h('div', h('p.state.loading', {role: 'status'}, 'Loading…')), content = h('div.stack');
   let running = null; // aborts the requests
 
@@ -95,7 +119,7 @@ function browse(view) {
     let requests = 0;
     poll(either, refreshMs, async () => {
       try {
-        if (!scan.topic) scan.begin(await whileWaiting(notice, () => get(path, {}, either)));
+        if (!scan.topic) scan.begin(await whileWaiting(notice, () => get(`topics/${topic}`, {}, either)));
         for (; !scan.isDone && requests < requestsPerSearch; requests++) {
           if (view.isFiltered || query.time) {
             patch(notice);
@@ -119,7 +143,7 @@ function browse(view) {
 }
 
 // page shows a scan. control is the button of one that is not done.
-function page({topic, path, query, filter, isFiltered}, scan, control) {
+function page({topic, path, query, filter, isFiltered, isHistory, signal}, scan, control) {
   const [low, high] = scan.covered(), {lowest_offset: lowest, next_offset: next} = scan.topic, {order} = query;
   const records = scan.records.toSorted((a, b) => order === 'oldest' ? a.offset - b.offset : b.offset - a.offset);
   const pages = (id) => h('nav.row', {'aria-label': 'Pages'},
@@ -128,19 +152,22 @@ function page({topic, path, query, filter, isFiltered}, scan, control) {
     linkButton('Newer →', high < next && href(path, {...filter, order, from: high}), id && 'newer'),
     button('Newest', () => go(path, filter), {id: id && 'newest'}));
   const empty = () => {
-    if (lowest === next) return state('The topic has no records', link('Produce one', `${path}/produce`));
+    if (lowest === next) return state('The topic has no records', link('Produce one', `topics/${topic}/produce`));
     if (filter.key !== filter.key?.trim()) return state('No record matches', 'The key begins or ends with a space, which counts as part of it.');
+    if (isHistory) return state(query.from || query.until ? 'The key has no more records' : 'No record has this key');
     if (isFiltered) return state('No record matches');
     return state(query.time ? 'No record is that new' : 'No records here', `The topic has the offsets ${lowest} to ${next - 1}.`);
   };
   return [
-    h('div.heading', pages(true), linkButton('Follow live', href(path, {...filter, follow: 1}), 'follow')),
-    (isFiltered || control) && h('p.row.progress',
+    h('div.heading', pages(true), h('div.row',
+      button('Download…', () => askToDownloadRecords(scan.topic, paramsOf(filter), records, signal), {disabled: records.length === 0}),
+      linkButton('Follow live', href(path, {...filter, follow: 1}), 'follow'))),
+    (isFiltered && !isHistory || control) && h('p.row.progress',
       control && h('progress', {max: scan.end - scan.first, value: high - low, 'aria-label': 'Searched'}), control,
       h('span', {role: 'status'}, `${number(records.length)} found in ${number(high - low)} of ${count(next - lowest, 'record')}`),
-      filter.key && link('History of this key', `${path}/history`, {key: filter.key})),
+      filter.key && !isHistory && link('History of this key', `${path}/history`, {key: filter.key})),
     query.from < lowest && h('p.state.warn', `The records before offset ${lowest} are deleted.`),
-    records.length > 0 ? recordTable(topic, records, {search: filter.text}) : !control && empty(),
+    records.length > 0 ? recordTable(topic, records, {search: filter.text, ...isHistory && {hasKeys: false}}) : !control && empty(),
     records.length > 10 && pages(),
   ];
 }
@@ -149,11 +176,11 @@ function page({topic, path, query, filter, isFiltered}, scan, control) {
 function follow({topic, path, filter, isFiltered, signal}) {
   let records = [], seen = {}, unsearched = 0;
   const load = async () => {
-    const now = await get(path, {}, signal);
+    const now = await get(`topics/${topic}`, {}, signal);
     if (now.id !== seen.id) [records, seen, unsearched] = [[], {}, 0];
     if (now.next_offset > (seen.next_offset ?? -1)) {
       const range = {from: seen.next_offset, until: now.next_offset, topic_id: now.id};
-      const got = await list(`${path}/records`, {...range, ...filter, order: 'newest', n: followedRecords, preview}, signal);
+      const got = await listRows(topic, filter, {...range, order: 'newest', n: followedRecords}, signal);
       if (got.rest && !isFiltered) records = []; // so that the table has no gap
       else if (got.rest && seen.id !== undefined && got.records.length < followedRecords) unsearched += got.rest.until - got.rest.from;
       records = [...got.records, ...records].slice(0, followedRecords);

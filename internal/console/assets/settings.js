@@ -5,18 +5,31 @@ import {h} from './dom.js';
 import {count, exactDuration, exactSize, size} from './format.js';
 import {act, announce, ask, field, form, pointField, submit} from './forms.js';
 import {live} from './live.js';
-import {danger, go, heading, link} from './parts.js';
+import {button, danger, go, heading, link} from './parts.js';
 import {consumersOf, recordsOf, topicHeading} from './topics.js';
 
 const keyModes = [['', 'Not indexed'], ['history', 'History: keep every record of a key'], ['newest', 'Newest: keep only the newest of a key']];
 
-const settingsFields = (t) => [
+const retentionFields = (t) => [
   field('Retention period', 'retain_age', {value: exactDuration(1000 * t.retain_seconds), hint: 'Like 12h, 30d or 7y. Without a period, a size or keys, the cluster’s retention applies.'}),
   field('Retention size', 'retain_size', {value: exactSize(t.retain_bytes), hint: 'Like 512MiB or 10GiB. Beyond it, the oldest records are deleted.'}),
   field('Keep unfinished jobs', 'keep_unfinished', {type: 'checkbox', checked: t.keep_unfinished, hint: 'Retention spares what a queue has yet to finish. It needs a size.'}),
-  field('Keys', 'keys', {value: t.keys, options: keyModes.slice(t.keys ? 1 : 0), hint: 'An index makes reads by key quick, and allows conditions. It cannot be removed.'}),
+];
+
+const appendOnlyPeriodField = ({retain_seconds: seconds}) => field('Retention period', 'retain_age', {
+  value: exactDuration(1000 * seconds), placeholder: 'forever', disabled: !seconds,
+  hint: seconds ? 'An append-only topic takes only a longer period, or none, and no size.' : 'An append-only topic takes no first period, and no size.',
+});
+
+const keyModesOf = (t) => keyModes.slice(t.keys ? 1 : 0).filter(([mode]) => !t.append_only || mode !== 'newest');
+
+const settingsFields = (t) => [
+  t.append_only ? appendOnlyPeriodField(t) : retentionFields(t),
+  field('Keys', 'keys', {value: t.keys, options: keyModesOf(t), hint: 'An index makes reads by key quick, and allows conditions. It cannot be removed.'}),
   field('Tombstone age', 'tombstone_age', {value: exactDuration(1000 * t.tombstone_seconds), hint: 'With keys: how long readers have to see a deletion. By default 1d.'}),
 ];
+
+const appendOnlyMeaning = 'Records leave only by the topic’s own retention period or by an erasure, and each new one names its writer.';
 
 export function createView() {
   const send = async (_, {topic, ...settings}) => {
@@ -26,18 +39,82 @@ export function createView() {
     go(`topics/${topic}`);
   };
   return [heading('Create topic', [link('Topics', 'topics')]), form('form.stack.card', send,
-    field('Name', 'topic', {required: true, hint: 'Up to 128 letters, digits and . _ -'}), settingsFields({}), h('div.row', submit('Create')))];
+    field('Name', 'topic', {required: true, hint: 'Up to 128 letters, digits and . _ -'}), settingsFields({}),
+    field('Append-only', 'append_only', {type: 'checkbox', hint: `${appendOnlyMeaning} It excludes a size, and keeping only the newest of a key.`}),
+    h('div.row', submit('Create')))];
 }
 
 export function settingsView(view) {
   const {topic, signal} = view;
-  return [topicHeading(view, 'settings'), live(signal, async () => h('div.columns',
-    form('form.stack.card', (values, changes) => save(view, values, changes), settingsFields(await describeTopic(topic, signal)), h('div.row', submit('Save'))),
-    h('div.stack',
-      form('form.stack.card', ({point}) => askToTrim(topic, point), h('h2', 'Trim'), pointField('Delete the records before'), h('div.row', submit('Trim…', 'danger'))),
-      h('div.stack.card', h('h2', 'Delete'), h('p', 'Deletes the topic with its records, cursors and queues.'),
-        h('div.row', danger('Delete topic…', act(() => askToDelete(topic)))))),
-  ), {once: true})];
+  const load = async () => {
+    const t = await describeTopic(topic, signal);
+    return h('div.columns',
+      form('form.stack.card', (values, changes) => save(view, values, changes), settingsFields(t), h('div.row', submit('Save'))),
+      h('div.stack', appendOnlyCard(t), !t.append_only && [
+        form('form.stack.card', ({point}) => askToTrim(topic, point), h('h2', 'Trim'), pointField('Delete the records before'), h('div.row', submit('Trim…', 'danger'))),
+        h('div.stack.card', h('h2', 'Delete'), h('p', 'Deletes the topic with its records, cursors and queues.'),
+          h('div.row', danger('Delete topic…', act(() => askToDelete(topic))))),
+      ]));
+  };
+  return [topicHeading(view, 'settings'), live(signal, load, {once: true})];
+}
+
+function obstacleToAppendOnly({name, retain_bytes: bytes, keys}) {
+  if (name === 'default') return 'The topic default cannot be append-only.';
+  if (keys === 'newest') return 'A topic that keeps only the newest of a key cannot be append-only.';
+  return bytes > 0 && 'Remove the retention size first.';
+}
+
+function appendOnlyCard(t) {
+  const obstacle = obstacleToAppendOnly(t);
+  return h('div.stack.card', h('h2', 'Append-only'), h('p', h('b', t.append_only ? 'On. ' : 'Off. If it is on: '), appendOnlyMeaning), t.append_only ? [
+    h('p', 'Nobody can trim or delete this topic, or delete a key.'),
+    t.append_only_from > 0 && h('p', `The records before offset ${t.append_only_from} are older than this setting, so their writers are unverified.`),
+    h('div.row', danger('Switch off…', act(() => askToClearAppendOnly(t.name)))),
+  ] : h('div.row', button('Switch on…', () => askToSetAppendOnly(t), {disabled: Boolean(obstacle)}), obstacle && h('span.note', obstacle)));
+}
+
+// setAppendOnly sends nothing else, since the cluster clears the setting only in a call of its own.
+async function setAppendOnly(topic, isOn) {
+  await call('PATCH', `topics/${topic}`, {append_only: isOn});
+  go(`topics/${topic}/settings`);
+  return `${topic} is ${isOn ? 'now' : 'no longer'} append-only.`;
+}
+
+function askToSetAppendOnly({name, retain_seconds: seconds}) {
+  ask({
+    title: `Make ${name} append-only?`, action: 'Switch on', kind: 'primary',
+    text: [
+      'The cluster will refuse to trim or delete the topic, and to delete its keys.',
+      seconds ? `Its retention period of ${exactDuration(1000 * seconds)} can then only grow.` : 'It has no retention period, so it will keep its records forever. If you want one, set it first.',
+    ],
+    send: () => setAppendOnly(name, true),
+  });
+}
+
+async function askToClearAppendOnly(topic) {
+  const [t, preview] = await Promise.all([describeTopic(topic), get(`topics/${topic}/preview`, {append_only: false})]);
+  const hasOwnRetention = t.retain_seconds || t.keys;
+  askForName(topic, {
+    title: `Switch off append-only for ${topic}?`, action: 'Switch off',
+    text: [
+      'Records can then be deleted, and clients can forge writers. If you switch it on again, only later writers count as verified.',
+      ...hasOwnRetention ? [] : ['The cluster’s retention will apply, and may delete records.', ...lossesByAge(preview)],
+    ],
+    send: () => setAppendOnly(topic, false),
+  });
+}
+
+// askForName is ask for a change that the user confirms by typing the topic's name.
+function askForName(topic, {send, ...dialog}) {
+  ask({
+    ...dialog,
+    fields: field('Type the topic’s name to confirm', 'confirmation', {required: true}),
+    send({confirmation}) {
+      if (confirmation !== topic) throw new Error(`The topic’s name is ${topic}.`);
+      return send();
+    },
+  });
 }
 
 function lossesByAge({retain_seconds: seconds, records, scheduled_jobs: jobs, at_most: isBound}) {
@@ -60,15 +137,17 @@ async function save({topic, path}, values, changes) {
   const preview = await get(`topics/${topic}/preview`, changes).catch((error) => {
     if (error.status !== 501) throw error; // an older leader cannot count
   });
+  const hasOwnRetention = isSet(values.retain_age) || isSet(values.retain_size) || values.keys || t.append_only;
   const losses = [
     ...preview ? lossesByAge(preview) : [isSet(changes.retain_age) && `Records older than ${changes.retain_age} will be deleted, even if their jobs are not due yet.`],
     isSet(changes.retain_size) && `The oldest records beyond ${changes.retain_size} will be deleted. The topic has ${size(t.bytes)}.`,
-    !isSet(values.retain_age) && !isSet(values.retain_size) && !values.keys && 'The cluster’s retention will apply, and may delete records.',
+    !hasOwnRetention && 'The cluster’s retention will apply, and may delete records.',
     changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(t.pinned_jobs ?? 0, 'pinned job')}.`,
     changes.keys === 'newest' && 'All but the newest record of each key will be deleted.',
   ];
   const text = [
     changes.keys && !t.keys && 'Keys cannot be switched off again, and the cluster’s retention no longer applies to a topic with keys.',
+    t.append_only && 'retain_age' in changes && 'While the topic is append-only, you cannot go back to a shorter period.',
     ...losses,
     losses.some(Boolean) && `Deleted records do not come back${consumersOf(t) && ', even if a consumer has yet to read them'}.`,
   ];
@@ -104,16 +183,14 @@ async function askToTrim(topic, point) {
 
 async function askToDelete(topic) {
   const t = await describeTopic(topic);
-  ask({
+  askForName(topic, {
     title: `Delete ${topic}?`, action: 'Delete topic',
     text: [
       `This permanently deletes ${t.keys === 'newest' ? 'up to ' : ''}${count(recordsOf(t), 'record')} (${size(t.bytes)})${consumersOf(t) && `, ${consumersOf(t)}`}.`,
       t.queues && `Dead letters stay in ${topic}.dead.`,
       'Producers get errors for an hour, unless you create the topic again.',
     ],
-    fields: field('Type the topic’s name to confirm', 'confirmation', {required: true}),
-    async send({confirmation}) {
-      if (confirmation !== topic) throw new Error(`The topic’s name is ${topic}.`);
+    async send() {
       await call('DELETE', `topics/${topic}`, {topic_id: t.id});
       go('topics');
       return `Deleted ${topic}.`;

@@ -2,7 +2,7 @@
 
 import {describeTopic, get} from './api.js';
 import {h, patch} from './dom.js';
-import {count, exactDuration, number, relative, size} from './format.js';
+import {count, date, exactDuration, number, relative, size} from './format.js';
 import {searchBox} from './forms.js';
 import {live, poll, refreshMs, state} from './live.js';
 import {badge, go, heading, href, link, pageSize, pager, table, tabs} from './parts.js';
@@ -16,13 +16,15 @@ function rateOf(topic) {
   return perSecond === null ? '…' : `${number(perSecond)}/s`;
 }
 
-function retentionOf({retain_seconds: seconds, retain_bytes: bytes, keys}) {
-  return [seconds && exactDuration(1000 * seconds), bytes && size(bytes)].filter(Boolean).join(', ') || (keys ? 'forever' : 'default');
+function retentionOf({retain_seconds: seconds, retain_bytes: bytes, keys, append_only: isAppendOnly}) {
+  return [seconds && exactDuration(1000 * seconds), bytes && size(bytes)].filter(Boolean).join(', ') || (keys || isAppendOnly ? 'forever' : 'default');
 }
 
 export const consumersOf = ({cursors, queues}) => [cursors && count(cursors, 'cursor'), queues && count(queues, 'queue')].filter(Boolean).join(', ');
 
 const keysOf = ({keys, indexing}) => keys && badge(`keys: ${keys}${indexing ? ', indexing' : ''}`);
+
+const appendOnlyOf = ({append_only: isAppendOnly, append_only_from: from}) => isAppendOnly && badge(`append-only${from ? ` from offset ${from}` : ''}`, 'good');
 
 // openOnEnter opens the topic of exactly that name. That works without a leader, which the list needs.
 function openOnEnter({key, target}) {
@@ -38,11 +40,11 @@ export function topicsView(view) {
       return [q || after ? state('No topic matches') : state('No topics', 'There are none, or you have no permission on any.'), pager(view, false)];
     }
     return [table('Topics', topics, (t) => t.name, [
-      ['Topic', (t) => [link(t.name, `topics/${t.name}`), ' ', keysOf(t)], 'title'],
+      ['Topic', (t) => [link(t.name, `topics/${t.name}`), ' ', keysOf(t), ' ', appendOnlyOf(t)], 'title'],
       ['Records', (t) => (t.keys === 'newest' && recordsOf(t) ? '≤ ' : '') + number(recordsOf(t)), 'number'],
       ['Size', (t) => size(t.bytes), 'number'],
       ['Rate', rateOf, 'number steady'],
-      ['Last write', (t) => t.last_write ? relative(t.last_write) : 'never', 'steady'],
+      ['Last write', (t) => t.last_write ? h('span', {title: date(t.last_write)}, relative(t.last_write)) : 'never', 'steady'],
       ['Retention', retentionOf],
       ['Consumers', (t) => consumersOf(t) && link(consumersOf(t), `topics/${t.name}/consumers`)],
     ]), pager(view, more && topics.at(-1).name)];
@@ -59,7 +61,7 @@ export function topicHeading({topic, signal}, tab) {
     try {
       const t = await describeTopic(topic, signal);
       const offsets = recordsOf(t) ? `Offsets ${t.lowest_offset} to ${t.next_offset - 1}` : `Next offset ${t.next_offset}`;
-      patch(summary, keysOf(t), [offsets, size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
+      patch(summary, keysOf(t), appendOnlyOf(t), [offsets, size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
     } catch (error) {
       patch(summary); // the view below reports the error
       return error.status !== 403;

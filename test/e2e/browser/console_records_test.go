@@ -1,7 +1,6 @@
 package browser_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	_ "embed"
@@ -10,15 +9,12 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	cdpbrowser "github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
@@ -65,7 +61,6 @@ func findARecord(t *testing.T, p person) {
 	p.click(fmt.Sprint(wanted.Offset))
 	p.sees(`"payment_id": `+id, "trace-id: "+wanted.Headers["trace-id"], strings.NewReplacer("T", " ", "Z", " UTC").Replace(wanted.Time))
 	p.click(wanted.Key)
-	slices.Reverse(history)
 	p.seesRows(history...)
 
 	p.click("orders")
@@ -139,16 +134,11 @@ func turnPages(t *testing.T, p person) {
 	p.sees("Record 198")
 }
 
-func readValues(t *testing.T, p person) {
-	dir := t.TempDir()
-	p.run(command(cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: dir}))
+func readValues(t *testing.T, p downloader) {
 	download := func(topic, extension string) {
 		want := p.call(t, "GET", "topics/"+topic+"/records/0")
 		p.click("Download")
-		require.Eventually(t, func() bool {
-			got, err := os.ReadFile(filepath.Join(dir, topic+"-0."+extension))
-			return err == nil && bytes.Equal(want, got)
-		}, testTimeout, 20*time.Millisecond, "the download from %s", topic)
+		require.True(t, string(want) == p.takeFile(topic+"-0."+extension), "the download from %s", topic)
 	}
 	p.click("thumbnails", "0")
 	p.sees("000000 89 50 4e 47 0d 0a 1a 0a", ".PNG")

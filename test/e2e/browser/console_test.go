@@ -66,7 +66,11 @@ func TestSystemConsole(t *testing.T) {
 	for name, task := range map[string]func(*testing.T, person){
 		"find a record":     findARecord,
 		"turn pages":        turnPages,
-		"read values":       readValues,
+		"save files":        saveFiles,
+		"tell keys apart":   tellKeysApart,
+		"an audit trail":    keepAnAuditTrail,
+		"pace a queue":      paceAQueue,
+		"jobs by key":       changeJobsByKey,
 		"own logd headers":  ownHeadersHideNothing,
 		"indent JSON":       indentJSON,
 		"fix jobs":          fixJobs,
@@ -116,8 +120,10 @@ func followWhileNodesDie(t *testing.T, b context.Context) {
 	first := killLeader()
 	produce()
 	p.seesRows(span(29, 0)...)
+	p.sees(first.Name + ": does not respond · Can write and read")
+	require.Equal(t, "warn", eval[string](p.tab, `document.querySelector('#health span').className`))
 
-	killLeader()
+	second := killLeader()
 	list := visit(t, b, homeOf(c), "")
 	list.sees("No leader")
 	p.until("the line about health", `/not write/.test(person.text())`)
@@ -132,6 +138,12 @@ func followWhileNodesDie(t *testing.T, b context.Context) {
 	p.click("Stop following")
 	p.waitFor("Follow live")
 	p.seesRows(span(39, 0)...)
+
+	p.click("Nodes")
+	p.sees("2 of 3 voters healthy", second.Name+" voter does not respond")
+	require.NoError(t, second.Revive())
+	p.sees("3 of 3 voters healthy")
+	p.until("a green line", `Boolean(document.querySelector('#health .good'))`)
 }
 
 func onAPhone(t *testing.T, p person) {
@@ -157,6 +169,7 @@ func onAPhone(t *testing.T, p person) {
 		"topics/emails/queues/send":                 "Mailbox full",
 		"cursors":                                   "analytics",
 		"queues":                                    "resize",
+		"nodes":                                     "1 of 1 voter",
 		"nowhere":                                   "no page at this address",
 		"topics/" + long:                            "Offsets 0 to 0",
 		"topics/" + long + "/records/0":             "Download",

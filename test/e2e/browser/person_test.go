@@ -89,6 +89,13 @@ func (p person) fill(label, text string) {
 	p.run(command(input.InsertText, input.InsertTextParams{Text: text}))
 }
 
+// choose selects an option of a list.
+func (p person) choose(label, option string) {
+	p.t.Helper()
+	p.waitFor(label)
+	eval[bool](p.tab, fmt.Sprintf(`[...person.control(%q).options].find((o) => o.text === %q).selected = true`, label, option))
+}
+
 // enter fills a field and presses Enter.
 func (p person) enter(label, text string) {
 	p.t.Helper()

@@ -1,0 +1,117 @@
+// Saves records and jobs as files. Tables have only previews, so a download reads its rows again.
+
+import {call, list, TooLarge} from './api.js';
+import {byteOrderMark, csvRow, maxCellLength, textCell} from './csv.js';
+import {h, patch} from './dom.js';
+import {count, keyText, number, size, wholeText} from './format.js';
+import {ask, field} from './forms.js';
+
+const maxBytes = 128 << 20; // of responses, since the tab holds the whole file
+
+export function saveFile(name, parts) {
+  const url = URL.createObjectURL(new Blob(parts, {type: 'application/octet-stream'}));
+  h('a', {href: url, download: name}).click();
+  setTimeout(URL.revokeObjectURL, 60_000, url);
+}
+
+const formats = [['jsonl', 'JSON lines'], [',', 'CSV'], [';', 'CSV with semicolons']];
+
+// askToDownload saves the rows that pages yields for the chosen scope. lineOf gives a row's JSON line, and columns has a
+// function for each cell of its CSV. A download that fails or is stopped saves nothing, so no file is incomplete.
+function askToDownload({name, noun, text, scopes, pages, lineOf, columns, command, signal}) {
+  const closed = new AbortController();
+  const progress = h('p.note', {role: 'status'});
+  const send = async ({scope, format}) => {
+    const isCSV = format !== 'jsonl';
+    const encode = isCSV ? (row) => csvRow(Object.values(columns).map((cell) => cell(row)), format) : lineOf;
+    const parts = isCSV ? [byteOrderMark, csvRow(Object.keys(columns), format)] : [];
+    let total = 0;
+    try {
+      for await (const rows of pages(scope, {signal: AbortSignal.any([signal, closed.signal]), budget: {bytes: maxBytes}})) {
+        const lines = rows.map(encode).filter(Boolean);
+        parts.push(new Blob([lines.join('')]));
+        total += lines.length;
+        patch(progress, `${count(total, noun)} so far…`);
+      }
+    } catch (error) {
+      if (error instanceof TooLarge) error.message = `A download can have ${size(maxBytes)}, and this one has more. Narrow the search, or use ${command}.`;
+      throw error;
+    } finally {
+      patch(progress);
+    }
+    const file = `${name}.${isCSV ? 'csv' : 'jsonl'}`;
+    saveFile(file, parts);
+    return `Saved ${count(total, noun)} as ${file}.`;
+  };
+  const hint = 'JSON lines are exact, and logd produce -input json reads them. CSV is for spreadsheets: an apostrophe keeps ' +
+    `text like =1+1 or 007 as text, and a cell ends after ${number(maxCellLength)} characters.`;
+  ask({
+    title: `Download ${noun}s`, text: [text], action: 'Download', kind: 'primary', send, stop: () => closed.abort(),
+    fields: [field('Covers', 'scope', {options: scopes}), field('Format', 'format', {options: formats, hint}), progress],
+  });
+}
+
+const contentColumns = {
+  key: ({record}) => textCell(keyText(record?.key ?? '')),
+  value: ({record}) => textCell(wholeText(record?.value ?? '')),
+  headers: ({record}) => textCell(JSON.stringify(record?.headers)),
+};
+
+// askToDownloadRecords offers the records that a page shows, or all that match filter. topic has the offsets and the id.
+export function askToDownloadRecords(topic, filter, shown, signal) {
+  const offsets = shown.map(({offset}) => offset);
+  const ranges = {page: {from: Math.min(...offsets), until: Math.max(...offsets) + 1}, all: {until: topic.next_offset}};
+  const isFiltered = Object.values(filter).some(Boolean);
+  askToDownload({
+    name: topic.name, noun: 'record', command: 'logd consume', signal,
+    text: `The file has whole records, oldest first, and at most ${size(maxBytes)}.`,
+    scopes: [
+      ['all', `All ${isFiltered ? 'matches' : 'records'} up to offset ${topic.next_offset - 1}`],
+      ['page', `This page: ${count(shown.length, 'record')}`],
+    ],
+    async *pages(scope, {signal, budget}) {
+      for (let rest = ranges[scope]; rest;) {
+        // The filter comes after rest, whose text cannot hold a binary key.
+        const page = await list(`topics/${topic.name}/records`, {...rest, ...filter, topic_id: topic.id, n: 5000, with_times: true}, signal, budget);
+        yield page.records.map((record, i) => ({record, line: page.lines[i]}));
+        rest = page.rest;
+      }
+    },
+    lineOf: ({line}) => line + '\n',
+    columns: {
+      offset: ({record}) => record.offset,
+      time: ({record}) => record.time,
+      append_time: ({record}) => record.append_time,
+      ...contentColumns,
+      tombstone: ({record}) => record.tombstone && 'true',
+      due: ({record}) => record.due,
+      priority: ({record}) => record.priority,
+    },
+  });
+}
+
+// askToDownloadJobs offers the jobs of a queue that match filter.
+export function askToDownloadJobs({topic, name, path, signal}, filter) {
+  askToDownload({
+    name: `${topic}-${name}-${filter.state ?? 'jobs'}`, noun: 'job', command: 'logd queue jobs', signal,
+    text: `The file has the jobs of all pages, and at most ${size(maxBytes)}. JSON lines have their records, unless retention has deleted them. CSV also has states and errors.`,
+    scopes: [['all', `All ${filter.state ?? 'unfinished and dead'} jobs${filter.key ? ' of this key' : ''}`]],
+    async *pages(_, options) {
+      let page;
+      do {
+        page = await call('GET', `${path}/jobs`, {...filter, after: page?.jobs.at(-1).offset, n: 500}, options);
+        yield page.jobs;
+      } while (page.more);
+    },
+    lineOf: ({record, state, time, priority}) => record && JSON.stringify({...record, due: state === 'scheduled' ? time : undefined, priority}) + '\n',
+    columns: {
+      offset: (job) => job.offset,
+      state: (job) => job.state,
+      state_time: (job) => job.time,
+      priority: (job) => job.priority,
+      failures: (job) => job.failures,
+      last_error: (job) => textCell(job.last_error),
+      ...contentColumns,
+    },
+  });
+}
