@@ -27,7 +27,8 @@ func consumeCommand() cli.Command {
 object with all fields, which 'logd produce -input json' can append again. A time in -from and
 -until is the append time; -time-from and -time-until filter by the record's own time.
 Offsets that compaction has removed are skipped, but -from -5 counts them.
--record-key, -header and -text search the range. A record must meet all conditions.
+-record-key, -header and -text search the range. A record must meet all conditions. In a topic
+with keys, -record-key uses the index, except with -follow.
 
 With -follow, the command waits for new records until you interrupt it. It resumes after a
 restart of the server, but not in the log of another cluster. With -linearizable, it prints
@@ -123,12 +124,7 @@ func rangeFlags(fs *flag.FlagSet) func() (consume.Options, error) {
 		}
 	}
 	from := fs.String("from", "", startUsage+". Default: earliest, with -follow latest")
-	fs.Func("until", "`latest|offset|time` before which to stop, written like -from. Default: the end of the topic", func(s string) error {
-		until, err := syntax.ParseStart(s, time.Now())
-		o.Until = &until
-		return err
-	})
-	cli.ChoiceVar(fs, &order, "order", "which record comes first. -from is the older end in both. Default: oldest", "oldest", "newest")
+	untilAndOrderFlags(fs, &o, &order)
 	fs.Func("time-from", "print only records whose own time is at or after this `time`, or age like 7d", timeInto(&o.Filter.TimeFrom))
 	fs.Func("time-until", "print only records whose own time is before this `time`, or age like 7d", timeInto(&o.Filter.TimeUntil))
 	fs.Func("record-key", "print only records with this `key`", onlyOnce(o.Filter.SetKey))
@@ -157,6 +153,15 @@ func rangeFlags(fs *flag.FlagSet) func() (consume.Options, error) {
 		}
 		return o, err
 	}
+}
+
+func untilAndOrderFlags(fs *flag.FlagSet, o *consume.Options, order *string) {
+	fs.Func("until", "`latest|offset|time` before which to stop, written like -from. Default: the end of the topic", func(s string) error {
+		until, err := syntax.ParseStart(s, time.Now())
+		o.Until = &until
+		return err
+	})
+	cli.ChoiceVar(fs, order, "order", "which record comes first. -from is the older end in both. Default: oldest", "oldest", "newest")
 }
 
 // onlyOnce refuses a second use of a flag, which would silently replace the first condition.

@@ -80,6 +80,7 @@ var forwardedSteps = []forwardedStep{
 	{command: "topic create", args: "-keys newest k"},
 	{command: "key put", args: "-topic k apple red", want: "offset 0"},
 	{command: "key get", args: "-topic k apple", want: "red"},
+	{command: "key list", args: "-topic k", want: "apple"},
 	{command: "key history", args: "-topic k apple", want: "red"},
 	{command: "key delete", args: "-topic k apple", want: "offset 1"},
 	{command: "topic compact", args: "k"},

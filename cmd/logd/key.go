@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -11,81 +10,18 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/cmd/internal/produce"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
-const (
-	keyReadHelp = `
-
-If the key does not exist, the command exits with 4. A topic without keys is scanned, which may
-need a longer -timeout. 'logd consume -h' describes -template.`
-
-	keyWriteHelp = `
+const keyWriteHelp = `
 
 If a condition does not hold, the command changes nothing and exits with 5. Conditions and
 deletions need a topic with keys: see 'logd topic set'. The command retries until -timeout. To
 retry after exit code 1 without a duplicate, give both runs the same -request-id.`
-)
-
-func keyGetCommand() cli.Command {
-	return cli.Command{
-		Name:     "key get",
-		Synopsis: "Print the newest record of a key",
-		Args:     "<key>",
-		Long:     `Prints the value of a key's newest record. Its offset is what 'logd key put -if-offset' expects.` + keyReadHelp,
-		Examples: `key get -topic prices apple
-key get -topic prices -format json apple
-key get -topic images -delimiter '' -key-encoding hex 00ff >logo.png`,
-		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return keyReadAction(fs, env, func(ctx context.Context, key client.Key, show func(*logv1.Record) error) error {
-				r, err := key.Get(ctx)
-				if err != nil {
-					return err
-				}
-				return show(r)
-			})
-		},
-	}
-}
-
-func keyHistoryCommand() cli.Command {
-	return cli.Command{
-		Name:     "key history",
-		Synopsis: "Print all records of a key",
-		Args:     "<key>",
-		Long:     `Prints a key's records since its last deletion, oldest first. With -keys newest, that is one.` + keyReadHelp,
-		Examples: `key history -topic accounts -offsets ann
-key history -topic accounts -from 1200 -n 50 -format json ann`,
-		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			var o client.HistoryOptions
-			fs.Uint64Var(&o.From, "from", 0, "lowest `offset` to print. Default: 0")
-			fs.BoolVar(&o.WithDeleted, "with-deleted", false, "also print tombstones, and deleted or replaced records that await compaction")
-			limit := fs.Uint64("n", 0, "`number` of records after which to end. Default: no limit")
-			return keyReadAction(fs, env, func(ctx context.Context, key client.Key, show func(*logv1.Record) error) (err error) {
-				var shown uint64
-				for r, err := range key.HistoryWith(ctx, o) {
-					if err == nil {
-						err = show(r)
-					}
-					shown++
-					if err != nil || shown == *limit {
-						return err
-					}
-				}
-				if shown == 0 {
-					_, err = key.Get(ctx) // the key may be absent, or end before -from
-				}
-				return err
-			})
-		},
-	}
-}
 
 func keyPutCommand() cli.Command {
 	return cli.Command{
@@ -98,11 +34,13 @@ topic has no keys, since the cluster's retention may then delete the value.` + k
 		Examples: `key put -topic prices apple 1.20
 key put -topic accounts -if-absent ann opened
 key put -topic accounts -if-offset 17 -request-id transfer-9 ann -- -50
+key put -topic reminders -if-absent -delay 1d ann confirm
 key put -topic images logo <logo.png`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			var headers []*logv1.Header
 			headerFlag(fs, &headers)
 			c := keyWriteFlags(fs, env)
+			c.due.bind(fs)
 			return func(ctx context.Context, args []string) error {
 				if err := c.parse(args[:min(len(args), 1)]); err != nil {
 					return err
@@ -202,54 +140,6 @@ func (c *keyCall) run(use func(*client.Client, client.Key) error) error {
 	return cli.WithKeyExitCode(use(leader.Client, leader.Topic(*c.topic).WithTimes().Key(string(c.key))))
 }
 
-// keyReader passes records of a key to show.
-type keyReader func(_ context.Context, _ client.Key, show func(*logv1.Record) error) error
-
-// keyReadAction adds the flags of a read. Reads are linearizable by default, since a new process knows nothing of the last one's writes.
-func keyReadAction(fs *flag.FlagSet, env cli.Env, read keyReader) cli.Action {
-	c := keyFlags(fs, env)
-	getStyle := styleFlags(fs, env)
-	isStale := fs.Bool("stale", false, "do not ask the leader. The result may lack the newest writes")
-	return func(ctx context.Context, args []string) error {
-		if err := c.parse(args); err != nil {
-			return err
-		}
-		style, err := getStyle()
-		if err != nil {
-			return err
-		}
-		return c.run(func(_ *client.Client, key client.Key) error {
-			if !*isStale {
-				key = key.Linearizable()
-			}
-			return c.print(ctx, key, style, read)
-		})
-	}
-}
-
-// print applies -timeout to each record, and not to the reader of the output.
-func (c *keyCall) print(ctx context.Context, key client.Key, style consume.Style, read keyReader) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	timer := time.AfterFunc(c.connect.Timeout, func() { cancel(fmt.Errorf("no record within %v (-timeout)", c.connect.Timeout)) })
-	defer timer.Stop()
-	out := bufio.NewWriter(c.env.Stdout)
-	err := read(ctx, key, func(r *logv1.Record) error {
-		timer.Stop()
-		defer timer.Reset(c.connect.Timeout)
-		line, err := style.Line(r)
-		if err == nil {
-			_, err = out.Write(line)
-		}
-		return err
-	})
-	if cli.Code(err) == "Canceled" {
-		err = cmp.Or(context.Cause(ctx), err)
-	}
-	flushErr := out.Flush()
-	return cmp.Or(flushErr, err)
-}
-
 // keyWrite is one run of logd key put or delete.
 type keyWrite struct {
 	keyCall
@@ -257,6 +147,7 @@ type keyWrite struct {
 	requestID          string
 	ifOffset           *uint64
 	ifAbsent, ifExists bool
+	due                dueFlags
 }
 
 func keyWriteFlags(fs *flag.FlagSet, env cli.Env) *keyWrite {
@@ -293,7 +184,7 @@ func (c *keyWrite) write(ctx context.Context, part func(client.Key) *logv1.KeyRe
 		}
 		ctx, cancel := context.WithTimeout(ctx, c.connect.Timeout)
 		defer cancel()
-		offsets, err := server.AppendKeys(ctx, c.requestID, part(key))
+		offsets, err := c.due.appendKey(ctx, server, c.requestID, part(key))
 		if err != nil {
 			return err
 		}

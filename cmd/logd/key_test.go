@@ -38,6 +38,14 @@ func TestKeyCommands(t *testing.T) {
 		require.Equal(t, "early\none\ntwo\n", key(0, "history a").stdout)
 		require.Equal(t, "1\tone\n", key(0, "history -offsets -from 1 -n 1 a").stdout)
 		require.Empty(t, key(0, "history -from 3 a").stdout)
+		require.Equal(t, "two\none\n", key(0, "history -order newest -n 2 a").stdout)
+		require.Equal(t, "early\none\n", key(0, "history -from 1h -until 2 a").stdout)
+		require.Empty(t, key(0, "history -until 1h a").stdout)
+		key(0, "put pear green")
+		require.Equal(t, "green\ntwo\n", key(0, "get pear a").stdout)
+		partial := key(4, "get b a")
+		require.Equal(t, "two\n", partial.stdout)
+		require.Contains(t, partial.stderr, `key "b" does not exist`)
 		key(0, "delete -if-offset 2 a")
 		key(4, "get a")
 		key(4, "history a")
@@ -46,8 +54,11 @@ func TestKeyCommands(t *testing.T) {
 		const binary = "\xff\xfe\x00\r\n"
 		s.pipe(0, binary, "key put -key-encoding hex 00ff -topic "+topic)
 		require.Equal(t, binary, key(0, "get -delimiter= -key-encoding base64 AP8=").stdout)
+		require.Equal(t, `\x00\xff`+"\npear\n", key(0, "list").stdout)
+		require.Equal(t, "pear\n", key(0, "list -prefix p").stdout)
+		require.JSONEq(t, `{"key":{"base64":"AP8="},"offset":5}`, key(0, "list -key-encoding hex -prefix 00 -format json").stdout)
 		require.Contains(t, key(1, "put a").stderr, "it is empty")
-		for _, line := range []string{"get", "get a b", "put", "delete a b", "get -key-encoding hex 0", "put -if-absent -if-offset 0 a x", "put -if-offset= a x"} {
+		for _, line := range []string{"get", "history a b", "history -from 2 -until 1 a", "history -until soon a", "list a", "put", "delete a b", "get -key-encoding hex 0", "put -if-absent -if-offset 0 a x", "put -if-offset= a x"} {
 			key(2, line)
 		}
 	}

@@ -44,6 +44,7 @@ func commands(build telemetry.Build) []cli.Command {
 			cli.Command{Name: "key", Synopsis: "Read, write and delete records by their key"},
 			keyGetCommand(),
 			keyHistoryCommand(),
+			keyListCommand(),
 			keyPutCommand(),
 			keyDeleteCommand(),
 		),

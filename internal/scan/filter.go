@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Filter selects the records that meet all its conditions. An empty field is no condition. No index helps, so a scan
-// reads every record of its range.
+// Filter selects the records that meet all its conditions. An empty field is no condition. Only Key has an index.
+// Without it, a scan reads every record of its range.
 type Filter struct {
 	// The record's own time must be in [TimeFrom, TimeUntil). A zero time leaves that end open.
 	TimeFrom, TimeUntil time.Time

@@ -52,19 +52,26 @@ func (s *Scan) Memory() int {
 // Newest first, the range ends at the oldest record that still exists.
 func (s *Scan) Read(ctx context.Context, page Page, each func(response []byte) error) error {
 	page = Page{cmp.Or(page.Records, math.MaxUint64), cmp.Or(page.ScanBytes, math.MaxInt64)}
-	step := s.forward
-	if s.query.Newest {
-		step = s.backward
-	}
 	// A window that overflows uses up the page and delivers nothing. If Read ended there, a client would never advance.
 	for before := s.rest; s.rest.Len() > 0 && (!page.isFull() || s.rest == before); {
-		if err := step(ctx, &page, each); errors.Is(err, ErrStop) {
+		if err := s.step(ctx, &page, each); errors.Is(err, ErrStop) {
 			break
 		} else if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// step makes one call for the page.
+func (s *Scan) step(ctx context.Context, page *Page, each func([]byte) error) error {
+	switch {
+	case s.index != nil:
+		return s.byIndex(ctx, page, each)
+	case s.query.Newest:
+		return s.backward(ctx, page, each)
+	}
+	return s.forward(ctx, page, each)
 }
 
 // needed returns how many offsets the page is likely to need. Inside a hole, that doubles with each window.

@@ -1,5 +1,6 @@
 // Package scan reads a range of a topic, oldest or newest first, with an optional filter. The HTTP API, logd consume and
-// the Go client share it. It uses only GetOffsets, Consume and ConsumeStream, so it works with servers of any version.
+// the Go client share it. It needs only GetOffsets, Consume and ConsumeStream, so it works with servers of any version.
+// A filter with a key uses the topic's index where it can, with the same results.
 //
 // Open resolves the range to offsets and a topic id. From then on, appends do not change the range, and a topic that
 // is deleted and created again ends the scan with TOPIC_NOT_FOUND. Each Read takes a page from one end of the range.
@@ -64,6 +65,7 @@ type Query struct {
 // Scan is a range that is being read. It is not safe for concurrent use.
 type Scan struct {
 	src     Source
+	index   Index // nil: streams read the range
 	query   Query
 	matcher *Matcher
 	rest    Span
@@ -120,7 +122,11 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	}
 	first = max(first, topic.First)
 	rest := Span{id, first, max(first, min(next, topic.Next)), q.Clean}
-	return &Scan{src: src, query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow}, nil
+	s := &Scan{src: src, query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow}
+	if q.Filter.Key != "" {
+		s.index, _ = src.(Index)
+	}
+	return s, nil
 }
 
 // locate returns the topic's offsets as some node has them, and the offset of the given point.

@@ -6,8 +6,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Field numbers in log.proto.
+// Field numbers in log.proto and keys.proto.
 const (
+	keyPageRecords  protowire.Number = 1
+	keyPageNext     protowire.Number = 4
+	keyPageClean    protowire.Number = 6
 	responseRecord  protowire.Number = 2
 	responseClean   protowire.Number = 5
 	responseHoleEnd protowire.Number = 6

@@ -6,6 +6,9 @@ import (
 	"iter"
 	"math"
 
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -61,6 +64,11 @@ type HistoryOptions struct {
 	PageSize uint32
 	// WithDeleted also yields tombstones, and the deleted or replaced records that await compaction.
 	WithDeleted bool
+	// Since and Until limit the history like From and Until in a [Range], but may lie outside the topic. A record must
+	// meet both Since and From.
+	Since, Until Bound
+	// NewestFirst reverses the order. From and Since remain the older end.
+	NewestFirst bool
 }
 
 // History yields the key's records, oldest first, and none if it does not exist. It fetches them in pages, and ends
@@ -72,13 +80,14 @@ func (k Key) History(ctx context.Context) iter.Seq2[*logv1.Record, error] {
 // HistoryWith is [Key.History] with options.
 func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*logv1.Record, error] {
 	return func(yield func(*logv1.Record, error) bool) {
-		req := &logv1.ReadKeyRequest{
-			Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable,
-			Offset: opt.From, Limit: opt.PageSize, WithDeleted: opt.WithDeleted, WithTimes: k.topic.withTimes,
+		req, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ReadKeyRangeRequest, error) { return k.firstRequest(ctx, opt) })
+		if err != nil {
+			yield(nil, err)
+			return
 		}
 		oldest := uint64(math.MaxUint64) // of the yielded records
 		for more := true; more; {
-			page, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ReadKeyResponse, error) { return k.topic.client.keys.Read(ctx, req) })
+			page, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ReadKeyResponse, error) { return k.readPage(ctx, req) })
 			// The caller would otherwise build a state from records on both sides of a deletion.
 			if page.GetDeletedBefore() > oldest && !opt.WithDeleted {
 				err = ErrKeyDeleted
@@ -93,10 +102,35 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 					return
 				}
 			}
-			// The next page must not come from a new topic of the same name.
-			req.TopicId = page.GetTopicId()
-			req.Offset = page.GetNext()
+			scan.ContinueKeyRange(req, page)
 			more = page.GetMore()
 		}
 	}
+}
+
+// firstRequest returns the request for the first page of a history, with offsets in place of times.
+func (k Key) firstRequest(ctx context.Context, opt HistoryOptions) (*logv1.ReadKeyRangeRequest, error) {
+	req := &logv1.ReadKeyRangeRequest{
+		Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable,
+		Limit: opt.PageSize, WithDeleted: opt.WithDeleted, WithTimes: k.topic.withTimes, NewestFirst: opt.NewestFirst,
+	}
+	err := scan.SetKeyRange(ctx, scanSource{k.topic}, req, opt.Since.at, opt.Until.asEnd())
+	req.Offset = max(req.GetOffset(), opt.From)
+	return req, err
+}
+
+func (k Key) readPage(ctx context.Context, req *logv1.ReadKeyRangeRequest) (*logv1.ReadKeyResponse, error) {
+	if plain := scan.AsPlainRead(req); plain != nil {
+		return k.topic.client.keys.Read(ctx, plain)
+	}
+	page, err := k.topic.client.keys.ReadRange(ctx, req)
+	return page, explainOldKeys(err, "read a history newest first or up to a bound")
+}
+
+// explainOldKeys adds the remedy to the error of a server that lacks a method of the service Keys.
+func explainOldKeys(err error, action string) error {
+	if s := status.Convert(err); s.Code().String() == "Unimplemented" {
+		return status.Errorf(s.Code(), "the server's version cannot %s; upgrade the nodes, then the proxies (%s)", action, s.Message())
+	}
+	return err
 }

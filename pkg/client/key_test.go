@@ -119,7 +119,7 @@ func TestReadsByKeyFollowAScanInOneTopic(t *testing.T) {
 		s.respond(errUnavailable)
 		read := s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}).(*logv1.ReadKeyRequest)
 		last := <-s.calls
-		require.Equal(s, []uint64{7, 61}, []uint64{read.TopicId, read.Offset})
+		require.Equal(s, []uint64{7, 50}, []uint64{read.TopicId, read.Offset})
 		last.response <- &logv1.ReadKeyResponse{DeletedBefore: 60}
 		s.respond(&logv1.GetKeyResponse{TopicId: 7, ScanBefore: 90})
 		get := s.respond(&logv1.GetKeyResponse{Record: record(0)}).(*logv1.GetKeyRequest)

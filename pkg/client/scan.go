@@ -28,6 +28,14 @@ func AtTime(t time.Time) Bound { return Bound{syntax.Start{Time: t.UTC()}} }
 // Compacted records count too.
 func BeforeEnd(n uint64) Bound { return Bound{syntax.Start{Last: n, FromEnd: true}} }
 
+// asEnd returns b as the newer end of a range, or nil if that is open.
+func (b Bound) asEnd() *syntax.Start {
+	if b == (Bound{}) {
+		return nil
+	}
+	return &b.at
+}
+
 // Range selects records for [Topic.Scan]. The zero value selects the whole topic, oldest first.
 type Range struct {
 	// From is the older end, also with NewestFirst. Until is the newer end, and is exclusive.
@@ -39,7 +47,8 @@ type Range struct {
 	TimeFrom, TimeUntil time.Time
 	// Limit is the most records to deliver. The default, 0, means no limit.
 	Limit uint64
-	// Key keeps only records with this key. Like Header and Text, it is no condition if it is empty, and saves no download.
+	// Key keeps only records with this key. Like Header and Text, it is no condition if it is empty. In a topic with
+	// keys that comes from [Client.Topic], Scan downloads only the records of this key.
 	Key string
 	// Header keeps only records that have a header: "name" or "name=value". The name's case does not matter.
 	Header string
@@ -57,12 +66,9 @@ type Range struct {
 //
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
-	q := scan.Query{TopicID: t.id, From: r.From.at, Newest: r.NewestFirst, Filter: scan.Filter{
+	q := scan.Query{TopicID: t.id, From: r.From.at, Until: r.Until.asEnd(), Newest: r.NewestFirst, Filter: scan.Filter{
 		TimeFrom: r.TimeFrom, TimeUntil: r.TimeUntil, Key: r.Key, Header: r.Header, Text: r.Text,
 	}}
-	if r.Until != (Bound{}) {
-		q.Until = &r.Until.at
-	}
 	s, err := scan.Open(ctx, scanSource{t}, q)
 	if err != nil {
 		return err
@@ -79,7 +85,7 @@ func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error)
 	})
 }
 
-// scanSource is a Topic as a scan.Source.
+// scanSource is a Topic as a scan.Source and a scan.Index.
 type scanSource struct{ topic *Topic }
 
 func (s scanSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
@@ -89,6 +95,17 @@ func (s scanSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicO
 func (s scanSource) Probe(ctx context.Context, topicID, offset uint64) error {
 	_, err := s.topic.WithID(topicID).ReadLinearizable(ctx, offset) // the server may be a follower
 	return err
+}
+
+func (s scanSource) ReadKey(ctx context.Context, req *logv1.ReadKeyRangeRequest) ([]byte, error) {
+	if !s.topic.named {
+		return nil, errors.ErrUnsupported // only the server knows the name
+	}
+	req.Topic = s.topic.name
+	req.WithTimes = s.topic.withTimes
+	var encoded emptypb.Empty // it has no fields, so it keeps the whole response as unknown bytes
+	err := s.topic.client.conn.Invoke(ctx, logv1.Keys_ReadRange_FullMethodName, req, &encoded)
+	return encoded.ProtoReflect().GetUnknown(), err
 }
 
 func (s scanSource) Stream(ctx context.Context, span scan.Span, each func([]byte) error) error {

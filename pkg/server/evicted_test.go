@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -48,7 +49,7 @@ func TestEvictedRecordsDuringAndAfterAnOutage(t *testing.T) {
 	first, byTime := &logv1.TopicConsumeRequest{Topic: "orders"}, &logv1.TopicOffsetsRequest{Topic: "orders", Time: new(int64(1))}
 	for _, err := range []error{
 		call(r.root.Consume(r.ctx, first)).err, call(call(r.root.ConsumeStream(r.ctx, first)).ok(t).Recv()).err,
-		call(r.root.GetOffsets(r.ctx, byTime)).err, r.get("a", 0).err, r.fetchBackup(r.planBackup("other").ok(t)).err,
+		call(r.root.GetOffsets(r.ctx, byTime)).err, r.get("a", 0).err, r.getMany("a", "b").err, r.fetchBackup(r.planBackup("other").ok(t)).err,
 	} {
 		requireState(apierr.BucketFailing, err)
 		require.ErrorContains(t, err, "access denied")
@@ -63,6 +64,11 @@ func TestEvictedRecordsDuringAndAfterAnOutage(t *testing.T) {
 	time.Sleep(time.Second) // the node remembers a failure
 	fetch := &nodev1.FetchRequest{Topic: "orders", HeartbeatMs: 10, WithHoles: true}
 	requireState(apierr.BucketSlow, call(r.proxy().FetchTopic(r.ctx, fetch)).err)
+	many := call(proto.Marshal(&logv1.GetManyKeysRequest{Topic: "orders", Keys: [][]byte{{'a'}, {'b'}}})).ok(t)
+	requireState(apierr.BucketSlow, call(r.proxy().FetchKeys(r.ctx, &nodev1.FetchKeyRequest{Request: many})).err)
+	long := r.getMany(append(slices.Repeat([]string{"a"}, 16), "b")...).ok(t)
+	require.True(t, long.More, "a long lookup ends before an evicted record")
+	require.Len(t, long.Results, 16)
 	direct, proxied := call(r.root.ConsumeStream(r.ctx, first)).ok(t), call(r.proxy().FetchTopicStream(r.ctx, fetch)).ok(t)
 	for range 3 {
 		require.Empty(t, call(proxied.Recv()).ok(t).Batches, "a heartbeat")
@@ -73,6 +79,9 @@ func TestEvictedRecordsDuringAndAfterAnOutage(t *testing.T) {
 	}
 	require.Zero(t, call(direct.Recv()).ok(t).Record.Offset)
 	require.Equal(t, []uint64{0, 1, 2, 4}, r.history("a", false))
+	reversed, _ := r.newestFirst("a")
+	require.Equal(t, []uint64{4, 2, 1, 0}, reversed)
+	require.EqualValues(t, 3, r.getMany("a", "b").ok(t).Results[1].Record.Offset)
 	require.Zero(t, *call(r.root.GetOffsets(r.ctx, byTime)).ok(t).AtTime)
 	require.NotEmpty(t, r.fetchBackup(r.planBackup("other").ok(t)).ok(t))
 }

@@ -148,6 +148,9 @@ func TestKeysWithoutAnIndexAreScannedInSteps(t *testing.T) {
 	r.write(toKey("a", 1, nil)).ok(t)
 	call(r.root.TrimTopic(r.ctx, &logv1.TrimTopicRequest{Topic: "orders", Before: 2})).ok(t)
 	require.Equal(t, []uint64{2, 3, 4, 185}, r.history("a", false))
+	offsets, pages := r.newestFirst("a")
+	require.Equal(t, []uint64{185, 4, 3, 2}, offsets)
+	require.Greater(t, pages, 1)
 }
 
 func TestARefusalOnKeysSparesTheRestOfItsBatch(t *testing.T) {

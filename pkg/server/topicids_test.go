@@ -26,6 +26,8 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 	exists := &logv1.KeyCondition{TopicId: id, Expected: &logv1.KeyCondition_Exists{Exists: true}}
 	consume := &logv1.TopicConsumeRequest{Topic: name, TopicId: id}
 	get := &logv1.GetKeyRequest{Topic: name, TopicId: id, Key: key}
+	many := &logv1.GetManyKeysRequest{Topic: name, TopicId: id, Keys: [][]byte{key}}
+	keyRange := &logv1.ReadKeyRangeRequest{Topic: name, TopicId: id, Key: key}
 	fetch := &nodev1.FetchRequest{Topic: name, TopicId: id}
 	backup := &nodev1.FetchBackupRequest{Plan: &nodev1.BackupPlan{ClusterId: cluster, End: end, Topics: []*nodev1.BackupTopic{{Name: name, Id: id, Next: 1}}}}
 	read := &nodev1.ReadRequest{ClusterId: cluster, Patterns: []string{name}, Offsets: map[uint64]uint64{id: 0}, NextTopicId: 1000, WithJobs: true}
@@ -44,6 +46,11 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 		"/log.v1.Keys/Delete": {&logv1.DeleteKeyRequest{Topic: name, Key: key, Condition: exists}},
 		"/log.v1.Keys/Append": {&logv1.AppendKeysRequest{Parts: []*logv1.KeyRecords{{Topic: name, Key: key, Condition: exists, Delete: true}}}},
 
+		"/log.v1.Keys/GetMany":   {many},
+		"/log.v1.Keys/ReadRange": {keyRange},
+
+		"/node.v1.Node/FetchKeys":        {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(many)).ok(t)}},
+		"/node.v1.Node/FetchKeyRange":    {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(keyRange)).ok(t)}},
 		"/node.v1.Node/FetchKey":         {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(get)).ok(t)}},
 		"/node.v1.Node/Fetch":            {&nodev1.FetchRequest{TopicId: id}},
 		"/node.v1.Node/FetchStream":      {&nodev1.FetchRequest{TopicId: id}},

@@ -55,13 +55,19 @@ func Range(ctx context.Context, topic *client.Topic, o Options, show func(*logv1
 		return explainRange(follow(ctx, topic, o, show))
 	}
 	r := client.Range{
-		From: bound(o.From), NewestFirst: o.Newest, Limit: o.Limit,
+		NewestFirst: o.Newest, Limit: o.Limit,
 		TimeFrom: o.Filter.TimeFrom, TimeUntil: o.Filter.TimeUntil, Key: o.Filter.Key, Header: o.Filter.Header, Text: o.Filter.Text,
 	}
-	if o.Until != nil {
-		r.Until = cmp.Or(bound(*o.Until), client.AtOffset(0)) // nothing precedes "earliest"
-	}
+	r.From, r.Until = o.Bounds()
 	return explainRange(topic.Scan(ctx, r, show))
+}
+
+// Bounds returns From and Until for the client.
+func (o Options) Bounds() (from, until client.Bound) {
+	if o.Until != nil {
+		until = cmp.Or(bound(*o.Until), client.AtOffset(0)) // nothing precedes "earliest"
+	}
+	return bound(o.From), until
 }
 
 func bound(s syntax.Start) client.Bound {

@@ -3,6 +3,7 @@ package consume
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
@@ -19,22 +20,53 @@ import (
 
 // GetKey handles Keys.Get, and sets *servedBy as Consume does.
 func (svc *Service) GetKey(ctx context.Context, req *logv1.GetKeyRequest, servedBy *string) (*relay.EncodedMessage, error) {
-	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKey(ctx, req, false, servedBy) })
+	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKey_FullMethodName}, servedBy)
+}
+
+// GetManyKeys handles Keys.GetMany, and sets *servedBy as Consume does.
+func (svc *Service) GetManyKeys(ctx context.Context, req *logv1.GetManyKeysRequest, servedBy *string) (*relay.EncodedMessage, error) {
+	// The node checks this too, but a waiting call must not hold so many decoded keys.
+	if n := len(req.GetKeys()); n > maxLookupKeys {
+		return nil, apierr.Invalid{Field: "keys", Why: fmt.Sprintf("the request has %d keys; give 1 to %d in each", n, maxLookupKeys)}
+	}
+	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKeys_FullMethodName, isPage: true}, servedBy)
 }
 
 // ReadKey handles Keys.Read, and sets *servedBy as Consume does.
 func (svc *Service) ReadKey(ctx context.Context, req *logv1.ReadKeyRequest, servedBy *string) (*relay.EncodedMessage, error) {
-	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKey(ctx, req, true, servedBy) })
+	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKey_FullMethodName, isPage: true}, servedBy)
 }
+
+// ReadKeyRange handles Keys.ReadRange, and sets *servedBy as Consume does.
+func (svc *Service) ReadKeyRange(ctx context.Context, req *logv1.ReadKeyRangeRequest, servedBy *string) (*relay.EncodedMessage, error) {
+	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKeyRange_FullMethodName, isPage: true, isStrict: req.GetStrict()}, servedBy)
+}
+
+const maxLookupKeys = 1000
 
 type keyRequest interface {
 	proto.Message
-	record.KeyRequest
+	GetTopic() string
+	GetLinearizable() bool
 }
 
-func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, servedBy *string) (*relay.EncodedMessage, error) {
+// keyFetch says how the nodes serve a read of the service Keys.
+type keyFetch struct {
+	method   string
+	isPage   bool // the response can have many records
+	isStrict bool // the client would rather scan than wait for the index
+}
+
+func (svc *Service) readKey(ctx context.Context, req keyRequest, how keyFetch, servedBy *string) (*relay.EncodedMessage, error) {
+	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKeyOnce(ctx, req, how, servedBy) })
+}
+
+func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetch, servedBy *string) (*relay.EncodedMessage, error) {
 	encoded, err := proto.Marshal(req)
-	if err = cmp.Or(record.CheckTopic(req.GetTopic()), record.CheckKey(req.GetKey()), err); err != nil {
+	if single, ok := req.(record.KeyRequest); ok {
+		err = cmp.Or(record.CheckKey(single.GetKey()), err)
+	}
+	if err = cmp.Or(record.CheckTopic(req.GetTopic()), err); err != nil {
 		return nil, recorderr.Refusal("", err)
 	}
 	ctx, cancel := svc.relay.Bounded(ctx)
@@ -54,7 +86,7 @@ func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, s
 	if r.linearizable {
 		svc.metrics.linearReads.Inc()
 	}
-	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), &nodev1.FetchKeyRequest{Request: encoded, History: history, MinPosition: uint64(position)})
+	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), how, &nodev1.FetchKeyRequest{Request: encoded, History: how.isPage, MinPosition: uint64(position)})
 	if err != nil {
 		return nil, s.Explain(err)
 	}
@@ -72,17 +104,17 @@ func (svc *Service) readKey(ctx context.Context, req keyRequest, history bool, s
 }
 
 // fetchKey returns the response of the first node that can give one.
-func (r *reader) fetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+func (r *reader) fetchKey(ctx context.Context, how keyFetch, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
 	got := new(nodev1.FetchKeyResponse)
 	size := readBytes
-	if req.GetHistory() {
+	if how.isPage {
 		size *= 2 // the largest record may end a page
 	}
 	var indexing error
 	err := r.svc.relay.FetchWithin(ctx, size, false, func(limit grpc.CallOption) error {
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) error {
-			err := up.Conn().Invoke(ctx, nodev1.Node_FetchKey_FullMethodName, req, got, grpc.StaticMethod(), limit)
-			if apierr.ReasonOf(err) == apierr.ReasonNotRead {
+			err := up.Conn().Invoke(ctx, how.method, req, got, grpc.StaticMethod(), limit)
+			if apierr.ReasonOf(err) == apierr.ReasonNotRead && !how.isStrict {
 				indexing = relay.Refusal(err)
 				err = apierr.Behind{} // which is retried
 			}

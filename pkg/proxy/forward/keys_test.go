@@ -63,6 +63,10 @@ func (l *indexingLeader) FetchKey(_ context.Context, r *nodev1.FetchKeyRequest) 
 	return &nodev1.FetchKeyResponse{Position: 30}, nil
 }
 
+func (l *indexingLeader) FetchKeyRange(ctx context.Context, r *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+	return l.FetchKey(ctx, r)
+}
+
 func TestKeysAwaitTheIndexAndAdvanceTheSession(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		leader, node, pipe := new(indexingLeader), grpc.NewServer(), bufconn.Listen(1<<16)
@@ -99,5 +103,11 @@ func TestKeysAwaitTheIndexAndAdvanceTheSession(t *testing.T) {
 		require.EqualValues(t, 20, leader.minPosition.Load(), "a read sees the cause of a conflict")
 		require.ErrorContains(t, get(50), "not read; indexing")
 		require.EqualValues(t, 30, leader.minPosition.Load(), "a deleted key does not come back")
+
+		leader.refusals.Store(1)
+		_, err = keys.ReadRange(t.Context(), &logv1.ReadKeyRangeRequest{Topic: "t", Key: []byte("k"), Strict: true})
+		require.ErrorContains(t, err, "not read; indexing", "a strict read does not wait")
+		_, err = keys.GetMany(t.Context(), &logv1.GetManyKeysRequest{Topic: "t", Keys: [][]byte{{'k'}}})
+		require.ErrorContains(t, err, "upgrade all nodes")
 	})
 }

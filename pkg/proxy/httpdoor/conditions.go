@@ -65,7 +65,8 @@ func checkWrite(ctx context.Context, x *exchange, r route) error {
 	if err := checkContentRange(x.r); err != nil {
 		return err
 	}
-	if !x.hasPreconditions() {
+	isRead := r.path == lookupPath // it is a POST only because its keys may not fit a URL
+	if isRead || !x.hasPreconditions() {
 		return nil
 	}
 	switch {

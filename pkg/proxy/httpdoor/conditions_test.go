@@ -47,7 +47,7 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 	}
 	for _, route := range append(table.Routes, "POST /log.v1.Topics/Produce") {
 		method, path, _ := strings.Cut(route, " ")
-		if method == "GET" {
+		if method == "GET" || strings.HasSuffix(path, "/lookup") {
 			continue
 		}
 		s.do("DELETE", topic, "")

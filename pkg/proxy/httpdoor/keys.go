@@ -89,43 +89,62 @@ func (keyHandler) get(ctx context.Context, x *exchange) error {
 // history responds with a page of a key's records as JSON lines.
 func (h keyHandler) history(ctx context.Context, x *exchange) error {
 	p := &x.params
-	page := recordPage{x: x, form: p.lineForm()}
-	req := &logv1.ReadKeyRequest{
-		Topic: x.topic, Key: x.key(), TopicId: valueOr(p.number("topic_id"), 0), Linearizable: valueOr(p.flag("linearizable"), false),
-		Offset: valueOr(p.number("from"), 0), Limit: min(valueOr(p.count("n"), batchRecords), batchRecords), WithDeleted: valueOr(p.flag("with_deleted"), false),
-		WithTimes: true,
+	key := x.key()
+	if p.Get("key") == "" {
+		p.Del("key") // the key is in a header, and selection refuses an empty one
 	}
-	if req.GetLimit() == 0 {
-		p.refuse("n", "must be at least 1")
+	sel, err := p.selection("earliest", batchRecords)
+	if err != nil {
+		return err
 	}
-	resp, last, err := h.readHistory(ctx, x, req, &page)
+	req := &logv1.ReadKeyRangeRequest{
+		Topic: x.topic, Key: key, TopicId: sel.TopicID, Linearizable: valueOr(p.flag("linearizable"), false), NewestFirst: sel.Newest,
+		Limit: uint32(min(sel.n, batchRecords)), WithDeleted: valueOr(p.flag("with_deleted"), false), WithTimes: true,
+	}
+	if err := scan.SetKeyRange(ctx, topicSource{x}, req, sel.From, sel.Until); err != nil {
+		return err
+	}
+	page := recordPage{x: x, form: sel.form}
+	resp, newest, err := h.readHistory(ctx, x, req, &page)
 	if err != nil {
 		return err
 	}
 	header := x.w.Header()
-	next := strconv.FormatUint(resp.GetNext(), 10)
 	id := strconv.FormatUint(resp.GetTopicId(), 10)
 	header.Set("Logd-Topic-Id", id)
-	header.Set("Logd-Next", next)
+	if !sel.Newest {
+		header.Set("Logd-Next", strconv.FormatUint(resp.GetNext(), 10))
+	}
 	header.Set("Logd-Deleted-Before", strconv.FormatUint(resp.GetDeletedBefore(), 10))
 	if resp.GetMore() {
+		// Both bounds become offsets, so that the range does not move between pages.
+		scan.ContinueKeyRange(req, resp)
 		query := maps.Clone(p.Values)
-		query.Set("from", next)
+		query.Set("from", strconv.FormatUint(req.GetOffset(), 10))
+		if req.Until != nil {
+			query.Set("until", strconv.FormatUint(req.GetUntil(), 10))
+		}
 		query.Set("topic_id", id)
 		x.setNextLink(query)
 	}
-	if page.count > 0 { // not an ETag, since compaction changes a page and leaves its last record
-		header.Set("Logd-Last-Tag", last.String())
+	if page.count > 0 { // not an ETag, since compaction changes a page and leaves its newest record
+		header.Set("Logd-Last-Tag", newest.String())
 	}
 	return x.send(linesType, page.text.Bytes())
 }
 
-// readHistory fills page. It returns a response that says where the page ends, and the tag of the page's last record.
-func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadKeyRequest, page *recordPage) (resp *logv1.ReadKeyResponse, last *etag, _ error) {
+// readHistory fills page. It returns a response that says where the page ends, and the tag of the page's newest record.
+func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadKeyRangeRequest, page *recordPage) (resp *logv1.ReadKeyResponse, newest *etag, _ error) {
 	resp = new(logv1.ReadKeyResponse)
+	call := func() error {
+		if plain := scan.AsPlainRead(req); plain != nil {
+			return x.backend.call(ctx, logv1.Keys_Read_FullMethodName, plain, resp)
+		}
+		return x.backend.call(ctx, logv1.Keys_ReadRange_FullMethodName, req, resp)
+	}
 	read := 0
 	for {
-		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Keys_Read_FullMethodName, req, resp) }); err != nil {
+		if err := x.backend.step(ctx, call); err != nil {
 			return nil, nil, err
 		}
 		omitted := 0
@@ -134,11 +153,16 @@ func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadK
 				// The node's own Next lies past the records that did not fit, and the client would skip them.
 				resp.More = true
 				resp.Next = r.GetOffset()
-				return resp, last, nil
+				if req.GetNewestFirst() {
+					resp.Next++ // until is exclusive
+				}
+				return resp, newest, nil
 			} else if err != nil {
 				return nil, nil, err
 			}
-			last = x.backend.tagOfRecord(resp.GetTopicId(), r)
+			if newest == nil || r.GetOffset() > newest.offset {
+				newest = x.backend.tagOfRecord(resp.GetTopicId(), r)
+			}
 			omitted += page.form.omitted(r)
 			req.Limit--
 		}
@@ -148,9 +172,8 @@ func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadK
 		// A client would take the empty page of a scan for a key without records.
 		wantsMore := page.count == 0 || hasSpace
 		if !wantsMore || !resp.GetMore() {
-			return resp, last, nil
+			return resp, newest, nil
 		}
-		req.TopicId = resp.GetTopicId()
-		req.Offset = resp.GetNext()
+		scan.ContinueKeyRange(req, resp)
 	}
 }

@@ -170,6 +170,10 @@ func testReadersPassHoles(w fixture) {
 
 	require.Contains(w, early.Get("Link"), "clean_offset=")
 	s.get(records+"?from=1&clean_offset="+early.Get("Logd-Clean-Offset")).expect(409, "TOMBSTONES_MISSED")
+	s.get(records+"?key=z&from=1&clean_offset="+early.Get("Logd-Clean-Offset")).expect(409, "TOMBSTONES_MISSED")
+	for _, name := range []string{"Logd-Next", "Logd-Clean-Offset"} {
+		require.Equal(w, s.get(records+"?text=b&n=1").header.Get(name), s.get(records+"?key=b&n=1").header.Get(name), name)
+	}
 	tail = s.tail(records, "Last-Event-ID: "+earlyID)
 	tail.next("id: 0@")
 	tail.next("event: reset id: -1 .*TOMBSTONES_MISSED")

@@ -176,28 +176,33 @@ func withBody(h handler) handler {
 		if err := x.readJSON(&fields); err != nil {
 			return withHint(err, "give the parameters in the query, or as a JSON object")
 		}
-		for name, raw := range fields {
-			var text string
-			var list []string
-			switch {
-			case string(raw) == "null":
-			case name == "key":
-				key, err := recordjson.ParseScalar(raw)
-				x.params.add(name, string(key))
-				if err != nil {
-					x.params.refuse(name, "%v", err)
-				}
-			case json.Unmarshal(raw, &text) == nil:
-				x.params.add(name, text)
-			case json.Unmarshal(raw, &list) == nil:
-				x.params.add(name, strings.Join(list, ","))
-			case name == "offsets" && raw[0] == '[':
-				x.params.add(name, string(raw[1:len(raw)-1]))
-			default:
-				x.params.add(name, string(raw))
-			}
-		}
+		x.params.addFields(fields)
 		return h(ctx, x)
+	}
+}
+
+// addFields adds the fields of a JSON body.
+func (p *params) addFields(fields map[string]json.RawMessage) {
+	for name, raw := range fields {
+		var text string
+		var list []string
+		switch {
+		case string(raw) == "null":
+		case name == "key":
+			key, err := recordjson.ParseScalar(raw)
+			p.add(name, string(key))
+			if err != nil {
+				p.refuse(name, "%v", err)
+			}
+		case json.Unmarshal(raw, &text) == nil:
+			p.add(name, text)
+		case json.Unmarshal(raw, &list) == nil:
+			p.add(name, strings.Join(list, ","))
+		case name == "offsets" && raw[0] == '[':
+			p.add(name, string(raw[1:len(raw)-1]))
+		default:
+			p.add(name, string(raw))
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -17,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// topicSource is the scan.Source of a request's topic.
+// topicSource is the scan.Source and scan.Index of a request's topic.
 type topicSource struct{ x *exchange }
 
 func (t topicSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
@@ -28,6 +29,14 @@ func (t topicSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.Topic
 func (t topicSource) Probe(ctx context.Context, topicID, offset uint64) error {
 	req := &logv1.TopicConsumeRequest{Topic: t.x.topic, TopicId: topicID, Offset: offset}
 	return t.x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, req, new(logv1.ConsumeResponse))
+}
+
+func (t topicSource) ReadKey(ctx context.Context, req *logv1.ReadKeyRangeRequest) ([]byte, error) {
+	req.Topic = t.x.topic
+	req.WithTimes = true
+	var encoded emptypb.Empty // it has no fields, so it keeps the whole response as unknown bytes
+	err := t.x.backend.call(ctx, logv1.Keys_ReadRange_FullMethodName, req, &encoded)
+	return encoded.ProtoReflect().GetUnknown(), err
 }
 
 func (t topicSource) Stream(ctx context.Context, s scan.Span, each func(response []byte) error) error {

@@ -1,14 +1,12 @@
 package read
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -18,38 +16,73 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
 
-// A page of a key's history ends with the record that reaches one of these.
-const (
-	keyPageRecords = 1000
-	keyPageBytes   = 1 << 20
-)
-
-// keyCall is a Keys.Get or Keys.Read.
+// keyCall is a read of the service Keys.
 type keyCall struct {
 	readCall
-	query catalog.KeyQuery
-	page  catalog.KeyPage
+	readPage     func() (catalog.KeyPage, error)
+	encode       func() ([]byte, error) // returns the response with page
+	isOneRecord  bool
+	needsKeys    bool          // the caller has no other way to read a topic without keys
+	isLikeStream bool          // the caller asks for stored records, and not whether the key exists
+	until        record.Offset // the end of the range that the caller has named, or 0
+
+	page      catalog.KeyPage
+	pageClean record.Offset // the clean offset of a strict read
 }
 
 // Key returns the handler of Keys.Read if history is true, and otherwise that of Keys.Get.
 func (s *Service) Key(history bool) func(context.Context, *call.Frame) (*call.Frame, error) {
 	return func(ctx context.Context, in *call.Frame) (*call.Frame, error) {
-		k, err := s.parseKey(call.CallerOf(ctx), in, history)
-		if err != nil {
-			return nil, err
+		if history {
+			return s.keyForClient(ctx, in, parseRead)
 		}
-		out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, 0, progress.LinearizableTimeout) })
-		if err == nil && out == nil {
-			return nil, apierr.KeyNotFound{Topic: k.name}
-		}
-		return call.Response(out), k.translateError(err)
+		return s.keyForClient(ctx, in, parseGet)
 	}
+}
+
+// GetManyKeys handles Keys.GetMany.
+func (s *Service) GetManyKeys(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	return s.keyForClient(ctx, in, parseGetMany)
+}
+
+// ReadKeyRange handles Keys.ReadRange.
+func (s *Service) ReadKeyRange(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	return s.keyForClient(ctx, in, parseReadRange)
 }
 
 // FetchKey handles Node.FetchKey.
 func (s *Service) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	k, err := s.parseKey(call.CallerOf(ctx), &call.Frame{In: req.GetRequest()}, req.GetHistory())
-	if err != nil {
+	if req.GetHistory() {
+		return s.keyForProxy(ctx, req, parseRead)
+	}
+	return s.keyForProxy(ctx, req, parseGet)
+}
+
+// FetchKeys handles Node.FetchKeys.
+func (s *Service) FetchKeys(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+	return s.keyForProxy(ctx, req, parseGetMany)
+}
+
+// FetchKeyRange handles Node.FetchKeyRange.
+func (s *Service) FetchKeyRange(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+	return s.keyForProxy(ctx, req, parseReadRange)
+}
+
+func (s *Service) keyForClient(ctx context.Context, in *call.Frame, parse keyParser) (*call.Frame, error) {
+	k := &keyCall{readCall: readCall{s: s, by: call.CallerOf(ctx)}}
+	if err := parse(k, in); err != nil {
+		return nil, err
+	}
+	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, 0, progress.LinearizableTimeout) })
+	if err == nil && out == nil {
+		return nil, apierr.KeyNotFound{Topic: k.name}
+	}
+	return call.Response(out), k.translateError(err)
+}
+
+func (s *Service) keyForProxy(ctx context.Context, req *nodev1.FetchKeyRequest, parse keyParser) (*nodev1.FetchKeyResponse, error) {
+	k := &keyCall{readCall: readCall{s: s, by: call.CallerOf(ctx)}}
+	if err := parse(k, &call.Frame{In: req.GetRequest()}); err != nil {
 		return nil, err
 	}
 	k.positions = true
@@ -58,33 +91,24 @@ func (s *Service) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*n
 	return &nodev1.FetchKeyResponse{Response: out, Position: uint64(k.seen())}, err
 }
 
-func (s *Service) parseKey(by call.Caller, in *call.Frame, history bool) (*keyCall, error) {
-	var k keyCall
-	var req record.KeyRequest
-	var err error
-	if history {
-		r := new(logv1.ReadKeyRequest)
-		req = r
-		err = in.Decode(r)
-		k.query = catalog.KeyQuery{
-			From: record.Offset(r.GetOffset()), WithDeleted: r.GetWithDeleted(),
-			MaxRecords: int(min(cmp.Or(r.GetLimit(), keyPageRecords), keyPageRecords)), MaxBytes: keyPageBytes,
-		}
-	} else {
-		r := new(logv1.GetKeyRequest)
-		req = r
-		err = in.Decode(r)
-		k.query = catalog.KeyQuery{OnlyNewest: true, ScanBefore: record.Offset(r.GetScanBefore())}
+// keysRequest has the fields that all reads of the service Keys share.
+type keysRequest interface {
+	proto.Message
+	GetTopic() string
+	GetTopicId() uint64
+	GetLinearizable() bool
+	GetWithTimes() bool
+}
+
+// decode fills req, and begins the read of its topic if the caller has the permission.
+func (k *keyCall) decode(in *call.Frame, req keysRequest) (err error) {
+	if err := in.Decode(req); err != nil {
+		return err
 	}
-	if err != nil {
-		return nil, err
-	}
-	k.readCall, err = s.readTopic(by, req.GetTopic(), req.GetTopicId())
-	k.query.Key = req.GetKey()
-	k.query.Patience = pack.NoWait
+	k.readCall, err = k.s.readTopic(k.by, req.GetTopic(), req.GetTopicId())
 	k.linearizable = req.GetLinearizable()
 	k.withTimes = req.GetWithTimes()
-	return &k, cmp.Or(err, record.CheckKey(req.GetKey()))
+	return err
 }
 
 // respond returns the encoded response, or nil if a Get finds no key.
@@ -95,12 +119,25 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	if _, err := k.open(ctx, seen, timeout); err != nil {
 		return nil, err
 	}
-	if !k.linearizable && !k.s.Replica.View().Ready { // a returning node may have keys that were deleted long ago
+	// A session does not cover a topic's settings, so a follower must not refuse a topic that has just got keys.
+	mayLackKeys := k.needsKeys && !k.topic.HasKeys()
+	// The previous page may have come from a node that is ahead. Newest first, this one would skip the records that it lacks.
+	mayLackRecords := k.until > k.topic.Next
+	if (mayLackKeys || mayLackRecords) && !k.linearizable {
+		if err := k.s.Progress.CatchUp(ctx, timeout); err != nil {
+			return nil, err
+		}
+	}
+	if !k.linearizable && !k.isLikeStream && !k.s.Replica.View().Ready { // a returning node may have keys that were deleted long ago
 		return nil, k.s.Progress.BehindError()
+	}
+	size := record.MaxBytes
+	if !k.isOneRecord {
+		size += keyPageBytes
 	}
 	var r Buffer
 	defer r.Free()
-	if err := r.reserveBriefly(ctx, k.query.MaxBytes+record.MaxBytes); err != nil {
+	if err := r.reserveBriefly(ctx, size); err != nil {
 		return nil, err
 	}
 	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
@@ -108,7 +145,10 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 		return nil, err
 	}
 	_, err := awaitPack(ctx, &k.readCall, func() (_ []record.Batch, err error) {
-		k.page, err = k.s.Catalog.ReadOrScanKey(k.id, k.query)
+		k.page, err = k.readPage()
+		if err != nil {
+			k.page.Records = nil // the call may wait for the bucket, without a reservation
+		}
 		return k.page.Records, err
 	})
 	switch {
@@ -118,6 +158,8 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 			return nil, err
 		}
 		return nil, k.s.Progress.BehindError()
+	case errors.Is(err, catalog.ErrNoKeys):
+		return nil, apierr.KeysDisabled{Topic: k.name}
 	case errors.Is(err, catalog.ErrNotIndexed), errors.Is(err, catalog.ErrKeyFile):
 		// The key may exist, so the response must not say that it is absent.
 		return nil, apierr.NotRead{Why: call.ExplainLookup(k.name, err)}
@@ -129,31 +171,12 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	return k.encode()
 }
 
-func (k *keyCall) encode() ([]byte, error) {
-	p := &k.page
-	var rest proto.Message
-	switch {
-	case !k.query.OnlyNewest:
-		rest = &logv1.ReadKeyResponse{TopicId: k.id, More: p.More, Next: uint64(p.Next), DeletedBefore: uint64(p.Since)}
-	case len(p.Records) == 0 && p.ScanBefore == 0:
-		return nil, nil
-	default:
-		rest = &logv1.GetKeyResponse{TopicId: k.id, ScanBefore: uint64(p.ScanBefore)}
-	}
-	out := make([]byte, 0, recordBytes(p.Records)+(len(p.Records)+2)*record.Overhead)
-	for _, b := range p.Records {
-		rec, _, _ := record.Cut(b.Records)
-		out = k.timesOf(b).AppendKeyRecord(out, rec, b.First)
-	}
-	return proto.MarshalOptions{}.MarshalAppend(out, rest)
-}
-
 // seen returns the position for the client's session. The lower it is, the less its next read waits for another follower.
 func (k *keyCall) seen() record.Position {
 	switch p := &k.page; {
 	case k.linearizable:
 		return p.Topic.Position
-	case k.query.OnlyNewest && len(p.Records) > 0:
+	case k.isOneRecord && len(p.Records) > 0:
 		return p.Records[0].PositionAfter()
 	default:
 		return p.Topic.PositionAfter

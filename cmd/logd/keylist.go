@@ -1,0 +1,87 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/logd-io/logd/cmd/internal/consume"
+	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+func keyListCommand() cli.Command {
+	return cli.Command{
+		Name:     "key list",
+		Synopsis: "List the keys of a topic, by reading all of it",
+		Long: `Prints the keys that exist, sorted, one per line. The index has only hashes, so the command
+downloads the whole topic, also with -prefix, and keeps the matching keys in memory.
+
+Control characters and bytes that are not text are escaped. With -format json, each line has the
+exact key, and the offset of its newest record.`,
+		Examples: `key list -topic prices
+key list -topic accounts -prefix customer- -format json`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			c := keyFlags(fs, env)
+			format := cli.FormatFlag(fs)
+			prefix := fs.String("prefix", "", "list only the keys that begin with this `text`, written as -key-encoding says")
+			return func(ctx context.Context, _ []string) (err error) {
+				if *c.topic == "" {
+					return cli.Usagef("give -topic")
+				}
+				var start []byte
+				if *prefix != "" {
+					start, err = c.decode(*prefix)
+					if err != nil {
+						return err
+					}
+				}
+				newest, err := c.list(ctx, start)
+				if err != nil {
+					return err
+				}
+				return printKeyList(env.Stdout, *format, newest)
+			}
+		},
+	}
+}
+
+func (c *keyCall) list(ctx context.Context, prefix []byte) (map[string]uint64, error) {
+	server, err := c.connect.DialWithCallTimeout()
+	if err != nil {
+		return nil, err
+	}
+	defer server.Close()
+	if c.env.Interactive {
+		fmt.Fprintf(c.env.Stderr, "Reading all of topic %s to find its keys.\n", *c.topic)
+	}
+	scanned := cli.ShowCounter(c.env, "scanning", "records")
+	defer scanned.Stop()
+	return consume.ListKeys(ctx, server.Topic(*c.topic), prefix, func() { scanned.Add(1) })
+}
+
+type listedKey struct {
+	Key    *consume.BytesJSON `json:"key"`
+	Offset uint64             `json:"offset"`
+}
+
+func printKeyList(w io.Writer, format cli.Format, newest map[string]uint64) (err error) {
+	out := bufio.NewWriter(w)
+	objects := json.NewEncoder(out)
+	for _, key := range slices.Sorted(maps.Keys(newest)) {
+		if format == cli.JSON {
+			err = objects.Encode(listedKey{consume.NewRecordJSON(&logv1.Record{Key: []byte(key)}).Key, newest[key]})
+		} else {
+			_, err = fmt.Fprintln(out, consume.Escape(key))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return out.Flush()
+}

@@ -1,0 +1,96 @@
+package client
+
+import (
+	"context"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// The limits of the keys in one call.
+const (
+	maxLookupKeys  = 1000
+	maxLookupBytes = 512 << 10
+)
+
+// KeySet reads several keys of a topic together. It never changes, and is safe for concurrent use. Its reads retry and
+// see writes as those of a [Key] do.
+type KeySet struct {
+	topic        *Topic
+	keys         [][]byte
+	linearizable bool
+}
+
+// Keys returns keys of the topic, which must come from [Client.Topic]. It makes no call. Reads fail with KEYS_DISABLED
+// in a topic without [TopicSettings.Keys].
+func (t *Topic) Keys(keys ...string) KeySet {
+	s := KeySet{topic: t, keys: make([][]byte, len(keys))}
+	for i, key := range keys {
+		s.keys[i] = []byte(key)
+	}
+	return s
+}
+
+// Linearizable is like [Key.Linearizable].
+func (s KeySet) Linearizable() KeySet {
+	s.linearizable = true
+	return s
+}
+
+// Get returns the newest record of each key, in the order of the keys, and nil for a key that does not exist. It makes
+// as many calls as that takes. If the records must be of one moment, use [KeySet.Snapshot].
+func (s KeySet) Get(ctx context.Context) (records []*logv1.Record, _ error) {
+	for len(s.keys) > 0 {
+		page, topicID, err := s.readPage(ctx)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, page...)
+		s.keys = s.keys[len(page):]
+		// The other keys must not come from a new topic of the same name.
+		s.topic = s.topic.WithID(topicID)
+	}
+	return records, nil
+}
+
+// Snapshot is Get at one moment: it sees all of an atomic write, or none of it. If more is true, it has returned the
+// records of only the first keys. That happens beyond 1,000 keys or about 1 MiB, and beyond 16 records while some are
+// being fetched from the bucket.
+func (s KeySet) Snapshot(ctx context.Context) (records []*logv1.Record, more bool, _ error) {
+	if len(s.keys) == 0 {
+		return nil, false, nil
+	}
+	records, _, err := s.readPage(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	return records, len(records) < len(s.keys), nil
+}
+
+// readPage returns the records of the first keys, and at least one.
+func (s KeySet) readPage(ctx context.Context) (records []*logv1.Record, topicID uint64, _ error) {
+	t := s.topic
+	req := &logv1.GetManyKeysRequest{Topic: t.name, TopicId: t.id, Keys: s.firstKeys(), Linearizable: s.linearizable, WithTimes: t.withTimes}
+	res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetManyKeysResponse, error) { return t.client.keys.GetMany(ctx, req) })
+	if err != nil {
+		return nil, 0, explainOldKeys(err, "read several keys in one call")
+	}
+	if n := len(res.GetResults()); n == 0 || n > len(req.GetKeys()) {
+		return nil, 0, errNoRecord
+	}
+	for _, result := range res.GetResults() {
+		records = append(records, result.GetRecord())
+	}
+	return records, res.GetTopicId(), nil
+}
+
+// firstKeys returns the keys that fit into one call.
+func (s KeySet) firstKeys() [][]byte {
+	size := 0
+	for i, key := range s.keys {
+		size += len(key)
+		if i == maxLookupKeys || i > 0 && size > maxLookupBytes {
+			return s.keys[:i]
+		}
+	}
+	return s.keys
+}

@@ -1,0 +1,176 @@
+package read
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+const (
+	// A response ends with the record that reaches one of these.
+	keyPageRecords = 1000
+	keyPageBytes   = 1 << 20
+
+	resultsField protowire.Number = 1 // of a GetManyKeysResponse
+)
+
+// keyParser decodes the request of one method of Keys, and sets k.readPage and k.encode.
+type keyParser func(k *keyCall, in *call.Frame) error
+
+func parseGet(k *keyCall, in *call.Frame) error {
+	req := new(logv1.GetKeyRequest)
+	if err := k.decode(in, req); err != nil {
+		return err
+	}
+	k.isOneRecord = true
+	q := catalog.KeyQuery{Key: req.GetKey(), OnlyNewest: true, ScanBefore: record.Offset(req.GetScanBefore()), Patience: pack.NoWait}
+	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKey(k.id, q) }
+	k.encode = func() ([]byte, error) {
+		if len(k.page.Records) == 0 && k.page.ScanBefore == 0 {
+			return nil, nil
+		}
+		return k.encodeRecords(&logv1.GetKeyResponse{TopicId: k.id, ScanBefore: uint64(k.page.ScanBefore)})
+	}
+	return record.CheckKey(q.Key)
+}
+
+func parseGetMany(k *keyCall, in *call.Frame) error {
+	req := new(logv1.GetManyKeysRequest)
+	if err := k.decode(in, req); err != nil {
+		return err
+	}
+	keys := req.GetKeys()
+	if len(keys) == 0 || len(keys) > keyPageRecords {
+		return apierr.Invalid{Field: "keys", Why: fmt.Sprintf("the request has %d keys; give 1 to %d in each", len(keys), keyPageRecords)}
+	}
+	for i, key := range keys {
+		if len(key) == 0 {
+			return apierr.Invalid{Field: fmt.Sprintf("keys[%d]", i), Why: "it is empty; a key has at least one byte"}
+		}
+	}
+	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadNewest(k.id, keys, keyPageBytes) }
+	k.encode = k.encodeResults
+	k.needsKeys = true
+	return nil
+}
+
+// historyRequest is a ReadKeyRequest or a ReadKeyRangeRequest.
+type historyRequest interface {
+	record.KeyRequest
+	GetOffset() uint64
+	GetLimit() uint32
+	GetWithDeleted() bool
+}
+
+func historyQuery(req historyRequest) catalog.KeyQuery {
+	return catalog.KeyQuery{
+		Key: req.GetKey(), From: record.Offset(req.GetOffset()), WithDeleted: req.GetWithDeleted(), Patience: pack.NoWait,
+		MaxRecords: int(min(cmp.Or(req.GetLimit(), keyPageRecords), keyPageRecords)), MaxBytes: keyPageBytes,
+	}
+}
+
+func parseRead(k *keyCall, in *call.Frame) error {
+	req := new(logv1.ReadKeyRequest)
+	if err := k.decode(in, req); err != nil {
+		return err
+	}
+	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKey(k.id, historyQuery(req)) }
+	k.encode = k.encodeHistory
+	return record.CheckKey(req.GetKey())
+}
+
+func parseReadRange(k *keyCall, in *call.Frame) error {
+	req := new(logv1.ReadKeyRangeRequest)
+	if err := k.decode(in, req); err != nil {
+		return err
+	}
+	q := catalog.KeyRange{KeyQuery: historyQuery(req), Until: math.MaxUint64, NewestFirst: req.GetNewestFirst()}
+	if req.Until != nil {
+		q.Until = record.Offset(req.GetUntil())
+		k.until = q.Until
+	}
+	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKeyRange(k.id, q) }
+	if req.GetStrict() {
+		k.isLikeStream = q.WithDeleted
+		k.readPage = func() (catalog.KeyPage, error) { return k.readStrictly(q, record.CleanSince(req.CleanOffset)) }
+	}
+	k.encode = k.encodeHistory
+	return record.CheckKey(q.Key)
+}
+
+// readStrictly reads a page from the index, and fails where a stream of the range would.
+func (k *keyCall) readStrictly(q catalog.KeyRange, clean record.CleanOffset) (page catalog.KeyPage, err error) {
+	topics := k.s.Catalog
+	state := topics.WithCleanState(&k.topic, func() { page, err = topics.ReadKeyRange(k.id, q) })
+	if err != nil {
+		return page, err
+	}
+	k.pageClean = state.Clean
+	t := page.Topic.NoWait()
+	if end := max(k.until, q.From); end > t.Next {
+		return page, topics.OutOfRange(t, end)
+	}
+	if reachesFrom := !q.NewestFirst || !page.More; reachesFrom {
+		lowest, err := topics.ReadableFrom(t, q.From)
+		if err != nil {
+			return page, err
+		}
+		if lowest > q.From {
+			return page, topics.OutOfRange(t, q.From)
+		}
+	}
+	// Newest first, a tombstone comes before the records that it deletes, so none can be missed (K2).
+	if !q.NewestFirst && !clean.Admit(q.From, state) {
+		return page, apierr.TombstonesMissed{Topic: k.name, Offset: uint64(q.From)}
+	}
+	return page, nil
+}
+
+func (k *keyCall) encodeHistory() ([]byte, error) {
+	p := &k.page
+	return k.encodeRecords(&logv1.ReadKeyResponse{
+		TopicId: k.id, More: p.More, Next: uint64(p.Next), DeletedBefore: uint64(p.Since), CleanOffset: uint64(k.pageClean),
+	})
+}
+
+// encodeRecords returns a response with the records of the page, and the fields of rest.
+func (k *keyCall) encodeRecords(rest proto.Message) ([]byte, error) {
+	out := k.newResponse()
+	for _, b := range k.page.Records {
+		out = k.appendRecord(out, b)
+	}
+	return proto.MarshalOptions{}.MarshalAppend(out, rest)
+}
+
+func (k *keyCall) encodeResults() ([]byte, error) {
+	out := k.newResponse()
+	var result []byte
+	for _, b := range k.page.Records {
+		result = result[:0]
+		if b.Count > 0 {
+			result = k.appendRecord(result, b)
+		}
+		out = protowire.AppendTag(out, resultsField, protowire.BytesType)
+		out = protowire.AppendBytes(out, result)
+	}
+	return proto.MarshalOptions{}.MarshalAppend(out, &logv1.GetManyKeysResponse{TopicId: k.id, More: k.page.More})
+}
+
+func (k *keyCall) newResponse() []byte {
+	return make([]byte, 0, recordBytes(k.page.Records)+(len(k.page.Records)+2)*record.Overhead)
+}
+
+func (k *keyCall) appendRecord(out []byte, one record.Batch) []byte {
+	rec, _, _ := record.Cut(one.Records)
+	return k.timesOf(one).AppendKeyRecord(out, rec, one.First)
+}
