@@ -72,6 +72,7 @@ var forwardedSteps = []forwardedStep{
 	{command: "queue jobs", args: "-topic t q", want: "scheduled"},
 	{command: "queue job", args: "-topic t q 0", want: "dead"},
 	{command: "queue redrive", args: "-topic t q"},
+	{command: "queue move", args: "-topic t -delay 2h q 4"},
 	{command: "queue run", args: "-topic t q 4"},
 	{command: "queue cancel", args: "-topic t q 4"},
 	{command: "queue rewind", args: "-topic t -to earliest q"},

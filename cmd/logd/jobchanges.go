@@ -21,18 +21,16 @@ func queueCancelCommand() cli.Command {
 	return cli.Command{
 		Name:     "queue cancel",
 		Synopsis: "Cancel chosen jobs",
-		Args:     "<queue> <offset>...",
+		Args:     "<queue> [<offset>...]",
 		Long: `Finishes jobs in any state, so that this queue does not deliver them again. A worker that has one
 loses its lease, but 'logd work' lets its command finish. The records stay, and other queues keep
-their jobs. On a terminal, the command asks first.` + changeJobsHelp,
-		Examples: `queue cancel -topic orders mail 4711 4712`,
+their jobs. No key is deleted. On a terminal, the command asks first.` + byKeyHelp + changeJobsHelp,
+		Examples: `queue cancel -topic orders mail 4711 4712
+queue cancel -topic orders -record-key ann mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := yesFlag(fs)
-			return jobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
-				if len(offsets) == 0 {
-					return errNoOffsets
-				}
-				if err := c.ask(*yes, "This cancels %d of the jobs of queue %s.", len(offsets), c.title()); err != nil {
+			return chosenJobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
+				if err := c.ask(*yes || len(offsets) == 0, "This cancels %d of the jobs of queue %s.", len(offsets), c.title()); err != nil {
 					return err
 				}
 				n, err := c.queue().Cancel(ctx, offsets)
@@ -42,6 +40,41 @@ their jobs. On a terminal, the command asks first.` + changeJobsHelp,
 				defer c.warnOfUnchanged(offsets, n, "already finished")
 				return c.writeCount("Jobs cancelled in", n)
 			})
+		},
+	}
+}
+
+func queueMoveCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue move",
+		Synopsis: "Give jobs another due time",
+		Args:     "<queue> [<offset>...]",
+		Long: `Schedules jobs for an earlier or later time. It moves those that are scheduled, dead, or ready for
+their first attempt, and ignores the others. A dead job gets all its attempts again. The time must
+come before retention deletes a job's record.` + byKeyHelp + changeJobsHelp,
+		Examples: `queue move -topic orders -delay 2h mail 4711
+queue move -topic orders -delay 7d -record-key ann mail`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			var due *client.Due
+			fs.Func("delay", "`duration` from now like 2h or 7d, or a time like 2006-01-02T15:04:05Z. At most 366d", func(s string) error {
+				d, err := parseDue(s)
+				due = &d
+				return err
+			})
+			move := chosenJobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
+				n, err := c.queue().Move(ctx, *due, offsets)
+				if err != nil {
+					return err
+				}
+				defer c.warnOfUnchanged(offsets, n, "finished, leased, waiting for a retry, or in line for their key")
+				return c.writeCount("Jobs moved in", n)
+			})
+			return func(ctx context.Context, args []string) error {
+				if due == nil {
+					return cli.Usagef("give the new due time, like -delay 2h")
+				}
+				return move(ctx, args)
+			}
 		},
 	}
 }

@@ -30,15 +30,17 @@ func queueJobsCommand() cli.Command {
 		Args:     "<queue>",
 		Long: `Lists jobs by offset. A job is a record as one queue sees it, and has one of these states:
 
-  ready       it waits for a worker
+  ready       it waits for a worker; TIME shows its priority, if it has one
   scheduled   it waits until TIME, which its producer chose
   delayed     it waits until TIME for a retry
   leased      a worker has it; the lease expires at TIME
   blocked     it waits for another job with its key
   dead        it failed permanently at TIME; 'logd queue redrive' runs it again
 
-The table shortens keys, values and errors; -format json does not. -address is a proxy or any node.`,
+The table shortens keys, values and errors; -format json does not. -address is a proxy or any node.
+-record-key needs a topic with keys.`,
 		Examples: `queue jobs -topic orders mail
+queue jobs -topic orders -record-key ann mail
 queue jobs -topic orders -state dead -n 0 -format json mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			var state string
@@ -46,15 +48,20 @@ queue jobs -topic orders -state dead -n 0 -format json mail`,
 			cli.ChoiceVar(fs, &state, "state", "list only such jobs. Default: all", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
 			fs.Uint64Var(&f.From, "from", 0, "lowest `offset` to list. Default: 0")
 			fs.Uint64Var(&f.Limit, "n", 100, "largest `number` of jobs to list; 0 means all. Default: 100")
+			chosenKey := jobKeyFlags(fs)
 			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				f.State = logv1.JobState(logv1.JobState_value[jobStatePrefix+strings.ToUpper(state)])
-				return c.listJobs(ctx, f)
+				key, err := chosenKey()
+				if err != nil {
+					return err
+				}
+				return c.listJobs(ctx, key, f)
 			})
 		},
 	}
 }
 
-func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
+func (c *consumerCall) listJobs(ctx context.Context, key string, f client.JobFilter) error {
 	write := writeJobTable
 	left := cmp.Or(f.Limit, math.MaxUint64)
 	if *c.format == cli.JSON {
@@ -62,7 +69,7 @@ func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
 	}
 	var next *logv1.Job
 	err := write(c.env.Stdout, func(yield func(*logv1.Job, error) bool) {
-		for j, err := range c.queue().Jobs(ctx, f.State, f.From) {
+		for j, err := range c.queue().Jobs(ctx, key, f.State, f.From) {
 			if left == 0 {
 				next = j
 				return
@@ -133,6 +140,7 @@ type jobJSON struct {
 	ExpiredLeases uint32              `json:"expired_leases"`
 	LastError     string              `json:"last_error"`
 	Time          string              `json:"time,omitempty"`
+	Priority      uint32              `json:"priority,omitempty"`
 	DeadLetter    *uint64             `json:"dead_letter,omitempty"`
 	Record        *consume.RecordJSON `json:"record"` // null: retention has deleted it
 }
@@ -140,7 +148,7 @@ type jobJSON struct {
 func newJobJSON(j *logv1.Job) jobJSON {
 	out := jobJSON{
 		Offset: j.GetOffset(), State: jobState(j), Failures: j.GetFailures(), ExpiredLeases: j.GetExpiredLeases(),
-		LastError: j.GetLastError(), Time: cli.Timestamp(j.GetTime()), DeadLetter: j.DeadLetter,
+		LastError: j.GetLastError(), Time: cli.Timestamp(j.GetTime()), Priority: j.GetPriority(), DeadLetter: j.DeadLetter,
 	}
 	if j.GetRecord() != nil {
 		out.Record = new(consume.NewRecordJSON(j.GetRecord()))
@@ -178,10 +186,18 @@ func writeJobTable(w io.Writer, jobs iter.Seq2[*logv1.Job, error]) error {
 		if err != nil {
 			return err
 		}
-		rows.Add(j.GetOffset(), jobState(j), j.GetFailures(), wholeSeconds(j.GetTime()),
+		rows.Add(j.GetOffset(), jobState(j), j.GetFailures(), timeOrPriority(j),
 			preview(j.GetRecord().GetKey(), 20), preview(j.GetRecord().GetValue(), 30), preview([]byte(j.GetLastError()), 60))
 	}
 	return rows.Write(w)
+}
+
+// timeOrPriority fills the column TIME. A job has at most one of the two.
+func timeOrPriority(j *logv1.Job) string {
+	if j.GetPriority() > 0 {
+		return fmt.Sprintf("priority=%d", j.GetPriority())
+	}
+	return wholeSeconds(j.GetTime())
 }
 
 // preview returns the first characters of a user's text for a table.
@@ -204,6 +220,9 @@ func (c *consumerCall) writeJob(j *logv1.Job) error {
 		}
 	}
 	add("State", jobState(j))
+	if j.GetPriority() > 0 {
+		add("Priority", fmt.Sprint(j.GetPriority()))
+	}
 	timeNames := map[logv1.JobState]string{logv1.JobState_JOB_STATE_LEASED: "Lease Expires", logv1.JobState_JOB_STATE_DEAD: "Died"}
 	add(cmp.Or(timeNames[j.GetState()], "Due"), wholeSeconds(j.GetTime()))
 	if j.GetState() != logv1.JobState_JOB_STATE_FINISHED {

@@ -111,7 +111,7 @@ func TestJobCommandsSayWhatToUpgrade(t *testing.T) {
 	s := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { logv1.RegisterTopicsServer(srv, queuesWithoutJobs{}) })}}
 	require.NotContains(t, s.ok("queue set -topic t -lease 1m q"), "Ready")
 	require.NotContains(t, s.ok("queue pause -topic t -format json q"), "jobs")
-	for _, line := range []string{"queue jobs q", "queue job q 0", "queue cancel q 0", "queue run q 0", "queue redrive q 0", "queue set -backoff 1s q", "produce -delay 1h x"} {
+	for _, line := range []string{"queue jobs q", "queue job q 0", "queue cancel q 0", "queue run q 0", "queue move -delay 1h q 0", "queue cancel -record-key k q", "queue redrive q 0", "queue set -backoff 1s q", "produce -delay 1h x"} {
 		require.Regexp(t, "(?i)upgrade the nodes, then the proxies", s.exitsWith(1, line+" -topic t").stderr)
 	}
 }

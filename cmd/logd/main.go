@@ -77,6 +77,7 @@ func commands(build telemetry.Build) []cli.Command {
 			queueJobsCommand(),
 			queueJobCommand(),
 			queueCancelCommand(),
+			queueMoveCommand(),
 			queueRunCommand(),
 			queueRedriveCommand(),
 			queuePurgeCommand(),

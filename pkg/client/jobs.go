@@ -37,35 +37,53 @@ type JobFilter struct {
 // Jobs returns the jobs that f selects, by offset. It fetches them page by page, so they are no snapshot. An error is
 // the last element.
 func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, error] {
+	return pagedJobs(f, func(from uint64, limit uint32) (jobPage, error) {
+		page, err := q.client.jobs.List(ctx, &logv1.ListJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from, Limit: limit})
+		jobs := page.GetJobs()
+		if len(jobs) == 0 {
+			return jobPage{}, err
+		}
+		return jobPage{jobs, page.GetMore(), jobs[len(jobs)-1].GetOffset() + 1}, err
+	})
+}
+
+type jobPage struct {
+	jobs []*logv1.Job
+	more bool
+	next uint64
+}
+
+// pagedJobs yields the jobs of successive pages, from f.From on and up to f.Limit.
+func pagedJobs(f JobFilter, fetch func(from uint64, limit uint32) (jobPage, error)) iter.Seq2[*logv1.Job, error] {
 	return func(yield func(*logv1.Job, error) bool) {
 		from := f.From
 		var count uint64
 		for f.Limit == 0 || count < f.Limit {
-			req := &logv1.ListJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from}
+			var limit uint32
 			if f.Limit > 0 {
-				req.Limit = uint32(min(f.Limit-count, maxJobsPerPage))
+				limit = uint32(min(f.Limit-count, maxJobsPerPage))
 			}
-			page, err := q.client.jobs.List(ctx, req)
+			page, err := fetch(from, limit)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			for _, j := range page.GetJobs() {
-				from = j.GetOffset() + 1
+			for _, j := range page.jobs {
 				count++
 				if !yield(j, nil) {
 					return
 				}
 			}
-			if !page.GetMore() || len(page.GetJobs()) == 0 {
+			if !page.more {
 				return
 			}
+			from = page.next
 		}
 	}
 }
 
 // Cancel finishes jobs in any state. A worker that runs one loses its lease. Cancel returns how many jobs it has
-// changed, even if it fails. Like RunNow, Purge and Rewind, it needs the same permission as [Queue.Delete].
+// changed, even if it fails. Like Move, RunNow, Purge and Rewind, it needs the same permission as [Queue.Delete].
 func (q *Queue) Cancel(ctx context.Context, offsets ...uint64) (uint64, error) {
 	return q.changeJobs(ctx, offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
 		return q.client.jobs.Cancel(ctx, &logv1.CancelJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk})
@@ -77,6 +95,22 @@ func (q *Queue) Cancel(ctx context.Context, offsets ...uint64) (uint64, error) {
 func (q *Queue) RunNow(ctx context.Context, offsets ...uint64) (uint64, error) {
 	return q.changeJobs(ctx, offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
 		return q.client.jobs.Redrive(ctx, &logv1.RedriveJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk})
+	})
+}
+
+// Move gives another due time to jobs that are scheduled, dead, or ready for their first attempt, and ignores others. A delay
+// counts from now. It refuses a time at which retention has deleted a job's record. Move returns how many jobs it has changed,
+// even if it fails.
+func (q *Queue) Move(ctx context.Context, due Due, offsets ...uint64) (uint64, error) {
+	// The oldest records expire first, so the first call meets that refusal.
+	offsets = slices.Compact(slices.Sorted(slices.Values(offsets)))
+	return q.changeJobs(ctx, offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
+		req := &logv1.MoveJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk, Due: &logv1.MoveJobsRequest_DelayMs{DelayMs: longMillis(due.delay)}}
+		if due.at != 0 {
+			req.Due = &logv1.MoveJobsRequest_At{At: due.at}
+		}
+		resp, err := q.client.jobs.Move(ctx, req)
+		return resp, explainOldJobs(err, "move jobs")
 	})
 }
 

@@ -35,7 +35,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	reads := &read.Service{NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams}
 	consuming := &consumers.Service{
 		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		Clock: now, SendCursor: reads.SendCursor, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
+		Clock: now, Retention: cfg.Retention, SendCursor: reads.SendCursor, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
 	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: now}
 	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}

@@ -272,7 +272,7 @@ func (w *world) checkJob(t *topic, q *queue, j *job, got *logv1.Job) {
 	case !t.config.KeepUnfinished:
 		j.order(jobLost)
 	case r.deletedBy != nil:
-		j.allow(jobKeyDeleted) // format 3 does not compact pinned records
+		j.allow(pinKeyDeleted)
 	}
 	if got == nil {
 		w.checkGone(&j.fate, describe)
@@ -289,7 +289,7 @@ func (w *world) checkJob(t *topic, q *queue, j *job, got *logv1.Job) {
 		w.violation("state and letter differ", "%s", describe())
 	}
 	w.checkContent(t, r, got.Record)
-	w.checkKept(t, &j.fate, q.mustForget(j), describe)
+	w.checkKept(t, &j.fate, t.mustForget(q, j), describe)
 }
 
 func describeRecord(t *topic, r *item) string {

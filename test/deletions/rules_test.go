@@ -47,6 +47,7 @@ var (
 	jobErased       = newCause("the erasure of a job")
 	jobLost         = newCause("the loss of a job's record")
 	jobKeyDeleted   = newCause("the deletion of a job's key")
+	pinKeyDeleted   = newCause("the deletion of a pinned job's key")
 	keepSwitchedOff = newCause("switching keep_unfinished off")
 	deadAge         = newCause("dead_age")
 	deadSize        = newCause("the size of a topic with dead jobs")
@@ -339,12 +340,20 @@ func (t *topic) mustCompact(r *item) cause {
 	return ""
 }
 
-// mustForget returns why a queue must drop a job whose record stays.
-func (q *queue) mustForget(j *job) deadlines {
+// mustForget returns why a queue must drop a job whose record stays or is pinned.
+func (t *topic) mustForget(q *queue, j *job) deadlines {
+	due := deadlines{}
 	if j.isDead() && time.Since(j.diedAt) >= q.deadAge() {
-		return deadlines{deadAge: shortWhile}
+		due[deadAge] = shortWhile
 	}
-	return nil
+	switch r := j.record; {
+	case r.isReadable() || r.deletedBy == nil:
+	case !r.deletedBy.isReadable():
+		due[pinKeyDeleted] = shortWhile // "Retention deletes no tombstone before compaction has applied it to the jobs."
+	case r.deletedBy.isPacked:
+		due[pinKeyDeleted] = tombstoneAgeOf(t.config) + shortWhile
+	}
+	return due
 }
 
 // history returns the offsets that reads by key give: the key's readable records after its last tombstone.

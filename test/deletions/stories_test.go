@@ -12,7 +12,7 @@ import (
 // stories lead a new topic to states that random steps seldom reach. They assert nothing: the model judges each call. A
 // story asks detour whether to leave its usual course, which mostly means that random steps take over.
 var stories = []func(w *world, t *topic, detour func() bool){
-	sharedAge, pinnedJobs, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
+	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -79,6 +79,26 @@ func pinnedJobs(w *world, t *topic, detour func() bool) {
 	}
 	w.setTopic(t, change{"KeepUnfinished": false})
 	w.sleep(4 * time.Second)
+}
+
+// pinnedKeys deletes keys whose jobs are pinned. A call compacts the first, and retention reaches the tombstone of the second.
+func pinnedKeys(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 1 << 20, "KeepUnfinished": true, "Keys": record.KeysHistory})
+	q := w.newQueue(t, nil, 0)
+	for _, key := range keys {
+		w.produce(t, 500, 24*time.Hour, key)
+	}
+	w.sleep(12 * time.Second)
+	w.deleteKey(t, keys[0])
+	w.pack(t)
+	if detour() {
+		return
+	}
+	w.deleteKey(t, keys[1])
+	w.produce(t, 500, 24*time.Hour, keys[1])
+	w.produce(t, 500, 0, "")
+	w.work(t, q, ack)
+	w.sleep(30 * time.Second)
 }
 
 // droppedJobs ends jobs by each call that can.

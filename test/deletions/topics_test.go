@@ -211,5 +211,6 @@ func (w *world) pack(compacted *topic) {
 				r.order(why)
 			}
 		}
+		compacted.dropJobs(pinKeyDeleted, func(j *job) bool { return !j.record.isReadable() && j.record.deletedBy != nil })
 	})
 }

@@ -29,16 +29,16 @@ func (q Queue) atLeader(ctx context.Context, do func(context.Context, *client.Qu
 	})
 }
 
-// Jobs yields the jobs in a state from an offset on. It fetches them in pages, so that -timeout limits neither the length of
-// the list nor the time that its reader takes.
-func (q Queue) Jobs(ctx context.Context, state logv1.JobState, from uint64) iter.Seq2[*logv1.Job, error] {
+// Jobs yields the jobs in a state from an offset on, and only those of a key unless that is empty. It fetches them in pages,
+// so that -timeout limits neither the length of the list nor the time that its reader takes.
+func (q Queue) Jobs(ctx context.Context, key string, state logv1.JobState, from uint64) iter.Seq2[*logv1.Job, error] {
 	const pageJobs, pageBytes = 1000, 4 << 20
 	return func(yield func(*logv1.Job, error) bool) {
 		for more := true; more; {
 			var page []*logv1.Job
 			size := 0
 			err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
-				for j, err := range queue.Jobs(ctx, client.JobFilter{State: state, From: from}) {
+				for j, err := range list(ctx, queue, key, client.JobFilter{State: state, From: from}) {
 					if err != nil {
 						return err
 					}
@@ -66,6 +66,34 @@ func (q Queue) Jobs(ctx context.Context, state logv1.JobState, from uint64) iter
 	}
 }
 
+func list(ctx context.Context, queue *client.Queue, key string, f client.JobFilter) iter.Seq2[*logv1.Job, error] {
+	if key == "" {
+		return queue.Jobs(ctx, f)
+	}
+	return queue.JobsOfKey(ctx, key, f)
+}
+
+// OffsetsOfKey returns the jobs of a key, which must not be empty.
+func (q Queue) OffsetsOfKey(ctx context.Context, key string) (offsets []uint64, _ error) {
+	for j, err := range q.Jobs(ctx, key, logv1.JobState_JOB_STATE_UNSPECIFIED, 0) {
+		if err != nil {
+			return nil, err
+		}
+		offsets = append(offsets, j.GetOffset())
+	}
+	return offsets, nil
+}
+
+// Move gives the jobs at the offsets another due time, and returns how many it has changed.
+func (q Queue) Move(ctx context.Context, due client.Due, offsets []uint64) (moved uint64, _ error) {
+	err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
+		n, err := queue.Move(ctx, due, offsets...)
+		moved = max(moved, n) // each attempt moves and counts the same jobs again
+		return err
+	})
+	return moved, withCount(err, moved)
+}
+
 // Cancel finishes the jobs at the offsets, and returns how many it has changed.
 func (q Queue) Cancel(ctx context.Context, offsets []uint64) (uint64, error) {
 	return q.change(ctx, (*client.Queue).Cancel, offsets)
@@ -84,10 +112,15 @@ func (q Queue) change(ctx context.Context, method func(*client.Queue, context.Co
 		total += n
 		return err
 	})
-	if err != nil && total > 0 {
-		err = fmt.Errorf("%w (jobs changed: %d)", err, total)
+	return total, withCount(err, total)
+}
+
+// withCount tells the user of a failed call how far it got.
+func withCount(err error, changed uint64) error {
+	if err != nil && changed > 0 {
+		return fmt.Errorf("%w (jobs changed: %d)", err, changed)
 	}
-	return total, err
+	return err
 }
 
 // RedriveChosen runs the dead jobs at the offsets again, and returns their number. The offsets must ascend, and there
@@ -95,7 +128,7 @@ func (q Queue) change(ctx context.Context, method func(*client.Queue, context.Co
 func (q Queue) RedriveChosen(ctx context.Context, offsets []uint64) (uint64, error) {
 	// RunNow takes other jobs too, so without this filter a wrong offset would run a scheduled job early.
 	var dead []uint64
-	for j, err := range q.Jobs(ctx, logv1.JobState_JOB_STATE_DEAD, offsets[0]) {
+	for j, err := range q.Jobs(ctx, "", logv1.JobState_JOB_STATE_DEAD, offsets[0]) {
 		if err != nil {
 			return 0, err
 		}

@@ -76,6 +76,7 @@ func TestLostResponseAndMissingLeader(t *testing.T) {
 		"ListCursors": {true, apierr.ReasonNotRead}, "ListQueues": {true, apierr.ReasonNotRead},
 		"Commit": {true, apierr.ReasonNotSent}, "Ack": {true, apierr.ReasonNotSent}, "SetQueue": {true, apierr.ReasonNotSent},
 		"Jobs/Get": {true, apierr.ReasonNotRead}, "Jobs/List": {true, apierr.ReasonNotRead}, "Jobs/GetOffsets": {true, apierr.ReasonNotRead},
+		"Jobs/Find": {true, apierr.ReasonNotRead}, "Jobs/Move": {true, apierr.ReasonNotSent},
 		"Jobs/Retry": {true, apierr.ReasonNotSent}, "Jobs/Release": {true, apierr.ReasonNotSent}, "Jobs/Cancel": {true, apierr.ReasonNotSent},
 		"Jobs/Redrive": {false, apierr.ReasonNotSent}, "Jobs/Purge": {false, apierr.ReasonNotSent}, "Jobs/Rewind": {false, apierr.ReasonNotSent},
 		"RewindCursor": {false, apierr.ReasonNotSent}, "DeleteCursor": {false, apierr.ReasonNotSent}, "DeleteQueue": {false, apierr.ReasonNotSent},

@@ -34,6 +34,16 @@ func (svc *Service) ListJobs(ctx context.Context, req *logv1.ListJobsRequest, se
 	return svc.read(ctx, &fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Jobs_List_FullMethodName, req: req, waitMs: new(uint32)})
 }
 
+// FindJobs handles Jobs.Find.
+func (svc *Service) FindJobs(ctx context.Context, req *logv1.FindJobsRequest, servedBy *string) (any, error) {
+	return svc.read(ctx, &fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Jobs_Find_FullMethodName, req: req, waitMs: new(uint32)})
+}
+
+// MoveJobs handles Jobs.Move. A retry moves the same jobs, and counts a delay from its own arrival.
+func (svc *Service) MoveJobs(ctx context.Context, req *encodedRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
+	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.call(leader.Repeatable, servedBy), logv1.Jobs_Move_FullMethodName, req)
+}
+
 // CancelJobs handles Jobs.Cancel.
 func (svc *Service) CancelJobs(ctx context.Context, req *encodedRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
 	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.call(leader.Repeatable, servedBy), logv1.Jobs_Cancel_FullMethodName, req)

@@ -47,6 +47,7 @@ type jobJSON struct {
 	ExpiredLeases uint32        `json:"expired_leases"`
 	LastError     string        `json:"last_error,omitempty"`
 	Time          time.Time     `json:"time,omitzero"`
+	Priority      uint32        `json:"priority,omitempty"`
 	DeadLetter    *uint64       `json:"dead_letter,omitempty"`
 	Record        *recordJSON   `json:"record,omitempty"`
 }
@@ -54,7 +55,7 @@ type jobJSON struct {
 func (f valueForm) jobToJSON(j *logv1.Job) jobJSON {
 	return jobJSON{
 		record.Offset(j.GetOffset()), strings.ToLower(strings.TrimPrefix(j.GetState().String(), statePrefix)),
-		j.GetFailures(), j.GetExpiredLeases(), j.GetLastError(), timeOf(j.GetTime()), j.DeadLetter, f.recordToJSON(j.GetRecord()),
+		j.GetFailures(), j.GetExpiredLeases(), j.GetLastError(), timeOf(j.GetTime()), j.GetPriority(), j.DeadLetter, f.recordToJSON(j.GetRecord()),
 	}
 }
 
@@ -72,7 +73,7 @@ func (jobHandler) get(ctx context.Context, x *exchange) error {
 	return x.respond(http.StatusOK, form.jobToJSON(&resp))
 }
 
-func (jobHandler) list(ctx context.Context, x *exchange) error {
+func (h jobHandler) list(ctx context.Context, x *exchange) error {
 	p := &x.params
 	form := x.params.valueForm()
 	state := p.choice("state", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
@@ -83,15 +84,16 @@ func (jobHandler) list(ctx context.Context, x *exchange) error {
 		// An overflow would restart the list at 0.
 		req.Offset = min(*after, math.MaxUint64-1) + 1
 	}
+	key := jobKey(p)
 	jobs := []jobJSON{}
 	n := min(cmp.Or(req.GetLimit(), maxListItems), maxListItems)
 	var read, kept int
 	for {
-		var resp logv1.ListJobsResponse
-		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Jobs_List_FullMethodName, req, &resp) }); err != nil {
+		resp, err := h.page(ctx, x, req, key)
+		if err != nil {
 			return err
 		}
-		size := proto.Size(&resp)
+		size := proto.Size(resp)
 		omitted := 0
 		for _, j := range resp.GetJobs() {
 			jobs = append(jobs, form.jobToJSON(j))
@@ -113,10 +115,6 @@ func (jobHandler) list(ctx context.Context, x *exchange) error {
 			return x.respond(http.StatusOK, map[string]any{"jobs": jobs, "more": resp.GetMore()})
 		}
 	}
-}
-
-func (h jobHandler) cancel(ctx context.Context, x *exchange) error {
-	return h.change(ctx, x, logv1.Jobs_Cancel_FullMethodName, &logv1.CancelJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: x.params.numbers("offsets")})
 }
 
 func (h jobHandler) redrive(ctx context.Context, x *exchange) error {

@@ -44,11 +44,16 @@ func (c *Catalog) KeyedTopics() []uint64 {
 	return ids
 }
 
-// Unindexed yields the indexes of the runs that may have records of t, but not their keys.
+// Unindexed yields the indexes of the runs that may have readable or pinned records of t, but not their keys.
 func (v *View) Unindexed(t *Topic) iter.Seq[int] {
+	return v.plannedBefore(max(t.Keys.Since, t.Keys.PinsSince), t.CompactionFloor(), t.PositionAfter)
+}
+
+// plannedBefore yields the indexes of the runs that overlap the positions [from, to), and are older than an entry.
+func (v *View) plannedBefore(index uint64, from, to record.Position) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := range v.Runs {
-			if r := &v.Runs[i]; r.Index.Planned < t.Keys.Since && max(r.From, t.Floor) < min(r.To, t.PositionAfter) && !yield(i) {
+			if r := &v.Runs[i]; r.Index.Planned < index && max(r.From, from) < min(r.To, to) && !yield(i) {
 				return
 			}
 		}
@@ -60,7 +65,7 @@ func (c *Catalog) IsIndexing(t *Topic) bool {
 	if !t.HasKeys() {
 		return false
 	}
-	for range c.View().Unindexed(t) {
+	for range c.View().plannedBefore(t.Keys.Since, t.Floor, t.PositionAfter) {
 		return true
 	}
 	k, _ := c.keysOf(t.ID)
@@ -79,6 +84,9 @@ type topicKeys struct {
 
 func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogFloor()) }
 
+// tailFloor returns the position at which the index in memory begins. It covers pinned records, which only OffsetsOfKey sees.
+func (k *topicKeys) tailFloor() record.Position { return max(k.PinFloor(), k.view.LogFloor()) }
+
 func (c *Catalog) keysOf(id uint64) (k topicKeys, err error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -92,7 +100,7 @@ func (c *Catalog) keysOf(id uint64) (k topicKeys, err error) {
 	case k.Position < k.view.Packed:
 		// The packs are ahead of this moment, and may lack the record that was the newest in it.
 		err = ErrRestoring
-	case k.PositionAfter > k.logFloor():
+	case k.PositionAfter > k.tailFloor():
 		k.tail = c.tails.byTopic[id]
 	}
 	return k, err
@@ -164,7 +172,7 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 			take(k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash}, k.Next))
 		}
 	}
-	// Key files keep the rows of deleted records, which would otherwise bring an expired key back.
+	// Key files keep the rows of deleted and pinned records, which would otherwise bring an expired key back.
 	return found, ok && found.Position >= k.Floor, cmp.Or(err, k.file.Err)
 }
 

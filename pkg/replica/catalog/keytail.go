@@ -135,25 +135,27 @@ func (x *keyTail) trim(position record.Position) int64 {
 
 // extend indexes the topic's records up to its end.
 func (k *topicKeys) extend() error {
-	x, t := k.tail, &k.Topic
+	x := k.tail
 	if x == nil {
 		return nil
 	}
 	x.mu.RLock()
-	isDone := x.next >= t.Next
+	isDone := x.next >= k.Next
 	x.mu.RUnlock()
 	if isDone {
 		return nil
 	}
 	x.reading <- struct{}{}
 	defer func() { <-x.reading }()
-	if x.from < k.logFloor() || x.next == 0 {
-		p, err := k.c.seekIn(k.view, t, k.logFloor(), anyTime)
+	t := new(k.Topic)
+	t.Floor = k.PinFloor()
+	if x.from < k.tailFloor() || x.next == 0 {
+		p, err := k.c.seekIn(k.view, t, k.tailFloor(), anyTime)
 		if err != nil {
 			return err
 		}
 		x.mu.Lock()
-		x.from = max(x.from, k.logFloor())
+		x.from = max(x.from, k.tailFloor())
 		x.next = max(x.next, p.offset)
 		x.mu.Unlock()
 	}

@@ -15,6 +15,7 @@ const holeSearchRows = 512
 // holeSearch is a walk over a queue's rows, which begins again whenever compaction advances.
 type holeSearch struct {
 	through, clean record.Offset   // of the topic
+	passedAt       int64           // the first pass over pinned records may raise neither offset
 	next           record.Offset   // the rows below it are looked up
 	found          []record.Offset // jobs in holes that may still have rows
 }
@@ -52,9 +53,9 @@ func (t *term) dropCompacted(ctx context.Context, c *machine.Consumer, rounds in
 func (r *round) searchHoles() (looked int, _ error) {
 	s := &r.holes
 	keys := r.t.topics.KeysOf(r.Topic.ID)
-	if s.through != keys.Through || s.clean != keys.Clean {
+	if s.through != keys.Through || s.clean != keys.Clean || s.passedAt != keys.PassedAt {
 		// Compaction may have removed records whose rows the search has passed.
-		*s = holeSearch{through: keys.Through, clean: keys.Clean}
+		*s = holeSearch{through: keys.Through, clean: keys.Clean, passedAt: keys.PassedAt}
 	}
 	for end := min(max(s.through, s.clean), r.Topic.Next); looked < holeSearchRows; looked++ {
 		offset := r.firstTouched(s.next, end)

@@ -96,13 +96,18 @@ func (in *inspection) commit(ctx context.Context, a record.Action, offsets []rec
 		if err != nil {
 			return accepted, err
 		}
-		for _, v := range r.verdicts {
-			if v == machine.Accepted {
-				accepted++
-			}
-		}
+		accepted += countAccepted(r.verdicts)
 	}
 	return accepted, nil
+}
+
+func countAccepted(verdicts []machine.Verdict) (n uint64) {
+	for _, v := range verdicts {
+		if v == machine.Accepted {
+			n++
+		}
+	}
+	return n
 }
 
 // noteCancelled remembers the leases in [from, to), so that their workers learn why they have ended.

@@ -127,7 +127,8 @@ func (r *round) rules() *jobs.Rules {
 
 // isPick reports whether a mark takes a job that other receivers could pick too.
 func isPick(m *record.Mark) bool {
-	return isLease(m) || m.Action == record.Block || m.Action == record.Delay || m.Action == record.Cancel && m.Attempt != 0
+	withdraws := (m.Action == record.Cancel || m.Action == record.Redrive) && m.Attempt != 0
+	return isLease(m) || m.Action == record.Block || m.Action == record.Delay || withdraws
 }
 
 func isLease(m *record.Mark) bool { return m.Action == record.Lease || m.Action == record.Adopt }

@@ -72,7 +72,7 @@ func (c Control) Extension() (_ Extension, topic string) {
 	case c.Mirror != nil:
 		return c.Mirror.extension()
 	}
-	// Cuts and Keep only repeat a configuration that a topic already has.
+	// Cuts and Keep only repeat a configuration that a topic already has. A Swap has CoversPins only after the switch.
 	return "", ""
 }
 

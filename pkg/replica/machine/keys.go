@@ -14,6 +14,7 @@ import (
 type Keys struct {
 	manifest.Compaction
 	Since        uint64        // the index of the entry that gave the topic keys; 0: it has none
+	PinsSince    uint64        // runs that were planned from this index on have the rows of pinned records; 0 in format 3
 	TombstoneEnd record.Offset // the offset after its newest tombstone
 	Due          record.Offset // an erasure asks for compaction up to here
 }
@@ -23,6 +24,7 @@ func (k *Keys) fields(c *row.Codec) {
 	row.Int(c, 20, &k.Since)
 	row.Int(c, 21, &k.TombstoneEnd)
 	row.Int(c, 22, &k.Due)
+	row.Int(c, 23, &k.PinsSince)
 }
 
 // IsCleanTo reports whether a pass in the topic's current mode has reached an offset.
@@ -130,6 +132,9 @@ func (m *Machine) setKeyMode(t *Topic, c *record.TopicConfig) {
 	if c.Keys != t.Config.Keys {
 		t.Keys.Since = cmp.Or(t.Keys.Since, m.Applied)
 		t.Keys.PassedAt = 0
+		if m.Format() >= entry.FormatExtended {
+			t.Keys.PinsSince = cmp.Or(t.Keys.PinsSince, m.Applied)
+		}
 	}
 }
 
@@ -137,8 +142,14 @@ func (m *Machine) setKeyMode(t *Topic, c *record.TopicConfig) {
 func (s *topics) canCompact(topics []manifest.Compacted) bool {
 	return !slices.ContainsFunc(topics, func(c manifest.Compacted) bool {
 		t := s.byID.Get(c.Topic)
+		if t == nil {
+			return false
+		}
 		// After a change from "newest" to "history", the swap would remove records that the topic now keeps.
-		return t != nil && (!t.HasKeys() || t.Config.Keys != c.Mode || !c.Follows(&t.Keys.Compaction, t.Next))
+		hasOtherMode := !t.HasKeys() || t.Config.Keys != c.Mode
+		// A swap from before the switch to format 4 would claim a pass that has spared the pinned records. An import claims none.
+		missesPins := t.Keys.CoversPins() && !c.CoversPins && c.PassedAt != 0
+		return hasOtherMode || missesPins || !c.Follows(&t.Keys.Compaction, t.Next)
 	})
 }
 

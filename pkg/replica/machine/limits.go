@@ -48,6 +48,7 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 	}
 	if s.Format < entry.FormatExtended && format >= entry.FormatExtended {
 		s.adoptSettled(result)
+		m.adoptPins()
 	}
 	if format > s.Format {
 		s.Format = format

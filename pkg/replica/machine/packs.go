@@ -39,6 +39,7 @@ func (m *Machine) Rule(id uint64) manifest.Rule {
 	r.Erased = m.topics.packs.Erasures.In(id, 0, t.Next)
 	r.Keys = t.Config.Keys
 	r.KeysSince = t.Keys.Since
+	r.PinsSince = t.Keys.PinsSince
 	return r
 }
 

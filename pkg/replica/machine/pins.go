@@ -134,8 +134,13 @@ func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary) Verdict {
 	if !ok || p.IsFilling || to.Offset < p.To {
 		return Stale
 	}
-	if to.Offset > t.FloorLimit(m.topics.frozenQueues(t), p.To) {
+	queues := m.topics.frozenQueues(t)
+	if to.Offset > t.FloorLimit(queues, p.To) {
 		// The floor would pass a fresh job, or records that wait for the topic's first queue.
+		return Stale
+	}
+	if to.Offset > t.TombstoneLimit(queues, p.To) {
+		// A tombstone could vanish before compaction has applied it, and the pinned job of its key would run (K3).
 		return Stale
 	}
 	p.Filled = to.Offset

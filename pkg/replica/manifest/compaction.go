@@ -68,8 +68,9 @@ func (p *Compaction) HasPassed(offset, clean record.Offset) bool {
 // and its tombstones below Horizon. The packs that the output reuses lose nothing.
 type Compacted struct {
 	Compaction
-	Topic uint64
-	Mode  record.KeyMode // the topic must still have it
+	Topic      uint64
+	Mode       record.KeyMode // the topic must still have it
+	CoversPins bool           // the pass has begun in format 4
 }
 
 // MaxCompacted is the most topics that a swap compacts.
@@ -79,6 +80,7 @@ func (t *Compacted) fields(c *row.Codec) {
 	t.Fields(c)
 	row.Int(c, 20, &t.Topic)
 	row.Int(c, 21, &t.Mode)
+	c.Bool(22, &t.CoversPins)
 }
 
 // OffsetSet is a sparse bitmap. Build it with Add, and then call Seal.

@@ -17,6 +17,7 @@ type Rule struct {
 
 	Keys      record.KeyMode
 	KeysSince uint64     // the index of the entry that gave the topic keys
+	PinsSince uint64     // the index from which key files cover pinned records too; 0 in format 3
 	Compacted *OffsetSet // what a task of compaction removes; otherwise nil
 }
 
@@ -38,6 +39,10 @@ func (rules Rules) Frozen() Rules {
 
 // HasKeysAt reports whether the topic had keys at the entry with that index.
 func (r *Rule) HasKeysAt(index uint64) bool { return 0 < r.KeysSince && r.KeysSince <= index }
+
+// IndexesPinsAt reports whether a run that was planned at that index has the rows of pinned records. The run decides and not the
+// current format, so nodes on both sides of a switch expect the same rows (S2).
+func (r *Rule) IndexesPinsAt(index uint64) bool { return 0 < r.PinsSince && r.PinsSince <= index }
 
 // CountPinned returns how many of the offsets are pinned.
 func (r *Rule) CountPinned(within Range) (n uint64) {

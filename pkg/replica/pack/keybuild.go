@@ -20,17 +20,33 @@ type rowFilter struct {
 	rule  manifest.Rule
 }
 
-func (f *rowFilter) keeps(r *KeyRow) bool {
+// keeps reports whether a row belongs in the key file of a run that was planned at that index.
+func (f *rowFilter) keeps(r *KeyRow, planned uint64) bool {
 	if r.Topic != f.topic {
 		f.topic = r.Topic
 		f.rule = f.rules(r.Topic)
 	}
-	return r.Position >= f.rule.Floor && !f.rule.Compacted.Has(r.Offset)
+	switch {
+	case f.rule.Compacted.Has(r.Offset):
+		return false
+	case r.Position >= f.rule.Floor:
+		return true
+	}
+	return f.rule.IndexesPinsAt(planned) && f.rule.CountPinned(manifest.Range{From: r.Offset, To: r.Offset + 1}) > 0
 }
+
+// keySource is a key file, with the Index.Planned of its run. One from format 3 has the rows of only some pinned records. Those
+// count as absent, so that the packs can supply all without repeating any.
+type keySource struct {
+	file    manifest.File
+	planned uint64
+}
+
+func keysOf(run *manifest.Run) keySource { return keySource{run.Keys, run.Index.Planned} }
 
 // collectKeys finds the rows for the output of a task. It returns this node's intact key files of the inputs, and passes
 // on the retained rows that they lack. Those come from the packs, so any task on a run rebuilds its lost key file.
-func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run, take func(*KeyRow)) (files []manifest.File, _ error) {
+func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run, take func(*KeyRow)) (files []keySource, _ error) {
 	if len(inputs) == 0 { // a flush
 		return nil, s.deriveKeys(t, output, 0, output.Index.Planned, take)
 	}
@@ -38,7 +54,7 @@ func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run,
 		run := &inputs[i]
 		covered := inputs[i].Index.Planned
 		if s.Has(run.Keys) {
-			files = append(files, run.Keys)
+			files = append(files, keysOf(run))
 		} else if run.Keys.IsKeys {
 			// The key file is lost or corrupt, so all its rows must come from the packs.
 			covered = 0
@@ -50,11 +66,13 @@ func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run,
 	return files, nil
 }
 
-// deriveKeys reads the rows of the topics that got their keys after one entry, and up to another.
+// deriveKeys reads the rows that belong in a run planned at upTo, but not in one planned at after.
 func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take func(*KeyRow)) error {
 	isSkipped := func(k *Chunk) bool {
 		rule := t.Rules(k.Topic)
-		return rule.KeysSince <= after || rule.KeysSince > upTo || k.End <= rule.Floor
+		addsReadable := rule.HasKeysAt(upTo) && !rule.HasKeysAt(after) && k.End > rule.Floor
+		addsPinned := rule.IndexesPinsAt(upTo) && !rule.IndexesPinsAt(after) && k.pinned(&rule) > 0
+		return !addsReadable && !addsPinned
 	}
 	var buf buffers
 	var r KeyRow
@@ -73,13 +91,14 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 		if err := t.Pace(); err != nil {
 			return err
 		}
-		erased := t.Rules(k.Topic).Erased
+		rule := t.Rules(k.Topic)
 		for i := range batches {
 			// The pack may still have an erased record. If the erasure takes its key too, the key file must not get the
 			// hash.
-			erased.Hide(k.Topic, &batches[i].Batch)
+			rule.Erased.Hide(k.Topic, &batches[i].Batch)
 			for r = range KeyRows(k.Topic, &batches[i].Batch) {
-				if retained.keeps(&r) {
+				isInFile := rule.HasKeysAt(after) && retained.keeps(&r, after)
+				if !isInFile && retained.keeps(&r, upTo) {
 					take(&r)
 				}
 			}
@@ -90,8 +109,8 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 
 // scanKeys passes on the retained rows of a key file, and reports whether those are all. It returns ErrMismatch if a lookup
 // would miss any.
-func (s *Store) scanKeys(t *Task, f *manifest.File, take func(*KeyRow)) (isWhole bool, _ error) {
-	reader := new(KeyReader).Open(s, f)
+func (s *Store) scanKeys(t *Task, from keySource, take func(*KeyRow)) (isWhole bool, _ error) {
+	reader := new(KeyReader).Open(s, &from.file)
 	retained := rowFilter{rules: t.Rules}
 	isWhole = true
 	last := KeyRow{KeyID: KeyID{IsTombstone: true}}
@@ -101,7 +120,7 @@ func (s *Store) scanKeys(t *Task, f *manifest.File, take func(*KeyRow)) (isWhole
 			return false, ErrMismatch
 		}
 		last = *r
-		if retained.keeps(r) {
+		if retained.keeps(r, from.planned) {
 			take(r)
 		} else {
 			isWhole = false
@@ -118,14 +137,14 @@ func (s *Store) scanKeys(t *Task, f *manifest.File, take func(*KeyRow)) (isWhole
 // addKeys gives the finished run its key file.
 func (w *writer) addKeys(inputs manifest.Runs) {
 	var rows []KeyRow
-	var sorted []manifest.File
+	var sorted []keySource
 	spill := func() {
 		slices.SortFunc(rows, func(a, b KeyRow) int { return a.compare(&b) })
 		out := keyWriter{writer: w}
 		for i := range rows {
 			out.addRow(&rows[i])
 		}
-		sorted = append(sorted, out.close())
+		sorted = append(sorted, keySource{out.close(), w.run.Index.Planned})
 		rows = rows[:0]
 	}
 	files, err := w.s.collectKeys(w.Task, inputs, &w.run, func(r *KeyRow) {
@@ -142,10 +161,10 @@ func (w *writer) addKeys(inputs manifest.Runs) {
 	if len(files) == 1 && w.err == nil {
 		isWhole := sorted != nil
 		if !isWhole {
-			isWhole, w.err = w.s.scanKeys(w.Task, &files[0], func(*KeyRow) {})
+			isWhole, w.err = w.s.scanKeys(w.Task, files[0], func(*KeyRow) {})
 		}
 		if isWhole { // so the rewrites of a busy topic do not copy its neighbours' keys
-			w.run.Keys = files[0]
+			w.run.Keys = files[0].file
 			return
 		}
 	}
@@ -153,17 +172,21 @@ func (w *writer) addKeys(inputs manifest.Runs) {
 }
 
 // mergeKeys writes the retained rows of key files to a new one.
-func (w *writer) mergeKeys(files []manifest.File) manifest.File {
-	var readers []*KeyReader // sorted by their current rows
-	current := func(r *KeyReader) *KeyRow { return &r.rows[r.at-1] }
-	insert := func(r *KeyReader, next *KeyRow) {
+func (w *writer) mergeKeys(files []keySource) manifest.File {
+	type input struct {
+		*KeyReader
+		planned uint64
+	}
+	var readers []input // sorted by their current rows
+	current := func(r input) *KeyRow { return &r.rows[r.at-1] }
+	insert := func(r input, next *KeyRow) {
 		w.err = cmp.Or(w.err, r.Err)
 		if next != nil {
 			readers = slices.Insert(readers, sort.Search(len(readers), func(i int) bool { return current(readers[i]).compare(next) < 0 }), r)
 		}
 	}
 	for i := range files {
-		r := new(KeyReader).Open(w.s, &files[i])
+		r := input{new(KeyReader).Open(w.s, &files[i].file), files[i].planned}
 		insert(r, r.first())
 	}
 	out := keyWriter{writer: w}
@@ -171,7 +194,7 @@ func (w *writer) mergeKeys(files []manifest.File) manifest.File {
 	for len(readers) > 0 && w.err == nil {
 		r := readers[len(readers)-1]
 		readers = readers[:len(readers)-1]
-		if retained.keeps(current(r)) {
+		if retained.keeps(current(r), r.planned) {
 			out.addRow(current(r))
 		}
 		insert(r, r.Next())
@@ -189,12 +212,12 @@ func (s *Store) verifyKeys(t *Task, inputs manifest.Runs, output *manifest.Run) 
 	}
 	files, err := s.collectKeys(t, inputs, output, add)
 	for i := 0; i < len(files) && err == nil; i++ {
-		_, err = s.scanKeys(t, &files[i], add)
+		_, err = s.scanKeys(t, files[i], add)
 	}
 	// The output's rows must bring the sum back to zero.
 	sum = -sum
 	if err == nil {
-		_, err = s.scanKeys(t, &output.Keys, add)
+		_, err = s.scanKeys(t, keysOf(output), add)
 	}
 	if err == nil && sum != 0 {
 		return ErrMismatch

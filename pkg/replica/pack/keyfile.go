@@ -12,6 +12,7 @@ import (
 )
 
 // The key file of a run has a row for each record with a key, in the topics that had keys when the run was planned.
+// From format 4 on, that includes pinned records.
 // Numbers are uvarints unless they have a size.
 //
 //	file     section... | fence of each section | size of those fences u32 | their CRC-32C u32, seeded with the file's number

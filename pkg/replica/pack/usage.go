@@ -77,6 +77,11 @@ const keyRowBytes = 32
 // rows returns at most how many of that many offsets have a key. Holes have offsets, but no bytes.
 func (k *Chunk) rows(count uint64) int64 { return min(int64(count), (k.Raw-k.Headers)/4) }
 
+// pinned returns at most how many of the chunk's records are pinned.
+func (k *Chunk) pinned(rule *manifest.Rule) uint64 {
+	return min(rule.CountPinned(manifest.Range{From: k.First, To: k.Next}), k.Count)
+}
+
 // NewKeysCost returns the space that indexing that many records may need.
 func NewKeysCost(rows int64) int64 {
 	if rows > int64(sortRows) {
@@ -109,6 +114,12 @@ func (s *Store) KeysCost(run *manifest.Run, rules manifest.Rules, asOf uint64) i
 			kept += k.rows(k.Count - removed)
 		case rule.HasKeysAt(asOf):
 			added += k.rows(k.Count)
+		}
+		switch {
+		case rule.IndexesPinsAt(run.Index.Planned):
+			kept += k.rows(k.pinned(&rule))
+		case rule.IndexesPinsAt(asOf):
+			added += k.rows(k.pinned(&rule))
 		}
 	}
 	switch {

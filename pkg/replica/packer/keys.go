@@ -27,12 +27,15 @@ const (
 	minStuckPause = 5 * time.Second
 	// maxClockLead is how far in the future an earlier leader's time may lie. Beyond it, a pass replaces it.
 	maxClockLead = time.Hour
+	// floorFlushPause is the shortest time between two flushes for floors that await a pass.
+	floorFlushPause = 5 * time.Second
 )
 
 // keyWork is what a leader remembers about topics with keys.
 type keyWork struct {
 	needsFlush   bool // the index in memory is large
 	surveyAt     time.Time
+	floorFlushAt time.Time                // see floorFlushPause
 	unindexed    map[manifest.Number]bool // the indexes of runs that lack some topic's keys
 	missingSince time.Time                // since when this node lacks a key file; zero: it has all
 	pass         pass
@@ -56,6 +59,7 @@ type pass struct {
 type passTopic struct {
 	id               uint64
 	mode             record.KeyMode
+	coversPins       bool
 	through, horizon record.Offset
 	skipsTo          record.Position // the end of the last run that it has skipped; then it does not become clean
 }
@@ -85,10 +89,11 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 		}
 		if due, ok := l.planPass(v, &t, outdated(), disk); ok {
 			next.topics = append(next.topics, due)
-			next.from = min(next.from, t.Floor)
+			next.from = min(next.from, t.CompactionFloor())
 			next.lastID = id
 		} else {
 			delete(w.stuck, id)
+			l.flushForFloor(v, &t)
 		}
 	}
 	if w.pass.topics == nil {
@@ -102,13 +107,22 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 	w.surveyAt = time.Now().Add(min(surveyPauses*time.Since(began), time.Minute))
 }
 
+// flushForFloor packs the tombstones at which retention has stopped, since a pass sees only packs. An ordinary flush could
+// come long after the topic's age.
+func (l *leader) flushForFloor(v *catalog.View, t *catalog.Topic) {
+	if t.AwaitsPass() && t.PositionAfter > v.Packed && time.Now().After(l.keys.floorFlushAt) {
+		l.flushes.urgentTo = l.Catalog.NextPosition()
+		l.keys.floorFlushAt = time.Now().Add(floorFlushPause)
+	}
+}
+
 // planPass returns how far to compact t, if that is due.
 func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string]record.TopicConfig, disk Disk) (p passTopic, isDue bool) {
 	k := &t.Keys
 	age := t.Config.EffectiveTombstoneAge()
 	now := l.Guarded.Read().Stamp // as in endPass, or a pass could find its own time in the future
 	since := func(unixNano int64) time.Duration { return now.Sub(time.Unix(0, unixNano)) }
-	p = passTopic{id: t.ID, mode: t.Config.Keys, horizon: k.Horizon}
+	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), horizon: k.Horizon}
 	isAged := l.hasAgedTombstones(t, outdated)
 	if isAged {
 		p.horizon = k.Aging
@@ -122,7 +136,7 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	_, isStuck := l.keys.stuck[t.ID]
 	isOverdue := since(k.PassedAt) >= min(age, passInterval)
 	hasDoubled := l.Usage().Topics[t.ID] >= 2*k.Size
-	isWorthIt := isStuck || disk.IsShort || isOverdue || hasDoubled
+	isWorthIt := isStuck || disk.IsShort || isOverdue || hasDoubled || t.AwaitsPass()
 	if size := uint64(t.Config.RetainSize); isDirty && !isWorthIt && size > 0 { // retention may be waiting for the pass
 		extent, _ := l.Catalog.Extent(*t)
 		isWorthIt = extent.Bytes > size+size/4
@@ -155,7 +169,7 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 	return t
 }
 
-// passTopics yields the topics of the pass that no new mode, topic block or mirror has overtaken, with their current progress.
+// passTopics yields the topics of the pass that no new mode, format, topic block or mirror has overtaken, with their current progress.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass
 	outdated := l.Outdated()
@@ -164,7 +178,8 @@ func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 		t.Keys = l.Catalog.KeysOf(t.ID)
 		// tombstone_age may have been raised. The horizon then stays low, or endPass would take the remaining tombstones for removed.
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
-		if t.Config.Keys != p.topics[i].mode || t.Keys.Clean > p.topics[i].through || isDisputed(&t, outdated) {
+		hasNewRules := t.Config.Keys != p.topics[i].mode || t.Keys.CoversPins() != p.topics[i].coversPins
+		if hasNewRules || t.Keys.Clean > p.topics[i].through || isDisputed(&t, outdated) {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
 			continue
 		}
@@ -237,7 +252,7 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 	visitors := make(map[uint64]bool)
 	unreadable := make(map[uint64]bool)
 	for due, t := range l.passTopics {
-		if run.To <= max(due.skipsTo, t.Floor) || t.PositionAfter <= run.From {
+		if run.To <= max(due.skipsTo, t.CompactionFloor()) || t.PositionAfter <= run.From {
 			continue
 		}
 		lowest, err := l.Catalog.Lowest(*t)
@@ -246,7 +261,7 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 			unreadable[t.ID] = true
 			failed = err
 		}
-		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode}
+		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode, CoversPins: due.coversPins}
 		c.Through = due.through
 		c.Horizon = max(c.Horizon, due.horizon)
 		c.Floor = max(c.Floor, t.Floor)
@@ -303,7 +318,7 @@ func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 		if due.skipsTo > 0 {
 			continue
 		}
-		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode}
+		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode, CoversPins: due.coversPins}
 		// A time from a clock that was ahead would keep the tombstones until then.
 		c.AgingSince = min(c.AgingSince, now)
 		c.Clean = due.through

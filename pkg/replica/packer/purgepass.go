@@ -25,7 +25,7 @@ func (l *leader) beginPurgePass(v *catalog.View, disk Disk) {
 		}
 		if due, ok := l.planPass(v, &t, outdated, disk); ok {
 			next.topics = append(next.topics, due)
-			next.from = min(next.from, t.Floor)
+			next.from = min(next.from, t.CompactionFloor())
 		}
 		if len(next.topics) == manifest.MaxCompacted {
 			break

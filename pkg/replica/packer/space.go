@@ -180,6 +180,8 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 				}
 				if rule := work.Rules(b.Topic); rule.KeysSince > 0 && b.PositionAfter() > rule.Floor && !b.IsHole() {
 					rows += int64(b.Count)
+				} else if rule.PinsSince > 0 && !b.IsHole() {
+					rows += int64(rule.CountPinned(manifest.Range{From: b.First, To: b.Next()}))
 				}
 				topics[b.Topic] += len(b.Records)
 				if topics[b.Topic] > topics[t.topic] {

@@ -164,6 +164,8 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 		return err
 	}
 	offset = min(offset, s.limit.Offset) // beyond the limit lie jobs that no queue could pin
+	// This limit is no part of the survey, where a wait for compaction would count towards a full topic.
+	offset = min(offset, t.TombstoneLimit(s.queues, s.floor.Offset))
 	hasSpentPins := t.HasPins() && !s.queues.Has(t.Pins.From, t.Pins.To)
 	if offset == s.floor.Offset && !hasSpentPins {
 		return nil

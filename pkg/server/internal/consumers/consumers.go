@@ -8,6 +8,7 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
@@ -34,6 +35,8 @@ type Service struct {
 	Streams  *call.Supervisor
 	Errors   call.Errors
 	Clock    func() time.Time
+	// Retention returns the cluster's limits, or nil.
+	Retention func() *nodev1.Retention
 	// SendCursor streams the records from a cursor's offset on.
 	SendCursor func(context.Context, *call.Sender, *dispatch.Hold, *logv1.TopicConsumeRequest) error
 	// A connection closes AgeGrace after it has reached ConnectionAge, so a long poll must end before that.

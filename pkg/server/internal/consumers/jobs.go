@@ -79,23 +79,35 @@ func (s *Service) ListJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 	if err := in.Decode(&req); err != nil {
 		return nil, err
 	}
-	var states []jobs.State
-	if state := req.GetState(); state != logv1.JobState_JOB_STATE_UNSPECIFIED {
-		i := slices.Index(jobStates[:jobs.Finished], state)
-		if i < 0 {
-			return nil, apierr.Invalid{Field: "state", Why: fmt.Sprintf("%s cannot be listed; use ready, scheduled, delayed, leased, blocked or dead", state)}
-		}
-		states = append(states, jobs.State(i))
+	states, err := listedStates(req.GetState())
+	if err != nil {
+		return nil, err
 	}
-	limit := int(min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed))
 	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
-		page, more, err := s.Replica.Consumers().Jobs(ctx, queueOf(&req), record.Offset(req.GetOffset()), limit, states...)
-		resp := &logv1.ListJobsResponse{More: more}
-		for i := range page {
-			resp.Jobs = append(resp.Jobs, describeJob(&page[i]))
-		}
-		return resp, err
+		page, more, err := s.Replica.Consumers().Jobs(ctx, queueOf(&req), record.Offset(req.GetOffset()), jobsPerPage(req.GetLimit()), states...)
+		return &logv1.ListJobsResponse{Jobs: describeJobs(page), More: more}, err
 	})
+}
+
+// listedStates converts the filter of a request. No state stands for all.
+func listedStates(state logv1.JobState) ([]jobs.State, error) {
+	if state == logv1.JobState_JOB_STATE_UNSPECIFIED {
+		return nil, nil
+	}
+	i := slices.Index(jobStates[:jobs.Finished], state)
+	if i < 0 {
+		return nil, apierr.Invalid{Field: "state", Why: fmt.Sprintf("%s cannot be listed; use ready, scheduled, delayed, leased, blocked or dead", state)}
+	}
+	return []jobs.State{jobs.State(i)}, nil
+}
+
+func jobsPerPage(limit uint32) int { return int(min(cmp.Or(limit, call.MaxListed), call.MaxListed)) }
+
+func describeJobs(page []dispatch.Job) (described []*logv1.Job) {
+	for i := range page {
+		described = append(described, describeJob(&page[i]))
+	}
+	return described
 }
 
 // readJobs runs the callback as a read, with the permission and the rate limit of a Receive.
@@ -118,7 +130,7 @@ func (s *Service) readJobs(ctx context.Context, name record.Consumer, read func(
 func describeJob(j *dispatch.Job) *logv1.Job {
 	m := &logv1.Job{
 		Offset: uint64(j.Offset), State: jobStates[j.State], Failures: uint32(j.Failures), ExpiredLeases: uint32(j.Expiries),
-		LastError: strings.ToValidUTF8(j.LastError(), "?"),
+		LastError: strings.ToValidUTF8(j.LastError(), "?"), Priority: uint32(j.Priority),
 	}
 	if j.State != jobs.Blocked {
 		m.Time = j.Time.Time().UnixNano()
