@@ -232,12 +232,20 @@ func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 	}
 	rec := line.Record
 	rec.Timestamp = cmp.Or(rec.GetTimestamp(), b.defaultTime)
-	size := proto.Size(rec)
-	// The service would refuse the record only after the earlier batches are appended.
-	if size > record.MaxBytes {
+	if proto.Size(rec) > record.MaxBytes+record.MaxWriterBytes { // before its copy takes memory
 		return one, recordjson.ErrTooLarge
 	}
-	one = batch{count: 1, size: size + record.Overhead, due: cmp.Or(line.Due, b.defaultDue)}
+	records, err := proto.Marshal(&logv1.TopicRecords{Records: []*logv1.Record{rec}})
+	if err != nil {
+		return one, err
+	}
+	_, encoded, _, _ := nextField(records)
+	// The service would refuse the record only after the earlier batches are appended. It does not count the
+	// headers of an append-only topic.
+	if len(encoded) > record.MaxBytes && len(record.WithoutWriter(encoded)) > record.MaxBytes {
+		return one, recordjson.ErrTooLarge
+	}
+	one = batch{records: records, count: 1, size: len(encoded) + record.Overhead, due: cmp.Or(line.Due, b.defaultDue)}
 	b.hasIDs = b.hasIDs || line.ID != ""
 	b.hasOwnDues = b.hasOwnDues || line.Due.IsSet
 	if job := (recordjson.Line{ID: line.ID, Due: one.due}); job.NeedsAdd() {
@@ -249,8 +257,7 @@ func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 	if rec.GetTombstone() {
 		one.tombstones = 1
 	}
-	one.records, err = proto.Marshal(&logv1.TopicRecords{Records: []*logv1.Record{rec}})
-	return one, err
+	return one, nil
 }
 
 // refusal returns the response to an error in the item with that number.

@@ -1,0 +1,47 @@
+package produce
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/recordjson"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func TestCallsAdaptToTheServer(t *testing.T) {
+	var sizes []int // of the accepted calls
+	c, err := client.Dial("/never/opened", nil, grpc.WithUnaryInterceptor(
+		func(_ context.Context, _ string, req, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+			schedule, ok := req.(*logv1.ScheduleRequest)
+			if !ok {
+				return status.Error(codes.Unimplemented, "unknown method")
+			}
+			n := len(schedule.Parts[0].Records)
+			if n > 1000 {
+				return apierr.BatchGrowth{PerRecord: 1021}
+			}
+			sizes = append(sizes, n)
+			reply.(*logv1.ProduceBatchResponse).Offsets = []uint64{0}
+			return nil
+		}))
+	require.NoError(t, err)
+	defer c.Close()
+	lines := func(n int, due recordjson.Due) []recordjson.Line {
+		due.IsSet = true
+		return slices.Repeat([]recordjson.Line{{Record: new(logv1.Record), Due: due}}, n)
+	}
+	s := sender{client: c, target: Target{Topic: "t", Timeout: time.Minute}}
+	at, err := s.appendAll(t.Context(), slices.Concat(lines(2, recordjson.Due{At: 1}), lines(1500, recordjson.Due{At: 2}), lines(1, recordjson.Due{Priority: 1})))
+	require.ErrorContains(t, err, "upgrade the nodes")
+	require.EqualValues(t, 1502, at.Acked)
+	require.Equal(t, []int{2, 1000, 500}, sizes)
+}
