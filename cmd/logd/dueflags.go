@@ -20,9 +20,6 @@ func (f *dueFlags) bind(fs *flag.FlagSet) {
 		if f.Priority != 0 {
 			return recordjson.ErrDueAndPriority
 		}
-		if _, err := parseDue(s); err != nil { // its message does not repeat the flag's value
-			return err
-		}
 		f.Due, err = recordjson.ParseDue(s, time.Now())
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -37,7 +38,8 @@ func TestAddedJobsFailTogetherUnlessTheyHaveIDs(t *testing.T) {
 	for _, isRetry := range []bool{false, true} {
 		got := call(alice.Add(metadata.AppendToOutgoingContext(r.ctx, record.MetadataRawRequestID, "a proxy's"), req)).ok(t).Results
 		require.Equal(t, []bool{isRetry, true, isRetry}, []bool{got[0].Duplicate, got[1].Duplicate, got[5].Duplicate})
-		require.Equal(t, []string{"REQUEST_ID_REUSED", "INVALID", "PERMISSION_DENIED"}, []string{got[2].Error.Reason, got[3].Error.Reason, got[4].Error.Reason})
+		require.Equal(t, []string{"REQUEST_ID_REUSED", "INVALID"}, []string{got[2].Error.Reason, got[3].Error.Reason})
+		require.EqualValues(t, codes.PermissionDenied, got[4].Error.Code)
 		require.EqualValues(t, 1, got[5].Offset)
 		require.Equal(t, []string{"a", "b"}, r.all("orders"))
 	}

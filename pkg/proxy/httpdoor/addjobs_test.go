@@ -1,7 +1,10 @@
 package httpdoor_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -20,6 +23,24 @@ func TestAddedJobs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { test(fixture{t, c}) })
 	}
+}
+
+func TestAddedJobsAreStoredOnceThroughAFailover(t *testing.T) {
+	c := clustertest.Start(t)
+	s := proxyClient{t: t}.withTransport("http://"+c.Proxy(), new(http.Transport))
+	const records, count = "/v1/topics/t/records", 2560
+	s.post(records, "first").expect(200)
+	leader, err := c.WaitLeader(t.Context())
+	require.NoError(t, err)
+	tail := s.tail(records + "?from=0&n=100")
+	killed := make(chan error, 1)
+	go func() {
+		_, err := io.Copy(io.Discard, tail.rest) // it ends once the append is in flight
+		killed <- errors.Join(err, leader.Kill())
+	}()
+	s.post(records, numberedLines(count/2, `{"id":%d,"value":"a"}`+"\n"+`{"value":"b","priority":1}`), asLines).expect(200, `"last_offset":2560`)
+	require.NoError(t, <-killed)
+	s.post(records, "last").expect(200, fmt.Sprint(`"offset":`, count+1))
 }
 
 func numberedLines(n int, format string) string {
@@ -96,7 +117,7 @@ func testUniqueJobsWait(w fixture) {
 	const topic, absent = "/v1/topics/unique", "If-None-Match: *"
 	s := w.start()
 	s.put(topic+"/keys/ann", "v", absent, "Logd-Delay: 1h").expect(409, "KEYS_DISABLED")
-	s.put(topic+"?keys=history&retain_age=1d&keep_unfinished=true", "").expect(201)
+	s.put(topic+"?keys=history&retain_age=1d&retain_size=1GiB&keep_unfinished=true", "").expect(201)
 	s.put(topic+"/keys/ann", "v", absent, "Logd-Delay: 2d").expect(400, "its key would expire")
 	tag := s.put(topic+"/keys/ann", "v", absent, "Logd-Delay: 1h").expect(200).etag()
 	require.Equal(w, tag, s.put(topic+"/keys/ann", "v", absent, "Logd-Delay: 1h").expect(412).etag())
