@@ -33,6 +33,7 @@ func ReadLines(r io.Reader) Records {
 		}
 		lines := bufio.NewScanner(text)
 		lines.Buffer(make([]byte, bufferSize), maxLine)
+		lines.Split(splitLines())
 		number := 1
 		for ; lines.Scan() && lines.Err() == nil; number++ {
 			line := bytes.Trim(lines.Bytes(), " \t\r\ufeff") // cat leaves a byte-order mark before each file
@@ -54,6 +55,19 @@ func ReadLines(r io.Reader) Records {
 		case err != nil:
 			yield(nil, fmt.Errorf("reading the records: %w", err))
 		}
+	}
+}
+
+// splitLines returns bufio.ScanLines, except that it does not search a long line from its start after every short read.
+func splitLines() bufio.SplitFunc {
+	searched := 0
+	return func(data []byte, atEOF bool) (int, []byte, error) {
+		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+			searched = len(data)
+			return 0, nil, nil
+		}
+		searched = 0
+		return bufio.ScanLines(data, atEOF)
 	}
 }
 
