@@ -19,7 +19,7 @@ func (v *version) remedy(c Caller, object string, a Action) string {
 	case c.Proxied && slices.Contains(manages, a):
 		return v.policy.adviseManage(c, object)
 	case !c.Proxied && !possible[c.Role].has(a.parent()):
-		return fmt.Sprintf("no rule can give %s to role %s; call through a proxy, or use a certificate of role admin", a, c.Role)
+		return fmt.Sprintf("no rule can give %s to role %s; use a certificate of role admin, or call through a proxy with the permission manage", a, c.Role)
 	}
 	return v.policy.advise(query{c.principal(), object, a})
 }
