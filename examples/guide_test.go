@@ -25,6 +25,7 @@ func TestTheManualShowsTestedCode(t *testing.T) {
 		"README.md":                      "hello/main.go",
 		"docs/tutorial.md":               "hello/main.go",
 		"docs/guides/other-languages.md": "hello/hello.py",
+		"docs/guides/scheduling.md":      "jobs/mailer.go",
 		"docs/guides/queues.md":          "jobs/mailer.go",
 		"docs/guides/keys.md":            "bank/bank.go bank/balances.go",
 		"docs/guides/audit.md":           "audit/shop.go",

@@ -100,3 +100,23 @@ func TestAQueueWithoutWorkersLosesJobsLoudly(t *testing.T) {
 	o.awaitPage("/metrics", `\nlogd_consumers{kind="queue"} 2\n`, `\nlogd_consumers_lost_jobs 3\n`)
 	o.awaitPage("/", `>Lost<`, `data-key="orders queue mail".*warn.*>3<`)
 }
+
+func TestImplicitQueuesFollowAReload(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.config("n1", 1)
+	c.Queues.Create = new(false)
+	o := w.operate(c)
+	o.waitUntil("ready", isReady)
+	receive := func(queue string) error {
+		_, err := o.client.Receive(o.ctx, &logv1.ReceiveRequest{Topic: "default", Queue: queue})
+		return err
+	}
+	_, err := o.client.SetQueue(o.ctx, &logv1.SetQueueRequest{Topic: "default", Queue: "mail", Create: true})
+	require.NoError(t, err)
+	require.NoError(t, receive("mail"))
+	require.ErrorContains(t, receive("other"), `queue "other" of topic "default" does not exist`)
+	o.cfg.Queues.Create = nil
+	o.reload()
+	require.NoError(t, receive("other"))
+}

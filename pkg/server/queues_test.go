@@ -67,6 +67,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	r.fill("orders", "a")
 	want := &logv1.QueueSettings{LeaseMs: n(100), MaxAttempts: n(255), MaxInFlight: n(7), ByKey: new(true), Paused: new(true)}
 	want.BackoffMs, want.MaxBackoffMs, want.MaxBlocked, want.DeadAgeMs = new(uint64), proto.Uint64(3_600_000), n(250_000), proto.Uint64(30*86_400_000)
+	want.RateLimit, want.RatePeriodMs, want.Cron, want.CronZone = n(100), proto.Uint64(60_000), new("0 0 29 2 *"), new("Asia/Tokyo")
 	require.True(t, proto.Equal(want, r.setMail(want).ok(t).Settings))
 	require.Len(t, r.log.With("audit: allowed", "SetQueue", "queue=mail", "paused:true"), 1)
 	want.Paused = new(false)
@@ -75,6 +76,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 		{MaxAttempts: n(257)}: "max_attempts", {MaxAttempts: n(0)}: "max_attempts", {LeaseMs: n(math.MaxUint32)}: "lease_ms",
 		{MaxInFlight: n(math.MaxUint32)}:   "max_in_flight",
 		{BackoffMs: proto.Uint64(1 << 58)}: "backoff_ms", {MaxBackoffMs: proto.Uint64(1 << 58)}: "max_backoff_ms", {DeadAgeMs: proto.Uint64(1 << 58)}: "dead_age_ms",
+		{RateLimit: n(math.MaxUint32)}: "rate_limit", {RatePeriodMs: proto.Uint64(1 << 58)}: "rate_period_ms", {Cron: new("daily")}: "cron", {CronZone: new("Tokyo")}: "cron_zone",
 	} {
 		requireField(t, field, r.setMail(s).err)
 	}
@@ -84,6 +86,20 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	requireField(t, "action", r.ack(257, "x").err)
 	requireField(t, "receipts", r.ack(0).err)
 	requireField(t, "delay_ms", call(r.alice.Ack(r.ctx, &logv1.AckRequest{DelayMs: 1})).err)
+}
+
+func TestCronNeedsBothPermissions(t *testing.T) {
+	r := startTopics(t, "p, alice, orders, consume\np, alice, audit, produce\n")
+	for _, topic := range []string{"orders", "audit"} {
+		call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: topic})).ok(t)
+		for _, s := range []*logv1.QueueSettings{{Cron: new("@daily")}, {CronZone: new("Asia/Tokyo")}} {
+			_, err := r.alice.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: topic, Queue: "mail", Settings: s, Create: true})
+			require.Equal(t, codes.PermissionDenied, status.Code(err), topic)
+		}
+	}
+	require.Empty(t, call(r.root.ListQueues(r.ctx, &logv1.ListConsumersRequest{})).ok(t).Queues)
+	read := r.setMail(&logv1.QueueSettings{RateLimit: proto.Uint32(5)}).ok(t).Settings
+	require.Zero(t, r.setMail(read).ok(t).NextTick)
 }
 
 func TestLimitsOfQueues(t *testing.T) {

@@ -2,7 +2,6 @@ package apiconf
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -14,31 +13,32 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// ErrNoRateOrCron says that the leader is too old for a queue's settings.
-var ErrNoRateOrCron = errors.New("the leader runs a version of logd without rate limits and cron")
-
 // SetQueue makes a call of Topics.SetQueue. An older leader would ignore a rate limit or cron, and apply the other settings: it
-// might create or resume a queue without its limit. So such a leader does not get the request, and the error is ErrNoRateOrCron.
+// might create or resume a queue without its limit. So such a leader does not get the request.
 func SetQueue(req *logv1.SetQueueRequest, call func(*logv1.SetQueueRequest) (*logv1.Queue, error)) (*logv1.Queue, error) {
 	if req.GetQueue() == "" || !hasRateOrCron(req.GetSettings()) {
 		return call(req)
 	}
-	const remedy = "upgrade all nodes and proxies, and run logd operator upgrade"
 	// This probe needs neither an existing queue nor another permission. Every leader refuses it: for its period if it knows
 	// that field, and otherwise for the missing name.
 	_, err := call(&logv1.SetQueueRequest{Topic: req.GetTopic(), Settings: &logv1.QueueSettings{RatePeriodMs: new(uint64(math.MaxUint64))}})
 	info, _ := apierr.From(err)
 	switch field := info.Metadata[apierr.KeyField]; {
 	case field == "queue", err == nil:
-		return nil, fmt.Errorf("%w, so nothing was changed; %s", ErrNoRateOrCron, remedy)
+		return nil, noRateOrCron("nothing has changed")
 	case field != "rate_period_ms":
 		return nil, err
 	}
 	q, err := call(req)
 	if err == nil && q.GetSettings().GetRatePeriodMs() == 0 { // an older node has taken over since the probe
-		return nil, fmt.Errorf("%w, and has applied only the other settings; %s", ErrNoRateOrCron, remedy)
+		return nil, noRateOrCron("only the other settings have changed")
 	}
 	return q, err
+}
+
+func noRateOrCron(outcome string) error {
+	return apierr.Precondition{Why: outcome + ", since the leader's version of logd has no rate_limit and no cron; " +
+		"upgrade all nodes and proxies, and run logd operator upgrade"}
 }
 
 func hasRateOrCron(s *logv1.QueueSettings) bool {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -61,7 +62,9 @@ func (svc *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorReq
 
 // SetQueue returns the new or changed queue.
 func (svc *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest, servedBy *string) (*logv1.Queue, error) {
-	q, err := leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_SetQueue_FullMethodName, req)
+	q, err := apiconf.SetQueue(req, func(req *logv1.SetQueueRequest) (*logv1.Queue, error) {
+		return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_SetQueue_FullMethodName, req)
+	})
 	if s := req.GetSettings(); err == nil && q.GetJobs() == nil && max(s.GetBackoffMs(), s.GetMaxBackoffMs(), uint64(s.GetMaxBlocked()), s.GetDeadAgeMs()) > 0 {
 		return nil, status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without backoff, max_backoff, max_blocked and dead_age, "+
 			"and has applied only the other settings; upgrade all nodes first", *servedBy)

@@ -66,6 +66,7 @@ func TestHTTPAPI(t *testing.T) {
 		"tails outlive their topic": testTailsOutliveTheirTopic,
 		"cursors":                   testCursors,
 		"queues":                    testQueues,
+		"rate and cron":             testRateAndCron,
 		"scheduled appends":         testEveryAppendCanBeScheduled,
 		"jobs":                      testJobs,
 		"gRPC with both protocols":  testGRPCForClientsThatOfferBothProtocols,

@@ -207,12 +207,7 @@ func oldestJobs(c *machine.Consumer, first record.Offset) (oldest []jobs.Job) {
 			oldest = append(oldest, j)
 		}
 	}
-	for j := range c.Jobs.Oldest(jobs.Scheduled) {
-		if j.Offset >= first {
-			return append(oldest, *j)
-		}
-	}
-	return oldest
+	return append(oldest, c.Jobs.FirstScheduled(first)...)
 }
 
 // PinnedJobs returns how many unfinished jobs the queues of t have below its floor.

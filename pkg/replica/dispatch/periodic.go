@@ -92,7 +92,7 @@ func (plans tickPlans) of(c *machine.Consumer) *tickPlan {
 	return p
 }
 
-// Tick appends the periodic jobs that are due (Q6). It returns the guarded time of the next one, or zero. The error is that of
+// Tick appends the periodic jobs that are due (Q8). It returns the guarded time of the next one, or zero. The error is that of
 // the first queue that did not get its job; the next call tries again. One goroutine at a time may call it.
 func (d *Dispatcher) Tick(ctx context.Context) (soonest time.Time, err error) {
 	t := d.current.Load()

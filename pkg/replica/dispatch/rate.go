@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// leaseRate is the token bucket of a queue's rate limit (Q5). It holds a second's worth of leases, and at least one.
+// leaseRate is the token bucket of a queue's rate limit (Q7). It holds a second's worth of leases, and at least one.
 //
 // A lease takes its token when it is committed. If it did so when it is picked, the bucket would refill during a slow commit,
 // and the leases of many seconds would begin together.
