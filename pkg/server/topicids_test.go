@@ -46,6 +46,7 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 		"/log.v1.Keys/Delete": {&logv1.DeleteKeyRequest{Topic: name, Key: key, Condition: exists}},
 		"/log.v1.Keys/Append": {&logv1.AppendKeysRequest{Parts: []*logv1.KeyRecords{{Topic: name, Key: key, Condition: exists, Delete: true}}}},
 
+		"/log.v1.Jobs/Add":       {&logv1.AddJobsRequest{Jobs: []*logv1.NewJob{{Topic: name, Record: &logv1.Record{Key: key}, Condition: exists}}}},
 		"/log.v1.Keys/GetMany":   {many},
 		"/log.v1.Keys/ReadRange": {keyRange},
 

@@ -25,6 +25,7 @@ var validWrites = map[string]struct{ query, body string }{
 	"PUT /queues/{name}":          {query: "?lease=99s"},
 	"PATCH /queues/{name}":        {query: "?lease=99s"},
 	"POST /queues/{name}/cancel":  {query: "?offsets=0"},
+	"POST /queues/{name}/move":    {query: "?offsets=1&due=1h"},
 	"POST /queues/{name}/redrive": {query: "?offsets=0"},
 	"POST /queues/{name}/rewind":  {query: "?to=1"},
 	"POST /v1/batches":            {body: `{"parts":[{"topic":"{topic}","records":[{"value":"v"}]}]}`},
