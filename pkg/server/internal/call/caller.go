@@ -247,6 +247,15 @@ func (g *Guard) deny(by Caller, method string, why error) error {
 // Audit logs a permitted call. The arguments are further key-value pairs for the line.
 func (c Caller) Audit(more ...any) { c.guard.write(auditChange, c, c.Grant.Method(), more...) }
 
+// AuditAlways is Audit without the limit on lines, for a rare call that a burst of others must not hide.
+func (c Caller) AuditAlways(more ...any) {
+	c.guard.logger.Info("allowed", c.auditPairs(c.Grant.Method(), more)...)
+}
+
+func (c Caller) auditPairs(method string, more []any) []any {
+	return append([]any{"method", method, "certificate", c.Identity.String(), "principal", c.Principal}, more...)
+}
+
 // AuditConsumer logs a call that may change a cursor or a queue. Admins and other roles have separate limits, so that lines
 // about clients do not crowd out those about operators.
 func (c Caller) AuditConsumer(name record.Consumer, more ...any) {
@@ -264,8 +273,7 @@ func (g *Guard) write(kind auditKind, by Caller, method string, more ...any) {
 		g.droppedLines.Inc()
 		return
 	}
-	pairs := append([]any{"method", method, "certificate", by.Identity.String(), "principal", by.Principal}, more...)
-	pairs = loglimit.WithDropped(pairs, dropped)
+	pairs := loglimit.WithDropped(by.auditPairs(method, more), dropped)
 	if kind == auditRefusal {
 		g.logger.Warn("denied", pairs...)
 		return

@@ -135,7 +135,11 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 		// No entry proves that this node leads, and a deposed leader would describe a stale topic.
 		err = s.Progress.ConfirmLeader(ctx)
 	default:
-		by.Audit(config.LogPairs(fields, "topic", name)...)
+		audit := by.Audit
+		if fields == record.SetsAppendOnly && !config.AppendOnly {
+			audit = by.AuditAlways // nothing else records who has ended the protection
+		}
+		audit(config.LogPairs(fields, "topic", name)...)
 		err = s.Replica.UpdateTopic(ctx, name, config, fields)
 	}
 	if err != nil {
