@@ -149,9 +149,9 @@ func TestSystemGrpcurl(t *testing.T) {
 	require.Contains(t, must(w.proxy.Addr, "grpc.health.v1.Health/Check"), `"SERVING"`)
 
 	value := base64.StdEncoding.EncodeToString([]byte("by hand"))
-	for range 2 { // the same request again
+	for _, want := range []string{`{}`, `{"duplicate":true}`} { // the same request again
 		out := must("-H", "logd-request-id: 1", "-d", `{"record":{"value":"`+value+`"}}`, w.proxy.Addr, "log.v1.Log/Produce")
-		require.JSONEq(t, `{}`, out, "offset 0, which JSON leaves out")
+		require.JSONEq(t, want, out, "offset 0, which JSON leaves out")
 	}
 	var many strings.Builder
 	for i := range 20 {
