@@ -63,6 +63,10 @@ type Deps struct {
 	//
 	// This field is not part of the stable API, like the types of package membership that it uses.
 	Gossip func(self membership.Member) membership.Participant
+	// FirstFormat is the format in which a new cluster begins, for tests of the switch; 0: the newest.
+	//
+	// This field is not part of the stable API.
+	FirstFormat int
 	// OpenAdmin opens the admin server, and may add the state of the rest of the process; nil: telemetry.OpenAdmin.
 	OpenAdmin func(telemetry.AdminOptions) (*telemetry.Admin, error)
 }

@@ -51,7 +51,7 @@ func (a *Agent) openReplica() (err error) {
 		AgreedRetain:     a.policy.AgreedRetain,
 		OutdatedTopics:   a.policy.OutdatedTopics,
 		TopicLimits:      declared.TopicLimits(&a.cfg),
-		FirstFormat:      replica.Format,
+		FirstFormat:      a.deps.FirstFormat,
 		FormatOf:         a.peers.FormatOf,
 		OldestFormatOf:   a.peers.OldestFormatOf,
 		Witnesses:        a.roster.Witnesses,
