@@ -87,5 +87,5 @@ func TestACopiedPeriodicJobAdvancesItsSchedule(t *testing.T) {
 	_, source, _ := a.state()
 	_, copied, _ := b.state()
 	require.Greater(t, source.LastTick, before.LastTick)
-	require.GreaterOrEqual(t, copied.LastTick, source.LastTick)
+	require.Equal(t, source.LastTick, copied.LastTick)
 }

@@ -113,3 +113,20 @@ func TestAPriorityIsNeverShownAsATime(t *testing.T) {
 		require.ErrorContains(t, err, strconv.Quote(text))
 	}
 }
+
+func FuzzPeriodicJob(f *testing.F) {
+	rng := rand.New(rand.NewPCG(3, 4))
+	for range 20 {
+		f.Add(rng.Uint32(), fmt.Append(nil, rng.Int()))
+	}
+	f.Fuzz(func(t *testing.T, second uint32, other []byte) {
+		queue := record.Consumer{Topic: "t", Name: "q", Queue: true}
+		got, tick, ok := record.ParsePeriodicJob(record.PeriodicJob(queue, time.Unix(int64(second), 0)))
+		require.True(t, ok)
+		require.Equal(t, queue, got)
+		require.EqualValues(t, second, tick.Unix())
+		if _, tick, ok := record.ParsePeriodicJob(other); ok {
+			require.Contains(t, string(other), tick.Format(time.RFC3339))
+		}
+	})
+}

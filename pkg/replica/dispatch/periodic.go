@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/cron"
 	"github.com/logd-io/logd/pkg/record"
@@ -178,7 +176,7 @@ func (t *term) proposeTick(c *machine.Consumer, now clock.Time) (Proposal, error
 	}
 	tick := t.tickPlans.of(c).schedule.Latest(c.LastTick.Time(), now.Now)
 	m.Time = record.DueAt(tick)
-	records, err := record.Store(periodicJob(c.Consumer, tick), record.MaxBytes, now.Stamp.UnixNano())
+	records, err := record.Store(record.PeriodicJob(c.Consumer, tick), record.MaxBytes, now.Stamp.UnixNano())
 	if err != nil {
 		return nil, err
 	}
@@ -189,12 +187,4 @@ func (t *term) isMirroredOrSealed(topic string) bool {
 	return slices.ContainsFunc(t.topics.Links(), func(l machine.Link) bool {
 		return (l.State == entry.Follow || l.State == entry.Seal) && l.Patterns.Match(topic)
 	})
-}
-
-// periodicJob returns the record of a tick.
-func periodicJob(queue record.Consumer, tick time.Time) []byte {
-	const valueField = 1 // of log.v1.Record
-	rec := protowire.AppendTag(nil, valueField, protowire.BytesType)
-	rec = protowire.AppendString(rec, tick.UTC().Format(time.RFC3339))
-	return record.AppendHeader(rec, record.HeaderOnlyQueue, queue.Topic+"/"+queue.Name)
 }

@@ -3,8 +3,6 @@ package machine
 import (
 	"cmp"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -269,13 +267,13 @@ func (s *topics) copyTick(b *entry.Batch, result *Result) {
 		return
 	}
 	rec, _, _ := record.Cut(p.Records)
-	topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/")
-	if topic != p.Topic {
+	queue, tick, isTick := record.ParsePeriodicJob(rec)
+	if !isTick || queue.Topic != p.Topic {
 		return
 	}
-	if c := s.consumers.Get(record.Consumer{Topic: topic, Name: queue, Queue: true}); c != nil && c.Cron != "" {
+	if c := s.consumers.Get(queue); c != nil && c.Cron != "" {
 		c = s.consumers.Edit(c.Consumer)
-		c.LastTick = max(c.LastTick, record.Millis(b.Timestamp/int64(time.Millisecond)))
+		c.LastTick = max(c.LastTick, record.DueAt(tick))
 		result.touch(c)
 	}
 }
