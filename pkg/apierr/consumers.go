@@ -13,7 +13,8 @@ import (
 type CursorMoved struct{ Topic, Cursor string }
 
 func (e CursorMoved) Error() string {
-	return fmt.Sprintf("cursor %q of topic %q was rewound, deleted or taken over, or the token's record was lost; resume with an empty done token", e.Cursor, e.Topic)
+	return fmt.Sprintf("cursor %q of topic %q was rewound, deleted or taken over, or the token's record was lost, or another reader has finished a part of its batch; "+
+		"resume with an empty done token", e.Cursor, e.Topic)
 }
 
 // GRPCStatus returns e as a gRPC status.

@@ -136,6 +136,10 @@ func (c *comparison) isFlowing(t *nodev1.MirrorTopic) bool {
 func (p *pair) stop(state State, format string, args ...any) {
 	p.state = state
 	p.problem = fmt.Sprintf("topic %q: ", p.name) + fmt.Sprintf(format, args...)
+	advisesDeletion := state == Foreign || state == Recreated || state == Outdated
+	if advisesDeletion && p.target.GetAppendOnly() {
+		p.problem += "; a deletion first needs logd topic set -append-only=false in the target"
+	}
 }
 
 // stopForeign stops a topic whose record at offset in the target is not the source's.

@@ -17,7 +17,7 @@ import (
 var importTable = deptest.May{
 	// The rule "the proxy links no storage" limits the packages of the command line that logproxy imports.
 	{Package: "cmd/logd", Imports: []string{
-		"cmd/internal/...", "internal/cli", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
+		"pkg/apierr", "pkg/audit", "cmd/internal/...", "internal/cli", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
 		"pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/bootstrap", "pkg/record", "pkg/mirror", "internal/erase",
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"cmd/internal/...", "internal/cli", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
@@ -28,6 +28,7 @@ var importTable = deptest.May{
 
 	{Package: "pkg/api/..."},
 	{Package: "pkg/apierr", Imports: []string{"pkg/api/...", "pkg/record"}},
+	{Package: "pkg/audit", Imports: []string{"pkg/client", "pkg/api/...", "pkg/apierr", "pkg/record", "internal/erase", "internal/recordjson"}},
 	{Package: "pkg/client/...", Imports: []string{"pkg/client/...", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record", "internal/scan", "internal/erase"}},
 
 	{Package: "pkg/record"},
@@ -80,6 +81,7 @@ var importTable = deptest.May{
 	{Package: "internal/settings/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "internal/observe/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "internal/rpc/apiconf", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},
+	{Package: "internal/rpc/aclrule", Imports: []string{"pkg/record"}},
 	{Package: "internal/rpc/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/settings/reload", Imports: []string{"config"}},
@@ -91,7 +93,7 @@ var importTable = deptest.May{
 	{Package: "internal/scan", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/..."},
 
-	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/...", "pkg/apierr", "pkg/client"}},
+	{Package: "examples/...", Imports: []string{"pkg/audit", "config", "pkg/authz", "pkg/api/...", "pkg/apierr", "pkg/client"}},
 	{Package: "tools/monitoring"},
 	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/..."}},
 }
@@ -164,7 +166,7 @@ var never = map[string]deptest.Never{
 		Why: "gossip is a hint and decides nothing",
 	},
 	"clients link no server": {
-		From: []string{"pkg/client/...", "pkg/apierr", "pkg/api/..."},
+		From: []string{"pkg/audit", "pkg/client/...", "pkg/apierr", "pkg/api/..."},
 		To:   []string{"github.com/hashicorp/raft/...", "github.com/hashicorp/serf/...", "pkg/commitlog/...", "pkg/replica/...", "pkg/server/...", "pkg/proxy/..."},
 		Why:  "they are promised to importers and stay light",
 	},

@@ -259,7 +259,8 @@ type GetManyKeysResponse struct {
 	// In the order of the keys.
 	Results []*KeyResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	TopicId uint64       `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// The response has ended after about 1 MiB. Ask again for the keys that have no result.
+	// The response has ended after about 1 MiB, or before a record that has to come from the bucket.
+	// Ask again for the keys that have no result.
 	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -101,6 +101,7 @@ func call(c *ClientWithResponses) {
 	equal(string(must(c.GetKeyWithResponse(ctx, topic, key, nil)).Body), "2")
 	equal(string(must(c.GetKeyByQueryWithResponse(ctx, topic, &GetKeyByQueryParams{Key: &key})).Body), "2")
 	equal(bytes.Count(must(c.GetHistoryWithResponse(ctx, topic, key, nil)).Body, []byte("\n")), 2)
+	equal(len(must(c.LookUpKeysWithResponse(ctx, topic, nil, Lookup{Keys: []Bytes{*next.Record.Key}})).JSON200.Records), 1)
 	must(c.GetHistoryByQueryWithResponse(ctx, topic, &GetHistoryByQueryParams{Key: &key}))
 	batch := Batch{Parts: []Part{{Topic: topic, Key: next.Record.Key, IfNoneMatch: new("*"), Records: &[]Record{*next.Record}}}}
 	equal(must(c.AppendBatchWithResponse(ctx, nil, batch)).JSON200.Parts[0].Offset, 2)
