@@ -43,7 +43,7 @@ function askToDownload({name, noun, text, scopes, pages, lineOf, columns, comman
     saveFile(file, parts);
     return `Saved ${count(total, noun)} as ${file}.`;
   };
-  const hint = 'JSON lines are exact, and logd produce -input json reads them. CSV is for spreadsheets: an apostrophe keeps ' +
+  const hint = 'logd produce -input json reads the JSON lines, which are exact. CSV is for spreadsheets: an apostrophe keeps ' +
     `text like =1+1 or 007 as text, and a cell ends after ${number(maxCellLength)} characters.`;
   ask({
     title: `Download ${noun}s`, text: [text], action: 'Download', kind: 'primary', send, stop: () => closed.abort(),

@@ -92,7 +92,7 @@ function askForSettings({name, path}, queue) {
       field('In order by key', 'by_key', {type: 'checkbox', checked: queue.by_key, hint: 'A job waits for earlier ones with its key.'}),
       field('Rate limit', 'rate_limit', {value: queue.rate_limit || '', hint: 'Jobs in each period. Empty: no limit.'}),
       field('Rate period', 'rate_period', {value: exactDuration(queue.rate_period_ms), hint: 'By default 1s.'}),
-      field('Schedule', 'cron', {value: queue.cron, hint: 'Adds a job at these times, like 30 2 * * * or @every 10s.'}),
+      field('Schedule', 'cron', {value: queue.cron, hint: 'Like 30 2 * * * or @every 10s. Adds a job at those times.'}),
       field('Time zone', 'cron_zone', {value: queue.cron_zone, hint: 'Of the schedule, like Europe/Berlin. By default UTC.'})),
     async send(values, changes) {
       // An empty text resets these two. withQuery would drop it, so the settings go in the body.
