@@ -53,6 +53,7 @@ func TestImportedPinsEndWithTheirKey(t *testing.T) {
 	require.NoError(t, node.Revive())
 	_, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)
+	s = adminShell(t, c, node)
 
 	require.Len(t, s.jobs("-topic t -record-key ann q"), 1)
 	s.ok("key delete -topic t ann")

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -55,5 +54,5 @@ func explainOldJobs(err error, action string) error {
 	if status.Code(err).String() != "Unimplemented" || strings.Contains(err.Error(), "; upgrade ") {
 		return err
 	}
-	return fmt.Errorf("the server's version cannot %s; upgrade the nodes, then the proxies: %w", action, err)
+	return status.Errorf(status.Code(err), "the server's version cannot %s; upgrade the nodes, then the proxies", action)
 }
