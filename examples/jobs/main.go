@@ -1,5 +1,6 @@
-// Command jobs sends a shop's mail from a queue: with retries, a reminder for tomorrow, and dead jobs to look at and
-// redrive. It prints each mail instead of sending it. docs/guides/queues.md walks through it.
+// Command jobs sends a shop's mail from a queue: with retries, a rate limit, urgent mail, a reminder for tomorrow, a
+// daily report, and dead jobs to look at and redrive. It prints each mail instead of sending it.
+// docs/guides/queues.md walks through it.
 package main
 
 import (
@@ -11,7 +12,6 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -20,9 +20,11 @@ import (
 
 var errUsage = errors.New(`usage: jobs <command>, with the proxy's address in LOGD_ADDR
 
-  setup              create the topic and the queue
+  setup              create the topics and the queues
   signup <address>   add a welcome mail, and a reminder for tomorrow
-  cancel <job>       drop a job, such as the reminder for a customer who has confirmed
+  reset <address>    add a password reset, which passes all other mail
+  cancel <address>   drop all unsent mail to a customer, such as the reminder
+  report             add a mail to the owner every morning, until Ctrl-C
   work [domain...]   send mail until Ctrl-C, and pretend that these domains are down
   dead               list the mail that has failed permanently
   redrive            send that mail again`)
@@ -60,19 +62,16 @@ func run(ctx context.Context, address string, args []string, out io.Writer) erro
 			fmt.Fprintln(out, "the reminder is job", reminder)
 		}
 		return err
+	case command == "reset" && len(args) == 1:
+		return m.resetPassword(ctx, args[0])
 	case command == "cancel" && len(args) == 1:
-		job, err := strconv.ParseUint(args[0], 10, 64)
-		if err != nil {
-			return errUsage
-		}
-		n, err := m.queue.Cancel(ctx, job)
+		n, err := m.queue.CancelKey(ctx, args[0])
 		fmt.Fprintln(out, "cancelled:", n)
 		return err
+	case command == "report" && len(args) == 0:
+		return ignoreInterrupt(m.report(ctx, warn))
 	case command == "work":
-		if err := m.work(ctx, printMail(out, args), warn); !errors.Is(err, context.Canceled) {
-			return err
-		}
-		return nil
+		return ignoreInterrupt(m.work(ctx, printMail(out, args), warn))
 	case command == "dead" && len(args) == 0:
 		return m.listDead(ctx, out)
 	case command == "redrive" && len(args) == 0:
@@ -81,6 +80,13 @@ func run(ctx context.Context, address string, args []string, out io.Writer) erro
 		return err
 	}
 	return errUsage
+}
+
+func ignoreInterrupt(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
 }
 
 // printMail stands in for a mail provider.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -102,7 +103,7 @@ $`, jobs("dead"))
 	require.NoError(t, err)
 	require.WithinDuration(t, time.Now().Add(24*time.Hour), time.Unix(0, reminder.Time), 5*time.Minute)
 
-	require.Equal(t, "cancelled: 1\ncancelled: 1\n", jobs("cancel", "4")+jobs("cancel", "5"))
+	require.Equal(t, "cancelled: 2\n", jobs("cancel", "nobody"))
 	require.Equal(t, "redriven: 1\n", jobs("redrive"))
 	_, err = m.queue.RunNow(ctx, 1) // instead of waiting a day
 	require.NoError(t, err)
@@ -113,4 +114,35 @@ $`, jobs("dead"))
 	offsets, err := m.topic.Offsets(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 2*34, offsets.Next, "the redrive has appended nothing")
+}
+
+func TestUrgentAndPeriodicMail(t *testing.T) {
+	cluster := clustertest.Start(t)
+	ctx := testutil.Context(t, time.Minute)
+	m := newMailer(clustertest.Dial(t, cluster))
+	for _, command := range []string{"setup", "signup ann@example.com", "reset bob@example.com"} {
+		require.NoError(t, run(ctx, cluster.Proxy(), strings.Fields(command), io.Discard))
+	}
+	_, err := m.queue.Set(ctx, &logv1.QueueSettings{MaxInFlight: new(uint32(1))}) // to see the order
+	require.NoError(t, err)
+	_, err = m.daily.Set(ctx, &logv1.QueueSettings{Cron: new("@every 1s")}) // instead of waiting a day
+	require.NoError(t, err)
+	stop := testutil.Start(ctx, func(ctx context.Context) error { return run(ctx, cluster.Proxy(), []string{"report"}, io.Discard) })
+
+	working, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var mu sync.Mutex
+	var subjects []string
+	err = m.work(working, func(_ context.Context, msg mail) error {
+		mu.Lock()
+		defer mu.Unlock()
+		subjects = append(subjects, msg.Subject)
+		if len(subjects) == 3 {
+			cancel()
+		}
+		return nil
+	}, func(err error) { t.Log(err) })
+	require.NoError(t, stop())
+	require.ErrorIs(t, err, context.Canceled)
+	require.Regexp(t, `^Reset your password, Welcome, Report of \d{4}-`, strings.Join(subjects, ", "))
 }
