@@ -20,6 +20,8 @@ export GOWORK = off
 BIN   := $(CURDIR)/bin
 TOOLS := $(BIN)/tools
 LINT  := $(TOOLS)/golangci-lint
+# The underscore hides the folder from ./..., since npm packages can contain Go files.
+EXAMPLE_TOOLS := $(TOOLS)/_examples
 BUF   := PATH="$(TOOLS):$$PATH" buf
 
 # TEST_TIMEOUT limits the tests of one package. TEST_P is the number of packages tested at
@@ -64,7 +66,7 @@ BEFORE_PACKS  := 32e62148
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
-	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell modules promises release-baseline fmt gen gen-check sbom licenses \
+	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-examples modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
 help: ## list the targets
@@ -159,7 +161,7 @@ test-long: ## run only those end-to-end tests that take a minute each
 
 # The tests look for ZooKeeper's jars in Debian's location, or in LOGD_TEST_ZOOKEEPER. If that variable is set, the jars
 # and java are required.
-test-system: $(TOOLS)/test.stamp ## run the tests that need root, iproute2, curl, chromium, prometheus or other clients (build tag system)
+test-system: $(TOOLS)/test.stamp ## run the tests that need root, iproute2, curl, chromium, prometheus, PostgreSQL or other clients (build tag system)
 	@status=0; \
 	$(SYSTEM_TEST) -run '^TestSystem' -skip '^TestSystem(Packaged|Bucket)' $(TEST_FLAGS) ./test/e2e/... ./tools/monitoring || status=1; \
 	(cd test/deploy && $(SYSTEM_TEST) -run '^TestSystem' $(TEST_FLAGS) ./k8s) || status=1; \
@@ -300,6 +302,16 @@ lint: $(LINT) ## run golangci-lint, which includes vet, on all modules or on PKG
 lint-shell: ## run shellcheck on the scripts
 	shellcheck .ci/run $$(git ls-files '*.sh')
 
+PYTHON_EXAMPLES := examples/outbox examples/workers
+NODE_EXAMPLES   := examples/workers/worker.mjs
+lint-examples: $(EXAMPLE_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes; needs Python, Node 20.19 and npm
+	$(EXAMPLE_TOOLS)/bin/ruff check --no-cache --config tools/examples/ruff.toml $(PYTHON_EXAMPLES)
+	$(EXAMPLE_TOOLS)/bin/ruff format --no-cache --config tools/examples/ruff.toml --diff $(PYTHON_EXAMPLES)
+	$(EXAMPLE_TOOLS)/bin/mypy --strict --cache-dir $(EXAMPLE_TOOLS)/cache $(PYTHON_EXAMPLES)
+	$(EXAMPLE_TOOLS)/node_modules/.bin/eslint -c $(EXAMPLE_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES)
+	$(EXAMPLE_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --module nodenext --lib es2023 \
+		--typeRoots $(EXAMPLE_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES)
+
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 	$(LINT) fmt
 	$(BUF) format -w
@@ -405,7 +417,7 @@ precompile: ## fill the build cache for test-system, test-deploy, lint and test-
 	@set -eu; for module in test/e2e/browser test/deploy test/bench; do \
 		$(GO) list -C "$$module" -export -test ./... >/dev/null; \
 	done
-	@$(MAKE) -s $(LINT)
+	@$(MAKE) -s $(LINT) $(EXAMPLE_TOOLS)/installed
 	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
 
 ci: ## run .ci/run without installing anything
@@ -428,6 +440,13 @@ $(TOOLS)/gotestsum: tools/test/go.mod tools/test/go.sum
 # Builds the tools that a module pins. Newer versions of nfpm, in tools/deb, need modules that the module proxy does not serve.
 $(TOOLS)/%.stamp: tools/%/go.mod tools/%/go.sum
 	cd tools/$* && $(GO) build -buildvcs=false -o $(TOOLS)/ tool
+	@touch $@
+
+$(EXAMPLE_TOOLS)/installed: $(wildcard tools/examples/*)
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install -q --no-compile --disable-pip-version-check -r tools/examples/requirements.txt
+	cp tools/examples/package*.json tools/examples/eslint.config.mjs $(@D)
+	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 	@touch $@
 
 $(TOOLS)/ceph.stamp: tools/s3/unpack-ceph.sh
