@@ -8,6 +8,8 @@ import (
 	"io"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // ErrTrailingText says that a text goes on after its JSON value.
@@ -57,6 +59,22 @@ var ErrTooManyItems = fmt.Errorf("the JSON text has more than %d fields and list
 
 // CheckItems returns ErrTooManyItems if decoding each item of text would take too much memory.
 func CheckItems(text []byte) error {
+	if countCommas(text) > maxItems {
+		return ErrTooManyItems
+	}
+	return nil
+}
+
+// checkStoredItems is CheckItems for the headers of a stored record. Each takes at least two of its bytes, and at most two commas.
+func checkStoredItems(text []byte) error {
+	if countCommas(text) > record.MaxBytes {
+		return ErrTooLarge
+	}
+	return nil
+}
+
+// countCommas counts the commas outside strings.
+func countCommas(text []byte) int {
 	commas := 0
 	for i, quoted := 0, false; i < len(text); i++ {
 		switch c := text[i]; {
@@ -68,10 +86,7 @@ func CheckItems(text []byte) error {
 			commas++
 		}
 	}
-	if commas > maxItems {
-		return ErrTooManyItems
-	}
-	return nil
+	return commas
 }
 
 // isNull returns whether a field is absent or null.
@@ -79,8 +94,21 @@ func isNull(raw json.RawMessage) bool { return raw == nil || string(raw) == "nul
 
 func isComposite(raw json.RawMessage) bool { return len(raw) > 0 && (raw[0] == '{' || raw[0] == '[') }
 
+// cutPlainText returns a copy of the text between prefix and suffix, if that needs no decoder. raw is valid JSON.
+func cutPlainText(raw json.RawMessage, prefix, suffix string) ([]byte, bool) {
+	text, hasPrefix := bytes.CutPrefix(raw, []byte(prefix))
+	text, hasSuffix := bytes.CutSuffix(text, []byte(suffix))
+	if !hasPrefix || !hasSuffix || bytes.ContainsAny(text, `"\`) || !utf8.Valid(text) {
+		return nil, false
+	}
+	return bytes.Clone(text), true
+}
+
 // unquote returns the bytes of a JSON string.
 func unquote(raw json.RawMessage) ([]byte, error) {
+	if text, ok := cutPlainText(raw, `"`, `"`); ok {
+		return text, nil
+	}
 	var text string
 	if err := json.Unmarshal(raw, &text); err != nil {
 		return nil, err

@@ -41,7 +41,12 @@ func Parse(line []byte) (*logv1.Record, error) {
 //
 // A line with "tombstone":true gives a record with Tombstone. The caller must delete its key, or refuse it: an
 // ordinary append would store an empty value.
-func ParseLine(line []byte) (Line, error) {
+func ParseLine(line []byte) (Line, error) { return parseLine(line, CheckItems) }
+
+// ParseStoredLine is like ParseLine, but accepts as many headers as a record can have. That takes too much memory for a server.
+func ParseStoredLine(line []byte) (Line, error) { return parseLine(line, checkStoredItems) }
+
+func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 	var in struct {
 		Offset  uint64          `json:"offset"`
 		Time    json.RawMessage `json:"time"`
@@ -82,7 +87,7 @@ func ParseLine(line []byte) (Line, error) {
 	if err != nil {
 		return Line{}, fmt.Errorf("time: %w", err)
 	}
-	r.Headers, err = parseHeaders(in.Headers)
+	r.Headers, err = parseHeaders(in.Headers, checkItems)
 	if err != nil {
 		return Line{}, fmt.Errorf("headers: %w", err)
 	}
@@ -112,6 +117,9 @@ func parseBytes(raw json.RawMessage) ([]byte, error) {
 	if raw[0] == '"' {
 		return unquote(raw)
 	}
+	if text, ok := cutPlainText(raw, `{"text":"`, `"}`); ok {
+		return text, nil
+	}
 	var in struct {
 		Text   json.RawMessage `json:"text"`
 		Base64 []byte          `json:"base64"`
@@ -134,11 +142,11 @@ func ParseScalar(raw json.RawMessage) ([]byte, error) {
 	return raw, nil
 }
 
-func parseHeaders(raw json.RawMessage) ([]*logv1.Header, error) {
+func parseHeaders(raw json.RawMessage, checkItems func([]byte) error) ([]*logv1.Header, error) {
 	if isNull(raw) {
 		return nil, nil
 	}
-	if err := CheckItems(raw); err != nil {
+	if err := checkItems(raw); err != nil {
 		return nil, err
 	}
 	list, err := listHeaders(raw)

@@ -180,6 +180,13 @@ func TestErasuresMustBeListed(t *testing.T) {
 	tr.fails("inserted: 7", listed...)
 }
 
+func TestAPlaceholderCannotCarryText(t *testing.T) {
+	tr := threeFiles(t)
+	tr.erase(1)
+	tr.records[1].Headers[0].Value = []byte("refund denied")
+	tr.fails("changed: 1", between(1, 2))
+}
+
 func TestOnlyTheTombstoneOfAnErasureMayGo(t *testing.T) {
 	tr := newTrail(t)
 	tr.produce(2, 0)

@@ -85,7 +85,7 @@ func decodeText(r io.Reader) (io.Reader, error) {
 }
 
 func parseLine(line []byte) (*logv1.Record, error) {
-	parsed, err := recordjson.ParseLine(line)
+	parsed, err := recordjson.ParseStoredLine(line)
 	if err != nil {
 		return nil, err
 	}

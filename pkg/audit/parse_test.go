@@ -73,6 +73,15 @@ func TestABadLineNamesItsCause(t *testing.T) {
 	require.ErrorIs(t, err, io.ErrClosedPipe)
 }
 
+func TestALineMayHaveAsManyHeadersAsARecord(t *testing.T) {
+	start, _, _ := strings.Cut(goldenLine, "[")
+	r, err := parseLine([]byte(start + "[" + strings.Repeat(`{"key":"a","value":""},`, 66_000) + `{"key":"b"}]}`))
+	require.NoError(t, err)
+	require.Len(t, r.GetHeaders(), 66_001)
+	_, err = parseLine([]byte(start + "[" + strings.Repeat("0,", 1<<20+1) + "0]}"))
+	require.ErrorContains(t, err, "record limit")
+}
+
 func lineOf(t testing.TB, r *logv1.Record) []byte {
 	encode := func(b []byte) any { return map[string][]byte{"base64": append([]byte{}, b...)} }
 	headers := map[string][]any{}

@@ -74,7 +74,10 @@ func readRange(ctx context.Context, topic *client.Topic, t *logv1.Topic, from ui
 	}
 }
 
-func isPlaceholder(r *logv1.Record) bool { return client.IsErased(r) && !r.GetTombstone() }
+// isPlaceholder also checks the value of the only header. No hash covers it, so it could otherwise carry any text.
+func isPlaceholder(r *logv1.Record) bool {
+	return client.IsErased(r) && !r.GetTombstone() && string(r.GetHeaders()[0].GetValue()) == "true"
+}
 
 // cursor steps through Records.
 type cursor struct {
