@@ -65,7 +65,10 @@ func testEachRecordHasAnID(w fixture) {
 	s.post(relay, numberedLines(200, row)+"{}").expect(400, "line 201")
 	const lines = `{"id":"a","value":"a"}` + "\n" + `{"value":"b"}`
 	s.post(records+"?expected_offset=151", lines, asLines).expect(200, `"offsets":[151,152]`)
-	s.post(records+"?expected_offset=151", lines, asLines).expect(409, "record 2", `"count":1`)
+	s.post(records+"?expected_offset=151", lines, asLines).expect(409, "record 2", `"count":1,"offsets":[151,null]`)
+	const idLast = `{"value":"c"}` + "\n" + `{"id":"d","value":"d"}`
+	s.post(records+"?expected_offset=153", idLast, asLines).expect(200)
+	s.post(records+"?expected_offset=153", idLast, asLines).expect(409, "record 1", `"count":0,"offsets":[null,154],"duplicates":1`)
 }
 
 func testLinesCarryPriorities(w fixture) {

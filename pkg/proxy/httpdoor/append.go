@@ -23,7 +23,7 @@ type appendResult struct {
 
 // jobOutcomes is the part of a response that only a body with jobs gets.
 type jobOutcomes struct {
-	Offsets    []*record.Offset `json:"offsets,omitempty"` // nil for a record that has failed
+	Offsets    []*record.Offset `json:"offsets,omitempty"` // nil for a record that is not known to be appended
 	Duplicates *int             `json:"duplicates,omitempty"`
 }
 

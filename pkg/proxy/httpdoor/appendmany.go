@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -66,13 +67,10 @@ func (a *bulkAppend) run(ctx context.Context) (err error) {
 		number++
 		return a.appendToFit(withDerivedID(ctx, "/", number), b)
 	})
-	if err != nil {
-		// The earlier batches stay in the log, so the client must learn where to resume (X21).
-		p := problemOf(err)
-		p.Count = &a.result.Count
-		return p
+	if err == nil && a.reused != nil {
+		err = a.reused
 	}
-	return a.respond()
+	return a.respond(err)
 }
 
 // checkTerms refuses a body that cannot be appended as the request asks.
@@ -96,20 +94,24 @@ func (a *bulkAppend) checkTerms(ctx context.Context) error {
 	return nil
 }
 
-func (a *bulkAppend) respond() error {
+func (a *bulkAppend) respond(failure error) error {
 	// Any other body gets the same response in a retry.
 	if a.body.needsAdd || a.body.namesJobFields {
 		a.result.Duplicates = &a.duplicates
 	}
-	if a.reused != nil {
-		a.reused.Count = &a.result.Count
-		return a.x.respond(a.reused.status, struct {
-			*problem
-			jobOutcomes
-		}{a.reused, a.result.jobOutcomes})
+	if failure == nil {
+		a.x.reportDuplicate(a.duplicates == a.body.count)
+		return a.x.respond(http.StatusOK, a.result)
 	}
-	a.x.reportDuplicate(a.duplicates == a.body.count)
-	return a.x.respond(http.StatusOK, a.result)
+	// The earlier batches stay in the log, so the client must learn where to resume (X21).
+	p := problemOf(failure)
+	p.Count = &a.result.Count
+	if !a.body.hasIDs || a.decided == 0 {
+		return p
+	}
+	p.jobOutcomes = a.result.jobOutcomes
+	a.x.fail(p) // while the memory of the offsets is still reserved
+	return nil
 }
 
 // withDerivedID returns the context for call number n of several that share the request id in ctx. With that id, a later
@@ -175,7 +177,7 @@ func (a *bulkAppend) appendBatch(ctx context.Context, b batch) error {
 	return nil
 }
 
-// addJobs goes on after a reused id, which no retry would mend. Any other failure of a job ends the request.
+// addJobs goes on after a reused id, which no retry would fix. Any other failure of a job ends the request after this batch.
 func (a *bulkAppend) addJobs(ctx context.Context, jobs []*logv1.NewJob) error {
 	var attempts joberr.Attempts
 	err := a.x.backend.step(ctx, func() error {
@@ -185,6 +187,7 @@ func (a *bulkAppend) addJobs(ctx context.Context, jobs []*logv1.NewJob) error {
 	if attempts.Results == nil {
 		return err
 	}
+	var failure error
 	for i, r := range attempts.Results {
 		if r.GetError() == nil {
 			a.note(appended{record.Offset(r.GetOffset()), r.GetDuplicate()})
@@ -193,14 +196,13 @@ func (a *bulkAppend) addJobs(ctx context.Context, jobs []*logv1.NewJob) error {
 		a.decided++
 		p := problemOf(joberr.Err(r.GetError()))
 		p.Message = fmt.Sprintf("record %d with the id %.80q: %s", a.decided, jobs[i].GetRequestId(), p.Message)
-		if p.Reason != string(apierr.ReasonRequestIDReused) {
-			return p
-		}
-		if a.reused == nil {
-			a.reused = p
+		if p.Reason == string(apierr.ReasonRequestIDReused) {
+			a.reused = cmp.Or(a.reused, p)
+		} else if failure == nil {
+			failure = p
 		}
 	}
-	return nil
+	return failure
 }
 
 // note adds the next record to the result.
@@ -217,7 +219,7 @@ func (a *bulkAppend) note(r appended) {
 	if r.isDuplicate {
 		a.duplicates++
 	}
-	if a.reused == nil {
+	if result.Count == a.decided {
 		result.Count++
 	}
 	a.decided++

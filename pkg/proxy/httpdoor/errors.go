@@ -26,6 +26,7 @@ type problem struct {
 	Metadata map[string]string `json:"metadata,omitempty"`
 	Count    *int              `json:"count,omitempty"`  // for JSON lines: how many are known to be appended
 	Routes   []string          `json:"routes,omitempty"` // for a wrong path
+	jobOutcomes
 
 	status int
 	cause  error
