@@ -68,6 +68,8 @@ audit verify -i audit.jsonl -head 7c361ddd854f7038a1bd9210ae7eae9fd0866957124102
 					return cli.Usagef("give -head with the hash that 'logd audit digest' has printed: without it, the digests could be forged too")
 				case *input == "" && *c.topic == "":
 					return cli.Usagef("give -topic, or -i with an export")
+				case *input != "" && cli.IsSet(fs, "topic"):
+					return cli.Usagef("give either -topic or -i: an export proves nothing about the topic as it is now")
 				case *input == "":
 					return c.withTopic(ctx, func(t *client.Topic) error { return c.verify(ctx, audit.ReadTopic(ctx, t), args[0], *o) })
 				}

@@ -108,6 +108,22 @@ func TestDigestsOutlastErasuresMirrorsAndRestores(t *testing.T) {
 	require.Contains(t, admin.exitsWith(1, "audit verify -topic t -erased 0,2"+evidence).stderr, "removed: 3;")
 }
 
+func TestAnErasureNamesATombstoneThatMayExpireBeforeItsDigest(t *testing.T) {
+	_, s, _ := oneNode(t)
+	dir := t.TempDir()
+	s.ok("topic create -append-only -keys history t")
+	s.ok("produce -topic t -key-separator : ann:opened bob:opened")
+	s.digest("t", dir)
+	require.Contains(t, s.ok("erase -topic t -key ann"), "tombstones in topic t: 2\n")
+	require.Contains(t, s.ok("erase -topic t -key ann -format json"), `"tombstone_offsets": "2"`)
+	s.ok("topic set -tombstone-age 1s t")
+	s.waitOutput("consume -topic t -with-times", `^.*bob.*\n$`)
+	verify := "audit verify -topic t" + s.digest("t", dir)
+	require.Contains(t, s.exitsWith(1, verify, "-erased", "0").stderr, "before their digest: 2")
+	s.ok(verify, "-erased", "0,2")
+	require.Contains(t, s.exitsWith(2, verify, "-i", "export").stderr, "either -topic or -i")
+}
+
 func TestDigestsTellExpiryFromTampering(t *testing.T) {
 	_, s, _ := oneNode(t)
 	s.ok("topic create -append-only -retain-age 3s brief")

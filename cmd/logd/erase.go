@@ -160,20 +160,24 @@ func (c *eraseCall) run(ctx context.Context) error {
 // maxShownRanges is how many ranges of a topic the text lists.
 const maxShownRanges = 10
 
+func shortenRanges(offsets string) string {
+	ranges := strings.SplitN(offsets, ",", maxShownRanges+1)
+	if len(ranges) > maxShownRanges {
+		ranges[maxShownRanges] = "..."
+	}
+	return strings.Join(ranges, ",")
+}
+
 func erasedText(e *erasure.Cluster, verb string) string {
 	var b strings.Builder
 	for _, t := range e.Topics {
-		ranges := strings.SplitN(t.Offsets, ",", maxShownRanges+1)
-		if len(ranges) > maxShownRanges {
-			ranges[maxShownRanges] = "..."
-		}
 		switch t.Records {
 		case 0:
 			fmt.Fprintf(&b, "%s no record of topic %s\n", verb, t.Name)
 		case 1:
 			fmt.Fprintf(&b, "%s 1 record of topic %s: offset %s\n", verb, t.Name, t.Offsets)
 		default:
-			fmt.Fprintf(&b, "%s %d records of topic %s: offsets %s\n", verb, t.Records, t.Name, strings.Join(ranges, ","))
+			fmt.Fprintf(&b, "%s %d records of topic %s: offsets %s\n", verb, t.Records, t.Name, shortenRanges(t.Offsets))
 		}
 	}
 	return b.String()
@@ -183,6 +187,9 @@ func erasedText(e *erasure.Cluster, verb string) string {
 func keyNotes(e *erasure.Cluster) string {
 	var b strings.Builder
 	for _, t := range e.Topics {
+		if t.Tombstones != "" {
+			fmt.Fprintf(&b, "    Offsets of the key's tombstones in topic %s: %s\n", t.Name, shortenRanges(t.Tombstones))
+		}
 		switch {
 		case t.TombstoneAge > 1:
 			fmt.Fprintf(&b, "    A tombstone in topic %s holds the key itself for at least %s, so that readers learn of the deletion.\n"+

@@ -54,6 +54,8 @@ func TestPastingTheRuleOfARefusalAllowsTheCall(t *testing.T) {
 	require.Equal(t, []string{"p, proxy1, t, produce", "p, proxy1, t, manage"}, needs(command(user, "topic create -retain-age 1d t")))
 	require.Equal(t, []string{"p, admin, u, produce", "p, admin, u, admin"}, needs(command(admin, "topic create -retain-age 1d u")))
 	require.Equal(t, []string{"p, proxy1, out, consume"}, needs(command(user, "audit digest -topic out "+t.TempDir())))
+	require.Equal(t, []string{"p, proxy1, out, consume"}, needs(command(user, "topic describe out")))
+	require.Contains(t, needs(command(user, "erase -topic out -offset 0")), "p, proxy1, out, manage")
 	require.Contains(t, needs(command(user, "erase -topic jobs -offset 0 -dry-run")), "p, proxy1, jobs.dead, manage")
 	require.Contains(t, needs(command(user, "backup -o "+filepath.Join(t.TempDir(), "backup"))), "p, proxy1, *, manage")
 	require.Equal(t, []string{"p, proxy1, *, produce", "p, proxy1, jobs, consume.ack"}, needs(func() string {

@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/cmd/internal/standalone"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 type upgradeResult struct {
@@ -43,10 +44,25 @@ Give the address of any node and a certificate of role admin, or -data-dir.`,
 						return err
 					}
 				}
-				return upgrade(ctx, env, connect, *format, *yes, *dryRun)
+				err = upgrade(ctx, env, connect, *format, *yes, *dryRun)
+				if *dir == "" && mayBeWrongServer(err) {
+					return fmt.Errorf("%w\nFor logd serve or logd dev, run this on its machine: logd operator upgrade -data-dir <directory>", err)
+				}
+				return err
 			}
 		},
 	}
+}
+
+// mayBeWrongServer reports whether err may come from a listener for clients, or from an address without a node.
+func mayBeWrongServer(err error) bool {
+	switch cli.Code(err) {
+	case "PermissionDenied", "Unauthenticated", "Unimplemented":
+		return true
+	case "Unavailable":
+		return apierr.ReasonOf(err) == ""
+	}
+	return false
 }
 
 func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format, yes, dryRun bool) error {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -20,6 +21,7 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	defer func() { require.NoError(t, c.Close()) }()
 	waitClusterReady(t, c)
 	require.Equal(t, result{0, "==> The cluster already has format 4\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
+	require.Contains(t, logd(t, "", "operator", "upgrade", "-address", c.Proxy()).stderr, "upgrade -data-dir")
 	require.Regexp(t, `Format\W+4\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
 }
 
@@ -65,4 +67,11 @@ func TestUpgradeNamesBothWaysIfTheLeaderCannotSwitch(t *testing.T) {
 	got := logd(t, "", new(olderLeader).start(t)...)
 	require.Equal(t, 1, got.code)
 	require.Regexp(t, "n1.00000001.*release 60640dff.*or stop all nodes", got.stderr)
+}
+
+func TestUpgradeAdviceForIDsComesOnce(t *testing.T) {
+	addr := serve(t, func(*grpc.Server) {})
+	got := logd(t, `{"id":1,"value":"a"}`, "produce", "-address", addr, "-topic", "t", "-delay", "1h", "-input", "json")
+	require.Contains(t, got.stderr, "or ids")
+	require.Equal(t, 1, strings.Count(got.stderr, "upgrade"), got.stderr)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -69,7 +70,7 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 	isMissing := first.info == nil && !hasOnlyLetters
 	isRecreated := s.TopicID != 0 && s.TopicID != first.info.GetId()
 	if isMissing || isRecreated {
-		return nil, apierr.TopicNotFound{Topic: s.Topic, Why: "it does not exist, or you have no permission on it"}
+		return nil, apierr.TopicNotFound{Topic: s.Topic, Why: topiclist.ExplainAbsence(ctx, c.topics(), s.Topic)}
 	}
 	for _, t := range p.topics {
 		if s.All && t.info.GetAppendOnly() {
@@ -209,6 +210,8 @@ func (t *topic) selectAll() {
 type Found struct {
 	Topic   string
 	Offsets Offsets
+	// Tombstones are those of the selected key. Compaction removes them later.
+	Tombstones Offsets
 	// TombstoneAge is how long a tombstone holds the selected key. 0: the topic has none for it.
 	TombstoneAge time.Duration
 	KeepsKeys    bool // the records are selected by offset, and their placeholders keep their keys
@@ -219,6 +222,7 @@ func (p *Plan) Found() (list []Found) {
 	for i, t := range p.topics {
 		f := Found{Topic: t.name, Offsets: t.found, KeepsKeys: t.hasKeys() && len(p.selection.Offsets) > 0}
 		if t.key.tombstoneEnd > 0 {
+			f.Tombstones = Join(slices.Clone(t.key.tombstones))
 			f.TombstoneAge = apiconf.FromTopic(t.info).EffectiveTombstoneAge()
 		}
 		if i == 0 || len(t.found) > 0 || f.TombstoneAge > 0 {

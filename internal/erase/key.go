@@ -14,9 +14,15 @@ import (
 // keyState is what a topic stores of the selected key. Placeholders in a topic with keys keep the key, so only a tombstone and
 // compaction remove it.
 type keyState struct {
-	recordEnd    uint64 // the offset after the newest record to erase
-	tombstoneEnd uint64 // the offset after the newest tombstone
-	refusal      error  // why the topic has taken no tombstone
+	recordEnd    uint64  // the offset after the newest record to erase
+	tombstoneEnd uint64  // the offset after the newest tombstone
+	tombstones   []Range // all of them, not joined yet
+	refusal      error   // why the topic has taken no tombstone
+}
+
+func (k *keyState) noteTombstone(offset uint64) {
+	k.tombstones = extend(k.tombstones, offset)
+	k.tombstoneEnd = max(k.tombstoneEnd, offset+1)
 }
 
 func (t *topic) hasKeys() bool { return t.info.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED }
@@ -31,7 +37,7 @@ func (p *Plan) searchKey(ctx context.Context, level int) error {
 	t := p.topics[level]
 	return p.cluster.readKey(ctx, t.info, p.selection.Key, Range{t.searched, t.info.GetNext()}, func(r *logv1.Record) {
 		if offset := r.GetOffset(); r.GetTombstone() {
-			t.key.tombstoneEnd = max(t.key.tombstoneEnd, offset+1)
+			t.key.noteTombstone(offset)
 		} else if offset < t.cut || p.isCopy(level, r) {
 			t.pending = extend(t.pending, offset)
 			t.key.recordEnd = max(t.key.recordEnd, offset+1)
@@ -58,7 +64,7 @@ func (p *Plan) deleteKey(ctx context.Context, t *topic) error {
 	if err != nil {
 		return fmt.Errorf("delete the key in topic %s: %w", t.name, err)
 	} else if resp != nil {
-		t.key.tombstoneEnd = resp.GetTombstoneOffset() + 1
+		t.key.noteTombstone(resp.GetTombstoneOffset())
 		// The tombstone also deletes what was appended since the search, so the next search must erase that.
 		t.cut = resp.GetTombstoneOffset()
 	}

@@ -10,7 +10,6 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/rpc/joberr"
@@ -121,10 +120,7 @@ func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*l
 		_, err = produceOnce(ctx, cmp.Or(requestID, rand.Text()), attempt, hasLost)
 	}
 	if attempts.Results == nil {
-		if status.Code(err).String() == "Unimplemented" {
-			err = fmt.Errorf("priorities, unique jobs and ids of jobs need a newer server; upgrade the nodes and the proxy: %w", err)
-		}
-		return nil, err
+		return nil, explainOldServer(err, "add jobs with priorities, conditions or ids")
 	}
 	var firstErr error
 	for i, r := range attempts.Results {

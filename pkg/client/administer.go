@@ -30,7 +30,7 @@ func (t *Topic) Describe(ctx context.Context) (*logv1.Topic, error) {
 	if found, err := topiclist.Find(ctx, t.client.topics, t.name); found != nil || err != nil {
 		return found, err
 	}
-	return nil, apierr.TopicNotFound{Topic: t.name, Why: "it does not exist, or you have no permission on it"}
+	return nil, apierr.TopicNotFound{Topic: t.name, Why: topiclist.ExplainAbsence(ctx, t.client.topics, t.name)}
 }
 
 // TopicSettings are the settings to give a topic. A nil field keeps its value. A topic with an age or a size of its own

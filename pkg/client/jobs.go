@@ -110,7 +110,7 @@ func (q *Queue) Move(ctx context.Context, due Due, offsets ...uint64) (uint64, e
 			req.Due = &logv1.MoveJobsRequest_At{At: due.at}
 		}
 		resp, err := q.client.jobs.Move(ctx, req)
-		return resp, explainOldJobs(err, "move jobs")
+		return resp, explainOldServer(err, "move jobs")
 	})
 }
 

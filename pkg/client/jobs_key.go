@@ -4,9 +4,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"strings"
-
-	"google.golang.org/grpc/status"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -16,7 +13,7 @@ import (
 func (q *Queue) JobsOfKey(ctx context.Context, key string, f JobFilter) iter.Seq2[*logv1.Job, error] {
 	return pagedJobs(f, func(from uint64, limit uint32) (jobPage, error) {
 		page, err := q.client.jobs.Find(ctx, &logv1.FindJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from, Limit: limit, Key: []byte(key)})
-		return jobPage{page.GetJobs(), page.GetMore(), page.GetNext()}, explainOldJobs(err, "find jobs by key")
+		return jobPage{page.GetJobs(), page.GetMore(), page.GetNext()}, explainOldServer(err, "find jobs by key")
 	})
 }
 
@@ -47,12 +44,4 @@ func (q *Queue) changeKey(ctx context.Context, key string, change func([]uint64)
 		}
 	}
 	return count, nil
-}
-
-// explainOldJobs adds the remedy if a server lacks a method, unless a proxy has done so.
-func explainOldJobs(err error, action string) error {
-	if status.Code(err).String() != "Unimplemented" || strings.Contains(err.Error(), "; upgrade ") {
-		return err
-	}
-	return status.Errorf(status.Code(err), "the server's version cannot %s; upgrade the nodes, then the proxies", action)
 }

@@ -6,8 +6,6 @@ import (
 	"iter"
 	"math"
 
-	"google.golang.org/grpc/status"
-
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -124,13 +122,5 @@ func (k Key) readPage(ctx context.Context, req *logv1.ReadKeyRangeRequest) (*log
 		return k.topic.client.keys.Read(ctx, plain)
 	}
 	page, err := k.topic.client.keys.ReadRange(ctx, req)
-	return page, explainOldKeys(err, "read a history newest first or up to a bound")
-}
-
-// explainOldKeys adds the remedy to the error of a server that lacks a method of the service Keys.
-func explainOldKeys(err error, action string) error {
-	if s := status.Convert(err); s.Code().String() == "Unimplemented" {
-		return status.Errorf(s.Code(), "the server's version cannot %s; upgrade the nodes, then the proxies (%s)", action, s.Message())
-	}
-	return err
+	return page, explainOldServer(err, "read a history newest first or up to a bound")
 }

@@ -72,7 +72,7 @@ func (s KeySet) readPage(ctx context.Context) (records []*logv1.Record, topicID 
 	req := &logv1.GetManyKeysRequest{Topic: t.name, TopicId: t.id, Keys: s.firstKeys(), Linearizable: s.linearizable, WithTimes: t.withTimes}
 	res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetManyKeysResponse, error) { return t.client.keys.GetMany(ctx, req) })
 	if err != nil {
-		return nil, 0, explainOldKeys(err, "read several keys in one call")
+		return nil, 0, explainOldServer(err, "read several keys in one call")
 	}
 	if n := len(res.GetResults()); n == 0 || n > len(req.GetKeys()) {
 		return nil, 0, errNoRecord

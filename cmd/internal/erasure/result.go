@@ -37,6 +37,7 @@ type Topic struct {
 	Records uint64 `json:"records"`
 	Offsets string `json:"offsets"` // as for -offset
 
+	Tombstones   string  `json:"tombstone_offsets,omitempty"`
 	TombstoneAge float64 `json:"tombstone_seconds,omitempty"` // a tombstone holds the key for so long
 	KeepsKeys    bool    `json:"keeps_keys,omitempty"`
 }

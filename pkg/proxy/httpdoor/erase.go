@@ -15,6 +15,14 @@ type erasedJSON struct {
 	HasDeadLetters bool   `json:"has_dead_letters,omitempty"`
 }
 
+// erasedKeyJSON counts the copies too, but has only the offsets in the request's topic.
+type erasedKeyJSON struct {
+	Count      uint64 `json:"count"`
+	ID         uint64 `json:"erasure_id"`
+	Offsets    string `json:"offsets,omitempty"`
+	Tombstones string `json:"tombstone_offsets,omitempty"`
+}
+
 type erasureJSON struct {
 	Done    bool                `json:"done"`
 	Pending []pendingMemberJSON `json:"pending"`
@@ -69,11 +77,12 @@ func (erasureHandler) eraseKey(ctx context.Context, x *exchange) error {
 	if err := plan.Check(); err != nil {
 		return err
 	}
-	var count uint64
-	for _, found := range plan.Found() {
-		count += found.Offsets.Count()
+	topics := plan.Found()
+	out := erasedKeyJSON{ID: resp.GetErasureId(), Offsets: topics[0].Offsets.String(), Tombstones: topics[0].Tombstones.String()}
+	for _, found := range topics {
+		out.Count += found.Offsets.Count()
 	}
-	return x.respond(http.StatusOK, map[string]uint64{"erasure_id": resp.GetErasureId(), "count": count})
+	return x.respond(http.StatusOK, out)
 }
 
 func (erasureHandler) compact(ctx context.Context, x *exchange) error {

@@ -132,6 +132,7 @@ func testErasingAKey(w fixture) {
 		s.get(topic + "/keys/%FF").expect(404)
 		require.Equal(w, "kept", s.get(topic+"/records").values()+s.get(topic+".dead/records").values())
 	}
+	s.post("/v1/topics/indexed/erase?key=other", "").expect(200, `"offsets":"1","tombstone_offsets":"3"`)
 	s.post("/v1/topics/absent/erase?key=a", "").expect(404, "TOPIC_NOT_FOUND")
 }
 
