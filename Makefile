@@ -21,7 +21,7 @@ BIN   := $(CURDIR)/bin
 TOOLS := $(BIN)/tools
 LINT  := $(TOOLS)/golangci-lint
 # The underscore hides the folder from ./..., since npm packages can contain Go files.
-EXAMPLE_TOOLS := $(TOOLS)/_examples
+SCRIPT_TOOLS := $(TOOLS)/_scripts
 BUF   := PATH="$(TOOLS):$$PATH" buf
 
 # TEST_TIMEOUT limits the tests of one package. TEST_P is the number of packages tested at
@@ -66,7 +66,7 @@ BEFORE_PACKS  := 32e62148
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
-	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-examples modules promises release-baseline fmt gen gen-check sbom licenses \
+	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
 
 help: ## list the targets
@@ -304,13 +304,16 @@ lint-shell: ## run shellcheck on the scripts
 
 PYTHON_EXAMPLES := examples/outbox examples/workers
 NODE_EXAMPLES   := examples/workers/worker.mjs
-lint-examples: $(EXAMPLE_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes; needs Python, Node 20.19 and npm
-	$(EXAMPLE_TOOLS)/bin/ruff check --no-cache --config tools/examples/ruff.toml $(PYTHON_EXAMPLES)
-	$(EXAMPLE_TOOLS)/bin/ruff format --no-cache --config tools/examples/ruff.toml --diff $(PYTHON_EXAMPLES)
-	$(EXAMPLE_TOOLS)/bin/mypy --strict --cache-dir $(EXAMPLE_TOOLS)/cache $(PYTHON_EXAMPLES)
-	$(EXAMPLE_TOOLS)/node_modules/.bin/eslint -c $(EXAMPLE_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES)
-	$(EXAMPLE_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --module nodenext --lib es2023 \
-		--typeRoots $(EXAMPLE_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES)
+# Of these, tsc checks the files that begin with @ts-check.
+BROWSER_SCRIPTS := internal/console/assets/*.js test/e2e/browser/testdata/keys.js
+TSC             := $(SCRIPT_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --skipLibCheck
+lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes and the console; needs Python, Node 20.19 and npm
+	$(SCRIPT_TOOLS)/bin/ruff check --no-cache --config tools/scripts/ruff.toml $(PYTHON_EXAMPLES)
+	$(SCRIPT_TOOLS)/bin/ruff format --no-cache --config tools/scripts/ruff.toml --diff $(PYTHON_EXAMPLES)
+	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache $(PYTHON_EXAMPLES)
+	$(SCRIPT_TOOLS)/node_modules/.bin/eslint -c $(SCRIPT_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES) $(BROWSER_SCRIPTS)
+	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(SCRIPT_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES)
+	$(TSC) --module preserve --lib es2024,dom $(BROWSER_SCRIPTS)
 
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 	$(LINT) fmt
@@ -417,7 +420,7 @@ precompile: ## fill the build cache for test-system, test-deploy, lint and test-
 	@set -eu; for module in test/e2e/browser test/deploy test/bench; do \
 		$(GO) list -C "$$module" -export -test ./... >/dev/null; \
 	done
-	@$(MAKE) -s $(LINT) $(EXAMPLE_TOOLS)/installed
+	@$(MAKE) -s $(LINT) $(SCRIPT_TOOLS)/installed
 	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
 
 ci: ## run .ci/run without installing anything
@@ -442,10 +445,10 @@ $(TOOLS)/%.stamp: tools/%/go.mod tools/%/go.sum
 	cd tools/$* && $(GO) build -buildvcs=false -o $(TOOLS)/ tool
 	@touch $@
 
-$(EXAMPLE_TOOLS)/installed: $(wildcard tools/examples/*)
+$(SCRIPT_TOOLS)/installed: $(wildcard tools/scripts/*)
 	python3 -m venv --clear $(@D)
-	$(@D)/bin/pip install -q --no-compile --disable-pip-version-check -r tools/examples/requirements.txt
-	cp tools/examples/package*.json tools/examples/eslint.config.mjs $(@D)
+	$(@D)/bin/pip install -q --no-compile --disable-pip-version-check -r tools/scripts/requirements.txt
+	cp tools/scripts/package*.json tools/scripts/eslint.config.mjs $(@D)
 	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 	@touch $@
 

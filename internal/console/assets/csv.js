@@ -1,4 +1,7 @@
+// @ts-check
 // Writes CSV for spreadsheets.
+
+/** @typedef {string | number | undefined} Cell */
 
 // Excel takes 32,767 characters in a cell. It would read the rest as further cells, which could be formulas.
 export const maxCellLength = 32_000;
@@ -16,6 +19,8 @@ export function textCell(text = '') {
   return isSafe || text === '' ? text : `'${text}`;
 }
 
+/** @param {Cell} cell */
 const quote = (cell = '') => typeof cell === 'number' ? cell : `"${cell.replaceAll('"', '""')}"`;
 
+/** @type {(cells: Cell[], separator: string) => string} */
 export const csvRow = (cells, separator) => cells.map(quote).join(separator) + '\r\n';

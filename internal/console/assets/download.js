@@ -1,3 +1,4 @@
+// @ts-check
 // Saves records and jobs as files. Tables have only previews, so a download reads its rows again.
 
 import {call, list, TooLarge} from './api.js';
@@ -6,8 +7,23 @@ import {h, patch} from './dom.js';
 import {count, keyText, number, size, wholeText} from './format.js';
 import {ask, field} from './forms.js';
 
+/**
+ * @typedef {string | {base64: string}} Bytes
+ * @typedef {{offset: number, time: string, append_time?: string, key?: Bytes, value?: Bytes, headers?: object,
+ *   tombstone?: true, due?: string, priority?: number}} LogRecord
+ * @typedef {{offset: number, state: string, time?: string, priority?: number, failures: number, last_error?: string,
+ *   record?: LogRecord}} Job
+ * @typedef {Record<string, string | number | Uint8Array | undefined>} Params
+ */
+
+/**
+ * @template Row
+ * @typedef {Record<string, (row: Row) => import('./csv.js').Cell>} Columns
+ */
+
 const maxBytes = 128 << 20; // of responses, since the tab holds the whole file
 
+/** @type {(name: string, parts: BlobPart[]) => void} */
 export function saveFile(name, parts) {
   const url = URL.createObjectURL(new Blob(parts, {type: 'application/octet-stream'}));
   h('a', {href: url, download: name}).click();
@@ -16,14 +32,25 @@ export function saveFile(name, parts) {
 
 const formats = [['jsonl', 'JSON lines'], [',', 'CSV'], [';', 'CSV with semicolons']];
 
-// askToDownload saves the rows that pages yields for the chosen scope. lineOf gives a row's JSON line, and columns has a
-// function for each cell of its CSV. A download that fails or is stopped saves nothing, so no file is incomplete.
+/**
+ * askToDownload saves the rows that pages yields for the chosen scope. lineOf gives a row's JSON line, and columns has a
+ * function for each cell of its CSV. A download that fails or is stopped saves nothing, so no file is incomplete.
+ * @template Row
+ * @param {{
+ *   name: string, noun: string, text: string, command: string, signal: AbortSignal, scopes: [value: string, label: string][],
+ *   pages: (scope: string, options: {signal: AbortSignal, budget: {bytes: number}}) => AsyncIterable<Row[]>,
+ *   lineOf: (row: Row) => string | undefined, columns: Columns<Row>,
+ * }} download
+ */
 function askToDownload({name, noun, text, scopes, pages, lineOf, columns, command, signal}) {
   const closed = new AbortController();
   const progress = h('p.note', {role: 'status'});
+  /** @param {{scope: string, format: string}} choice */
   const send = async ({scope, format}) => {
     const isCSV = format !== 'jsonl';
+    /** @type {typeof lineOf} */
     const encode = isCSV ? (row) => csvRow(Object.values(columns).map((cell) => cell(row)), format) : lineOf;
+    /** @type {BlobPart[]} */
     const parts = isCSV ? [byteOrderMark, csvRow(Object.keys(columns), format)] : [];
     let total = 0;
     try {
@@ -46,20 +73,30 @@ function askToDownload({name, noun, text, scopes, pages, lineOf, columns, comman
   const hint = 'logd produce -input json reads the JSON lines, which are exact. CSV is for spreadsheets: an apostrophe keeps ' +
     `text like =1+1 or 007 as text, and a cell ends after ${number(maxCellLength)} characters.`;
   ask({
-    title: `Download ${noun}s`, text: [text], action: 'Download', kind: 'primary', send, stop: () => closed.abort(),
+    // @ts-expect-error: ask has no types, so tsc infers from the default that text is always empty.
+    text: [text],
+    title: `Download ${noun}s`, action: 'Download', kind: 'primary', send, stop: () => closed.abort(),
     fields: [field('Covers', 'scope', {options: scopes}), field('Format', 'format', {options: formats, hint}), progress],
   });
 }
 
+/** @type {Columns<{record?: LogRecord}>} */
 const contentColumns = {
   key: ({record}) => textCell(keyText(record?.key ?? '')),
   value: ({record}) => textCell(wholeText(record?.value ?? '')),
   headers: ({record}) => textCell(JSON.stringify(record?.headers)),
 };
 
-// askToDownloadRecords offers the records that a page shows, or all that match filter. topic has the offsets and the id.
+/**
+ * askToDownloadRecords offers the records that a page shows, or all that match filter. topic has the offsets and the id.
+ * @param {{name: string, id: number, next_offset: number}} topic
+ * @param {Params} filter
+ * @param {LogRecord[]} shown
+ * @param {AbortSignal} signal
+ */
 export function askToDownloadRecords(topic, filter, shown, signal) {
   const offsets = shown.map(({offset}) => offset);
+  /** @type {Record<string, Params | null | undefined>} */
   const ranges = {page: {from: Math.min(...offsets), until: Math.max(...offsets) + 1}, all: {until: topic.next_offset}};
   const isFiltered = Object.values(filter).some(Boolean);
   askToDownload({
@@ -69,6 +106,7 @@ export function askToDownloadRecords(topic, filter, shown, signal) {
       ['all', `All ${isFiltered ? 'matches' : 'records'} up to offset ${topic.next_offset - 1}`],
       ['page', `This page: ${count(shown.length, 'record')}`],
     ],
+    /** @returns {AsyncIterable<{record: LogRecord, line: string}[]>} */
     async *pages(scope, {signal, budget}) {
       for (let rest = ranges[scope]; rest;) {
         // The filter comes after rest, whose text cannot hold a binary key.
@@ -90,12 +128,17 @@ export function askToDownloadRecords(topic, filter, shown, signal) {
   });
 }
 
-// askToDownloadJobs offers the jobs of a queue that match filter.
+/**
+ * askToDownloadJobs offers the jobs of a queue that match filter.
+ * @param {{topic: string, name: string, path: string, signal: AbortSignal}} queue
+ * @param {Params} filter
+ */
 export function askToDownloadJobs({topic, name, path, signal}, filter) {
   askToDownload({
     name: `${topic}-${name}-${filter.state ?? 'jobs'}`, noun: 'job', command: 'logd queue jobs', signal,
     text: `The file has the jobs of all pages, and at most ${size(maxBytes)}. JSON lines have their records, unless retention has deleted them. CSV also has states and errors.`,
     scopes: [['all', `All ${filter.state ?? 'unfinished and dead'} jobs${filter.key ? ' of this key' : ''}`]],
+    /** @returns {AsyncIterable<Job[]>} */
     async *pages(_, options) {
       let page;
       do {

@@ -1,8 +1,10 @@
+// @ts-check
 // Checks with seeded random keys that what the console shows of a key can be typed to get that key, and no other.
 
-import(new URL('format.js', location)).then(({bytesOf, keyText, parseKey, shortKey}) => {
+import(new URL('format.js', location.href).href).then(({bytesOf, keyText, parseKey, shortKey}) => {
   const pieces = ['hex ', 'HEX', ' ', '00', '2a', 'f', '\0', '\t', '\n', '\u00a0', '\u200b', '\u200d', '\ufeff', 'ë', '😀'];
   let seed = 1;
+  /** @param {number} n */
   const random = (n) => (seed = seed * 48271 % 2147483647) % n;
   for (let i = 0; i < 5000; i++) {
     const key = Array.from({length: 1 + random(5)}, () => pieces[random(pieces.length)]).join('');
@@ -14,4 +16,4 @@ import(new URL('format.js', location)).then(({bytesOf, keyText, parseKey, shortK
   if (mangled) return `${mangled} is not shown as text`;
   const zeros = '\0'.repeat(31);
   return shortKey(zeros + '\t') === shortKey(zeros + '\n') ? 'long keys look alike' : 'ok';
-}).catch(String).then((verdict) => window.verdict = verdict);
+}).catch(String).then((verdict) => Object.assign(window, {verdict}));
