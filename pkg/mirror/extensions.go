@@ -64,3 +64,28 @@ func (c *comparison) fitQueue(k *entry.CopiedConsumer) {
 func (p *pair) hasOutdatedAppendOnlyFrom() bool {
 	return p.target.GetAppendOnly() && p.source.GetAppendOnlyFrom() > p.target.GetAppendOnlyFrom()
 }
+
+// agreesOnAppendOnly reports whether the topics of a message are append-only just as the survey has seen them. Otherwise
+// a copy could vouch for writers that a client has made up.
+func (c *comparison) agreesOnAppendOnly(resp *nodev1.ReadResponse) bool {
+	surveyed := func(name string) *nodev1.MirrorTopic {
+		if p := c.find(name); p != nil {
+			return p.source
+		}
+		return nil
+	}
+	isAnnounced := map[uint64]bool{}
+	for _, t := range resp.GetTopics() {
+		was := surveyed(t.GetName())
+		if t.GetAppendOnly() != was.GetAppendOnly() || t.GetAppendOnlyFrom() != was.GetAppendOnlyFrom() {
+			return false
+		}
+		isAnnounced[t.GetId()] = true
+	}
+	for _, b := range resp.GetBatches() {
+		if surveyed(b.GetTopic()).GetAppendOnly() && !isAnnounced[b.GetTopicId()] {
+			return false
+		}
+	}
+	return true
+}

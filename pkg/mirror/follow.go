@@ -220,6 +220,9 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 	var bindings, late []entry.Binding
 	var size, bytes int
 	for {
+		if !s.current.agreesOnAppendOnly(resp) {
+			return errReplan // the next survey binds the change
+		}
 		for _, t := range resp.GetTopics() {
 			b := s.current.binding(&pair{name: t.GetName(), source: t})
 			switch p := s.current.find(t.GetName()); {

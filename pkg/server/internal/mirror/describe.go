@@ -72,7 +72,7 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 			head.Addresses = append(head.Addresses, address)
 		}
 	}
-	consumers := newConsumerWriter(w, req, state.Consumers)
+	consumers := newConsumerWriter(w, req, &state)
 	knowsExtensions := req.GetFormat() != 0
 	req, err = state.joinRequest(req, rest, consumers)
 	if err != nil {

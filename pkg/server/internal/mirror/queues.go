@@ -36,21 +36,23 @@ type heldQueue struct {
 type consumerWriter struct {
 	*descriptionWriter
 	detail    nodev1.QueueDetail
-	format    uint32                         // the newest that the mirror and its target can store
+	format    uint32                         // the newest that this cluster, the mirror and its target all have
 	held      map[record.Consumer]*heldQueue // has a key for each queue of this cluster
 	heldSums  int
 	pageBytes int
 	topic     *nodev1.MirrorTopic // the last one on the current page
 }
 
-func newConsumerWriter(w *descriptionWriter, req *nodev1.DescribeRequest, all []*machine.Consumer) *consumerWriter {
+func newConsumerWriter(w *descriptionWriter, req *nodev1.DescribeRequest, state *snapshot) *consumerWriter {
 	held := map[record.Consumer]*heldQueue{}
-	for _, c := range all {
+	for _, c := range state.Consumers {
 		if c.Queue {
 			held[c.Consumer] = nil
 		}
 	}
-	return &consumerWriter{descriptionWriter: w, detail: req.GetQueueDetail(), format: req.GetFormat(), held: held}
+	// Format 3 knows no settled letters. Its empty blocks would erase those that the target has settled itself.
+	format := min(req.GetFormat(), uint32(state.Format))
+	return &consumerWriter{descriptionWriter: w, detail: req.GetQueueDetail(), format: format, held: held}
 }
 
 // noteHeld notes the queues in one page of the request.

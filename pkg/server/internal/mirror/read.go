@@ -196,10 +196,35 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 	if err := r.addLastHoles(resp, from); err != nil {
 		return err
 	}
+	if err := r.announceAppendOnly(resp); err != nil {
+		return err
+	}
 	if len(resp.Batches)+len(resp.Topics) == 0 {
 		return nil
 	}
 	return snd.Send(resp)
+}
+
+// announceAppendOnly names the topics of resp that are append-only after the read. The mirror compares them with its survey.
+func (r *mirrorStream) announceAppendOnly(resp *nodev1.ReadResponse) error {
+	ids := map[uint64]bool{}
+	for _, b := range resp.GetBatches() {
+		ids[b.GetTopicId()] = true
+	}
+	for id := range ids {
+		t, err := r.current(id)
+		if err != nil {
+			return err
+		}
+		if !t.Config.AppendOnly {
+			continue
+		}
+		if err := r.refuseOldTarget(&t); err != nil {
+			return err
+		}
+		resp.Topics = append(resp.Topics, settingsOf(&t))
+	}
+	return nil
 }
 
 // peek is Scanner.Peek in steps, since the next wanted batch may be gigabytes away.
