@@ -121,6 +121,14 @@ func (h Header) version() uint32 {
 	return versionTopics
 }
 
+// Format returns the oldest served format that can store the contents of the export.
+func (h Header) Format() int {
+	if h.needsExtension() {
+		return entry.FormatExtended
+	}
+	return entry.FormatTables
+}
+
 func (h Header) needsExtension() bool {
 	return slices.ContainsFunc(h.Topics, func(t Topic) bool { return entry.TopicExtension(t.Config) != "" }) ||
 		slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Extension() != "" })

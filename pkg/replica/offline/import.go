@@ -173,7 +173,7 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.skipToFloors, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.flush, i.checkpoint} {
+	for _, step := range []func() error{i.skipToFloors, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.flush, i.checkpoint} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -278,8 +278,7 @@ func importLimits(h *export.Header) entry.Limits {
 // createTopics sets the format, and creates the topics that the export lists.
 func (i *importer) createTopics() error {
 	topics := i.x.Header.Topics
-	// Any version of an export leads to the newest format, so the new cluster has nothing to migrate.
-	if err := i.append(entry.SetFormat(entry.NewestFormat, importLimits(&i.x.Header))); err != nil {
+	if err := i.append(entry.SetFormat(i.x.Header.Format(), importLimits(&i.x.Header))); err != nil {
 		return err
 	}
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
@@ -291,7 +290,7 @@ func (i *importer) createTopics() error {
 		}
 		if t.Name == record.DefaultTopic {
 			c.Op = entry.Update
-			c.Fields = record.AllTopicFields
+			c.Fields = record.AllTopicFields &^ record.SetsAppendOnly
 			c.ID = 0
 			c.First = 0
 		}
@@ -371,6 +370,12 @@ func (i *importer) endFills() (err error) {
 		}
 	}
 	return err
+}
+
+// upgrade switches to the newest format. It follows the queues, since the switch settles the letters of their cancelled and
+// redriven jobs (Q6). A queue from before format 3 tracks none of its letters, so none of them is settled.
+func (i *importer) upgrade() error {
+	return i.append(entry.SetFormat(entry.NewestFormat, importLimits(&i.x.Header)))
 }
 
 // finishEntry turns the gathered batches into an entry.
