@@ -35,11 +35,10 @@ func TestRecoverWarnsOfACorruptSurvivorThatMayBeLonger(t *testing.T) {
 	}
 }
 
-func TestRetentionCommandsRestoreAppendOnly(t *testing.T) {
+func TestRetentionCommandsLeaveAppendOnlyAlone(t *testing.T) {
 	s := &offline.Salvage{Suspended: map[string]record.TopicConfig{"a": {AppendOnly: true, RetainAge: time.Hour}, "b": {AppendOnly: true}}}
 	require.Equal(t, []string{
-		"logd topic set -append-only=false a",
-		"logd topic set -retain-age 1h -append-only a",
-		"logd topic set -retain-age 0 -append-only b",
+		"logd topic set -retain-age 1h a",
+		"logd topic set -retain-age 0 b",
 	}, RetentionCommands(s))
 }

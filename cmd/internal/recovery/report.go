@@ -87,13 +87,6 @@ func RetentionCommands(s *offline.Salvage) (commands []string) {
 		if c.Keys != record.NoKeys {
 			command += fmt.Sprintf(" -keys %s -tombstone-age %s", c.Keys, age(c.TombstoneAge))
 		}
-		if c.AppendOnly {
-			command += " -append-only"
-		}
-		if c.AppendOnly && c.RetainAge > 0 {
-			// An append-only topic refuses a shorter age. Between the two commands, the suspended age keeps its records.
-			commands = append(commands, "logd topic set -append-only=false "+name)
-		}
 		commands = append(commands, command+" "+name)
 	}
 	return commands

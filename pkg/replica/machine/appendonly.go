@@ -1,12 +1,23 @@
 package machine
 
 import (
+	"time"
+
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // Records leave an append-only topic only by its age or by an erasure. The state machine decides that, since the leader's
 // checks miss a change that is in flight. No topic has the property before format 4.
+
+// SuspendedAppendOnlyAge replaces the age of an append-only topic in a salvage, and is the only one that may be shortened. It
+// exceeds the 100 years that a user can set, or raising an age would be a way to lower it. It is part of the format.
+const SuspendedAppendOnlyAge = 36501 * 24 * time.Hour
+
+// IsAgeSuspended reports whether t is append-only, and has yet to get its age back after a salvage.
+func (t *Topic) IsAgeSuspended() bool {
+	return t.Config.AppendOnly && t.Config.RetainAge == SuspendedAppendOnlyAge
+}
 
 // ForbiddenFields returns the selected fields of an update that t refuses because it is append-only.
 func (t *Topic) ForbiddenFields(update record.TopicConfig, fields record.TopicFields) (forbidden record.TopicFields) {
@@ -19,7 +30,8 @@ func (t *Topic) ForbiddenFields(update record.TopicConfig, fields record.TopicFi
 		// A client that sends all settings with their defaults must not end the protection in passing.
 		return fields &^ record.SetsAppendOnly
 	}
-	if to.RetainAge > 0 && (from.RetainAge == 0 || to.RetainAge < from.RetainAge) {
+	isShorter := to.RetainAge > 0 && (from.RetainAge == 0 || to.RetainAge < from.RetainAge)
+	if isShorter && !t.IsAgeSuspended() {
 		forbidden |= record.SetsRetainAge
 	}
 	if to.RetainSize > 0 {

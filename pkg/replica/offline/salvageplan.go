@@ -108,7 +108,10 @@ func (s *Salvage) suspendRetention(m *machine.Machine) {
 	for _, t := range slices.Collect(m.Topics()) {
 		s.Suspended[t.Name] = t.Config
 		all := record.TopicConfig{RetainAge: SuspendedAge, KeepUnfinished: t.Config.KeepUnfinished, TombstoneAge: t.Config.TombstoneAge}
-		all.AppendOnly = t.Config.AppendOnly
+		if t.Config.AppendOnly {
+			all.AppendOnly = true
+			all.RetainAge = machine.SuspendedAppendOnlyAge
+		}
 		if all.KeepUnfinished { // it needs a size
 			all.RetainSize = suspendedSize
 		}
