@@ -37,6 +37,7 @@ type keyWork struct {
 	surveyAt     time.Time
 	floorFlushAt time.Time                // see floorFlushPause
 	unindexed    map[manifest.Number]bool // the indexes of runs that lack some topic's keys
+	awaited      map[manifest.Number]bool // those of them for which retention waits
 	missingSince time.Time                // since when this node lacks a key file; zero: it has all
 	pass         pass
 	paused       *pass                // continues after the pass of a purge; nil: the current pass is an ordinary one
@@ -72,6 +73,7 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 		return
 	}
 	w.unindexed = make(map[manifest.Number]bool)
+	w.awaited = make(map[manifest.Number]bool)
 	ids := l.Catalog.KeyedTopics()
 	next := pass{from: v.Packed, to: v.Packed, began: began, lastID: w.pass.lastID}
 	outdated := sync.OnceValue(l.Outdated)
@@ -83,6 +85,9 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 		for i := range v.Unindexed(&t) {
 			w.unindexed[v.Runs[i].Index.Number] = true
 			canJoin = false
+			if t.AwaitsPass() {
+				w.awaited[v.Runs[i].Index.Number] = true
+			}
 		}
 		if !canJoin || began.Before(w.stuck[id]) {
 			continue

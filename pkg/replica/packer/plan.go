@@ -209,8 +209,13 @@ func (p *planner) offerIndexing() {
 		}
 		t := &task{kind: kindIndex, runs: runs[i : i+1], reuse: func(manifest.File) bool { return true }, isUrgent: true}
 		t.cost = run.Index.Size + p.packs.KeysCost(&run, p.rules(), p.Node.Applied())
-		if !isLost { // new rows must fit above the reserve, since they would never give it back
-			t.cost += p.space().Free - p.space().Surplus
+		switch reserved := p.space().Free - p.space().Surplus; {
+		case isLost:
+		case w.awaited[run.Index.Number]:
+			// Retention frees nothing of the topic without these rows. The other half is for the pass and the rewrites.
+			t.cost += max(reserved-p.disk.Reserve/2, 0)
+		default: // new rows must fit above the reserve, since they would never give it back
+			t.cost += reserved
 		}
 		p.offer(t)
 		if p.isDone {

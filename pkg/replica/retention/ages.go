@@ -119,8 +119,10 @@ func (a *ages) raiseTopicFloors(ctx context.Context, floors map[time.Duration]re
 }
 
 // outdatedAges returns the ages whose floors would affect a topic that is about to keep more.
-func (a *ages) outdatedAges() (outdated []time.Duration) {
-	for _, c := range a.cfg.Outdated() {
+func (a *ages) outdatedAges() []time.Duration { return agesOf(a.cfg.Outdated()) }
+
+func agesOf(topics map[string]record.TopicConfig) (outdated []time.Duration) {
+	for _, c := range topics {
 		if c.RetainAge > 0 || !c.HasOwnRetention() {
 			outdated = append(outdated, c.RetainAge)
 		}

@@ -73,7 +73,7 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 		c.cfg.Logger.Warn("retention cannot measure some records, and does not count them", "err", plan.Err)
 	}
 	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
-		if err := c.commit(ctx, b, &plan, cuts, outdated); err != nil {
+		if err := c.commitCuts(ctx, b, &plan, cuts, outdated); err != nil {
 			c.cfg.Logger.Debug("the leader could not raise the floors of topics", "err", err)
 			return
 		}
@@ -90,22 +90,22 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 	}
 }
 
-// commit commits some cuts of a plan that has left out the outdated topics. The state machine compares each topic's own
+// commitCuts commits some cuts of a plan that has left out the outdated topics. The state machine compares each topic's own
 // settings. It cannot compare the cluster's limits, topic blocks or dead_age, which the entry does not carry.
-func (c *cutter) commit(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
+func (l leader) commitCuts(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	return c.settled(ctx, func() error {
+	return l.settled(ctx, func() error {
 		// A topic block that was reloaded after the plan may keep what these cuts would delete (I36).
-		for name := range c.cfg.Outdated() {
+		for name := range l.cfg.Outdated() {
 			if _, wasKnown := outdated[name]; !wasKnown {
 				return lead.ErrOutdatedPlan
 			}
 		}
-		if !c.isCurrent(b) || plan.HasRaisedDeadAge(c.cfg.Catalog, cuts) {
+		if !l.isCurrent(b) || plan.HasRaisedDeadAge(l.cfg.Catalog, cuts) {
 			return lead.ErrOutdatedPlan
 		}
-		_, err := c.node.Propose(ctx, entry.CutTopics(cuts), "raise the floors of topics")
+		_, err := l.node.Propose(ctx, entry.CutTopics(cuts), "raise the floors of topics")
 		return err
 	})
 }

@@ -99,6 +99,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	defer wg.Wait()
 
 	byAge := &ages{leader: l}
+	singly := &ageCuts{leader: l}
 	cuts := &cutter{leader: l}
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
 		term, isLeader := n.Term()
@@ -109,6 +110,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 		b := basis{term: term, limits: e.agreedLimits()}
 		now := n.Now()
 		byAge.round(ctx, b, now)
+		singly.round(ctx, b, now)
 		cuts.round(ctx, b, now)
 	})
 }

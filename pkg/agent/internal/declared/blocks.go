@@ -12,12 +12,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
 const (
 	changeTimeout = 5 * time.Second // limits one change of a topic
 	retryPause    = 2 * time.Second // before the leader retries a failed topic block
 )
+
+var errAppendOnlyNotAgreed = errors.New("no majority of voters has append_only for this topic")
 
 func topicConfig(d config.Topic) record.TopicConfig {
 	keys, _ := record.ParseKeyMode(d.Keys) // it is valid or empty
@@ -88,6 +91,25 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 // the topic's nor sets one for a topic that has none. Keys need a majority too, since a topic never loses them.
 // So does append_only, since no block can undo it.
 func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
+	err := p.applySettings(ctx, d, agreed)
+	awaitsOperator := isRefusedForGood(err) || errors.Is(err, errAppendOnlyNotAgreed)
+	if !d.AppendOnly || !awaitsOperator {
+		return err
+	}
+	// The other settings need not wait for append_only.
+	rest := d
+	rest.AppendOnly = false
+	if topicConfig(rest).NonZero() != 0 {
+		err = cmp.Or(p.applySettings(ctx, rest, agreed), err)
+	}
+	if t, findErr := p.Replica.Topics().Find(d.Name); findErr == nil && retention.KeepsMore(topicConfig(d), t.Config) {
+		return fmt.Errorf("%w; until then, retention is paused for this topic", err)
+	}
+	return err
+}
+
+// applySettings makes at most one change for ApplyBlock.
+func (p *Policy) applySettings(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
 	// This node may have missed a reload. Its own lower limits would delete records that the majority keeps.
 	d.RetainAge = max(d.RetainAge, agreed.RetainAge)
 	d.RetainSize = max(d.RetainSize, config.Size(agreed.RetainSize))
@@ -101,10 +123,14 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 	if err == nil && fields == 0 {
 		return nil
 	}
+	if t.IsAgeSuspended() && fields&record.SetsRetainAge != 0 {
+		// The topic may have refused this very age before the salvage.
+		return errors.New("a salvage has suspended the retention of this append-only topic; check the block's retain_age, and confirm it with logd topic set -retain-age")
+	}
 	raised := t.Config.RaisedBy(wanted)
 	if lacking := fields &^ agreed.NonZero() &^ record.SetsKeepUnfinished; lacking != 0 && raised == 0 {
 		if lacking == record.SetsAppendOnly {
-			return errors.New("no majority of voters has append_only for this topic")
+			return errAppendOnlyNotAgreed
 		}
 		return fmt.Errorf("no majority of voters has a %s setting for this topic", lacking)
 	}
@@ -159,7 +185,7 @@ func (p *Policy) Unapplied() string {
 		return "" // the reports that a new leader awaits are no fault
 	}
 	if kept := p.keptByOthers(); len(kept) > 0 {
-		return fmt.Sprintf("retention is paused for topic %q and all others with the same retention period: other voters have a topic block that keeps more", kept[0].Name)
+		return fmt.Sprintf("retention is paused for topic %q: other voters have a topic block that keeps more", kept[0].Name)
 	}
 	return ""
 }
