@@ -27,6 +27,8 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 		return nil, err
 	}
 	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod) != 0 {
+		release := t.holdQueue(name)
+		defer release()
 		// Without a receiver, the bucket would learn neither the old limit nor when it has changed.
 		t.noteRate(name)
 		defer t.noteRate(name)

@@ -10,6 +10,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -210,7 +211,8 @@ func (d *Dispatcher) commitMarks(ctx context.Context, marks ...record.Mark) ([]m
 // table holds the leader's in-memory state of each consumer that was used in the term.
 type table[T any] struct {
 	byName  map[record.Consumer]*T
-	sweepAt int // the size of byName at which table.get drops deleted consumers
+	held    []record.Consumer // these stay although they may not exist yet; once for each holder
+	sweepAt int               // the size of byName at which table.get drops deleted consumers
 }
 
 // get returns the in-memory state of a consumer. It creates a zero value on first use.
@@ -222,7 +224,7 @@ func (tb *table[T]) get(name record.Consumer, topics *catalog.Catalog) *T {
 		// Nothing tells the dispatcher of a deletion, so short-lived consumers would fill the map during a long term.
 		kept := make(map[record.Consumer]*T)
 		for name, v := range tb.byName {
-			if r, _ := topics.Consumer(name); r.Consumer != nil {
+			if r, _ := topics.Consumer(name); r.Consumer != nil || slices.Contains(tb.held, name) {
 				kept[name] = v
 			}
 		}

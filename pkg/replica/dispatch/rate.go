@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -61,6 +62,20 @@ func (l *leaseRate) spend(now time.Time) {
 	// Leases that were picked under a higher limit leave no debt, which at a low one could stop the queue for weeks.
 	if l.bucket != nil && l.bucket.TokensAt(now) > 0.5 {
 		l.bucket.ReserveN(now, 1)
+	}
+}
+
+// holdQueue keeps the in-memory state of a queue that may not exist yet. If that were dropped, the new queue would pass for
+// one of an earlier term, and begin without a token.
+func (t *term) holdQueue(name record.Consumer) (release func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.queues.held = append(t.queues.held, name)
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		i := slices.Index(t.queues.held, name)
+		t.queues.held = slices.Delete(t.queues.held, i, i+1)
 	}
 }
 
