@@ -21,6 +21,7 @@ const (
 	keyPageRecords = 1000
 	keyPageBytes   = 1 << 20
 
+	keysField    protowire.Number = 2 // of a GetManyKeysRequest
 	resultsField protowire.Number = 1 // of a GetManyKeysResponse
 )
 
@@ -45,13 +46,17 @@ func parseGet(k *keyCall, in *call.Frame) error {
 }
 
 func parseGetMany(k *keyCall, in *call.Frame) error {
+	// Decoded, tiny keys take many times the size of the request.
+	if n := countKeys(in.In); n > keyPageRecords {
+		return keyCountError(n)
+	}
 	req := new(logv1.GetManyKeysRequest)
 	if err := k.decode(in, req); err != nil {
 		return err
 	}
 	keys := req.GetKeys()
-	if len(keys) == 0 || len(keys) > keyPageRecords {
-		return apierr.Invalid{Field: "keys", Why: fmt.Sprintf("the request has %d keys; give 1 to %d in each", len(keys), keyPageRecords)}
+	if len(keys) == 0 {
+		return keyCountError(0)
 	}
 	for i, key := range keys {
 		if len(key) == 0 {
@@ -62,6 +67,24 @@ func parseGetMany(k *keyCall, in *call.Frame) error {
 	k.encode = k.encodeResults
 	k.needsKeys = true
 	return nil
+}
+
+// countKeys counts the keys of an encoded GetManyKeysRequest, up to the first malformed field.
+func countKeys(request []byte) (count int) {
+	for {
+		field, _, size := protowire.ConsumeField(request)
+		if size < 0 {
+			return count
+		}
+		if field == keysField {
+			count++
+		}
+		request = request[size:]
+	}
+}
+
+func keyCountError(count int) error {
+	return apierr.Invalid{Field: "keys", Why: fmt.Sprintf("the request has %d keys; give 1 to %d in each", count, keyPageRecords)}
 }
 
 // historyRequest is a ReadKeyRequest or a ReadKeyRangeRequest.
