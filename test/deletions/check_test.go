@@ -32,6 +32,7 @@ func (w *world) check() {
 	for _, t := range sorted(w.topics) {
 		s := seen[t.name]
 		w.checkRecords(t, s)
+		w.checkWriters(t, s)
 		w.checkKey(t, s)
 		w.checkCursors(t, s)
 		w.checkQueues(t, s)
@@ -85,7 +86,7 @@ func (w *world) checkSettings(t *topic, s *seenTopic) {
 		t.configure(c)
 	}
 	declared := withBlock(t.config, w.voters[0].file, t.name)
-	if !w.areFilesEqual() || !t.canHave(declared) {
+	if !w.areFilesEqual() || !w.canHave(t, declared) {
 		w.equalSince = time.Now()
 	}
 	if declared != t.config && w.checkedAt.Sub(w.equalSince) > shortWhile && time.Since(t.changedAt) > shortWhile {
@@ -93,15 +94,15 @@ func (w *world) checkSettings(t *topic, s *seenTopic) {
 	}
 }
 
-// checkNewRecords accepts the dead letters that the cluster has appended. Each tells the model that a job has died.
+// checkNewRecords accepts the dead letters and ticks that the cluster has appended. A letter tells the model that a job has died.
 func (w *world) checkNewRecords(t *topic, s *seenTopic) {
 	name, isLetters := strings.CutSuffix(t.name, ".dead")
 	batch := t.next()
 	for isLetters && w.topics[name] != nil && s.records[t.next()] != nil {
-		letter := s.records[t.next()]
-		r := &item{batch: batch, appendedAt: w.checkedAt}
+		got := s.records[t.next()]
+		r := &item{batch: batch, appendedAt: w.checkedAt, isFromCluster: true}
 		headers := map[string]string{}
-		for _, h := range letter.Headers {
+		for _, h := range got.Headers {
 			headers[h.Key] = string(h.Value)
 			r.maxSize += int64(len(h.Key) + len(h.Value) + 8)
 		}
@@ -115,10 +116,13 @@ func (w *world) checkNewRecords(t *topic, s *seenTopic) {
 			w.violation("died without a cause", "%s", describeJob(w.topics[name], q, j))
 		}
 		j.diedAt = w.checkedAt
-		j.note("its letter has offset %d", letter.Offset)
+		j.note("its letter has offset %d", got.Offset)
 		r.key, r.value = j.record.key, j.record.value
+		r.letter = &letter{queue: q.name, original: j.record}
+		j.letter = r.letter
 		t.append(r)
 	}
+	w.checkTicks(t, s)
 	if s.Next != t.next() {
 		w.violation("wrong end", "topic %s ends at %d, not %d", t.name, s.Next, t.next())
 	}
@@ -143,6 +147,7 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			}
 			w.checkGone(&r.fate, describe)
 			r.goneAt = time.Now()
+			r.wentInFormat3 = !w.hasFormat4
 		}
 	}
 	t.lowest = s.Lowest
@@ -251,6 +256,7 @@ func (w *world) checkQueues(t *topic, s *seenTopic) {
 		if withDefaults(got.config()) != withDefaults(q.config) {
 			w.violation("changed without a cause", "queue %s/%s has %+v, not %+v", t.name, q.name, got.config(), q.config)
 		}
+		t.dropForeign(q, got.jobs)
 		for offset, j := range got.jobs {
 			if q.jobs[offset] == nil {
 				w.violation("exists again", "queue %s has a job in state %v for %s", q.name, j.State, describeRecord(t, t.records[offset]))
@@ -288,8 +294,9 @@ func (w *world) checkJob(t *topic, q *queue, j *job, got *logv1.Job) {
 	if isDead := got.State == logv1.JobState_JOB_STATE_DEAD; isDead != j.isDead() || j.isGivenUp && !isDead {
 		w.violation("state and letter differ", "%s", describe())
 	}
+	w.checkWaiting(t, q, j, got)
 	w.checkContent(t, r, got.Record)
-	w.checkKept(t, &j.fate, t.mustForget(q, j), describe)
+	w.checkKept(t, &j.fate, w.mustForget(t, q, j), describe)
 }
 
 func describeRecord(t *topic, r *item) string {

@@ -27,6 +27,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
+// principal makes all calls.
+const principal = "admin"
+
 // cluster is a set of whole nodes, with their disks and network in memory.
 type cluster struct {
 	t       *testing.T
@@ -34,6 +37,8 @@ type cluster struct {
 	admin   *tlsconf.Source
 	nodes   []*node
 	log     testutil.Log
+
+	firstFormat int
 }
 
 type node struct {
@@ -49,9 +54,9 @@ type node struct {
 
 func (n *node) isDown() bool { return n.agent == nil }
 
-func startCluster(t *testing.T, voters int) *cluster {
+func startCluster(t *testing.T, voters, firstFormat int) *cluster {
 	ca := tlstest.NewCA(t, "test")
-	c := &cluster{t: t, network: &network{listeners: map[string]*bufconn.Listener{}}, admin: ca.Source(t, tlsconf.RoleAdmin, "admin")}
+	c := &cluster{t: t, firstFormat: firstFormat, network: &network{listeners: map[string]*bufconn.Listener{}}, admin: ca.Source(t, tlsconf.RoleAdmin, principal)}
 	t.Cleanup(func() {
 		for _, n := range c.running() {
 			c.kill(n)
@@ -85,7 +90,7 @@ func (c *cluster) start(n *node) {
 	n.metrics = prometheus.NewRegistry()
 	a, err := agent.Open(*n.file, agent.Deps{
 		Logger:   hclog.New(&hclog.LoggerOptions{Name: n.file.Name, Output: &c.log, TimeFormat: timeFormat, TimeFn: func() time.Time { return time.Now().UTC() }}),
-		Registry: n.metrics, FS: n.disk, Listen: c.network.listen, Dial: c.network.dial, Gossip: c.network.join,
+		Registry: n.metrics, FS: n.disk, Listen: c.network.listen, Dial: c.network.dial, Gossip: c.network.join, FirstFormat: c.firstFormat,
 		OpenAdmin: func(o telemetry.AdminOptions) (*telemetry.Admin, error) {
 			o.Listen = c.network.listen
 			return telemetry.OpenAdmin(o)

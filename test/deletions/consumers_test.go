@@ -27,26 +27,54 @@ func (w *world) setQueue(t *topic, name string, c change) {
 		_, err := q.Ensure(ctx, c.queueSettings())
 		return err
 	}, func() {
-		if t.config.Keys == record.KeysNewest {
-			w.violation("not refused", "topic %s has a queue and %v", t.name, t.config)
-		}
 		q := t.queues[name]
 		if q == nil {
-			q = &queue{name: name, config: withDefaults(record.QueueConfig{}), jobs: map[uint64]*job{}}
-			t.queues[name] = q
-			t.restart(q, t.lowest)
+			q = w.addQueue(t, name)
 		}
 		next := withDefaults(changed(q.config, c))
+		if next.RateLimit > 0 || next.Cron != "" {
+			w.checkFormat4("a rate or a cron expression")
+		}
 		w.countChanges("queue", q.config, next)
-		q.config = next
+		q.configure(next)
 	})
+}
+
+func (w *world) addQueue(t *topic, name string) *queue {
+	if t.config.Keys == record.KeysNewest {
+		w.violation("not refused", "topic %s has a queue and %v", t.name, t.config)
+	}
+	q := &queue{name: name, config: withDefaults(record.QueueConfig{}), jobs: map[uint64]*job{}}
+	t.queues[name] = q
+	t.restart(q, t.lowest)
+	return q
+}
+
+// receiveUnknown receives from a queue that does not exist. That runs every retained job again, unless queues.create forbids it.
+func (w *world) receiveUnknown(t *topic, name string) {
+	if t.queues[name] != nil {
+		return
+	}
+	create := w.cluster.leader().file.Queues.Create
+	isForbidden := create != nil && !*create
+	var deliveries []*logv1.Delivery
+	w.callQueue("receive unknown", t, name, "", func(ctx context.Context, cq *client.Queue) (err error) {
+		deliveries, err = cq.Receive(ctx, client.ReceiveOptions{})
+		if !isForbidden {
+			return err
+		}
+		if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
+			w.violation("not refused", "queues.create is false, and %s/%s has got %v", t.name, name, err)
+		}
+		return expect(err, apierr.ReasonQueueNotFound)
+	}, func() { w.noteDeliveries(t, w.addQueue(t, name), deliveries) })
 }
 
 // restart gives a queue a new job for each readable record from an offset on.
 func (t *topic) restart(q *queue, from uint64) {
 	q.reached = from
 	for _, r := range filter(t.records[from:], (*item).isReadable) {
-		q.add(r)
+		q.add(r, 0) // it "takes the earlier jobs in the order of their offsets"
 	}
 }
 
@@ -71,25 +99,30 @@ func (w *world) work(t *topic, q *queue, outcomes ...outcome) {
 	w.callQueue("receive", t, q.name, outcomes, func(ctx context.Context, cq *client.Queue) (err error) {
 		deliveries, err = cq.Receive(ctx, client.ReceiveOptions{Max: uint32(len(outcomes))})
 		return err
-	}, func() {
-		for _, d := range deliveries {
-			j := q.jobs[d.Record.Offset]
-			if j == nil || j.isDead() {
-				w.violation("exists again", "queue %s has delivered %s", q.name, describeRecord(t, t.records[d.Record.Offset]))
-			}
-			w.checkContent(t, j.record, d.Record)
-			j.note("delivered")
-			j.deliveries++
-			if !j.isTracked {
-				q.reached = max(q.reached, j.record.offset+1)
-			}
-			j.isTracked = true
-		}
-	})
+	}, func() { w.noteDeliveries(t, q, deliveries) })
 	for i, d := range deliveries {
 		if j := q.jobs[d.Record.Offset]; j != nil && outcomes[i] != abandon {
 			w.finish(t, q, j, d.Receipt, outcomes[i])
 		}
+	}
+}
+
+func (w *world) noteDeliveries(t *topic, q *queue, deliveries []*logv1.Delivery) {
+	for _, d := range deliveries {
+		j := q.jobs[d.Record.Offset]
+		if j == nil || j.isDead() {
+			w.violation("exists again", "queue %s has delivered %s", q.name, describeRecord(t, t.records[d.Record.Offset]))
+		}
+		w.checkContent(t, j.record, d.Record)
+		w.checkTurn(t, q, j)
+		w.checkRate(t, q)
+		j.note("delivered")
+		j.priority = 0
+		j.deliveries++
+		if !j.isTracked {
+			q.reached = max(q.reached, j.record.offset+1)
+		}
+		j.isTracked = true
 	}
 }
 
@@ -126,7 +159,10 @@ func (w *world) cancel(t *topic, q *queue, j *job) {
 	w.callQueue("cancel", t, q.name, j.record.offset, func(ctx context.Context, cq *client.Queue) error {
 		_, err := cq.Cancel(ctx, j.record.offset)
 		return err
-	}, func() { j.order(cancelled) })
+	}, func() {
+		w.settle(q, j)
+		j.order(cancelled)
+	})
 }
 
 func (w *world) runNow(t *topic, q *queue, j *job) {
@@ -134,9 +170,9 @@ func (w *world) runNow(t *topic, q *queue, j *job) {
 		_, err := cq.RunNow(ctx, j.record.offset)
 		return err
 	}, func() {
-		if j.isDead() {
-			*j = job{fate: j.fate, record: j.record, isTracked: true}
-			j.note("redriven")
+		if j.isDead() || j.state == logv1.JobState_JOB_STATE_SCHEDULED {
+			w.reopen(q, j, time.Now())
+			j.note("made ready")
 		}
 	})
 }
@@ -168,7 +204,13 @@ func (w *world) rewind(t *topic, q *queue, to uint64) {
 		_, err := cq.Rewind(ctx, to)
 		return err
 	}, func() {
-		q.drop(rewound, func(j *job) bool { return j.record.offset < to })
+		for offset, j := range q.jobs {
+			if offset < to {
+				j.order(rewound)
+			} else {
+				w.settle(q, j)
+			}
+		}
 		t.restart(q, to)
 	})
 }
@@ -184,7 +226,7 @@ func (w *world) rewindToEarliest(t *topic, q *queue) {
 		return err
 	}, func() {
 		for _, j := range q.jobs {
-			*j = job{fate: j.fate, record: j.record, isTracked: true}
+			w.reopen(q, j, j.record.dueAt)
 			j.note("rewound to earliest")
 		}
 		t.restart(q, t.lowest)

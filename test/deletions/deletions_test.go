@@ -43,8 +43,9 @@ func TestModel(t *testing.T) {
 }
 
 // play tells all stories in a random order. Odd seeds tell them to their ends, and half of the seeds have a single voter.
+// Every third seed has format 3 until the story formatSwitch.
 func play(t *testing.T, seed uint64, counts map[string]int) {
-	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], counts)
+	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{3, 4, 4}[seed%3], counts)
 	for _, i := range w.rand.Perm(len(stories)) {
 		w.rand = rand.New(rand.NewPCG(seed, uint64(i+1))) // so a difference in timing does not change the later stories
 		w.tell(stories[i], seed%2 == 0)
@@ -66,8 +67,13 @@ func wanted() (names []string) {
 		"change of block ": blockChoices.fields(),
 		"change of queue ": queueChoices.fields(),
 		"change of node ":  slices.Concat(retainChoices.fields(), otherChoices.fields()),
-		"refusal of ":      {"set topic", "set queue", "reload", "read cursor"},
-		"call ":            {"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest"},
+		"refusal of ":      {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch"},
+		"protection from ": forbiddenCalls,
+		"":                 {"tick", "duplicate", "urgent delivery", "limited delivery", "settled letter"},
+		"call ": {
+			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
+			"move key", "receive unknown", "finish batch", "upgrade",
+		},
 	} {
 		for _, name := range all {
 			names = append(names, prefix+name)

@@ -17,6 +17,8 @@ type model struct {
 	voters    []*voter
 	leaders   []*voter  // the voters that may have led since the last check
 	calmSince time.Time // the last election, or the last check at which the voters' files were not in force
+
+	hasFormat4 bool
 }
 
 type voter struct {
@@ -39,6 +41,9 @@ type topic struct {
 	records   []*item // by offset, including the deleted ones
 	queues    map[string]*queue
 	cursors   map[string]*cursor
+
+	appendOnlyFrom uint64
+	requests       []*logv1.NewJob // those of the last Jobs.Add
 }
 
 // item is a record, a tombstone or a dead letter.
@@ -47,17 +52,24 @@ type item struct {
 	offset      uint64
 	batch       uint64 // the first offset that may be in the same batch
 	key         string
-	value       []byte // unique, except that a dead letter has that of its job
+	value       []byte // unique, except that dead letters and their redriven copies have that of their job
 	maxSize     int64  // with headers and framing
 	appendedAt  time.Time
 	seenAt      time.Time // the last check at which plain readers got it
 	goneAt      time.Time // zero while plain readers get it
-	isScheduled bool
-	replacedBy  *item // the next record of its key
-	deletedBy   *item // the next tombstone of its key
+	dueAt       time.Time // zero unless it was scheduled
+	replacedBy  *item     // the next record of its key
+	deletedBy   *item     // the next tombstone of its key
 	isTombstone bool
 	isErased    bool
 	isPacked    bool // certainly; any record may be
+
+	priority      uint32
+	requestID     string
+	onlyQueue     string  // other queues skip it
+	letter        *letter // nil unless it is one
+	isFromCluster bool    // it is a tick or a dead letter
+	wentInFormat3 bool
 }
 
 type queue struct {
@@ -65,6 +77,10 @@ type queue struct {
 	config  record.QueueConfig
 	jobs    map[uint64]*job // the unfinished and the dead ones
 	reached uint64          // the queue has certainly read its topic up to here
+
+	lastTick  time.Time // or the start of the series
+	resumedAt time.Time
+	leasedAt  []time.Time // under the present rate limit
 }
 
 type job struct {
@@ -75,6 +91,9 @@ type job struct {
 	deliveries int
 	isGivenUp  bool
 	diedAt     time.Time // zero unless it is dead
+	letter     *letter   // nil unless it is dead
+	dueAt      time.Time
+	priority   uint32
 }
 
 type cursor struct {
@@ -111,6 +130,12 @@ func (r *item) isReadable() bool { return r.goneAt.IsZero() }
 func (j *job) isDead() bool      { return !j.diedAt.IsZero() }
 func (t *topic) next() uint64    { return uint64(len(t.records)) }
 
+func (r *item) schedule(delay time.Duration) {
+	if delay > 0 {
+		r.dueAt = r.appendedAt.Add(delay)
+	}
+}
+
 func (m *model) addTopic(name string, id uint64, c record.TopicConfig) {
 	m.topics[name] = &topic{name: name, id: id, config: c, queues: map[string]*queue{}, cursors: map[string]*cursor{}}
 }
@@ -119,6 +144,9 @@ func (m *model) addTopic(name string, id uint64, c record.TopicConfig) {
 func (t *topic) append(r *item) {
 	r.offset = t.next()
 	r.maxSize += int64(len(r.key)+len(r.value)) + maxFraming
+	if t.config.AppendOnly {
+		r.maxSize += writerBytes
+	}
 	r.note("appended: key %q, %d bytes, tombstone %t, with %v", r.key, len(r.value), r.isTombstone, t.config)
 	for _, older := range t.withKey(r.key) {
 		if older.replacedBy == nil {
@@ -132,14 +160,14 @@ func (t *topic) append(r *item) {
 	}
 	t.records = append(t.records, r)
 	for _, q := range t.queues {
-		q.add(r)
+		q.add(r, r.priority)
 	}
 }
 
 // add gives the queue a new job, unless workers never get that record.
-func (q *queue) add(r *item) {
-	if !r.isTombstone && !r.isErased {
-		q.jobs[r.offset] = &job{record: r, isTracked: r.isScheduled}
+func (q *queue) add(r *item, priority uint32) {
+	if !r.isTombstone && !r.isErased && r.isFor(q) {
+		q.jobs[r.offset] = &job{record: r, isTracked: !r.dueAt.IsZero() || priority > 0, dueAt: r.dueAt, priority: priority}
 	}
 }
 
@@ -154,6 +182,9 @@ func (t *topic) configure(c record.TopicConfig) {
 	}
 	if !c.KeepUnfinished {
 		t.dropJobs(keepSwitchedOff, func(j *job) bool { return !j.record.isReadable() })
+	}
+	if !t.config.AppendOnly {
+		t.appendOnlyFrom = t.next()
 	}
 	t.config = c
 	t.changedAt = time.Now()

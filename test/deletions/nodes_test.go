@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/client"
 )
 
 // This file has what an operator does to nodes.
@@ -114,4 +115,22 @@ func (w *world) elect() {
 	_, err := nodev1.NewNodeClient(nodes[0].client.Conn()).TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{TargetId: nodes[1].agent.ID()})
 	require.NoError(w.t, err)
 	w.check()
+}
+
+// upgrade switches the cluster to format 4.
+func (w *world) upgrade() {
+	w.call("upgrade", "", func(ctx context.Context, cl *client.Client) error {
+		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{})
+		return err
+	}, func() {
+		w.hasFormat4 = true
+		w.calmSince = time.Now() // the leader has yet to index the pinned records
+	})
+}
+
+// checkFormat4 follows a successful call that format 3 must refuse.
+func (w *world) checkFormat4(feature string) {
+	if !w.hasFormat4 {
+		w.violation("not refused", "format 3 has accepted %s", feature)
+	}
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
+	"strings"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -67,30 +69,41 @@ func readAll(ctx context.Context, c *client.Client, key string) (map[string]*see
 		}
 	}
 	for _, q := range queues {
-		jobs := map[uint64]*logv1.Job{}
-		for j, err := range c.Topic(q.Topic).Queue(q.Name).Jobs(ctx, client.JobFilter{}) {
-			if err != nil {
-				return nil, fmt.Errorf("queue %s/%s: %w", q.Topic, q.Name, err)
-			}
-			// A job without its record never runs. A placeholder is listed as ready until a worker's call has skipped it.
-			isSkipped := client.IsErased(j.Record) && j.State == logv1.JobState_JOB_STATE_READY
-			if j.Record != nil && !isSkipped {
-				jobs[j.Offset] = j
-			}
+		jobs, err := readJobs(c.Topic(q.Topic).Queue(q.Name).Jobs(ctx, client.JobFilter{}))
+		if err != nil {
+			return nil, fmt.Errorf("queue %s/%s: %w", q.Topic, q.Name, err)
 		}
 		seen[q.Topic].queues[q.Name] = seenQueue{q, jobs}
 	}
 	for _, cursor := range cursors {
-		seen[cursor.Topic].cursors[cursor.Name] = cursor.Next
+		if !strings.HasPrefix(cursor.Name, redrivePrefix) { // the next redrive shows where those are
+			seen[cursor.Topic].cursors[cursor.Name] = cursor.Next
+		}
 	}
 	return seen, nil
+}
+
+// readJobs returns those of a queue's listed jobs that can run.
+func readJobs(listed iter.Seq2[*logv1.Job, error]) (map[uint64]*logv1.Job, error) {
+	jobs := map[uint64]*logv1.Job{}
+	for j, err := range listed {
+		if err != nil {
+			return nil, err
+		}
+		// A placeholder is listed as ready until a worker's call has skipped it.
+		isSkipped := client.IsErased(j.Record) && j.State == logv1.JobState_JOB_STATE_READY
+		if j.Record != nil && !isSkipped {
+			jobs[j.Offset] = j
+		}
+	}
+	return jobs, nil
 }
 
 func (s *seenTopic) readRecords(ctx context.Context, t *client.Topic) error {
 	if s.Lowest == s.Next {
 		return nil
 	}
-	return t.ConsumeRange(ctx, s.Lowest, s.Next, func(r *logv1.Record) error {
+	return t.WithTimes().ConsumeRange(ctx, s.Lowest, s.Next, func(r *logv1.Record) error {
 		s.records[r.Offset] = r
 		return nil
 	})
@@ -119,7 +132,7 @@ func (s *seenTopic) readKey(ctx context.Context, k client.Key) (err error) {
 func (s *seenTopic) config() record.TopicConfig {
 	return record.TopicConfig{
 		RetainAge: time.Duration(s.RetainSeconds) * time.Second, RetainSize: int64(s.RetainBytes), KeepUnfinished: s.KeepUnfinished,
-		Keys: record.KeyMode(s.Keys), TombstoneAge: time.Duration(s.TombstoneSeconds) * time.Second,
+		Keys: record.KeyMode(s.Keys), TombstoneAge: time.Duration(s.TombstoneSeconds) * time.Second, AppendOnly: s.AppendOnly,
 	}
 }
 
@@ -129,5 +142,6 @@ func (q seenQueue) config() record.QueueConfig {
 		Lease: time.Duration(s.GetLeaseMs()) * time.Millisecond, MaxAttempts: uint8(s.GetMaxAttempts()), MaxOpen: s.GetMaxInFlight(),
 		ByKey: s.GetByKey(), Paused: s.GetPaused(), MaxBlocked: s.GetMaxBlocked(), DeadAge: time.Duration(s.GetDeadAgeMs()) * time.Millisecond,
 		Backoff: time.Duration(s.GetBackoffMs()) * time.Millisecond, MaxBackoff: time.Duration(s.GetMaxBackoffMs()) * time.Millisecond,
+		RateLimit: s.GetRateLimit(), RatePeriod: time.Duration(s.GetRatePeriodMs()) * time.Millisecond, Cron: s.GetCron(), CronZone: s.GetCronZone(),
 	}
 }

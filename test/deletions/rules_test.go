@@ -41,6 +41,8 @@ var (
 
 	acked           = newCause("an ack")
 	cancelled       = newCause("a cancel")
+	keyCancelled    = newCause("a cancel by key")
+	letterRedriven  = newCause("the redrive of a dead job's letter")
 	purged          = newCause("a purge")
 	rewound         = newCause("a rewind")
 	jobTrimmed      = newCause("the trim of a job")
@@ -70,7 +72,7 @@ func (q *queue) deadAge() time.Duration                 { return cmp.Or(q.config
 
 // isExempt reports whether the cluster's limits do not apply.
 func isExempt(c record.TopicConfig) bool {
-	return c.RetainAge > 0 || c.RetainSize > 0 || c.Keys != record.NoKeys
+	return c.RetainAge > 0 || c.RetainSize > 0 || c.Keys != record.NoKeys || c.AppendOnly
 }
 
 // allowDeletions notes what the present settings let the cluster delete by now. It runs before and after each change of
@@ -79,6 +81,9 @@ func (m *model) allowDeletions() {
 	for _, t := range m.topics {
 		for _, r := range t.readable() {
 			r.allow(m.agreedCauses(t, func(v view) []cause { return append(m.mayExpire(t, r, v), t.mayCompact(r, v)...) })...)
+			if r.letter != nil && m.mayLackJobRows() {
+				r.letter.settledIn = nil // "Then the oldest settled letters go"
+			}
 		}
 		for _, q := range t.queues {
 			for _, j := range q.jobs {
@@ -341,19 +346,32 @@ func (t *topic) mustCompact(r *item) cause {
 }
 
 // mustForget returns why a queue must drop a job whose record stays or is pinned.
-func (t *topic) mustForget(q *queue, j *job) deadlines {
+func (m *model) mustForget(t *topic, q *queue, j *job) deadlines {
 	due := deadlines{}
 	if j.isDead() && time.Since(j.diedAt) >= q.deadAge() {
 		due[deadAge] = shortWhile
 	}
-	switch r := j.record; {
-	case r.isReadable() || r.deletedBy == nil:
-	case !r.deletedBy.isReadable():
+	switch tombstone := m.tombstoneOfPin(j.record); {
+	case tombstone == nil:
+	case !tombstone.isReadable():
 		due[pinKeyDeleted] = shortWhile // "Retention deletes no tombstone before compaction has applied it to the jobs."
-	case r.deletedBy.isPacked:
+	case tombstone.isPacked:
 		due[pinKeyDeleted] = tombstoneAgeOf(t.config) + shortWhile
 	}
 	return due
+}
+
+// tombstoneOfPin returns the tombstone that must end the jobs of a pinned record, or nil. After the switch to format 4, the
+// leader "applies the tombstones that still exist": see docs/ops/upgrade.md.
+func (m *model) tombstoneOfPin(r *item) *item {
+	if r.isReadable() || !m.hasFormat4 {
+		return nil
+	}
+	tombstone := r.deletedBy
+	for tombstone != nil && tombstone.wentInFormat3 {
+		tombstone = tombstone.deletedBy
+	}
+	return tombstone
 }
 
 // history returns the offsets that reads by key give: the key's readable records after its last tombstone.

@@ -28,6 +28,7 @@ var (
 		"KeepUnfinished": {false, true},
 		"Keys":           {record.NoKeys, record.KeysHistory, record.KeysNewest},
 		"TombstoneAge":   {0, 5 * time.Second, 30 * time.Second, time.Hour},
+		"AppendOnly":     {false, true},
 	}
 	blockChoices = choices{
 		"RetainAge":      {0, time.Minute, 2 * time.Minute, time.Hour},
@@ -35,6 +36,7 @@ var (
 		"KeepUnfinished": {false, true},
 		"Keys":           {"", "history", "newest"},
 		"TombstoneAge":   {0, 5 * time.Second, time.Hour},
+		"AppendOnly":     {false, true},
 	}
 	queueChoices = choices{
 		"Lease":       {time.Second, 30 * time.Second, time.Hour, time.Millisecond}, // the last is refused
@@ -46,6 +48,10 @@ var (
 		"MaxBackoff":  {0, 20 * time.Minute},
 		"MaxBlocked":  {0, 2},
 		"DeadAge":     {0, 10 * time.Second, 90 * time.Second, time.Hour},
+		"RateLimit":   {0, 2, 100},
+		"RatePeriod":  {0, 10 * time.Second},
+		"Cron":        {"", "0 0 1 7 *"}, // virtual time begins in January; see periodicJobs
+		"CronZone":    {"", "Europe/Berlin"},
 	}
 	retainChoices = choices{
 		"Retain.Age":  {0, time.Minute, 2 * time.Minute, time.Hour},
@@ -55,7 +61,7 @@ var (
 	otherChoices = choices{
 		"Topics.Max": {3}, "Topics.MaxPerPrincipal": {1}, "Topics.Create": {false}, "Topics.CreationsPerMinute": {1}, "Topics.Metrics": {[]string{"red"}},
 		"Cursors.Max": {1}, "Cursors.MaxPerPrincipal": {1},
-		"Queues.Max": {1}, "Queues.MaxPerPrincipal": {1}, "Queues.MaxJobs": {3},
+		"Queues.Max": {1}, "Queues.MaxPerPrincipal": {1}, "Queues.MaxJobs": {3}, "Queues.Create": {new(false)},
 		"RequestIDs.Max": {1}, "RequestIDs.Age": {2 * time.Minute},
 		"Limits.ProduceRate": {1 << 20}, "Limits.ConsumeRate": {1 << 20}, "Limits.RequestRate": {10},
 		"LogLevel":          {"warn"},
@@ -146,6 +152,7 @@ func (c change) topicSettings() client.TopicSettings {
 		KeepUnfinished: ifSet(c, "KeepUnfinished", v.KeepUnfinished),
 		Keys:           ifSet(c, "Keys", logv1.KeyMode(v.Keys)),
 		TombstoneAge:   ifSet(c, "TombstoneAge", v.TombstoneAge),
+		AppendOnly:     ifSet(c, "AppendOnly", v.AppendOnly),
 	}
 }
 
@@ -161,6 +168,10 @@ func (c change) queueSettings() *logv1.QueueSettings {
 		MaxBackoffMs: ifSet(c, "MaxBackoff", uint64(v.MaxBackoff.Milliseconds())),
 		MaxBlocked:   ifSet(c, "MaxBlocked", v.MaxBlocked),
 		DeadAgeMs:    ifSet(c, "DeadAge", uint64(v.DeadAge.Milliseconds())),
+		RateLimit:    ifSet(c, "RateLimit", v.RateLimit),
+		RatePeriodMs: ifSet(c, "RatePeriod", uint64(v.RatePeriod.Milliseconds())),
+		Cron:         ifSet(c, "Cron", v.Cron),
+		CronZone:     ifSet(c, "CronZone", v.CronZone),
 	}
 }
 
@@ -172,5 +183,6 @@ func withDefaults(c record.QueueConfig) record.QueueConfig {
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, time.Hour)
 	c.MaxBlocked = cmp.Or(c.MaxBlocked, 250_000)
 	c.DeadAge = cmp.Or(c.DeadAge, 30*24*time.Hour)
+	c.RatePeriod = cmp.Or(c.RatePeriod, time.Second)
 	return c
 }

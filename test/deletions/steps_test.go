@@ -21,12 +21,15 @@ type step struct {
 var steps = []step{
 	{12, func(w *world, t *topic) { w.produceSome(t, 0) }},
 	{4, func(w *world, t *topic) { w.produceSome(t, pick(w, 5*time.Second, 50*time.Second, 24*time.Hour)) }},
+	{5, func(w *world, t *topic) {
+		w.add(t, newJob(t, pick(w, keys...), pick[uint32](w, 1, 5, 9), 0), newJob(t, pick(w, keys...), 0, pick(w, 0, 5*time.Second, 50*time.Second)))
+	}},
 	{3, func(w *world, t *topic) { w.deleteKey(t, pick(w, keys...)) }},
 	{10, func(w *world, _ *topic) { w.sleep(pick[time.Duration](w, 1, 2, 4, 12, 30) * time.Second) }},
 
 	{10, func(w *world, t *topic) { w.setTopic(t, w.draw(topicChoices, 3)) }},
 	{1, onLetters(func(w *world, t *topic) {
-		w.setTopic(t, w.draw(choices{"RetainAge": topicChoices["RetainAge"], "RetainSize": topicChoices["RetainSize"]}, 2))
+		w.setTopic(t, w.draw(choices{"RetainAge": topicChoices["RetainAge"], "RetainSize": topicChoices["RetainSize"], "AppendOnly": {false, true}}, 2))
 	})},
 	{2, func(w *world, _ *topic) { w.createTopic(pick(w, topicNames...), w.draw(topicChoices, 2)) }},
 	{1, (*world).deleteTopic},
@@ -49,6 +52,13 @@ var steps = []step{
 	{1, onQueue((*world).deleteQueue)},
 	{2, onJob((*world).cancel)},
 	{2, onJob((*world).runNow)},
+	{2, onJob(func(w *world, t *topic, q *queue, j *job) { w.moveJob(t, q, j, pick(w, 5*time.Second, 24*time.Hour)) })},
+	{2, onQueue(func(w *world, t *topic, q *queue) {
+		w.moveKey(t, q, pick(w, keys...), pick(w, 5*time.Second, 24*time.Hour))
+	})},
+	{2, onQueue(func(w *world, t *topic, q *queue) { w.cancelKey(t, q, pick(w, keys...)) })},
+	{4, onQueue((*world).redrive)},
+	{1, func(w *world, t *topic) { w.receiveUnknown(t, pick(w, consumerNames...)) }},
 	{1, onQueue(func(w *world, t *topic, q *queue) { w.purge(t, q, w.anyOffset(t)) })},
 	{1, onQueue(func(w *world, t *topic, q *queue) { w.purgeByAge(t, q, pick(w, 5*time.Second, time.Minute, time.Hour)) })},
 	{1, onQueue(func(w *world, t *topic, q *queue) { w.rewind(t, q, max(t.lowest, w.anyOffset(t))) })},

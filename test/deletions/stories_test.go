@@ -13,6 +13,7 @@ import (
 // story asks detour whether to leave its usual course, which mostly means that random steps take over.
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
+	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -21,6 +22,11 @@ func (w *world) tell(story func(*world, *topic, func() bool), hasDetours bool) {
 	w.unify(nil)
 	if !w.isSettled() {
 		w.sleep(reportDelay + time.Second)
+	}
+	for _, t := range []*topic{w.topics[name], w.topics[name+".dead"]} {
+		if t != nil && t.config.AppendOnly {
+			w.setTopic(t, change{"AppendOnly": false})
+		}
 	}
 	if t := w.topics[name]; t != nil {
 		w.deleteTopic(t)
@@ -94,6 +100,7 @@ func pinnedKeys(w *world, t *topic, detour func() bool) {
 	if detour() {
 		return
 	}
+	w.moveKey(t, q, keys[2], time.Hour)
 	w.deleteKey(t, keys[1])
 	w.produce(t, 500, 24*time.Hour, keys[1])
 	w.produce(t, 500, 0, "")
@@ -248,10 +255,133 @@ func lowQuotas(w *world, t *topic, detour func() bool) {
 	}
 	w.reload(w.byRole(), low)
 	w.sleep(6 * time.Second)
+	w.receiveUnknown(t, "two")
 	if detour() {
 		w.wander(10, t.name)
 	}
 	w.startAll()
 	w.reload(w.byRole(), usual)
 	w.sleep(4 * time.Second)
+}
+
+// auditTrail tries each way to delete from an append-only topic, whose records outlive the cluster's age.
+func auditTrail(w *world, t *topic, detour func() bool) {
+	w.reload(w.byRole(), change{"Retain.Age": time.Minute})
+	w.add(t, newJob(t, keys[0], 0, 0))
+	w.setTopic(t, change{"AppendOnly": true})
+	if !t.config.AppendOnly {
+		return // the cluster has format 3
+	}
+	w.add(t, newJob(t, keys[0], 0, 0), newJob(t, keys[1], 0, 0))
+	w.sleep(66 * time.Second)
+	for _, c := range []change{{"RetainAge": time.Minute}, {"RetainSize": 4 << 10}, {"Keys": record.KeysNewest}, {"AppendOnly": false, "RetainAge": 0}} {
+		w.setTopic(t, c)
+	}
+	w.setTopic(t, change{"Keys": record.KeysHistory})
+	w.deleteKey(t, keys[0])
+	w.trim(t, t.next())
+	w.eraseAll(t)
+	w.deleteTopic(t)
+	w.eraseKey(t, keys[1])
+	w.declare(w.byRole(), t.name, change{"RetainAge": time.Minute})
+	w.sleep(4 * time.Second)
+	if detour() {
+		return
+	}
+	w.unify(nil)
+	w.setTopic(t, change{"AppendOnly": false})
+	w.add(t, newJob(t, keys[2], 0, 0))
+	w.declare(w.byRole()[:1], t.name, change{"AppendOnly": true, "RetainAge": time.Minute})
+	w.declare(w.byRole(), t.name, change{"AppendOnly": true, "RetainAge": time.Minute})
+	w.sleep(4 * time.Second)
+}
+
+// periodicJobs disturbs a queue that ticks and has a rate. It ends the series, since random steps could delete a tick unseen.
+func periodicJobs(w *world, t *topic, _ func() bool) {
+	w.setTopic(t, change{"RetainAge": time.Hour})
+	w.setTopic(t, change{"AppendOnly": w.oneIn(2)})
+	q := w.newQueue(t, nil, 3)
+	w.receiveUnknown(t, "two")
+	settings := change{"Cron": frequentCron, "CronZone": "Europe/Berlin", "RateLimit": 1, "RatePeriod": 2 * time.Second}
+	w.setQueue(t, q.name, settings)
+	events := []func(){
+		w.elect,
+		func() { w.halt(w.cluster.leader()) },
+		func() { w.rewindToEarliest(t, q) },
+		func() { w.setQueue(t, q.name, settings) },
+		func() {
+			w.setQueue(t, q.name, change{"Paused": true})
+			w.sleep(10 * time.Second)
+			w.setQueue(t, q.name, change{"Paused": false})
+		},
+	}
+	for _, i := range w.rand.Perm(len(events)) {
+		w.work(t, q, pick(w, ack, giveUp), ack)
+		events[i]()
+		w.work(t, q, ack)
+		w.sleep(tickInterval)
+	}
+	w.setQueue(t, q.name, change{"Cron": ""})
+}
+
+// settledLetters deals with dead jobs in each way, and then redrives their letters.
+func settledLetters(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory})
+	onLetters((*world).deleteTopic)(w, t) // those of an earlier topic
+	q := w.newQueue(t, nil, 3)
+	w.add(t, newJob(t, "", 9, 0), newJob(t, "", 1, 0), newJob(t, "", 9, 0))
+	w.work(t, q, giveUp, giveUp, giveUp, giveUp, giveUp, giveUp)
+	w.cancelKey(t, q, keys[0])
+	w.moveKey(t, q, keys[1], 5*time.Second)
+	compacted := q.withKey(keys[2])
+	w.deleteKey(t, keys[2])
+	w.pack(t)
+	w.sleep(4 * time.Second) // such a job is no longer listed, but "finishes within seconds"
+	for _, j := range compacted {
+		w.settle(q, j)
+	}
+	w.redrive(t, q)
+	if detour() {
+		return
+	}
+	w.rewind(t, q, 4)
+	w.elect()
+	w.redrive(t, q)
+	w.redrive(t, q)
+}
+
+// overlappingBatches lets two readers of a cursor append their outputs.
+func overlappingBatches(w *world, t *topic, _ func() bool) {
+	w.setTopic(t, change{"RetainAge": time.Hour})
+	w.produce(t, 20, 0, "", "", "", "", "")
+	w.rewindCursor(t, "one", 0)
+	w.finishBatch(t, "one", 0, 2)
+	w.elect()
+	w.finishBatch(t, "one", pick[uint64](w, 0, 1), 3)
+	w.finishBatch(t, "one", 0, 2)
+	w.finishBatch(t, "one", 2, 5)
+}
+
+// formatSwitch ends format 3 while a deleted key has a pinned job, and a cancelled job has a letter.
+func formatSwitch(w *world, t *topic, detour func() bool) {
+	if w.hasFormat4 {
+		return
+	}
+	w.setTopic(t, change{"AppendOnly": true})
+	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 1 << 20, "KeepUnfinished": true, "Keys": record.KeysHistory})
+	q := w.newQueue(t, nil, 3)
+	w.setQueue(t, q.name, pick(w, change{"RateLimit": 1}, change{"Cron": frequentCron}))
+	w.work(t, q, giveUp, giveUp, giveUp)
+	w.cancelKey(t, q, keys[2])
+	w.produce(t, 500, 24*time.Hour, keys...)
+	w.sleep(12 * time.Second)
+	w.deleteKey(t, keys[0])
+	w.pack(pick(w, t, nil))
+	w.findKey(t, q, keys[1])
+	w.upgrade()
+	if detour() {
+		return
+	}
+	w.pack(t)
+	w.cancelKey(t, q, keys[1])
 }

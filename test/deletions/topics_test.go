@@ -9,6 +9,7 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -22,7 +23,13 @@ func (w *world) createTopic(name string, c change) {
 	w.call("create topic", fmt.Sprint(name, " ", c), func(ctx context.Context, cl *client.Client) (err error) {
 		created, err = cl.Topic(name).CreateWith(ctx, c.topicSettings())
 		return err
-	}, func() { w.addTopic(name, created.Id, changed(record.TopicConfig{}, c)) })
+	}, func() {
+		config := changed(record.TopicConfig{}, c)
+		if !w.canHave(&topic{name: name}, config) {
+			w.violation("not refused", "the new topic %s has %v", name, config)
+		}
+		w.addTopic(name, created.Id, config)
+	})
 }
 
 func (w *world) setTopic(t *topic, c change) {
@@ -31,7 +38,8 @@ func (w *world) setTopic(t *topic, c change) {
 		return err
 	}, func() {
 		next := changed(t.config, c)
-		if !t.canHave(next) {
+		clearsInPassing := t.config.AppendOnly && !next.AppendOnly && len(c) > 1 // "That call must set nothing else"
+		if !w.canHave(t, next) || clearsInPassing {
 			w.violation("not refused", "topic %s with %d queues went from %v to %v", t.name, len(t.queues), t.config, next)
 		}
 		w.countChanges("topic", t.config, next)
@@ -43,7 +51,10 @@ func (w *world) deleteTopic(t *topic) {
 	w.call("delete topic", t.name, func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.Topic(t.name).Delete(ctx)
 		return err
-	}, func() { delete(w.topics, t.name) })
+	}, func() {
+		w.checkUnprotected(t)
+		delete(w.topics, t.name)
+	})
 }
 
 // produce appends a batch with one record for each key. It and deleteKey make one attempt, where the client's methods would
@@ -70,7 +81,9 @@ func (w *world) produce(t *topic, size int, delay time.Duration, keys ...string)
 	}, func() {
 		batch := t.next()
 		for _, r := range part.Records {
-			t.append(&item{batch: batch, key: string(r.Key), value: r.Value, appendedAt: now, isScheduled: delay > 0})
+			added := &item{batch: batch, key: string(r.Key), value: r.Value, appendedAt: now}
+			added.schedule(delay)
+			t.append(added)
 		}
 	})
 }
@@ -79,7 +92,10 @@ func (w *world) deleteKey(t *topic, key string) {
 	w.call("delete key", fmt.Sprintf("%s of %s at %d", key, t.name, t.next()), func(ctx context.Context, cl *client.Client) error {
 		_, err := logv1.NewKeysClient(cl.Conn()).Delete(ctx, &logv1.DeleteKeyRequest{Topic: t.name, Key: []byte(key)})
 		return err
-	}, func() { w.appendTombstone(t, key) })
+	}, func() {
+		w.checkUnprotected(t)
+		w.appendTombstone(t, key)
+	})
 }
 
 func (w *world) appendTombstone(t *topic, key string) {
@@ -90,7 +106,14 @@ func (w *world) trim(t *topic, before uint64) {
 	w.call("trim", fmt.Sprint(t.name, " before ", before), func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.Topic(t.name).Trim(ctx, before)
 		return err
-	}, func() { t.trim(before, trimmed) })
+	}, func() { w.noteTrim(t, before, trimmed) })
+}
+
+func (w *world) noteTrim(t *topic, before uint64, c cause) {
+	if before > t.lowest {
+		w.checkUnprotected(t)
+	}
+	t.trim(before, c)
 }
 
 func (w *world) eraseAll(t *topic) {
@@ -98,19 +121,22 @@ func (w *world) eraseAll(t *topic) {
 		_, err := cl.Topic(t.name).EraseAll(ctx)
 		return err
 	}, func() {
-		t.trim(t.next(), allErased)
+		w.noteTrim(t, t.next(), allErased)
 		if letters := w.topics[t.name+".dead"]; letters != nil {
-			letters.trim(letters.next(), allErased)
+			w.noteTrim(letters, letters.next(), allErased)
 		}
 	})
 }
 
 func (w *world) eraseRecord(t *topic, r *item) {
 	isCopy := func(other *item) bool { return bytes.Equal(other.value, r.value) }
+	isIntact := r.isReadable() && !r.isErased && !r.isTombstone
+	if !isIntact && slices.ContainsFunc(t.records, func(other *item) bool { return other.onlyQueue != "" && isCopy(other) }) {
+		return // which redriven copies it finds depends on the letters that remain
+	}
 	w.call("erase record", fmt.Sprint(r.offset, " of ", t.name), func(ctx context.Context, cl *client.Client) error {
 		erasure, err := cl.Topic(t.name).Erase(ctx, r.offset)
 		letters := w.topics[t.name+".dead"]
-		isIntact := r.isReadable() && !r.isErased && !r.isTombstone
 		if err == nil || erasure.ID == 0 || letters == nil || isIntact {
 			return err
 		}
@@ -129,7 +155,7 @@ func (w *world) eraseKey(t *topic, key string) {
 	var offsets client.Offsets
 	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
 		erasure, err := cl.Topic(t.name).EraseKey(ctx, []byte(key))
-		if err != nil && erasure.ID == 0 {
+		if err != nil && erasure.ID == 0 || apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
 			return err
 		}
 		isDeleted := err == nil && t.config.Keys != record.NoKeys && len(t.history(key)) > 0 // a full topic takes no tombstone
@@ -211,6 +237,6 @@ func (w *world) pack(compacted *topic) {
 				r.order(why)
 			}
 		}
-		compacted.dropJobs(pinKeyDeleted, func(j *job) bool { return !j.record.isReadable() && j.record.deletedBy != nil })
+		compacted.dropJobs(pinKeyDeleted, func(j *job) bool { return w.tombstoneOfPin(j.record) != nil })
 	})
 }

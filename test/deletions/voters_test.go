@@ -39,6 +39,7 @@ func withBlock(c record.TopicConfig, file *config.Node, topic string) record.Top
 	c.KeepUnfinished = b.KeepUnfinished || c.KeepUnfinished
 	c.Keys = cmp.Or(keyModes[b.Keys], c.Keys)
 	c.TombstoneAge = cmp.Or(b.TombstoneAge, c.TombstoneAge)
+	c.AppendOnly = b.AppendOnly || c.AppendOnly
 	return c
 }
 
@@ -69,7 +70,11 @@ func (m *model) isAgreed(accepts func(*config.Node) bool) bool {
 // agreedCauses applies a rule for each voter: "A leader deletes only what a majority of voters would delete."
 func (m *model) agreedCauses(t *topic, rule func(view) []cause) (all []cause) {
 	isAgreed := m.isAgreed(func(file *config.Node) bool {
-		causes := rule(view{withBlock(t.config, file, t.name), file.Retain})
+		c := withBlock(t.config, file, t.name)
+		if t.config.AppendOnly && t.breaksProtection(c) {
+			c = t.config // no majority can overrule the property
+		}
+		causes := rule(view{c, file.Retain})
 		all = append(all, causes...)
 		return len(causes) > 0
 	})
@@ -96,6 +101,9 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 		if !isDeclared || fieldOf(c, field).IsZero() {
 			return false
 		}
+		if field == "AppendOnly" && !(m.hasFormat4 && m.isAgreed(func(file *config.Node) bool { return block(file).AppendOnly })) {
+			return false
+		}
 		limit := limits[field]
 		if limit == nil || limit(t.config) > 0 && limit(c) > limit(t.config) {
 			continue // to keep more needs no majority
@@ -104,7 +112,7 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 			return false
 		}
 	}
-	return true
+	return !t.breaksProtection(c)
 }
 
 func (m *model) areFilesEqual() bool {
@@ -125,8 +133,10 @@ func (m *model) isSettled() bool {
 }
 
 // canHave reports whether a topic may get those settings.
-func (t *topic) canHave(c record.TopicConfig) bool {
+func (m *model) canHave(t *topic, c record.TopicConfig) bool {
 	switch {
+	case t.breaksProtection(c), c.AppendOnly && !m.hasFormat4:
+		return false
 	case c.KeepUnfinished && c.RetainSize == 0:
 		return false
 	case c.Keys == record.KeysNewest:

@@ -2,6 +2,7 @@ package deletions
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -37,10 +38,11 @@ type world struct {
 	equalSince time.Time // since when one leader could have applied all blocks
 }
 
-func newWorld(t *testing.T, seed uint64, voters int, counts map[string]int) *world {
+func newWorld(t *testing.T, seed uint64, voters, format int, counts map[string]int) *world {
 	w := &world{model: model{topics: map[string]*topic{}}, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts}
 	t.Cleanup(w.report)
-	w.cluster = startCluster(t, voters)
+	w.hasFormat4 = format >= 4
+	w.cluster = startCluster(t, voters, format)
 	for _, n := range w.cluster.nodes {
 		w.voters = append(w.voters, n.voter)
 	}
@@ -93,6 +95,9 @@ func (w *world) call(name, details string, send func(context.Context, *client.Cl
 	case err == nil:
 		w.counts["call "+name]++
 		effect()
+	case apierr.ReasonOf(err) == apierr.ReasonAppendOnly && slices.Contains(forbiddenCalls, name):
+		w.counts["protection from "+name]++
+		w.logf("  refused: %v", err)
 	case isRefusal(err):
 		w.counts["refusal of "+name]++
 		w.logf("  refused: %v", err)
@@ -102,9 +107,22 @@ func (w *world) call(name, details string, send func(context.Context, *client.Cl
 	w.check()
 }
 
+var errExpected = errors.New("as expected")
+
+// expect turns an error with that reason into a refusal.
+func expect(err error, reason apierr.Reason) error {
+	if apierr.ReasonOf(err) == reason {
+		return fmt.Errorf("%w: %w", errExpected, err)
+	}
+	return err
+}
+
 func isRefusal(err error) bool {
+	if apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
+		return false // see forbiddenCalls
+	}
 	refusals := []codes.Code{codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted, codes.OutOfRange, codes.AlreadyExists}
-	return slices.Contains(refusals, status.Code(err)) || apierr.ReasonOf(err) == apierr.ReasonOverloaded
+	return slices.Contains(refusals, status.Code(err)) || apierr.ReasonOf(err) == apierr.ReasonOverloaded || errors.Is(err, errExpected)
 }
 
 // sleep lets time pass. It ends between the whole seconds, at which nodes do their periodic work.
