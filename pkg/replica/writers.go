@@ -62,9 +62,8 @@ func (r *Replica) isAppendOnly(topic string) bool {
 // addWriters prepares the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
 func (r *Replica) addWriters(b *Batch) error {
 	if r.topics.Format() < entry.FormatExtended {
-		return nil // no topic has the property, and leaders of an older version must find the digests that they compute
+		return nil // no topic has the property
 	}
-	b.IgnoresWriter = true
 	selected := make([]int, 0, record.MaxParts)
 	records := 0
 	for i := range b.Parts {
@@ -86,6 +85,8 @@ func (r *Replica) addWriters(b *Batch) error {
 		// a proxy of any version resends its requests one by one, in order.
 		return &GrowthError{Topic: b.Parts[selected[0]].Topic, PerRecord: growth}
 	}
+	// A retry gets another salt, or none if the property has changed.
+	b.AddDigests()
 	b.Parts = slices.Clone(b.Parts) // they are the caller's
 	for _, i := range selected {
 		b.Parts[i].AddWriter(b.Principal)

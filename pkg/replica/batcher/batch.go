@@ -37,9 +37,6 @@ type Batch struct {
 	// Principal is the client against whose share the batch's request ids count, whichever proxy it uses. It is also
 	// the writer that append-only topics record. The leader's own batches have none.
 	Principal string
-	// IgnoresWriter leaves the headers of record.Part.AddWriter out of the digests of request ids. The replica sets it from
-	// format 4 on. It holds for all topics, since one may become append-only between a request and its retry.
-	IgnoresWriter bool
 	// Timestamp is the leader's clock in unix ns. It is used to look up offsets by time.
 	Timestamp int64
 	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is

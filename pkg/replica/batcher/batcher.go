@@ -123,7 +123,7 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 		p.lookUp()
 	}
 	if slices.ContainsFunc(batch.Parts, hasRequestID) {
-		p.batch.addDigests()
+		p.batch.AddDigests()
 		b.requestMu.Lock()
 		defer b.requestMu.Unlock()
 		if err := b.checkRequests(p); err != nil {

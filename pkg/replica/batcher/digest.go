@@ -3,6 +3,7 @@ package batcher
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -13,8 +14,12 @@ import (
 
 // The replicated state keeps the hashes of this file, and leaders of later versions compare theirs. They must not change.
 
-// addDigests adds what the state machine stores with the batch's request ids.
-func (b *Batch) addDigests() {
+// AddDigests adds what the state machine stores with the batch's request ids, unless the batch has that already. Submit calls it.
+// A caller that changes the records calls it first, since digests cover them as the client sent them.
+func (b *Batch) AddDigests() {
+	if b.digests != nil || !slices.ContainsFunc(b.Parts, hasRequestID) {
+		return
+	}
 	name := sha256.Sum256([]byte(b.Principal))
 	b.principal = binary.LittleEndian.Uint64(name[:])
 	b.digests = make([]uint32, len(b.Parts))
@@ -24,7 +29,7 @@ func (b *Batch) addDigests() {
 		}
 		for i := range group {
 			// The machine takes 0 for no digest.
-			b.digests[at+i] = max(uint32(hashRecords(group[i].Records, b.IgnoresWriter)), 1)
+			b.digests[at+i] = max(uint32(hashRecords(group[i].Records, false)), 1)
 		}
 	}
 }

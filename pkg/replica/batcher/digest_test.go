@@ -16,7 +16,7 @@ var format3 = entry.SetFormat(entry.FormatTables, entry.Limits{Max: 9, RequestID
 func TestDigestsArePartOfTheFormat(t *testing.T) {
 	b := groupWithID("v", "a", "b")
 	b.Principal, b.Parts[1].Records = "shop", records(field(5, "k")+field(6, field(1, "a")+field(2, "1")), "")
-	b.addDigests()
+	b.AddDigests()
 	require.Equal(t, "3d706a2cd301908d [ff9d43cb 8722f2f9]", fmt.Sprintf("%x %x", b.principal, b.digests))
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func TestDigestsIgnoreTheWriterOnlyOnRequest(t *testing.T) {
+func TestHashesIgnoreTheWriterOnlyOnRequest(t *testing.T) {
 	plain := record.Part{Count: 1, Records: records(field(6, field(1, "a")+field(2, "1")))}
 	marked := plain
 	marked.AddWriter("ann")
