@@ -362,7 +362,7 @@ func overlappingBatches(w *world, t *topic, _ func() bool) {
 	w.finishBatch(t, "one", 2, 5)
 }
 
-// formatSwitch ends format 3 while a deleted key has a pinned job, and a cancelled job has a letter.
+// formatSwitch ends format 3 while a deleted key has a pinned job, and a cancelled job has a letter. Retries follow.
 func formatSwitch(w *world, t *topic, detour func() bool) {
 	if w.hasFormat4 {
 		return
@@ -373,12 +373,13 @@ func formatSwitch(w *world, t *topic, detour func() bool) {
 	w.setQueue(t, q.name, pick(w, change{"RateLimit": 1}, change{"Cron": frequentCron}))
 	w.work(t, q, giveUp, giveUp, giveUp)
 	w.cancelKey(t, q, keys[2])
-	w.produce(t, 500, 24*time.Hour, keys...)
+	w.add(t, newJob(t, keys[0], 0, 24*time.Hour), newJob(t, keys[1], 0, 24*time.Hour))
 	w.sleep(12 * time.Second)
 	w.deleteKey(t, keys[0])
 	w.pack(pick(w, t, nil))
 	w.findKey(t, q, keys[1])
 	w.upgrade()
+	w.add(t)
 	if detour() {
 		return
 	}
