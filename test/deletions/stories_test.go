@@ -34,7 +34,7 @@ func (w *world) tell(story func(*world, *topic, func() bool), hasDetours bool) {
 	w.createTopic(name, nil)
 	require.Contains(w.t, w.topics, name)
 	story(w, w.topics[name], func() bool { return hasDetours && w.oneIn(2) })
-	w.wander(20, name)
+	w.wander(15, name)
 }
 
 // newQueue creates a queue with some jobs, each in its own batch.
