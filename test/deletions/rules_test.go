@@ -149,12 +149,34 @@ func (r *item) mayCount() bool {
 
 // maxBytes returns an upper bound of the size of the readable records from an offset on.
 func (t *topic) maxBytes(from uint64) (sum int64) {
-	for _, r := range t.records[max(from, t.lowest):] {
+	from = max(from, t.lowest)
+	sum = t.bytesBeforeInBatch(from)
+	for _, r := range t.records[from:] {
 		if r.mayCount() {
 			sum += r.maxSize
 		}
 	}
 	return sum
+}
+
+// bytesBeforeInBatch returns what a size may count below an offset: "Records that were appended in one batch go together, so a
+// topic may keep up to about 1 MiB less."
+func (t *topic) bytesBeforeInBatch(offset uint64) (sum int64) {
+	if offset == t.next() {
+		return 0
+	}
+	for _, r := range t.records[t.records[offset].batch:offset] {
+		sum += r.maxSize
+	}
+	return sum
+}
+
+// heldBytes returns an upper bound of what keep_unfinished counts for unfinished and dead jobs, wherever the queues have got to.
+func (t *topic) heldBytes() (most int64) {
+	for at := t.passed(); at <= t.next(); at++ {
+		most = max(most, t.jobBytes(at)+t.maxBytes(at))
+	}
+	return most
 }
 
 // minBytes returns a lower bound of the size of the batches after that of r. Values are random, so packs cannot compress them.
@@ -254,7 +276,7 @@ func (m *model) mayForget(t *topic, q *queue, j *job) (causes []cause) {
 	}
 	// "At retain_size, finished jobs go first, and then dead ones."
 	return append(causes, m.agreedCauses(t, func(v view) []cause {
-		if passed := t.passed(); v.KeepUnfinished && t.jobBytes(passed)+t.maxBytes(passed) > v.RetainSize {
+		if v.KeepUnfinished && t.heldBytes() > v.RetainSize {
 			return []cause{deadSize}
 		}
 		return nil
