@@ -24,8 +24,11 @@ const (
 	MaxWriterBytes = maxWriterName + 80
 )
 
-// IsWriterHeader reports whether AddWriter sets the header with that name.
-func IsWriterHeader(name string) bool { return name == HeaderWriter || name == HeaderSalt }
+// IsWriterHeader reports whether AddWriter sets the header with that name. It ignores case, as HTTP and the filters of
+// reads do: they would take a client's "Logd-Writer" for the true one.
+func IsWriterHeader(name string) bool {
+	return strings.EqualFold(name, HeaderWriter) || strings.EqualFold(name, HeaderSalt)
+}
 
 // WriterBytes returns the most by which AddWriter enlarges a record in a batch.
 func WriterBytes(writer string) int {

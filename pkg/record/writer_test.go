@@ -14,6 +14,7 @@ import (
 func TestEachRecordGetsItsTrueWriterAndAFreshSalt(t *testing.T) {
 	own := record.AppendHeader(nil, "logd-writers", "kept")
 	forged := record.AppendHeader(append(record.AppendHeader(nil, record.HeaderWriter, "eve"), own...), record.HeaderSalt, "")
+	forged = record.AppendHeader(forged, "Logd-Writer", "boss")
 	p := record.Part{Count: 2, Records: record.AppendToBatch(record.AppendToBatch(nil, forged), own)}
 	p.Schedule(77)
 	p.AddWriter("ann")
