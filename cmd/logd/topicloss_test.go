@@ -124,6 +124,7 @@ func TestSearchesAllowForPinnedJobs(t *testing.T) {
 
 			require.Contains(t, s.exitsWith(0, "consume -topic t -format json").stderr, "4 pinned jobs")
 			require.Contains(t, s.runOnTerminal(1, "topic set -retain-size 1KiB t", "no\n"), "4 pinned jobs")
+			require.Contains(t, callTopicRoute(t, c, "GET", "t/preview?keep_unfinished=false"), `"pinned_jobs":4`)
 
 			server := clustertest.Dial(t, c)
 			weekAgo, err := syntax.ParseStart("7d", time.Now().AddDate(0, 0, 35)) // by a clock that is ahead

@@ -38,7 +38,7 @@ func (e CursorNotFound) GRPCStatus() *status.Status {
 type QueueNotFound struct{ Topic, Queue string }
 
 func (e QueueNotFound) Error() string {
-	return fmt.Sprintf("queue %q of topic %q does not exist, or was deleted meanwhile", e.Queue, e.Topic)
+	return fmt.Sprintf("queue %q of topic %q does not exist, or was deleted meanwhile; check its name, or run logd queue create", e.Queue, e.Topic)
 }
 
 // GRPCStatus returns e as a gRPC status.

@@ -1213,7 +1213,8 @@ type MoveJobsRequest struct {
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// 1 to 500 jobs.
 	Offsets []uint64 `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
-	// At most 366 days ahead, and before retention deletes a job's record. A past time means now.
+	// Required. At most 366 days ahead, and before retention deletes a job's record. A past time
+	// means now.
 	//
 	// Types that are valid to be assigned to Due:
 	//

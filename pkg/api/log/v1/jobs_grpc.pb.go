@@ -65,6 +65,7 @@ type JobsClient interface {
 	// Find is List for the jobs of one key. A topic without keys gets KEYS_DISABLED.
 	Find(ctx context.Context, in *FindJobsRequest, opts ...grpc.CallOption) (*FindJobsResponse, error)
 	// Move gives a new due time to jobs that are scheduled, dead, or have had no attempt yet.
+	// It ignores jobs that by_key has blocked.
 	Move(ctx context.Context, in *MoveJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error)
 	// Cancel finishes jobs in any state. A worker that extends the lease of one gets STALE.
 	Cancel(ctx context.Context, in *CancelJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error)
@@ -248,6 +249,7 @@ type JobsServer interface {
 	// Find is List for the jobs of one key. A topic without keys gets KEYS_DISABLED.
 	Find(context.Context, *FindJobsRequest) (*FindJobsResponse, error)
 	// Move gives a new due time to jobs that are scheduled, dead, or have had no attempt yet.
+	// It ignores jobs that by_key has blocked.
 	Move(context.Context, *MoveJobsRequest) (*ChangeJobsResponse, error)
 	// Cancel finishes jobs in any state. A worker that extends the lease of one gets STALE.
 	Cancel(context.Context, *CancelJobsRequest) (*ChangeJobsResponse, error)
