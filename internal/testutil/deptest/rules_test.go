@@ -17,7 +17,7 @@ import (
 var importTable = deptest.May{
 	// The rule "the proxy links no storage" limits the packages of the command line that logproxy imports.
 	{Package: "cmd/logd", Imports: []string{
-		"pkg/apierr", "pkg/audit", "cmd/internal/...", "internal/cli", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
+		"internal/recordjson", "pkg/apierr", "pkg/audit", "cmd/internal/...", "internal/cli", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
 		"pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/bootstrap", "pkg/record", "pkg/mirror", "internal/erase",
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"cmd/internal/...", "internal/cli", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
@@ -82,6 +82,7 @@ var importTable = deptest.May{
 	{Package: "internal/observe/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "internal/rpc/apiconf", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "internal/rpc/aclrule", Imports: []string{"pkg/record"}},
+	{Package: "internal/rpc/joberr", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/rpc/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/settings/reload", Imports: []string{"config"}},
