@@ -46,6 +46,7 @@ func TestImportedPinsEndWithTheirKey(t *testing.T) {
 	s.waitOutput("topic describe -format json t", `"lowest(_offset)?": 3`)
 	s.ok("key delete -topic t bob")
 	s.ok("topic compact t")
+	s.ok("erase -wait") // it drops the job's row at once; a backup would save that with a placeholder
 	s.ok("backup -o", file)
 	node.Stop()
 	require.NoError(t, os.RemoveAll(dir))

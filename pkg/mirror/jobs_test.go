@@ -43,9 +43,9 @@ func (s *site) requireDeliveries(want ...uint64) {
 	require.Equal(s.t, want, got)
 }
 
-// state returns the site's description, with the queue and all of its jobs.
+// state returns the site's description, with the queue and all of its jobs, but no settled letters.
 func (s *site) state() (d *nodev1.Description, queue entry.CopiedConsumer, table *jobs.Table) {
-	req := &nodev1.DescribeRequest{Patterns: []string{"*"}, QueueDetail: nodev1.QueueDetail_QUEUE_DETAIL_PAGES}
+	req := &nodev1.DescribeRequest{Patterns: []string{"*"}, QueueDetail: nodev1.QueueDetail_QUEUE_DETAIL_PAGES, Format: entry.FormatTables}
 	d, table = must(nodev1.NewMirrorClient(s.Conn()).Describe(s.t.Context(), req)), jobs.New(0)
 	for _, t := range d.GetTopics() {
 		for _, change := range t.GetChanges() {

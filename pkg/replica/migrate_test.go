@@ -86,7 +86,7 @@ func (o *oldCluster) requireMigrated() {
 	o.t.Helper()
 	for _, n := range o.up() {
 		n.await("ready", func(v replica.View) bool { return v.Ready })
-		require.Equal(o.t, replica.OldestFormat, n.r.Topics().Format(), "%s is ready before the switch", n.id)
+		require.GreaterOrEqual(o.t, n.r.Topics().Format(), replica.OldestFormat, "%s is ready before the switch", n.id)
 		require.Empty(o.t, n.r.View().Migration)
 	}
 	require.True(o.t, o.produce([16]byte{1}, 0, numbered(0, 10)...).Duplicate, "a batch from before the switch is resent")

@@ -49,7 +49,7 @@ func TestReference(t *testing.T) {
 }
 
 // declaration captures the indentation and the name of a declaration, as buf formats it.
-var declaration = regexp.MustCompile(`^( *)[\w. ]*?(\w+)(?: =| \{|\()`)
+var declaration = regexp.MustCompile(`^( *)[\w. <,>]*?(\w+)(?: =| \{|\()`)
 
 // comments returns the comment above each declaration, with keys like "Record" and "Record.value". The file's comment has
 // the key "syntax". Compiled descriptors have no comments.
@@ -127,6 +127,9 @@ func table[D protoreflect.Descriptor](r *reference, parent protoreflect.Descript
 }
 
 func fieldType(f protoreflect.FieldDescriptor) string {
+	if f.IsMap() {
+		return "map of " + fieldType(f.MapKey()) + " to " + fieldType(f.MapValue())
+	}
 	name := f.Kind().String()
 	if f.Message() != nil {
 		name = link(f.Message())

@@ -1098,6 +1098,7 @@ type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newer topics that have their first batch here: name, id and settings.
 	// Also those whose compaction has reached further into unsent records, with its horizon and through.
+	// Also each append-only topic that has a batch here.
 	Topics        []*MirrorTopic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	Batches       []*MirrorBatch `protobuf:"bytes,2,rep,name=batches,proto3" json:"batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
