@@ -3,11 +3,11 @@ package scan
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -21,7 +21,7 @@ func (c catchingUp) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicO
 }
 
 func TestALinearizableHistoryHasTheLeadersBounds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		f := newTopic(0, 20)
 		bounds := func(src Source, from, until *syntax.Start) []uint64 {
 			f.follower = &Span{TopicID: f.TopicID, Next: 10}

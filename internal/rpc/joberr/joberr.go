@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/codes"
+	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/status"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -21,7 +21,7 @@ func Message(err error) *logv1.JobError {
 
 // Err is the inverse of Message. It returns nil for nil.
 func Err(m *logv1.JobError) error {
-	st := status.New(codes.Code(m.GetCode()), m.GetMessage())
+	st := status.FromProto(&spb.Status{Code: int32(m.GetCode()), Message: m.GetMessage()})
 	if m.GetReason() == "" {
 		return st.Err()
 	}

@@ -73,10 +73,10 @@ func TestRacingBatchesGiveEachRecordOneOutput(t *testing.T) {
 		inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			l.fill(end)
-			var readers [2]batchReader
+			readers := []*batchReader{{}, {}}
 			var outputs []record.Offset
 			for range 1000 {
-				switch r, n := &readers[rng.IntN(2)], rng.IntN(50); {
+				switch r, n := readers[rng.IntN(2)], rng.IntN(50); {
 				case n == 0:
 					l.elect() // the pending commits are lost
 				case n == 1:
