@@ -122,6 +122,7 @@ func (n *node) queueCalls() []func() {
 		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(9))}) }, // scheduled jobs would take a second entry
 		func() { n.receive(1) },
 		func() { must(nil, n.TrimTopic(ctx, mail.Topic+record.DeadSuffix, 0, 1)) },
+		func() { <-time.After(10 * time.Second) },                // the leader frees the row of the settled letter
 		func() { must(nil, n.TrimTopic(ctx, mail.Topic, 0, 8)) }, // inside a batch; it frees segments
 	}
 }
