@@ -22,9 +22,15 @@ const (
 	settledPercent   = 1  // this many rows of settled letters never make way
 )
 
-// Sweep does what no receiver would: it frees the rows of old dead jobs and of deleted or compacted records, and finds scheduled jobs. It returns
+// Sweep is SweepRows, but reports only dead jobs.
+func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted int) {
+	e := d.SweepRows(ctx)
+	return e.Queue, e.Dead
+}
+
+// SweepRows does what no receiver would: it frees the rows of old dead jobs and of deleted or compacted records, and finds scheduled jobs. It returns
 // what a queue had to forget early. After a failure, the next call tries again.
-func (d *Dispatcher) Sweep(ctx context.Context) Eviction {
+func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 	t := d.current.Load()
 	if t == nil {
 		return Eviction{}

@@ -23,7 +23,7 @@ func (q Queues) Run(ctx context.Context, n lead.Node) {
 		if q.Wanted().Jobs > n.Catalog().Limits().Jobs {
 			return // a raised limit is not replicated yet, and the old one would make queues forget dead jobs
 		}
-		e := q.Dispatcher.Sweep(ctx)
+		e := q.Dispatcher.SweepRows(ctx)
 		if e.Dead > 0 {
 			q.Logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise queues.max_jobs",
 				"topic", e.Queue.Topic, "queue", e.Queue.Name, "jobs", e.Dead)
