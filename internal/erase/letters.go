@@ -65,7 +65,7 @@ func (p *Plan) refreshLetters(ctx context.Context) error {
 	withLetters := p.letters.known.GetTopics()
 	for level := 1; ; level++ {
 		name := p.selection.Topic + strings.Repeat(record.DeadSuffix, level)
-		if len(name) > record.MaxTopicName {
+		if len(name) > record.MaxStoredName {
 			return nil
 		}
 		info, err := p.cluster.describe(ctx, name)

@@ -136,6 +136,8 @@ func (i Info) Err() error {
 		return TopicNotFound{Topic: i.Metadata[KeyTopic], Why: why}
 	case ReasonAppendOnly:
 		return AppendOnly{Topic: i.Metadata[KeyTopic]}
+	case ReasonPartitioned:
+		return Partitioned{Topic: i.Metadata[KeyTopic], Partitions: uint32(u(KeyPartitions))}
 	case ReasonTopicExists:
 		return TopicExists{Topic: i.Metadata[KeyTopic]}
 	case ReasonTopicLimit:

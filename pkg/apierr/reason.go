@@ -41,6 +41,7 @@ const (
 	ReasonCompacted        Reason = "COMPACTED"
 	ReasonTombstonesMissed Reason = "TOMBSTONES_MISSED"
 	ReasonAppendOnly       Reason = "APPEND_ONLY"
+	ReasonPartitioned      Reason = "PARTITIONED"
 )
 
 // Keys of the ErrorInfo metadata. Numbers are decimal.
@@ -69,6 +70,7 @@ const (
 	KeyFound        = "found"          // uuid of the cluster of the nodes that the proxy finds
 	KeyTopic        = "topic"          // name of a topic
 	KeyTopicID      = "topic_id"       // its id
+	KeyPartitions   = "partitions"     // how many partitions it has
 	KeyMissing      = "missing"        // "topic" if the topic does not exist
 	KeyName         = "name"           // the name of a cursor or a queue
 	KeyRecordKey    = "key"            // the beginning of a record's key, in base64
@@ -104,7 +106,7 @@ func RetryOf(r Reason) Retry {
 		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
 		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit,
 		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonAlreadyDone, ReasonConsumerLimit,
-		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed, ReasonAppendOnly:
+		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed, ReasonAppendOnly, ReasonPartitioned:
 		return RetryNever
 	default:
 		// A broken connection has no reason. Taking it for a refusal could append the batch twice.

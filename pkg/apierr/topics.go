@@ -2,6 +2,7 @@ package apierr
 
 import (
 	"fmt"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -64,4 +65,24 @@ func (e TopicLimit) GRPCStatus() *status.Status {
 // log is readable. Nodes send this error to proxies.
 func (e OutOfRange) At(position uint64) error {
 	return e.status(map[string]string{KeyPosition: num(position)}).Err()
+}
+
+// Partitioned refuses a call that needs one partition, but has the bare name of a topic with several.
+type Partitioned struct {
+	Topic      string
+	Partitions uint32
+}
+
+func (e Partitioned) Error() string {
+	// The partition of dead letters stands before their suffix.
+	stem := e.Topic
+	for strings.HasSuffix(stem, ".dead") {
+		stem = strings.TrimSuffix(stem, ".dead")
+	}
+	return fmt.Sprintf("topic %q has %d partitions, and this call needs one of them: use a name like %s:0%s", e.Topic, e.Partitions, stem, e.Topic[len(stem):])
+}
+
+// GRPCStatus returns e as a gRPC status.
+func (e Partitioned) GRPCStatus() *status.Status {
+	return build(codes.FailedPrecondition, ReasonPartitioned, e.Error(), map[string]string{KeyTopic: e.Topic, KeyPartitions: num(uint64(e.Partitions))})
 }

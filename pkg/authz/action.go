@@ -25,6 +25,8 @@ const (
 
 	ImpersonateAs // Impersonate, for only the principals that the rule names
 	Manage        // through a proxy: create, configure and delete topics, and back them up
+
+	Group // a part of Consume: use the Kafka group of that name. It is no permission on a topic
 )
 
 // consumeParts are the actions that come with Consume.
@@ -32,7 +34,7 @@ var consumeParts = []Action{Read, Commit, Receive, Ack, ManageConsumers}
 
 // parent returns Consume if the action is a part of Consume. It returns any other action unchanged.
 func (a Action) parent() Action {
-	if Read <= a && a <= ManageConsumers {
+	if Read <= a && a <= ManageConsumers || a == Group {
 		return Consume
 	}
 	return a
@@ -41,7 +43,7 @@ func (a Action) parent() Action {
 var actionNames = [...]string{
 	Produce: "produce", Consume: "consume", Admin: "admin", Join: "join", Impersonate: "impersonate",
 	Read: "consume.read", Commit: "consume.commit", Receive: "consume.receive", Ack: "consume.ack", ManageConsumers: "consume.manage",
-	ImpersonateAs: "impersonate.as", Manage: "manage",
+	ImpersonateAs: "impersonate.as", Manage: "manage", Group: "consume.group",
 }
 
 func (a Action) String() string {

@@ -40,6 +40,8 @@ var (
 	receives         = []Action{Receive}
 	acks             = []Action{Ack}
 	managesConsumers = []Action{ManageConsumers}
+	usesGroups       = []Action{Group}
+	anyOrGroup       = slices.Concat(anyAction, usesGroups)
 	anyAction        = slices.Concat(consumeParts, []Action{Produce, Admin, Manage}) // a refusal names the first
 	creates          = []Action{Produce, Admin, Manage}
 	manages          = []Action{Admin, Manage}
@@ -106,6 +108,7 @@ var rules = map[string]rule{
 
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKeys":         {internalRoles, produces, true, anyTopic},
+	"/node.v1.Node/AppendKafka":        {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/FetchKeys":          {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/FetchKeyRange":      {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/FetchKey":           {internalRoles, reads, true, anyTopic},
@@ -140,6 +143,21 @@ var rules = map[string]rule{
 	"/node.v1.Node/InstallKey":         {adminRoles, operates, false, everything},
 	"/node.v1.Node/UseKey":             {adminRoles, operates, false, everything},
 	"/node.v1.Node/RemoveKey":          {adminRoles, operates, false, everything},
+
+	"/node.v1.Kafka/FetchPartitions": {managerRoles, reads, true, anyTopic},
+	"/node.v1.Kafka/ListOffsets":     {managerRoles, reads, true, anyTopic},
+	"/node.v1.Kafka/DescribeTopics":  {managerRoles, anyOrGroup, true, anyTopic},
+	"/node.v1.Kafka/ChangeTopics":    {managerRoles, anyOrGroup, true, anyTopic},
+	"/node.v1.Kafka/JoinGroup":       {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/SyncGroup":       {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/Heartbeat":       {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/LeaveGroup":      {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/DescribeGroups":  {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/ListGroups":      {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/CommitOffsets":   {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/FetchOffsets":    {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/DeleteOffsets":   {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/DeleteGroups":    {managerRoles, usesGroups, true, anyTopic},
 
 	"/node.v1.Mirror/Describe":      {adminRoles, reads, false, anyTopic},
 	"/node.v1.Mirror/DescribePages": {adminRoles, reads, false, anyTopic},

@@ -136,7 +136,7 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 
 // redriveOverhead is the most by which a dead letter has grown when it is sent back to its topic: the timestamp that
 // the log gave it, and HeaderOnlyQueue with its three tags and lengths.
-const redriveOverhead = maxStoreGrowth + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopicName + 1
+const redriveOverhead = maxStoreGrowth + 3*3 + len(HeaderOnlyQueue) + 2*MaxStoredName + 1
 
 // checkSized checks the size of rec against the limit, and then calls inspect. A dead letter that is sent back to its
 // topic may exceed the limit by redriveOverhead bytes. The headers of AddWriter do not count, or a record that was read

@@ -16,11 +16,13 @@ type TopicConfig struct {
 	Keys           KeyMode
 	TombstoneAge   time.Duration // how long a tombstone outlasts the records that it deletes; 0: a day
 	AppendOnly     bool          // records leave only by RetainAge or an erasure, and name their writer
+	Partitions     uint32        // 0 for one, and never 1. All partitions of a topic have the same TopicConfig
+	CompactionLag  time.Duration // compaction spares younger records, except for an erasure
 }
 
 // TopicFields selects fields of a TopicConfig. An update names the fields that it sets, so that concurrent updates of
 // different fields do not undo each other.
-type TopicFields uint8
+type TopicFields uint16
 
 // The bits of TopicFields.
 const (
@@ -30,11 +32,13 @@ const (
 	SetsKeys
 	SetsTombstoneAge
 	SetsAppendOnly
+	SetsPartitions
+	SetsCompactionLag
 
 	AllTopicFields TopicFields = 1<<iota - 1
 )
 
-var topicFieldNames = [...]string{"retain_age", "retain_size", "keep_unfinished", "keys", "tombstone_age", "append_only"}
+var topicFieldNames = [...]string{"retain_age", "retain_size", "keep_unfinished", "keys", "tombstone_age", "append_only", "partitions", "compaction_lag"}
 
 // String names the fields as a topic block does.
 func (f TopicFields) String() string {
@@ -67,6 +71,12 @@ func (c TopicConfig) With(update TopicConfig, fields TopicFields) TopicConfig {
 	if fields&SetsAppendOnly != 0 {
 		c.AppendOnly = update.AppendOnly
 	}
+	if fields&SetsPartitions != 0 {
+		c.Partitions = update.Partitions
+	}
+	if fields&SetsCompactionLag != 0 {
+		c.CompactionLag = update.CompactionLag
+	}
 	return c
 }
 
@@ -94,6 +104,12 @@ func (c TopicConfig) Check() error {
 	if c.TombstoneAge < 0 {
 		return &InvalidError{Field: "tombstone_seconds", Why: "the age must not be negative"}
 	}
+	if c.CompactionLag < 0 {
+		return &InvalidError{Field: "compaction_lag_seconds", Why: "the lag must not be negative"}
+	}
+	if c.Partitions > MaxPartitions {
+		return &InvalidError{Field: "partitions", Why: fmt.Sprintf("must be from 1 to %d, not %d", MaxPartitions, c.Partitions)}
+	}
 	_, err := ParseKeyMode(c.Keys.String())
 	return err
 }
@@ -112,8 +128,25 @@ func (c TopicConfig) CheckWhole() error {
 	if c.AppendOnly && c.Keys == KeysNewest {
 		return &InvalidError{Field: "append_only", Why: `keys "newest" would let any writer replace records; use "history"`}
 	}
+	if c.AppendOnly && c.IsPartitioned() {
+		return &InvalidError{Field: "append_only", Why: fmt.Sprintf("an append-only topic has one order, so it cannot have %d partitions; use another topic", c.Partitions)}
+	}
 	return c.Check()
 }
+
+// PartitionsField returns the value of TopicConfig.Partitions for a count.
+func PartitionsField(count uint32) uint32 {
+	if count == 1 {
+		return 0
+	}
+	return count
+}
+
+// PartitionCount returns how many partitions the topic has.
+func (c TopicConfig) PartitionCount() int { return max(int(c.Partitions), 1) }
+
+// IsPartitioned reports whether the topic has several partitions.
+func (c TopicConfig) IsPartitioned() bool { return c.Partitions > 1 }
 
 // RaisedBy returns the fields of other that only make a topic with c keep more.
 func (c TopicConfig) RaisedBy(other TopicConfig) (fields TopicFields) {
@@ -131,6 +164,9 @@ func (c TopicConfig) RaisedBy(other TopicConfig) (fields TopicFields) {
 	}
 	if c.Keys != NoKeys && other.TombstoneAge > c.EffectiveTombstoneAge() {
 		fields |= SetsTombstoneAge
+	}
+	if other.CompactionLag > c.CompactionLag {
+		fields |= SetsCompactionLag
 	}
 	return fields
 }
@@ -162,12 +198,18 @@ func (c TopicConfig) String() string {
 	if c.AppendOnly {
 		text += ", append-only"
 	}
+	if c.Partitions > 0 {
+		text += fmt.Sprintf(", %d partitions", c.Partitions)
+	}
+	if c.CompactionLag > 0 {
+		text += ", compaction lag " + c.CompactionLag.String()
+	}
 	return text
 }
 
 // LogPairs appends the selected properties to the keys and values of a log line.
 func (c TopicConfig) LogPairs(fields TopicFields, pairs ...any) []any {
-	for i, value := range []any{c.RetainAge, c.RetainSize, c.KeepUnfinished, c.Keys.String(), c.TombstoneAge, c.AppendOnly} {
+	for i, value := range []any{c.RetainAge, c.RetainSize, c.KeepUnfinished, c.Keys.String(), c.TombstoneAge, c.AppendOnly, c.PartitionCount(), c.CompactionLag} {
 		if fields&(1<<i) != 0 {
 			pairs = append(pairs, topicFieldNames[i], value)
 		}

@@ -14,7 +14,7 @@ const DeadSuffix = ".dead"
 // RedriveCursor returns the name of the cursor with which clients redrive a queue's dead letters. The name must never
 // change: a new cursor would send all dead letters back again.
 func RedriveCursor(queue string) string {
-	if name := "redrive." + queue; len(name) <= MaxTopicName {
+	if name := "redrive." + queue; len(name) <= MaxLegacyName {
 		return name
 	}
 	return fmt.Sprintf("redrive-%x", sha256.Sum256([]byte(queue)))
@@ -49,10 +49,13 @@ func (c Consumer) Compare(d Consumer) int {
 
 // Check returns an *InvalidError unless both names are valid.
 func (c Consumer) Check() error {
-	if maxLen := MaxTopicName - len(DeadSuffix); c.Queue && len(c.Topic) > maxLen {
+	if maxLen := MaxStoredName - len(DeadSuffix); c.Queue && len(c.Topic) > maxLen {
 		return &InvalidError{"topic", fmt.Sprintf("the name exceeds the limit of %d bytes for a topic with a queue, whose dead-letter topic adds the suffix %q", maxLen, DeadSuffix)}
 	}
-	return cmp.Or(CheckTopic(c.Topic), checkName(c.Kind(), c.Name))
+	if c.Queue {
+		return cmp.Or(CheckTopic(c.Topic), checkName("queue", c.Name, MaxTopicName, "._-"))
+	}
+	return cmp.Or(CheckTopic(c.Topic), CheckCursor(c.Name))
 }
 
 // Action is what a Mark does.
@@ -141,7 +144,7 @@ func (m *Mark) IsPartlyDone(next Offset) bool {
 }
 
 // MaxToken is at least the length of the longest token.
-const MaxToken = 2*MaxTopicName + 64
+const MaxToken = 2*MaxStoredName + 64
 
 // AppendToken appends the token of m. It needs no quoting in URLs, JSON or shells. Numbers have the base 36:
 //

@@ -19,14 +19,16 @@ const (
 	partDone
 	partCondition
 	partDelete
+	partKafka
 )
 
 var partSchema = schema{
 	protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType,
-	protowire.BytesType, protowire.BytesType, protowire.VarintType,
+	protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.BytesType,
 }
 
 // MaxPartHead is the most bytes that AppendPartHead appends, not counting the topic's name and a done token.
+// A Kafka batch has neither a request id nor a condition, which leaves room for its own fields.
 const MaxPartHead = 84
 
 // MaxDone is the most bytes that a done token adds to the head of a part, and the most that AppendDone appends.
@@ -37,7 +39,7 @@ const MaxDone = MaxToken + 16
 //
 //	AppendRequest = HeadOfParts | part's head | its records | part's head | its records ...
 func AppendPartHead(b []byte, p *Part, size int) []byte {
-	h := make([]byte, 0, MaxPartHead+MaxTopicName)
+	h := make([]byte, 0, MaxPartHead+MaxStoredName)
 	h = protowire.AppendTag(h, partTopic, protowire.BytesType)
 	h = protowire.AppendString(h, p.Topic)
 	h = protowire.AppendTag(h, partCount, protowire.VarintType)
@@ -62,6 +64,9 @@ func AppendPartHead(b []byte, p *Part, size int) []byte {
 	}
 	if p.Delete {
 		h = appendNumber(h, partDelete, 1)
+	}
+	if p.Kafka != nil {
+		h = p.Kafka.append(protowire.AppendTag(h, partKafka, protowire.BytesType))
 	}
 	h = protowire.AppendTag(h, partRecords, protowire.BytesType)
 	h = protowire.AppendVarint(h, uint64(size))
@@ -104,6 +109,8 @@ func (r *AppendRequest) addPart(value []byte) error {
 			err = p.mergeCondition(data)
 		case partDelete:
 			p.Delete = n != 0
+		case partKafka:
+			err = p.mergeKafka(data)
 		}
 		return err
 	})
@@ -116,6 +123,8 @@ func (r *AppendRequest) addPart(value []byte) error {
 		err = &InvalidError{"request_key", "only the first part of a group may set it"}
 	case p.Joined && p.Done != nil:
 		err = &InvalidError{"done", "only the first part of a group may set it"}
+	case p.Joined && p.Kafka != nil:
+		err = &InvalidError{"kafka", "only the first part of a group may set it"}
 	default:
 		err = p.checkComplete()
 	}

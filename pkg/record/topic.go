@@ -1,7 +1,6 @@
 package record
 
 import (
-	"fmt"
 	"iter"
 )
 
@@ -10,40 +9,9 @@ const (
 	DefaultTopic = "default"
 	// DefaultTopicID is its id. Other topics have higher ones.
 	DefaultTopicID = 1
-	// MaxTopicName is the length of the longest name of a topic.
-	MaxTopicName = 128
 	// MaxParts is how many parts a batch may have. The cluster remembers a bit for each.
 	MaxParts = 64
 )
-
-// CheckTopic returns an *InvalidError unless name is 1 to 128 of [A-Za-z0-9._-], and begins with a
-// letter or a digit.
-func CheckTopic(name string) error {
-	if name == "" {
-		return &InvalidError{"topic", `the name is empty; the unnamed log is "default"`}
-	}
-	return checkName("topic", name)
-}
-
-// checkName applies the rule of CheckTopic to the name in a request's field.
-func checkName(field, name string) error {
-	switch {
-	case name == "":
-		return &InvalidError{field, "the name is empty"}
-	case len(name) > MaxTopicName:
-		return &InvalidError{field, fmt.Sprintf("the name has %d bytes, which exceeds the limit of %d", len(name), MaxTopicName)}
-	}
-	for i, c := range name {
-		switch {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
-		case c != '.' && c != '_' && c != '-':
-			return &InvalidError{field, fmt.Sprintf("%q contains %q; a name may contain only A-Z a-z 0-9 . _ -", name, c)}
-		case i == 0:
-			return &InvalidError{field, fmt.Sprintf("%q must begin with a letter or a digit", name)}
-		}
-	}
-	return nil
-}
 
 // Part holds the records of a batch for one topic. A part and the Joined parts that follow it form a group, which is
 // appended completely or not at all.
@@ -67,6 +35,11 @@ type Part struct {
 	// An append-only topic takes only parts with one of these marks, and those of a mirror.
 	HasWriter bool // AddWriter has prepared the records
 	IsExempt  bool // an erasure or an import writes the part, so it may have tombstones and lack a writer
+
+	// NamesPartition says that the writer means only the partition Topic. Without it, the bare name of a topic with
+	// several partitions is refused.
+	NamesPartition bool
+	Kafka          *KafkaBatch // the group comes from a Kafka client; only on its first part
 }
 
 // Groups yields each group of parts, with the index of its first part.

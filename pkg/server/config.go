@@ -17,7 +17,11 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/server/internal/cluster"
+	"github.com/logd-io/logd/pkg/server/internal/commits"
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
+	"github.com/logd-io/logd/pkg/server/internal/groups"
+	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
+	"github.com/logd-io/logd/pkg/server/internal/kafkatopics"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -58,6 +62,10 @@ type Replica interface {
 	cluster.State
 	cluster.Store
 	consumers.Replica
+	kafkaread.Replica
+	kafkatopics.Replica
+	groups.Replica
+	commits.Replica
 	mirror.Replica
 	produce.Replica
 	progress.Replica

@@ -62,7 +62,22 @@ var allowedRoles = map[string]string{
 	"/node.v1.Node/TransferLeadership": "admin", "/node.v1.Node/RemovePeer": "admin", "/node.v1.Node/ForceVote": "admin",
 	"/node.v1.Node/ListKeys": "admin", "/node.v1.Node/InstallKey": "admin", "/node.v1.Node/Upgrade": "admin",
 	"/node.v1.Node/UseKey": "admin", "/node.v1.Node/RemoveKey": "admin", "/node.v1.Node/Tunnel": "client admin",
-	"/node.v1.Mirror/Describe": "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
+	"/node.v1.Kafka/FetchPartitions": "proxy admin",
+	"/node.v1.Kafka/ListOffsets":     "proxy admin",
+	"/node.v1.Kafka/DescribeTopics":  "proxy admin",
+	"/node.v1.Kafka/ChangeTopics":    "proxy admin",
+	"/node.v1.Kafka/JoinGroup":       "proxy admin",
+	"/node.v1.Kafka/SyncGroup":       "proxy admin",
+	"/node.v1.Kafka/Heartbeat":       "proxy admin",
+	"/node.v1.Kafka/LeaveGroup":      "proxy admin",
+	"/node.v1.Kafka/DescribeGroups":  "proxy admin",
+	"/node.v1.Kafka/ListGroups":      "proxy admin",
+	"/node.v1.Kafka/CommitOffsets":   "proxy admin",
+	"/node.v1.Kafka/FetchOffsets":    "proxy admin",
+	"/node.v1.Kafka/DeleteOffsets":   "proxy admin",
+	"/node.v1.Kafka/DeleteGroups":    "proxy admin",
+	"/node.v1.Node/AppendKafka":      "proxy admin",
+	"/node.v1.Mirror/Describe":       "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
 	"/node.v1.Mirror/DescribePages": "admin", "/node.v1.Mirror/ReadPages": "admin",
 	"/node.v1.Mirror/ChangeLink": "admin", "/node.v1.Mirror/ChangeCopies": "admin", "/node.v1.Mirror/StartTopic": "admin",
 }
@@ -70,7 +85,7 @@ var allowedRoles = map[string]string{
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
 	all := map[string]bool{} // by full method name: whether it is a streaming method
-	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc} {
+	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc, nodev1.Kafka_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
 		}

@@ -15,7 +15,11 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/backup"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/cluster"
+	"github.com/logd-io/logd/pkg/server/internal/commits"
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
+	"github.com/logd-io/logd/pkg/server/internal/groups"
+	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
+	"github.com/logd-io/logd/pkg/server/internal/kafkatopics"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -41,6 +45,20 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
+	}
+	fetching := &kafkaread.Service{
+		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
+		NodeID: cfg.NodeID,
+	}
+	kafkaTopics := &kafkatopics.Service{
+		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
+		DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: now,
+	}
+	grouping := &groups.Service{
+		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
+	}
+	committing := &commits.Service{
+		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 	}
 	state := &cluster.Status{
 		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,
@@ -110,6 +128,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
 		nodev1.Node_AppendKeys_FullMethodName:         rawStream(writes.Append),
+		nodev1.Node_AppendKafka_FullMethodName:        rawStream(writes.AppendKafka),
 		nodev1.Node_FetchKey_FullMethodName:           unary(reads.FetchKey),
 		nodev1.Node_FetchKeys_FullMethodName:          unary(reads.FetchKeys),
 		nodev1.Node_FetchKeyRange_FullMethodName:      unary(reads.FetchKeyRange),
@@ -144,6 +163,21 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Node_UseKey_FullMethodName:             unary(keys.UseKey),
 		nodev1.Node_RemoveKey_FullMethodName:          unary(keys.RemoveKey),
 		nodev1.Node_Tunnel_FullMethodName:             serverStream(tunnels.Tunnel),
+
+		nodev1.Kafka_FetchPartitions_FullMethodName: raw(fetching.FetchPartitions),
+		nodev1.Kafka_ListOffsets_FullMethodName:     unary(fetching.ListOffsets),
+		nodev1.Kafka_DescribeTopics_FullMethodName:  unary(kafkaTopics.DescribeTopics),
+		nodev1.Kafka_ChangeTopics_FullMethodName:    unary(kafkaTopics.ChangeTopics),
+		nodev1.Kafka_JoinGroup_FullMethodName:       unary(grouping.JoinGroup),
+		nodev1.Kafka_SyncGroup_FullMethodName:       unary(grouping.SyncGroup),
+		nodev1.Kafka_Heartbeat_FullMethodName:       unary(grouping.Heartbeat),
+		nodev1.Kafka_LeaveGroup_FullMethodName:      unary(grouping.LeaveGroup),
+		nodev1.Kafka_DescribeGroups_FullMethodName:  unary(grouping.DescribeGroups),
+		nodev1.Kafka_ListGroups_FullMethodName:      unary(grouping.ListGroups),
+		nodev1.Kafka_CommitOffsets_FullMethodName:   unary(committing.CommitOffsets),
+		nodev1.Kafka_FetchOffsets_FullMethodName:    unary(committing.FetchOffsets),
+		nodev1.Kafka_DeleteOffsets_FullMethodName:   unary(committing.DeleteOffsets),
+		nodev1.Kafka_DeleteGroups_FullMethodName:    unary(committing.DeleteGroups),
 
 		nodev1.Mirror_Read_FullMethodName:          unpaged(mirrors.Read),
 		nodev1.Mirror_ReadPages_FullMethodName:     paged(mirrors.Read),

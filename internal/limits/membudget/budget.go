@@ -24,6 +24,7 @@ const (
 	Calls     Use = iota // open connections and calls, with their small messages
 	Windows              // request bytes that flow control lets a client send before they have a reservation
 	Requests             // requests that are being read or handled
+	Expansion            // the records of Kafka's batches, from their decompression until their outcome
 	Responses            // responses to unary calls that are being fetched, or that their client has not read yet
 	Streams              // the unread records of streams, whose clients may be busy for long
 	Encoding             // the JSON or compressed form of a response
@@ -34,7 +35,7 @@ const (
 var uses = [useCount]struct {
 	name    string
 	eighths int // the limit, as a part of the budget
-}{{"calls", 6}, {"windows", 2}, {"requests", 2}, {"responses", 3}, {"streams", 4}, {"encoding", 1}, {"copies", 1}}
+}{{"calls", 6}, {"windows", 2}, {"requests", 2}, {"expansion", 2}, {"responses", 3}, {"streams", 4}, {"encoding", 1}, {"copies", 1}}
 
 // Estimates for Calls. They are mostly goroutine stacks.
 const (

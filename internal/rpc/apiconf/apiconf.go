@@ -23,8 +23,10 @@ type ClientMessage interface {
 	GetRetainBytes() uint64
 	GetKeys() logv1.KeyMode
 	GetTombstoneSeconds() uint64
+	GetCompactionLagSeconds() uint64
 	GetKeepUnfinished() bool
 	GetAppendOnly() bool
+	GetPartitions() uint32
 }
 
 // NodeMessage is a message of node.v1 with a topic's configuration.
@@ -33,8 +35,10 @@ type NodeMessage interface {
 	GetRetainBytes() int64
 	GetKeys() uint32
 	GetTombstoneNanos() int64
+	GetCompactionLagNanos() int64
 	GetKeepUnfinished() bool
 	GetAppendOnly() bool
+	GetPartitions() uint32
 }
 
 // FromTopic returns the configuration in a message that a node has sent or accepted.
@@ -42,6 +46,7 @@ func FromTopic(m ClientMessage) record.TopicConfig {
 	return record.TopicConfig{
 		RetainAge: time.Duration(m.GetRetainSeconds()) * time.Second, RetainSize: int64(m.GetRetainBytes()), KeepUnfinished: m.GetKeepUnfinished(),
 		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneSeconds()) * time.Second, AppendOnly: m.GetAppendOnly(),
+		Partitions: record.PartitionsField(m.GetPartitions()), CompactionLag: time.Duration(m.GetCompactionLagSeconds()) * time.Second,
 	}
 }
 
@@ -57,6 +62,9 @@ func FromRequest(m ClientMessage) (record.TopicConfig, error) {
 	if seconds := m.GetTombstoneSeconds(); seconds > maxRetainSeconds {
 		return record.TopicConfig{}, apierr.Invalid{Field: "tombstone_seconds", Why: fmt.Sprintf("%d seconds exceed the limit of 100 years", seconds)}
 	}
+	if seconds := m.GetCompactionLagSeconds(); seconds > maxRetainSeconds {
+		return record.TopicConfig{}, apierr.Invalid{Field: "compaction_lag_seconds", Why: fmt.Sprintf("%d seconds exceed the limit of 100 years", seconds)}
+	}
 	if mode := m.GetKeys(); uint32(mode) > uint32(record.KeysNewest) {
 		return record.TopicConfig{}, apierr.Invalid{Field: "keys", Why: fmt.Sprintf("this version knows no mode %d", mode)}
 	}
@@ -67,7 +75,7 @@ func FromRequest(m ClientMessage) (record.TopicConfig, error) {
 func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
 	return ifSet(req.RetainSeconds, record.SetsRetainAge) | ifSet(req.RetainBytes, record.SetsRetainSize) |
 		ifSet(req.KeepUnfinished, record.SetsKeepUnfinished) | ifSet(req.Keys, record.SetsKeys) | ifSet(req.TombstoneSeconds, record.SetsTombstoneAge) |
-		ifSet(req.AppendOnly, record.SetsAppendOnly)
+		ifSet(req.AppendOnly, record.SetsAppendOnly) | ifSet(req.Partitions, record.SetsPartitions) | ifSet(req.CompactionLagSeconds, record.SetsCompactionLag)
 }
 
 // FromNode returns the configuration in a message for a backup or a mirror.
@@ -75,6 +83,7 @@ func FromNode(m NodeMessage) record.TopicConfig {
 	return record.TopicConfig{
 		RetainAge: time.Duration(m.GetRetainNanos()), RetainSize: m.GetRetainBytes(), KeepUnfinished: m.GetKeepUnfinished(),
 		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneNanos()), AppendOnly: m.GetAppendOnly(),
+		Partitions: record.PartitionsField(m.GetPartitions()), CompactionLag: time.Duration(m.GetCompactionLagNanos()),
 	}
 }
 
@@ -86,7 +95,9 @@ func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = logv1.KeyMode(c.Keys)
 	m.TombstoneSeconds = uint64((c.TombstoneAge + time.Second - 1) / time.Second)
+	m.CompactionLagSeconds = uint64((c.CompactionLag + time.Second - 1) / time.Second)
 	m.AppendOnly = c.AppendOnly
+	m.Partitions = c.Partitions
 	return m
 }
 
@@ -97,7 +108,9 @@ func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopi
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = uint32(c.Keys)
 	m.TombstoneNanos = int64(c.TombstoneAge)
+	m.CompactionLagNanos = int64(c.CompactionLag)
 	m.AppendOnly = c.AppendOnly
+	m.Partitions = c.Partitions
 	return m
 }
 
@@ -108,7 +121,9 @@ func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopi
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = uint32(c.Keys)
 	m.TombstoneNanos = int64(c.TombstoneAge)
+	m.CompactionLagNanos = int64(c.CompactionLag)
 	m.AppendOnly = c.AppendOnly
+	m.Partitions = c.Partitions
 	return m
 }
 
@@ -119,7 +134,9 @@ func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOr
 	m.KeepUnfinished = c.KeepUnfinished
 	m.Keys = uint32(c.Keys)
 	m.TombstoneNanos = int64(c.TombstoneAge)
+	m.CompactionLagNanos = int64(c.CompactionLag)
 	m.AppendOnly = c.AppendOnly
+	m.Partitions = c.Partitions
 	return m
 }
 
@@ -165,7 +182,7 @@ func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
 	}
 }
 
-func ifSet[Value uint32 | uint64 | bool | string | logv1.KeyMode, Fields ~uint8 | ~uint32](optional *Value, field Fields) Fields {
+func ifSet[Value uint32 | uint64 | bool | string | logv1.KeyMode, Fields ~uint16 | ~uint32](optional *Value, field Fields) Fields {
 	if optional == nil {
 		return 0
 	}

@@ -13,6 +13,8 @@ func TopicConfigFields(t *record.TopicConfig, c *row.Codec) {
 	row.Int(c, 4, &t.Keys)
 	row.Int(c, 5, &t.TombstoneAge)
 	c.Bool(6, &t.AppendOnly)
+	row.Int(c, 7, &t.Partitions)
+	row.Int(c, 8, &t.CompactionLag)
 }
 
 // QueueConfigFields is the stored form of a queue's configuration from format 3 on.

@@ -1,6 +1,8 @@
 package entry
 
 import (
+	"cmp"
+
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 )
@@ -17,14 +19,40 @@ const (
 	cronExtension       Extension = "cron"
 	spanExtension       Extension = "the done token of a batch"
 	settledExtension    Extension = "a settled dead letter"
+	nameExtension       Extension = "a name that is longer than 128 bytes, begins with punctuation or has a colon"
+	partitionsExtension Extension = "a partition"
+	lagExtension        Extension = "compaction_lag"
+	kafkaExtension      Extension = "Kafka's protocol"
 )
 
 // TopicExtension returns a setting of c that needs format 4.
-func TopicExtension(c record.TopicConfig) Extension {
-	if c.AppendOnly {
+func TopicExtension(c record.TopicConfig) Extension { return fieldsExtension(c.NonZero()) }
+
+func fieldsExtension(fields record.TopicFields) Extension {
+	switch {
+	case fields&record.SetsAppendOnly != 0:
 		return appendOnlyExtension
+	case fields&record.SetsPartitions != 0:
+		return partitionsExtension
+	case fields&record.SetsCompactionLag != 0:
+		return lagExtension
 	}
 	return ""
+}
+
+// NameExtension says whether the name of a topic, cursor or queue needs format 4. An absent name does not.
+func NameExtension(name string) Extension {
+	if name == "" || record.IsLegacyName(name) {
+		return ""
+	}
+	return nameExtension
+}
+
+func consumerNameExtension(c record.Consumer) Extension {
+	if c.Queue && len(c.Topic)+len(record.DeadSuffix) > record.MaxLegacyName {
+		return nameExtension
+	}
+	return cmp.Or(NameExtension(c.Topic), NameExtension(c.Name))
 }
 
 // Extension returns a feature of p that needs format 4.
@@ -35,7 +63,7 @@ func (p *Progress) Extension() Extension {
 	case p.Cron != "", p.CronZone != "", p.LastTick != 0:
 		return cronExtension
 	}
-	return ""
+	return consumerNameExtension(p.Consumer)
 }
 
 // ConsumerExtension returns a feature of a consumer or its pages that needs format 4.
@@ -56,10 +84,13 @@ func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Pro
 
 // Extension returns a feature of c that needs format 4.
 func (c *TopicChange) Extension() Extension {
-	if c.Fields&record.SetsAppendOnly != 0 || c.AppendOnlyFrom != 0 {
+	switch {
+	case c.AppendOnlyFrom != 0:
 		return appendOnlyExtension
+	case c.IsKafka, c.KafkaSettings != "":
+		return kafkaExtension
 	}
-	return TopicExtension(c.Config)
+	return cmp.Or(fieldsExtension(c.Fields|c.Config.NonZero()), NameExtension(c.Name))
 }
 
 // Extension returns a feature of c that needs format 4, and the topic that uses it. The switch itself has none.
@@ -78,8 +109,12 @@ func (c Control) Extension() (_ Extension, topic string) {
 
 func (c *MirrorChange) extension() (_ Extension, topic string) {
 	for i := range c.Bindings {
-		if b := &c.Bindings[i]; b.Config.AppendOnly || b.AppendOnlyFrom != 0 {
+		b := &c.Bindings[i]
+		if b.AppendOnlyFrom != 0 {
 			return appendOnlyExtension, b.Name
+		}
+		if x := cmp.Or(TopicExtension(b.Config), NameExtension(b.Name)); x != "" {
+			return x, b.Name
 		}
 	}
 	for i := range c.Consumers {
@@ -93,13 +128,23 @@ func (c *MirrorChange) extension() (_ Extension, topic string) {
 // Extension returns a feature of the batch's parts or marks that needs format 4, and the topic that uses it.
 func (h *Batch) Extension() (_ Extension, topic string) {
 	for i := range h.Marks {
-		if m := &h.Marks[i]; isTick(m) {
+		switch m := &h.Marks[i]; {
+		case isTick(m):
 			return cronExtension, m.Topic
+		case consumerNameExtension(m.Consumer) != "":
+			return nameExtension, m.Topic
 		}
 	}
 	for i := range h.Parts {
 		p := &h.Parts[i]
 		switch x := extrasOf(p); {
+		case p.Refused:
+		case p.Kafka != nil:
+			return kafkaExtension, p.Topic
+		case p.NamesPartition:
+			return partitionsExtension, p.Topic
+		case NameExtension(p.Topic) != "", p.Done != nil && consumerNameExtension(p.Done.Consumer) != "":
+			return nameExtension, p.Topic
 		case x.span != 0:
 			return spanExtension, p.Done.Topic
 		case x != partExtras{}:

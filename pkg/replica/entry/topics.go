@@ -48,6 +48,11 @@ type TopicChange struct {
 
 	// AppendOnlyFrom is for an import's Create of an append-only topic: the offset that the original reported.
 	AppendOnlyFrom record.Offset
+
+	// IsKafka marks the change of a Kafka client. Its Update replaces the topic's KafkaSettings, and its Delete does not
+	// block the name.
+	IsKafka       bool
+	KafkaSettings record.KafkaSettings // Create, and Update with IsKafka
 }
 
 func (c *TopicChange) String() string {
@@ -69,7 +74,7 @@ func (c *TopicChange) Check() error {
 	switch err := c.Config.Check(); {
 	case err != nil:
 		return err
-	case c.Op == Update && (c.Fields == 0 || c.Fields > record.AllTopicFields):
+	case c.Op == Update && (c.Fields == 0 && !c.IsKafka || c.Fields > record.AllTopicFields):
 		return &record.InvalidError{Field: "retain_seconds", Why: "an update of a topic must set it, or another property"}
 	case c.Op == Create && c.ID > math.MaxInt64:
 		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}
@@ -101,11 +106,13 @@ func (c *TopicChange) fields(codec *row.Codec) {
 	row.Int(codec, 8, &c.Creator)
 	row.Int(codec, 9, &c.Time)
 	row.Int(codec, 10, &c.AppendOnlyFrom)
+	codec.Bool(11, &c.IsKafka)
+	codec.String(12, (*string)(&c.KafkaSettings))
 }
 
 // NeedsTables reports whether only format 3 can store c.
 func (c *TopicChange) NeedsTables() bool {
-	return c.Op == Trim || (c.Fields|c.Config.NonZero())&^storedTopicFields != 0
+	return c.Op == Trim || c.IsKafka || c.KafkaSettings != "" || (c.Fields|c.Config.NonZero())&^storedTopicFields != 0
 }
 
 // Floor makes all topics with the retention age Age drop their records below Position.

@@ -79,6 +79,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		c.Bool(13, &t.IsFull)
 		row.Message(c, 14, &t.Keys, (*Keys).fields)
 		row.Int(c, 15, &t.AppendOnlyFrom)
+		c.String(16, (*string)(&t.KafkaSettings))
 	},
 }
 

@@ -38,6 +38,7 @@ type Topic struct {
 	IsFull        bool // unfinished jobs fill its retain_size
 	// AppendOnlyFrom is the offset from which the records of an append-only topic name their true writer. Other topics have 0.
 	AppendOnlyFrom record.Offset
+	KafkaSettings  record.KafkaSettings // only partition 0 has them
 }
 
 // HasRecords reports whether the topic keeps any record above its floor.

@@ -59,6 +59,19 @@ const (
 
 	AppendOnly  // the change or the part could delete records of an append-only topic
 	LacksWriter // the leader has prepared the part before its topic became append-only
+
+	Partitioned      // the part has the bare name of a topic with several partitions
+	CannotGrow       // the topic cannot get that many partitions
+	OnePartitionOnly // the queue's settings exclude several partitions
+	NullKey          // a Kafka record without a key is for a topic that keeps the newest of each
+	KeysChanged      // the leader has prepared a Kafka batch for another mode of keys
+
+	UnknownMember  // the group lacks the member
+	OldGeneration  // the group has another generation
+	InstanceFenced // another member has taken the instance id
+	Rebalancing    // the group awaits its assignments
+	GroupNotEmpty  // the change needs a group without members
+	GroupsFull     // a limit of groups is reached
 )
 
 var verdictNames = [...]string{
@@ -75,6 +88,10 @@ var verdictNames = [...]string{
 	TooManyErasures: "too many erasures", TopicFull: "full",
 	NoKeys: "has no keys", KeyConflict: "key conflict", LookupOutdated: "lookup outdated", CompactsJobs: "compaction would delete jobs",
 	AppendOnly: "append-only", LacksWriter: "lacks its writer",
+	Partitioned: "partitioned", CannotGrow: "cannot grow", OnePartitionOnly: "needs one partition",
+	NullKey: "null key", KeysChanged: "keys changed",
+	UnknownMember: "unknown member", OldGeneration: "old generation", InstanceFenced: "instance fenced",
+	Rebalancing: "rebalancing", GroupNotEmpty: "group not empty", GroupsFull: "groups full",
 }
 
 // String returns the name that inspect commands show.

@@ -63,7 +63,7 @@ func (c *Codec) Close() error {
 }
 
 // Int is a field with an integer.
-func Int[T ~uint8 | ~uint32 | ~uint64 | ~int64](c *Codec, number protowire.Number, v *T) {
+func Int[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int64](c *Codec, number protowire.Number, v *T) {
 	if !c.isReading {
 		if *v != 0 {
 			c.b = protowire.AppendVarint(protowire.AppendTag(c.b, number, protowire.VarintType), uint64(*v))

@@ -49,6 +49,12 @@ type Record struct {
 	// Only in a read with with_times: the job's priority, from 1 to 9, or 0. Setting it has no
 	// effect: to copy a job, pass it to Jobs.Add.
 	Priority uint32 `protobuf:"varint,2042,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Kafka's clients see an empty key, where they would otherwise see null. It has no effect
+	// beside a key.
+	EmptyKey bool `protobuf:"varint,2043,opt,name=empty_key,json=emptyKey,proto3" json:"empty_key,omitempty"`
+	// Kafka's clients see a null value, where they would otherwise see an empty one. It has no
+	// effect beside a value, and deletes nothing.
+	NullValue bool `protobuf:"varint,2044,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	// Only in a read with with_times: when the job was scheduled to be due, in Unix nanoseconds, or 0.
 	// Setting it schedules nothing: to copy a job, pass it to Jobs.Schedule.
 	Due int64 `protobuf:"varint,2045,opt,name=due,proto3" json:"due,omitempty"`
@@ -147,6 +153,20 @@ func (x *Record) GetPriority() uint32 {
 	return 0
 }
 
+func (x *Record) GetEmptyKey() bool {
+	if x != nil {
+		return x.EmptyKey
+	}
+	return false
+}
+
+func (x *Record) GetNullValue() bool {
+	if x != nil {
+		return x.NullValue
+	}
+	return false
+}
+
 func (x *Record) GetDue() int64 {
 	if x != nil {
 		return x.Due
@@ -169,9 +189,11 @@ func (x *Record) GetTombstone() bool {
 }
 
 type Header struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// As in Record.
+	NullValue     bool `protobuf:"varint,2047,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -218,6 +240,13 @@ func (x *Header) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Header) GetNullValue() bool {
+	if x != nil {
+		return x.NullValue
+	}
+	return false
 }
 
 type ProduceRequest struct {
@@ -743,7 +772,7 @@ var File_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x10log/v1/log.proto\x12\x06log.v1\"\xa9\x02\n" +
+	"\x10log/v1/log.proto\x12\x06log.v1\"\xe7\x02\n" +
 	"\x06Record\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -752,14 +781,19 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x03key\x18\x05 \x01(\fR\x03key\x12(\n" +
 	"\aheaders\x18\x06 \x03(\v2\x0e.log.v1.HeaderR\aheaders\x12\x1c\n" +
 	"\ttimestamp\x18\a \x01(\x03R\ttimestamp\x12\x1b\n" +
-	"\bpriority\x18\xfa\x0f \x01(\rR\bpriority\x12\x11\n" +
+	"\bpriority\x18\xfa\x0f \x01(\rR\bpriority\x12\x1c\n" +
+	"\tempty_key\x18\xfb\x0f \x01(\bR\bemptyKey\x12\x1e\n" +
+	"\n" +
+	"null_value\x18\xfc\x0f \x01(\bR\tnullValue\x12\x11\n" +
 	"\x03due\x18\xfd\x0f \x01(\x03R\x03due\x12 \n" +
 	"\vappend_time\x18\xfe\x0f \x01(\x03R\n" +
 	"appendTime\x12\x1d\n" +
-	"\ttombstone\x18\xff\x0f \x01(\bR\ttombstone\"0\n" +
+	"\ttombstone\x18\xff\x0f \x01(\bR\ttombstone\"P\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"8\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1e\n" +
+	"\n" +
+	"null_value\x18\xff\x0f \x01(\bR\tnullValue\"8\n" +
 	"\x0eProduceRequest\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\"G\n" +
 	"\x0fProduceResponse\x12\x16\n" +

@@ -555,8 +555,13 @@ type MirrorTopic struct {
 	// These two are as in log.v1.Topic.
 	AppendOnly     bool   `protobuf:"varint,22,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	AppendOnlyFrom uint64 `protobuf:"varint,23,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Each partition is a topic here, and has the count of all.
+	Partitions         uint32 `protobuf:"varint,24,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	CompactionLagNanos int64  `protobuf:"varint,25,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
+	// The settings that Kafka's clients have given, as lines of name=value.
+	KafkaSettings string `protobuf:"bytes,26,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -750,6 +755,27 @@ func (x *MirrorTopic) GetAppendOnlyFrom() uint64 {
 	return 0
 }
 
+func (x *MirrorTopic) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetCompactionLagNanos() int64 {
+	if x != nil {
+		return x.CompactionLagNanos
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetKafkaSettings() string {
+	if x != nil {
+		return x.KafkaSettings
+	}
+	return ""
+}
+
 // MirrorCompaction is how far a topic with keys is compacted.
 type MirrorCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -835,10 +861,13 @@ type MirrorOrigin struct {
 	// The source's clean offset when the copy was last empty.
 	Clean uint64 `protobuf:"varint,13,opt,name=clean,proto3" json:"clean,omitempty"`
 	// The highest MirrorCompaction.through that a mirror has reported.
-	Through       uint64 `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
-	AppendOnly    bool   `protobuf:"varint,15,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Through    uint64 `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
+	AppendOnly bool   `protobuf:"varint,15,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	// Each partition is a topic here, and has the count of all.
+	Partitions         uint32 `protobuf:"varint,16,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MirrorOrigin) Reset() {
@@ -974,6 +1003,20 @@ func (x *MirrorOrigin) GetAppendOnly() bool {
 		return x.AppendOnly
 	}
 	return false
+}
+
+func (x *MirrorOrigin) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetCompactionLagNanos() int64 {
+	if x != nil {
+		return x.CompactionLagNanos
+	}
+	return 0
 }
 
 type ReadRequest struct {
@@ -1606,7 +1649,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xf7\x06\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xf0\a\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1634,7 +1677,12 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x05empty\x18\x15 \x01(\bR\x05empty\x12\x1f\n" +
 	"\vappend_only\x18\x16 \x01(\bR\n" +
 	"appendOnly\x12(\n" +
-	"\x10append_only_from\x18\x17 \x01(\x04R\x0eappendOnlyFrom\x1a?\n" +
+	"\x10append_only_from\x18\x17 \x01(\x04R\x0eappendOnlyFrom\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x18 \x01(\rR\n" +
+	"partitions\x120\n" +
+	"\x14compaction_lag_nanos\x18\x19 \x01(\x03R\x12compactionLagNanos\x12%\n" +
+	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\f\n" +
@@ -1643,7 +1691,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x10MirrorCompaction\x12\x14\n" +
 	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\x02 \x01(\x04R\ahorizon\x12\x18\n" +
-	"\athrough\x18\x03 \x01(\x04R\athrough\"\xc2\x03\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\"\x94\x04\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1662,7 +1710,11 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x05clean\x18\r \x01(\x04R\x05clean\x12\x18\n" +
 	"\athrough\x18\x0e \x01(\x04R\athrough\x12\x1f\n" +
 	"\vappend_only\x18\x0f \x01(\bR\n" +
-	"appendOnly\"\xaa\x04\n" +
+	"appendOnly\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x10 \x01(\rR\n" +
+	"partitions\x120\n" +
+	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\"\xaa\x04\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +

@@ -155,7 +155,9 @@ type Part struct {
 	// An encoded log.v1.KeyCondition on the key of the first record.
 	Condition []byte `protobuf:"bytes,8,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
 	// A tombstone for the key of the only record takes its place.
-	Delete        bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
+	Delete bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
+	// Only on AppendKafka, where the first part of each group has it.
+	Kafka         *KafkaBatch `protobuf:"bytes,10,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,86 @@ func (x *Part) GetDelete() bool {
 	return false
 }
 
+func (x *Part) GetKafka() *KafkaBatch {
+	if x != nil {
+		return x.Kafka
+	}
+	return nil
+}
+
+// KafkaBatch marks a group as the batch of a Kafka client.
+type KafkaBatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// -1: the producer is not idempotent.
+	ProducerId int64 `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	Epoch      int32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The sequence number of the first record.
+	Sequence int32 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The client's connection has an earlier batch of this producer, epoch and partition that has not
+	// succeeded. So this batch must not be the producer's first.
+	HasPredecessor bool `protobuf:"varint,4,opt,name=has_predecessor,json=hasPredecessor,proto3" json:"has_predecessor,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *KafkaBatch) Reset() {
+	*x = KafkaBatch{}
+	mi := &file_node_v1_node_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaBatch) ProtoMessage() {}
+
+func (x *KafkaBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaBatch.ProtoReflect.Descriptor instead.
+func (*KafkaBatch) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KafkaBatch) GetProducerId() int64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *KafkaBatch) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *KafkaBatch) GetSequence() int32 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *KafkaBatch) GetHasPredecessor() bool {
+	if x != nil {
+		return x.HasPredecessor
+	}
+	return false
+}
+
 // PartResult is the outcome of a part.
 type PartResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -271,7 +353,7 @@ type PartResult struct {
 
 func (x *PartResult) Reset() {
 	*x = PartResult{}
-	mi := &file_node_v1_node_proto_msgTypes[2]
+	mi := &file_node_v1_node_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -283,7 +365,7 @@ func (x *PartResult) String() string {
 func (*PartResult) ProtoMessage() {}
 
 func (x *PartResult) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[2]
+	mi := &file_node_v1_node_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -296,7 +378,7 @@ func (x *PartResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartResult.ProtoReflect.Descriptor instead.
 func (*PartResult) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{2}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PartResult) GetOffset() uint64 {
@@ -340,7 +422,7 @@ type FetchKeyRequest struct {
 
 func (x *FetchKeyRequest) Reset() {
 	*x = FetchKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[3]
+	mi := &file_node_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +434,7 @@ func (x *FetchKeyRequest) String() string {
 func (*FetchKeyRequest) ProtoMessage() {}
 
 func (x *FetchKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[3]
+	mi := &file_node_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +447,7 @@ func (x *FetchKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchKeyRequest.ProtoReflect.Descriptor instead.
 func (*FetchKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FetchKeyRequest) GetRequest() []byte {
@@ -401,7 +483,7 @@ type FetchKeyResponse struct {
 
 func (x *FetchKeyResponse) Reset() {
 	*x = FetchKeyResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[4]
+	mi := &file_node_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -413,7 +495,7 @@ func (x *FetchKeyResponse) String() string {
 func (*FetchKeyResponse) ProtoMessage() {}
 
 func (x *FetchKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[4]
+	mi := &file_node_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -426,7 +508,7 @@ func (x *FetchKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchKeyResponse.ProtoReflect.Descriptor instead.
 func (*FetchKeyResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FetchKeyResponse) GetResponse() []byte {
@@ -454,7 +536,7 @@ type EnableTopicsRequest struct {
 
 func (x *EnableTopicsRequest) Reset() {
 	*x = EnableTopicsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[5]
+	mi := &file_node_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -466,7 +548,7 @@ func (x *EnableTopicsRequest) String() string {
 func (*EnableTopicsRequest) ProtoMessage() {}
 
 func (x *EnableTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[5]
+	mi := &file_node_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -479,7 +561,7 @@ func (x *EnableTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableTopicsRequest.ProtoReflect.Descriptor instead.
 func (*EnableTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *EnableTopicsRequest) GetTopics() []string {
@@ -497,7 +579,7 @@ type EnableTopicsResponse struct {
 
 func (x *EnableTopicsResponse) Reset() {
 	*x = EnableTopicsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +591,7 @@ func (x *EnableTopicsResponse) String() string {
 func (*EnableTopicsResponse) ProtoMessage() {}
 
 func (x *EnableTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +604,7 @@ func (x *EnableTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableTopicsResponse.ProtoReflect.Descriptor instead.
 func (*EnableTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 type FinishRequest struct {
@@ -535,7 +617,7 @@ type FinishRequest struct {
 
 func (x *FinishRequest) Reset() {
 	*x = FinishRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +629,7 @@ func (x *FinishRequest) String() string {
 func (*FinishRequest) ProtoMessage() {}
 
 func (x *FinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +642,7 @@ func (x *FinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRequest.ProtoReflect.Descriptor instead.
 func (*FinishRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FinishRequest) GetAcks() [][]byte {
@@ -582,7 +664,7 @@ type FinishResponse struct {
 
 func (x *FinishResponse) Reset() {
 	*x = FinishResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +676,7 @@ func (x *FinishResponse) String() string {
 func (*FinishResponse) ProtoMessage() {}
 
 func (x *FinishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +689,7 @@ func (x *FinishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishResponse.ProtoReflect.Descriptor instead.
 func (*FinishResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FinishResponse) GetAnswers() []*FinishAnswer {
@@ -636,7 +718,7 @@ type FinishAnswer struct {
 
 func (x *FinishAnswer) Reset() {
 	*x = FinishAnswer{}
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +730,7 @@ func (x *FinishAnswer) String() string {
 func (*FinishAnswer) ProtoMessage() {}
 
 func (x *FinishAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +743,7 @@ func (x *FinishAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAnswer.ProtoReflect.Descriptor instead.
 func (*FinishAnswer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FinishAnswer) GetResponse() []byte {
@@ -693,7 +775,7 @@ type HoldCursorRequest struct {
 
 func (x *HoldCursorRequest) Reset() {
 	*x = HoldCursorRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -705,7 +787,7 @@ func (x *HoldCursorRequest) String() string {
 func (*HoldCursorRequest) ProtoMessage() {}
 
 func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -718,7 +800,7 @@ func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldCursorRequest.ProtoReflect.Descriptor instead.
 func (*HoldCursorRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HoldCursorRequest) GetTopic() string {
@@ -782,7 +864,7 @@ type HoldCursorResponse struct {
 
 func (x *HoldCursorResponse) Reset() {
 	*x = HoldCursorResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +876,7 @@ func (x *HoldCursorResponse) String() string {
 func (*HoldCursorResponse) ProtoMessage() {}
 
 func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +889,7 @@ func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldCursorResponse.ProtoReflect.Descriptor instead.
 func (*HoldCursorResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HoldCursorResponse) GetTopicId() uint64 {
@@ -877,7 +959,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +971,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +984,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendResponse) GetFirstSequence() uint64 {
@@ -978,7 +1060,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1072,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1085,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FetchRequest) GetOffset() uint64 {
@@ -1103,7 +1185,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1197,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1210,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FetchResponse) GetBatches() []*Batch {
@@ -1197,7 +1279,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1291,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1304,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Batch) GetFirstOffset() uint64 {
@@ -1277,7 +1359,7 @@ type PlanBackupRequest struct {
 
 func (x *PlanBackupRequest) Reset() {
 	*x = PlanBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1371,7 @@ func (x *PlanBackupRequest) String() string {
 func (*PlanBackupRequest) ProtoMessage() {}
 
 func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1384,7 @@ func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBackupRequest.ProtoReflect.Descriptor instead.
 func (*PlanBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlanBackupRequest) GetTopic() string {
@@ -1354,7 +1436,7 @@ type BackupPlan struct {
 
 func (x *BackupPlan) Reset() {
 	*x = BackupPlan{}
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1448,7 @@ func (x *BackupPlan) String() string {
 func (*BackupPlan) ProtoMessage() {}
 
 func (x *BackupPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1461,7 @@ func (x *BackupPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPlan.ProtoReflect.Descriptor instead.
 func (*BackupPlan) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackupPlan) GetClusterId() string {
@@ -1456,13 +1538,18 @@ type BackupTopic struct {
 	// These two are as in log.v1.Topic.
 	AppendOnly     bool   `protobuf:"varint,14,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	AppendOnlyFrom uint64 `protobuf:"varint,15,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Each partition is a topic here, and has the count of all.
+	Partitions         uint32 `protobuf:"varint,16,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
+	// The settings that Kafka's clients have given, as lines of name=value.
+	KafkaSettings string `protobuf:"bytes,18,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
 	*x = BackupTopic{}
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1561,7 @@ func (x *BackupTopic) String() string {
 func (*BackupTopic) ProtoMessage() {}
 
 func (x *BackupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1574,7 @@ func (x *BackupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupTopic.ProtoReflect.Descriptor instead.
 func (*BackupTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupTopic) GetName() string {
@@ -1595,6 +1682,27 @@ func (x *BackupTopic) GetAppendOnlyFrom() uint64 {
 	return 0
 }
 
+func (x *BackupTopic) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetCompactionLagNanos() int64 {
+	if x != nil {
+		return x.CompactionLagNanos
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetKafkaSettings() string {
+	if x != nil {
+		return x.KafkaSettings
+	}
+	return ""
+}
+
 type FetchBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Plan  *BackupPlan            `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
@@ -1606,7 +1714,7 @@ type FetchBackupRequest struct {
 
 func (x *FetchBackupRequest) Reset() {
 	*x = FetchBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1726,7 @@ func (x *FetchBackupRequest) String() string {
 func (*FetchBackupRequest) ProtoMessage() {}
 
 func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1739,7 @@ func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupRequest.ProtoReflect.Descriptor instead.
 func (*FetchBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FetchBackupRequest) GetPlan() *BackupPlan {
@@ -1662,7 +1770,7 @@ type FetchBackupResponse struct {
 
 func (x *FetchBackupResponse) Reset() {
 	*x = FetchBackupResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1782,7 @@ func (x *FetchBackupResponse) String() string {
 func (*FetchBackupResponse) ProtoMessage() {}
 
 func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1795,7 @@ func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupResponse.ProtoReflect.Descriptor instead.
 func (*FetchBackupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FetchBackupResponse) GetBatches() []*BackupBatch {
@@ -1725,7 +1833,7 @@ type BackupBatch struct {
 
 func (x *BackupBatch) Reset() {
 	*x = BackupBatch{}
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1845,7 @@ func (x *BackupBatch) String() string {
 func (*BackupBatch) ProtoMessage() {}
 
 func (x *BackupBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1858,7 @@ func (x *BackupBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBatch.ProtoReflect.Descriptor instead.
 func (*BackupBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BackupBatch) GetTopic() string {
@@ -1800,7 +1908,7 @@ type OffsetsRequest struct {
 
 func (x *OffsetsRequest) Reset() {
 	*x = OffsetsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1812,7 +1920,7 @@ func (x *OffsetsRequest) String() string {
 func (*OffsetsRequest) ProtoMessage() {}
 
 func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1825,7 +1933,7 @@ func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsRequest.ProtoReflect.Descriptor instead.
 func (*OffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OffsetsRequest) GetTime() int64 {
@@ -1863,7 +1971,7 @@ type OffsetsResponse struct {
 
 func (x *OffsetsResponse) Reset() {
 	*x = OffsetsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +1983,7 @@ func (x *OffsetsResponse) String() string {
 func (*OffsetsResponse) ProtoMessage() {}
 
 func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +1996,7 @@ func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsResponse.ProtoReflect.Descriptor instead.
 func (*OffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OffsetsResponse) GetLowest() uint64 {
@@ -1943,7 +2051,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2063,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2076,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatMs() uint32 {
@@ -2024,14 +2132,16 @@ type ClusterView struct {
 	// Topics are enabled, but "default" is the only one and has every record. Older nodes omit it.
 	OffsetsArePositions bool `protobuf:"varint,13,opt,name=offsets_are_positions,json=offsetsArePositions,proto3" json:"offsets_are_positions,omitempty"`
 	// This node's disk is below its reserve. Older nodes omit it.
-	DiskLow       bool `protobuf:"varint,14,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
+	DiskLow bool `protobuf:"varint,14,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
+	// The cluster's format, as far as this node has applied the log. Older nodes omit it.
+	Format        uint32 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterView) Reset() {
 	*x = ClusterView{}
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2153,7 @@ func (x *ClusterView) String() string {
 func (*ClusterView) ProtoMessage() {}
 
 func (x *ClusterView) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2166,7 @@ func (x *ClusterView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterView.ProtoReflect.Descriptor instead.
 func (*ClusterView) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClusterView) GetClusterId() string {
@@ -2157,6 +2267,13 @@ func (x *ClusterView) GetDiskLow() bool {
 	return false
 }
 
+func (x *ClusterView) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
 type Peer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2169,7 +2286,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2298,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2311,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Peer) GetId() string {
@@ -2230,7 +2347,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2359,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2372,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinRequest) GetId() string {
@@ -2288,7 +2405,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2417,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2430,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -2335,7 +2452,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2464,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2477,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -2392,7 +2509,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2404,7 +2521,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2417,7 +2534,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 type UpgradeRequest struct {
@@ -2430,7 +2547,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2442,7 +2559,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2455,7 +2572,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UpgradeRequest) GetDryRun() bool {
@@ -2477,7 +2594,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2606,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2619,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpgradeResponse) GetPreviousFormat() uint32 {
@@ -2527,7 +2644,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2656,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2669,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 type StatsResponse struct {
@@ -2611,7 +2728,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +2740,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +2753,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StatsResponse) GetNodeId() string {
@@ -2871,13 +2988,15 @@ type Retention struct {
 	TopicTombstoneNanos map[uint64]int64  `protobuf:"bytes,7,rep,name=topic_tombstone_nanos,json=topicTombstoneNanos,proto3" json:"topic_tombstone_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The append_only of the topic blocks that set it.
 	TopicAppendOnly map[uint64]bool `protobuf:"bytes,8,rep,name=topic_append_only,json=topicAppendOnly,proto3" json:"topic_append_only,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The compaction_lag of the topic blocks that set it.
+	TopicCompactionLagNanos map[uint64]int64 `protobuf:"bytes,9,rep,name=topic_compaction_lag_nanos,json=topicCompactionLagNanos,proto3" json:"topic_compaction_lag_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +3008,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +3021,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Retention) GetAgeNanos() int64 {
@@ -2961,6 +3080,13 @@ func (x *Retention) GetTopicAppendOnly() map[uint64]bool {
 	return nil
 }
 
+func (x *Retention) GetTopicCompactionLagNanos() map[uint64]int64 {
+	if x != nil {
+		return x.TopicCompactionLagNanos
+	}
+	return nil
+}
+
 // Hold decides which of two processes with the same node id keeps running. They compare the
 // fields in order, and the greater value wins at the first difference. If all fields are
 // equal, the smaller StatsResponse.process wins. No field decreases while a process runs.
@@ -2980,7 +3106,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3118,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3131,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Hold) GetTerm() uint64 {
@@ -3050,7 +3176,7 @@ type Autopilot struct {
 
 func (x *Autopilot) Reset() {
 	*x = Autopilot{}
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3188,7 @@ func (x *Autopilot) String() string {
 func (*Autopilot) ProtoMessage() {}
 
 func (x *Autopilot) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3201,7 @@ func (x *Autopilot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autopilot.ProtoReflect.Descriptor instead.
 func (*Autopilot) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Autopilot) GetHealthy() bool {
@@ -3125,7 +3251,7 @@ type ServerHealth struct {
 
 func (x *ServerHealth) Reset() {
 	*x = ServerHealth{}
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3263,7 @@ func (x *ServerHealth) String() string {
 func (*ServerHealth) ProtoMessage() {}
 
 func (x *ServerHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3276,7 @@ func (x *ServerHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerHealth.ProtoReflect.Descriptor instead.
 func (*ServerHealth) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ServerHealth) GetId() string {
@@ -3241,7 +3367,7 @@ type FetchEntriesRequest struct {
 
 func (x *FetchEntriesRequest) Reset() {
 	*x = FetchEntriesRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3253,7 +3379,7 @@ func (x *FetchEntriesRequest) String() string {
 func (*FetchEntriesRequest) ProtoMessage() {}
 
 func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3266,7 +3392,7 @@ func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*FetchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FetchEntriesRequest) GetFirst() uint64 {
@@ -3298,7 +3424,7 @@ type FetchEntriesResponse struct {
 
 func (x *FetchEntriesResponse) Reset() {
 	*x = FetchEntriesResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3436,7 @@ func (x *FetchEntriesResponse) String() string {
 func (*FetchEntriesResponse) ProtoMessage() {}
 
 func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3449,7 @@ func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*FetchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FetchEntriesResponse) GetEntries() []*Entry {
@@ -3371,7 +3497,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3509,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3522,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -3450,7 +3576,7 @@ type FetchCheckpointRequest struct {
 
 func (x *FetchCheckpointRequest) Reset() {
 	*x = FetchCheckpointRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3462,7 +3588,7 @@ func (x *FetchCheckpointRequest) String() string {
 func (*FetchCheckpointRequest) ProtoMessage() {}
 
 func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3475,7 +3601,7 @@ func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FetchCheckpointRequest) GetMaxIndex() uint64 {
@@ -3502,7 +3628,7 @@ type FetchCheckpointResponse struct {
 
 func (x *FetchCheckpointResponse) Reset() {
 	*x = FetchCheckpointResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3640,7 @@ func (x *FetchCheckpointResponse) String() string {
 func (*FetchCheckpointResponse) ProtoMessage() {}
 
 func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3653,7 @@ func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FetchCheckpointResponse) GetIndex() uint64 {
@@ -3587,7 +3713,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3725,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3738,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 type ReadIndexResponse struct {
@@ -3628,7 +3754,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +3766,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +3779,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReadIndexResponse) GetTerm() uint64 {
@@ -3688,7 +3814,7 @@ type CompareHashRequest struct {
 
 func (x *CompareHashRequest) Reset() {
 	*x = CompareHashRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +3826,7 @@ func (x *CompareHashRequest) String() string {
 func (*CompareHashRequest) ProtoMessage() {}
 
 func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +3839,7 @@ func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashRequest.ProtoReflect.Descriptor instead.
 func (*CompareHashRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CompareHashRequest) GetIndex() uint64 {
@@ -3741,7 +3867,7 @@ type CompareHashResponse struct {
 
 func (x *CompareHashResponse) Reset() {
 	*x = CompareHashResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3879,7 @@ func (x *CompareHashResponse) String() string {
 func (*CompareHashResponse) ProtoMessage() {}
 
 func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3892,7 @@ func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashResponse.ProtoReflect.Descriptor instead.
 func (*CompareHashResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CompareHashResponse) GetKnown() bool {
@@ -3796,7 +3922,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3808,7 +3934,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3821,7 +3947,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TransferLeadershipRequest) GetTargetId() string {
@@ -3847,7 +3973,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3859,7 +3985,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3872,7 +3998,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -3893,7 +4019,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4031,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4044,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -3943,7 +4069,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4081,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4094,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 type ForceVoteRequest struct {
@@ -3979,7 +4105,7 @@ type ForceVoteRequest struct {
 
 func (x *ForceVoteRequest) Reset() {
 	*x = ForceVoteRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3991,7 +4117,7 @@ func (x *ForceVoteRequest) String() string {
 func (*ForceVoteRequest) ProtoMessage() {}
 
 func (x *ForceVoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4004,7 +4130,7 @@ func (x *ForceVoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceVoteRequest.ProtoReflect.Descriptor instead.
 func (*ForceVoteRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 type ForceVoteResponse struct {
@@ -4020,7 +4146,7 @@ type ForceVoteResponse struct {
 
 func (x *ForceVoteResponse) Reset() {
 	*x = ForceVoteResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[53]
+	mi := &file_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4158,7 @@ func (x *ForceVoteResponse) String() string {
 func (*ForceVoteResponse) ProtoMessage() {}
 
 func (x *ForceVoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[53]
+	mi := &file_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4171,7 @@ func (x *ForceVoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceVoteResponse.ProtoReflect.Descriptor instead.
 func (*ForceVoteResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ForceVoteResponse) GetNodeId() string {
@@ -4077,7 +4203,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[54]
+	mi := &file_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4215,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[54]
+	mi := &file_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4228,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 type InstallKeyRequest struct {
@@ -4115,7 +4241,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[55]
+	mi := &file_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4253,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[55]
+	mi := &file_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4266,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -4161,7 +4287,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[56]
+	mi := &file_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4173,7 +4299,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[56]
+	mi := &file_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4186,7 +4312,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -4214,7 +4340,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[57]
+	mi := &file_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4352,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[57]
+	mi := &file_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4365,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -4271,7 +4397,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[58]
+	mi := &file_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4409,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[58]
+	mi := &file_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4422,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -4341,7 +4467,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[59]
+	mi := &file_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4353,7 +4479,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[59]
+	mi := &file_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4366,7 +4492,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GossipKey) GetId() string {
@@ -4402,7 +4528,7 @@ type TunnelRequest struct {
 
 func (x *TunnelRequest) Reset() {
 	*x = TunnelRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[60]
+	mi := &file_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4540,7 @@ func (x *TunnelRequest) String() string {
 func (*TunnelRequest) ProtoMessage() {}
 
 func (x *TunnelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[60]
+	mi := &file_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4553,7 @@ func (x *TunnelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelRequest.ProtoReflect.Descriptor instead.
 func (*TunnelRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TunnelRequest) GetNodeId() string {
@@ -4454,7 +4580,7 @@ type TunnelResponse struct {
 
 func (x *TunnelResponse) Reset() {
 	*x = TunnelResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[61]
+	mi := &file_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4466,7 +4592,7 @@ func (x *TunnelResponse) String() string {
 func (*TunnelResponse) ProtoMessage() {}
 
 func (x *TunnelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[61]
+	mi := &file_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4479,7 +4605,7 @@ func (x *TunnelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelResponse.ProtoReflect.Descriptor instead.
 func (*TunnelResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TunnelResponse) GetData() []byte {
@@ -4504,7 +4630,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vrequest_key\x18\x06 \x01(\fR\n" +
 	"requestKey\x12 \n" +
 	"\vtraceparent\x18\a \x01(\tR\vtraceparent\x12#\n" +
-	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05parts\"\xa4\x02\n" +
+	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05parts\"\xcf\x02\n" +
 	"\x04Part\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
@@ -4515,10 +4641,19 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06joined\x18\x06 \x01(\bR\x06joined\x12\x12\n" +
 	"\x04done\x18\a \x01(\tR\x04done\x12!\n" +
 	"\tcondition\x18\b \x01(\fH\x01R\tcondition\x88\x01\x01\x12\x16\n" +
-	"\x06delete\x18\t \x01(\bR\x06deleteB\x12\n" +
+	"\x06delete\x18\t \x01(\bR\x06delete\x12)\n" +
+	"\x05kafka\x18\n" +
+	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafkaB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +
-	"_condition\"s\n" +
+	"_condition\"\x88\x01\n" +
+	"\n" +
+	"KafkaBatch\x12\x1f\n" +
+	"\vproducer_id\x18\x01 \x01(\x03R\n" +
+	"producerId\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x05R\bsequence\x12'\n" +
+	"\x0fhas_predecessor\x18\x04 \x01(\bR\x0ehasPredecessor\"s\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
@@ -4612,7 +4747,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xb2\x03\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xab\x04\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -4630,7 +4765,12 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\athrough\x18\r \x01(\x04R\athrough\x12\x1f\n" +
 	"\vappend_only\x18\x0e \x01(\bR\n" +
 	"appendOnly\x12(\n" +
-	"\x10append_only_from\x18\x0f \x01(\x04R\x0eappendOnlyFrom\"V\n" +
+	"\x10append_only_from\x18\x0f \x01(\x04R\x0eappendOnlyFrom\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x10 \x01(\rR\n" +
+	"partitions\x120\n" +
+	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12%\n" +
+	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +
@@ -4662,7 +4802,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
 	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
-	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\x92\x03\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xaa\x03\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -4679,7 +4819,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x04zone\x18\v \x01(\tR\x04zone\x12\x16\n" +
 	"\x06denial\x18\f \x01(\tR\x06denial\x122\n" +
 	"\x15offsets_are_positions\x18\r \x01(\bR\x13offsetsArePositions\x12\x19\n" +
-	"\bdisk_low\x18\x0e \x01(\bR\adiskLow\"G\n" +
+	"\bdisk_low\x18\x0e \x01(\bR\adiskLow\x12\x16\n" +
+	"\x06format\x18\x0f \x01(\rR\x06format\"G\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brpc_addr\x18\x02 \x01(\tR\arpcAddr\x12\x14\n" +
@@ -4739,7 +4880,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
 	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\x12,\n" +
 	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\x12#\n" +
-	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xc2\a\n" +
+	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xfc\b\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
@@ -4750,7 +4891,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"topic_keys\x18\x06 \x03(\v2!.node.v1.Retention.TopicKeysEntryR\ttopicKeys\x12_\n" +
 	"\x15topic_tombstone_nanos\x18\a \x03(\v2+.node.v1.Retention.TopicTombstoneNanosEntryR\x13topicTombstoneNanos\x12S\n" +
-	"\x11topic_append_only\x18\b \x03(\v2'.node.v1.Retention.TopicAppendOnlyEntryR\x0ftopicAppendOnly\x1a@\n" +
+	"\x11topic_append_only\x18\b \x03(\v2'.node.v1.Retention.TopicAppendOnlyEntryR\x0ftopicAppendOnly\x12l\n" +
+	"\x1atopic_compaction_lag_nanos\x18\t \x03(\v2/.node.v1.Retention.TopicCompactionLagNanosEntryR\x17topicCompactionLagNanos\x1a@\n" +
 	"\x12TopicAgeNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
@@ -4768,7 +4910,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aB\n" +
 	"\x14TopicAppendOnlyEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\\\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\x1aJ\n" +
+	"\x1cTopicCompactionLagNanosEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\\\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -4871,11 +5016,12 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"$\n" +
 	"\x0eTunnelResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data2\xcf\x13\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data2\x95\x14\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12C\n" +
 	"\n" +
-	"AppendKeys\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12A\n" +
+	"AppendKeys\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12D\n" +
+	"\vAppendKafka\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12A\n" +
 	"\bFetchKey\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12B\n" +
 	"\tFetchKeys\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12F\n" +
 	"\rFetchKeyRange\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x128\n" +
@@ -4928,177 +5074,183 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
-	(*PartResult)(nil),                 // 2: node.v1.PartResult
-	(*FetchKeyRequest)(nil),            // 3: node.v1.FetchKeyRequest
-	(*FetchKeyResponse)(nil),           // 4: node.v1.FetchKeyResponse
-	(*EnableTopicsRequest)(nil),        // 5: node.v1.EnableTopicsRequest
-	(*EnableTopicsResponse)(nil),       // 6: node.v1.EnableTopicsResponse
-	(*FinishRequest)(nil),              // 7: node.v1.FinishRequest
-	(*FinishResponse)(nil),             // 8: node.v1.FinishResponse
-	(*FinishAnswer)(nil),               // 9: node.v1.FinishAnswer
-	(*HoldCursorRequest)(nil),          // 10: node.v1.HoldCursorRequest
-	(*HoldCursorResponse)(nil),         // 11: node.v1.HoldCursorResponse
-	(*AppendResponse)(nil),             // 12: node.v1.AppendResponse
-	(*FetchRequest)(nil),               // 13: node.v1.FetchRequest
-	(*FetchResponse)(nil),              // 14: node.v1.FetchResponse
-	(*Batch)(nil),                      // 15: node.v1.Batch
-	(*PlanBackupRequest)(nil),          // 16: node.v1.PlanBackupRequest
-	(*BackupPlan)(nil),                 // 17: node.v1.BackupPlan
-	(*BackupTopic)(nil),                // 18: node.v1.BackupTopic
-	(*FetchBackupRequest)(nil),         // 19: node.v1.FetchBackupRequest
-	(*FetchBackupResponse)(nil),        // 20: node.v1.FetchBackupResponse
-	(*BackupBatch)(nil),                // 21: node.v1.BackupBatch
-	(*OffsetsRequest)(nil),             // 22: node.v1.OffsetsRequest
-	(*OffsetsResponse)(nil),            // 23: node.v1.OffsetsResponse
-	(*WatchClusterRequest)(nil),        // 24: node.v1.WatchClusterRequest
-	(*ClusterView)(nil),                // 25: node.v1.ClusterView
-	(*Peer)(nil),                       // 26: node.v1.Peer
-	(*JoinRequest)(nil),                // 27: node.v1.JoinRequest
-	(*JoinResponse)(nil),               // 28: node.v1.JoinResponse
-	(*PromiseRequest)(nil),             // 29: node.v1.PromiseRequest
-	(*PromiseResponse)(nil),            // 30: node.v1.PromiseResponse
-	(*UpgradeRequest)(nil),             // 31: node.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 32: node.v1.UpgradeResponse
-	(*StatsRequest)(nil),               // 33: node.v1.StatsRequest
-	(*StatsResponse)(nil),              // 34: node.v1.StatsResponse
-	(*Retention)(nil),                  // 35: node.v1.Retention
-	(*Hold)(nil),                       // 36: node.v1.Hold
-	(*Autopilot)(nil),                  // 37: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 38: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 39: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 40: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 41: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 42: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 43: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 44: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 45: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 46: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 47: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 48: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 49: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 50: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 51: node.v1.RemovePeerResponse
-	(*ForceVoteRequest)(nil),           // 52: node.v1.ForceVoteRequest
-	(*ForceVoteResponse)(nil),          // 53: node.v1.ForceVoteResponse
-	(*ListKeysRequest)(nil),            // 54: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 55: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 56: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 57: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 58: node.v1.Keyring
-	(*GossipKey)(nil),                  // 59: node.v1.GossipKey
-	(*TunnelRequest)(nil),              // 60: node.v1.TunnelRequest
-	(*TunnelResponse)(nil),             // 61: node.v1.TunnelResponse
-	nil,                                // 62: node.v1.Retention.TopicAgeNanosEntry
-	nil,                                // 63: node.v1.Retention.TopicBytesEntry
-	nil,                                // 64: node.v1.Retention.TopicKeepsUnfinishedEntry
-	nil,                                // 65: node.v1.Retention.TopicKeysEntry
-	nil,                                // 66: node.v1.Retention.TopicTombstoneNanosEntry
-	nil,                                // 67: node.v1.Retention.TopicAppendOnlyEntry
+	(*KafkaBatch)(nil),                 // 2: node.v1.KafkaBatch
+	(*PartResult)(nil),                 // 3: node.v1.PartResult
+	(*FetchKeyRequest)(nil),            // 4: node.v1.FetchKeyRequest
+	(*FetchKeyResponse)(nil),           // 5: node.v1.FetchKeyResponse
+	(*EnableTopicsRequest)(nil),        // 6: node.v1.EnableTopicsRequest
+	(*EnableTopicsResponse)(nil),       // 7: node.v1.EnableTopicsResponse
+	(*FinishRequest)(nil),              // 8: node.v1.FinishRequest
+	(*FinishResponse)(nil),             // 9: node.v1.FinishResponse
+	(*FinishAnswer)(nil),               // 10: node.v1.FinishAnswer
+	(*HoldCursorRequest)(nil),          // 11: node.v1.HoldCursorRequest
+	(*HoldCursorResponse)(nil),         // 12: node.v1.HoldCursorResponse
+	(*AppendResponse)(nil),             // 13: node.v1.AppendResponse
+	(*FetchRequest)(nil),               // 14: node.v1.FetchRequest
+	(*FetchResponse)(nil),              // 15: node.v1.FetchResponse
+	(*Batch)(nil),                      // 16: node.v1.Batch
+	(*PlanBackupRequest)(nil),          // 17: node.v1.PlanBackupRequest
+	(*BackupPlan)(nil),                 // 18: node.v1.BackupPlan
+	(*BackupTopic)(nil),                // 19: node.v1.BackupTopic
+	(*FetchBackupRequest)(nil),         // 20: node.v1.FetchBackupRequest
+	(*FetchBackupResponse)(nil),        // 21: node.v1.FetchBackupResponse
+	(*BackupBatch)(nil),                // 22: node.v1.BackupBatch
+	(*OffsetsRequest)(nil),             // 23: node.v1.OffsetsRequest
+	(*OffsetsResponse)(nil),            // 24: node.v1.OffsetsResponse
+	(*WatchClusterRequest)(nil),        // 25: node.v1.WatchClusterRequest
+	(*ClusterView)(nil),                // 26: node.v1.ClusterView
+	(*Peer)(nil),                       // 27: node.v1.Peer
+	(*JoinRequest)(nil),                // 28: node.v1.JoinRequest
+	(*JoinResponse)(nil),               // 29: node.v1.JoinResponse
+	(*PromiseRequest)(nil),             // 30: node.v1.PromiseRequest
+	(*PromiseResponse)(nil),            // 31: node.v1.PromiseResponse
+	(*UpgradeRequest)(nil),             // 32: node.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 33: node.v1.UpgradeResponse
+	(*StatsRequest)(nil),               // 34: node.v1.StatsRequest
+	(*StatsResponse)(nil),              // 35: node.v1.StatsResponse
+	(*Retention)(nil),                  // 36: node.v1.Retention
+	(*Hold)(nil),                       // 37: node.v1.Hold
+	(*Autopilot)(nil),                  // 38: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 39: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 40: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 41: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 42: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 43: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 44: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 45: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 46: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 47: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 48: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 49: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 50: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 51: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 52: node.v1.RemovePeerResponse
+	(*ForceVoteRequest)(nil),           // 53: node.v1.ForceVoteRequest
+	(*ForceVoteResponse)(nil),          // 54: node.v1.ForceVoteResponse
+	(*ListKeysRequest)(nil),            // 55: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 56: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 57: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 58: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 59: node.v1.Keyring
+	(*GossipKey)(nil),                  // 60: node.v1.GossipKey
+	(*TunnelRequest)(nil),              // 61: node.v1.TunnelRequest
+	(*TunnelResponse)(nil),             // 62: node.v1.TunnelResponse
+	nil,                                // 63: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 64: node.v1.Retention.TopicBytesEntry
+	nil,                                // 65: node.v1.Retention.TopicKeepsUnfinishedEntry
+	nil,                                // 66: node.v1.Retention.TopicKeysEntry
+	nil,                                // 67: node.v1.Retention.TopicTombstoneNanosEntry
+	nil,                                // 68: node.v1.Retention.TopicAppendOnlyEntry
+	nil,                                // 69: node.v1.Retention.TopicCompactionLagNanosEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
-	9,  // 1: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
-	2,  // 2: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
-	15, // 3: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
-	18, // 4: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
-	18, // 5: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
-	17, // 6: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	21, // 7: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	26, // 8: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	26, // 9: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	37, // 10: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	36, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	35, // 12: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	62, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	63, // 14: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
-	64, // 15: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
-	65, // 16: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
-	66, // 17: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
-	67, // 18: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
-	38, // 19: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	41, // 20: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	59, // 21: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 22: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 23: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	3,  // 24: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	3,  // 25: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	3,  // 26: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	13, // 27: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	13, // 28: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	22, // 29: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	13, // 30: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	13, // 31: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	22, // 32: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	5,  // 33: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	10, // 34: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	7,  // 35: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	16, // 36: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	19, // 37: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	16, // 38: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	19, // 39: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	24, // 40: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	27, // 41: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	29, // 42: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	33, // 43: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	39, // 44: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	42, // 45: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	42, // 46: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	44, // 47: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	46, // 48: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	48, // 49: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	50, // 50: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	52, // 51: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	31, // 52: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	54, // 53: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	55, // 54: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	56, // 55: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	57, // 56: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	60, // 57: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	12, // 58: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	12, // 59: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	4,  // 60: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	4,  // 61: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	4,  // 62: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	14, // 63: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	14, // 64: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	23, // 65: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	14, // 66: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	14, // 67: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	23, // 68: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	6,  // 69: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	11, // 70: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	8,  // 71: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	17, // 72: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	20, // 73: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	17, // 74: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	20, // 75: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	25, // 76: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	28, // 77: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	30, // 78: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	34, // 79: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	40, // 80: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	43, // 81: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	43, // 82: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	45, // 83: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	47, // 84: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	49, // 85: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	51, // 86: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	53, // 87: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	32, // 88: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	58, // 89: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	58, // 90: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	58, // 91: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	58, // 92: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	61, // 93: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	58, // [58:94] is the sub-list for method output_type
-	22, // [22:58] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	2,  // 1: node.v1.Part.kafka:type_name -> node.v1.KafkaBatch
+	10, // 2: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
+	3,  // 3: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
+	16, // 4: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
+	19, // 5: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
+	19, // 6: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
+	18, // 7: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	22, // 8: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	27, // 9: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	27, // 10: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	38, // 11: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	37, // 12: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	36, // 13: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
+	63, // 14: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	64, // 15: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	65, // 16: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	66, // 17: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
+	67, // 18: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
+	68, // 19: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
+	69, // 20: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
+	39, // 21: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	42, // 22: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	60, // 23: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 24: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 25: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	0,  // 26: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	4,  // 27: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	4,  // 28: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	4,  // 29: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	14, // 30: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	14, // 31: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	23, // 32: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	14, // 33: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	14, // 34: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	23, // 35: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	6,  // 36: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	11, // 37: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	8,  // 38: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	17, // 39: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	20, // 40: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	17, // 41: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	20, // 42: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	25, // 43: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	28, // 44: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	30, // 45: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	34, // 46: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	40, // 47: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	43, // 48: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	43, // 49: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	45, // 50: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	47, // 51: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	49, // 52: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	51, // 53: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	53, // 54: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	32, // 55: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	55, // 56: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	56, // 57: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	57, // 58: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	58, // 59: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	61, // 60: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	13, // 61: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	13, // 62: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	13, // 63: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	5,  // 64: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	5,  // 65: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	5,  // 66: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	15, // 67: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	15, // 68: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	24, // 69: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	15, // 70: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	15, // 71: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	24, // 72: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	7,  // 73: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	12, // 74: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	9,  // 75: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	18, // 76: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	21, // 77: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	18, // 78: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	21, // 79: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	26, // 80: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	29, // 81: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	31, // 82: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	35, // 83: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	41, // 84: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	44, // 85: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	44, // 86: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	46, // 87: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	48, // 88: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	50, // 89: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	52, // 90: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	54, // 91: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	33, // 92: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	59, // 93: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	59, // 94: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	59, // 95: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	59, // 96: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	62, // 97: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	61, // [61:98] is the sub-list for method output_type
+	24, // [24:61] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5107,17 +5259,17 @@ func file_node_v1_node_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[14].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[16].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[23].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   68,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Node_Append_FullMethodName             = "/node.v1.Node/Append"
 	Node_AppendKeys_FullMethodName         = "/node.v1.Node/AppendKeys"
+	Node_AppendKafka_FullMethodName        = "/node.v1.Node/AppendKafka"
 	Node_FetchKey_FullMethodName           = "/node.v1.Node/FetchKey"
 	Node_FetchKeys_FullMethodName          = "/node.v1.Node/FetchKeys"
 	Node_FetchKeyRange_FullMethodName      = "/node.v1.Node/FetchKeyRange"
@@ -77,6 +78,8 @@ type NodeClient interface {
 	// AppendKeys is Append for parts with a condition on their key or a deletion. It is a separate
 	// method because a node without keys would ignore those fields.
 	AppendKeys(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
+	// AppendKafka is Append for the batches of Kafka's clients. Each is one group, of up to 16 MiB.
+	AppendKafka(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
 	// FetchKey is log.v1.Keys.Get or Read on a node that has reached a position.
 	FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
 	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
@@ -205,6 +208,19 @@ func (c *nodeClient) AppendKeys(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_AppendKeysClient = grpc.BidiStreamingClient[AppendRequest, AppendResponse]
 
+func (c *nodeClient) AppendKafka(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[2], Node_AppendKafka_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AppendRequest, AppendResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_AppendKafkaClient = grpc.BidiStreamingClient[AppendRequest, AppendResponse]
+
 func (c *nodeClient) FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FetchKeyResponse)
@@ -247,7 +263,7 @@ func (c *nodeClient) Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[2], Node_FetchStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_FetchStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -286,7 +302,7 @@ func (c *nodeClient) FetchTopic(ctx context.Context, in *FetchRequest, opts ...g
 
 func (c *nodeClient) FetchTopicStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_FetchTopicStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_FetchTopicStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -325,7 +341,7 @@ func (c *nodeClient) EnableTopics(ctx context.Context, in *EnableTopicsRequest, 
 
 func (c *nodeClient) HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_HoldCursor_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_HoldCursor_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -364,7 +380,7 @@ func (c *nodeClient) PlanBackup(ctx context.Context, in *PlanBackupRequest, opts
 
 func (c *nodeClient) FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_FetchBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_FetchBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -383,7 +399,7 @@ type Node_FetchBackupClient = grpc.ServerStreamingClient[FetchBackupResponse]
 
 func (c *nodeClient) PlanBackupPages(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupPlan], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_PlanBackupPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[7], Node_PlanBackupPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -402,7 +418,7 @@ type Node_PlanBackupPagesClient = grpc.ServerStreamingClient[BackupPlan]
 
 func (c *nodeClient) FetchBackupPages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FetchBackupRequest, FetchBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[7], Node_FetchBackupPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[8], Node_FetchBackupPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -415,7 +431,7 @@ type Node_FetchBackupPagesClient = grpc.BidiStreamingClient[FetchBackupRequest, 
 
 func (c *nodeClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[8], Node_WatchCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[9], Node_WatchCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -464,7 +480,7 @@ func (c *nodeClient) Stats(ctx context.Context, in *StatsRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchEntries(ctx context.Context, in *FetchEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[9], Node_FetchEntries_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[10], Node_FetchEntries_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -493,7 +509,7 @@ func (c *nodeClient) FetchCheckpoint(ctx context.Context, in *FetchCheckpointReq
 
 func (c *nodeClient) StreamCheckpoint(ctx context.Context, in *FetchCheckpointRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchCheckpointResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[10], Node_StreamCheckpoint_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[11], Node_StreamCheckpoint_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -612,7 +628,7 @@ func (c *nodeClient) RemoveKey(ctx context.Context, in *RemoveKeyRequest, opts .
 
 func (c *nodeClient) Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TunnelRequest, TunnelResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[11], Node_Tunnel_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[12], Node_Tunnel_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -636,6 +652,8 @@ type NodeServer interface {
 	// AppendKeys is Append for parts with a condition on their key or a deletion. It is a separate
 	// method because a node without keys would ignore those fields.
 	AppendKeys(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
+	// AppendKafka is Append for the batches of Kafka's clients. Each is one group, of up to 16 MiB.
+	AppendKafka(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
 	// FetchKey is log.v1.Keys.Get or Read on a node that has reached a position.
 	FetchKey(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
 	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
@@ -743,6 +761,9 @@ func (UnimplementedNodeServer) Append(grpc.BidiStreamingServer[AppendRequest, Ap
 }
 func (UnimplementedNodeServer) AppendKeys(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
 	return status.Error(codes.Unimplemented, "method AppendKeys not implemented")
+}
+func (UnimplementedNodeServer) AppendKafka(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
+	return status.Error(codes.Unimplemented, "method AppendKafka not implemented")
 }
 func (UnimplementedNodeServer) FetchKey(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchKey not implemented")
@@ -880,6 +901,13 @@ func _Node_AppendKeys_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_AppendKeysServer = grpc.BidiStreamingServer[AppendRequest, AppendResponse]
+
+func _Node_AppendKafka_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NodeServer).AppendKafka(&grpc.GenericServerStream[AppendRequest, AppendResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_AppendKafkaServer = grpc.BidiStreamingServer[AppendRequest, AppendResponse]
 
 func _Node_FetchKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FetchKeyRequest)
@@ -1529,6 +1557,12 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "AppendKeys",
 			Handler:       _Node_AppendKeys_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "AppendKafka",
+			Handler:       _Node_AppendKafka_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -18,7 +18,7 @@ import (
 
 // minHoleBytes is about what a hole and the batch after it cost. If the holes in a batch would outweigh it, the stream sends
 // the finished jobs in their place, so that no message gets too large.
-const minHoleBytes = 2 * (entry.CopyOverhead + record.MaxTopicName)
+const minHoleBytes = 2 * (entry.CopyOverhead + record.MaxStoredName)
 
 // current returns a topic as it is now. It is zero if the topic was deleted.
 func (r *mirrorStream) current(id uint64) (catalog.Topic, error) {

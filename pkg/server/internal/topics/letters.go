@@ -41,7 +41,7 @@ func (s *Service) describeLetters(ctx context.Context, req *logv1.GetErasureRequ
 // findLetters looks at <name>.dead, <name>.dead.dead and so on. Each may outlive the one before it.
 func (s *Service) findLetters(name string) (*logv1.DeadLetters, error) {
 	letters := new(logv1.DeadLetters)
-	for name += record.DeadSuffix; len(name) <= record.MaxTopicName; name += record.DeadSuffix {
+	for name += record.DeadSuffix; len(name) <= record.MaxStoredName; name += record.DeadSuffix {
 		t, err := s.Catalog.Find(name)
 		if errors.Is(err, catalog.ErrNotFound) {
 			continue

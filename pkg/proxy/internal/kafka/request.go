@@ -1,0 +1,118 @@
+package kafka
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/observe/loglimit"
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+)
+
+// brokerID is the id of every proxy.
+const brokerID = 1
+
+// request is one request of a client, from its header until its response is written. The handlers are its methods.
+// Their context has the caller, its memory account and its session. An error from a handler closes the connection.
+type request struct {
+	*Server
+	conn *conn
+	api  *api
+
+	version   int16
+	clientID  string
+	principal string
+	servedBy  string // the node that was asked last
+
+	// body is the rest of the frame. Only a pipelined API reads it itself. The client has a limited time for it, which
+	// runs only during reads.
+	body io.LimitedReader
+	// memory covers the response. A handler whose response can be large waits for it. The connection then sets it to the
+	// real size, until the client has read the response.
+	memory membudget.Reservation
+
+	firstCode *kerr.Error
+}
+
+// finish waits for the outcome of a request. It returns nil if the client expects no response. A connection calls each
+// once, in the order of its requests, even if it is closed by then.
+type finish func() (response, error)
+
+// response is the part of a kmsg.Response that a connection needs.
+type response interface {
+	SetVersion(version int16)
+	AppendTo(dst []byte) []byte
+}
+
+// encoded is a response that its handler has encoded, without the header. It is written without a copy.
+type encoded struct {
+	body []byte
+	free func() // called once body is no longer needed; may be nil
+}
+
+func (*encoded) SetVersion(int16) {}
+
+func (e *encoded) AppendTo(dst []byte) []byte { return append(dst, e.body...) }
+
+// leaderCall returns a call that the proxy holds while there is no leader, and repeats at the next one.
+func (r *request) leaderCall(kind leader.Kind) leader.Call {
+	return leader.Call{Relay: r.Relay, Kind: kind, ServedBy: &r.servedBy}
+}
+
+// refusalKind groups the log's lines about refusals.
+type refusalKind struct {
+	key  kmsg.Key
+	code int16
+}
+
+var refusalLines = loglimit.Rule{Period: time.Minute, Burst: 10, PerSource: 3}
+
+// outcome returns the code and the message of err for a response, or 0 and nil. It logs a refusal, since most clients drop
+// the message. subject is the topic or group, if there is one.
+func (r *request) outcome(err error, subject string) (code int16, message *string) {
+	if err == nil {
+		return 0, nil
+	}
+	found := r.api.kind.CodeOf(err)
+	if r.firstCode == nil {
+		r.firstCode = found
+	}
+	why := kafkaerr.Message(err)
+	if !isRoutine(found) {
+		if dropped, ok := r.refusals.AllowFrom(refusalLines, refusalKind{r.api.key, found.Code}, r.principal+"/"+r.clientID); ok {
+			r.Logger.Warn("refused a Kafka request", loglimit.WithDropped([]any{
+				"api", r.api.key.Name(), "client_id", r.clientID, "principal", r.principal, "name", shorten(subject), "code", found.Message, "err", why,
+			}, dropped)...)
+		}
+	}
+	return found.Code, &why
+}
+
+// code is outcome for a response that has no message.
+func (r *request) code(err error, subject string) int16 {
+	code, _ := r.outcome(err, subject)
+	return code
+}
+
+// isRoutine reports whether healthy clients get the code.
+func isRoutine(code *kerr.Error) bool {
+	return code == kerr.MemberIDRequired || code == kerr.RebalanceInProgress || code == kerr.TopicAlreadyExists
+}
+
+// shorten cuts a client's text to a length that suits the log.
+func shorten(text string) string { return text[:min(len(text), 255)] }
+
+// handler serves a decoded request.
+type handler func(*request, context.Context, kmsg.Request) (response, error)
+
+// typed adapts the method that serves one API.
+func typed[Req kmsg.Request](serve func(*request, context.Context, Req) (response, error)) handler {
+	return func(r *request, ctx context.Context, req kmsg.Request) (response, error) {
+		return serve(r, ctx, req.(Req))
+	}
+}
