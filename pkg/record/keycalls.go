@@ -14,6 +14,7 @@ const (
 	keyRecordsKey       = 3
 	keyRecordsCondition = 4
 	keyRecordsDelete    = 5
+	keyRecordsTimestamp = 6
 
 	conditionOffset    = 1
 	conditionExists    = 2
@@ -24,7 +25,7 @@ const (
 )
 
 var (
-	keyRecordsSchema = schema{protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.VarintType}
+	keyRecordsSchema = schema{protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.VarintType}
 	conditionSchema  = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
 )
 
@@ -62,7 +63,7 @@ func ParseDeleteKey(req []byte, limit int) ([]Part, error) {
 
 // keyPart decodes a log.v1.KeyRecords. It takes two passes, since the key follows the records.
 func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
-	var key []byte
+	var key, tombstone []byte
 	err = keyRecordsSchema.each(msg, func(num protowire.Number, data []byte, n uint64) error {
 		switch num {
 		case recordsTopic:
@@ -73,6 +74,8 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 			return p.mergeCondition(data)
 		case keyRecordsDelete:
 			p.Delete = n != 0
+		case keyRecordsTimestamp:
+			tombstone = appendNumber(nil, fieldTimestamp, n)
 		}
 		return nil
 	})
@@ -85,7 +88,7 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 	}
 	begin := len(b.records)
 	if p.Delete {
-		if err := b.addWithKey(nil, key); err != nil {
+		if err := b.addWithKey(tombstone, key); err != nil {
 			return p, &InvalidError{"key", err.Error()}
 		}
 		p.Count++

@@ -272,7 +272,8 @@ type NewJob struct {
 	Due isNewJob_Due `protobuf_oneof:"due"`
 	// As in TopicRecords.
 	ExpectedOffset *uint64 `protobuf:"varint,8,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	// Append a tombstone for the record's key, in place of a job.
+	// Append a tombstone for the record's key, in place of a job. It keeps the record's timestamp
+	// and headers.
 	Delete        bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -810,7 +810,9 @@ type KeyRecords struct {
 	Key       []byte        `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Condition *KeyCondition `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
 	// Append a tombstone in place of records.
-	Delete        bool `protobuf:"varint,5,opt,name=delete,proto3" json:"delete,omitempty"`
+	Delete bool `protobuf:"varint,5,opt,name=delete,proto3" json:"delete,omitempty"`
+	// With delete: the tombstone's own time, as in Record. Jobs.Add can also give it headers.
+	Timestamp     int64 `protobuf:"varint,6,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -878,6 +880,13 @@ func (x *KeyRecords) GetDelete() bool {
 		return x.Delete
 	}
 	return false
+}
+
+func (x *KeyRecords) GetTimestamp() int64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
 }
 
 // AppendKeysRequest has the limits of a ProduceBatchRequest.
@@ -1184,14 +1193,15 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\n" +
 	"not_erased\x18\x04 \x01(\bR\tnotErasedB\n" +
 	"\n" +
-	"\bexpected\"\xaa\x01\n" +
+	"\bexpected\"\xc8\x01\n" +
 	"\n" +
 	"KeyRecords\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\arecords\x18\x02 \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x122\n" +
 	"\tcondition\x18\x04 \x01(\v2\x14.log.v1.KeyConditionR\tcondition\x12\x16\n" +
-	"\x06delete\x18\x05 \x01(\bR\x06delete\"Q\n" +
+	"\x06delete\x18\x05 \x01(\bR\x06delete\x12\x1c\n" +
+	"\ttimestamp\x18\x06 \x01(\x03R\ttimestamp\"Q\n" +
 	"\x11AppendKeysRequest\x12(\n" +
 	"\x05parts\x18\x01 \x03(\v2\x12.log.v1.KeyRecordsR\x05parts\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\tR\x04done\"i\n" +

@@ -2990,8 +2990,10 @@ type Retention struct {
 	TopicAppendOnly map[uint64]bool `protobuf:"bytes,8,rep,name=topic_append_only,json=topicAppendOnly,proto3" json:"topic_append_only,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The compaction_lag of the topic blocks that set it.
 	TopicCompactionLagNanos map[uint64]int64 `protobuf:"bytes,9,rep,name=topic_compaction_lag_nanos,json=topicCompactionLagNanos,proto3" json:"topic_compaction_lag_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// The partitions of the topic blocks that set several.
+	TopicPartitions map[uint64]uint32 `protobuf:"bytes,10,rep,name=topic_partitions,json=topicPartitions,proto3" json:"topic_partitions,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Retention) Reset() {
@@ -3083,6 +3085,13 @@ func (x *Retention) GetTopicAppendOnly() map[uint64]bool {
 func (x *Retention) GetTopicCompactionLagNanos() map[uint64]int64 {
 	if x != nil {
 		return x.TopicCompactionLagNanos
+	}
+	return nil
+}
+
+func (x *Retention) GetTopicPartitions() map[uint64]uint32 {
+	if x != nil {
+		return x.TopicPartitions
 	}
 	return nil
 }
@@ -4880,7 +4889,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
 	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\x12,\n" +
 	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\x12#\n" +
-	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xfc\b\n" +
+	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\x94\n" +
+	"\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
@@ -4892,7 +4902,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"topic_keys\x18\x06 \x03(\v2!.node.v1.Retention.TopicKeysEntryR\ttopicKeys\x12_\n" +
 	"\x15topic_tombstone_nanos\x18\a \x03(\v2+.node.v1.Retention.TopicTombstoneNanosEntryR\x13topicTombstoneNanos\x12S\n" +
 	"\x11topic_append_only\x18\b \x03(\v2'.node.v1.Retention.TopicAppendOnlyEntryR\x0ftopicAppendOnly\x12l\n" +
-	"\x1atopic_compaction_lag_nanos\x18\t \x03(\v2/.node.v1.Retention.TopicCompactionLagNanosEntryR\x17topicCompactionLagNanos\x1a@\n" +
+	"\x1atopic_compaction_lag_nanos\x18\t \x03(\v2/.node.v1.Retention.TopicCompactionLagNanosEntryR\x17topicCompactionLagNanos\x12R\n" +
+	"\x10topic_partitions\x18\n" +
+	" \x03(\v2'.node.v1.Retention.TopicPartitionsEntryR\x0ftopicPartitions\x1a@\n" +
 	"\x12TopicAgeNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
@@ -4913,7 +4925,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\x1aJ\n" +
 	"\x1cTopicCompactionLagNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\\\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aB\n" +
+	"\x14TopicPartitionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\\\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -5074,7 +5089,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -5146,6 +5161,7 @@ var file_node_v1_node_proto_goTypes = []any{
 	nil,                                // 67: node.v1.Retention.TopicTombstoneNanosEntry
 	nil,                                // 68: node.v1.Retention.TopicAppendOnlyEntry
 	nil,                                // 69: node.v1.Retention.TopicCompactionLagNanosEntry
+	nil,                                // 70: node.v1.Retention.TopicPartitionsEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -5169,88 +5185,89 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	67, // 18: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
 	68, // 19: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
 	69, // 20: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
-	39, // 21: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	42, // 22: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	60, // 23: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 24: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 25: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	0,  // 26: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
-	4,  // 27: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	4,  // 28: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	4,  // 29: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	14, // 30: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	14, // 31: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	23, // 32: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	14, // 33: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	14, // 34: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	23, // 35: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	6,  // 36: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	11, // 37: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	8,  // 38: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	17, // 39: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	20, // 40: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	17, // 41: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	20, // 42: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	25, // 43: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	28, // 44: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	30, // 45: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	34, // 46: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	40, // 47: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	43, // 48: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	43, // 49: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	45, // 50: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	47, // 51: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	49, // 52: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	51, // 53: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	53, // 54: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	32, // 55: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	55, // 56: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	56, // 57: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	57, // 58: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	58, // 59: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	61, // 60: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	13, // 61: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	13, // 62: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	13, // 63: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
-	5,  // 64: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	5,  // 65: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	5,  // 66: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	15, // 67: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	15, // 68: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	24, // 69: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	15, // 70: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	15, // 71: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	24, // 72: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	7,  // 73: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	12, // 74: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	9,  // 75: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	18, // 76: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	21, // 77: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	18, // 78: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	21, // 79: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	26, // 80: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	29, // 81: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	31, // 82: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	35, // 83: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	41, // 84: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	44, // 85: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	44, // 86: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	46, // 87: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	48, // 88: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	50, // 89: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	52, // 90: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	54, // 91: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	33, // 92: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	59, // 93: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	59, // 94: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	59, // 95: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	59, // 96: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	62, // 97: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	61, // [61:98] is the sub-list for method output_type
-	24, // [24:61] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	70, // 21: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
+	39, // 22: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	42, // 23: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	60, // 24: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 25: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 26: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	0,  // 27: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	4,  // 28: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	4,  // 29: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	4,  // 30: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	14, // 31: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	14, // 32: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	23, // 33: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	14, // 34: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	14, // 35: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	23, // 36: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	6,  // 37: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	11, // 38: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	8,  // 39: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	17, // 40: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	20, // 41: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	17, // 42: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	20, // 43: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	25, // 44: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	28, // 45: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	30, // 46: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	34, // 47: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	40, // 48: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	43, // 49: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	43, // 50: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	45, // 51: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	47, // 52: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	49, // 53: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	51, // 54: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	53, // 55: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	32, // 56: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	55, // 57: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	56, // 58: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	57, // 59: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	58, // 60: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	61, // 61: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	13, // 62: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	13, // 63: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	13, // 64: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	5,  // 65: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	5,  // 66: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	5,  // 67: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	15, // 68: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	15, // 69: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	24, // 70: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	15, // 71: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	15, // 72: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	24, // 73: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	7,  // 74: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	12, // 75: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	9,  // 76: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	18, // 77: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	21, // 78: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	18, // 79: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	21, // 80: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	26, // 81: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	29, // 82: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	31, // 83: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	35, // 84: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	41, // 85: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	44, // 86: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	44, // 87: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	46, // 88: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	48, // 89: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	50, // 90: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	52, // 91: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	54, // 92: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	33, // 93: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	59, // 94: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	59, // 95: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	59, // 96: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	59, // 97: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	62, // 98: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	62, // [62:99] is the sub-list for method output_type
+	25, // [25:62] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5269,7 +5286,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
