@@ -83,8 +83,9 @@ func appendKeyField(rec, key []byte) []byte {
 func KeyedPlaceholder(rec []byte) []byte {
 	switch key := KeyField(rec); {
 	case IsTombstone(rec):
-		// A placeholder instead of the tombstone would make a deleted key exist again.
-		return rec
+		// A placeholder instead of the tombstone would make a deleted key exist again. The headers that a Kafka client
+		// has given to it are data like any other.
+		return appendWithout(make([]byte, 0, len(rec)), rec, fieldHeaders)
 	case len(key) > 0:
 		return appendKeyField(slices.Clip(Placeholder), key)
 	}
@@ -140,8 +141,5 @@ func (p *Part) FirstKey() []byte {
 	return KeyField(rec)
 }
 
-// NeedsKeys reports whether only a topic with keys takes the part: it has a condition on its key, or begins with a tombstone.
-func (p *Part) NeedsKeys() bool {
-	rec, _ := protowire.ConsumeBytes(p.Records)
-	return p.If != nil || IsTombstone(rec)
-}
+// NeedsKeys reports whether only a topic with keys takes the part: it has a condition on its key, or any tombstone.
+func (p *Part) NeedsKeys() bool { return p.If != nil || TombstoneEnd(p.Records) > 0 }
