@@ -24,7 +24,24 @@ const (
 )
 
 type FetchPartitionsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names as the client gave them.
+	Topics [][]byte `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// In the order in which they get records.
+	Partitions []*FetchPartitionsRequest_Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// The node responds only once its log is readable up to here, or returns BEHIND.
+	MinPosition uint64 `protobuf:"varint,3,opt,name=min_position,json=minPosition,proto3" json:"min_position,omitempty"`
+	// How long the node waits for min_bytes. 0: not at all.
+	WaitMs   uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	MinBytes uint32 `protobuf:"varint,5,opt,name=min_bytes,json=minBytes,proto3" json:"min_bytes,omitempty"`
+	// The first record may exceed this limit, and that of its partition.
+	MaxBytes uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// For how many bytes of records the proxy has memory. Nothing exceeds it. 0: the node reads no records.
+	Capacity uint32 `protobuf:"varint,7,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	// The proxy would rather ask again with more memory than get a response that capacity has cut.
+	CanGrow bool `protobuf:"varint,8,opt,name=can_grow,json=canGrow,proto3" json:"can_grow,omitempty"`
+	// The version of the client's Fetch, which decides how it learns of offsets without records.
+	Version       int32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -59,8 +76,85 @@ func (*FetchPartitionsRequest) Descriptor() ([]byte, []int) {
 	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *FetchPartitionsRequest) GetTopics() [][]byte {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *FetchPartitionsRequest) GetPartitions() []*FetchPartitionsRequest_Partition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *FetchPartitionsRequest) GetMinPosition() uint64 {
+	if x != nil {
+		return x.MinPosition
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest) GetMinBytes() uint32 {
+	if x != nil {
+		return x.MinBytes
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest) GetCapacity() uint32 {
+	if x != nil {
+		return x.Capacity
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest) GetCanGrow() bool {
+	if x != nil {
+		return x.CanGrow
+	}
+	return false
+}
+
+func (x *FetchPartitionsRequest) GetVersion() int32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type FetchPartitionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record batches of all partitions, in Kafka's format. This field always comes first, even if it is empty.
+	Records []byte `protobuf:"bytes,1,opt,name=records,proto3" json:"records,omitempty"`
+	// One for each of the request's.
+	Partitions []*FetchPartitionsResponse_Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// The response shows nothing from this position on.
+	Position uint64 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
+	// The client need not wait any longer.
+	IsReady bool `protobuf:"varint,4,opt,name=is_ready,json=isReady,proto3" json:"is_ready,omitempty"`
+	// Some partition has further records.
+	HasMore bool `protobuf:"varint,5,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	// If not 0, the response has no records for lack of capacity, and the first needs at most so much.
+	NeededCapacity uint32 `protobuf:"varint,6,opt,name=needed_capacity,json=neededCapacity,proto3" json:"needed_capacity,omitempty"`
+	// The index of the partition that should go first next time, if a limit other than the client's has cut the response.
+	NextFirst     *uint32 `protobuf:"varint,7,opt,name=next_first,json=nextFirst,proto3,oneof" json:"next_first,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -95,15 +189,147 @@ func (*FetchPartitionsResponse) Descriptor() ([]byte, []int) {
 	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{1}
 }
 
+func (x *FetchPartitionsResponse) GetRecords() []byte {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *FetchPartitionsResponse) GetPartitions() []*FetchPartitionsResponse_Partition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *FetchPartitionsResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse) GetIsReady() bool {
+	if x != nil {
+		return x.IsReady
+	}
+	return false
+}
+
+func (x *FetchPartitionsResponse) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
+}
+
+func (x *FetchPartitionsResponse) GetNeededCapacity() uint32 {
+	if x != nil {
+		return x.NeededCapacity
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse) GetNextFirst() uint32 {
+	if x != nil && x.NextFirst != nil {
+		return *x.NextFirst
+	}
+	return 0
+}
+
+// OffsetSearch is the result of a search so far.
+type OffsetSearch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// -1: there is none.
+	Offset int64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// In Unix milliseconds, or -1.
+	Timestamp int64 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// The following fields let another call continue.
+	IsUnfinished  bool   `protobuf:"varint,3,opt,name=is_unfinished,json=isUnfinished,proto3" json:"is_unfinished,omitempty"`
+	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	SearchedBelow uint64 `protobuf:"varint,5,opt,name=searched_below,json=searchedBelow,proto3" json:"searched_below,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OffsetSearch) Reset() {
+	*x = OffsetSearch{}
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OffsetSearch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OffsetSearch) ProtoMessage() {}
+
+func (x *OffsetSearch) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OffsetSearch.ProtoReflect.Descriptor instead.
+func (*OffsetSearch) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *OffsetSearch) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *OffsetSearch) GetTimestamp() int64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *OffsetSearch) GetIsUnfinished() bool {
+	if x != nil {
+		return x.IsUnfinished
+	}
+	return false
+}
+
+func (x *OffsetSearch) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *OffsetSearch) GetSearchedBelow() uint64 {
+	if x != nil {
+		return x.SearchedBelow
+	}
+	return 0
+}
+
 type ListOffsetsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names as the client gave them.
+	Topics        [][]byte                        `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	Partitions    []*ListOffsetsRequest_Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListOffsetsRequest) Reset() {
 	*x = ListOffsetsRequest{}
-	mi := &file_node_v1_kafka_reads_proto_msgTypes[2]
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -115,7 +341,7 @@ func (x *ListOffsetsRequest) String() string {
 func (*ListOffsetsRequest) ProtoMessage() {}
 
 func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_reads_proto_msgTypes[2]
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -128,18 +354,36 @@ func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ListOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{2}
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ListOffsetsRequest) GetTopics() [][]byte {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *ListOffsetsRequest) GetPartitions() []*ListOffsetsRequest_Partition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
 }
 
 type ListOffsetsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each of the request's.
+	Partitions []*ListOffsetsResponse_Partition `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// The leader's log is readable up to here.
+	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListOffsetsResponse) Reset() {
 	*x = ListOffsetsResponse{}
-	mi := &file_node_v1_kafka_reads_proto_msgTypes[3]
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -151,7 +395,7 @@ func (x *ListOffsetsResponse) String() string {
 func (*ListOffsetsResponse) ProtoMessage() {}
 
 func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_reads_proto_msgTypes[3]
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -164,18 +408,348 @@ func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ListOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ListOffsetsResponse) GetPartitions() []*ListOffsetsResponse_Partition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *ListOffsetsResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+type FetchPartitionsRequest_Partition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An index into topics.
+	Topic         uint32 `protobuf:"varint,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partition     int32  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset        int64  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	MaxBytes      uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchPartitionsRequest_Partition) Reset() {
+	*x = FetchPartitionsRequest_Partition{}
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchPartitionsRequest_Partition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchPartitionsRequest_Partition) ProtoMessage() {}
+
+func (x *FetchPartitionsRequest_Partition) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchPartitionsRequest_Partition.ProtoReflect.Descriptor instead.
+func (*FetchPartitionsRequest_Partition) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{0, 0}
+}
+
+func (x *FetchPartitionsRequest_Partition) GetTopic() uint32 {
+	if x != nil {
+		return x.Topic
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest_Partition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest_Partition) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *FetchPartitionsRequest_Partition) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type FetchPartitionsResponse_Partition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Error *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Next  uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	// It may be too low.
+	Lowest uint64 `protobuf:"varint,3,opt,name=lowest,proto3" json:"lowest,omitempty"`
+	// How many bytes of records belong to this partition.
+	Size          uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchPartitionsResponse_Partition) Reset() {
+	*x = FetchPartitionsResponse_Partition{}
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchPartitionsResponse_Partition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchPartitionsResponse_Partition) ProtoMessage() {}
+
+func (x *FetchPartitionsResponse_Partition) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchPartitionsResponse_Partition.ProtoReflect.Descriptor instead.
+func (*FetchPartitionsResponse_Partition) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *FetchPartitionsResponse_Partition) GetError() *KafkaError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *FetchPartitionsResponse_Partition) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse_Partition) GetLowest() uint64 {
+	if x != nil {
+		return x.Lowest
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse_Partition) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+type ListOffsetsRequest_Partition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An index into topics.
+	Topic     uint32 `protobuf:"varint,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partition int32  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// In Unix milliseconds. -1: the next offset; -2: the lowest; -3: the record with the highest timestamp.
+	Timestamp int64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// From the last response, if that was unfinished.
+	Search        *OffsetSearch `protobuf:"bytes,4,opt,name=search,proto3" json:"search,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListOffsetsRequest_Partition) Reset() {
+	*x = ListOffsetsRequest_Partition{}
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListOffsetsRequest_Partition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListOffsetsRequest_Partition) ProtoMessage() {}
+
+func (x *ListOffsetsRequest_Partition) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListOffsetsRequest_Partition.ProtoReflect.Descriptor instead.
+func (*ListOffsetsRequest_Partition) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{3, 0}
+}
+
+func (x *ListOffsetsRequest_Partition) GetTopic() uint32 {
+	if x != nil {
+		return x.Topic
+	}
+	return 0
+}
+
+func (x *ListOffsetsRequest_Partition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ListOffsetsRequest_Partition) GetTimestamp() int64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *ListOffsetsRequest_Partition) GetSearch() *OffsetSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
+type ListOffsetsResponse_Partition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Error         *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Search        *OffsetSearch          `protobuf:"bytes,2,opt,name=search,proto3" json:"search,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListOffsetsResponse_Partition) Reset() {
+	*x = ListOffsetsResponse_Partition{}
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListOffsetsResponse_Partition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListOffsetsResponse_Partition) ProtoMessage() {}
+
+func (x *ListOffsetsResponse_Partition) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_reads_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListOffsetsResponse_Partition.ProtoReflect.Descriptor instead.
+func (*ListOffsetsResponse_Partition) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_reads_proto_rawDescGZIP(), []int{4, 0}
+}
+
+func (x *ListOffsetsResponse_Partition) GetError() *KafkaError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *ListOffsetsResponse_Partition) GetSearch() *OffsetSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
 }
 
 var File_node_v1_kafka_reads_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\n" +
-	"\x19node/v1/kafka_reads.proto\x12\anode.v1\"\x18\n" +
-	"\x16FetchPartitionsRequest\"\x19\n" +
-	"\x17FetchPartitionsResponse\"\x14\n" +
-	"\x12ListOffsetsRequest\"\x15\n" +
-	"\x13ListOffsetsResponseB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xb8\x03\n" +
+	"\x16FetchPartitionsRequest\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\fR\x06topics\x12I\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2).node.v1.FetchPartitionsRequest.PartitionR\n" +
+	"partitions\x12!\n" +
+	"\fmin_position\x18\x03 \x01(\x04R\vminPosition\x12\x17\n" +
+	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12\x1b\n" +
+	"\tmin_bytes\x18\x05 \x01(\rR\bminBytes\x12\x1b\n" +
+	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x1a\n" +
+	"\bcapacity\x18\a \x01(\rR\bcapacity\x12\x19\n" +
+	"\bcan_grow\x18\b \x01(\bR\acanGrow\x12\x18\n" +
+	"\aversion\x18\t \x01(\x05R\aversion\x1at\n" +
+	"\tPartition\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x1b\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"\xa5\x03\n" +
+	"\x17FetchPartitionsResponse\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\fR\arecords\x12J\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2*.node.v1.FetchPartitionsResponse.PartitionR\n" +
+	"partitions\x12\x1a\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\x12\x19\n" +
+	"\bis_ready\x18\x04 \x01(\bR\aisReady\x12\x19\n" +
+	"\bhas_more\x18\x05 \x01(\bR\ahasMore\x12'\n" +
+	"\x0fneeded_capacity\x18\x06 \x01(\rR\x0eneededCapacity\x12\"\n" +
+	"\n" +
+	"next_first\x18\a \x01(\rH\x00R\tnextFirst\x88\x01\x01\x1av\n" +
+	"\tPartition\x12)\n" +
+	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x16\n" +
+	"\x06lowest\x18\x03 \x01(\x04R\x06lowest\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\rR\x04sizeB\r\n" +
+	"\v_next_first\"\xab\x01\n" +
+	"\fOffsetSearch\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x03R\ttimestamp\x12#\n" +
+	"\ris_unfinished\x18\x03 \x01(\bR\fisUnfinished\x12\x19\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12%\n" +
+	"\x0esearched_below\x18\x05 \x01(\x04R\rsearchedBelow\"\x82\x02\n" +
+	"\x12ListOffsetsRequest\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\fR\x06topics\x12E\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2%.node.v1.ListOffsetsRequest.PartitionR\n" +
+	"partitions\x1a\x8c\x01\n" +
+	"\tPartition\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x1c\n" +
+	"\ttimestamp\x18\x03 \x01(\x03R\ttimestamp\x12-\n" +
+	"\x06search\x18\x04 \x01(\v2\x15.node.v1.OffsetSearchR\x06search\"\xe0\x01\n" +
+	"\x13ListOffsetsResponse\x12F\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2&.node.v1.ListOffsetsResponse.PartitionR\n" +
+	"partitions\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\x1ae\n" +
+	"\tPartition\x12)\n" +
+	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12-\n" +
+	"\x06search\x18\x02 \x01(\v2\x15.node.v1.OffsetSearchR\x06searchB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_reads_proto_rawDescOnce sync.Once
@@ -189,19 +763,33 @@ func file_node_v1_kafka_reads_proto_rawDescGZIP() []byte {
 	return file_node_v1_kafka_reads_proto_rawDescData
 }
 
-var file_node_v1_kafka_reads_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_node_v1_kafka_reads_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_node_v1_kafka_reads_proto_goTypes = []any{
-	(*FetchPartitionsRequest)(nil),  // 0: node.v1.FetchPartitionsRequest
-	(*FetchPartitionsResponse)(nil), // 1: node.v1.FetchPartitionsResponse
-	(*ListOffsetsRequest)(nil),      // 2: node.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),     // 3: node.v1.ListOffsetsResponse
+	(*FetchPartitionsRequest)(nil),            // 0: node.v1.FetchPartitionsRequest
+	(*FetchPartitionsResponse)(nil),           // 1: node.v1.FetchPartitionsResponse
+	(*OffsetSearch)(nil),                      // 2: node.v1.OffsetSearch
+	(*ListOffsetsRequest)(nil),                // 3: node.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),               // 4: node.v1.ListOffsetsResponse
+	(*FetchPartitionsRequest_Partition)(nil),  // 5: node.v1.FetchPartitionsRequest.Partition
+	(*FetchPartitionsResponse_Partition)(nil), // 6: node.v1.FetchPartitionsResponse.Partition
+	(*ListOffsetsRequest_Partition)(nil),      // 7: node.v1.ListOffsetsRequest.Partition
+	(*ListOffsetsResponse_Partition)(nil),     // 8: node.v1.ListOffsetsResponse.Partition
+	(*KafkaError)(nil),                        // 9: node.v1.KafkaError
 }
 var file_node_v1_kafka_reads_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	5, // 0: node.v1.FetchPartitionsRequest.partitions:type_name -> node.v1.FetchPartitionsRequest.Partition
+	6, // 1: node.v1.FetchPartitionsResponse.partitions:type_name -> node.v1.FetchPartitionsResponse.Partition
+	7, // 2: node.v1.ListOffsetsRequest.partitions:type_name -> node.v1.ListOffsetsRequest.Partition
+	8, // 3: node.v1.ListOffsetsResponse.partitions:type_name -> node.v1.ListOffsetsResponse.Partition
+	9, // 4: node.v1.FetchPartitionsResponse.Partition.error:type_name -> node.v1.KafkaError
+	2, // 5: node.v1.ListOffsetsRequest.Partition.search:type_name -> node.v1.OffsetSearch
+	9, // 6: node.v1.ListOffsetsResponse.Partition.error:type_name -> node.v1.KafkaError
+	2, // 7: node.v1.ListOffsetsResponse.Partition.search:type_name -> node.v1.OffsetSearch
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_kafka_reads_proto_init() }
@@ -209,13 +797,15 @@ func file_node_v1_kafka_reads_proto_init() {
 	if File_node_v1_kafka_reads_proto != nil {
 		return
 	}
+	file_node_v1_kafka_error_proto_init()
+	file_node_v1_kafka_reads_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_kafka_reads_proto_rawDesc), len(file_node_v1_kafka_reads_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
