@@ -23,8 +23,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// DescribeTopicsRequest asks for up to 1,000 topics.
 type DescribeTopicsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state  protoimpl.MessageState         `protogen:"open.v1"`
+	Topics []*DescribeTopicsRequest_Topic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Without topics: list that many of those that the caller may see, by name. A shorter list is the last.
+	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	// Any node responds from its own state. Otherwise only a confirmed leader does.
+	Local         bool `protobuf:"varint,4,opt,name=local,proto3" json:"local,omitempty"`
+	WithSettings  bool `protobuf:"varint,5,opt,name=with_settings,json=withSettings,proto3" json:"with_settings,omitempty"`
+	WithSizes     bool `protobuf:"varint,6,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
+	WithBroker    bool `protobuf:"varint,7,opt,name=with_broker,json=withBroker,proto3" json:"with_broker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -59,10 +69,62 @@ func (*DescribeTopicsRequest) Descriptor() ([]byte, []int) {
 	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *DescribeTopicsRequest) GetTopics() []*DescribeTopicsRequest_Topic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DescribeTopicsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *DescribeTopicsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *DescribeTopicsRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
+func (x *DescribeTopicsRequest) GetWithSettings() bool {
+	if x != nil {
+		return x.WithSettings
+	}
+	return false
+}
+
+func (x *DescribeTopicsRequest) GetWithSizes() bool {
+	if x != nil {
+		return x.WithSizes
+	}
+	return false
+}
+
+func (x *DescribeTopicsRequest) GetWithBroker() bool {
+	if x != nil {
+		return x.WithBroker
+	}
+	return false
+}
+
 type DescribeTopicsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the request.
+	Topics         []*KafkaTopicDescription `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	BrokerSettings []*KafkaSetting          `protobuf:"bytes,2,rep,name=broker_settings,json=brokerSettings,proto3" json:"broker_settings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeTopicsResponse) Reset() {
@@ -95,15 +157,260 @@ func (*DescribeTopicsResponse) Descriptor() ([]byte, []int) {
 	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{1}
 }
 
+func (x *DescribeTopicsResponse) GetTopics() []*KafkaTopicDescription {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DescribeTopicsResponse) GetBrokerSettings() []*KafkaSetting {
+	if x != nil {
+		return x.BrokerSettings
+	}
+	return nil
+}
+
+type KafkaTopicDescription struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Error      *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Name       string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Id         uint64                 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
+	Partitions uint32                 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Settings   []*KafkaSetting        `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
+	// The stored bytes of each partition.
+	Sizes         []uint64 `protobuf:"varint,6,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaTopicDescription) Reset() {
+	*x = KafkaTopicDescription{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaTopicDescription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaTopicDescription) ProtoMessage() {}
+
+func (x *KafkaTopicDescription) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaTopicDescription.ProtoReflect.Descriptor instead.
+func (*KafkaTopicDescription) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KafkaTopicDescription) GetError() *KafkaError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *KafkaTopicDescription) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KafkaTopicDescription) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *KafkaTopicDescription) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *KafkaTopicDescription) GetSettings() []*KafkaSetting {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *KafkaTopicDescription) GetSizes() []uint64 {
+	if x != nil {
+		return x.Sizes
+	}
+	return nil
+}
+
+type KafkaSetting struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// As in Kafka's DescribeConfigs.
+	Type int32 `protobuf:"varint,3,opt,name=type,proto3" json:"type,omitempty"`
+	// The value is the topic's, and no default.
+	Own           bool `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaSetting) Reset() {
+	*x = KafkaSetting{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaSetting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaSetting) ProtoMessage() {}
+
+func (x *KafkaSetting) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaSetting.ProtoReflect.Descriptor instead.
+func (*KafkaSetting) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KafkaSetting) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KafkaSetting) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *KafkaSetting) GetType() int32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *KafkaSetting) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
+type KafkaSettingEdit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// As in Kafka's IncrementalAlterConfigs.
+	Op            int32 `protobuf:"varint,3,opt,name=op,proto3" json:"op,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaSettingEdit) Reset() {
+	*x = KafkaSettingEdit{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaSettingEdit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaSettingEdit) ProtoMessage() {}
+
+func (x *KafkaSettingEdit) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaSettingEdit.ProtoReflect.Descriptor instead.
+func (*KafkaSettingEdit) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KafkaSettingEdit) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KafkaSettingEdit) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *KafkaSettingEdit) GetOp() int32 {
+	if x != nil {
+		return x.Op
+	}
+	return 0
+}
+
+// ChangeTopicsRequest makes one change, so that the call's status tells its outcome.
 type ChangeTopicsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The id that a validation of this change has returned. 0: any.
+	TopicId      uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	ValidateOnly bool   `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// An earlier attempt may have made the change.
+	Retry bool `protobuf:"varint,4,opt,name=retry,proto3" json:"retry,omitempty"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*ChangeTopicsRequest_Create_
+	//	*ChangeTopicsRequest_Configure_
+	//	*ChangeTopicsRequest_Grow_
+	//	*ChangeTopicsRequest_Trim_
+	//	*ChangeTopicsRequest_Delete_
+	Change        isChangeTopicsRequest_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeTopicsRequest) Reset() {
 	*x = ChangeTopicsRequest{}
-	mi := &file_node_v1_kafka_topics_proto_msgTypes[2]
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -115,7 +422,7 @@ func (x *ChangeTopicsRequest) String() string {
 func (*ChangeTopicsRequest) ProtoMessage() {}
 
 func (x *ChangeTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_topics_proto_msgTypes[2]
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -128,18 +435,136 @@ func (x *ChangeTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{2}
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{5}
 }
 
+func (x *ChangeTopicsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ChangeTopicsRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ChangeTopicsRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *ChangeTopicsRequest) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
+}
+
+func (x *ChangeTopicsRequest) GetChange() isChangeTopicsRequest_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest) GetCreate() *ChangeTopicsRequest_Create {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeTopicsRequest_Create_); ok {
+			return x.Create
+		}
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest) GetConfigure() *ChangeTopicsRequest_Configure {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeTopicsRequest_Configure_); ok {
+			return x.Configure
+		}
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest) GetGrow() *ChangeTopicsRequest_Grow {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeTopicsRequest_Grow_); ok {
+			return x.Grow
+		}
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest) GetTrim() *ChangeTopicsRequest_Trim {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeTopicsRequest_Trim_); ok {
+			return x.Trim
+		}
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest) GetDelete() *ChangeTopicsRequest_Delete {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeTopicsRequest_Delete_); ok {
+			return x.Delete
+		}
+	}
+	return nil
+}
+
+type isChangeTopicsRequest_Change interface {
+	isChangeTopicsRequest_Change()
+}
+
+type ChangeTopicsRequest_Create_ struct {
+	Create *ChangeTopicsRequest_Create `protobuf:"bytes,5,opt,name=create,proto3,oneof"`
+}
+
+type ChangeTopicsRequest_Configure_ struct {
+	Configure *ChangeTopicsRequest_Configure `protobuf:"bytes,6,opt,name=configure,proto3,oneof"`
+}
+
+type ChangeTopicsRequest_Grow_ struct {
+	Grow *ChangeTopicsRequest_Grow `protobuf:"bytes,7,opt,name=grow,proto3,oneof"`
+}
+
+type ChangeTopicsRequest_Trim_ struct {
+	Trim *ChangeTopicsRequest_Trim `protobuf:"bytes,8,opt,name=trim,proto3,oneof"`
+}
+
+type ChangeTopicsRequest_Delete_ struct {
+	Delete *ChangeTopicsRequest_Delete `protobuf:"bytes,9,opt,name=delete,proto3,oneof"`
+}
+
+func (*ChangeTopicsRequest_Create_) isChangeTopicsRequest_Change() {}
+
+func (*ChangeTopicsRequest_Configure_) isChangeTopicsRequest_Change() {}
+
+func (*ChangeTopicsRequest_Grow_) isChangeTopicsRequest_Change() {}
+
+func (*ChangeTopicsRequest_Trim_) isChangeTopicsRequest_Change() {}
+
+func (*ChangeTopicsRequest_Delete_) isChangeTopicsRequest_Change() {}
+
 type ChangeTopicsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It has the refusal, or the id. A creation describes the topic.
+	Topic *KafkaTopicDescription `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// After a trim, the partition's lowest offset. After its validation, the offset that before stands for.
+	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeTopicsResponse) Reset() {
 	*x = ChangeTopicsResponse{}
-	mi := &file_node_v1_kafka_topics_proto_msgTypes[3]
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -151,7 +576,7 @@ func (x *ChangeTopicsResponse) String() string {
 func (*ChangeTopicsResponse) ProtoMessage() {}
 
 func (x *ChangeTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_topics_proto_msgTypes[3]
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -164,18 +589,404 @@ func (x *ChangeTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ChangeTopicsResponse) GetTopic() *KafkaTopicDescription {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *ChangeTopicsResponse) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// Topic selects a topic by its name, or else by the id of its partition 0.
+type DescribeTopicsRequest_Topic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeTopicsRequest_Topic) Reset() {
+	*x = DescribeTopicsRequest_Topic{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeTopicsRequest_Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeTopicsRequest_Topic) ProtoMessage() {}
+
+func (x *DescribeTopicsRequest_Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeTopicsRequest_Topic.ProtoReflect.Descriptor instead.
+func (*DescribeTopicsRequest_Topic) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{0, 0}
+}
+
+func (x *DescribeTopicsRequest_Topic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DescribeTopicsRequest_Topic) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+type ChangeTopicsRequest_Create struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Partitions int32                  `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Settings   []*KafkaSettingEdit    `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
+	// The rules of a write to a missing topic apply, and an existing topic is no error.
+	Implicit      bool `protobuf:"varint,3,opt,name=implicit,proto3" json:"implicit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTopicsRequest_Create) Reset() {
+	*x = ChangeTopicsRequest_Create{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTopicsRequest_Create) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTopicsRequest_Create) ProtoMessage() {}
+
+func (x *ChangeTopicsRequest_Create) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTopicsRequest_Create.ProtoReflect.Descriptor instead.
+func (*ChangeTopicsRequest_Create) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{5, 0}
+}
+
+func (x *ChangeTopicsRequest_Create) GetPartitions() int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ChangeTopicsRequest_Create) GetSettings() []*KafkaSettingEdit {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest_Create) GetImplicit() bool {
+	if x != nil {
+		return x.Implicit
+	}
+	return false
+}
+
+type ChangeTopicsRequest_Configure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Edits []*KafkaSettingEdit    `protobuf:"bytes,1,rep,name=edits,proto3" json:"edits,omitempty"`
+	// Remove the topic's other pairs.
+	Replace       bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTopicsRequest_Configure) Reset() {
+	*x = ChangeTopicsRequest_Configure{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTopicsRequest_Configure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTopicsRequest_Configure) ProtoMessage() {}
+
+func (x *ChangeTopicsRequest_Configure) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTopicsRequest_Configure.ProtoReflect.Descriptor instead.
+func (*ChangeTopicsRequest_Configure) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{5, 1}
+}
+
+func (x *ChangeTopicsRequest_Configure) GetEdits() []*KafkaSettingEdit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *ChangeTopicsRequest_Configure) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+type ChangeTopicsRequest_Grow struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Partitions int32                  `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// For how many new partitions the client has named replicas.
+	Assignments   *int32 `protobuf:"varint,2,opt,name=assignments,proto3,oneof" json:"assignments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTopicsRequest_Grow) Reset() {
+	*x = ChangeTopicsRequest_Grow{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTopicsRequest_Grow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTopicsRequest_Grow) ProtoMessage() {}
+
+func (x *ChangeTopicsRequest_Grow) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTopicsRequest_Grow.ProtoReflect.Descriptor instead.
+func (*ChangeTopicsRequest_Grow) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{5, 2}
+}
+
+func (x *ChangeTopicsRequest_Grow) GetPartitions() int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ChangeTopicsRequest_Grow) GetAssignments() int32 {
+	if x != nil && x.Assignments != nil {
+		return *x.Assignments
+	}
+	return 0
+}
+
+type ChangeTopicsRequest_Trim struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// -1 stands for the end.
+	Before        int64 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTopicsRequest_Trim) Reset() {
+	*x = ChangeTopicsRequest_Trim{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTopicsRequest_Trim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTopicsRequest_Trim) ProtoMessage() {}
+
+func (x *ChangeTopicsRequest_Trim) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTopicsRequest_Trim.ProtoReflect.Descriptor instead.
+func (*ChangeTopicsRequest_Trim) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{5, 3}
+}
+
+func (x *ChangeTopicsRequest_Trim) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ChangeTopicsRequest_Trim) GetBefore() int64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+type ChangeTopicsRequest_Delete struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTopicsRequest_Delete) Reset() {
+	*x = ChangeTopicsRequest_Delete{}
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTopicsRequest_Delete) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTopicsRequest_Delete) ProtoMessage() {}
+
+func (x *ChangeTopicsRequest_Delete) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_topics_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTopicsRequest_Delete.ProtoReflect.Descriptor instead.
+func (*ChangeTopicsRequest_Delete) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_topics_proto_rawDescGZIP(), []int{5, 4}
 }
 
 var File_node_v1_kafka_topics_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"\n" +
-	"\x1anode/v1/kafka_topics.proto\x12\anode.v1\"\x17\n" +
-	"\x15DescribeTopicsRequest\"\x18\n" +
-	"\x16DescribeTopicsResponse\"\x15\n" +
-	"\x13ChangeTopicsRequest\"\x16\n" +
-	"\x14ChangeTopicsResponseB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x1anode/v1/kafka_topics.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xa9\x02\n" +
+	"\x15DescribeTopicsRequest\x12<\n" +
+	"\x06topics\x18\x01 \x03(\v2$.node.v1.DescribeTopicsRequest.TopicR\x06topics\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
+	"\x05local\x18\x04 \x01(\bR\x05local\x12#\n" +
+	"\rwith_settings\x18\x05 \x01(\bR\fwithSettings\x12\x1d\n" +
+	"\n" +
+	"with_sizes\x18\x06 \x01(\bR\twithSizes\x12\x1f\n" +
+	"\vwith_broker\x18\a \x01(\bR\n" +
+	"withBroker\x1a+\n" +
+	"\x05Topic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\"\x90\x01\n" +
+	"\x16DescribeTopicsResponse\x126\n" +
+	"\x06topics\x18\x01 \x03(\v2\x1e.node.v1.KafkaTopicDescriptionR\x06topics\x12>\n" +
+	"\x0fbroker_settings\x18\x02 \x03(\v2\x15.node.v1.KafkaSettingR\x0ebrokerSettings\"\xcf\x01\n" +
+	"\x15KafkaTopicDescription\x12)\n" +
+	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x04 \x01(\rR\n" +
+	"partitions\x121\n" +
+	"\bsettings\x18\x05 \x03(\v2\x15.node.v1.KafkaSettingR\bsettings\x12\x14\n" +
+	"\x05sizes\x18\x06 \x03(\x04R\x05sizes\"^\n" +
+	"\fKafkaSetting\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\x05R\x04type\x12\x10\n" +
+	"\x03own\x18\x04 \x01(\bR\x03own\"L\n" +
+	"\x10KafkaSettingEdit\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x0e\n" +
+	"\x02op\x18\x03 \x01(\x05R\x02op\"\xbf\x06\n" +
+	"\x13ChangeTopicsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12#\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12\x14\n" +
+	"\x05retry\x18\x04 \x01(\bR\x05retry\x12=\n" +
+	"\x06create\x18\x05 \x01(\v2#.node.v1.ChangeTopicsRequest.CreateH\x00R\x06create\x12F\n" +
+	"\tconfigure\x18\x06 \x01(\v2&.node.v1.ChangeTopicsRequest.ConfigureH\x00R\tconfigure\x127\n" +
+	"\x04grow\x18\a \x01(\v2!.node.v1.ChangeTopicsRequest.GrowH\x00R\x04grow\x127\n" +
+	"\x04trim\x18\b \x01(\v2!.node.v1.ChangeTopicsRequest.TrimH\x00R\x04trim\x12=\n" +
+	"\x06delete\x18\t \x01(\v2#.node.v1.ChangeTopicsRequest.DeleteH\x00R\x06delete\x1a{\n" +
+	"\x06Create\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x01 \x01(\x05R\n" +
+	"partitions\x125\n" +
+	"\bsettings\x18\x02 \x03(\v2\x19.node.v1.KafkaSettingEditR\bsettings\x12\x1a\n" +
+	"\bimplicit\x18\x03 \x01(\bR\bimplicit\x1aV\n" +
+	"\tConfigure\x12/\n" +
+	"\x05edits\x18\x01 \x03(\v2\x19.node.v1.KafkaSettingEditR\x05edits\x12\x18\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\x1a]\n" +
+	"\x04Grow\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x01 \x01(\x05R\n" +
+	"partitions\x12%\n" +
+	"\vassignments\x18\x02 \x01(\x05H\x00R\vassignments\x88\x01\x01B\x0e\n" +
+	"\f_assignments\x1a<\n" +
+	"\x04Trim\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\x03R\x06before\x1a\b\n" +
+	"\x06DeleteB\b\n" +
+	"\x06change\"d\n" +
+	"\x14ChangeTopicsResponse\x124\n" +
+	"\x05topic\x18\x01 \x01(\v2\x1e.node.v1.KafkaTopicDescriptionR\x05topic\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offsetB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_topics_proto_rawDescOnce sync.Once
@@ -189,19 +1000,42 @@ func file_node_v1_kafka_topics_proto_rawDescGZIP() []byte {
 	return file_node_v1_kafka_topics_proto_rawDescData
 }
 
-var file_node_v1_kafka_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_node_v1_kafka_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_node_v1_kafka_topics_proto_goTypes = []any{
-	(*DescribeTopicsRequest)(nil),  // 0: node.v1.DescribeTopicsRequest
-	(*DescribeTopicsResponse)(nil), // 1: node.v1.DescribeTopicsResponse
-	(*ChangeTopicsRequest)(nil),    // 2: node.v1.ChangeTopicsRequest
-	(*ChangeTopicsResponse)(nil),   // 3: node.v1.ChangeTopicsResponse
+	(*DescribeTopicsRequest)(nil),         // 0: node.v1.DescribeTopicsRequest
+	(*DescribeTopicsResponse)(nil),        // 1: node.v1.DescribeTopicsResponse
+	(*KafkaTopicDescription)(nil),         // 2: node.v1.KafkaTopicDescription
+	(*KafkaSetting)(nil),                  // 3: node.v1.KafkaSetting
+	(*KafkaSettingEdit)(nil),              // 4: node.v1.KafkaSettingEdit
+	(*ChangeTopicsRequest)(nil),           // 5: node.v1.ChangeTopicsRequest
+	(*ChangeTopicsResponse)(nil),          // 6: node.v1.ChangeTopicsResponse
+	(*DescribeTopicsRequest_Topic)(nil),   // 7: node.v1.DescribeTopicsRequest.Topic
+	(*ChangeTopicsRequest_Create)(nil),    // 8: node.v1.ChangeTopicsRequest.Create
+	(*ChangeTopicsRequest_Configure)(nil), // 9: node.v1.ChangeTopicsRequest.Configure
+	(*ChangeTopicsRequest_Grow)(nil),      // 10: node.v1.ChangeTopicsRequest.Grow
+	(*ChangeTopicsRequest_Trim)(nil),      // 11: node.v1.ChangeTopicsRequest.Trim
+	(*ChangeTopicsRequest_Delete)(nil),    // 12: node.v1.ChangeTopicsRequest.Delete
+	(*KafkaError)(nil),                    // 13: node.v1.KafkaError
 }
 var file_node_v1_kafka_topics_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	7,  // 0: node.v1.DescribeTopicsRequest.topics:type_name -> node.v1.DescribeTopicsRequest.Topic
+	2,  // 1: node.v1.DescribeTopicsResponse.topics:type_name -> node.v1.KafkaTopicDescription
+	3,  // 2: node.v1.DescribeTopicsResponse.broker_settings:type_name -> node.v1.KafkaSetting
+	13, // 3: node.v1.KafkaTopicDescription.error:type_name -> node.v1.KafkaError
+	3,  // 4: node.v1.KafkaTopicDescription.settings:type_name -> node.v1.KafkaSetting
+	8,  // 5: node.v1.ChangeTopicsRequest.create:type_name -> node.v1.ChangeTopicsRequest.Create
+	9,  // 6: node.v1.ChangeTopicsRequest.configure:type_name -> node.v1.ChangeTopicsRequest.Configure
+	10, // 7: node.v1.ChangeTopicsRequest.grow:type_name -> node.v1.ChangeTopicsRequest.Grow
+	11, // 8: node.v1.ChangeTopicsRequest.trim:type_name -> node.v1.ChangeTopicsRequest.Trim
+	12, // 9: node.v1.ChangeTopicsRequest.delete:type_name -> node.v1.ChangeTopicsRequest.Delete
+	2,  // 10: node.v1.ChangeTopicsResponse.topic:type_name -> node.v1.KafkaTopicDescription
+	4,  // 11: node.v1.ChangeTopicsRequest.Create.settings:type_name -> node.v1.KafkaSettingEdit
+	4,  // 12: node.v1.ChangeTopicsRequest.Configure.edits:type_name -> node.v1.KafkaSettingEdit
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_kafka_topics_proto_init() }
@@ -209,13 +1043,22 @@ func file_node_v1_kafka_topics_proto_init() {
 	if File_node_v1_kafka_topics_proto != nil {
 		return
 	}
+	file_node_v1_kafka_error_proto_init()
+	file_node_v1_kafka_topics_proto_msgTypes[5].OneofWrappers = []any{
+		(*ChangeTopicsRequest_Create_)(nil),
+		(*ChangeTopicsRequest_Configure_)(nil),
+		(*ChangeTopicsRequest_Grow_)(nil),
+		(*ChangeTopicsRequest_Trim_)(nil),
+		(*ChangeTopicsRequest_Delete_)(nil),
+	}
+	file_node_v1_kafka_topics_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_kafka_topics_proto_rawDesc), len(file_node_v1_kafka_topics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
