@@ -12,7 +12,7 @@ type Action uint8
 // The actions, as a policy names them.
 const (
 	Produce     Action = iota // append records
-	Consume                   // includes the five actions from Read to ManageConsumers, which are called its parts
+	Consume                   // includes Group and the actions from Read to ManageConsumers, which are called its parts
 	Admin                     // operate the cluster; on a topic: create, set and delete it
 	Join                      // join the cluster as a node
 	Impersonate               // make calls for others, as a proxy does for its clients
@@ -29,7 +29,7 @@ const (
 	Group // a part of Consume: use the Kafka group of that name. It is no permission on a topic
 )
 
-// consumeParts are the actions that come with Consume.
+// consumeParts are the actions on a topic that come with Consume.
 var consumeParts = []Action{Read, Commit, Receive, Ack, ManageConsumers}
 
 // parent returns Consume if the action is a part of Consume. It returns any other action unchanged.

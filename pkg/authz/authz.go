@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Caller is the identity on a connection and, if that is a proxy, the principal of the call.
@@ -93,11 +95,30 @@ func (a *Authorizer) Check(c Caller, method string) (Grant, error) {
 
 // CheckTopic decides whether the call that g permits may use a topic, whose name must be valid. It returns a grant that
 // lasts only as long as the permission on that topic. If actions are given, the call needs all of them in place of the
-// method's action.
+// method's action. A partition has the permissions of its topic.
 func (a *Authorizer) CheckTopic(g Grant, topic string, actions ...Action) (Grant, error) {
-	g.topic = topic
+	g.topic = objectOf(topic, actions)
 	g.needs = setOf(actions...)
 	return a.Renew(g)
+}
+
+// CheckGroup is CheckTopic for the id of a Kafka group, which may be any text. Rules have its escaped name.
+func (a *Authorizer) CheckGroup(g Grant, group string) (Grant, error) {
+	return a.CheckTopic(g, groupObject(group), Group)
+}
+
+// CanUseGroup is Can for the id of a Kafka group.
+func (g Grant) CanUseGroup(group string) bool { return g.Can(groupObject(group), Group) }
+
+// groupObject returns the name of a group in rules. Only a rule for all groups covers the empty id.
+func groupObject(group string) string { return cmp.Or(record.GroupCursor(group), everything) }
+
+// objectOf returns the name that rules must match. In the name of a group, a colon begins an escape instead of a partition.
+func objectOf(name string, actions []Action) string {
+	if slices.Equal(actions, usesGroups) {
+		return name
+	}
+	return record.BaseTopic(name)
 }
 
 // Renew decides again about a call in progress, by the rules that are in force now.
@@ -119,7 +140,7 @@ func (g Grant) Can(topic string, actions ...Action) bool {
 		return false
 	}
 	v := g.authorizer.current.Load()
-	return (!g.caller.Proxied || v.canActAs(g.caller)) && v.canAny(g.caller, topic, actions)
+	return (!g.caller.Proxied || v.canActAs(g.caller)) && v.canAny(g.caller, objectOf(topic, actions), actions)
 }
 
 // CanSee returns whether the principal of the call has any permission on a topic, as Can does.

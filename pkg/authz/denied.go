@@ -54,7 +54,11 @@ func (e *DeniedError) Error() string {
 			"or call a node with a certificate of role admin", e.Method, lacks, principal, name, remedy)
 	}
 	what := e.Action.String()
-	if e.Topic != "" && e.Action != Impersonate {
+	switch {
+	case e.Topic == "", e.Action == Impersonate:
+	case e.Action == Group:
+		what += fmt.Sprintf(" on group %.300q", e.Topic)
+	default:
 		what += fmt.Sprintf(" on topic %q", e.Topic)
 	}
 	if c.Proxied {

@@ -272,8 +272,31 @@ func (f Files) checkRule(fields []string) error {
 		return fmt.Errorf("object %q: %s covers all principals, so its object is %s; use %s to name some", fields[2], Impersonate, everything, ImpersonateAs)
 	case fields[3] == Join.String():
 		return fmt.Errorf("object %q: %s is not about a topic, so its object is %s", fields[2], fields[3], everything)
-	case record.CheckTopic(strings.TrimSuffix(fields[2], "*")) != nil:
-		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", fields[2])
+	default:
+		return checkObject(fields[2], fields[3])
+	}
+	return nil
+}
+
+// checkObject refuses the object of a rule about topics or groups that can match none.
+func checkObject(object, action string) error {
+	name := object
+	if prefix, isPattern := strings.CutSuffix(object, "*"); isPattern {
+		name = prefix
+		if prefix == "." || prefix == ".." { // they are no names, but begin some
+			return nil
+		}
+	}
+	isGroup := record.CheckCursor(name) == nil
+	switch {
+	case isGroup && (action == Group.String() || action == Consume.String()):
+	case action == Group.String():
+		return fmt.Errorf("object %q: write a group's name, a prefix followed by *, or * alone; "+
+			"a byte other than A-Z a-z 0-9 . _ - is a colon and two hex digits, as in %s", object, record.GroupCursor(name))
+	case record.CheckTopic(name) != nil:
+		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", object)
+	case record.BaseTopic(name) != name:
+		return fmt.Errorf("object %q: a rule covers all partitions, so write %s", object, record.BaseTopic(name))
 	}
 	return nil
 }

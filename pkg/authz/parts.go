@@ -11,7 +11,7 @@ import (
 // asked about Consume instead. So files that name no part allow reading exactly where they allow Consume, whatever
 // their matcher is.
 func namedParts(m model.Model) (named actionSet) {
-	for _, part := range consumeParts {
+	for _, part := range slices.Concat(consumeParts, usesGroups) {
 		inText := func(s string) bool { return strings.Contains(s, part.String()) }
 		inRule := func(rule []string) bool { return slices.ContainsFunc(rule, inText) }
 		for _, section := range m {

@@ -12,7 +12,9 @@ import (
 
 // Remedy says how the principal of the call can get an action that it lacks on a topic, or on "*". In a call through a proxy,
 // Admin stands for Manage.
-func (g Grant) Remedy(topic string, a Action) string { return g.version.remedy(g.caller, topic, a) }
+func (g Grant) Remedy(topic string, a Action) string {
+	return g.version.remedy(g.caller, objectOf(topic, []Action{a}), a)
+}
 
 func (v *version) remedy(c Caller, object string, a Action) string {
 	switch {

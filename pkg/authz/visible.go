@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/casbin/casbin/v3/util"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Visible returns CanSee for one pass over many topics. Under DefaultModel it first rules out the topics that no rule of the
@@ -17,6 +19,7 @@ func (g Grant) Visible() func(topic string) bool {
 		return g.CanSee
 	}
 	return func(topic string) bool {
+		topic = record.BaseTopic(topic)
 		return slices.ContainsFunc(patterns, func(pattern string) bool { return util.KeyMatch(topic, pattern) }) && g.CanSee(topic)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -18,7 +19,7 @@ func (r *Replica) Topics() *catalog.Catalog { return r.topics }
 // CreateTopic creates an empty topic. creator is as in Batch.Creator. Like the other changes of topics, CreateTopic
 // works only on the leader, and reports a refusal as a *TopicError.
 func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error {
-	if err := c.CheckWhole(); err != nil {
+	if err := cmp.Or(entry.CheckWholeTopic(name), c.CheckWhole()); err != nil {
 		return err
 	}
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Config: c, Creator: creator})
@@ -26,6 +27,9 @@ func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicCo
 
 // UpdateTopic sets the selected fields of a topic's configuration. It does not bring deleted records back.
 func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error {
+	if err := entry.CheckWholeTopic(name); err != nil {
+		return err
+	}
 	if fields&^record.SetsRetainAge != 0 || r.isAppendOnly(name) { // an age conflicts with no other setting
 		if _, err := r.ReadIndex(ctx); err != nil {
 			return err
@@ -37,10 +41,12 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		if err := cmp.Or(err, CheckUpdate(&t.Topic, c, fields)); err != nil {
 			return err
 		}
-		if !t.Config.AppendOnly && !c.AppendOnly {
-			// There is nothing to clear, and format 3 could not store the field.
-			fields &^= record.SetsAppendOnly
+		if err := CheckGrowth(r.topics, &t.Topic, t.Config.With(c, fields)); err != nil {
+			return err
 		}
+		// Format 3 could not store these fields, so leave them out where there is nothing to clear.
+		const extended = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag
+		fields &^= extended &^ (t.Config.NonZero() | c.NonZero())
 		if fields == 0 {
 			return nil
 		}
@@ -64,7 +70,28 @@ func CheckUpdate(t *machine.Topic, c record.TopicConfig, fields record.TopicFiel
 	return to.CheckWhole()
 }
 
-// DeleteTopic deletes a topic with its records. If id is not 0, the topic must have that id.
+// CheckGrowth returns a *record.InvalidError unless the topic with the first row t can get the count of partitions in to.
+func CheckGrowth(topics *catalog.Catalog, t *machine.Topic, to record.TopicConfig) error {
+	count := t.Config.PartitionCount()
+	if to.PartitionCount() == count {
+		return nil
+	}
+	why := t.GrowthObstacle(to)
+	for partition := range count {
+		for _, q := range topics.QueuesOf(record.RowName(t.Name, partition)) {
+			if setting := q.GrowthObstacle(); setting != "" && why == "" {
+				why = fmt.Sprintf("its queue %q has %s", q.Name, setting)
+			}
+		}
+	}
+	if why != "" {
+		return &record.InvalidError{Field: "partitions", Why: fmt.Sprintf(
+			"topic %q cannot go from %d to %d: %s; create another topic with that many", t.Name, count, to.PartitionCount(), why)}
+	}
+	return (&entry.TopicChange{Op: entry.Update, Name: t.Name, Config: to, Fields: record.SetsPartitions}).Check()
+}
+
+// DeleteTopic deletes a topic with the records of all its partitions. If id is not 0, the topic must have that id.
 func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Delete, Name: name, ID: id})
 }

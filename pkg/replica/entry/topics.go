@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -34,7 +35,7 @@ const (
 	Trim  // raises the topic's floor
 )
 
-// TopicChange creates, changes or deletes a topic.
+// TopicChange creates, changes or deletes a topic with all its partitions. Start and Trim apply to the one row that Name is.
 type TopicChange struct {
 	Op      Op
 	Name    string
@@ -53,6 +54,12 @@ type TopicChange struct {
 	// block the name.
 	IsKafka       bool
 	KafkaSettings record.KafkaSettings // Create, and Update with IsKafka
+	// IsImplicit makes a Kafka client's Create follow the rules of a write to a missing topic.
+	IsImplicit bool
+	// IsDerived makes a Kafka client's Update apply only while the topic has the settings from which the leader derived it.
+	IsDerived    bool
+	FromConfig   record.TopicConfig
+	FromSettings record.KafkaSettings
 }
 
 func (c *TopicChange) String() string {
@@ -82,8 +89,34 @@ func (c *TopicChange) Check() error {
 		return &record.InvalidError{Field: "offset", Why: fmt.Sprintf("the start offset %d exceeds the limit of 2^62", c.First)}
 	case c.Op == Delete && c.Name == record.DefaultTopic:
 		return &record.InvalidError{Field: "topic", Why: `"default" cannot be deleted`}
+	case len(c.KafkaSettings) > record.MaxKafkaSettings:
+		return &record.InvalidError{Field: "kafka_settings", Why: fmt.Sprintf("%d bytes exceed the limit of %d", len(c.KafkaSettings), record.MaxKafkaSettings)}
 	}
-	return record.CheckTopic(c.Name)
+	return cmp.Or(record.CheckTopic(c.Name), c.checkPartitions())
+}
+
+func (c *TopicChange) checkPartitions() error {
+	isDead := strings.HasSuffix(c.Name, record.DeadSuffix)
+	isForRow := c.Op == Start || c.Op == Trim || c.Op == Create && isDead // an import creates the dead letters of a partition
+	_, partition, _ := record.SplitPartition(c.Name)
+	switch {
+	case c.Config.Partitions == 1:
+		return &record.InvalidError{Field: "partitions", Why: "one partition is stored as 0"}
+	case c.Config.IsPartitioned() && (isDead || c.Name == record.DefaultTopic):
+		return &record.InvalidError{Field: "partitions", Why: fmt.Sprintf(
+			`topic %q cannot have %d: "default" and names that end in %q have one; use another name`, c.Name, c.Config.Partitions, record.DeadSuffix)}
+	case isForRow && partition > 0:
+		return nil
+	}
+	return CheckWholeTopic(c.Name)
+}
+
+// CheckWholeTopic returns a *record.InvalidError for the name of a partition.
+func CheckWholeTopic(name string) error {
+	if base, _, isPartition := record.SplitPartition(name); isPartition {
+		return &record.InvalidError{Field: "topic", Why: fmt.Sprintf("%q is one partition, and this call applies to all: use %q", name, base)}
+	}
+	return nil
 }
 
 // ChangeTopic returns the control entry of a change that Check accepts.
@@ -108,6 +141,10 @@ func (c *TopicChange) fields(codec *row.Codec) {
 	row.Int(codec, 10, &c.AppendOnlyFrom)
 	codec.Bool(11, &c.IsKafka)
 	codec.String(12, (*string)(&c.KafkaSettings))
+	codec.Bool(13, &c.IsImplicit)
+	codec.Bool(14, &c.IsDerived)
+	row.Message(codec, 15, &c.FromConfig, TopicConfigFields)
+	codec.String(16, (*string)(&c.FromSettings))
 }
 
 // NeedsTables reports whether only format 3 can store c.

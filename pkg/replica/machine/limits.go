@@ -75,15 +75,21 @@ func (m *Machine) admit(u usage, creator uint64, now int64) Verdict {
 	s := m.topics
 	// Limits and time come from the log. With a node's own configuration or clock, verdicts would differ between nodes
 	// (I30).
-	switch v := s.checkSpace(u, creator); {
-	case exceeds(s.total.topics, u.topics, s.Limits.Max):
-		return TooMany
+	switch v := s.checkQuotas(u, creator); {
 	case v != Accepted || creator == 0:
 		return v
 	case s.createdInMinute(now)+uint64(u.topics) > uint64(s.Limits.PerMinute):
 		return TooFast
 	}
 	return Accepted
+}
+
+// checkQuotas is admit without the limit of creations in a minute.
+func (s *topics) checkQuotas(u usage, creator uint64) Verdict {
+	if exceeds(s.total.topics, u.topics, s.Limits.Max) {
+		return TooMany
+	}
+	return s.checkSpace(u, creator)
 }
 
 // checkSpace is admit without the cluster's limits on topics.

@@ -29,20 +29,12 @@ func (s *Salvage) replaceProvisionalIDs() {
 	all.NextID = s.nextID + all.NextID - provisionalIDs
 	for _, t := range slices.Collect(s.m.Topics()) {
 		if t.ID >= provisionalIDs {
-			s.takeOut(&t)
+			all.remove(&t)
 			t.ID = all.NextID
 			all.NextID++
 			all.index(all.byID.Insert(t))
 		}
 	}
-}
-
-// takeOut removes a topic's row, and leaves its consumers.
-func (s *Salvage) takeOut(t *Topic) {
-	all := s.m.topics
-	deleted := all.deleted
-	all.remove(t, 0)
-	all.deleted = deleted
 }
 
 // topicWithID returns the topic for which the offset index has a batch. It creates the topic if necessary.
@@ -62,10 +54,10 @@ func (s *Salvage) topicWithID(id uint64) *Topic {
 	case namesake == nil:
 	case namesake.ID >= provisionalIDs:
 		t = *namesake
-		s.takeOut(&t)
+		all.remove(&t)
 	default: // a name gets a new id only after its topic was deleted
 		all.removeConsumers(slices.Collect(all.consumersOf(t.Name)), new(Result))
-		s.takeOut(namesake)
+		all.remove(namesake)
 		if all.Format >= entry.FormatTables {
 			all.packs.RequestPurge(s.m.Applied, s.m.Next)
 		}

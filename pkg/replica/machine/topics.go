@@ -176,7 +176,7 @@ func (s *topics) create(name string, creator uint64, now int64) *Topic {
 	s.Changes++
 	s.index(t)
 	s.deleted = slices.DeleteFunc(s.deleted, func(d deletion) bool { return d.name == name })
-	if creator != 0 {
+	if creator != 0 && !isPartition(name) {
 		s.created = s.createdInMinute(now) + 1
 		if s.created == 1 {
 			s.minute = now / int64(time.Minute)
@@ -185,57 +185,120 @@ func (s *topics) create(name string, creator uint64, now int64) *Topic {
 	return t
 }
 
-// remove deletes a topic and remembers its name.
-func (s *topics) remove(t *Topic, now int64) {
+// remove deletes a row.
+func (s *topics) remove(t *Topic) {
 	s.byID.Delete(t.ID)
 	delete(s.ids, t.Name)
 	s.floors.Move(t.FloorKey(), FloorKey{})
 	s.charge(t.Creator, topicUsage(t.Name).negated())
 	s.charge(0, usage{bytes: -t.Origin.size()})
-	s.deleted = append(s.deleted, deletion{t.Name, now})
+	s.Changes++
+}
+
+// blockName keeps writes from creating a deleted topic again.
+func (s *topics) blockName(name string, now int64) {
+	s.deleted = append(s.deleted, deletion{name, now})
 	if len(s.deleted) > maxDeleted {
 		s.deleted = s.deleted[1:]
 	}
-	s.Changes++
 }
 
 // changeTopic returns the verdict on a change of a topic, and carries it out.
 func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	s := m.topics
 	t := s.byName(c.Name)
-	setsNewest := c.Op == entry.Update && c.Fields&record.SetsKeys != 0 && c.Config.Keys == record.KeysNewest
-	setsAppendOnly := c.Op == entry.Update && c.Fields&record.SetsAppendOnly != 0 && c.Config.AppendOnly
 	switch {
 	case t.forbidsChange(c) && (c.ID == 0 || c.ID == t.ID):
 		return AppendOnly
+	case c.Op == entry.Start && t == nil && isPartition(c.Name):
+		return NotFound
 	case c.Op == entry.Start:
 		return m.startTopic(c)
 	case c.Op == entry.Create && t != nil:
 		return Exists
-	case c.Op == entry.Create && s.Limits.NoCreate && c.Creator != 0:
-		return NotCreated
 	case c.Op == entry.Create:
-		if v := m.admit(topicUsage(c.Name), c.Creator, c.Time); v != Accepted {
-			return v
-		}
-		s.NextID = max(s.NextID, c.ID)
-		t = s.create(c.Name, c.Creator, c.Time)
-		t.Next = c.First
-		m.setConfig(t, c.Config)
-		if c.Config.AppendOnly {
-			t.AppendOnlyFrom = max(c.First, c.AppendOnlyFrom)
-		}
+		return m.createTopic(c)
 	case t == nil || c.ID != 0 && c.ID != t.ID:
 		// Without the id, a late deletion or trim would hit a new topic of the same name.
 		return NotFound
-	case c.Op == entry.Trim:
-		// A floor never passes the topic's end (I18).
-		to := entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First}
-		t = s.byID.Edit(t.ID)
-		t.noteFloor(to)
-		m.trim(t, to)
-		s.Changes++
-	case c.Op == entry.Update && c.NeedsTables() && t.Config.With(c.Config, c.Fields).CheckWhole() != nil: // another update came first
+	case c.IsDerived && (t.Config != c.FromConfig || t.KafkaSettings != c.FromSettings):
+		// The update would undo another that came first.
+		return Stale
+	case c.Op == entry.Update:
+		return m.updateTopic(c)
+	case c.Op == entry.Delete:
+		return m.deleteTopic(c, result)
+	}
+	// A floor never passes the topic's end (I18).
+	to := entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First}
+	t = s.byID.Edit(t.ID)
+	t.noteFloor(to)
+	m.trim(t, to)
+	s.Changes++
+	return Accepted
+}
+
+// createTopic creates a topic with all its partitions, or an import's row of dead letters.
+func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
+	s := m.topics
+	switch v := s.checkWritable(c.Name); {
+	case c.IsImplicit && v != Accepted:
+		return v
+	case c.IsImplicit && s.isDeleted(c.Name, c.Time):
+		return Deleted
+	case s.Limits.NoCreate && c.Creator != 0:
+		return NotCreated
+	}
+	names := s.missingRows(c.Name, c.Config.PartitionCount())
+	if isPartition(c.Name) {
+		names = s.missingLetterRows(c.Name)
+	}
+	if v := m.admitRows(names, usage{}, c.Creator, c.Time); v != Accepted {
+		return v
+	}
+	s.NextID = max(s.NextID, c.ID)
+	for _, name := range names {
+		m.setConfig(s.create(name, c.Creator, c.Time), c.Config)
+	}
+	t := s.byID.Edit(s.ids[c.Name])
+	t.Next = c.First
+	t.KafkaSettings = c.KafkaSettings
+	if c.Config.AppendOnly {
+		t.AppendOnlyFrom = max(c.First, c.AppendOnlyFrom)
+	}
+	return Accepted
+}
+
+// updateTopic configures all partitions of a topic, and may add some.
+func (m *Machine) updateTopic(c *entry.TopicChange) Verdict {
+	s := m.topics
+	rows := s.rowsOf(c.Name)
+	for _, t := range rows {
+		if v := s.judgeUpdate(t, c); v != Accepted {
+			return v
+		}
+	}
+	if v := m.grow(rows, rows[0].Config.With(c.Config, c.Fields), c.Time); v != Accepted {
+		return v
+	}
+	for _, t := range s.rowsOf(c.Name) {
+		m.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
+	}
+	if c.IsKafka {
+		s.byID.Edit(rows[0].ID).KafkaSettings = c.KafkaSettings
+	}
+	s.Changes++
+	return Accepted
+}
+
+// judgeUpdate returns Accepted if one row can take an update.
+func (s *topics) judgeUpdate(t *Topic, c *entry.TopicChange) Verdict {
+	setsNewest := c.Fields&record.SetsKeys != 0 && c.Config.Keys == record.KeysNewest
+	setsAppendOnly := c.Fields&record.SetsAppendOnly != 0 && c.Config.AppendOnly
+	switch {
+	case t.forbidsChange(c):
+		return AppendOnly
+	case c.NeedsTables() && t.Config.With(c.Config, c.Fields).CheckWhole() != nil: // another update came first
 		return Stale
 	case setsAppendOnly && t.ID == record.DefaultTopicID:
 		// Legacy batches cannot name their writer. The leader refuses this change with an explanation.
@@ -246,24 +309,39 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	case setsNewest && (len(s.queues.of(t.Name)) > 0 || s.isDeadLetterTopic(t.Name)):
 		// Compaction would delete unfinished jobs, or dead letters.
 		return CompactsJobs
-	case c.Op == entry.Update:
-		m.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
-		s.Changes++
-	case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // a copy may be deleted, because the mirror recreates it
-		return InUse
-	default:
+	}
+	return Accepted
+}
+
+// deleteTopic deletes all partitions of a topic.
+func (m *Machine) deleteTopic(c *entry.TopicChange, result *Result) Verdict {
+	s := m.topics
+	rows := s.rowsOf(c.Name)
+	for _, t := range rows {
+		switch {
+		case t.forbidsChange(c):
+			return AppendOnly
+		case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // a copy may be deleted, because the mirror recreates it
+			return InUse
+		}
+	}
+	for _, t := range rows {
 		if t.IsCopy() { // its next copy catches up separately
 			s.doubt(int(t.Origin.Link))
 		}
 		// Consumers go by the topic's name. In a new topic of that name, their offsets would skip records.
 		s.removeConsumers(slices.Collect(s.consumersOf(t.Name)), result)
-		s.remove(t, c.Time)
-		if s.Format >= entry.FormatTables && t.Bytes > 0 {
-			s.packs.RequestPurge(m.Applied, m.Next)
-		}
-		if s.Format < entry.FormatTables || t.HasRecords() || t.HasPins() { // an empty topic frees nothing
-			m.raiseFloors()
-		}
+		s.remove(t)
+	}
+	if !c.IsKafka { // Kafka's users empty a topic by deleting it and writing again
+		s.blockName(c.Name, c.Time)
+	}
+	if s.Format >= entry.FormatTables && slices.ContainsFunc(rows, func(t *Topic) bool { return t.Bytes > 0 }) {
+		s.packs.RequestPurge(m.Applied, m.Next)
+	}
+	freesSpace := slices.ContainsFunc(rows, func(t *Topic) bool { return t.HasRecords() || t.HasPins() })
+	if s.Format < entry.FormatTables || freesSpace {
+		m.raiseFloors()
 	}
 	return Accepted
 }

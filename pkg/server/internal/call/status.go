@@ -97,6 +97,7 @@ func (e Errors) toAPIError(err error) error {
 		conflict   *replica.KeyConflictError
 		lookup     *replica.LookupError
 		evicted    *pack.BucketError
+		bare       *catalog.PartitionedError
 	)
 	switch {
 	case errors.As(err, &notLeader):
@@ -117,7 +118,7 @@ func (e Errors) toAPIError(err error) error {
 	case errors.As(err, &emptyLog):
 		return apierr.NotSent{Why: emptyLog.Why}
 	case errors.As(err, &invalid):
-		return recorderr.ToAPI(invalid)
+		return recorderr.ToAPI(err)
 	case errors.As(err, &growth):
 		return apierr.BatchGrowth{Topic: growth.Topic, PerRecord: uint64(growth.PerRecord)}
 	case errors.As(err, &conflict):
@@ -130,6 +131,10 @@ func (e Errors) toAPIError(err error) error {
 	case errors.As(err, &topic) && topic.Verdict == machine.NoKeys:
 		_, err := e.Catalog.Find(topic.Topic)
 		return apierr.KeysDisabled{Topic: topic.Topic, IsMissing: errors.Is(err, catalog.ErrNotFound)}
+	case errors.As(err, &topic) && topic.Verdict == machine.Partitioned:
+		return e.partitioned(topic.Topic)
+	case errors.As(err, &bare):
+		return e.partitioned(bare.Topic)
 	case errors.As(err, &topic):
 		return cmp.Or(e.topicLimitRefusal(topic), topicRefusal(topic))
 	case errors.As(err, &consumer):
@@ -179,6 +184,11 @@ func (e Errors) toAPIError(err error) error {
 	return nil
 }
 
+func (e Errors) partitioned(topic string) error {
+	count := max(e.Catalog.Partitions(topic), 2) // the topic may be deleted by now
+	return apierr.Partitioned{Topic: topic, Partitions: uint32(count)}
+}
+
 // ExplainLookup says why a key cannot be looked up for now.
 func ExplainLookup(topic string, cause error) string {
 	if errors.Is(cause, catalog.ErrNotIndexed) {
@@ -201,10 +211,15 @@ func topicRefusal(e *replica.TopicError) error {
 	case machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf(
 			`topic %q holds a queue's jobs or dead letters, which keys "newest" would delete; choose "history", or delete the queue first, which loses its jobs`, e.Topic)}
+	case machine.CannotGrow:
+		return apierr.Invalid{Field: "partitions", Why: fmt.Sprintf(
+			`topic %q has more already, or keys "history", or a queue with by_key, rate_limit or cron; create another topic with that many`, e.Topic)}
 	case machine.AppendOnly:
 		return apierr.AppendOnly{Topic: e.Topic}
 	case machine.LacksWriter:
 		return apierr.NotSent{Why: fmt.Sprintf("topic %q has just become append-only; retry", e.Topic)}
+	case machine.KeysChanged:
+		return apierr.NotSent{Why: fmt.Sprintf("the mode of the keys of topic %q has just changed; retry", e.Topic)}
 	case machine.KeyReused:
 		return apierr.RequestIDReused{Offset: uint64(e.Next)}
 	}
@@ -228,6 +243,9 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 		return apierr.Invalid{Field: "receipt", Why: e.String() + " has not delivered this record"}
 	case v == machine.NotDelivered:
 		return apierr.Invalid{Field: "done", Why: e.String() + " has not delivered this record"}
+	case v == machine.OnePartitionOnly:
+		return apierr.Invalid{Field: "queue", Why: fmt.Sprintf(
+			"topic %q has several partitions, so its queues can have neither rate_limit nor cron; use a topic with one", record.BaseTopic(e.Topic))}
 	case v == machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf("topic %q or that of its dead letters keeps only the newest record of each key, so a queue would lose jobs; "+
 			"use a cursor, or change the mode with logd topic set -keys history", e.Topic)}
