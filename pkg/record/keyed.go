@@ -59,6 +59,40 @@ func Tombstone(key []byte, now int64) []byte {
 	return append(protowire.AppendTag(rec, fieldTombstone, protowire.VarintType), 1)
 }
 
+// AppendTombstone appends the tombstone with the key, timestamp and headers of a stored record.
+func AppendTombstone(dst, rec []byte) []byte {
+	dst = appendKeyField(append(dst, tombstonePrefix...), KeyField(rec))
+	for f, raw := range fields(rec) {
+		if f.num == fieldHeaders || f.num == fieldTimestamp {
+			dst = append(dst, raw...)
+		}
+	}
+	return appendNumber(dst, fieldTombstone, 1)
+}
+
+// WithoutAnyHeader returns a copy of rec that has no headers.
+func WithoutAnyHeader(rec []byte) []byte {
+	out := make([]byte, 0, len(rec))
+	for f, raw := range fields(rec) {
+		if f.num != fieldHeaders {
+			out = append(out, raw...)
+		}
+	}
+	return out
+}
+
+// HasTombstoneHeaders reports whether a tombstone among the records of a batch has headers.
+func HasTombstoneHeaders(records []byte) bool {
+	for len(records) > 0 {
+		var rec []byte
+		rec, records, _ = Cut(records)
+		if IsTombstone(rec) && bytesField(rec, fieldHeaders) != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // IsTombstone reports whether a stored record deletes its key.
 func IsTombstone(rec []byte) bool { return bytes.HasPrefix(rec, []byte(tombstonePrefix)) }
 
@@ -85,7 +119,7 @@ func KeyedPlaceholder(rec []byte) []byte {
 	case IsTombstone(rec):
 		// A placeholder instead of the tombstone would make a deleted key exist again. The headers that a Kafka client
 		// has given to it are data like any other.
-		return appendWithout(make([]byte, 0, len(rec)), rec, fieldHeaders)
+		return WithoutAnyHeader(rec)
 	case len(key) > 0:
 		return appendKeyField(slices.Clip(Placeholder), key)
 	}

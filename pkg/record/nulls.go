@@ -51,22 +51,10 @@ func (p *Part) MakeTombstones() {
 		var rec []byte
 		rec, rest, _ = Cut(rest)
 		if nullsOf(rec).HasDeletion {
-			tombstone = append(tombstone[:0], tombstonePrefix...)
-			tombstone = appendWithout(tombstone, rec, FieldNullValue)
-			tombstone = appendNumber(tombstone, fieldTombstone, 1)
+			tombstone = AppendTombstone(tombstone[:0], rec)
 			rec = tombstone
 		}
 		out = AppendToBatch(out, rec)
 	}
 	p.Records = out
-}
-
-// appendWithout appends all fields of rec but those with the given number.
-func appendWithout(dst, rec []byte, omitted protowire.Number) []byte {
-	for f, raw := range fields(rec) {
-		if f.num != omitted {
-			dst = append(dst, raw...)
-		}
-	}
-	return dst
 }
