@@ -46,6 +46,9 @@ func isList(path string) bool {
 
 // flagName returns the name of the flag for a setting.
 func flagName(path string) string {
+	if path == "kafka.listen" {
+		return "kafka"
+	}
 	if rest, ok := strings.CutPrefix(path, "mirror."); ok { // use the same flag names as other commands that call a cluster
 		path = strings.NewReplacer(".addresses", "", "tls.ca_file", "ca-cert", "tls.cert_file", "cert", "tls.key_file", "key", "topics", "topic").Replace(rest)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/settings/defaults"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Proxy is the configuration of a logproxy.
@@ -32,6 +33,7 @@ type Proxy struct {
 	DataDir string `hcl:"data_dir,optional"`
 
 	Listener Listener `hcl:"listener,block"`
+	Kafka    Kafka    `hcl:"kafka,block"`
 	Gossip   Gossip   `hcl:"gossip,block"`
 	Admin    Admin    `hcl:"admin,block"`
 	Upstream Upstream `hcl:"upstream,block"`
@@ -236,6 +238,7 @@ type Session struct {
 func DefaultProxy() Proxy {
 	return Proxy{
 		Listener: Listener{Address: "127.0.0.1:8410", HTTP: true},
+		Kafka:    Kafka{MaxBatchSize: record.MaxKafkaBatch},
 		Gossip:   Gossip{Address: "0.0.0.0:8411"},
 		Admin:    Admin{Address: "127.0.0.1:8412", Metrics: "all"},
 		Produce: Produce{

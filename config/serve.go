@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"maps"
-	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/hashicorp/hcl/v2/gohcl"
 
 	"github.com/logd-io/logd/internal/limits/cgroup"
-	"github.com/logd-io/logd/internal/net/lookup"
 )
 
 // Serve is the configuration of logd serve: the settings of a node and of a proxy that have a meaning on one machine.
@@ -37,6 +35,7 @@ type Serve struct {
 	RequestIDs RequestIDs `hcl:"request_ids,block"`
 
 	Listener Listener `hcl:"listener,block"`
+	Kafka    Kafka    `hcl:"kafka,block"`
 	Produce  Produce  `hcl:"produce,block"`
 	Session  Session  `hcl:"session,block"`
 	// Limits.Memory is for the whole process. The node and the proxy each get half.
@@ -65,7 +64,7 @@ func defaultServe() Serve {
 	return Serve{
 		BindAddr: "127.0.0.1", Ports: Ports{Admin: n.Ports.Admin}, Log: n.Log, Topics: n.Topics,
 		Cursors: n.Cursors, Queues: n.Queues, RequestIDs: n.RequestIDs, Bucket: n.Bucket,
-		Listener: p.Listener, Produce: p.Produce, Session: p.Session, Limits: p.Limits,
+		Listener: p.Listener, Kafka: p.Kafka, Produce: p.Produce, Session: p.Session, Limits: p.Limits,
 		DrainTimeout: p.DrainTimeout, Telemetry: n.Telemetry, LogLevel: n.LogLevel, LogFormat: n.LogFormat,
 	}
 }
@@ -148,12 +147,18 @@ func (c *Serve) validate() error {
 	if c.Limits.Memory != 0 {
 		checkRange(v, "limits.memory", c.Limits.Memory, 2*minMemory, 16*1024*GiB)
 	}
-	network, address := c.Listener.Network()
-	host, _, err := net.SplitHostPort(address)
-	isExposed := err == nil && network == "tcp" && !lookup.IsLoopback(host)
-	if isExposed && !c.NeedsToken() {
-		v.add("listener.address", "%q can be reached from other machines, so it needs TLS: give -tls-cert and -tls-key. "+
-			"In a container or behind a load balancer that ends TLS, give -plaintext (listener.allow_plaintext)", address)
+	requireTLS := func(path, address string) {
+		if isExposed(address) && !c.NeedsToken() {
+			v.add(path, "%q can be reached from other machines, so it needs TLS: give -tls-cert and -tls-key. "+
+				"In a container or behind a load balancer that ends TLS, give -plaintext (listener.allow_plaintext)", address)
+		}
+	}
+	if network, address := c.Listener.Network(); network == "tcp" {
+		requireTLS("listener.address", address)
+	}
+	for _, entry := range c.Kafka.Listen {
+		address, _ := SplitKafkaListen(entry)
+		requireTLS("kafka.listen", address)
 	}
 	node := c.Node()
 	proxy := c.Proxy()
@@ -212,6 +217,7 @@ func (c *Serve) Node() Node {
 func (c *Serve) Proxy() Proxy {
 	p := DefaultProxy()
 	p.Listener = c.Listener
+	p.Kafka = c.Kafka
 	p.Produce = c.Produce
 	p.Session = c.Session
 	p.Limits = c.Limits

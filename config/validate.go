@@ -111,6 +111,7 @@ func (c *Proxy) Validate() error {
 	v.clusterID(c.ClusterID)
 	v.listener(c.Listener)
 	v.http(c.Listener)
+	v.kafka(c.Kafka, c.Listener)
 	v.bind("admin.address", c.Admin.Address)
 	v.oneOf("admin.metrics", cmp.Or(c.Admin.Metrics, "all"), "all", "lean")
 	v.spiffeRoles(c.SPIFFERoles)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/dev"
+	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -33,6 +34,7 @@ Node i uses 127.0.0.i with the default ports, and the proxy 127.0.0.1:8410. On s
 without 127.0.0.2, -port-base puts all of them on 127.0.0.1.`,
 		Examples: `dev
 dev -sample
+dev -kafka 127.0.0.1:9092
 dev -nodes 5 -data-dir ./dev`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			// A busy laptop, or one that wakes up, should not cause an election.
@@ -40,6 +42,7 @@ dev -nodes 5 -data-dir ./dev`,
 			fs.StringVar(&opt.Dir, "data-dir", "", "`directory` for data and certificates. Default: a new one, removed at the end")
 			fs.IntVar(&opt.Nodes, "nodes", 3, "`number` of nodes. Default: 3")
 			fs.IntVar(&opt.PortBase, "port-base", 0, "first `port` on 127.0.0.1; the proxy and each node use ten ports")
+			kafkaFlag(fs, &opt.Kafka)
 			withSample := fs.Bool("sample", false, "add sample data, and keep producing and consuming a few records a second")
 			level := fs.String("log-level", "off", "`trace|debug|info|warn|error|off`. Default: off, since killing nodes causes many lines")
 			return func(ctx context.Context, _ []string) error {
@@ -65,6 +68,14 @@ dev -nodes 5 -data-dir ./dev`,
 	}
 }
 
+// kafkaFlag adds the flag -kafka for proxies that have neither TLS nor tokens.
+func kafkaFlag(fs *flag.FlagSet, entries *[]string) {
+	fs.Func("kafka", config.KafkaFlagUsage, func(list string) error {
+		*entries = append(*entries, splitList(list)...)
+		return config.Kafka{Listen: *entries}.Check(config.Listener{})
+	})
+}
+
 func runDev(ctx context.Context, env cli.Env, opt devcluster.Options, withSample bool) error {
 	return dev.Run(ctx, env, dev.Options{Options: opt, WithSample: withSample, WriteIntro: writeDevIntro})
 }
@@ -75,6 +86,9 @@ func writeDevIntro(w io.Writer, c *devcluster.Cluster, dir string) error {
 		{Name: "Proxy", Value: c.Proxy() + " (plaintext, for clients)"},
 		{Name: "Console", Value: "http://" + c.Proxy() + "/ui/"},
 		{Name: "Proxy admin", Value: "http://" + c.ProxyAdmin()},
+	}
+	for _, address := range c.Kafka() {
+		facts = append(facts, cli.Fact{Name: "Kafka", Value: address})
 	}
 	for _, n := range c.Nodes() {
 		facts = append(facts, cli.Fact{Name: n.Name, Value: n.Addr() + " (mTLS)"})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,6 +37,7 @@ Flags take precedence over the environment (LOGD_ and a setting's path in capita
 LOGD_RETAIN_AGE), then come files, then defaults. SIGHUP reloads the files. SIGTERM and SIGINT
 let the calls in flight finish. The exit code is 3 after a fault of the disk or the log.`,
 		Examples: `serve -data-dir data
+serve -data-dir data -kafka 127.0.0.1:9092
 serve -data-dir data -config serve.hcl
 serve -data-dir data -bucket-url s3://logs/prod -bucket-endpoint http://127.0.0.1:9000
 serve -data-dir data -listen :8410 -tls-cert fullchain.pem -tls-key privkey.pem`,
@@ -67,10 +69,11 @@ func serveFlags(fs *flag.FlagSet, env cli.Env) *config.From {
 	maps.Copy(settings, map[string]string{
 		"bucket.local_size": "`size` of the uploaded records to keep on disk too. Default: all",
 
-		"data_dir":    "`directory` for all data. It is created if necessary",
-		"ports.admin": "`port` for health checks, metrics and logd status. Default: 8402, or any if that is in use",
-		"log_level":   agentSettings()["log_level"],
-		"log_format":  agentSettings()["log_format"],
+		"data_dir":     "`directory` for all data. It is created if necessary",
+		"ports.admin":  "`port` for health checks, metrics and logd status. Default: 8402, or any if that is in use",
+		"kafka.listen": config.KafkaFlagUsage,
+		"log_level":    agentSettings()["log_level"],
+		"log_format":   agentSettings()["log_format"],
 	})
 	from.Bind(fs, settings)
 	set := func(path string) func(string) error {
@@ -165,6 +168,7 @@ func serveFacts(conf config.Serve, s *standalone.Server) []cli.Fact {
 		{Name: "Admin", Value: "http://" + s.AdminAddr()},
 		{Name: "Data", Value: conf.DataDir},
 	}
+	facts = slices.Insert(facts, 1, daemon.KafkaFacts(conf.Kafka.Listen, s.KafkaAddrs())...)
 	if conf.Bucket.URL != "" {
 		facts = append(facts, cli.Fact{Name: "Bucket", Value: conf.Bucket.URL})
 	}

@@ -36,6 +36,7 @@ func agentSettings() map[string]string {
 		"zone":                     "availability `zone` whose followers get the reads. Default: all zones",
 		"admin.metrics":            "`all|lean`: the set of metrics to export. Default: all",
 		"get_servers":              "`proxy|cluster`: the servers that GetServers returns. Default: proxy",
+		"kafka.listen":             config.KafkaFlagUsage,
 		"log_level":                "`trace|debug|info|warn|error|off`. Default: info",
 		"log_format":               "`text|json`. Default: text",
 	}
@@ -138,6 +139,7 @@ func agentFacts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.
 		{Name: "Admin", Value: p.AdminAddr()},
 		{Name: "Discovery", Value: strings.Join(sources, ", ")},
 	}
+	facts = append(facts, daemon.KafkaFacts(conf.Kafka.Listen, p.KafkaAddrs())...)
 	if l := conf.Listener; l.HTTP && !l.DisableConsole {
 		facts = append(facts, daemon.ConsoleFacts(l.Address, p.Addr(), !l.TLS.IsZero())...)
 	}

@@ -152,6 +152,7 @@ func (c *Cluster) startProxy() (err error) {
 	conf.Cluster = clusterName
 	conf.DataDir = filepath.Join(c.opt.Dir, proxyName)
 	conf.Listener.Address, conf.Gossip.Address, conf.Admin.Address = c.opt.proxyAddrs()
+	conf.Kafka.Listen = c.opt.Kafka
 	conf.Gossip.Key = c.key
 	conf.Gossip.RetryJoin = c.gossipAddrs(nil)
 	conf.Upstream.TLS = c.certs.config(proxyName)
@@ -200,6 +201,9 @@ func (c *Cluster) Node(name string) *Node {
 
 // Proxy returns the host:port for simple clients.
 func (c *Cluster) Proxy() string { return c.proxy.Addr() }
+
+// Kafka returns the addresses that the proxy has bound for Options.Kafka.
+func (c *Cluster) Kafka() []string { return c.proxy.KafkaAddrs() }
 
 // ProxyAdmin returns the host:port of the proxy's admin server.
 func (c *Cluster) ProxyAdmin() string { return c.proxy.AdminAddr() }

@@ -29,6 +29,8 @@ type Options struct {
 	PortBase int
 	// AnyPort lets the system choose all ports on 127.0.0.1, for tests.
 	AnyPort bool
+	// Kafka has the proxy's addresses for Kafka's clients, as in the setting kafka.listen. Port 0 lets the system choose.
+	Kafka []string
 	// Heartbeat is Raft's heartbeat timeout; 0 leaves the default. With the race detector, use a
 	// second.
 	Heartbeat time.Duration

@@ -51,10 +51,11 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 	done := make(chan struct{})
 	go func() { // Drain closes the listener, sends GOAWAY and waits for all calls; we wait for it
 		defer close(done)
-		var httpDrain sync.WaitGroup
-		httpDrain.Go(p.httpAPI.Drain)
+		var others sync.WaitGroup
+		others.Go(p.httpAPI.Drain)
+		others.Go(p.kafka.Drain)
 		p.server.Drain()
-		httpDrain.Wait()
+		others.Wait()
 	}()
 	// Clients that reconnect at once go elsewhere, since this proxy accepts no more connections.
 	p.forward.Drain()
@@ -84,6 +85,7 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 			break
 		}
 	}
+	p.kafka.Close()
 	p.httpAPI.Close()
 	p.server.Close()
 	<-done

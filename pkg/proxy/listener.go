@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/net/netlimit"
 )
 
 // PlaintextError refuses to serve without TLS on an address that other machines can reach.
@@ -36,14 +37,28 @@ func listen(l config.Listener) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listener.address: %w", err)
 	}
-	tcp, isTCP := lis.Addr().(*net.TCPAddr)
-	isExposed := isTCP && !tcp.IP.IsLoopback()
-	// Without tokens, anyone on the network would act as the proxy's principal (X6).
-	allowsPlaintext := l.AllowPlaintext && l.TokenFile != ""
-	if isExposed && l.TLS.IsZero() && !allowsPlaintext {
+	if isUnprotected(lis, l) {
 		return nil, errors.Join(&PlaintextError{Addr: lis.Addr().String()}, lis.Close())
 	}
 	return lis, nil
+}
+
+// isUnprotected reports whether lis would serve plaintext to other machines against X6.
+func isUnprotected(lis net.Listener, l config.Listener) bool {
+	tcp, isTCP := lis.Addr().(*net.TCPAddr)
+	isExposed := isTCP && !tcp.IP.IsLoopback()
+	// Without tokens, anyone on the network would act as the proxy's principal.
+	allowsPlaintext := l.AllowPlaintext && l.TokenFile != ""
+	return isExposed && l.TLS.IsZero() && !allowsPlaintext
+}
+
+// limited returns lis under the limits on connections that have not identified themselves.
+func (p *Proxy) limited(lis net.Listener) net.Listener {
+	limited := netlimit.Listener{Listener: lis, PendingConns: p.bounds.unidentified, Handshakes: p.bounds.turns}
+	if limited.Handshakes == nil {
+		limited.Pause = 2 * time.Millisecond
+	}
+	return limited
 }
 
 // removeStale removes the socket at path if no process listens on it. It leaves anything else there for
@@ -92,6 +107,7 @@ type Addrs struct {
 	Listener string `json:"listener"`
 	Gossip   string `json:"gossip,omitempty"`
 	Admin    string `json:"admin"`
+	Kafka    string `json:"kafka,omitempty"` // separated by commas
 }
 
 const addrsFile = "addrs.json"

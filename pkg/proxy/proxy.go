@@ -40,6 +40,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 	"github.com/logd-io/logd/pkg/proxy/internal/caller"
+	"github.com/logd-io/logd/pkg/proxy/internal/kafka"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -91,6 +92,9 @@ type Proxy struct {
 	lis      net.Listener
 	admin    *telemetry.Admin
 	certs    []*certwatch.Watcher
+
+	kafka          *kafka.Server
+	kafkaListeners []kafkaListener
 
 	registrar *registrar.Registrar // nil without a register block
 
@@ -164,6 +168,9 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.listenKafka(before.Kafka); err != nil {
+		return nil, err
+	}
 	p.resolver.Nameserver = deps.Nameserver
 	p.names, err = dial.New(dial.Config{Resolver: &p.resolver, Registerer: reg})
 	if err != nil {
@@ -177,7 +184,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, err
 	}
-	calls, err := telemetry.ClientCalls(reg, nodev1.Node_ServiceDesc)
+	calls, err := telemetry.ClientCalls(reg, nodev1.Node_ServiceDesc, nodev1.Kafka_ServiceDesc)
 	if err != nil {
 		return nil, err
 	}
@@ -367,6 +374,10 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.highestPosition, metrics: m, throttle: rateLimiter}
 	pass := &passthrough{holder: p.holder, principal: principalOf, holdTimeout: p.cfg.Produce.HoldTimeout}
 	p.httpAPI, err = p.newHTTPAPI(down, m, reg)
+	if err != nil {
+		return err
+	}
+	p.kafka, err = p.newKafka(down, reg)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/wait"
 )
 
@@ -32,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// The parts that serve calls must outlive ctx, whose end only requests the stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 12+len(p.certs)) // one from each part
+	failed := make(chan error, 12+len(p.certs)+len(p.kafkaListeners)) // one from each part
 	start := func(name string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
@@ -70,13 +69,11 @@ func (p *Proxy) Run(ctx context.Context) error {
 		watchers = append(watchers, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
 	}
 	httpAPI := start("http", func(context.Context) error { return p.httpAPI.Run() })
-	listener := start("listener", func(context.Context) error {
-		limited := netlimit.Listener{Listener: p.lis, PendingConns: p.bounds.unidentified, Handshakes: p.bounds.turns}
-		if limited.Handshakes == nil {
-			limited.Pause = 2 * time.Millisecond
-		}
-		return p.server.Serve(limited)
-	})
+	listener := start("listener", func(context.Context) error { return p.server.Serve(p.limited(p.lis)) })
+	var kafkaListeners []part
+	for _, lis := range p.kafkaListeners {
+		kafkaListeners = append(kafkaListeners, start("kafka", func(context.Context) error { return p.kafka.Serve(p.limited(lis), lis.advertised) }))
+	}
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)
 
 	var err error
@@ -95,6 +92,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 	p.drainServer(listener.done)
 	registration.stop()
 	listener.stop()
+	for _, lis := range kafkaListeners {
+		lis.stop()
+	}
 	httpAPI.stop()
 	health.stop()
 	cluster.stop()
@@ -159,6 +159,7 @@ func (p *Proxy) release() error {
 		errs = append(errs, p.admin.Close())
 	}
 	if p.server != nil {
+		p.kafka.Close()
 		p.httpAPI.Close()
 		p.server.Close()
 		p.bounds.unread.wait()
@@ -177,6 +178,9 @@ func (p *Proxy) release() error {
 	}
 	if p.lis != nil && !p.started.Load() { // else the server has closed it
 		errs = append(errs, p.lis.Close())
+		for _, lis := range p.kafkaListeners {
+			errs = append(errs, lis.Close())
+		}
 	}
 	errs = append(errs, p.tracing.Close())
 	return errors.Join(errs...)

@@ -90,6 +90,20 @@ func (s *Source) TokenServer(http bool, allow ...Role) *tls.Config {
 	if http {
 		server = s.SharedServer(false, allow...)
 	}
+	return s.withOptionalCertificates(server)
+}
+
+// KafkaServer returns the configuration of a listener for Kafka's clients, which name no protocol in the handshake. If
+// anonymous is set, a client may connect without a certificate, as with [Source.TokenServer].
+func (s *Source) KafkaServer(anonymous bool, allow ...Role) *tls.Config {
+	server := s.Server(nil, allow...)
+	if anonymous {
+		return s.withOptionalCertificates(server)
+	}
+	return server
+}
+
+func (s *Source) withOptionalCertificates(server *tls.Config) *tls.Config {
 	mutual := server.GetConfigForClient
 	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		conf, err := mutual(hello)

@@ -249,3 +249,6 @@ func (s *Server) Close() (err error) {
 	}
 	return errors.Join(err, s.lock.Close())
 }
+
+// KafkaAddrs returns where Kafka's clients connect.
+func (s *Server) KafkaAddrs() []string { return s.proxy.KafkaAddrs() }

@@ -17,7 +17,9 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	}
 	// A leader of an older release in format 1 would switch the format permanently at the first batch. Only a node that
 	// has caught up knows that the cluster lacks topics, so the table has no leader until the views show either case.
-	spec.NeedsUpgrade = !l.hasTopics && slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetReady() })
+	hasReadyNode := slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetReady() })
+	spec.NeedsUpgrade = !l.hasTopics && hasReadyNode
+	spec.LacksKafka = !l.hasKafka && hasReadyNode
 	isFormatKnown := l.hasTopics || spec.NeedsUpgrade
 	leader := l.lead.current()
 	for _, m := range ms {
@@ -89,7 +91,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
 	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID
-	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.Denial == b.Denial
+	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.LacksKafka == b.LacksKafka && a.Denial == b.Denial
 	if !sameCluster || !sameOffer {
 		return false
 	}

@@ -70,6 +70,9 @@ func New(cfg Config) (*Forwarder, error) {
 	}, nil
 }
 
+// Relay returns what the services share, for a protocol that calls nodes itself.
+func (f *Forwarder) Relay() *relay.Relay { return f.relay }
+
 // Drain ends the open streams with DRAINING. Consume streams end at once, and produce streams once every
 // record received from them has an outcome. New streams end the same way. Unary calls continue, but stop
 // waiting for records.

@@ -38,6 +38,8 @@ type Spec struct {
 	Topics bool
 	// NeedsUpgrade is true if nodes of an older release serve the cluster in format 1. It gets no produces.
 	NeedsUpgrade bool
+	// LacksKafka is true if the cluster is known to have a format before 4, which cannot serve Kafka's clients.
+	LacksKafka bool
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.

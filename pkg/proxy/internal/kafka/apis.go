@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -31,7 +32,7 @@ func servedAPIs() []api {
 	return []api{
 		{key: kmsg.Produce, min: 0, max: 9, kind: kafkaerr.Produce, start: (*request).produce},
 		{key: kmsg.Fetch, min: 4, max: 12, kind: kafkaerr.Read, serve: typed((*request).fetch), canWait: true},
-		{key: kmsg.ListOffsets, min: 1, max: 7, kind: kafkaerr.Read, serve: typed((*request).listOffsets)},
+		{key: kmsg.ListOffsets, min: 1, max: 7, kind: kafkaerr.Read, serve: typed((*request).listOffsets), canWait: true},
 		{key: kmsg.Metadata, min: 0, max: 12, kind: kafkaerr.Metadata, serve: typed((*request).metadata)},
 		{key: kmsg.OffsetCommit, min: 2, max: 8, kind: kafkaerr.Group, serve: typed((*request).offsetCommit)},
 		{key: kmsg.OffsetFetch, min: 1, max: 7, kind: kafkaerr.Group, serve: typed((*request).offsetFetch)},
@@ -59,4 +60,12 @@ func servedAPIs() []api {
 		{key: kmsg.OffsetDelete, min: 0, max: 0, kind: kafkaerr.Group, serve: typed((*request).offsetDelete)},
 		{key: kmsg.DescribeCluster, min: 0, max: 0, kind: kafkaerr.Admin, serve: typed((*request).describeCluster)},
 	}
+}
+
+// apiOf returns a served API, or nil.
+func (s *Server) apiOf(key kmsg.Key) *api {
+	if i := slices.IndexFunc(s.apis, func(a api) bool { return a.key == key }); i >= 0 {
+		return &s.apis[i]
+	}
+	return nil
 }

@@ -2,11 +2,47 @@ package kafka
 
 import (
 	"context"
-	"errors"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 )
 
-func (r *request) findCoordinator(context.Context, *kmsg.FindCoordinatorRequest) (response, error) {
-	return nil, errors.ErrUnsupported
+// The kinds of coordinators.
+const (
+	coordinatorOfGroup = iota
+	coordinatorOfTransaction
+)
+
+// findCoordinator names this proxy for every group. The group's own calls check its name and the permission.
+func (r *request) findCoordinator(_ context.Context, req *kmsg.FindCoordinatorRequest) (response, error) {
+	resp := kmsg.NewPtrFindCoordinatorResponse()
+	for _, key := range req.CoordinatorKeys {
+		resp.Coordinators = append(resp.Coordinators, r.coordinator(req.CoordinatorType, key))
+	}
+	if req.Version < 4 {
+		only := r.coordinator(req.CoordinatorType, req.CoordinatorKey)
+		resp.ErrorCode = only.ErrorCode
+		resp.ErrorMessage = only.ErrorMessage
+		resp.NodeID = only.NodeID
+		resp.Host = only.Host
+		resp.Port = only.Port
+	}
+	return resp, nil
+}
+
+func (r *request) coordinator(kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+	var err error
+	switch kind {
+	case coordinatorOfGroup:
+		return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: brokerID, Host: r.conn.host, Port: r.conn.port}
+	case coordinatorOfTransaction:
+		// With any other code, librdkafka keeps waiting.
+		err = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "logd has no Kafka transactions")
+	default:
+		err = kafkaerr.New(kerr.InvalidRequest, "logd has no coordinator of type %d", kind)
+	}
+	code, message := r.outcome(err, key)
+	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: code, ErrorMessage: message}
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 )
 
@@ -36,7 +39,69 @@ type request struct {
 	// real size, until the client has read the response.
 	memory membudget.Reservation
 
-	firstCode *kerr.Error
+	correlation int32
+	isFlexible  bool
+	isBare      bool                  // neither the request nor its response has a header
+	decoded     membudget.Reservation // the frame, and the message from it
+	leave       func()                // nil: the request does not count as a call
+	firstCode   *kerr.Error
+}
+
+// begin reads the request's body, and returns the rest of its work.
+func (r *request) begin() (finish, error) {
+	ctx := r.conn.ctx
+	if ctx == nil {
+		ctx = r.closed
+	} else if err := r.admit(ctx); err != nil {
+		return nil, err
+	}
+	account := membudget.From(ctx)
+	r.decoded = account.Reserve(membudget.Requests)
+	r.memory = account.Reserve(membudget.Responses)
+	if r.api.start != nil {
+		rest, err := r.api.start(r, ctx)
+		if err == nil {
+			_, err = io.Copy(io.Discard, &r.body)
+		}
+		return rest, err
+	}
+	req, err := r.decode()
+	if err != nil {
+		return nil, fmt.Errorf("%s, version %d: %w", r.api.key.Name(), r.version, err)
+	}
+	return func() (response, error) { return r.serve(ctx, req) }, nil
+}
+
+func (r *request) serve(ctx context.Context, req kmsg.Request) (response, error) {
+	if !r.api.canWait {
+		return r.api.serve(r, ctx, req)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.conn.ending, cancel)()
+	return r.api.serve(r, ctx, req)
+}
+
+// admit waits until the limits on calls allow the request. Kafka's clients expect a delay at a quota, and no error.
+func (r *request) admit(ctx context.Context) (err error) {
+	for {
+		r.leave, err = r.Admit(ctx, r.api.canWait)
+		if err == nil || apierr.ReasonOf(err) != apierr.ReasonOverloaded {
+			return err
+		}
+		info, _ := apierr.From(err)
+		if err := wait.Sleep(r.conn.ending, max(info.RetryAfter(), time.Millisecond)); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *request) release() {
+	r.decoded.Release()
+	r.memory.Release()
+	if r.leave != nil {
+		r.leave()
+	}
 }
 
 // finish waits for the outcome of a request. It returns nil if the client expects no response. A connection calls each

@@ -235,7 +235,7 @@ func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView 
 		Visible: next, Lowest: lowest, OffsetsArePositions: s.areOffsetsPositions(),
 		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial, DiskLow: s.Replica.IsDiskLow(),
 		// A released proxy believes any one node, and would send parts to an older leader that has no topics.
-		Topics: s.Catalog.IsEnabled(),
+		Topics: s.Catalog.IsEnabled(), Format: uint32(s.Catalog.Format()),
 	}
 }
 

@@ -1,0 +1,72 @@
+package config
+
+import (
+	"net"
+	"strings"
+
+	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Kafka is the listener for Kafka's clients: docs/guides/kafka.md. It has the TLS and the tokens of the listener block.
+type Kafka struct {
+	// Each host:port to bind, like "127.0.0.1:9092". Behind a load balancer or a mapped port, add the address that clients
+	// use: ":19092=localhost:19092". Empty: Kafka's protocol is off.
+	Listen []string `hcl:"listen,optional"`
+	// The largest batch, after decompression. Other writers wait for such a batch, so lower it if the nodes' links carry
+	// less than 4 MiB/s. With too low a value, clients must split their batches, and some cannot.
+	MaxBatchSize Size `hcl:"max_batch_size,optional"`
+}
+
+// KafkaFlagUsage describes the flag -kafka, which sets kafka.listen.
+const KafkaFlagUsage = "`address` for Kafka's clients: host:port, or host:port=advertised:port; repeatable. Default: none"
+
+// SplitKafkaListen splits an entry of Kafka.Listen. advertised is empty if the entry has only an address.
+func SplitKafkaListen(entry string) (address, advertised string) {
+	address, advertised, _ = strings.Cut(entry, "=")
+	return strings.TrimSpace(address), strings.TrimSpace(advertised)
+}
+
+// Check returns an *Error unless a proxy with the listener l can have these settings.
+func (k Kafka) Check(l Listener) error {
+	v := new(validator)
+	v.kafka(k, l)
+	return v.err()
+}
+
+func (v *validator) kafka(k Kafka, l Listener) {
+	const path = "kafka.listen"
+	if k.MaxBatchSize != 0 {
+		checkRange(v, "kafka.max_batch_size", k.MaxBatchSize, 2*MiB, record.MaxKafkaBatch)
+	}
+	for _, entry := range k.Listen {
+		address, advertised := SplitKafkaListen(entry)
+		if strings.Contains(entry, "://") {
+			v.add(path, "%q: write host:port without a scheme; the listener block decides about TLS and tokens", entry)
+			continue
+		}
+		if err := checkHostPort(address, true); err != nil {
+			v.add(path, "%v", err)
+			continue
+		}
+		if isExposed(address) && l.TLS.IsZero() && !l.AllowPlaintext {
+			v.add(path, "%q can be reached from outside this machine, so it needs TLS: bind a loopback address like 127.0.0.1:9092, or add a tls block to listener; "+
+				"behind a TLS load balancer, set token_file and allow_plaintext there", address)
+		}
+		if !strings.Contains(entry, "=") {
+			continue
+		}
+		if err := checkHostPort(advertised, false); err != nil {
+			v.add(path, "the advertised address: %v", err)
+			continue
+		}
+		host, _, _ := net.SplitHostPort(advertised)
+		v.advertisedHost(path, host)
+	}
+}
+
+// isExposed reports whether address is a host:port that other machines can reach.
+func isExposed(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && !lookup.IsLoopback(host)
+}

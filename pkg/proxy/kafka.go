@@ -1,0 +1,110 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
+	"github.com/logd-io/logd/pkg/proxy/internal/kafka"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// kafkaListener is a bound entry of kafka.listen.
+type kafkaListener struct {
+	net.Listener
+	advertised string // empty: the local address of each connection
+}
+
+// listenKafka binds the addresses of Kafka's clients. before is Addrs.Kafka of the last run.
+func (p *Proxy) listenKafka(before string) error {
+	for _, entry := range p.cfg.Kafka.Listen {
+		address, advertised := config.SplitKafkaListen(entry)
+		var previous string
+		previous, before, _ = strings.Cut(before, ",")
+		lis, err := net.Listen("tcp", p.reusePort(address, previous))
+		if err != nil {
+			return fmt.Errorf("kafka.listen: %w", err)
+		}
+		p.kafkaListeners = append(p.kafkaListeners, kafkaListener{lis, advertised})
+		if isUnprotected(lis, p.cfg.Listener) {
+			return fmt.Errorf("kafka.listen: %s can be reached from outside this machine, so it needs TLS: bind a loopback address, or add a tls block to listener", lis.Addr())
+		}
+	}
+	p.addrs.Kafka = strings.Join(p.KafkaAddrs(), ",")
+	return nil
+}
+
+// KafkaAddrs returns host:port as bound, for each entry of kafka.listen.
+func (p *Proxy) KafkaAddrs() (addrs []string) {
+	for _, lis := range p.kafkaListeners {
+		addrs = append(addrs, lis.Addr().String())
+	}
+	return addrs
+}
+
+// newKafka returns the server for Kafka's clients. If source is nil, it speaks plaintext.
+func (p *Proxy) newKafka(source *tlsconf.Source, reg prometheus.Registerer) (*kafka.Server, error) {
+	return kafka.New(kafka.Config{
+		Relay: p.forward.Relay(), Sessions: p.forward.Sessions, Produces: p.forward.Produces, Reads: p.forward.Reads,
+		MaxBatchBytes: int(cmp.Or(p.cfg.Kafka.MaxBatchSize, record.MaxKafkaBatch)),
+		Handshake:     p.kafkaHandshake(source), HandshakeTimeout: p.cfg.Limits.HandshakeTimeout, Patience: p.patienceFor,
+		Admit: p.admitKafka, Memory: p.bounds.memory, Logger: p.log.Named("kafka"), Registerer: reg,
+	})
+}
+
+func (p *Proxy) kafkaHandshake(source *tlsconf.Source) func(net.Conn) (net.Conn, *caller.Conn, error) {
+	callersOf := func(raw net.Conn, certName string) *caller.Conn {
+		return p.callers.NewConn(certName, func(name string) error { return p.keep(raw.(*netlimit.Conn), name) })
+	}
+	if source == nil {
+		return func(raw net.Conn) (net.Conn, *caller.Conn, error) { return raw, callersOf(raw, ""), nil }
+	}
+	conf := source.KafkaServer(p.tokens != nil, tlsconf.RoleClient, tlsconf.RoleAdmin)
+	var failures netlimit.Failures
+	return func(raw net.Conn) (net.Conn, *caller.Conn, error) {
+		turn := p.bounds.turns.Begin(raw)
+		defer turn.End()
+		secure := tls.Server(turn, conf)
+		if err := secure.Handshake(); err != nil {
+			if _, isPlaintext := errors.AsType[tls.RecordHeaderError](err); isPlaintext {
+				err = fmt.Errorf("this listener has TLS: set the client's security.protocol to SSL or SASL_SSL: %w", err)
+			}
+			p.bounds.calls.m.failedHandshakes.Inc()
+			failures.Log(p.log.Named("kafka"), raw.RemoteAddr(), tlsconf.Explain(err))
+			return nil, nil, err
+		}
+		id, _ := source.Peer(secure.ConnectionState()) // empty without a certificate
+		return secure, callersOf(raw, id.Name), nil
+	}
+}
+
+// admitKafka counts a request like a call of gRPC, and makes a drain wait for it unless it is a long poll.
+func (p *Proxy) admitKafka(ctx context.Context, canWait bool) (leave func(), _ error) {
+	calls := p.bounds.calls
+	gate := calls.gate
+	if canWait {
+		gate = calls.waitGate
+	}
+	client, err := calls.enter(ctx, gate)
+	if err != nil {
+		return nil, err
+	}
+	if canWait {
+		return func() { gate.Leave(client) }, nil
+	}
+	p.drainer.open.enter()
+	return func() {
+		p.drainer.open.leave()
+		gate.Leave(client)
+	}, nil
+}
