@@ -120,10 +120,10 @@ func (p *pool) next() (*list.Element, *waiter) {
 // canTake returns whether owner can have n more bytes without passing a waiter.
 func (b *Budget) canTake(use Use, owner string, n int) bool {
 	p := &b.pools[use]
-	isModest := use == Requests && 0 < n && n < p.limit/128
+	isModest := (use == Requests || use == Expansion) && 0 < n && n < p.limit/128
 	fitsOverdraft := p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit
 	if isModest && fitsOverdraft && p.held[owner] < p.limit/8 {
-		return true // a modest request passes large uploads, which may be slow
+		return true // a modest request passes large ones, which may be slow or many
 	}
 	_, w := p.next()
 	// If new calls could pass waiters, a large reservation would never find enough free memory.

@@ -45,7 +45,7 @@ func (b *Budget) Register(reg prometheus.Registerer, program string) error {
 			return prometheus.GaugeOpts{Namespace: program, Name: name, Help: help, ConstLabels: prometheus.Labels{"use": uses[use].name}}
 		}
 		all = append(all,
-			prometheus.NewGaugeFunc(opts("memory_reserved_bytes", "Memory reserved for calls, windows, requests, responses, streams, encoding or copies."),
+			prometheus.NewGaugeFunc(opts("memory_reserved_bytes", "Memory reserved for calls, windows, requests, expansion, responses, streams, encoding or copies."),
 				func() float64 { return float64(b.Usage(use).Reserved) }),
 			prometheus.NewGaugeFunc(opts("memory_waiting_calls", "Calls that wait for memory."),
 				func() float64 { return float64(b.Usage(use).Waiting) }),

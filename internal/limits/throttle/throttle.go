@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// minBurstBytes is the smallest burst in bytes. It is more than the largest message of either
-	// program.
+	// minBurstBytes is the smallest burst in bytes. Only the batch of a Kafka client can be larger, and its excess
+	// becomes a debt.
 	minBurstBytes = 4 << 20
 	// maxAccounts is how many principals are distinguished.
 	maxAccounts = 4096
@@ -164,10 +164,33 @@ func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait
 			return err
 		}
 	}
-	if r.Produce != 0 {
-		return t.wait(ctx, principal, n, maxWait, produce)
+	if r.Produce == 0 {
+		return nil
 	}
+	if err := t.wait(ctx, principal, min(n, minBurstBytes), maxWait, produce); err != nil {
+		return err
+	}
+	t.ChargeProduced(principal, n-minBurstBytes)
 	return nil
+}
+
+// WaitProduce blocks until the principal's earlier writes are within its rate. If that would take longer than maxWait,
+// it returns an *Error; 0 means no limit. It is for writes whose size is known only once they are in memory.
+func (t *Throttle) WaitProduce(ctx context.Context, principal string, maxWait time.Duration) error {
+	if t.rates().Produce == 0 {
+		return nil
+	}
+	return t.wait(ctx, principal, 0, maxWait, produce)
+}
+
+// ChargeProduced counts n bytes that the principal has written, however deep into debt that leads.
+func (t *Throttle) ChargeProduced(principal string, n int) {
+	if n <= 0 || t.rates().Produce == 0 {
+		return
+	}
+	if b := t.accountOf(principal).produce; b != nil {
+		charge(b.all, time.Now(), n)
+	}
 }
 
 // CheckRead checks whether a single call may read. It returns an *Error if the principal's earlier reads exceed its

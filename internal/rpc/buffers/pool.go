@@ -44,6 +44,14 @@ func (p *pool) Get(n int) *[]byte {
 	return &b
 }
 
+// Capacity returns the memory that Get takes for a buffer of n bytes.
+func Capacity(n int) int {
+	if n <= MinPooled/2 || n > 1<<maxBits {
+		return n
+	}
+	return 1 << bits.Len(uint(n-1))
+}
+
 // Put takes back a buffer that Get returned. The caller must not use it any more.
 func (p *pool) Put(b *[]byte) {
 	size := uint(cap(*b))

@@ -12,7 +12,7 @@ import (
 )
 
 // appender appends one principal's records to the log in order. It has a queue of records, and at most record.Window
-// batches without an outcome. A principal has up to two appenders (see appenderKey).
+// batches without an outcome. A principal has up to three appenders (see appenderKey).
 //
 // While it has work, an appender has one goroutine that chooses the leader (run). With an open stream it has two more:
 // the sender (appendStream.send) and the receiver (appendStream.recv). An idle appender keeps its producer id.
@@ -111,8 +111,10 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 		// The leader would refuse the whole part, with the records of other clients.
 		return nil, tooLarge(len(o.rec), a.maxRecord)
 	}
-	if err := a.svc.limit.take(c.held, o.size, o.lane != nil); err != nil {
-		return nil, err
+	if o.kafka == nil {
+		if err := a.svc.limit.take(c.held, o.size, o.lane != nil); err != nil {
+			return nil, err
+		}
 	}
 	if !a.running {
 		if !a.svc.relay.Go(a.run) {

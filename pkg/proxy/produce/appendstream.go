@@ -18,6 +18,12 @@ import (
 
 var appendDesc = grpc.StreamDesc{StreamName: "Append", ClientStreams: true, ServerStreams: true}
 
+var appendMethods = [...]string{
+	forRecords: nodev1.Node_Append_FullMethodName,
+	forKeys:    nodev1.Node_AppendKeys_FullMethodName,
+	forKafka:   nodev1.Node_AppendKafka_FullMethodName,
+}
+
 // These errors are the reasons for which the proxy itself ends an append stream.
 var (
 	errLeaderChanged = errors.New("another node leads now")
@@ -67,12 +73,7 @@ func (s *appendStream) send() {
 	defer s.cancel(errBroken)
 	release := s.up.Acquire()
 	defer release()
-	method := nodev1.Node_Append_FullMethodName
-	if s.a.withKeys {
-		// A node that does not know conditions refuses this method. On Append it would ignore them, and append.
-		method = nodev1.Node_AppendKeys_FullMethodName
-	}
-	cs, err := s.up.Conn().NewStream(s.ctx, &appendDesc, method, relay.NodeCodec())
+	cs, err := s.up.Conn().NewStream(s.ctx, &appendDesc, appendMethods[s.a.kind], relay.NodeCodec())
 	if err != nil {
 		s.err = err
 		return

@@ -1,9 +1,12 @@
 package produce
 
 import (
+	"slices"
+
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/rpc/buffers"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -17,9 +20,9 @@ import (
 type batch struct {
 	// Set once, by the sender that builds it.
 	parts       []part
-	records     mem.Buffer // the encoded parts
-	traceparent []byte     // the traceparent; empty: it is not traced
-	span        trace.Span // started by that sender too; ended under the appender's mu; nil: none
+	records     mem.BufferSlice // the encoded parts; one buffer, except for Kafka batches
+	traceparent []byte          // the traceparent; empty: it is not traced
+	span        trace.Span      // started by that sender too; ended under the appender's mu; nil: none
 
 	// Guarded by the appender's mu.
 	head          mem.SliceBuffer
@@ -36,6 +39,7 @@ type batch struct {
 	// limiter's bounds for as long as the batch exists. keptOfStreams is the share of them that came from
 	// ProduceStreams.
 	kept, keptOfStreams load
+	keptMemory          []membudget.Reservation // takes the place of kept for Kafka batches
 }
 
 // part is a part of a batch. Its Records are nil: they are in the batch's buffer.
@@ -100,20 +104,31 @@ func (b *batch) sharedPart(topic string) int {
 // batch. The appender's mu is held.
 func (b *batch) message() *relay.EncodedMessage {
 	b.records.Ref()
-	return &relay.EncodedMessage{Data: mem.BufferSlice{b.head, b.records}}
+	return &relay.EncodedMessage{Data: slices.Concat(mem.BufferSlice{b.head}, b.records)}
 }
 
 func (b *batch) free() {
-	if b.records != nil {
-		b.records.Free()
+	b.records.Free()
+	for i := range b.keptMemory {
+		b.keptMemory[i].Release()
 	}
 	b.head, b.records = nil, nil
 }
 
-// build copies the ops' records into one buffer and releases the ops' buffers. Otherwise gRPC's message would have two
-// pieces per record, and each small record would hold on to a whole buffer until its outcome is known. The ops are in
-// flight, so no other goroutine touches their records or buffers.
+// build encodes b. The ops are in flight, so no other goroutine touches their records or buffers.
 func (b *batch) build(producer [16]byte, epoch uint32) {
+	if b.ops[0].kafka != nil {
+		b.borrowRecords()
+	} else {
+		b.copyRecords()
+	}
+	r := record.AppendRequest{Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Traceparent: b.traceparent}
+	b.head = r.HeadOfParts()
+}
+
+// copyRecords copies the ops' records into one buffer and releases the ops' buffers. Otherwise gRPC's message would have
+// two pieces per record, and each small record would hold on to a whole buffer until its outcome is known.
+func (b *batch) copyRecords() {
 	buf := buffers.Pool.Get(b.bytes + b.maxPartHeads())
 	out := (*buf)[:0]
 	for i := range b.parts {
@@ -133,9 +148,7 @@ func (b *batch) build(producer [16]byte, epoch uint32) {
 		o.release()
 	}
 	*buf = out
-	b.records = mem.NewBuffer(buf, &buffers.Pool)
-	r := record.AppendRequest{Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Traceparent: b.traceparent}
-	b.head = r.HeadOfParts()
+	b.records = mem.BufferSlice{mem.NewBuffer(buf, &buffers.Pool)}
 }
 
 // maxPartHeads returns the most bytes that the heads of b's parts take.
@@ -151,10 +164,13 @@ func (b *batch) maxPartHeads() (size int) {
 
 // restoreOp points o's records at their bytes in b.
 func (b *batch) restoreOp(o *op) {
+	if o.kafka != nil {
+		return // it has kept its buffer
+	}
 	// The batch is freed next. Without a reference, the pool would hand the op's bytes to another batch.
 	b.records.Ref()
-	o.buf = b.records
-	data := b.records.ReadOnlyData()
+	o.buf = b.records[0]
+	data := o.buf.ReadOnlyData()
 	parts := b.parts[o.location.part:]
 	if o.group == nil {
 		var err error

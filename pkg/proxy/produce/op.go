@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -22,8 +23,8 @@ const (
 	opDone                    // offset, duplicate and err are final
 )
 
-// op is one request in progress: a record, or a ProduceBatch. Its appender's mu guards every field but msg until the
-// state is opDone. From then on the op belongs to the handler that waits for it.
+// op is one request in progress: a record, a ProduceBatch, or a Kafka batch. Its appender's mu guards every field but
+// msg until the state is opDone. From then on the op belongs to the handler that waits for it.
 type op struct {
 	next, prev *op // in client's queue while opWaiting; in results until it is delivered
 
@@ -49,6 +50,10 @@ type op struct {
 	input       *record.Mark  // the done token of the input that appending rec finishes; nil: none
 	group       []record.Part // the parts of a ProduceBatch; replaces rec and the four fields above
 	location    partLocation
+
+	kafka      *KafkaCall            // takes the outcome in place of a handler; nil unless group is a Kafka batch
+	kafkaIndex int                   // of that outcome
+	memory     membudget.Reservation // covers buf, which has a Kafka batch's records until its outcome
 
 	offset      record.Offset
 	offsets     []record.Offset // the offsets of the parts of group
@@ -103,14 +108,17 @@ func (o *op) stopTimer() {
 	}
 }
 
-// asksForKeys returns whether o has a condition on a key, or deletes a key.
-func (o *op) asksForKeys() bool {
+// appenderKind returns which of its principal's appenders takes o.
+func (o *op) appenderKind() appenderKind {
+	if o.kafka != nil {
+		return forKafka
+	}
 	for i := range o.group {
 		if o.group[i].AsksForKeys() {
-			return true
+			return forKeys
 		}
 	}
-	return false
+	return forRecords
 }
 
 // canShare returns whether o may be in one part with other ops. The leader judges a part as a whole, so o must have no
@@ -155,6 +163,9 @@ func (o *op) release() {
 
 // load returns how much o counts against the bounds for all records, and against the bounds for streams.
 func (o *op) load() (all, streams load) {
+	if o.kafka != nil {
+		return all, streams // the memory budget bounds it
+	}
 	all = load{1, int64(o.size)}
 	if o.lane != nil {
 		streams = all

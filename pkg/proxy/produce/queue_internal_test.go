@@ -197,7 +197,7 @@ func TestABatchTakesAtMostAboutTwiceItsSize(t *testing.T) {
 		b := batch{ops: []*op{{rec: rec, buf: mem.SliceBuffer(rec)}}, bytes: record.SizeInBatch(size), count: 1}
 		b.assign(b.ops[0], true)
 		b.build([16]byte{}, 0)
-		require.LessOrEqual(t, cap(b.records.ReadOnlyData()), 2*size+opCost, "a batch of %d bytes", size)
+		require.LessOrEqual(t, cap(b.records[0].ReadOnlyData()), 2*size+opCost, "a batch of %d bytes", size)
 		b.free()
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -44,7 +45,7 @@ func (res *results) release(o *op) {
 	all, streams := o.load()
 	res.all.add(all)
 	res.streams.add(streams)
-	o.client.held.sub(all)
+	o.client.held.sub(load{1, int64(o.size)})
 }
 
 // refusal is the first refused part of a ProduceStream. To the client, a refusal means that no later record was
@@ -91,6 +92,11 @@ func (o *op) finishInLane() {
 // keep makes the bytes of o continue to count against the bounds, although o has been passed to res.add. They are still
 // in b, which may have to be resent for as long as its outcome is unknown.
 func (res *results) keep(b *batch, o *op) {
+	if o.kafka != nil {
+		b.keptMemory = append(b.keptMemory, o.memory)
+		o.memory = membudget.Reservation{}
+		return
+	}
 	rec := load{bytes: int64(o.size - opCost)}
 	b.kept.add(rec)
 	res.all.sub(rec)
@@ -119,6 +125,10 @@ func (res *results) deliver(svc *Service) {
 	for o := res.unary.head; o != nil; o = res.unary.head {
 		// The op leaves the list before the signal, after which its handler may recycle it.
 		res.unary.remove(o)
+		if o.kafka != nil {
+			o.kafka.finish(o)
+			continue
+		}
 		o.done <- struct{}{}
 	}
 }

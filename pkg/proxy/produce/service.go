@@ -20,7 +20,7 @@ type Config struct {
 	IdleTimeout    time.Duration // an append stream without work closes after it; 60 s
 	BatchBytes     int           // bound of a batch, unless one record is larger; 256 KiB
 	MaxRecordBytes int           // 1 MiB less 4 KiB
-	MaxAppenders   int           // append streams at a time, up to two for each principal; 2,048
+	MaxAppenders   int           // append streams at a time, up to three for each principal; 2,048
 	StreamRecords  int           // records of one ProduceStream without a response; 4,096
 	StreamBytes    int           // their bytes, which one more record may exceed; 1 MiB
 
@@ -89,10 +89,20 @@ func (svc *Service) now() int64 { return int64(time.Since(svc.start)) + 1 }
 // appenderKey identifies the records that an appender takes.
 type appenderKey struct {
 	principal string
-	// withKeys selects Node.AppendKeys, the method for conditions on keys and deletions. The leader may read key files
-	// before it queues such a batch, so other records would wait behind it on a shared stream.
-	withKeys bool
+	kind      appenderKind
 }
+
+// appenderKind selects the method of an appender's stream. A node that lacks a feature refuses its method. On
+// Node.Append it would ignore the feature's fields, and append.
+type appenderKind int
+
+const (
+	forRecords appenderKind = iota
+	// forKeys is for conditions on keys and deletions. The leader may read key files before it queues such a batch, so
+	// other records would wait behind it on a shared stream.
+	forKeys
+	forKafka
+)
 
 // appenderOf returns the appender of k. The number of appenders is bounded: a new one takes
 // the place of an idle one, and without an idle one the caller is refused.

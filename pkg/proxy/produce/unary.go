@@ -169,7 +169,7 @@ func (svc *Service) await(ctx context.Context, o *op) bool {
 
 // queue gives o to the principal's appender. The address identifies the client's connection.
 func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, error) {
-	k := appenderKey{principal, o.asksForKeys()}
+	k := appenderKey{principal, o.appenderKind()}
 	for {
 		a, err := svc.appenderOf(k)
 		if err != nil {

@@ -3,12 +3,254 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/buffers"
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/internal/kafka/ingest"
+	"github.com/logd-io/logd/pkg/proxy/produce"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/record"
 )
 
-// produceState is what a connection keeps for its Produce requests. The zero value is ready.
-type produceState struct{}
+const (
+	// produceMaxItems bounds the topics and partitions of a request together.
+	produceMaxItems = 20_000
+	// produceItemBytes is the memory of a topic or partition with its outcome, without the name.
+	produceItemBytes = 256
+	// produceMaxMessages is how many refusals of a response have a message beside their code.
+	produceMaxMessages = 16
+)
 
-// close is called once the last request of the connection has finished.
-func (*produceState) close() {}
+// produceRequest is a Produce request, of which only one partition's batch is in memory as the client sent it.
+type produceRequest struct {
+	*request
+	frame  produceFrame
+	call   *produce.KafkaCall // has an outcome for each partition of topics
+	limits ingest.Limits
 
-func (r *request) produce(context.Context) (finish, error) { return nil, errors.ErrUnsupported }
+	acks    int16
+	timeout time.Duration
+	refusal error // of all partitions that are still to be read
+
+	topics     []produceTopic
+	items      int
+	itemBytes  int
+	itemMemory membudget.Reservation
+}
+
+type produceTopic struct {
+	name       string
+	partitions []producePartition
+}
+
+type producePartition struct {
+	index  int32
+	ticket produceTicket
+}
+
+// produce queues each partition's batch as soon as it has arrived.
+func (r *request) produce(ctx context.Context) (finish, error) {
+	call, err := r.Produces.NewKafkaCall(ctx, r.principal)
+	if err != nil {
+		return nil, err
+	}
+	// A wait for memory or for the rate must not outlast the proxy.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stop := context.AfterFunc(r.Relay.Ending(), func() { cancel(apierr.Draining{}) })
+	defer stop()
+
+	p := &produceRequest{
+		request: r, call: call,
+		frame:      produceFrame{body: &r.body, isFlexible: r.version >= 9},
+		limits:     ingest.Limits{Batch: r.MaxBatchBytes, Record: r.Produces.MaxRecordBytes()},
+		itemMemory: membudget.From(ctx).Reserve(membudget.Windows),
+	}
+	p.readOptions()
+	for left := p.readCount(); left > 0 && p.frame.err == nil; left-- {
+		p.readTopic(ctx)
+	}
+	p.frame.skipTags()
+	return p.respond, p.frame.err
+}
+
+func (p *produceRequest) readOptions() {
+	if p.version >= 3 {
+		if idBytes := p.frame.stringLength(); idBytes > 0 {
+			p.frame.skip(idBytes)
+			p.refusal = ingest.ErrTransactions
+		}
+	}
+	p.acks = p.frame.int16()
+	p.timeout = time.Duration(p.frame.int32()) * time.Millisecond
+	if p.acks < -1 || p.acks > 1 {
+		p.refusal = kafkaerr.New(kerr.InvalidRequiredAcks, "acks is %d; use -1, 0 or 1", p.acks)
+	}
+}
+
+// readCount reads a number of topics or partitions.
+func (p *produceRequest) readCount() int {
+	n := p.frame.length()
+	p.items += n
+	if p.items > produceMaxItems {
+		p.frame.fail(fmt.Errorf("it has %d topics and partitions, the limit is %d; send smaller requests", p.items, produceMaxItems))
+	}
+	return n
+}
+
+// reserveItem counts memory that lasts until the response. The request cannot wait for it, because it keeps that memory
+// while it waits for its next batch. The first few items belong to the call's fixed cost.
+func (p *produceRequest) reserveItem(nameBytes int) {
+	p.itemBytes += produceItemBytes + nameBytes
+	if p.itemBytes > p.itemMemory.Size()+membudget.SmallBytes {
+		p.frame.fail(p.itemMemory.Require(p.itemBytes))
+	}
+}
+
+func (p *produceRequest) readTopic(ctx context.Context) {
+	topic := produceTopic{name: p.frame.topic()}
+	p.reserveItem(len(topic.name))
+	var errName error
+	if err := record.CheckBareTopic(topic.name); err != nil {
+		errName = kafkaerr.New(kerr.InvalidTopicException, "%.400v", err)
+	}
+	for left := p.readCount(); left > 0 && p.frame.err == nil; left-- {
+		p.reserveItem(0)
+		partition := producePartition{index: p.frame.int32()}
+		size := p.frame.length()
+		after := p.body.N - int64(size)
+		err := errName
+		if err == nil {
+			err = p.appendBatch(ctx, topic.name, &partition, size)
+		}
+		if err != nil {
+			p.call.Refuse(err)
+			p.frame.skip(int(p.body.N - after))
+		}
+		if errors.As(err, new(apierr.Overloaded)) {
+			p.refusal = err // each further partition would wait as long
+		}
+		topic.partitions = append(topic.partitions, partition)
+		p.frame.skipTags()
+	}
+	p.frame.skipTags()
+	p.topics = append(p.topics, topic)
+}
+
+// appendBatch reads a batch of the given size, and queues it. After a refusal, some of it may be unread.
+func (p *produceRequest) appendBatch(ctx context.Context, topic string, partition *producePartition, size int) error {
+	if partition.index < 0 || partition.index >= record.MaxPartitions {
+		return kafkaerr.New(kerr.UnknownTopicOrPartition, "no topic has the partition %d", partition.index)
+	}
+	header, err := ingest.ParseHeader(p.frame.fill(make([]byte, min(size, ingest.HeaderBytes))))
+	if err != nil {
+		return err
+	}
+	name := record.PartitionName(topic, int(partition.index))
+	producer := header.Producer()
+	// This precedes the refusals below, after which the client may send the same sequence again.
+	partition.ticket = p.conn.produces.begin(name, &producer, header.Count())
+	if err := p.admit(ctx, size-ingest.HeaderBytes); err != nil {
+		return err
+	}
+	batch, err := p.translate(ctx, &header, size-ingest.HeaderBytes)
+	if err != nil {
+		return err
+	}
+	p.Relay.Rates.ChargeProduced(p.principal, batch.Buffer.Len())
+	for i := range batch.Parts {
+		batch.Parts[i].Topic = name
+	}
+	batch.Parts[0].Kafka = &producer
+	p.call.Append(batch.Parts, batch.Buffer, batch.Memory)
+	return nil
+}
+
+// admit decides whether a payload is read. A client above its rate waits here, where it holds no buffer.
+func (p *produceRequest) admit(ctx context.Context, size int) error {
+	if p.refusal != nil {
+		return p.refusal
+	}
+	if err := p.limits.CheckPayload(size); err != nil {
+		return err
+	}
+	// After its timeout the client sends the batch again, so a longer wait would append it twice.
+	maxWait := max(p.timeout, time.Second)
+	if p.acks == 0 {
+		maxWait = 0
+	}
+	return relay.RateLimitError(p.Relay.Rates.WaitProduce(ctx, p.principal, maxWait))
+}
+
+// translate reads and translates the payload of a batch.
+func (p *produceRequest) translate(ctx context.Context, header *ingest.Header, size int) (ingest.Batch, error) {
+	memory := membudget.From(ctx).Reserve(membudget.Requests)
+	defer memory.Release()
+	if size > membudget.SmallBytes {
+		if err := memory.WaitBriefly(ctx, buffers.Capacity(size)); err != nil {
+			return ingest.Batch{}, err
+		}
+	}
+	payload := buffers.Pool.Get(size)
+	defer buffers.Pool.Put(payload)
+	p.frame.fill(*payload)
+	if p.frame.err != nil {
+		return ingest.Batch{}, p.frame.err
+	}
+	return ingest.Translate(ctx, header, *payload, p.limits)
+}
+
+// respond is the request's finish.
+func (p *produceRequest) respond() (response, error) {
+	defer p.itemMemory.Release()
+	outcomes, servedBy := p.call.Wait()
+	p.servedBy = servedBy
+	if p.frame.err != nil {
+		return nil, p.frame.err
+	}
+	resp := kmsg.NewPtrProduceResponse()
+	resp.Topics = make([]kmsg.ProduceResponseTopic, len(p.topics))
+	refused := 0
+	for i, topic := range p.topics {
+		results := make([]kmsg.ProduceResponseTopicPartition, len(topic.partitions))
+		for j, partition := range topic.partitions {
+			results[j] = p.resultOf(topic.name, partition, outcomes[j])
+			if results[j].ErrorCode != 0 {
+				refused++
+			}
+			if refused > produceMaxMessages {
+				results[j].ErrorMessage = nil
+			}
+		}
+		outcomes = outcomes[len(results):]
+		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: topic.name, Partitions: results}
+	}
+	switch {
+	case p.acks != 0:
+		return resp, nil
+	case refused > 0:
+		// Only a closed connection makes such a client refresh its metadata.
+		return nil, fmt.Errorf("a Produce request with acks=0 has failed with %s", p.firstCode.Message)
+	}
+	return nil, nil
+}
+
+func (p *produceRequest) resultOf(topic string, partition producePartition, outcome produce.KafkaOutcome) kmsg.ProduceResponseTopicPartition {
+	result := kmsg.NewProduceResponseTopicPartition()
+	result.Partition = partition.index
+	if outcome.Err != nil {
+		result.BaseOffset = -1
+		result.ErrorCode, result.ErrorMessage = p.outcome(outcome.Err, topic)
+		return result
+	}
+	result.BaseOffset = int64(outcome.Offset)
+	p.conn.produces.succeed(partition.ticket)
+	return result
+}
