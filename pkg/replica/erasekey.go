@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -20,5 +21,6 @@ func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, 
 	now := r.stamp()
 	part := record.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now))}
 	part.IsExempt = r.isAppendOnly(topic) // elsewhere the mark would make an erasure need format 4
+	part.NamesPartition = r.topics.Format() >= entry.FormatExtended
 	return r.Submit(Batch{Parts: []record.Part{part}, Count: 1, Timestamp: now})
 }

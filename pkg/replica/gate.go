@@ -27,7 +27,7 @@ func (e *engine) gateEntry(ctx context.Context, data []byte) error {
 	if err := e.awaitMigration(ctx); err != nil || e.topics.Format() >= Format {
 		return err
 	}
-	feature, topic, err := entry.ExtensionOf(data)
+	feature, topic, err := gatedFeature(data)
 	if err != nil || feature == "" {
 		return err
 	}
@@ -36,6 +36,22 @@ func (e *engine) gateEntry(ctx context.Context, data []byte) error {
 		return err
 	}
 	return &UpgradeError{feature, topic}
+}
+
+// gatedFeature is entry.ExtensionOf, and also finds a copied tombstone with headers. An older node reads that, and may have
+// stored one. But it would keep the headers in an erasure, so the nodes' packs would differ.
+func gatedFeature(data []byte) (feature entry.Extension, topic string, err error) {
+	feature, topic, err = entry.ExtensionOf(data)
+	if err != nil || feature != "" || entry.IsControl(data) {
+		return feature, topic, err
+	}
+	err = entry.Batches(data, func(b *entry.Batch) {
+		if b.Copied && record.HasTombstoneHeaders(b.Parts[0].Records) {
+			feature = "a tombstone with headers"
+			topic = b.Parts[0].Topic
+		}
+	})
+	return feature, topic, err
 }
 
 // gateBatch is gateEntry for a batch. It does not wait, and refuses single groups, since the others may be from other clients.

@@ -65,7 +65,9 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	}
 	r.earlyWriters.mu.RLock()
 	defer r.earlyWriters.mu.RUnlock()
-	if err := r.addWriters(&b); err != nil {
+	if b.IsKafka() {
+		r.prepareKafka(&b)
+	} else if err := r.addWriters(&b); err != nil {
 		return nil, err
 	}
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.

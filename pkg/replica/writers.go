@@ -59,6 +59,11 @@ func (r *Replica) isAppendOnly(topic string) bool {
 	return t.Config.AppendOnly
 }
 
+// needsWriter reports whether a topic is append-only, or about to be. earlyWriters.mu is held.
+func (r *Replica) needsWriter(topic string) bool {
+	return slices.Contains(r.earlyWriters.topics, topic) || r.isAppendOnly(topic)
+}
+
 // addWriters prepares the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
 func (r *Replica) addWriters(b *Batch) error {
 	if r.topics.Format() < entry.FormatExtended {
@@ -71,7 +76,7 @@ func (r *Replica) addWriters(b *Batch) error {
 		if p.Refused || p.IsExempt {
 			continue
 		}
-		if slices.Contains(r.earlyWriters.topics, p.Topic) || r.isAppendOnly(p.Topic) {
+		if r.needsWriter(p.Topic) {
 			selected = append(selected, i)
 			records += int(p.Count)
 		}

@@ -26,6 +26,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/cluster"
+	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -85,7 +86,8 @@ func New(cfg Config) (*Server, error) {
 	s.grpc = rpcserver.New(rpcserver.Config{
 		Services: table, Handshake: s.creds.accept, HandshakeTimeout: cfg.HandshakeTimeout, Opened: s.clients.track,
 		MaxStreams: int(cfg.MaxConcurrentStreams), MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
-		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
+		MaxMessageBytesOf: map[string]int{nodev1.Node_AppendKafka_FullMethodName: produce.MaxKafkaMessage},
+		StreamWindow:      streamWindowBytes, ConnWindow: connWindowBytes,
 		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
 		MaxAge: cfg.ConnectionAge, AgeGrace: ageGrace, Workers: streamWorkers,
 		Account:   func(info credentials.AuthInfo) *membudget.Account { return accountOf(memory, info) },

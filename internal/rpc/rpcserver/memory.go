@@ -27,6 +27,7 @@ type callMemory struct {
 func (st *stream) admit(account *membudget.Account, headerBytes int) error {
 	c := st.conn
 	m := &st.memory
+	st.maxMessageBytes = cmp.Or(c.cfg.MaxMessageBytesOf[st.name], c.cfg.MaxMessageBytes)
 	m.account = account
 	m.call = account.Reserve(membudget.Calls)
 	m.window = account.Reserve(membudget.Windows)
@@ -82,7 +83,7 @@ func (st *stream) requestCost() int {
 	case err != nil || len(have) < prefixBytes:
 		return 0
 	case have[0] != 0: // the size after decompression is unknown
-		return costOf(min(maxDeflateRatio*size, st.conn.cfg.MaxMessageBytes))
+		return costOf(min(maxDeflateRatio*size, st.maxMessageBytes))
 	default:
 		return costOf(size)
 	}

@@ -49,7 +49,7 @@ func (st *stream) missing() (int, error) {
 		return prefixBytes - len(have), nil
 	}
 	size := binary.BigEndian.Uint32(have[1:])
-	limit := st.conn.cfg.MaxMessageBytes
+	limit := st.maxMessageBytes
 	// Refuse by the prefix, before the client gets window and memory for the message.
 	if uint64(size) > uint64(limit) {
 		return 0, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
@@ -192,7 +192,7 @@ func (st *stream) decompress(compressed mem.BufferSlice, format byte) (mem.Buffe
 	if closer, ok := plain.(io.Closer); ok {
 		defer closer.Close()
 	}
-	limit := st.conn.cfg.MaxMessageBytes
+	limit := st.maxMessageBytes
 	// A small message can expand a thousandfold, so the limit applies while reading.
 	data, err := mem.ReadAll(io.LimitReader(plain, int64(limit)+1), &buffers.Pool)
 	switch {

@@ -50,6 +50,9 @@ type Config struct {
 	MaxMessageBytes int // of a request, before and after decompression
 	MaxHeaderBytes  int // of a call, as HTTP/2 counts them
 
+	// MaxMessageBytesOf replaces MaxMessageBytes for some methods, by their full names.
+	MaxMessageBytesOf map[string]int
+
 	// StreamWindow is how many bytes of a call may arrive before its handler reads them. ConnWindow is how many bytes of
 	// all calls may be in transit. Both are at least 64 KiB. With a budget, only a stream that has reserved
 	// StreamWindow gets more than 64 KiB.

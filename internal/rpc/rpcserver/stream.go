@@ -38,6 +38,8 @@ type stream struct {
 	cancel       context.CancelFunc
 	handlerCtx   context.Context //nolint:containedctx // ctx, with the values of the stats handler
 
+	maxMessageBytes int // constant once the call is admitted
+
 	// conn.mu guards the rest.
 
 	isEnded bool           // the outcome is settled, and ctx has ended

@@ -81,6 +81,9 @@ func (b *Batch) stored() entry.Batch {
 	}
 }
 
+// IsKafka reports whether the batch's groups come from Kafka's clients. A batch has no other groups beside such ones.
+func (b *Batch) IsKafka() bool { return len(b.Parts) > 0 && b.Parts[0].Kafka != nil }
+
 func hasRequestID(p record.Part) bool { return p.Key != record.Key{} }
 
 // Commit has the times and the entry of a batch that was applied, for traces.
@@ -110,6 +113,7 @@ type PartResult struct {
 	Resent    bool // the sequence was known: an earlier attempt of this same batch appended the part
 	// Err is the same for a whole group: a *TopicError, *ReusedError, *PartialRetryError, *dispatch.RefusedError,
 	// *KeyConflictError, *LookupError, *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
+	// A Kafka client's group may also get a *GapError or a *FencedError.
 	Err error
 }
 
@@ -123,7 +127,8 @@ func (b *Batch) Check() error {
 		// A malformed mark in a committed entry would stop every node.
 		return entry.CheckMarks(b.Marks...)
 	}
-	if err := entry.CheckBatchBytes(b.RecordBytes()); err != nil {
+	// The size of Kafka's batches depends on their topics and the disk, so the replica checks it for each group.
+	if err := entry.CheckBatchBytes(b.RecordBytes()); err != nil && !b.IsKafka() {
 		return err
 	}
 	if b.Legacy {

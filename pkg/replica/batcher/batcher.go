@@ -132,6 +132,7 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	}
 	stored := p.batch.stored()
 	p.size = int64(stored.Size())
+	p.isLarge = batch.RecordBytes() > entry.MaxBatchBytes
 	var m *machine.Machine
 	if batch.SentAt != nil {
 		m = b.cfg.State.LockMachine() // so that each earlier batch of this term is either applied or in flight
@@ -143,8 +144,7 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	case b.closed:
 		// Nothing takes batches from the queue any more, so this one would never end (I13).
 		return nil, b.cfg.NotLeader()
-	case b.bytes > 0 && b.bytes+p.size > b.cfg.MaxBytes:
-		// An idle batcher takes any batch. Otherwise one that exceeds MaxBytes could never be appended.
+	case !b.hasSpaceFor(p):
 		b.cfg.Metrics.overloaded.Inc()
 		return nil, &OverloadedError{RetryAfter: retryAfter}
 	case batch.SentAt != nil:
@@ -155,6 +155,17 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	}
 	b.enqueue(p)
 	return p, nil
+}
+
+// hasSpaceFor reports whether Config.MaxBytes admits p. mu is held.
+func (b *Batcher) hasSpaceFor(p *PendingBatch) bool {
+	limit := b.cfg.MaxBytes
+	if p.isLarge {
+		// Large batches leave a quarter to other writers. They count at most a half, or steady small ones would starve them.
+		return b.bytes+min(p.size, limit/2) <= limit-limit/4
+	}
+	// An idle batcher takes any batch. Otherwise one that exceeds MaxBytes could never be appended.
+	return b.bytes == 0 || b.bytes+p.size <= limit
 }
 
 // enqueue adds p to the last entry of the queue, or to a new one. mu is held.
@@ -407,6 +418,10 @@ func (b *Batcher) takeRound() (round []*proposal) {
 		pr := b.queue[0]
 		if len(round) > 0 && pr.hasConditions {
 			// Its lookups would miss the records of the round's earlier entries (K1).
+			break
+		}
+		if len(round) > 0 && (pr.isLarge || round[0].isLarge) {
+			// The disk's reserve covers only one large entry in flight (I22).
 			break
 		}
 		b.queue = slices.Delete(b.queue, 0, 1)

@@ -14,14 +14,19 @@ import (
 
 // The replicated state keeps the hashes of this file, and leaders of later versions compare theirs. They must not change.
 
+// HashPrincipal returns the number that stands for b.Principal in the replicated state. It is the same through every proxy.
+func (b *Batch) HashPrincipal() uint64 {
+	name := sha256.Sum256([]byte(b.Principal))
+	return binary.LittleEndian.Uint64(name[:])
+}
+
 // AddDigests adds what the state machine stores with the batch's request ids, unless the batch has that already. Submit calls it.
 // A caller that changes the records calls it first, since digests cover them as the client sent them.
 func (b *Batch) AddDigests() {
 	if b.digests != nil || !slices.ContainsFunc(b.Parts, hasRequestID) {
 		return
 	}
-	name := sha256.Sum256([]byte(b.Principal))
-	b.principal = binary.LittleEndian.Uint64(name[:])
+	b.principal = b.HashPrincipal()
 	b.digests = make([]uint32, len(b.Parts))
 	for at, group := range record.Groups(b.Parts) {
 		if !hasRequestID(group[0]) {

@@ -87,7 +87,7 @@ type TopicError struct {
 	Verdict machine.Verdict
 	Part    int // the index, in its batch, of the part that caused the refusal
 	// For a Conflict, Expected is the offset that the part required, and Next is the offset that it would have got.
-	// For KeyReused, Next is the offset of a record with the request id.
+	// For KeyReused, Next is the offset of a record with the request id. For Partitioned, it is the number of partitions.
 	Expected, Next record.Offset
 }
 

@@ -3,6 +3,7 @@ package batcher
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ type PendingBatch struct {
 	lookups   []lookup      // by part; nil: the batch has no condition on a key
 	submitted time.Time     // when it was submitted
 	size      int64         // the bytes that the batch counts against Config.MaxBytes
+	isLarge   bool          // its records exceed entry.MaxBatchBytes, as only those of a Kafka client can
 	term      uint64        // the term in which the batch was checked against the log; 0: it needs no check
 	done      chan struct{} // its entry's; closed once res and err have the machine's verdict
 	verified  sync.Once     // makes res and err final
@@ -113,9 +115,15 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 				err = mirrorRefusal(parts[o.Cause].Topic, o.Verdict)
 			case machine.KeyConflict, machine.LookupOutdated:
 				err = p.conditionError(o)
+			case machine.Gap:
+				err = &GapError{Want: uint64(o.Want), Got: uint64(parts[from].Kafka.Sequence)}
+			case machine.Fenced:
+				err = &FencedError{Epoch: o.Want}
+			case machine.NullKey:
+				err = &record.InvalidError{Field: "key", Why: fmt.Sprintf("it is null, but topic %q is compacted; give each record a key", parts[from].Topic)}
 			case machine.OtherRecords:
 				err = &ReusedError{Offset: o.Offset}
-			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale:
+			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale, machine.GroupNotEmpty:
 				err = &dispatch.RefusedError{Consumer: parts[from].Done.Consumer, Verdict: o.Verdict}
 			default:
 				err = cmp.Or[error](p.batch.Refusal(from),

@@ -19,6 +19,7 @@ type proposal struct {
 	term          uint64        // the term in which its batches were checked; 0: none needs a check
 	done          chan struct{} // closed when all have their outcomes
 	hasConditions bool          // it must lead its round
+	isLarge       bool          // it has its round to itself
 	future        raft.ApplyFuture
 	taken         bool // Raft accepted the proposal, as far as the batcher can tell
 }
@@ -34,12 +35,15 @@ func (pr *proposal) add(p *PendingBatch) {
 	pr.size += p.size
 	pr.term = max(pr.term, p.term)
 	pr.hasConditions = pr.hasConditions || p.lookups != nil
+	pr.isLarge = pr.isLarge || p.isLarge
 }
 
 // merges yields the neighbours that merge into one batch of the entry, with one verdict.
 func (pr *proposal) merges(yield func([]*PendingBatch) bool) {
 	for from, to := 0, 1; from < len(pr.waiting); from, to = to, to+1 {
-		for to < len(pr.waiting) && canMerge(&pr.waiting[from].batch, &pr.waiting[to].batch) {
+		first := &pr.waiting[from].batch
+		isPlain := to < len(pr.waiting) && first.isPlain()
+		for isPlain && to < len(pr.waiting) && canMerge(first, &pr.waiting[to].batch) {
 			to++
 		}
 		if !yield(pr.waiting[from:to]) {
@@ -48,12 +52,14 @@ func (pr *proposal) merges(yield func([]*PendingBatch) bool) {
 	}
 }
 
+// canMerge reports whether b can join a, which is plain.
 func canMerge(a, b *Batch) bool {
-	if !a.isPlain() || !b.isPlain() {
+	if !b.isPlain() {
 		return false
 	}
-	// A merged part has one mark, which must not vouch for records that lack their writer.
-	isAlike := a.Parts[0].Topic == b.Parts[0].Topic && a.Parts[0].HasWriter == b.Parts[0].HasWriter
+	// A merged part has one set of marks, which must not vouch for records that lack their writer or name no partition.
+	p, q := &a.Parts[0], &b.Parts[0]
+	isAlike := p.Topic == q.Topic && p.HasWriter == q.HasWriter && p.NamesPartition == q.NamesPartition
 	return isAlike && a.Legacy == b.Legacy && a.Creator == b.Creator
 }
 
@@ -66,7 +72,7 @@ func (b *Batch) isPlain() bool {
 	p := &b.Parts[0]
 	needsOwnVerdict := hasRequestID(*p) || p.Refused || p.Done != nil
 	mayConflict := p.Conditional || p.NeedsKeys()
-	hasOwnFields := p.Due != 0 || p.IsExempt
+	hasOwnFields := p.Due != 0 || p.IsExempt || p.Kafka != nil
 	return !needsOwnVerdict && !mayConflict && !hasOwnFields
 }
 
@@ -96,7 +102,8 @@ func appendMerged(out []byte, merged []*PendingBatch) []byte {
 		extra += len(p.batch.Parts[0].Records)
 	}
 	if len(merged) > 1 {
-		h.Parts = []record.Part{{Topic: h.Parts[0].Topic, Count: h.Count, Records: h.Parts[0].Records, HasWriter: h.Parts[0].HasWriter}}
+		h.Parts = []record.Part{h.Parts[0]}
+		h.Parts[0].Count = h.Count
 	}
 	out = entry.BeginParts(out, &h, extra)
 	for _, p := range merged[1:] {

@@ -30,7 +30,7 @@ const (
 
 	partFixedBytes    = 1 + 1 + 4 + 4
 	maxConditionBytes = 1 + 2*2 + 6*11
-	maxExtrasBytes    = 1 + 2*2 + 11
+	maxExtrasBytes    = 1 + 5*2 + 3*11 + 4 + 6
 )
 
 func conditionFields(k *record.KeyCondition, c *row.Codec) {
@@ -48,6 +48,15 @@ func conditionFields(k *record.KeyCondition, c *row.Codec) {
 type partExtras struct {
 	hasWriter, isExempt bool
 	span                uint64 // of its done
+	namesPartition      bool
+	isKafka             bool
+
+	// The rest is zero unless a Kafka producer is idempotent.
+	producer       uint64 // its id plus 1
+	epoch          uint16
+	sequence       uint32
+	hasPredecessor bool
+	principal      uint64
 }
 
 func extrasOf(p *record.Part) partExtras {
@@ -55,9 +64,16 @@ func extrasOf(p *record.Part) partExtras {
 		// The cluster's format may be the very reason for the refusal.
 		return partExtras{}
 	}
-	x := partExtras{hasWriter: p.HasWriter, isExempt: p.IsExempt}
+	x := partExtras{hasWriter: p.HasWriter, isExempt: p.IsExempt, namesPartition: p.NamesPartition, isKafka: p.Kafka != nil}
 	if p.Done != nil {
 		x.span = p.Done.Span
+	}
+	if k := p.Kafka; k.IsIdempotent() {
+		x.producer = uint64(k.ProducerID) + 1
+		x.epoch = uint16(k.Epoch)
+		x.sequence = uint32(k.Sequence)
+		x.hasPredecessor = k.HasPredecessor
+		x.principal = k.Principal
 	}
 	return x
 }
@@ -66,6 +82,13 @@ func (x *partExtras) fields(c *row.Codec) {
 	c.Bool(1, &x.hasWriter)
 	c.Bool(2, &x.isExempt)
 	row.Int(c, 3, &x.span)
+	c.Bool(4, &x.namesPartition)
+	c.Bool(5, &x.isKafka)
+	row.Int(c, 6, &x.producer)
+	row.Int(c, 7, &x.epoch)
+	row.Int(c, 8, &x.sequence)
+	c.Bool(9, &x.hasPredecessor)
+	row.Int(c, 10, &x.principal)
 }
 
 func (x *partExtras) append(dst []byte) []byte {
@@ -88,6 +111,13 @@ func (f *Fields) extras(p *record.Part) error {
 	}
 	p.HasWriter = x.hasWriter
 	p.IsExempt = x.isExempt
+	p.NamesPartition = x.namesPartition
+	if x.isKafka {
+		p.Kafka = &record.KafkaBatch{
+			ProducerID: int64(x.producer - 1), Epoch: int16(x.epoch), Sequence: int32(x.sequence),
+			HasPredecessor: x.hasPredecessor, Principal: x.principal,
+		}
+	}
 	if p.Done != nil {
 		p.Done.Span = x.span
 	}
@@ -194,9 +224,13 @@ func CheckParts(parts []record.Part, count uint32) error {
 		return invalid("a batch must have 1 to %d parts, not %d", record.MaxParts, len(parts))
 	}
 	var sum uint64
+	first := &parts[0] // of the current group
 	for i := range parts {
 		p := &parts[i]
 		sum += uint64(p.Count)
+		if !p.Joined {
+			first = p
+		}
 		switch {
 		case p.Count == 0, !p.Refused && uint64(p.Count) > uint64(len(p.Records)):
 			return invalid("part %d has %d records in %d bytes", i, p.Count, len(p.Records))
@@ -208,6 +242,8 @@ func CheckParts(parts []record.Part, count uint32) error {
 			return invalid("part %d has a condition that is malformed or lacks a key", i)
 		case p.Due < 0:
 			return invalid("part %d is due before 1970", i)
+		case p.Kafka != nil && p.Joined, first.Kafka != nil && !p.Refused && !fitsKafkaGroup(p, first):
+			return invalid("part %d does not fit a Kafka batch, which has one topic, a valid sequence and no other options", i)
 		case !p.Refused:
 			if err := record.CheckTopic(p.Topic); err != nil {
 				return err
@@ -218,6 +254,17 @@ func CheckParts(parts []record.Part, count uint32) error {
 		return invalid("the parts have %d records, and the batch %d", sum, count)
 	}
 	return nil
+}
+
+// fitsKafkaGroup reports whether p may be in a Kafka client's group. Its offsets must follow from those of the first part (KF1),
+// and only the sequence may make it a duplicate.
+func fitsKafkaGroup(p, first *record.Part) bool {
+	if k := first.Kafka; k.IsIdempotent() && (k.Epoch < 0 || k.Sequence < 0) {
+		return false
+	}
+	hasCondition := p.Conditional || p.If != nil
+	hasOptions := p.Key != record.Key{} || p.Done != nil || p.Due != 0
+	return p.Topic == first.Topic && !hasCondition && !hasOptions
 }
 
 func hasValidCondition(p *record.Part) bool {

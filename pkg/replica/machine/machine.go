@@ -42,13 +42,15 @@ type Machine struct {
 	recent    *recentIDs
 	topics    *topics // nil until they are enabled
 
+	kafkaProducers *kafkaProducers // empty before format 4
+
 	rowsChanged int // by the current entry; see rowBudget
 	written     entryKeys
 }
 
 // New returns the machine before the first entry.
 func New() *Machine {
-	return &Machine{producers: newProducers(maxProducers), recent: newRecentIDs(maxRecentIDs)}
+	return &Machine{producers: newProducers(maxProducers), recent: newRecentIDs(maxRecentIDs), kafkaProducers: newKafkaProducers()}
 }
 
 // NewAt returns the machine of a log that begins after the entry at index, and whose first record gets the given
@@ -201,8 +203,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	case c.Keep != nil:
 		return m.keep(c.Keep), nil
 	case c.Tick != nil:
-		s := m.topics
-		s.requestIDs.Tick(c.Tick.Number, c.Tick.Elapsed, s.Limits.RequestIDs, s.Limits.RequestIDAge)
+		m.advanceTime(c.Tick)
 	case c.Topic != nil:
 		return m.changeTopic(c.Topic, result), nil
 	case c.Consumer != nil:

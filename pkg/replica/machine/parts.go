@@ -3,6 +3,7 @@ package machine
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -12,7 +13,8 @@ import (
 // PartOutcome is the verdict on a part. All parts of a group have the same verdict.
 type PartOutcome struct {
 	Verdict  Verdict
-	Offset   record.Offset   // Accepted, Duplicate: of its first record; Conflict: the offset that part Cause would have got; KeyConflict: see judgeKey
+	Want     uint32          // Gap: the sequence that a Kafka producer must send next; Fenced: its current epoch
+	Offset   record.Offset   // Accepted, Duplicate: of its first record; Conflict: the offset that part Cause would have got; KeyConflict: see judgeKey; Partitioned: the count
 	Position record.Position // Repeated: of its first record
 	Resent   bool            // the batcher has turned Repeated into Duplicate; the machine never sets it
 	Verified bool            // Duplicate, KeyReused: the records at Offset have the same digest, so the leader need not compare them
@@ -52,9 +54,12 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			if t == nil {
 				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
 			}
-			// The request id and the jobs need the part's first offset, so they come before accept moves t.Next.
+			// The request id, the sequence and the jobs need the part's first offset, so they come before accept moves t.Next.
 			if b.Parts[from].Key != (record.Key{}) {
 				m.rememberID(requestIDIn(t, b.Parts[from:to], i-from), t.Next, b, i)
+			}
+			if p.Kafka.IsIdempotent() {
+				m.kafkaProducers.remember(t, p.Kafka, recordsIn(group), m.Next)
 			}
 			if p.Due != 0 {
 				m.schedule(p, t.Next, result)
@@ -123,6 +128,16 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 			return
 		}
 	}
+	if group[0].Kafka != nil {
+		if o := m.judgeKafka(group); o.Verdict != Accepted {
+			o.Cause = from
+			for i := range out {
+				out[i] = o
+				o.Offset += record.Offset(group[i].Count)
+			}
+			return
+		}
+	}
 	if known, cause := m.markDuplicates(b, from, out); known > 0 {
 		switch o := out[cause]; {
 		case o.Verdict == OtherRecords:
@@ -161,10 +176,17 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		case v != Accepted:
 		case b.IsHole() && !t.canSkip(p.Count) && !t.HasKeys():
 			v = Conflict
+		case t != nil && t.Config.Partitions > 1 && !meansOnePartition(p, group[0].Done) && !b.IsHole():
+			// The writer does not know of the partitions, and would put all keys into the first.
+			v = Partitioned
+			next = record.Offset(t.Config.Partitions)
 		case t != nil && t.refusesGroup(group[0].Done):
 			v = TopicFull
 		case t != nil:
 			next += t.Next
+		case namesPartition(p):
+			// A topic gets all its partitions with one entry. A write would create one that the others do not count.
+			v = NotFound
 		case p.NeedsKeys():
 			v = NoKeys
 		case next > 0: // an earlier part creates it
@@ -202,6 +224,20 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		// AlreadyDone, the client would skip the rest. A conflict comes first, since clients already handle it.
 		refuse(Moved, 0, 0)
 	}
+}
+
+func namesPartition(p *record.Part) bool { return p.NamesPartition || strings.Contains(p.Topic, ":") }
+
+// meansOnePartition reports whether a part is for the row p.Topic, rather than for a topic of that name as a whole. done
+// is that of its group, or nil. A periodic job and a redriven letter belong to the partition of their queue.
+func meansOnePartition(p *record.Part, done *record.Mark) bool {
+	switch {
+	case namesPartition(p):
+		return true
+	case done == nil:
+		return false
+	}
+	return done.Action == record.Tick || done.IsRedrive() && done.Topic == p.Topic+record.DeadSuffix
 }
 
 // FindDuplicates returns an outcome for each part of the group b.Parts[from:to]: that of FindKey, if the machine knows the

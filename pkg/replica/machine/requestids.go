@@ -32,6 +32,16 @@ func (m *Machine) rememberID(id record.Key, offset record.Offset, b *entry.Batch
 	}
 }
 
+// advanceTime lets request ids and Kafka's producers expire.
+func (m *Machine) advanceTime(t *entry.Tick) {
+	// Two leaders may have measured the same time, which must count once.
+	if t.Number == m.RequestIDs().Ticks+1 {
+		m.kafkaProducers.tick(t.Elapsed)
+	}
+	s := m.topics
+	s.requestIDs.Tick(t.Number, t.Elapsed, s.Limits.RequestIDs, s.Limits.RequestIDAge)
+}
+
 // RequestIDs describes the table of request ids. Topics must be enabled.
 func (m *Machine) RequestIDs() requestid.Status {
 	s := m.topics

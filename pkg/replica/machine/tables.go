@@ -35,6 +35,7 @@ func (m *Machine) sections() []section {
 		{13, "jobs", jobSection{s}, jobSection{s}.loader()},
 		s.runSection(14),
 		newListSection(15, "erasures", &s.packs.Erasures, (*manifest.Erasure).Fields),
+		{16, "kafka_producers", m.kafkaProducers, loader(m.kafkaProducers.Table, m.kafkaProducers.restore)},
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
@@ -26,10 +27,10 @@ const (
 	checksPerReserve = 16
 	// typicalReserve is the usual default reserve; see defaultReserve.
 	typicalReserve = 256 << 20
-	// lastRecordBytes is how many bytes of records a node still accepts once its disk is critical (below half its
-	// reserve; see Disk). It is twice the size of the entries that can be in flight when the disk fills. Accepting
-	// those entries lets the node also receive the entries that follow them in the log.
-	lastRecordBytes = 2 * batcher.MaxEntriesInFlight * entry.MaxBatchBytes
+	// roundBytes is the size of a round of entries without a large Kafka batch.
+	roundBytes = batcher.MaxEntriesInFlight * entry.MaxBatchBytes
+	// minKafkaBytes admits the default batches of Kafka's clients on any disk.
+	minKafkaBytes = 2 << 20
 )
 
 // Config says which disk to watch.
@@ -233,6 +234,24 @@ func (d *Disk) IsExhausted() bool {
 // IsRefusing reports whether Admit has refused records, and the log's last index has not changed since.
 func (d *Disk) IsRefusing() bool { return d.refusedIndex.Load() == d.cfg.Log.Last()+1 }
 
+// MaxKafkaBytes returns the size of the largest Kafka batch that this node accepts as the leader. Two of them must fit well
+// into the half of its reserve that a critical disk has left.
+func (d *Disk) MaxKafkaBytes() int {
+	reserve := d.state.Load().reserve
+	if reserve == 0 { // the disk cannot be measured
+		return record.MaxKafkaBatch
+	}
+	return int(min(max(reserve/8, minKafkaBytes), record.MaxKafkaBatch))
+}
+
+// lastRecordBytes returns how many bytes of records a node still accepts once its disk is critical (see Disk). It is twice
+// the size of the entries that can be in flight when the disk fills. Accepting those entries lets the node also receive
+// the entries that follow them in the log.
+func (d *Disk) lastRecordBytes() int64 {
+	const heads = record.MaxParts << 10 // what an entry has besides its records
+	return 2 * int64(max(roundBytes, d.MaxKafkaBytes()+heads))
+}
+
 // Admit refuses entries with records while the disk is critical (see Disk), once it has accepted lastRecordBytes.
 // Entries that are already in its log do not count.
 func (d *Disk) Admit(entries []*raft.Log) error {
@@ -250,7 +269,7 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 	}
 	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
 	accepted := d.bytesWhileCritical.Add(size)
-	if accepted > lastRecordBytes {
+	if accepted > d.lastRecordBytes() {
 		d.bytesWhileCritical.Add(-size)
 		d.refusedIndex.Store(last + 1)
 		return raftnet.ErrRefused

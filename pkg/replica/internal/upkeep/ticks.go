@@ -3,6 +3,7 @@ package upkeep
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -14,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/requestid"
 )
 
-// Ticks replicates elapsed time, by which request ids expire.
+// Ticks replicates elapsed time, by which request ids and Kafka's producers expire.
 //
 // It measures the time since this node applied the last tick. That tick and the ids that it dates were committed
 // earlier, so no id expires early. Followers measure too, so an election loses no time.
@@ -22,6 +23,8 @@ type Ticks struct {
 	HasSpace    func() bool // enough disks are above their reserve
 	IDs, Window prometheus.Gauge
 	Logger      hclog.Logger
+
+	hasProducers atomic.Bool
 
 	mu       sync.Mutex
 	status   requestid.Status // guarded by mu
@@ -40,6 +43,7 @@ func (t *Ticks) Observe(m *machine.Machine) {
 		t.lastTick = time.Now()
 	}
 	t.status = s
+	t.hasProducers.Store(m.KafkaProducers() > 0)
 }
 
 func (t *Ticks) read() (_ requestid.Status, lastTick time.Time) {
@@ -58,8 +62,9 @@ func (t *Ticks) Run(ctx context.Context, n lead.Node) {
 		elapsed := time.Since(lastTick)
 		t.IDs.Set(float64(s.IDs))
 		t.Window.Set(s.Window(elapsed).Seconds())
+		isDue := s.IsTickDue(elapsed) || t.hasProducers.Load() && elapsed >= machine.KafkaTick
 		// On a low disk, ticks would use up the space that is left for the entries that free space.
-		if _, isLeader := n.Term(); !isLeader || !s.IsTickDue(elapsed) || !t.HasSpace() {
+		if _, isLeader := n.Term(); !isLeader || !isDue || !t.HasSpace() {
 			return
 		}
 		// Without its number, a retry after an unknown outcome would count the same time twice.

@@ -22,7 +22,7 @@ import (
 
 const (
 	// appendWindow and appendBytes limit the unacknowledged batches of an Append stream. A proxy sends at
-	// most five, each of 256 KiB or of one record.
+	// most five, each of 256 KiB or of one record. A larger Kafka batch is in flight alone.
 	appendWindow = 16
 	appendBytes  = 8 << 20
 	// maxAppendDelay is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
@@ -31,8 +31,11 @@ const (
 	maxAppendDelay = time.Second
 )
 
-// Append handles Node.Append and Node.AppendKeys. The principal hash of its batches is fixed when the stream opens.
-func (s *Service) Append(stream grpc.ServerStream) error {
+// Append handles Node.Append and Node.AppendKeys.
+func (s *Service) Append(stream grpc.ServerStream) error { return s.serveAppend(stream, false) }
+
+// serveAppend serves a proxy's stream of batches. Their principal hash is fixed when the stream opens.
+func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 	by := call.CallerOf(stream.Context())
 	principalHash := by.PrincipalHash()
 	sentAt := sentAtOf(stream.Context())
@@ -41,7 +44,7 @@ func (s *Service) Append(stream grpc.ServerStream) error {
 	}
 	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{
 		prepare: func(ctx context.Context, in []byte) (write, error) {
-			w, err := s.parseAppend(by, in)
+			w, err := s.parseAppend(by, in, isKafka)
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
 			w.batch.SentAt = sentAt
@@ -74,14 +77,17 @@ func sentAtOf(ctx context.Context) *record.Position {
 
 // parseAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
 // since a record cannot be taken out of the log again.
-func (s *Service) parseAppend(by call.Caller, in []byte) (w write, err error) {
+func (s *Service) parseAppend(by call.Caller, in []byte, isKafka bool) (w write, err error) {
 	r, err := record.ParseAppend(in)
-	switch {
-	case err != nil:
+	if err != nil {
 		return w, recorderr.Refusal("", err)
-	case len(r.Parts) > 0:
+	}
+	if err := checkMethod(r.Parts, isKafka); err != nil {
+		return w, err
+	}
+	if len(r.Parts) > 0 {
 		w = s.prepareParts(by, r.Parts)
-	default:
+	} else {
 		w, err = s.legacyAppend(by, &r)
 	}
 	w.batch.Producer = r.Producer

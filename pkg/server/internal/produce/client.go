@@ -31,7 +31,8 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 	if err != nil {
 		return write{}, recorderr.Refusal("", err)
 	}
-	if _, err := by.Permit(r.Topic); err != nil {
+	topic, namesPartition := record.ResolveTopic(r.Topic)
+	if _, err := by.Permit(topic); err != nil {
 		return write{}, err
 	}
 	if err := permitDone(by, r.Done); err != nil {
@@ -43,14 +44,18 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 		return w, err
 	}
 	b := &w.batch
-	b.Parts[0] = record.Part{Topic: r.Topic, Count: 1, Records: b.Parts[0].Records, Expected: r.Expected, Conditional: r.Conditional, Done: r.Done}
+	b.Parts[0] = record.Part{
+		Topic: topic, NamesPartition: namesPartition, Count: 1, Records: b.Parts[0].Records,
+		Expected: r.Expected, Conditional: r.Conditional, Done: r.Done,
+	}
 	b.Legacy = false
 	b.Principal = by.Principal
 	b.Creator = by.Creator(b.Parts...)
-	// A condition, a done token or the creation of a topic may be refused at the commit. With later records in flight, a
-	// stream could then report only an unknown outcome.
-	_, findErr := s.Catalog.Find(r.Topic)
-	w.exclusive = !plain || findErr != nil
+	// A condition, a done token, a bare name or the creation of a topic may be refused at the commit. With later records in
+	// flight, a stream could then report only an unknown outcome.
+	t, findErr := s.Catalog.Find(topic)
+	lacksPartition := t.Config.Partitions > 1 && !namesPartition
+	w.exclusive = !plain || findErr != nil || lacksPartition
 	return w, nil
 }
 

@@ -1,6 +1,51 @@
 package produce
 
-import "google.golang.org/grpc"
+import (
+	"fmt"
 
-// AppendKafka serves node.v1.Node.AppendKafka.
-func (svc *Service) AppendKafka(stream grpc.ServerStream) error { return svc.Append(stream) }
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// MaxKafkaMessage is the size of the largest message of Node.AppendKafka. It exceeds the largest batch, so that a batch
+// somewhat too large is refused by itself, and not with its stream.
+const MaxKafkaMessage = record.MaxKafkaBatch + 1<<20
+
+// maxLengthBytes is the most that the length before a record takes. record.Overhead includes it.
+const maxLengthBytes = 3
+
+// AppendKafka handles Node.AppendKafka.
+func (s *Service) AppendKafka(stream grpc.ServerStream) error { return s.serveAppend(stream, true) }
+
+// checkMethod refuses parts that do not belong on their method.
+func checkMethod(parts []record.Part, isKafka bool) error {
+	if isKafka && len(parts) == 0 {
+		return apierr.Invalid{Field: "parts", Why: "a batch must have at least one part"}
+	}
+	for at, group := range record.Groups(parts) {
+		if isMarked := group[0].Kafka != nil; isMarked != isKafka {
+			return apierr.Invalid{Field: fmt.Sprintf("parts[%d].kafka", at), Why: "each group must set it on AppendKafka, and none on another method"}
+		}
+	}
+	return nil
+}
+
+// checkKafkaGroup refuses a group before its records are stored, which can make tiny ones ten times as large.
+func checkKafkaGroup(group []record.Part, bytesLeft int) error {
+	if k := group[0].Kafka; k.IsIdempotent() && (k.Epoch < 0 || k.Sequence < 0) {
+		return apierr.Invalid{Field: "kafka", Why: fmt.Sprintf("a batch with a producer id has the epoch %d and the sequence %d; neither may be negative", k.Epoch, k.Sequence)}
+	}
+	size := int64(partBytes(group))
+	for i := range group {
+		if group[i].Delete {
+			return apierr.Invalid{Field: "delete", Why: "a Kafka batch deletes a key with a null value"}
+		}
+		size += int64(group[i].Count) * (record.Overhead - maxLengthBytes)
+	}
+	if size > int64(bytesLeft) {
+		return apierr.Invalid{Field: "records", IsTooLarge: true, Why: fmt.Sprintf("a batch of %d bytes exceeds the limit of %d; send smaller batches", size, bytesLeft)}
+	}
+	return nil
+}

@@ -7,6 +7,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
@@ -36,13 +37,17 @@ func (s *Service) DeleteKey(ctx context.Context, req *call.Frame) (*call.Frame, 
 }
 
 // storeKeyChange checks the key of a stored part with a condition or a deletion, and makes its tombstone.
-func storeKeyChange(p *record.Part, now int64) error {
+func (s *Service) storeKeyChange(p *record.Part) error {
 	if !p.AsksForKeys() {
 		return nil
 	}
 	key := p.FirstKey()
 	if p.Delete {
-		p.Records = record.AppendToBatch(nil, record.Tombstone(key, now))
+		rec, _, _ := record.Cut(p.Records)
+		if s.Catalog.Format() < entry.FormatExtended {
+			rec = record.WithoutAnyHeader(rec) // an older node could not erase them
+		}
+		p.Records = record.AppendToBatch(nil, record.AppendTombstone(nil, rec))
 		p.Delete = false
 	}
 	return record.CheckKey(key)

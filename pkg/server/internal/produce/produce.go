@@ -45,6 +45,9 @@ type Service struct {
 func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
 	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.Clock.Await().Stamp.UnixNano()}}
 	bytesLeft := entry.MaxBatchBytes
+	if w.batch.IsKafka() {
+		bytesLeft = record.MaxKafkaBatch
+	}
 	for at, group := range record.Groups(parts) {
 		if err := s.storeGroup(by, group, w.batch.Timestamp, bytesLeft); err != nil {
 			// A proxy's batch has the groups of many calls. Refusing the whole batch would fail all of them.
@@ -63,8 +66,14 @@ func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
 // storeGroup converts the records of a group to their stored form, or returns why the group is refused. bytesLeft
 // is the free space in the batch.
 func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, bytesLeft int) error {
+	if group[0].Kafka != nil {
+		if err := checkKafkaGroup(group, bytesLeft); err != nil {
+			return err
+		}
+	}
 	for i := range group {
 		p := &group[i]
+		p.Topic, p.NamesPartition = record.ResolveTopic(p.Topic)
 		if _, err := by.Permit(p.Topic); err != nil {
 			return err
 		}
@@ -73,7 +82,7 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, byt
 			return recorderr.Refusal("", err)
 		}
 		p.Records = stored
-		if err := storeKeyChange(p, now); err != nil {
+		if err := s.storeKeyChange(p); err != nil {
 			return err
 		}
 		if p.Due != 0 {
