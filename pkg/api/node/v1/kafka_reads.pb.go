@@ -41,7 +41,9 @@ type FetchPartitionsRequest struct {
 	// The proxy would rather ask again with more memory than get a response that capacity has cut.
 	CanGrow bool `protobuf:"varint,8,opt,name=can_grow,json=canGrow,proto3" json:"can_grow,omitempty"`
 	// The version of the client's Fetch, which decides how it learns of offsets without records.
-	Version       int32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	Version int32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	// The proxy asks again unless the response is ready, so only a ready one has records.
+	CanWait       bool `protobuf:"varint,10,opt,name=can_wait,json=canWait,proto3" json:"can_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +139,13 @@ func (x *FetchPartitionsRequest) GetVersion() int32 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *FetchPartitionsRequest) GetCanWait() bool {
+	if x != nil {
+		return x.CanWait
+	}
+	return false
 }
 
 type FetchPartitionsResponse struct {
@@ -691,7 +700,7 @@ var File_node_v1_kafka_reads_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\n" +
-	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xb8\x03\n" +
+	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xd3\x03\n" +
 	"\x16FetchPartitionsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\fR\x06topics\x12I\n" +
 	"\n" +
@@ -703,7 +712,9 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x1a\n" +
 	"\bcapacity\x18\a \x01(\rR\bcapacity\x12\x19\n" +
 	"\bcan_grow\x18\b \x01(\bR\acanGrow\x12\x18\n" +
-	"\aversion\x18\t \x01(\x05R\aversion\x1at\n" +
+	"\aversion\x18\t \x01(\x05R\aversion\x12\x19\n" +
+	"\bcan_wait\x18\n" +
+	" \x01(\bR\acanWait\x1at\n" +
 	"\tPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
