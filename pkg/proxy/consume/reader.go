@@ -42,6 +42,7 @@ type reader struct {
 	linearizable bool
 	withTimes    bool // for the response of readOne
 	rounds       int
+	extraTime    time.Duration  // how long a node may be silent beyond AttemptTimeout
 	chosen       route.Upstream // the node for the next attempt only; nil: any
 	servedBy     *string        // gets the id of the node that was asked last; may be nil
 	// failingSince has the nodes whose last response reported corruption or a failing bucket, and when each began to.
@@ -206,7 +207,7 @@ func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(conte
 	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
 	defer cancel(nil)
 	deadline, _ := ctx.Deadline()
-	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout, time.Until(deadline)/2, func() { cancel(errAttemptTimeout) }).stop()
+	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout+r.extraTime, time.Until(deadline)/2, func() { cancel(errAttemptTimeout) }).stop()
 	defer up.Acquire()()
 	err := call(ctx)
 	if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), errAttemptTimeout) {

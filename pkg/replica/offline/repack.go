@@ -96,6 +96,7 @@ func (p *repacker) prepare(approve func([]Loss) error) (entries [][]byte, _ erro
 		return nil, err
 	}
 	p.task = pack.Task{Rules: p.rules(erased), Planned: p.m.Applied, Pace: func() error { return nil }, NextNumber: p.nextNumber, PackBytes: pack.FlushBytes}
+	p.task.WithTimestamps = p.m.Format() >= entry.FormatExtended
 	for _, l := range lost {
 		rule := p.task.Rules(l.after.Topic)
 		offsets := manifest.Range{From: l.First, To: l.Next}

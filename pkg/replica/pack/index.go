@@ -38,6 +38,9 @@ type Chunk struct {
 	Span
 	Pack    uint32 // its index in Run.Packs
 	Headers int64  // the part of Raw that is no record
+	// MaxTimestamp is the highest of the records' own timestamps, and at least 1. A record without one counts with Newest.
+	// It is 0 for a chunk from format 3. It is no part of the Span, since every read computes that again.
+	MaxTimestamp int64
 }
 
 func (k *Chunk) fields(c *row.Codec) {
@@ -52,6 +55,7 @@ func (k *Chunk) fields(c *row.Codec) {
 	row.Int(c, 11, &k.Newest)
 	row.Int(c, 12, &k.BytesBefore)
 	row.Int(c, 13, &k.Headers)
+	row.Int(c, 14, &k.MaxTimestamp)
 }
 
 func blockFields(chunks *[]Chunk, c *row.Codec) { row.List(c, 1, chunks, blockChunks, (*Chunk).fields) }
@@ -73,6 +77,7 @@ func summarize(at Frame, chunks []Chunk) block {
 		b.total.Stored += k.Stored
 		b.total.Raw += k.Raw
 		b.total.Headers += k.Headers
+		b.total.MaxTimestamp = joinTimestamps(b.total.MaxTimestamp, k.MaxTimestamp)
 	}
 	return b
 }

@@ -153,6 +153,10 @@ func (v *verifier) addChunk(run *manifest.Run, k Chunk) error {
 	}
 	batches, err := v.s.readChunk(&v.buf, run, &k)
 	for i := range batches {
+		// A search by timestamp would skip a chunk whose index understates it.
+		if v.isOutput && k.MaxTimestamp != 0 && maxTimestamp(batches[i].Records, k.Newest) > k.MaxTimestamp {
+			v.isWrong = true
+		}
 		v.checkCompacted(batches[i].span())
 		v.retained.each(&batches[i], v.addBatch)
 	}

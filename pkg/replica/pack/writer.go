@@ -25,6 +25,8 @@ type Task struct {
 	IsTrial    bool  // the files cannot be read, so there is no key file
 	// KeysAsOf, unless 0, is Index.Planned of the only input. The task then indexes no further topic, which would need space.
 	KeysAsOf uint64
+	// WithTimestamps gives new chunks a MaxTimestamp. It needs format 4, since older nodes refuse an index with that field.
+	WithTimestamps bool
 }
 
 // OwnPackBytes returns the stored size from which a topic gets packs of its own. Merges reuse those, and deleting the topic
@@ -64,6 +66,9 @@ func (w *writer) compress() ([]byte, Frame) {
 // seal empties a draft into a chunk, as compress does.
 func (w *writer) seal(d *draft) (k Chunk, frame []byte) {
 	k.Span = d.Span
+	if w.WithTimestamps {
+		k.MaxTimestamp = maxTimestamp(d.records, d.Newest)
+	}
 	records := len(d.records)
 	w.raw = d.take(w.raw[:0])
 	k.Headers = int64(len(w.raw) - records)

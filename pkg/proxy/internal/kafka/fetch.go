@@ -2,14 +2,223 @@ package kafka
 
 import (
 	"context"
-	"errors"
+	"slices"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/buffers"
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/proxy/consume"
+)
+
+const (
+	// fetchCallWait is the longest that one call waits at a node. A stuck node shows only after that.
+	fetchCallWait = 2 * time.Second
+	// fetchMinDelay is how long a request may wait for its rate or for memory, however short its own wait is.
+	fetchMinDelay = 500 * time.Millisecond
+	// fetchItemBytes is more than a response needs for itself, a topic or a partition, besides names and records.
+	fetchItemBytes = 48
 )
 
 // fetchState is what a connection keeps between its Fetch requests. The zero value is ready.
-type fetchState struct{}
+type fetchState struct {
+	// backlogAt is the node at which the last response has left records. It has their chunks in its caches.
+	backlogAt string
+	// The next response begins with this partition, since a limit that the client does not know has cut the last one.
+	firstTopic     string
+	firstPartition int32
+}
 
-func (r *request) fetch(context.Context, *kmsg.FetchRequest) (response, error) {
-	return nil, errors.ErrUnsupported
+// fetchCall is one Fetch request.
+type fetchCall struct {
+	*request
+	asked    *kmsg.FetchRequest
+	node     nodev1.FetchPartitionsRequest
+	rotation int // how many of the client's first partitions the node gets last
+	deadline time.Time
+}
+
+func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, error) {
+	if req.SessionID != 0 && req.SessionEpoch > 0 {
+		// Such a request has only the partitions that have changed.
+		err := kafkaerr.New(kerr.FetchSessionIDNotFound, "logd has no fetch sessions")
+		return &kmsg.FetchResponse{ErrorCode: r.code(err, "")}, nil
+	}
+	f := r.newFetchCall(req)
+	if len(f.node.Partitions) == 0 {
+		return kmsg.NewPtrFetchResponse(), nil
+	}
+	// A client may leave its response unread for long, which must not take the memory of other clients' short calls.
+	r.memory.Release()
+	r.memory = membudget.From(ctx).Reserve(membudget.Streams)
+	got, err := f.poll(ctx)
+	if err != nil {
+		r.conn.fetches.backlogAt = ""
+		return f.refuse(r.readFailureCode(ctx, err)), nil
+	}
+	defer got.Free()
+	f.remember(got)
+	r.Relay.Rates.ChargeStreamed(r.principal, len(got.GetRecords()))
+	return f.respond(got), nil
+}
+
+// readFailureCode returns the code for all partitions of a read that has failed as a whole.
+func (r *request) readFailureCode(ctx context.Context, err error) int16 {
+	if ctx.Err() != nil {
+		return kerr.NotLeaderForPartition.Code // a client that leaves and a drain are not worth a line in the log
+	}
+	return r.code(err, "")
+}
+
+func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
+	f := &fetchCall{request: r, asked: req, deadline: time.Now().Add(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
+	f.node.MinBytes = uint32(max(req.MinBytes, 0))
+	f.node.MaxBytes = uint32(max(req.MaxBytes, 0))
+	f.node.Version = int32(r.version)
+	state := &r.conn.fetches
+	var all []*nodev1.FetchPartitionsRequest_Partition
+	for i, t := range req.Topics {
+		f.node.Topics = append(f.node.Topics, []byte(t.Topic))
+		partitions := make([]nodev1.FetchPartitionsRequest_Partition, len(t.Partitions))
+		for j := range partitions {
+			p := &t.Partitions[j]
+			if p.Partition == state.firstPartition && t.Topic == state.firstTopic {
+				f.rotation = len(all)
+			}
+			partitions[j] = nodev1.FetchPartitionsRequest_Partition{
+				Topic: uint32(i), Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: uint32(max(p.PartitionMaxBytes, 0)),
+			}
+			all = append(all, &partitions[j])
+		}
+	}
+	f.node.Partitions = slices.Concat(all[f.rotation:], all[:f.rotation])
+	return f
+}
+
+// poll asks the nodes until a response is ready, or the client's wait is over. It holds no memory while it waits for
+// records.
+func (f *fetchCall) poll(ctx context.Context) (*consume.FetchedPartitions, error) {
+	mayRead, err := f.Relay.Rates.WaitRead(ctx, f.principal, f.maxDelay())
+	if err != nil {
+		return nil, err
+	}
+	if !mayRead {
+		return f.ask(ctx, 0, 0) // the client still gets high watermarks and errors
+	}
+	f.servedBy = f.conn.fetches.backlogAt
+	capacity := 0 // until records exist
+	if f.servedBy != "" {
+		capacity = f.reserve(ctx, 0)
+	}
+	for {
+		left := time.Until(f.deadline)
+		var wait time.Duration
+		f.node.CanGrow = capacity == 0
+		if f.node.CanGrow {
+			wait = min(left, fetchCallWait)
+		}
+		f.node.CanWait = wait < left
+		got, err := f.ask(ctx, max(capacity, fetchFreeBytes), wait)
+		if err != nil {
+			return nil, err
+		}
+		switch needed := int(got.GetNeededCapacity()); {
+		case needed > capacity:
+			capacity = f.reserve(ctx, needed)
+			if capacity < needed {
+				return got, nil // the client asks again, and another partition then goes first
+			}
+			f.node.MinBytes = min(f.node.MinBytes, 1) // the node has found enough
+		case got.GetIsReady() || !f.node.CanWait:
+			return got, nil
+		default:
+			capacity = 0
+			f.memory.Release()
+			if !got.GetHasMore() {
+				f.servedBy = "" // a node that is cut off from the leader would keep the client waiting
+			}
+		}
+		got.Free()
+	}
+}
+
+func (f *fetchCall) maxDelay() time.Duration { return max(time.Until(f.deadline), fetchMinDelay) }
+
+func (f *fetchCall) ask(ctx context.Context, capacity int, wait time.Duration) (*consume.FetchedPartitions, error) {
+	f.node.Capacity = uint32(capacity)
+	f.node.WaitMs = uint32(max(wait+time.Millisecond-1, 0).Milliseconds())
+	return f.Reads.FetchPartitions(ctx, f.principal, &f.node, &f.servedBy)
+}
+
+// remember prepares the connection's next request.
+func (f *fetchCall) remember(got *consume.FetchedPartitions) {
+	var state fetchState
+	// Another node may be able to serve a partition that has failed.
+	hasFailure := slices.ContainsFunc(got.GetPartitions(), func(p *nodev1.FetchPartitionsResponse_Partition) bool { return p.GetError() != nil })
+	if got.GetHasMore() && !hasFailure {
+		state.backlogAt = f.servedBy
+	}
+	if got.NextFirst != nil {
+		p := f.node.Partitions[got.GetNextFirst()%uint32(len(f.node.Partitions))]
+		state.firstTopic = string(f.node.Topics[p.GetTopic()])
+		state.firstPartition = p.GetPartition()
+	}
+	f.conn.fetches = state
+}
+
+// newResponse returns a response with every requested partition, whose offsets are -1 (KF8). It also returns the
+// partitions of all topics as one slice.
+func (f *fetchCall) newResponse() (*kmsg.FetchResponse, []kmsg.FetchResponseTopicPartition) {
+	resp := &kmsg.FetchResponse{Version: f.version}
+	blank := kmsg.NewFetchResponseTopicPartition()
+	blank.HighWatermark = -1
+	blank.RecordBatches = []byte{} // some clients fail on null
+	all := make([]kmsg.FetchResponseTopicPartition, 0, len(f.node.Partitions))
+	for _, t := range f.asked.Topics {
+		start := len(all)
+		for i := range t.Partitions {
+			blank.Partition = t.Partitions[i].Partition
+			all = append(all, blank)
+		}
+		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: all[start:]})
+	}
+	return resp, all
+}
+
+func (f *fetchCall) refuse(code int16) response {
+	resp, all := f.newResponse()
+	for i := range all {
+		all[i].ErrorCode = code
+	}
+	return resp
+}
+
+func (f *fetchCall) respond(got *consume.FetchedPartitions) response {
+	resp, all := f.newResponse()
+	records := got.GetRecords()
+	size := len(records) + fetchItemBytes*(1+len(resp.Topics)+len(all))
+	for i := range resp.Topics {
+		size += len(resp.Topics[i].Topic)
+	}
+	for i, p := range got.GetPartitions() {
+		out := &all[(i+f.rotation)%len(all)]
+		if err := kafkaerr.FromProto(p.GetError()); err != nil {
+			out.ErrorCode = f.code(err, f.asked.Topics[f.node.Partitions[i].GetTopic()].Topic)
+			continue
+		}
+		out.HighWatermark = int64(p.GetNext())
+		out.LastStableOffset = out.HighWatermark
+		out.LogStartOffset = int64(p.GetLowest())
+		if f.asked.IsolationLevel != 0 {
+			out.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+		}
+		out.RecordBatches = records[:p.GetSize()]
+		records = records[p.GetSize():]
+	}
+	buf := buffers.Pool.Get(size)
+	return &encoded{body: resp.AppendTo((*buf)[:0]), free: func() { buffers.Pool.Put(buf) }}
 }

@@ -1,0 +1,47 @@
+package kafka
+
+import "context"
+
+// The sizes of a response's records. Each is well below a power of two, at which pooled buffers double.
+const (
+	fetchMaxBytes = 3 << 20
+	// fetchModestBytes is what a response gets while memory is not plentiful.
+	fetchModestBytes = 48 << 10
+	// fetchFreeBytes needs no reservation.
+	fetchFreeBytes = 12 << 10
+)
+
+// fetchCopies is how often the records are in memory: as the node's message, and as the response.
+const fetchCopies = 2
+
+// reserve gets memory for records that exist, and returns for how many bytes of them. That is less than needed if no
+// memory becomes free in time.
+//
+// Responses shrink as memory fills. So hundreds of clients that never read leave enough for the others, and only a large
+// record has to wait.
+func (f *fetchCall) reserve(ctx context.Context, needed int) int {
+	var allowed uint64
+	for _, p := range f.node.Partitions {
+		allowed += uint64(p.GetMaxBytes())
+	}
+	wanted := int(min(allowed, uint64(f.node.MaxBytes), fetchMaxBytes))
+	least := max(needed, fetchFreeBytes)
+	modest := max(least, min(wanted, fetchModestBytes))
+	for step := fetchMaxBytes; min(step, wanted) > modest; step /= 2 {
+		if size := min(step, wanted); f.memory.TrySpare(fetchCopies * size) {
+			return size
+		}
+	}
+	if f.memory.Try(fetchCopies * modest) {
+		return modest
+	}
+	if least == fetchFreeBytes {
+		return least
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.maxDelay())
+	defer cancel()
+	if f.memory.Wait(ctx, fetchCopies*least) != nil {
+		return 0
+	}
+	return least
+}

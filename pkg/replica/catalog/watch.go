@@ -1,0 +1,18 @@
+package catalog
+
+import "github.com/logd-io/logd/pkg/commitlog"
+
+// Watch is Find for a reader that waits for many topics. The channel is closed when the topic may have grown, or is
+// deleted.
+func (c *Catalog) Watch(name string) (Topic, <-chan struct{}, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return Topic{}, nil, commitlog.ErrClosed
+	}
+	t, err := c.find(name)
+	if s := c.slots[name]; s != nil {
+		return t, s.grew.Next(), err
+	}
+	return t, c.changed.Next(), err
+}

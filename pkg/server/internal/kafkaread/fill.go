@@ -1,0 +1,197 @@
+package kafkaread
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/server/internal/kafkaread/recordbatch"
+	"github.com/logd-io/logd/pkg/server/internal/read"
+)
+
+const (
+	// markerVersion is the first version of Fetch in which all clients hide commit markers.
+	markerVersion = 11
+	// maxMarkers keeps the markers of a response from taking the capacity that its first record needs.
+	maxMarkers = 100
+	// minReadBytes keeps the reads that pass erased records from being tiny.
+	minReadBytes = 16 << 10
+	// largeBatchBytes is the size from which it is costly to read a batch for only some of its records.
+	largeBatchBytes = 64 << 10
+)
+
+// partitionRead is what one attempt at a response has read of a partition.
+type partitionRead struct {
+	start, size int           // in the response's batches
+	next        record.Offset // the first that it has not passed
+	afterRecord record.Offset // the offset after its last record, or else the requested one
+	counted     int           // towards min_bytes
+	isAtLimit   bool          // of the partition
+	topicBytes  uint64        // Topic.Bytes at that time
+	bucket      *pack.BucketError
+}
+
+// fill reads the partitions in their order, until the response is full.
+func (r *response) fill(ctx context.Context) error {
+	if err := r.reserve(ctx); err != nil {
+		return err
+	}
+	r.renewGrants() // the call may have waited for its rate and for memory
+	r.allowance = newAllowance()
+	for i := range r.partitions {
+		p := &r.partitions[i]
+		p.refusal = cmp.Or(p.named.refusal, p.refusal)
+		if r.isFull || !p.hasUnread() {
+			continue
+		}
+		r.fillPartition(ctx, p)
+		if r.isCut {
+			// The client does not know that limit, and may never change its order. A partition that has had the whole
+			// response goes last, and any other first.
+			next := i
+			if p == r.firstServed {
+				next++
+			}
+			r.nextFirst = new(uint32(next % len(r.partitions)))
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func (r *response) fillPartition(ctx context.Context, p *partition) {
+	got := &p.last
+	got.start = r.batches.Len()
+	got.next = record.Offset(p.req.GetOffset())
+	got.afterRecord = got.next
+	err := r.readPartition(ctx, p)
+	got.counted = r.batches.Len() - got.start
+	if got.isAtLimit {
+		got.counted = max(got.counted, r.limitOf(p))
+	}
+	if got.next > got.afterRecord {
+		r.passGap(p)
+	}
+	got.size = len(r.batches.EndBatch()) - got.start
+	r.hasMore = r.hasMore || got.next < p.topic.Next
+	_, isOutOfRange := errors.AsType[*commitlog.OutOfRangeError](err)
+	switch {
+	case err == nil, got.size > 0: // the next fetch meets the error again
+	case pack.InBucket(err) != nil:
+		got.bucket = pack.InBucket(err)
+	case isOutOfRange: // the offset is below the floor, which only rises
+		p.refusal = err
+	default:
+		p.fault = err
+	}
+}
+
+// readPartition adds records until the partition ends, or a limit is reached.
+func (r *response) readPartition(ctx context.Context, p *partition) error {
+	for p.last.next < p.topic.Next && !r.isFull && !p.last.isAtLimit {
+		// A client without markers would begin at the start of a long gap again, and never get past it.
+		mustGoOn := r.req.GetVersion() < markerVersion && r.firstEnd == 0 && p.last.next > p.last.afterRecord
+		if r.allowance.isSpent() && !mustGoOn || ctx.Err() != nil {
+			r.isFull = true
+			r.isCut = true
+		} else if err := r.readBatches(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *response) limitOf(p *partition) int {
+	return int(min(p.req.GetMaxBytes(), 2*maxResponseBytes))
+}
+
+func (r *response) maxBytes() int { return int(min(r.req.GetMaxBytes(), 2*maxResponseBytes)) }
+
+// endOf returns how far the batches may reach with those of p.
+func (r *response) endOf(p *partition) int {
+	return min(p.last.start+r.limitOf(p), r.maxBytes(), r.capacity)
+}
+
+// readBatches adds the records of one read.
+func (r *response) readBatches(p *partition) error {
+	var buffer read.Buffer
+	defer buffer.Free()
+	limit := r.endOf(p)
+	batches, err := buffer.Read(r.Catalog, p.topic.NoWait(), p.last.next, min(max(limit-r.batches.Len(), minReadBytes), readBytes))
+	if err != nil {
+		return err
+	}
+	r.allowance.spend(batches)
+	for _, b := range batches {
+		records := recordbatch.NewReader(b, p.topic.Config.Keys)
+		for records.Next() {
+			if !r.add(p, &records.Record, limit) {
+				return nil
+			}
+		}
+		if err := records.Err(); err != nil {
+			return err
+		}
+		p.last.next = b.Next()
+	}
+	// The next batch is probably as large as the last. If only a part of it fits, the next fetch would read it again.
+	size := len(batches[len(batches)-1].Records)
+	isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.Next
+	if end := r.batches.Len() + size; isAmidRecords && size >= largeBatchBytes && end > limit {
+		r.noteLimit(p, end)
+	}
+	return nil
+}
+
+// add appends a record if the batches then end within limit, and reports whether it has.
+func (r *response) add(p *partition, rec *recordbatch.Record, limit int) bool {
+	isFirst := r.firstEnd == 0
+	if isFirst {
+		limit = r.capacity // or a client with small limits would never get past a large record
+	}
+	end := r.batches.Add(rec, limit)
+	if isFirst {
+		r.firstEnd = end
+		r.firstServed = p
+	}
+	if end > limit {
+		r.noteLimit(p, end)
+		return false
+	}
+	p.last.next = rec.Offset + 1
+	p.last.afterRecord = p.last.next
+	return true
+}
+
+// noteLimit notes which limit keeps the batches from reaching end.
+func (r *response) noteLimit(p *partition, end int) {
+	hasRecord := r.firstEnd <= r.capacity
+	switch {
+	case hasRecord && end > p.last.start+r.limitOf(p):
+		p.last.isAtLimit = true
+	case hasRecord && end > r.maxBytes():
+		r.isFull = true
+	default:
+		r.isFull = true
+		r.isCut = true
+		r.lacksMemory = true
+	}
+}
+
+// passGap moves the client past the holes and erased records with which the read has ended. It would otherwise never
+// reach the high watermark. A marker counts for nothing towards min_bytes, since KafkaJS would fetch in a tight loop.
+func (r *response) passGap(p *partition) {
+	switch last := p.last.next - 1; {
+	case r.req.GetVersion() < markerVersion:
+		r.batches.Extend(last)
+	case r.markers < maxMarkers:
+		limit := r.endOf(p)
+		if r.batches.Len() == 0 {
+			limit = r.capacity
+		}
+		r.batches.AddMarker(last, limit)
+		r.markers++
+	}
+}

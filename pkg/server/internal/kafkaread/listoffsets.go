@@ -1,0 +1,209 @@
+package kafkaread
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/wait"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/kafkaread/recordbatch"
+	"github.com/logd-io/logd/pkg/server/internal/read"
+)
+
+// The timestamps with which a client asks for something else than a time.
+const (
+	wantsNext    = -1
+	wantsLowest  = -2
+	wantsHighest = -3
+)
+
+// searchBytes is the size of one read of a search.
+const searchBytes = 256 << 10
+
+// errUnfinished says that a search needs another call.
+var errUnfinished = errors.New("the search is unfinished")
+
+// listing is a call of ListOffsets.
+type listing struct {
+	catalog   *catalog.Catalog
+	memory    membudget.Reservation
+	allowance allowance
+}
+
+// ListOffsets finds offsets by the records' own timestamps, or at the ends. It is linearizable (KF4). Only the leader
+// serves it, since a follower cannot tell whether it has every trim and erasure.
+func (svc *Service) ListOffsets(ctx context.Context, req *nodev1.ListOffsetsRequest) (*nodev1.ListOffsetsResponse, error) {
+	by := call.CallerOf(ctx)
+	topics, err := permitTopics(by, req.GetTopics(), req.GetPartitions())
+	if err != nil {
+		return nil, err
+	}
+	if err := svc.Progress.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+	confirmed := svc.Progress.NextPosition()
+	l := listing{catalog: svc.Catalog, memory: membudget.From(ctx).Reserve(membudget.Responses), allowance: newAllowance()}
+	refused := refusals{errors: svc.Errors, by: by}
+	resp := new(nodev1.ListOffsetsResponse)
+	var pending *pack.BucketError
+	for _, p := range req.GetPartitions() {
+		found, err := l.find(ctx, &topics[p.GetTopic()], p)
+		if pack.IsPending(err) {
+			pending = pack.InBucket(err)
+			err = errUnfinished
+		}
+		if errors.Is(err, errUnfinished) {
+			found.IsUnfinished = true
+			err = nil
+		}
+		resp.Partitions = append(resp.Partitions, &nodev1.ListOffsetsResponse_Partition{Error: refused.toProto(err), Search: found})
+	}
+	l.memory.Release()
+	resp.Position = uint64(svc.Progress.NextPosition())
+	if resp.Position < uint64(confirmed) {
+		return nil, catalog.ErrRestoring // Raft has restarted, and replays the log
+	}
+	if pending != nil && !l.allowance.isSpent() {
+		wait.SleepUnless(bucketPoll, pending.Done) // the proxy asks again at once
+	}
+	return resp, nil
+}
+
+// find returns the result for one partition. Beside an error, that says how far it has come.
+func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListOffsetsRequest_Partition) (*nodev1.OffsetSearch, error) {
+	found := &nodev1.OffsetSearch{Offset: -1, Timestamp: recordbatch.NoTimestamp}
+	if named.refusal != nil {
+		return found, named.refusal
+	}
+	t, err := l.catalog.Find(named.row(req.GetPartition()))
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		return found, named.notFound(req.GetPartition())
+	case err != nil:
+		return found, err
+	case req.GetTimestamp() == wantsNext:
+		found.Offset = int64(t.Next)
+		return found, nil
+	case req.GetTimestamp() == wantsLowest:
+		lowest, err := l.catalog.Lowest(t.NoWait())
+		found.Offset = int64(lowest)
+		return found, err
+	}
+	if req.GetSearch().GetTopicId() == t.ID { // in a new topic of that name, the search begins again
+		found = req.GetSearch()
+		found.IsUnfinished = false
+	}
+	if l.allowance.isSpent() {
+		return found, errUnfinished
+	}
+	if err := l.memory.WaitBriefly(ctx, 2*readBytes); err != nil {
+		return found, err
+	}
+	s := search{listing: l, topic: t.NoWait(), wanted: req.GetTimestamp(), found: found}
+	return found, s.run()
+}
+
+// search looks for the first record of a partition whose timestamp is at least the wanted one, or is the highest.
+type search struct {
+	*listing
+	topic  catalog.Topic
+	wanted int64
+	found  *nodev1.OffsetSearch
+}
+
+func (s *search) run() error {
+	if s.found.TopicId == 0 {
+		if err := s.begin(); err != nil {
+			return err
+		}
+	}
+	for s.wanted == wantsHighest || s.found.Offset < 0 {
+		from := record.Offset(s.found.SearchedBelow)
+		// No record has a time beyond what nanoseconds can express.
+		unixNano := min(s.threshold(from), math.MaxInt64/int64(time.Millisecond)) * int64(time.Millisecond)
+		from, err := s.catalog.SkipOlder(s.topic, from, unixNano)
+		if err != nil || from >= s.topic.Next {
+			return err
+		}
+		if s.allowance.isSpent() {
+			return errUnfinished
+		}
+		next, err := s.scan(from)
+		if err != nil {
+			return err
+		}
+		s.found.SearchedBelow = uint64(next)
+	}
+	return nil
+}
+
+// begin prepares the first call of a search.
+func (s *search) begin() error {
+	lowest, err := s.catalog.EstimateLowest(s.topic)
+	if err != nil {
+		return err
+	}
+	if s.wanted == wantsHighest {
+		// Timestamps mostly rise, so without a good candidate the search could skip nothing.
+		from, to, err := s.catalog.LatestChunk(s.topic)
+		for err == nil && from < to {
+			from, err = s.scan(from)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	s.found.TopicId = s.topic.ID
+	s.found.SearchedBelow = uint64(lowest)
+	return nil
+}
+
+// threshold returns the timestamp that a record at an offset needs to become the result.
+func (s *search) threshold(offset record.Offset) int64 {
+	switch {
+	case s.wanted != wantsHighest:
+		return max(s.wanted, 0)
+	case int64(offset) < s.found.Offset: // the first of equal records wins
+		return s.found.Timestamp
+	}
+	return s.found.Timestamp + 1
+}
+
+// scan looks at the records of one read, and returns where to go on.
+func (s *search) scan(from record.Offset) (record.Offset, error) {
+	var buffer read.Buffer
+	defer buffer.Free()
+	batches, err := buffer.Read(s.catalog, s.topic, from, searchBytes)
+	if outside, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && outside.Lowest > uint64(from) {
+		return record.Offset(outside.Lowest), nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	s.allowance.spend(batches)
+	for _, b := range batches {
+		records := recordbatch.NewReader(b, s.topic.Config.Keys)
+		for records.Next() {
+			if records.Timestamp < s.threshold(records.Offset) {
+				continue
+			}
+			s.found.Offset = int64(records.Offset)
+			s.found.Timestamp = records.Timestamp
+			if s.wanted != wantsHighest {
+				return records.Offset + 1, nil
+			}
+		}
+		if err := records.Err(); err != nil {
+			return 0, err
+		}
+	}
+	return batches[len(batches)-1].Next(), nil
+}
