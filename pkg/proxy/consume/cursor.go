@@ -17,8 +17,9 @@ func (svc *Service) ownershipFor(req *logv1.TopicConsumeRequest) *ownership {
 	if req.GetCursor() == "" {
 		return nil
 	}
+	row, _ := record.ResolveTopic(req.GetTopic()) // tokens name partition 0 without its number
 	return &ownership{
-		relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
+		relay: svc.relay, name: record.Consumer{Topic: row, Name: req.GetCursor()},
 		asked: req, grantChanged: make(chan struct{}, 1),
 	}
 }

@@ -52,7 +52,7 @@ func (own *ownership) keep(ctx context.Context, principal string) error {
 // keepAt asks one leader for the ownership, blocks while that leader's stream is open, and returns the error that ends it.
 func (own *ownership) keepAt(ctx context.Context, node string, conn grpc.ClientConnInterface) error {
 	req := &nodev1.HoldCursorRequest{
-		Topic: own.name.Topic, Cursor: own.name.Name, Done: own.asked.GetDone(),
+		Topic: own.asked.GetTopic(), Cursor: own.name.Name, Done: own.asked.GetDone(),
 		Exclusive: own.asked.GetExclusive(), TakeOver: own.asked.GetTakeOver(), TakeOverAfterMs: own.asked.GetTakeOverAfterMs(),
 	}
 	if own.start != nil {
