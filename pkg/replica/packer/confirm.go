@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
@@ -88,7 +89,8 @@ func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *p
 	// skip the new packs (S8).
 	applied := p.Node.Applied()
 	since := time.Now()
-	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), Pace: func() error {
+	withTimestamps := p.Catalog.Format() >= entry.FormatExtended
+	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), WithTimestamps: withTimestamps, Pace: func() error {
 		if !isUrgent && time.Since(since) >= workSlice {
 			// A pause would delay the flush that shortens the index of keys, and thereby produces.
 			_, delaysFlush := p.Catalog.UnpackedKeys()
