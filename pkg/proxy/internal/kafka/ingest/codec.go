@@ -131,6 +131,9 @@ func decompressSnappyBlock(dst, src []byte) ([]byte, error) {
 	return snappy.Decode(dst, src)
 }
 
+// zstdBlockBytes is the size of the largest block, with the margin that the decoder needs behind it.
+const zstdBlockBytes = 129 << 10
+
 // zstdDecoder has no goroutine, and decodes up to four batches at once.
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true))
@@ -144,7 +147,9 @@ func decompressZstd(dst, src []byte) ([]byte, error) {
 		return nil, err
 	}
 	plain, err := d.DecodeAll(src, dst[:0])
-	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || len(plain) > len(dst) {
+	// The library may take a block that does not fit for a malformed one.
+	hasFailedNearEnd := err != nil && len(dst)-len(plain) < zstdBlockBytes
+	if hasFailedNearEnd || errors.Is(err, zstd.ErrDecoderSizeExceeded) || len(plain) > len(dst) {
 		return nil, errNoSpace
 	}
 	return plain, err

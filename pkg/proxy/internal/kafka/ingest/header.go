@@ -31,7 +31,6 @@ const (
 // The bits of a batch's attributes.
 const (
 	codecBits        = 0x07
-	logAppendTimeBit = 0x08
 	transactionalBit = 0x10
 	controlBit       = 0x20
 )
@@ -98,8 +97,6 @@ func (h *Header) check(payload []byte) error {
 		return invalid("a client may not write a control batch")
 	case attributes&transactionalBit != 0:
 		return ErrTransactions
-	case attributes&logAppendTimeBit != 0:
-		return kafkaerr.New(kerr.InvalidTimestamp, "the batch has the timestamp type LogAppendTime; a client must use CreateTime")
 	case h.codec() > codecZstd:
 		return kafkaerr.New(kerr.UnsupportedCompressionType, "the batch has the unknown codec %d; use gzip, snappy, lz4 or zstd", h.codec())
 	case h.Count() <= 0:

@@ -100,7 +100,7 @@ func (r *kafkaRecord) read(batch *input, h *Header, index int32) error {
 	in := input{rest: batch.take(batch.varint())}
 	in.take(1) // the attributes have no meaning
 	millis := h.int64(atBaseTimestamp) + in.varint()
-	offsetDelta := in.varint()
+	in.varint() // the offset delta: records are numbered in their order, as in Kafka
 	r.key = in.nullable()
 	r.value = in.nullable()
 	headersLeft := in.varint()
@@ -116,8 +116,6 @@ func (r *kafkaRecord) read(batch *input, h *Header, index int32) error {
 	switch {
 	case in.isCut || headersLeft != 0 || len(in.rest) > 0:
 		return invalid("record %d of %d is missing, or its lengths do not add up", index, h.Count())
-	case offsetDelta != int64(index):
-		return invalid("record %d has the offset delta %d", index, offsetDelta)
 	case millis > maxMillis || millis < -maxMillis:
 		return kafkaerr.New(kerr.InvalidTimestamp, "record %d has the timestamp %d, which is outside the years 1678 to 2261; give it in milliseconds", index, millis)
 	}
