@@ -80,6 +80,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	var d dueWork
 	var update catalog.Update
 	f.result.Accepted = f.result.Accepted[:0]
+	if f.result.TouchedGroups == nil {
+		f.result.TouchedGroups = make(map[string]struct{})
+	}
 	floor := f.m.LogFloor()
 	head := f.m.Manifest().Head
 	format := f.m.Format()
@@ -137,6 +140,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	f.topics.Wake()
+	f.topics.ShowGroups(f.m, f.result.TouchedGroups)
+	clear(f.result.TouchedGroups)
 	f.topics.ShowConsumers(f.m, f.result.Touched)
 	clear(f.result.Touched)
 	d.format = f.m.Format() != format

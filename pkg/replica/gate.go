@@ -62,7 +62,7 @@ func (e *engine) gateBatch(b *Batch) error {
 	if !e.isMigrated() {
 		return ErrDraining // the old rules would apply the batch; see awaitMigration
 	}
-	if feature, topic := (&entry.Batch{Marks: b.Marks}).Extension(); feature != "" {
+	if feature, topic := (&entry.Batch{Marks: b.Marks, Offsets: b.Offsets}).Extension(); feature != "" {
 		return &UpgradeError{feature, topic}
 	}
 	for at, group := range record.Groups(b.Parts) {

@@ -40,7 +40,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	}
 	checkSpace := e.space.check
 	// On a low disk, consumers must still finish their records, or each would be delivered again and again.
-	if b.Marks != nil {
+	if b.Marks != nil || b.Offsets != nil {
 		checkSpace = e.space.checkForConsumers
 	}
 	if err := checkSpace(); err != nil {

@@ -31,6 +31,8 @@ type Batch struct {
 	// Marks are cursor commits and queue acknowledgements. A batch with marks has nothing else, and may use the disk's
 	// reserve.
 	Marks []record.Mark
+	// Offsets are the commit of a Kafka group. They count as marks, and Result.Marks has a verdict for each.
+	Offsets *entry.GroupCommit
 	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an administrator, who
 	// is exempt from the per-principal size limit and from the limit on creations per minute.
 	Creator uint64
@@ -76,7 +78,7 @@ func (b *Batch) Refusal(i int) error {
 func (b *Batch) stored() entry.Batch {
 	return entry.Batch{
 		Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
-		Timestamp: b.Timestamp, Parts: b.Parts, Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks,
+		Timestamp: b.Timestamp, Parts: b.Parts, Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks, Offsets: b.Offsets,
 		Principal: b.principal, Digests: b.digests,
 	}
 }
@@ -123,6 +125,9 @@ func (p PartResult) IsKnownByID() bool { return p.Duplicate && !p.Resent }
 // Check refuses a batch that nodes could not apply. It counts the records although the
 // server has done so: a wrong count would shift every later offset, on all nodes and permanently.
 func (b *Batch) Check() error {
+	if b.Offsets != nil {
+		return b.Offsets.Check()
+	}
 	if b.Marks != nil {
 		// A malformed mark in a committed entry would stop every node.
 		return entry.CheckMarks(b.Marks...)

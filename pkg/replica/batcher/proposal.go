@@ -93,6 +93,9 @@ func (pr *proposal) encode() []byte {
 func appendMerged(out []byte, merged []*PendingBatch) []byte {
 	h := merged[0].batch.stored()
 	extra := 0
+	if h.Offsets != nil {
+		return entry.AppendGroupCommit(out, h.Offsets)
+	}
 	if h.Marks != nil {
 		return entry.AppendMarks(out, h.Marks...)
 	}

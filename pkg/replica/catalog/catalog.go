@@ -98,6 +98,7 @@ type Catalog struct {
 	floors       machine.FloorIndex
 	consumers    *consumerTree // each has its topic in slots
 	queues       *consumerTree // those consumers that are queues
+	groups       groupIndex
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []write     // the topics that the staged batches extend
@@ -134,7 +135,8 @@ func New(log Log) *Catalog {
 	c := &Catalog{
 		log: log, slots: make(map[string]*slot), byID: make(map[uint64]*slot), names: btree.NewOrderedG[string](degree),
 		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(), withKeysByID: make(map[uint64]struct{}),
-		tails: keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
+		groups: newGroupIndex(),
+		tails:  keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
 	}
 	c.view.Store(new(View))
 	c.space.Store(new(space))

@@ -71,17 +71,23 @@ func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 	case state == nil:
 		c.countConsumer(name, -1)
 		c.consumers.Delete(s)
-		c.queues.Delete(s)
+		c.treeOfKind(name).Delete(s)
 	case !exists:
 		c.countConsumer(name, 1)
 		s = namedConsumer{state.Consumer, &consumerSlot{state: state}}
 		c.consumers.ReplaceOrInsert(s)
-		if name.Queue {
-			c.queues.ReplaceOrInsert(s)
-		}
+		c.treeOfKind(name).ReplaceOrInsert(s)
 	default:
 		s.state = state
 	}
+}
+
+// treeOfKind returns the tree that has only the queues, or only the cursors.
+func (c *Catalog) treeOfKind(name record.Consumer) *consumerTree {
+	if name.Queue {
+		return c.queues
+	}
+	return c.groups.cursors
 }
 
 // countConsumer adds to the count of name's kind in its topic; mu is held.
@@ -122,6 +128,8 @@ type ConsumerView struct {
 	Consumer *machine.Consumer // immutable but for its Jobs; nil: it does not exist, and the channels are nil
 	Quota    jobs.Quota
 	Format   int
+	// IsUsedByGroup: a Kafka group with members has moved the cursor last, so native calls cannot change it.
+	IsUsedByGroup bool
 
 	// Each channel is closed at the next such event, and when the consumer is deleted.
 	Changed <-chan struct{} // any change of the consumer
@@ -145,7 +153,8 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 		return ConsumerView{Topic: t}, err
 	}
 	quota := c.owners.Quota(&c.summary, s.state)
-	return ConsumerView{t, s.state, quota, c.summary.Format, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
+	isUsed := s.state.Committed.IsLast && c.groups.rows[name.Name].MemberCount > 0
+	return ConsumerView{t, s.state, quota, c.summary.Format, isUsed, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
 
 // Lag is how far a consumer is behind its topic.

@@ -71,6 +71,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	for state := range m.Consumers() {
 		c.show(state.Consumer, state)
 	}
+	c.groups.load(m)
 	c.showChanges()
 	c.wake()
 	c.written = nil // it had every topic

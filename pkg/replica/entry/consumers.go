@@ -36,6 +36,8 @@ type Progress struct {
 	// Clean is the topic's clean offset when a cursor was created or rewound. None of its reads has had a lower one (K2).
 	// Format 2 lacks it.
 	Clean record.Offset
+	// Committed is set for a cursor that a Kafka group has used. It needs format 4.
+	Committed Committed
 
 	// Only a queue uses the following fields.
 	record.QueueConfig
@@ -61,6 +63,9 @@ func (p *Progress) Check() error {
 		if err := p.QueueConfig.Check(); err != nil {
 			return err
 		}
+	}
+	if p.Queue && !p.Committed.IsZero() || len(p.Committed.Metadata) > record.MaxCommitMetadata {
+		return &record.InvalidError{Field: p.Kind(), Why: "it cannot have this commit of a group"}
 	}
 	for i, o := range p.Open {
 		isInOrder := o.Offset < p.Next && (i == 0 || o.Offset > p.Open[i-1].Offset)

@@ -28,6 +28,9 @@ type Control struct {
 	Erase     *manifest.Erase
 	Keep      *Keep
 	Bucket    *manifest.Bucket
+
+	Group         *GroupChange
+	GroupDeletion *GroupDeletion
 }
 
 // NeedsTables reports whether only format 3 has c.
@@ -67,6 +70,10 @@ func (c Control) String() string {
 		return c.Consumer.String()
 	case c.Mirror != nil:
 		return c.Mirror.String()
+	case c.Group != nil:
+		return c.Group.String()
+	case c.GroupDeletion != nil:
+		return c.GroupDeletion.String()
 	case c.Keep != nil:
 		return c.Keep.String()
 	case c.Bucket != nil:
@@ -167,6 +174,10 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodeConsumer(body)
 	case controlConsumerRow:
 		return decodeConsumerRow(body)
+	case controlGroup:
+		return decodeGroup(body)
+	case controlGroupDeletion:
+		return decodeGroupDeletion(body)
 	case controlMirror:
 		return decodeMirror(body)
 	default:

@@ -51,6 +51,7 @@ func CheckBatchBytes(n int) error {
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
 // parts.go, marks.go, topics.go, consumers.go and mirror.go have the layouts of topics, consumers and mirrors.
+// groups.go and commits.go have those of Kafka's groups.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -112,7 +113,7 @@ func BeginData(dst []byte, batches int) []byte {
 	return binary.AppendUvarint(append(dst, kindData), uint64(batches))
 }
 
-// Batch is a batch of a data entry. It has either parts or marks.
+// Batch is a batch of a data entry. It has parts, marks, or the commit of a Kafka group.
 type Batch struct {
 	Producer      [16]byte
 	PrincipalHash uint64 // a copied batch stores its SourceID here
@@ -134,11 +135,15 @@ type Batch struct {
 	Principal uint64
 
 	Marks []record.Mark // a batch with marks has nothing else
+
+	Offsets *GroupCommit // a batch with a commit has nothing else
 }
 
 // Size returns an upper bound on the bytes that h takes in an entry.
 func (h *Batch) Size() int {
 	switch {
+	case h.Offsets != nil:
+		return batchFixedBytes + h.Offsets.Size()
 	case h.Marks != nil:
 		return batchFixedBytes + MarksSize(h.Marks...)
 	case h.Legacy:

@@ -23,6 +23,7 @@ const (
 	partitionsExtension Extension = "a partition"
 	lagExtension        Extension = "compaction_lag"
 	kafkaExtension      Extension = "Kafka's protocol"
+	groupExtension      Extension = "a Kafka group"
 )
 
 // TopicExtension returns a setting of c that needs format 4.
@@ -58,6 +59,8 @@ func consumerNameExtension(c record.Consumer) Extension {
 // Extension returns a feature of p that needs format 4.
 func (p *Progress) Extension() Extension {
 	switch {
+	case !p.Committed.IsZero():
+		return groupExtension
 	case p.RateLimit != 0, p.RatePeriod != 0:
 		return rateExtension
 	case p.Cron != "", p.CronZone != "", p.LastTick != 0:
@@ -100,6 +103,8 @@ func (c Control) Extension() (_ Extension, topic string) {
 		return c.Topic.Extension(), c.Topic.Name
 	case c.Consumer != nil:
 		return c.Consumer.Extension(), c.Consumer.Topic
+	case c.Group != nil, c.GroupDeletion != nil:
+		return groupExtension, ""
 	case c.Mirror != nil:
 		return c.Mirror.extension()
 	}
@@ -127,6 +132,9 @@ func (c *MirrorChange) extension() (_ Extension, topic string) {
 
 // Extension returns a feature of the batch's parts or marks that needs format 4, and the topic that uses it.
 func (h *Batch) Extension() (_ Extension, topic string) {
+	if h.Offsets != nil {
+		return groupExtension, h.Offsets.Offsets[0].Topic
+	}
 	for i := range h.Marks {
 		switch m := &h.Marks[i]; {
 		case isTick(m):

@@ -90,7 +90,10 @@ func (h *Batch) NeedsTables() bool {
 }
 
 // NeedsTables reports whether only format 3 has such a change.
-func (c *ConsumerChange) NeedsTables() bool { return c.Clean != 0 || c.needsJobs() }
+func (c *ConsumerChange) NeedsTables() bool { return c.HasCursorFields() || c.needsJobs() }
+
+// HasCursorFields reports whether p has a field of cursors that only RowFields stores.
+func (p *Progress) HasCursorFields() bool { return p.Clean != 0 || !p.Committed.IsZero() }
 
 func (c *ConsumerChange) needsJobs() bool {
 	isNewOp := c.Op > Remove || c.Queue && c.Op == Rewind
@@ -111,6 +114,7 @@ func (p *Progress) RowFields(c *row.Codec) {
 	row.Int(c, 9, &p.Clean)
 	// The numbers from 10 to 29 belong to the messages that embed this one.
 	row.Int(c, 30, &p.LastTick)
+	row.Message(c, 31, &p.Committed, (*Committed).Fields)
 }
 
 func (c *ConsumerChange) fields(codec *row.Codec) {

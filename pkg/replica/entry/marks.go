@@ -121,6 +121,9 @@ func (f *Fields) mark(previous *record.Mark) (m record.Mark) {
 
 // decodeMarks fills in the marks of h from body.
 func (h *Batch) decodeMarks(body []byte) error {
+	if len(body) > 0 && body[0] == groupCommitMark {
+		return h.decodeGroupCommit(body[1:])
+	}
 	f := Fields{Rest: body}
 	h.Marks = make([]record.Mark, 0, min(len(body)/32+1, MaxJobMarks))
 	var previous *record.Mark

@@ -51,6 +51,7 @@ func (c *Consumer) FirstOpen() record.Offset {
 // cut moves c back to an offset below Next. It leaves the slices that c had unchanged.
 func (c *Consumer) cut(next record.Offset) {
 	c.Next = next
+	c.Committed.Outside = 0 // the group would skip the records that a restored cluster appends
 	c.Open = slices.DeleteFunc(slices.Clone(c.Open), func(o entry.Open) bool { return o.Offset >= next })
 	if i := slices.IndexFunc(c.Pages, func(p jobs.Page) bool { return p.To >= next && p.Settled == nil }); i >= 0 {
 		last := jobs.New(0)

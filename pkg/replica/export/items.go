@@ -29,7 +29,7 @@ func Items(p entry.Progress, table *jobs.Table) iter.Seq[[]byte] {
 }
 
 func (c *Consumer) items() iter.Seq[[]byte] {
-	if c.Pages == nil && c.Clean == 0 {
+	if c.Pages == nil && !c.HasCursorFields() {
 		return slices.Values([][]byte{c.Append(nil)})
 	}
 	return queueItems(&c.Progress, slices.Values(c.Pages))
@@ -66,9 +66,9 @@ func AddItem(all []Consumer, item []byte) ([]Consumer, error) {
 		var p entry.Progress
 		switch err := row.Read(item[1:], &p, (*entry.Progress).RowFields); {
 		case err != nil:
-		case p.Queue && p.Clean == 0:
+		case p.Queue && !p.HasCursorFields():
 			return append(all, Consumer{p, []jobs.Page{}}), nil
-		case !p.Queue && p.Clean != 0:
+		case !p.Queue && p.HasCursorFields():
 			return append(all, Consumer{Progress: p}), nil
 		}
 	case bytes.HasPrefix(item, []byte{itemPage}):

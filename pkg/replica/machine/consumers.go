@@ -95,6 +95,7 @@ func (s *topics) insertConsumer(c *Consumer) *Consumer {
 
 func (s *topics) indexConsumer(c *Consumer) {
 	s.charge(c.Creator, c.usage())
+	s.chargeMetadata(c, len(c.Committed.Metadata))
 	if c.Queue {
 		s.queues.add(c.Consumer)
 		s.owners.Replace(nil, c)
@@ -111,6 +112,7 @@ func (s *topics) removeConsumers(all []*Consumer, result *Result) {
 		}
 		s.consumers.Delete(c.Consumer)
 		s.charge(c.Creator, c.usage().negated())
+		s.chargeMetadata(c, -len(c.Committed.Metadata))
 		result.touch(c)
 	}
 }
@@ -156,6 +158,8 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 		return m.createConsumer(change, result)
 	case c == nil:
 		return NoConsumer
+	case change.Op != entry.Ensure && change.Op != entry.Configure && s.isUsedByGroup(c):
+		return GroupNotEmpty
 	}
 	c = s.consumers.Edit(c.Consumer)
 	result.touch(c)
@@ -174,12 +178,14 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 			c.Epoch = m.Hash
 			c.Term = 0
 			c.Clean = change.Clean
+			s.setCommitted(c, c.Committed.Moved())
 		}
 	case entry.Restore:
 		s.restoreJobs(c, change)
 	case entry.TakeOver:
 		// The new epoch fences the former owner, whose commits and outputs would otherwise still count.
 		c.Epoch, c.Term = m.Hash, m.term
+		s.setCommitted(c, c.Committed.Moved()) // otherwise the cursor could expire under its owner
 	case entry.Remove:
 		s.removeConsumers([]*Consumer{c}, result)
 	default:

@@ -79,6 +79,8 @@ type Result struct {
 	Change   Verdict             // the verdict on the last control entry
 	// Touched gets the names of the cursors and queues that may have changed, unless it is nil.
 	Touched map[record.Consumer]struct{}
+	// TouchedGroups is Touched for Kafka's groups.
+	TouchedGroups map[string]struct{}
 
 	parts []PartOutcome // its free capacity serves the next outcomes
 }
@@ -161,6 +163,8 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 			o = m.decideLegacy(b, index, result)
 		case b.Marks != nil:
 			o = m.decideMarks(b.Marks, result)
+		case b.Offsets != nil:
+			o = m.decideCommit(b.Offsets, result)
 		case b.Copied:
 			o = m.decideCopy(b, index, result)
 		default:
@@ -187,6 +191,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	case c.Former != "" && (m.Cluster == c.Former || m.Cluster == ""):
 		m.Cluster = c.Cluster // a rebuilt cluster is a different cluster
 		m.renewEpochs(result)
+		m.renewGroups(result)
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster
 	case c.Cluster != "" && m.Cluster != c.Cluster:
@@ -213,7 +218,15 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		}
 		return v, nil
 	case c.Mirror != nil:
-		return m.changeMirror(c.Mirror, result), nil
+		v := m.changeMirror(c.Mirror, result)
+		if v == Accepted && c.Mirror.Op == entry.Promote {
+			m.forgetGroupTimes(result)
+		}
+		return v, nil
+	case c.Group != nil:
+		return m.changeGroup(c.Group, result), nil
+	case c.GroupDeletion != nil:
+		return m.topics.deleteGroup(c.GroupDeletion, result), nil
 	case c.Cuts != nil:
 		m.cut(c.Cuts)
 	case c.Floors != nil:

@@ -64,6 +64,8 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 		return AlreadyDone
 	case v == Accepted && m.topics.redrivesSettled(mark):
 		return AlreadyDone
+	case v == Accepted && m.topics.isUsedByGroup(c):
+		return GroupNotEmpty
 	case v != Accepted || c.Jobs == nil:
 		return v
 	case mark.Action == record.Tick:
@@ -126,8 +128,11 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 			v = m.applyToJobs(c, mark, &rules)
 		case c.Queue:
 			c.applyInWindow(mark)
+		case s.isUsedByGroup(c):
+			v = GroupNotEmpty
 		default:
 			c.Next = mark.Offset
+			s.setCommitted(c, c.Committed.Moved())
 		}
 		verdicts = append(verdicts, v)
 		isChanged = isChanged || v == Accepted || v == KeyTaken

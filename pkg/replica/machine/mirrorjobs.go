@@ -123,6 +123,7 @@ func (m *Machine) syncConsumer(link int, k *entry.CopiedConsumer, result *Result
 		return v
 	}
 	s.charge(c.Creator, c.usage().negated())
+	s.setCommitted(c, k.Committed)
 	c.Progress = k.Progress
 	s.charge(c.Creator, c.usage())
 	if !c.Queue {
@@ -183,6 +184,7 @@ func (m *Machine) copyDone(link int, b *entry.Batch, result *Result) {
 		cursor := entry.CopiedConsumer{SourceID: b.InputID(), Progress: entry.Progress{Consumer: done.Consumer, Next: done.Offset}}
 		if c != nil {
 			cursor.Clean = c.Clean
+			cursor.Committed = c.Committed.Moved()
 		}
 		if m.syncConsumer(link, &cursor, result) != Accepted {
 			s.doubt(link)

@@ -26,7 +26,9 @@ type section struct {
 }
 
 // sections returns the tables, by number. Topics must be enabled.
-func (m *Machine) sections() []section {
+func (m *Machine) sections() []section { return append(m.topicSections(), m.topics.groupSections()...) }
+
+func (m *Machine) topicSections() []section {
 	s := m.topics
 	return []section{
 		{10, "topics", s.byID, loader(s.byID, func(t *Topic) error { return s.restoreTopic(t, m.Next) })},

@@ -84,13 +84,14 @@ type topics struct {
 	requestIDs *requestid.Table // empty before format 3
 	packs      manifest.Manifest
 	runSums    runSums
+	groups     *groups
 	changed    uint64 // with a bucket, the last entry that a restore point should have
 }
 
 func newTopics() *topics {
 	return &topics{
 		byID: table.New(topicSchema), consumers: table.New(consumerSchema), requestIDs: requestid.New(),
-		ids: make(map[string]uint64), floors: NewFloorIndex(), shares: make(map[uint64]usage),
+		ids: make(map[string]uint64), floors: NewFloorIndex(), shares: make(map[uint64]usage), groups: newGroups(),
 	}
 }
 

@@ -170,6 +170,12 @@ func (e *Entry) add(h *entry.Batch) {
 	for _, m := range h.Marks {
 		e.Marks = append(e.Marks, Mark{m, VerdictUnknown})
 	}
+	if c := h.Offsets; c != nil {
+		for _, o := range c.Offsets {
+			m := record.Mark{Consumer: record.Consumer{Topic: o.Topic, Name: c.Group}, Offset: record.Offset(max(o.Offset, 0))}
+			e.Marks = append(e.Marks, Mark{m, VerdictUnknown})
+		}
+	}
 	b := Batch{Batch: *h, Verdict: VerdictUnknown}
 	// The decoder reuses both slices.
 	b.Parts = slices.Clone(h.Parts)

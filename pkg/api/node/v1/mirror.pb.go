@@ -550,6 +550,8 @@ type MirrorTopic struct {
 	Compaction     *MirrorCompaction `protobuf:"bytes,19,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	// Maps the name of a cursor in consumers to its clean offset, unless that is 0.
 	CursorCleans map[string]uint64 `protobuf:"bytes,20,rep,name=cursor_cleans,json=cursorCleans,proto3" json:"cursor_cleans,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Maps the name of a cursor in consumers to the message of entry.Committed, if a Kafka group has used it.
+	CursorCommits map[string][]byte `protobuf:"bytes,30,rep,name=cursor_commits,json=cursorCommits,proto3" json:"cursor_commits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The topic has neither records nor holes above its floor.
 	Empty bool `protobuf:"varint,21,opt,name=empty,proto3" json:"empty,omitempty"`
 	// These two are as in log.v1.Topic.
@@ -730,6 +732,13 @@ func (x *MirrorTopic) GetCompaction() *MirrorCompaction {
 func (x *MirrorTopic) GetCursorCleans() map[string]uint64 {
 	if x != nil {
 		return x.CursorCleans
+	}
+	return nil
+}
+
+func (x *MirrorTopic) GetCursorCommits() map[string][]byte {
+	if x != nil {
+		return x.CursorCommits
 	}
 	return nil
 }
@@ -1649,7 +1658,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xf0\a\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\x82\t\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1673,7 +1682,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"compaction\x18\x13 \x01(\v2\x19.node.v1.MirrorCompactionR\n" +
 	"compaction\x12K\n" +
-	"\rcursor_cleans\x18\x14 \x03(\v2&.node.v1.MirrorTopic.CursorCleansEntryR\fcursorCleans\x12\x14\n" +
+	"\rcursor_cleans\x18\x14 \x03(\v2&.node.v1.MirrorTopic.CursorCleansEntryR\fcursorCleans\x12N\n" +
+	"\x0ecursor_commits\x18\x1e \x03(\v2'.node.v1.MirrorTopic.CursorCommitsEntryR\rcursorCommits\x12\x14\n" +
 	"\x05empty\x18\x15 \x01(\bR\x05empty\x12\x1f\n" +
 	"\vappend_only\x18\x16 \x01(\bR\n" +
 	"appendOnly\x12(\n" +
@@ -1685,7 +1695,10 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\f\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
+	"\x12CursorCommitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\f\n" +
 	"\n" +
 	"_first_pin\"\\\n" +
 	"\x10MirrorCompaction\x12\x14\n" +
@@ -1803,7 +1816,7 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(QueueDetail)(0),             // 0: node.v1.QueueDetail
 	(GapRule)(0),                 // 1: node.v1.GapRule
@@ -1827,10 +1840,11 @@ var file_node_v1_mirror_proto_goTypes = []any{
 	nil,                          // 19: node.v1.DescribeRequest.DatedEntry
 	nil,                          // 20: node.v1.MirrorQueue.SumsEntry
 	nil,                          // 21: node.v1.MirrorTopic.CursorCleansEntry
-	nil,                          // 22: node.v1.ReadRequest.OffsetsEntry
-	nil,                          // 23: node.v1.ReadRequest.GapsEntry
-	nil,                          // 24: node.v1.ReadRequest.CleansEntry
-	nil,                          // 25: node.v1.CopyRequest.CleansEntry
+	nil,                          // 22: node.v1.MirrorTopic.CursorCommitsEntry
+	nil,                          // 23: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 24: node.v1.ReadRequest.GapsEntry
+	nil,                          // 25: node.v1.ReadRequest.CleansEntry
+	nil,                          // 26: node.v1.CopyRequest.CleansEntry
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
 	18, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
@@ -1844,35 +1858,36 @@ var file_node_v1_mirror_proto_depIdxs = []int32{
 	3,  // 8: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
 	7,  // 9: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
 	21, // 10: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
-	22, // 11: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	23, // 12: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
-	24, // 13: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
-	6,  // 14: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	11, // 15: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	11, // 16: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	25, // 17: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
-	1,  // 18: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
-	2,  // 19: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	9,  // 20: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
-	2,  // 21: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	9,  // 22: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	12, // 23: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	14, // 24: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	14, // 25: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	16, // 26: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	4,  // 27: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	10, // 28: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	4,  // 29: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	10, // 30: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	13, // 31: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	15, // 32: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	15, // 33: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	17, // 34: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	27, // [27:35] is the sub-list for method output_type
-	19, // [19:27] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	22, // 11: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
+	23, // 12: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	24, // 13: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	25, // 14: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
+	6,  // 15: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	11, // 16: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	11, // 17: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	26, // 18: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
+	1,  // 19: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
+	2,  // 20: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	9,  // 21: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	2,  // 22: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	9,  // 23: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	12, // 24: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	14, // 25: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	14, // 26: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	16, // 27: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	4,  // 28: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	10, // 29: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
+	4,  // 30: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	10, // 31: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	13, // 32: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	15, // 33: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	15, // 34: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	17, // 35: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	28, // [28:36] is the sub-list for method output_type
+	20, // [20:28] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -1887,7 +1902,7 @@ func file_node_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

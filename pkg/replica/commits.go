@@ -1,0 +1,56 @@
+package replica
+
+import (
+	"context"
+
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// ChangeGroup commits a change of a Kafka group, and sets its time. Like the other calls for groups, it works only on the
+// leader, and also while the disk is below its reserve.
+func (r *Replica) ChangeGroup(ctx context.Context, c entry.GroupChange) (machine.Verdict, error) {
+	if c.IsTooLarge() {
+		return machine.GroupsFull, nil
+	}
+	if err := c.Check(); err != nil {
+		return 0, err
+	}
+	c.Time = r.stamp()
+	return r.proposeForGroup(ctx, entry.ChangeGroup(c), c.String())
+}
+
+// DeleteGroup commits a deletion. One of many cursors takes several entries, and stops at the first refusal.
+func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machine.Verdict, error) {
+	for data := range d.Entries {
+		if v, err := r.proposeForGroup(ctx, data, d.String()); err != nil || v != machine.Accepted {
+			return v, err
+		}
+	}
+	return machine.Accepted, nil
+}
+
+func (r *Replica) proposeForGroup(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+	e := r.engine.Load()
+	if e == nil || e.detector.IsInDoubt() {
+		return 0, dispatchRaft{r}.Refusal()
+	}
+	if err := e.space.checkForConsumers(); err != nil {
+		return 0, err
+	}
+	// Between two measurements of the disk, large groups could otherwise use up the whole reserve.
+	r.reserve.Note(int64(len(data)))
+	return e.Propose(ctx, data, op)
+}
+
+// CommitOffsets commits a group's offsets, and sets their time. It returns a verdict for each.
+func (r *Replica) CommitOffsets(ctx context.Context, c entry.GroupCommit) ([]machine.Verdict, error) {
+	c.Time = r.stamp()
+	p, err := r.Submit(Batch{Offsets: &c})
+	if err != nil {
+		return nil, err
+	}
+	r.reserve.Note(int64(c.Size()))
+	res, err := p.Wait(ctx)
+	return res.Marks, err
+}

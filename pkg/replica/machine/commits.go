@@ -1,0 +1,183 @@
+package machine
+
+import (
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// This file has the rules for the cursors that hold a Kafka group's committed offsets.
+
+// decideCommit returns a verdict for each offset of a commit, and carries them out.
+func (m *Machine) decideCommit(c *entry.GroupCommit, result *Result) Outcome {
+	if v := m.topics.groups.judgeCommitter(c); v != Accepted {
+		return Outcome{Marks: slices.Repeat([]Verdict{v}, len(c.Offsets))}
+	}
+	verdicts := make([]Verdict, len(c.Offsets))
+	for i := range c.Offsets {
+		verdicts[i] = m.commitOffset(c, &c.Offsets[i], result)
+	}
+	if slices.Contains(verdicts, Accepted) {
+		g := m.topics.groups.get(c.Group, c.Creator)
+		g.ActiveAt = max(g.ActiveAt, c.Time)
+		m.topics.groups.put(g, result)
+	}
+	return Outcome{Marks: verdicts}
+}
+
+// judgeCommitter decides whether a client may commit for its group. On the leader alone, the check could pass just before
+// the entry of a new generation (KF6).
+func (gs *groups) judgeCommitter(c *entry.GroupCommit) Verdict {
+	g := gs.get(c.Group, c.Creator)
+	if c.Generation < 0 && g.MemberCount == 0 {
+		if !gs.canCharge(g.Creator, gs.growth(&g)) {
+			return GroupsFull
+		}
+		return Accepted
+	}
+	switch v := gs.judgeMember(c); {
+	case gs.byName.Get(c.Group) == nil:
+		return OldGeneration // as in Kafka
+	case v != Accepted:
+		return v
+	case c.Generation != int64(g.Generation):
+		return OldGeneration
+	case g.State == entry.GroupCompleting:
+		// The member has no partitions yet. While the group prepares, it still has its old ones, and commits as it gives them up.
+		return Rebalancing
+	}
+	return Accepted
+}
+
+func (gs *groups) judgeMember(c *entry.GroupCommit) Verdict {
+	k := gs.members.Get(memberKey{c.Group, c.Member})
+	if k != nil && (c.InstanceID == "" || c.InstanceID == k.InstanceID) {
+		return Accepted
+	}
+	if c.InstanceID != "" {
+		for other := range gs.membersOf(c.Group) {
+			if other.InstanceID == c.InstanceID {
+				return InstanceFenced
+			}
+		}
+	}
+	return UnknownMember
+}
+
+// commitOffset creates or moves one cursor. It returns Exists if the client may not adopt the cursor, Fenced if that has an
+// exclusive owner, and StateFull if the metadata does not fit.
+func (m *Machine) commitOffset(commit *entry.GroupCommit, o *entry.GroupOffset, result *Result) Verdict {
+	s := m.topics
+	t := s.byName(o.Topic)
+	if t == nil {
+		return NotFound
+	}
+	to := entry.Progress{
+		Consumer: record.Consumer{Topic: t.Name, Name: commit.Group},
+		// Beyond the end, a native reader of the cursor would skip records that are yet to be appended.
+		Next:      min(record.Offset(max(o.Offset, 0)), t.Next),
+		Clean:     t.Keys.Clean,
+		Committed: entry.Committed{IsCreator: true, IsLast: true, Metadata: o.Metadata},
+	}
+	if int64(to.Next) != o.Offset {
+		to.Committed.Outside = o.Offset
+	}
+	c := s.consumers.Get(to.Consumer)
+	switch {
+	case t.IsCopy():
+		return Mirrored
+	case c == nil:
+		return m.createCommitted(&to, commit.Creator, result)
+	case !c.Committed.IsCreator && !o.MayAdopt:
+		return Exists
+	case c.Term != 0 && c.Epoch != o.FreeEpoch:
+		return Fenced
+	case !s.groups.canCharge(c.Creator, groupUsage{bytes: len(o.Metadata) - len(c.Committed.Metadata)}):
+		return StateFull
+	}
+	to.Committed.IsCreator = c.Committed.IsCreator
+	// Idle consumers commit the same offsets every few seconds.
+	if c.Next != to.Next || c.Committed != to.Committed {
+		m.moveCommitted(&to, result)
+	}
+	return Accepted
+}
+
+func (m *Machine) createCommitted(p *entry.Progress, creator uint64, result *Result) Verdict {
+	if !m.topics.groups.canCharge(creator, groupUsage{bytes: len(p.Committed.Metadata)}) {
+		return StateFull
+	}
+	v := m.createConsumer(&entry.ConsumerChange{Progress: *p, Creator: creator}, result)
+	if v == Accepted {
+		m.topics.Changes++
+	}
+	return v
+}
+
+func (m *Machine) moveCommitted(to *entry.Progress, result *Result) {
+	s := m.topics
+	c := s.consumers.Edit(to.Consumer)
+	isRewind := to.Next < c.Next
+	if isRewind {
+		c.Clean = to.Clean
+		s.Changes++
+	}
+	if isRewind || c.Term != 0 {
+		// In the old epoch, a native commit in flight would undo the rewind, and a former owner could return (D4).
+		c.Epoch = m.Hash
+		c.Term = 0
+	}
+	c.Next = to.Next
+	s.setCommitted(c, to.Committed)
+	result.touch(c)
+}
+
+// setCommitted changes a row that is being edited, and counts its metadata.
+func (s *topics) setCommitted(c *Consumer, k entry.Committed) {
+	s.chargeMetadata(c, len(k.Metadata)-len(c.Committed.Metadata))
+	c.Committed = k
+}
+
+func (s *topics) chargeMetadata(c *Consumer, bytes int) {
+	if bytes != 0 {
+		s.groups.charge(c.Creator, groupUsage{bytes: bytes})
+	}
+}
+
+// isUsedByGroup reports whether native calls must not change c. Its group's members would not notice, and would undo the change.
+func (s *topics) isUsedByGroup(c *Consumer) bool {
+	return c.Committed.IsLast && s.groups.get(c.Name, 0).MemberCount > 0
+}
+
+// deleteGroup returns the verdict on a deletion, and carries it out.
+func (s *topics) deleteGroup(d *entry.GroupDeletion, result *Result) Verdict {
+	g := s.groups.get(d.Name, 0)
+	isExpiry := d.IdleBefore != 0
+	switch {
+	case g.MemberCount > 0 && (d.WithGroup || isExpiry):
+		return GroupNotEmpty
+	case g.Version != d.Version:
+		// The leader has checked other members' subscriptions.
+		return Stale
+	case isExpiry && (g.ActiveAt == 0 || g.ActiveAt >= d.IdleBefore):
+		// A commit or a promotion has come between the leader's check and this entry.
+		return Stale
+	}
+	for _, topic := range d.Topics {
+		if t := s.byName(topic); t != nil && t.IsCopy() {
+			return Mirrored
+		}
+	}
+	for _, topic := range d.Topics {
+		c := s.consumers.Get(record.Consumer{Topic: topic, Name: d.Name})
+		if c != nil && (!isExpiry || c.Committed.CanExpire()) {
+			s.removeConsumers([]*Consumer{c}, result)
+			s.Changes++
+		}
+	}
+	if d.WithGroup {
+		s.groups.remove(d.Name, result)
+	}
+	return Accepted
+}
