@@ -7,39 +7,42 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// ChangeGroup commits a change of a Kafka group, and sets its time. Like the other calls for groups, it works only on the
-// leader, and also while the disk is below its reserve.
-func (r *Replica) ChangeGroup(ctx context.Context, c entry.GroupChange) (machine.Verdict, error) {
+// changeGroup commits a change of a Kafka group, and sets its time.
+func (e *engine) changeGroup(ctx context.Context, c entry.GroupChange) (machine.Verdict, error) {
 	if c.IsTooLarge() {
 		return machine.GroupsFull, nil
 	}
 	if err := c.Check(); err != nil {
 		return 0, err
 	}
-	c.Time = r.stamp()
-	return r.proposeForGroup(ctx, entry.ChangeGroup(c), c.String())
+	c.Time = e.stamp()
+	return e.proposeForGroup(ctx, entry.ChangeGroup(c), c.String())
 }
 
 // DeleteGroup commits a deletion. One of many cursors takes several entries, and stops at the first refusal.
 func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machine.Verdict, error) {
+	e := r.engine.Load()
+	if e == nil {
+		return 0, &NotLeaderError{}
+	}
 	for data := range d.Entries {
-		if v, err := r.proposeForGroup(ctx, data, d.String()); err != nil || v != machine.Accepted {
+		if v, err := e.proposeForGroup(ctx, data, d.String()); err != nil || v != machine.Accepted {
 			return v, err
 		}
 	}
 	return machine.Accepted, nil
 }
 
-func (r *Replica) proposeForGroup(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	e := r.engine.Load()
-	if e == nil || e.detector.IsInDoubt() {
-		return 0, dispatchRaft{r}.Refusal()
+// proposeForGroup also works while the disk is below its reserve, so that consumers go on.
+func (e *engine) proposeForGroup(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+	if e.detector.IsInDoubt() {
+		return 0, ErrDraining
 	}
 	if err := e.space.checkForConsumers(); err != nil {
 		return 0, err
 	}
 	// Between two measurements of the disk, large groups could otherwise use up the whole reserve.
-	r.reserve.Note(int64(len(data)))
+	e.reserve.Note(int64(len(data)))
 	return e.Propose(ctx, data, op)
 }
 

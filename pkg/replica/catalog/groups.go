@@ -16,6 +16,7 @@ import (
 type KafkaGroup struct {
 	machine.Group
 	Members []entry.Member // immutable; sorted by id
+	HasRow  bool
 }
 
 // groupIndex holds the groups and their cursors. Catalog.mu guards it.
@@ -55,6 +56,7 @@ func (x *groupIndex) show(m *machine.Machine, name string) {
 		shown.Members = m.Members(name)
 	}
 	shown.Group = g
+	shown.HasRow = true
 	x.rows[name] = shown
 	x.names.ReplaceOrInsert(name)
 }

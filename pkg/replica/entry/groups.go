@@ -26,10 +26,12 @@ const (
 )
 
 const (
-	// groupRowBytes and protocolBytes are what a row and a protocol count beside their texts.
-	groupRowBytes = 64
+	// memberBytes and protocolBytes are what a member and a protocol count beside their texts.
+	memberBytes   = 64
 	protocolBytes = 32
-	// maxGroupChangeBytes leaves space for the head and the removed ids beside a full group.
+	// maxHeadBytes bounds the texts of a GroupHead.
+	maxHeadBytes = 1024
+	// maxGroupChangeBytes leaves space for the removed ids beside a full group.
 	maxGroupChangeBytes = MaxGroupBytes + 512<<10
 )
 
@@ -76,11 +78,10 @@ func (h *GroupHead) Fields(c *row.Codec) {
 
 // IsValid reports whether a group can have the head.
 func (h *GroupHead) IsValid() bool {
-	return h.Type == ClassicGroup && h.State <= GroupStable && h.Generation <= math.MaxInt32
+	isKnown := h.Type == ClassicGroup && h.State <= GroupStable
+	textBytes := len(h.ProtocolType) + len(h.Protocol) + len(h.Leader)
+	return isKnown && textBytes <= maxHeadBytes && h.Generation <= math.MaxInt32
 }
-
-// Size returns what the head counts against the limits. The leader's id counts with its member.
-func (h *GroupHead) Size() int { return groupRowBytes + len(h.ProtocolType) + len(h.Protocol) }
 
 // Protocol is a way to assign that a member supports, with its opaque subscription.
 type Protocol struct{ Name, Metadata string }
@@ -112,7 +113,7 @@ func (m *Member) Fields(c *row.Codec) {
 
 // Size returns what the member counts against the limits. It is at least its size in an entry.
 func (m *Member) Size() int {
-	size := groupRowBytes + len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.ClientHost) + len(m.Assignment)
+	size := memberBytes + len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.ClientHost) + len(m.Assignment)
 	for _, p := range m.Protocols {
 		size += protocolBytes + len(p.Name) + len(p.Metadata)
 	}
@@ -157,7 +158,7 @@ func (g *GroupChange) String() string {
 
 // IsTooLarge reports whether no entry can hold the change.
 func (g *GroupChange) IsTooLarge() bool {
-	size := g.Size() + len(g.Leader)
+	size := 0
 	for _, id := range g.Remove {
 		size += len(id)
 	}

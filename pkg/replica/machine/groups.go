@@ -19,6 +19,9 @@ const (
 	MaxGroupStateBytes = 64 << 20 // with the metadata of their cursors
 )
 
+// groupRowBytes is what a group counts beside its members. It is fixed, so that a new generation fits at the limit.
+const groupRowBytes = 256
+
 // Group is the state of a Kafka group, without its members and its cursors.
 type Group struct {
 	Name string // from record.GroupCursor
@@ -35,7 +38,7 @@ func (g *Group) usage() groupUsage {
 	if g == nil {
 		return groupUsage{}
 	}
-	return groupUsage{1, len(g.Name) + g.Size() + g.MemberBytes}
+	return groupUsage{1, groupRowBytes + g.MemberBytes}
 }
 
 type memberKey struct{ group, id string }
