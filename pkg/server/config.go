@@ -21,7 +21,6 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
 	"github.com/logd-io/logd/pkg/server/internal/groups"
 	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
-	"github.com/logd-io/logd/pkg/server/internal/kafkatopics"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -63,7 +62,7 @@ type Replica interface {
 	cluster.Store
 	consumers.Replica
 	kafkaread.Replica
-	kafkatopics.Replica
+	topics.KafkaReplica
 	groups.Replica
 	commits.Replica
 	mirror.Replica

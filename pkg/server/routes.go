@@ -19,7 +19,6 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
 	"github.com/logd-io/logd/pkg/server/internal/groups"
 	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
-	"github.com/logd-io/logd/pkg/server/internal/kafkatopics"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -50,10 +49,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 		NodeID: cfg.NodeID,
 	}
-	kafkaTopics := &kafkatopics.Service{
-		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: now,
-	}
+	kafkaTopics := &topics.Kafka{Service: managing, Changes: rep, Errors: errs}
 	grouping := &groups.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 	}

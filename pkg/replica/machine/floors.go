@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/kafkaconf"
 )
 
 // FloorKey is a topic's sort key in a FloorIndex. It is zero for an ordinary topic without records.
@@ -89,6 +90,7 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	defer m.topics.reindex(t, t.FloorKey())
 	t.noteAppendOnly(&c)
 	m.setKeyMode(t, &c)
+	t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, t.Config, c)
 	t.Config = c
 	if !c.KeepUnfinished {
 		t.IsFull = false

@@ -1,0 +1,163 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/kafkaconf"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// maxDescribed is how many topics a DescribeTopics may ask for.
+const maxDescribed = 1000
+
+// KafkaReplica is what Kafka needs of a replica.Replica, beyond Replica.
+type KafkaReplica interface {
+	ChangeKafkaTopic(ctx context.Context, c entry.TopicChange) error
+}
+
+// Kafka serves the calls of Kafka's clients about topics, by the rules of the native calls.
+type Kafka struct {
+	*Service
+	Changes KafkaReplica
+	Errors  call.Errors
+}
+
+// DescribeTopics returns the ids, partition counts and settings of topics.
+func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRequest) (_ *nodev1.DescribeTopicsResponse, err error) {
+	if len(req.GetTopics()) > maxDescribed || req.GetLimit() > maxDescribed {
+		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("one call describes at most %d", maxDescribed)}
+	}
+	if !req.GetLocal() {
+		if err := k.Progress.ConfirmLeader(ctx); err != nil {
+			return nil, err
+		}
+	}
+	resp := new(nodev1.DescribeTopicsResponse)
+	if req.GetWithBroker() {
+		age := time.Duration(k.Retention().GetAgeNanos())
+		resp.BrokerSettings = kafkaSettings(kafkaconf.DescribeBroker(age, !k.Catalog.Limits().NoCreate))
+	}
+	if len(req.GetTopics()) == 0 && req.GetLimit() > 0 {
+		resp.Topics, err = k.listVisible(ctx, req)
+		return resp, err
+	}
+	by := call.CallerOf(ctx)
+	for _, wanted := range req.GetTopics() {
+		t, err := k.findVisible(by, wanted)
+		if errors.Is(err, catalog.ErrNotFound) {
+			err = absenceError(wanted, req.GetLocal())
+		}
+		switch {
+		case err == nil:
+			resp.Topics = append(resp.Topics, k.description(&t, req))
+		case errors.Is(err, catalog.ErrRestoring):
+			return nil, err
+		default:
+			resp.Topics = append(resp.Topics, &nodev1.KafkaTopicDescription{Name: wanted.GetName(), Error: kafkaerr.Metadata.ToProto(err)})
+		}
+	}
+	return resp, nil
+}
+
+func absenceError(wanted *nodev1.DescribeTopicsRequest_Topic, isLocal bool) error {
+	switch {
+	case isLocal:
+		// This node may be behind, and clients give up the records and offsets of a missing topic (KF4).
+		return kafkaerr.New(kerr.LeaderNotAvailable, "no leader has confirmed that the topic is missing; retry")
+	case wanted.GetName() == "":
+		return kafkaerr.New(kerr.UnknownTopicID, "no topic on which you have a permission has this id")
+	}
+	return apierr.TopicNotFound{Topic: wanted.GetName()}
+}
+
+// findVisible returns partition 0 of a topic on which the caller has any permission.
+func (k *Kafka) findVisible(by call.Caller, wanted *nodev1.DescribeTopicsRequest_Topic) (catalog.Topic, error) {
+	name := wanted.GetName()
+	if name == "" {
+		t, err := k.Catalog.FindID(wanted.GetId())
+		if err == nil && !(isKafkaTopic(t.Name) && by.CanSee(t.Name)) {
+			return catalog.Topic{}, catalog.ErrNotFound
+		}
+		return t, err
+	}
+	if err := record.CheckBareTopic(name); err != nil {
+		return catalog.Topic{}, kafkaerr.New(kerr.InvalidTopicException, "%v", err)
+	}
+	if !by.CanSee(name) {
+		return catalog.Topic{}, by.Deny(fmt.Errorf("%q has no permission on topic %q, and needs produce or consume: %s",
+			by.Principal, name, by.Grant.Remedy(name, authz.Consume)))
+	}
+	return k.Catalog.Find(name)
+}
+
+// isKafkaTopic reports whether Kafka's clients see a stored name as a topic.
+func isKafkaTopic(row string) bool {
+	return len(row) <= record.MaxTopicName && !strings.Contains(row, ":")
+}
+
+func (k *Kafka) listVisible(ctx context.Context, req *nodev1.DescribeTopicsRequest) (page []*nodev1.KafkaTopicDescription, _ error) {
+	limit := int(req.GetLimit())
+	canSee := call.CallerOf(ctx).Grant.Visible()
+	isListed := func(name string) bool { return isKafkaTopic(name) && ctx.Err() == nil && canSee(name) }
+	for t, err := range k.Catalog.TopicsAfter("", req.GetAfter(), limit, isListed) {
+		if err != nil {
+			return nil, err
+		}
+		page = append(page, k.description(&t, req))
+		if len(page) == limit {
+			break
+		}
+	}
+	return page, ctx.Err() // isListed may have skipped names
+}
+
+// description describes the topic whose partition 0 is t, with the details that req asks for.
+func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest) *nodev1.KafkaTopicDescription {
+	d := &nodev1.KafkaTopicDescription{Name: t.Name, Id: t.ID, Partitions: uint32(t.Config.PartitionCount())}
+	if req.GetWithSettings() {
+		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config)))
+	}
+	if req.GetWithSizes() {
+		d.Sizes = make([]uint64, d.GetPartitions())
+		for i := range d.Sizes {
+			if row, err := k.Catalog.Find(record.RowName(t.Name, i)); err == nil {
+				extent, _ := k.Catalog.Extent(row) // with an error it is a rougher estimate
+				d.Sizes[i] = extent.Stored
+			}
+		}
+	}
+	return d
+}
+
+func bothSettings(t *catalog.Topic) kafkaconf.Topic {
+	return kafkaconf.Topic{Config: t.Config, Pairs: t.KafkaSettings}
+}
+
+func kafkaSettings(settings []kafkaconf.Setting) []*nodev1.KafkaSetting {
+	list := make([]*nodev1.KafkaSetting, len(settings))
+	for i, s := range settings {
+		list[i] = &nodev1.KafkaSetting{Name: s.Name, Value: s.Value, Type: int32(s.Type), Own: s.IsOwn}
+	}
+	return list
+}
+
+func kafkaEdits(edits []*nodev1.KafkaSettingEdit) []kafkaconf.Edit {
+	list := make([]kafkaconf.Edit, len(edits))
+	for i, e := range edits {
+		list[i] = kafkaconf.Edit{Op: kafkaconf.Op(e.GetOp()), Name: e.GetName(), Value: e.GetValue()}
+	}
+	return list
+}

@@ -1,0 +1,138 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/kafkaconf"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsRequest_Create) error {
+	isManaged := c.isManager() && !req.GetImplicit() // a manager's write to a misspelt name still obeys topics.create
+	if !isManaged {
+		if err := c.permitProducer(req); err != nil {
+			return err
+		}
+	}
+	if err := c.Progress.ConfirmLeader(ctx); err != nil {
+		return err
+	}
+	wanted, invalid := newKafkaTopic(req)
+	// Applications create their topics at each start, and go on if those exist. So that comes before other refusals.
+	switch t, err := c.Catalog.Find(c.name); {
+	case errors.Is(err, catalog.ErrNotFound):
+	case err != nil:
+		return err
+	case req.GetImplicit(), c.req.GetRetry() && invalid == nil && bothSettings(&t) == wanted && c.isUnwritten(&t):
+		c.describeCreated(&t)
+		return nil
+	default:
+		return apierr.TopicExists{Topic: c.name}
+	}
+	if invalid != nil {
+		return invalid
+	}
+	change := entry.TopicChange{Op: entry.Create, Name: c.name, Config: wanted.Config, KafkaSettings: wanted.Pairs, IsImplicit: req.GetImplicit()}
+	if !isManaged {
+		change.Creator = c.by.Creator(record.Part{Topic: c.name})
+	}
+	if err := c.checkCreation(&change); err != nil {
+		return err
+	}
+	if c.req.GetValidateOnly() {
+		c.describeCreated(&catalog.Topic{Topic: machine.Topic{Name: c.name, Config: wanted.Config, KafkaSettings: wanted.Pairs}})
+		return nil
+	}
+	if isManaged { // auditing every client would crowd out operators' lines
+		c.by.Audit(wanted.Config.LogPairs(wanted.Config.NonZero(), "change", "create", "topic", c.name, "kafka_settings", auditedPairs(wanted))...)
+	}
+	return c.commitCreation(ctx, change)
+}
+
+func (c *kafkaChange) permitProducer(req *nodev1.ChangeTopicsRequest_Create) error {
+	if req.GetImplicit() && !c.by.Grant.Can(c.name, authz.Produce) {
+		// Consumers ask for the creation by default. A denial would stop one that starts before its producer.
+		return apierr.TopicNotFound{Topic: c.name, Why: "creating it needs the permission produce"}
+	}
+	_, err := c.by.Permit(c.name, authz.Produce)
+	return err
+}
+
+func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create) (kafkaconf.Topic, error) {
+	t, err := kafkaconf.Topic{}.Alter(kafkaEdits(req.GetSettings()))
+	if err != nil {
+		return t, kafkaerr.New(kerr.InvalidConfig, "%v", err)
+	}
+	count := req.GetPartitions()
+	if count < 1 || count > record.MaxPartitions {
+		return t, kafkaerr.New(kerr.InvalidPartitions, "a topic has from 1 to %d partitions, not %d", record.MaxPartitions, count)
+	}
+	t.Config.Partitions = record.PartitionsField(uint32(count))
+	return t, nil
+}
+
+// isUnwritten reports whether no partition has had a record. Otherwise a topic may be someone else's, and a retry's
+// success would hide that.
+func (c *kafkaChange) isUnwritten(first *catalog.Topic) bool {
+	for partition := range first.Config.PartitionCount() {
+		if t, err := c.findRow(partition); err != nil || t.Next > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// checkCreation returns the refusals that need no entry. Clients repeat a refused creation many times a second.
+func (c *kafkaChange) checkCreation(change *entry.TopicChange) error {
+	usage := c.Catalog.Usage()
+	switch native := change.Config.NonZero() &^ record.SetsPartitions; {
+	case native != 0 && !c.isManager():
+		// Settings decide which records are deleted, so the permission to produce is not enough.
+		return c.by.DenyAdmin(fmt.Sprintf("setting %s of topic %q", native, c.name), c.name)
+	case change.Creator != 0 && c.Catalog.Limits().NoCreate:
+		return &replica.TopicError{Topic: c.name, Verdict: machine.NotCreated}
+	case usage.MaxTopics > 0 && usage.Topics+change.Config.PartitionCount() > usage.MaxTopics:
+		return &replica.TopicError{Topic: c.name, Verdict: machine.TooMany}
+	}
+	return cmp.Or(change.Check(), c.checkBlock(c.name, change.Config, change.Config.NonZero()))
+}
+
+func (c *kafkaChange) commitCreation(ctx context.Context, change entry.TopicChange) error {
+	err := c.Changes.ChangeKafkaTopic(ctx, change)
+	if err != nil && !(change.IsImplicit && hasVerdict(err, machine.Exists)) {
+		return err
+	}
+	switch t, err := c.findRow(0); {
+	case errors.Is(err, catalog.ErrRestoring):
+		return call.OutcomeError(err)
+	case err != nil:
+		return err
+	default:
+		c.describeCreated(&t)
+		return nil
+	}
+}
+
+func (c *kafkaChange) describeCreated(t *catalog.Topic) {
+	c.resp.Topic = c.description(t, &nodev1.DescribeTopicsRequest{WithSettings: !c.req.GetCreate().GetImplicit()})
+}
+
+// auditedPairs returns the pairs on one line.
+func auditedPairs(t kafkaconf.Topic) string {
+	return strings.Join(strings.Fields(string(t.Pairs)), " ")
+}
