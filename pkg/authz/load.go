@@ -280,13 +280,7 @@ func (f Files) checkRule(fields []string) error {
 
 // checkObject refuses the object of a rule about topics or groups that can match none.
 func checkObject(object, action string) error {
-	name := object
-	if prefix, isPattern := strings.CutSuffix(object, "*"); isPattern {
-		name = prefix
-		if prefix == "." || prefix == ".." { // they are no names, but begin some
-			return nil
-		}
-	}
+	name := strings.TrimSuffix(object, "*")
 	isGroup := record.CheckCursor(name) == nil
 	switch {
 	case isGroup && (action == Group.String() || action == Consume.String()):

@@ -84,6 +84,8 @@ type Catalog struct {
 	creators creatorNames
 	tails    keyTails
 
+	bareCalls bareCalls
+
 	mu           sync.RWMutex // guards all below; never held across a write to the disk
 	summary      machine.Summary
 	shares       shares

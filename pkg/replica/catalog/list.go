@@ -57,21 +57,33 @@ func (c *Catalog) TopicsAfter(prefix, after string, n int, filter func(name stri
 // selectNames returns the first n names for TopicsAfter.
 func (c *Catalog) selectNames(prefix, after string, n int, filter func(string) bool) []string {
 	selected := make([]string, 0, n)
-	step := make([]string, listStep)
-	for from := max(prefix, after+"\x00"); ; from = step[listStep-1] + "\x00" {
-		c.mu.RLock()
-		names := c.copyNames(step, from)
-		c.mu.RUnlock()
-		for _, name := range names {
-			if len(selected) == n || !strings.HasPrefix(name, prefix) {
-				return selected
-			}
-			if filter(name) {
-				selected = append(selected, name)
-			}
+	for name := range c.namesFrom(max(prefix, after+"\x00")) {
+		if len(selected) == n || !strings.HasPrefix(name, prefix) {
+			break
 		}
-		if len(names) < listStep {
-			return selected
+		if filter(name) {
+			selected = append(selected, name)
+		}
+	}
+	return selected
+}
+
+// namesFrom yields the names of the rows from a name on.
+func (c *Catalog) namesFrom(first string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		step := make([]string, listStep)
+		for from := first; ; from = step[listStep-1] + "\x00" {
+			c.mu.RLock()
+			names := c.copyNames(step, from)
+			c.mu.RUnlock()
+			for _, name := range names {
+				if !yield(name) {
+					return
+				}
+			}
+			if len(names) < listStep {
+				return
+			}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -51,8 +52,12 @@ func (c *Catalog) Rows(base string) ([]Topic, error) {
 	var rows []Topic
 	for _, name := range c.rowNames(base) {
 		t, err := c.topicAt(name, position)
-		if err != nil {
-			return nil, ErrRestoring // the row is new, and the log is about to publish its first records
+		if err != nil && name == base {
+			return nil, err
+		}
+		if err != nil { // the partition is new, and the log has yet to publish its first records
+			staged := &c.slots[name].staged
+			t = Topic{Topic: machine.Topic{ID: staged.ID, Name: name, Config: staged.Config}, Position: position}
 		}
 		rows = append(rows, t)
 	}
@@ -60,6 +65,73 @@ func (c *Catalog) Rows(base string) ([]Topic, error) {
 		return nil, ErrNotFound
 	}
 	return rows, nil
+}
+
+// Select returns the rows that a caller's name stands for: one partition, or all of a bare name.
+func (c *Catalog) Select(name string) ([]Topic, error) {
+	row, namesPartition := record.ResolveTopic(name)
+	if !namesPartition && c.Partitions(row) > 1 {
+		return c.Rows(row)
+	}
+	t, err := c.Find(row)
+	if err != nil {
+		return nil, err
+	}
+	return []Topic{t}, nil
+}
+
+// ShownName returns the name by which callers reach a row. That is orders:0 for orders, if the topic has further partitions.
+func (c *Catalog) ShownName(row string) string {
+	if record.BaseTopic(row) == row && c.Partitions(row) > 1 {
+		return record.PartitionName(row, 0)
+	}
+	return row
+}
+
+// ShownNames yields, in order, the ShownName of each row, if it has the prefix and follows the name after. A prefix like orders:0
+// is yielded itself, so that it also finds a topic with one partition. Some names may have no row.
+func (c *Catalog) ShownNames(prefix, after string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		last := after
+		offer := func(name string) bool {
+			if name <= last || name < prefix {
+				return true
+			}
+			last = name
+			return strings.HasPrefix(name, prefix) && yield(name)
+		}
+		if record.BaseTopic(prefix) != prefix && !offer(prefix) {
+			return
+		}
+		var lastStem string
+		for row := range c.namesFrom(max(prefix, after)) {
+			var names []string
+			if stem, _, hasColon := strings.Cut(row, ":"); hasColon && stem != lastStem {
+				lastStem = stem
+				names = c.firstPartitions(stem) // they sort right before the stem's other partitions
+			}
+			if c.ShownName(row) == row {
+				names = append(names, row)
+			}
+			for _, name := range names {
+				if !offer(name) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// firstPartitions returns those of stem:0, stem:0.dead and so on that have further partitions.
+func (c *Catalog) firstPartitions(stem string) (names []string) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for base := stem; len(base) <= record.MaxStoredName; base += record.DeadSuffix {
+		if c.slots[base] != nil && c.partitions(base) > 1 {
+			names = append(names, record.PartitionName(base, 0))
+		}
+	}
+	return names
 }
 
 // rowNames returns the names of the slots of the topic with a bare name, by partition; mu is held.

@@ -12,6 +12,7 @@ import (
 type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // the topics that control entries named
+	Bases    []string // the topics whose partitions may all have changed
 	Floors   []entry.Floor
 	IDs      []uint64 // the topics that control entries named by id
 	All      bool     // any topic may have changed
@@ -22,6 +23,9 @@ func (u *Update) Add(c entry.Control) {
 	if c.Topic != nil {
 		u.Names = append(u.Names, c.Topic.Name)
 	}
+	if c.Topic != nil && c.Topic.Op != entry.Trim {
+		u.Bases = append(u.Bases, record.BaseTopic(c.Topic.Name))
+	}
 	if c.Keep != nil {
 		u.Names = append(u.Names, c.Keep.Topic)
 	}
@@ -30,7 +34,7 @@ func (u *Update) Add(c entry.Control) {
 	}
 	if m := c.Mirror; m != nil {
 		for i := range m.Bindings {
-			u.Names = append(u.Names, m.Bindings[i].Name)
+			u.Bases = append(u.Bases, record.BaseTopic(m.Bindings[i].Name))
 		}
 		for i := range m.Consumers {
 			if m.Consumers[i].Queue {
@@ -110,7 +114,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if !m.HasTopics() {
 		return
 	}
-	for _, name := range u.Names {
+	for _, name := range c.namedRows(m, u.Names, u.Bases) {
 		t, exists := m.Topic(name)
 		// The topic was deleted, and perhaps created again. Its readers must not continue in the new topic's offsets.
 		if s := c.slots[name]; s != nil && s.staged.ID != t.ID {
@@ -150,6 +154,7 @@ func (c *Catalog) put(t machine.Topic) {
 		s = new(slot)
 		c.slots[t.Name], c.byID[t.ID] = s, s
 		c.names.ReplaceOrInsert(t.Name)
+		c.bareCalls.noteNewRow(t.Name)
 	}
 	if t.PositionAfter != s.staged.PositionAfter || t.Next != s.staged.Next {
 		c.written = append(c.written, write{s, s.staged})

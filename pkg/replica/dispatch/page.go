@@ -146,7 +146,7 @@ func (s stored) forWorker() []byte {
 // isForeign reports whether a record is meant only for another queue of its topic.
 func isForeign(rec []byte, name record.Consumer) bool {
 	topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/")
-	return topic == name.Topic && queue != "" && queue != name.Name
+	return queue != "" && queue != name.Name && record.BaseTopic(topic) == record.BaseTopic(name.Topic)
 }
 
 // keyOf returns the hash of a record's key, or 0 if it has none.

@@ -35,7 +35,8 @@ const (
 	Trim  // raises the topic's floor
 )
 
-// TopicChange creates, changes or deletes a topic with all its partitions. Start and Trim apply to the one row that Name is.
+// TopicChange creates, changes or deletes a topic with all its partitions. Start, Trim and an import's Create, which has an
+// ID, apply to only the named row.
 type TopicChange struct {
 	Op      Op
 	Name    string
@@ -97,7 +98,7 @@ func (c *TopicChange) Check() error {
 
 func (c *TopicChange) checkPartitions() error {
 	isDead := strings.HasSuffix(c.Name, record.DeadSuffix)
-	isForRow := c.Op == Start || c.Op == Trim || c.Op == Create && isDead // an import creates the dead letters of a partition
+	isForRow := c.Op == Start || c.Op == Trim || c.Op == Create && c.ID != 0
 	_, partition, _ := record.SplitPartition(c.Name)
 	switch {
 	case c.Config.Partitions == 1:

@@ -198,21 +198,21 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) Verdict {
 	s := m.topics
 	c := &Consumer{Progress: change.Progress, Epoch: m.Hash, Creator: change.Creator}
-	if c.Queue && (s.keepsOnlyNewest(c.Topic) || s.keepsOnlyNewest(c.Topic+record.DeadSuffix)) {
+	if c.Queue && (s.keepsOnlyNewest(c.Topic) || s.keepsOnlyNewest(record.BaseTopic(c.Topic)+record.DeadSuffix)) {
 		// Compaction would delete unfinished jobs, or dead letters.
 		return CompactsJobs
+	}
+	if s.refusesQueue(c.Topic, c.QueueConfig) {
+		return OnePartitionOnly
 	}
 	if v := s.checkSpace(c.usage(), c.Creator); v != Accepted {
 		return v
 	}
-	if dead := c.Topic + record.DeadSuffix; c.Queue && s.byName(dead) == nil {
+	if c.Queue {
 		// The topic is created now. At the first dead letter a limit could refuse it, and the job could never end.
-		if v := m.admit(c.usage().plus(topicUsage(dead)), c.Creator, change.Time); v != Accepted {
+		if v := m.ensureLetterRow(c.Topic+record.DeadSuffix, c.usage(), c.Creator, change.Time); v != Accepted {
 			return v
 		}
-		s.create(dead, c.Creator, change.Time)
-	}
-	if c.Queue {
 		c.Term = m.term
 	}
 	if c.LastTick == 0 { // a restored queue continues its schedule
@@ -231,6 +231,9 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	next := *c
 	next.QueueConfig = c.With(change.QueueConfig, change.Fields)
+	if s.refusesQueue(c.Topic, next.QueueConfig) {
+		return OnePartitionOnly
+	}
 	if s.Format >= entry.FormatTables {
 		s.charge(c.Creator, next.usage().plus(c.usage().negated()))
 	} else if v := s.resizeWindow(c, &next, change.Creator); v != Accepted {

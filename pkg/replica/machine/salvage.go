@@ -71,6 +71,9 @@ func (s *Salvage) Lost(index, term uint64, accepted []commitlog.Applied, records
 		s.HasLostChanges = true
 		s.useProvisionalIDs()
 		s.nextID++
+		if s.m.Format() >= entry.FormatExtended {
+			s.nextID += record.MaxPartitions // each partition takes one
+		}
 	}
 	for i := range accepted {
 		if _, err := s.append(&accepted[i], &record.Part{Count: accepted[i].Count, Records: records[i]}); err != nil {
@@ -230,6 +233,7 @@ func (s *Salvage) Finish(index, term uint64) (unnamed []string) {
 	s.begin(index, term)
 	s.Upgrade()
 	s.replaceProvisionalIDs()
+	s.m.kafkaProducers = newKafkaProducers() // a salvage follows no sequences, so each row would refuse its producer's next batch
 	for t := range s.m.Topics() {
 		if s.unnamed[t.ID] {
 			unnamed = append(unnamed, t.Name)

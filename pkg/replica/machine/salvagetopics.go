@@ -3,6 +3,7 @@ package machine
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -44,6 +45,14 @@ func (s *Salvage) topicWithID(id uint64) *Topic {
 		return t
 	}
 	t := Topic{Name: s.names[id]}
+	if isPartition(t.Name) {
+		s.needTopic(t.Name)
+	}
+	// All rows of a topic keep the same settings, or a later entry would miss some of them.
+	var shared *record.TopicConfig
+	if rows := all.rowsOf(record.BaseTopic(t.Name)); len(rows) > 1 {
+		shared = new(rows[0].Config)
+	}
 	switch namesake := all.byName(t.Name); {
 	case t.Name == "":
 		s.unnamed[id] = true
@@ -69,6 +78,9 @@ func (s *Salvage) topicWithID(id uint64) *Topic {
 	all.NextID = max(all.NextID, id+1)
 	all.Changes++
 	all.index(all.byID.Insert(t))
+	if shared != nil {
+		s.Configure(id, *shared)
+	}
 	return all.byID.Get(id)
 }
 
@@ -83,11 +95,24 @@ func (s *Salvage) resolve(name string, id uint64) uint64 {
 	return 0
 }
 
-// needTopic creates a topic that an entry shows to exist.
+// needTopic creates a topic that an entry shows to exist. A partition proves those before it too.
 func (s *Salvage) needTopic(name string) {
-	if s.HasLostChanges && s.m.topics.byName(name) == nil {
-		s.m.topics.create(name, 0, 0)
+	all := s.m.topics
+	if !s.HasLostChanges || all.byName(name) != nil {
+		return
 	}
+	s.needExtension(entry.NameExtension(name), name)
+	s.useProvisionalIDs()
+	if strings.HasSuffix(name, record.DeadSuffix) {
+		s.m.createRows(all.missingLetterRows(name), 0, 0)
+		return
+	}
+	base, partition, _ := record.SplitPartition(name)
+	if first := all.byName(base); first != nil { // an append-only topic cannot have grown
+		s.Configure(first.ID, first.Config.With(record.TopicConfig{}, record.SetsAppendOnly))
+	}
+	s.m.createRows(all.missingRows(base, partition+1), 0, 0)
+	all.raiseCount(base, partition+1)
 }
 
 // needKeys gives keys to a topic that an entry shows to have them.
@@ -95,7 +120,9 @@ func (s *Salvage) needKeys(id uint64, mode record.KeyMode) {
 	if t, ok := s.m.TopicByID(id); ok && !t.HasKeys() {
 		s.Upgrade()
 		t.Config.Keys = mode
-		s.Configure(id, t.Config)
+		for _, row := range s.m.topics.rowsOf(record.BaseTopic(t.Name)) {
+			s.Configure(row.ID, t.Config)
+		}
 	}
 }
 
@@ -119,6 +146,7 @@ func (s *Salvage) changeTopic(c *entry.TopicChange) {
 	}
 	if c.Op == entry.Update {
 		s.needTopic(c.Name)
+		c.IsDerived = c.IsDerived && !s.HasLostChanges // it may rest on a lost change
 	}
 	if t := s.m.topics.byName(c.Name); t != nil && c.Op == entry.Trim {
 		c.First = min(c.First, t.Next)
@@ -126,7 +154,7 @@ func (s *Salvage) changeTopic(c *entry.TopicChange) {
 	s.m.changeTopic(c, new(Result))
 }
 
-// Configure replaces the settings of an existing topic.
+// Configure replaces the settings of an existing row.
 func (s *Salvage) Configure(id uint64, c record.TopicConfig) {
 	s.m.setConfig(s.m.topics.byID.Edit(id), c)
 }

@@ -239,7 +239,7 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	return Accepted
 }
 
-// createTopic creates a topic with all its partitions, or an import's row of dead letters.
+// createTopic creates a topic with all its partitions, or one row for an import.
 func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 	s := m.topics
 	switch v := s.checkWritable(c.Name); {
@@ -251,8 +251,8 @@ func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 		return NotCreated
 	}
 	names := s.missingRows(c.Name, c.Config.PartitionCount())
-	if isPartition(c.Name) {
-		names = s.missingLetterRows(c.Name)
+	if c.ID != 0 { // each imported row keeps its id and its first offset
+		names = []string{c.Name}
 	}
 	if v := m.admitRows(names, usage{}, c.Creator, c.Time); v != Accepted {
 		return v

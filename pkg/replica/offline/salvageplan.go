@@ -106,8 +106,13 @@ func (s *Salvage) replayState(o *Node) (*logPass, error) {
 func (s *Salvage) suspendRetention(m *machine.Machine) {
 	s.Suspended = map[string]record.TopicConfig{}
 	for _, t := range slices.Collect(m.Topics()) {
-		s.Suspended[t.Name] = t.Config
-		all := record.TopicConfig{RetainAge: SuspendedAge, KeepUnfinished: t.Config.KeepUnfinished, TombstoneAge: t.Config.TombstoneAge}
+		if record.BaseTopic(t.Name) == t.Name { // one command sets all partitions
+			s.Suspended[t.Name] = t.Config
+		}
+		all := record.TopicConfig{
+			RetainAge: SuspendedAge, KeepUnfinished: t.Config.KeepUnfinished, TombstoneAge: t.Config.TombstoneAge,
+			Partitions: t.Config.Partitions, CompactionLag: t.Config.CompactionLag,
+		}
 		if t.Config.AppendOnly {
 			all.AppendOnly = true
 			all.RetainAge = machine.SuspendedAppendOnlyAge

@@ -39,6 +39,7 @@ type ConsumerCatalog interface {
 	Consumers() []*machine.Consumer
 	ConsumersFrom(record.Consumer) iter.Seq[*machine.Consumer]
 	Find(topic string) (catalog.Topic, error)
+	ShownName(row string) string
 	Lowest(catalog.Topic) (record.Offset, error)
 	EstimateLowest(catalog.Topic) (record.Offset, error)
 	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
@@ -255,7 +256,7 @@ func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error
 	v := s.survey()
 	for _, c := range union(v.oldest, v.named) {
 		shown = append(shown, adminpage.Consumer{
-			Topic: c.Topic, Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
+			Topic: s.Catalog.ShownName(c.Topic), Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
 			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
 			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},
 		})

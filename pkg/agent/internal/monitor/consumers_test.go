@@ -31,6 +31,8 @@ func (e *fakeCatalog) ConsumersFrom(from record.Consumer) iter.Seq[*machine.Cons
 	return slices.Values(slices.DeleteFunc(slices.Clone(e.all), func(c *machine.Consumer) bool { return c.Queue != from.Queue }))
 }
 
+func (e *fakeCatalog) ShownName(row string) string { return row }
+
 func (e *fakeCatalog) Find(string) (catalog.Topic, error) {
 	return catalog.Topic{Topic: machine.Topic{Floor: 100 + record.Position(e.deleted), Next: 1000}}, nil
 }

@@ -127,17 +127,17 @@ func (m *topicMetrics) Collect(ch chan<- prometheus.Metric) {
 		return // while the node replays its log, the counters would seem to begin again
 	}
 	for _, name := range m.meter.Policy.Settings().Topics.Metrics {
-		t, extent, err := m.meter.extentOf(name)
+		f, err := m.meter.figuresOf(name)
 		if err != nil {
 			continue
 		}
-		ch <- prometheus.MustNewConstMetric(m.records, prometheus.CounterValue, float64(t.Next), name)
-		ch <- prometheus.MustNewConstMetric(m.written, prometheus.CounterValue, float64(t.Bytes), name)
-		gauge(ch, m.lowest, float64(extent.Lowest), name)
-		gauge(ch, m.size, float64(extent.Bytes), name)
-		gauge(ch, m.stored, float64(extent.Stored), name)
-		gauge(ch, m.held, float64(extent.Held), name)
-		gauge(ch, m.lastWrite, float64(t.LastWrite)/1e9, name)
+		ch <- prometheus.MustNewConstMetric(m.records, prometheus.CounterValue, float64(f.next), name)
+		ch <- prometheus.MustNewConstMetric(m.written, prometheus.CounterValue, float64(f.written), name)
+		gauge(ch, m.lowest, float64(f.Lowest), name)
+		gauge(ch, m.size, float64(f.Bytes), name)
+		gauge(ch, m.stored, float64(f.Stored), name)
+		gauge(ch, m.held, float64(f.Held), name)
+		gauge(ch, m.lastWrite, float64(f.lastWrite)/1e9, name)
 	}
 }
 
@@ -195,7 +195,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.allLost, float64(v.lost))
 	jobGauges(ch, m.allJobs, v.total.jobs)
 	for _, c := range v.named {
-		labels := []string{c.Topic, c.Kind(), c.Name}
+		labels := []string{m.surveyor.Catalog.ShownName(c.Topic), c.Kind(), c.Name}
 		gauge(ch, m.lag, float64(c.Records), labels...)
 		gauge(ch, m.age, c.Age.Seconds(), labels...)
 		gauge(ch, m.skipped, float64(c.skipped), labels...)

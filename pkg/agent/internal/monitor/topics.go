@@ -135,44 +135,66 @@ func (m *TopicMeter) Summary() TopicSummary {
 	slices.Sort(s.Warnings)
 	if t, ok := topics.Holder(); ok {
 		if extent, err := topics.Extent(t); err == nil {
-			s.Holder = t.Name
+			s.Holder = topics.ShownName(t.Name)
 			s.Held = extent.Held
 		}
 	}
 	return s
 }
 
-// extentOf returns the topic with that name, and how much it keeps.
-func (m *TopicMeter) extentOf(name string) (catalog.Topic, catalog.Extent, error) {
-	t, err := m.Replica.Topics().Find(name)
-	if err != nil {
-		return t, catalog.Extent{}, err
+// topicFigures has the figures of a partition, or the sums of a topic's partitions.
+type topicFigures struct {
+	catalog.Extent
+	next, written uint64
+	lastWrite     int64
+}
+
+// figuresOf measures the topic or partition with that name. After an error, the extent is incomplete.
+func (m *TopicMeter) figuresOf(name string) (sum topicFigures, _ error) {
+	rows, err := m.Replica.Topics().Select(name)
+	for _, t := range rows {
+		extent, extentErr := m.Replica.Topics().Extent(t)
+		err = cmp.Or(err, extentErr)
+		sum.Lowest += extent.Lowest
+		sum.Bytes += extent.Bytes
+		sum.Stored += extent.Stored
+		sum.Held += extent.Held
+		sum.next += uint64(t.Next)
+		sum.written += t.Bytes
+		sum.lastWrite = max(sum.lastWrite, t.LastWrite)
 	}
-	extent, err := m.Replica.Topics().Extent(t)
-	return t, extent, err
+	return sum, err
 }
 
 // DefaultOffsets returns the readable offsets of the topic "default". The range is empty while the node
 // restores its state or repairs its index.
 func (m *TopicMeter) DefaultOffsets() (lowest, next uint64) {
-	t, extent, err := m.extentOf(record.DefaultTopic)
+	f, err := m.figuresOf(record.DefaultTopic)
 	if err != nil {
-		extent.Lowest = t.Next
+		return f.next, f.next
 	}
-	return uint64(extent.Lowest), uint64(t.Next)
+	return uint64(f.Lowest), f.next
 }
 
 // NewTable returns the admin page's table of topics.
 func (m *TopicMeter) NewTable() *adminpage.Topics {
 	return adminpage.NewTopics(func(context.Context) ([]adminpage.Topic, error) {
 		all, err := m.Replica.Topics().List()
-		shown := make([]adminpage.Topic, len(all))
-		for i, t := range all {
-			shown[i] = adminpage.Topic{ID: t.ID, Name: t.Name, Next: uint64(t.Next), LastWrite: t.LastWrite, Config: t.Config}
+		shown := make([]adminpage.Topic, 0, len(all))
+		byName := map[string]int{}
+		for _, t := range all {
+			i, isShown := byName[record.BaseTopic(t.Name)] // partition 0 comes first
+			if !isShown {
+				i = len(shown)
+				byName[t.Name] = i
+				shown = append(shown, adminpage.Topic{ID: t.ID, Name: t.Name, Config: t.Config})
+			}
+			shown[i].Next += uint64(t.Next)
+			shown[i].LastWrite = max(shown[i].LastWrite, t.LastWrite)
 		}
 		return shown, err
 	}, func(t *adminpage.Topic) error {
-		_, extent, err := m.extentOf(t.Name)
+		extent, err := m.figuresOf(t.Name)
 		t.Lowest = uint64(extent.Lowest)
 		t.Bytes = extent.Bytes
 		t.Held = extent.Held

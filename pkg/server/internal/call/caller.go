@@ -40,6 +40,7 @@ type Caller struct {
 	Rates     *throttle.Throttle // limits the principal's rates; nil: no limits apply
 	Connected time.Time          // when its connection was opened
 	guard     *Guard
+	bareTopic string // see ForPartition
 }
 
 type callerKey struct{}
@@ -108,8 +109,13 @@ func (c Caller) PermitSelected(topic, job string) (Caller, error) {
 		c.Principal, job, c.Grant.Remedy("*", authz.Read))}
 }
 
-// Recheck refuses a read whose caller has lost its permission while the read waited.
-func (c Caller) Recheck() error { return c.renew() }
+// Recheck refuses a read whose caller has lost its permission, or whose topic has got partitions, while the read waited.
+func (c Caller) Recheck() error {
+	if err := c.renew(); err != nil {
+		return err
+	}
+	return c.CheckPartition()
+}
 
 // renew replaces the grant if the access rules have changed, or returns the refusal.
 func (c *Caller) renew() error {

@@ -40,11 +40,13 @@ func (e Errors) consumerLimitRefusal(refused *dispatch.RefusedError) error {
 	return apierr.ConsumerLimit{Topic: refused.Topic, Name: refused.Name, Limit: limit, Why: why}
 }
 
+const partitionsCount = "; each partition counts as a topic, and all new ones must fit"
+
 // explainLimit returns the released name of the limit that a verdict stands for, or "", and advice for people.
 func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 	switch v {
 	case machine.TooMany:
-		return "max", e.explainMax(catalog.Topics)
+		return "max", e.explainMax(catalog.Topics) + partitionsCount
 	case machine.TooManyCursors:
 		return "state", e.explainMax(catalog.Cursors)
 	case machine.TooManyQueues:
@@ -52,7 +54,7 @@ func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 	case machine.TooManyJobs:
 		return apierr.LimitJobs, e.explainJobs()
 	case machine.TopicShareFull:
-		return "share", e.explainShare(catalog.Topics)
+		return "share", e.explainShare(catalog.Topics) + partitionsCount
 	case machine.CursorShareFull:
 		return "share", e.explainShare(catalog.Cursors)
 	case machine.QueueShareFull:

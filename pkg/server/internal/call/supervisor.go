@@ -96,10 +96,12 @@ func (s *Supervisor) Stopping() <-chan struct{} { return s.stopping }
 func (s *Supervisor) Wait() { s.goroutines.Wait() }
 
 // ServeRead runs the callback to serve a stream that reads, and sends the stream's headers at once. It cancels
-// the callback's context with DRAINING when the server stops, and with PERMISSION_DENIED when the caller loses its
-// permission. This takes effect after the message or burst in flight.
+// the callback's context with DRAINING when the server stops, with PERMISSION_DENIED when the caller loses its
+// permission, and as Caller.UntilPartitioned does. This takes effect after the message or burst in flight.
 func (s *Supervisor) ServeRead(stream grpc.ServerStream, work func(context.Context, *Sender) error) error {
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	ctx, release := CallerOf(stream.Context()).UntilPartitioned(stream.Context())
+	defer release()
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(ErrEnded)
 	if err := stream.SendHeader(nil); err != nil {
 		return err
@@ -217,15 +219,17 @@ func (s *Supervisor) check(st *supervised) {
 	}
 }
 
-// Watch cancels a waiting unary call when the server stops or the caller loses its permission. It does not block, and
-// watches until ctx ends.
+// Watch cancels a waiting unary call when the server stops, the caller loses its permission, or its topic gets partitions.
+// It does not block, and watches until ctx ends.
 func (s *Supervisor) Watch(ctx context.Context, by Caller, cancel context.CancelCauseFunc) {
 	s.Go(func() {
+		ctx, release := by.UntilPartitioned(ctx)
+		defer release()
 		var why error
 		for why == nil {
 			select {
 			case <-ctx.Done():
-				return
+				why = context.Cause(ctx)
 			case <-s.stopping:
 				why = apierr.Draining{}
 			case <-by.Grant.Changed():

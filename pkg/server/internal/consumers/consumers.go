@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
+	"strings"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -43,21 +45,34 @@ type Service struct {
 	ConnectionAge, AgeGrace time.Duration
 }
 
+// target is the cursor or queue that a request names.
+type target struct {
+	record.Consumer // with the name of its topic's row, as in tokens
+	askedTopic      string
+}
+
+func targetOf(asked record.Consumer) target {
+	t := target{asked, asked.Topic}
+	t.Topic, _ = record.ResolveTopic(asked.Topic)
+	return t
+}
+
 // permitConsumer checks the caller's permission on the topic of a cursor or a queue (see call.Caller.Permit). A node that knows
 // another leader refuses the call here, before it has sent headers or written an audit line.
-func (s *Service) permitConsumer(ctx context.Context, name record.Consumer, actions ...authz.Action) (call.Caller, error) {
-	by, err := call.CallerOf(ctx).Permit(name.Topic, actions...)
+func (s *Service) permitConsumer(ctx context.Context, name target, actions ...authz.Action) (call.Caller, error) {
+	by, err := call.CallerOf(ctx).Permit(name.askedTopic, actions...)
 	if err := cmp.Or(err, name.Check()); err != nil {
 		return by, err
 	}
 	if v := s.Replica.View(); v.LeaderID != "" && v.LeaderID != s.NodeID {
 		return by, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
 	}
-	return by, nil
+	by, _ = by.ForPartition(name.askedTopic)
+	return by, by.CheckPartition()
 }
 
 // dispatchCaller converts c to a dispatch.Caller, for a call that may create the named cursor or queue.
-func dispatchCaller(c call.Caller, name record.Consumer) dispatch.Caller {
+func dispatchCaller(c call.Caller, name target) dispatch.Caller {
 	return dispatch.Caller{Principal: c.Principal, Creator: c.Creator(record.Part{Topic: name.Topic})}
 }
 
@@ -65,18 +80,19 @@ func dispatchCaller(c call.Caller, name record.Consumer) dispatch.Caller {
 type consumerState struct {
 	*machine.Consumer
 	dispatch.Activity
-	lag catalog.Lag
+	lag        catalog.Lag
+	shownTopic string
 }
 
 // stateOf returns c with its current activity and lag. If it returns an error, the lag or the age of the lag is 0.
-func (s *Service) stateOf(c *machine.Consumer) (consumerState, error) {
+func (s *Service) stateOf(c *machine.Consumer, shownTopic string) (consumerState, error) {
 	lag, err := s.Catalog.Lag(c, s.Clock())
-	return consumerState{c, s.Replica.Consumers().Activity(c), lag}, err
+	return consumerState{c, s.Replica.Consumers().Activity(c), lag, shownTopic}, err
 }
 
 // changeConsumer commits a change, and returns the consumer unless the change deletes it. details are pairs for
 // the audit line.
-func (s *Service) changeConsumer(ctx context.Context, name record.Consumer, change dispatch.Change, details ...any) (state consumerState, _ error) {
+func (s *Service) changeConsumer(ctx context.Context, name target, change dispatch.Change, details ...any) (state consumerState, _ error) {
 	by, err := s.permitConsumer(ctx, name)
 	if err != nil {
 		return state, err
@@ -84,10 +100,10 @@ func (s *Service) changeConsumer(ctx context.Context, name record.Consumer, chan
 	if change.Offset != nil {
 		details = append(details, "offset", uint64(*change.Offset))
 	}
-	by.AuditConsumer(name, details...)
-	c, err := s.Replica.Consumers().Change(ctx, dispatchCaller(by, name), name, change)
+	by.AuditConsumer(name.Consumer, details...)
+	c, err := s.Replica.Consumers().Change(ctx, dispatchCaller(by, name), name.Consumer, change)
 	if err == nil && c != nil {
-		state, _ = s.stateOf(c) // the change has taken effect, with or without the lag
+		state, _ = s.stateOf(c, name.askedTopic) // the change has taken effect, with or without the lag
 	}
 	return state, err
 }
@@ -96,33 +112,34 @@ func (s *Service) changeConsumer(ctx context.Context, name record.Consumer, chan
 // callback. It reports whether another page follows.
 func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) (more bool, _ error) {
 	by := call.CallerOf(ctx)
-	topic := req.GetTopic()
 	name := req.GetName()
-	if err := s.checkListRequest(ctx, by, topic); err != nil {
+	if err := s.checkListRequest(ctx, by, req); err != nil {
 		return false, err
 	}
-	from := record.Consumer{Topic: cmp.Or(req.GetAfterTopic(), topic), Name: req.GetAfterName() + "\x00", Queue: queues}
-	if first := (record.Consumer{Topic: topic, Name: name, Queue: queues}); first.Compare(from) > 0 {
-		from = first
+	shownName := s.Catalog.ShownName
+	if topic := req.GetTopic(); record.BaseTopic(topic) != topic {
+		shownName = func(string) string { return topic }
 	}
 	remaining := min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed)
 	search := record.SearchNames(req.GetContains())
 	canSee := by.Grant.Visible()
-	for c := range s.Catalog.ConsumersFrom(from) {
+	var row, shown string
+	for c := range s.candidates(req, queues) {
 		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return false, err
 		}
-		hasOtherName := name != "" && c.Name != name
-		if topic != "" && (c.Topic != topic || hasOtherName) {
-			break // the list is sorted, so no later consumer matches
+		if c.Topic != row {
+			row = c.Topic
+			shown = shownName(row)
 		}
-		if hasOtherName || !search.Matches(c.Topic, c.Name) || !canSee(c.Topic) {
+		hasOtherName := name != "" && c.Name != name
+		if hasOtherName || !search.Matches(shown, c.Name) || !canSee(c.Topic) {
 			continue
 		}
 		if remaining == 0 {
 			return true, nil
 		}
-		switch state, err := s.stateOf(c); {
+		switch state, err := s.stateOf(c, shown); {
 		case err == nil, state.lag.Records > 0: // retention may just have removed the record that gives the age
 			add(state)
 			remaining--
@@ -133,9 +150,46 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 	return false, nil
 }
 
-// checkListRequest returns nil if this node leads and, unless topic is empty, the caller may see that topic and it
+// candidates yields the queues or cursors of a list's topic, or of all topics, from the start of its page on. They are in the
+// order of their rows.
+func (s *Service) candidates(req *logv1.ListConsumersRequest, queues bool) iter.Seq[*machine.Consumer] {
+	row, namesPartition := record.ResolveTopic(req.GetTopic())
+	afterRow, _ := record.ResolveTopic(req.GetAfterTopic())
+	pageStart := record.Consumer{Topic: cmp.Or(afterRow, row), Name: req.GetAfterName() + "\x00", Queue: queues}
+	from := func(row, name string) iter.Seq[*machine.Consumer] {
+		if first := (record.Consumer{Topic: row, Name: name, Queue: queues}); first.Compare(pageStart) > 0 {
+			return s.Catalog.ConsumersFrom(first)
+		}
+		return s.Catalog.ConsumersFrom(pageStart)
+	}
+	if row == "" {
+		return from("", "")
+	}
+	return func(yield func(*machine.Consumer) bool) {
+		for c := range from(row, req.GetName()) {
+			if c.Topic != row || req.GetName() != "" && c.Name != req.GetName() {
+				break
+			}
+			if !yield(c) {
+				return
+			}
+		}
+		if namesPartition || s.Catalog.Partitions(row) <= 1 {
+			return
+		}
+		stem, _, _ := strings.Cut(record.PartitionName(row, 0), ":")
+		for c := range from(stem+":", "") {
+			if !strings.HasPrefix(c.Topic, stem+":") || record.BaseTopic(c.Topic) == row && !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+// checkListRequest returns nil if this node leads and, if the request has a topic, the caller may see that topic and it
 // exists.
-func (s *Service) checkListRequest(ctx context.Context, by call.Caller, topic string) error {
+func (s *Service) checkListRequest(ctx context.Context, by call.Caller, req *logv1.ListConsumersRequest) error {
+	topic := req.GetTopic()
 	if topic == "" {
 		return s.Progress.ConfirmLeader(ctx)
 	}
@@ -146,11 +200,15 @@ func (s *Service) checkListRequest(ctx context.Context, by call.Caller, topic st
 	if err := s.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
-	_, err := s.Catalog.Find(topic)
-	if errors.Is(err, catalog.ErrNotFound) {
+	by, row := by.ForPartition(topic)
+	switch _, err := s.Catalog.Find(row); {
+	case errors.Is(err, catalog.ErrNotFound):
 		return apierr.TopicNotFound{Topic: topic}
+	case err != nil || req.GetName() == "":
+		return err
 	}
-	return err
+	// Clients describe a consumer by the first result, which would be that of only one partition.
+	return by.CheckPartition()
 }
 
 // responseOverhead is the usual size of the fields around a record in a response, without the names in its token.

@@ -26,13 +26,13 @@ type cursorRequest interface {
 	GetCursor() string
 }
 
-func cursorOf(req cursorRequest) record.Consumer {
-	return record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()}
+func cursorOf(req cursorRequest) target {
+	return targetOf(record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()})
 }
 
 // permitCursorRead is permitConsumer for a read from a cursor. Any such read may create, move or take over the
 // cursor, so it needs the permission to commit.
-func (s *Service) permitCursorRead(ctx context.Context, name record.Consumer) (call.Caller, error) {
+func (s *Service) permitCursorRead(ctx context.Context, name target) (call.Caller, error) {
 	return s.permitConsumer(ctx, name, authz.Read, authz.Commit)
 }
 
@@ -47,9 +47,9 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 		return nil, err
 	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
-		step, err := s.Replica.Consumers().Next(ctx, dispatchCaller(by, name), name, req.GetDone(), wait)
+		step, err := s.Replica.Consumers().Next(ctx, dispatchCaller(by, name), name.Consumer, req.GetDone(), wait)
 		if missed, ok := errors.AsType[*dispatch.MissedError](err); ok {
-			return pollResult{}, apierr.TombstonesMissed{Topic: name.Topic, Offset: uint64(missed.Offset)}
+			return pollResult{}, apierr.TombstonesMissed{Topic: name.askedTopic, Offset: uint64(missed.Offset)}
 		}
 		if record.IsTombstone(step.Record) && by.Identity.Role == tlsconf.RoleProxy && !req.GetWithHoles() {
 			// An older proxy's client would take the tombstone for an empty value.
@@ -81,7 +81,7 @@ func (s *Service) Commit(ctx context.Context, req *logv1.CommitRequest) (*logv1.
 	if _, err := s.permitConsumer(ctx, name); err != nil {
 		return nil, err
 	}
-	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, name, req.GetDone())
+	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, name.Consumer, req.GetDone())
 }
 
 // RewindCursor puts a cursor at an offset.
@@ -108,7 +108,7 @@ func (s *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersReque
 
 func (c consumerState) asCursor() *logv1.Cursor {
 	return &logv1.Cursor{
-		Topic: c.Topic, Name: c.Name, Next: uint64(c.Next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
+		Topic: c.shownTopic, Name: c.Name, Next: uint64(c.Next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
 	}
 }
 
@@ -128,11 +128,11 @@ func (s *Service) acquire(ctx context.Context, by call.Caller, req ownershipRequ
 	caller := dispatchCaller(by, name)
 	switch {
 	case req.GetTakeOver():
-		return d.TakeOver(ctx, caller, name, req.GetDone(), 0)
+		return d.TakeOver(ctx, caller, name.Consumer, req.GetDone(), 0)
 	case req.GetTakeOverAfterMs() != 0:
-		return d.TakeOver(ctx, caller, name, req.GetDone(), call.Millis(req.GetTakeOverAfterMs()))
+		return d.TakeOver(ctx, caller, name.Consumer, req.GetDone(), call.Millis(req.GetTakeOverAfterMs()))
 	}
-	return d.Hold(ctx, caller, name, req.GetDone(), req.GetExclusive())
+	return d.Hold(ctx, caller, name.Consumer, req.GetDone(), req.GetExclusive())
 }
 
 // withOwnership acquires a cursor and runs the callback as a reading stream (see call.Supervisor.ServeRead). When the

@@ -42,11 +42,11 @@ func (s *Service) Release(ctx context.Context, req *logv1.ReleaseRequest) (*logv
 	return s.endLeases(ctx, queueOf(req), dispatch.Ack{Receipts: req.GetReceipts(), Action: dispatch.Release, Delay: delay})
 }
 
-func (s *Service) endLeases(ctx context.Context, name record.Consumer, a dispatch.Ack) (*logv1.AckResponse, error) {
+func (s *Service) endLeases(ctx context.Context, name target, a dispatch.Ack) (*logv1.AckResponse, error) {
 	if _, err := s.permitConsumer(ctx, name); err != nil {
 		return nil, err
 	}
-	verdicts, _, err := s.Replica.Consumers().Ack(ctx, name, a)
+	verdicts, _, err := s.Replica.Consumers().Ack(ctx, name.Consumer, a)
 	return &logv1.AckResponse{Results: resultsOf(verdicts)}, err
 }
 
@@ -68,7 +68,7 @@ func (s *Service) GetJob(ctx context.Context, in *call.Frame) (*call.Frame, erro
 		return nil, err
 	}
 	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
-		j, err := s.Replica.Consumers().Job(ctx, queueOf(&req), record.Offset(req.GetOffset()))
+		j, err := s.Replica.Consumers().Job(ctx, queueOf(&req).Consumer, record.Offset(req.GetOffset()))
 		return describeJob(&j), err
 	})
 }
@@ -84,7 +84,7 @@ func (s *Service) ListJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 		return nil, err
 	}
 	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
-		page, more, err := s.Replica.Consumers().Jobs(ctx, queueOf(&req), record.Offset(req.GetOffset()), jobsPerPage(req.GetLimit()), states...)
+		page, more, err := s.Replica.Consumers().Jobs(ctx, queueOf(&req).Consumer, record.Offset(req.GetOffset()), jobsPerPage(req.GetLimit()), states...)
 		return &logv1.ListJobsResponse{Jobs: describeJobs(page), More: more}, err
 	})
 }
@@ -111,7 +111,7 @@ func describeJobs(page []dispatch.Job) (described []*logv1.Job) {
 }
 
 // readJobs runs the callback as a read, with the permission and the rate limit of a Receive.
-func (s *Service) readJobs(ctx context.Context, name record.Consumer, read func() (proto.Message, error)) (*call.Frame, error) {
+func (s *Service) readJobs(ctx context.Context, name target, read func() (proto.Message, error)) (*call.Frame, error) {
 	by, err := s.permitConsumer(ctx, name)
 	if err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest
 	case len(req.GetOffsets()) > 0:
 		return nil, apierr.Invalid{Field: "offsets", Why: "give either offsets or all_dead, not both"}
 	}
-	return s.changeJobs(ctx, name, func() (uint64, error) { return s.Replica.Consumers().RedriveDead(ctx, name) }, "all_dead", true)
+	return s.changeJobs(ctx, name, func() (uint64, error) { return s.Replica.Consumers().RedriveDead(ctx, name.Consumer) }, "all_dead", true)
 }
 
 // PurgeQueue cancels the unfinished jobs below an offset.
@@ -168,7 +168,7 @@ func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) 
 		details = []any{"before", req.GetBefore()}
 	}
 	return s.changeJobs(ctx, queueOf(req), func() (uint64, error) {
-		return s.Replica.Consumers().Purge(ctx, queueOf(req), (*record.Offset)(req.Before))
+		return s.Replica.Consumers().Purge(ctx, queueOf(req).Consumer, (*record.Offset)(req.Before))
 	}, details...)
 }
 
@@ -184,7 +184,7 @@ func (s *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest
 // jobsChange changes the jobs at some offsets, and returns how many it has changed.
 type jobsChange func(*dispatch.Dispatcher, context.Context, record.Consumer, []record.Offset) (uint64, error)
 
-func (s *Service) changeChosen(ctx context.Context, name record.Consumer, chosen []uint64, change jobsChange) (*logv1.ChangeJobsResponse, error) {
+func (s *Service) changeChosen(ctx context.Context, name target, chosen []uint64, change jobsChange) (*logv1.ChangeJobsResponse, error) {
 	if err := entry.CheckCount("offsets", len(chosen)); err != nil { // this also bounds the audit line
 		return nil, err
 	}
@@ -192,16 +192,16 @@ func (s *Service) changeChosen(ctx context.Context, name record.Consumer, chosen
 	for i, offset := range chosen {
 		offsets[i] = record.Offset(offset)
 	}
-	return s.changeJobs(ctx, name, func() (uint64, error) { return change(s.Replica.Consumers(), ctx, name, offsets) }, "offsets", chosen)
+	return s.changeJobs(ctx, name, func() (uint64, error) { return change(s.Replica.Consumers(), ctx, name.Consumer, offsets) }, "offsets", chosen)
 }
 
 // changeJobs runs a change if the caller may make it. details are pairs for the audit line.
-func (s *Service) changeJobs(ctx context.Context, name record.Consumer, change func() (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
+func (s *Service) changeJobs(ctx context.Context, name target, change func() (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
 	by, err := s.permitConsumer(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	by.AuditConsumer(name, details...)
+	by.AuditConsumer(name.Consumer, details...)
 	count, err := change()
 	return &logv1.ChangeJobsResponse{Count: count}, err
 }

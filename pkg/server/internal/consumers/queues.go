@@ -34,8 +34,8 @@ type queueRequest interface {
 	GetQueue() string
 }
 
-func queueOf(req queueRequest) record.Consumer {
-	return record.Consumer{Topic: req.GetTopic(), Name: req.GetQueue(), Queue: true}
+func queueOf(req queueRequest) target {
+	return targetOf(record.Consumer{Topic: req.GetTopic(), Name: req.GetQueue(), Queue: true})
 }
 
 // Receive handles Topics.Receive.
@@ -55,7 +55,7 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
 			ask.SizeLimit, _ = strconv.Atoi(limit[0]) // anything else is no limit
 		}
-		got, position, err := s.Replica.Consumers().Receive(ctx, dispatchCaller(by, name), name, ask)
+		got, position, err := s.Replica.Consumers().Receive(ctx, dispatchCaller(by, name), name.Consumer, ask)
 		if errors.Is(err, dispatch.ErrTooLarge) {
 			err = status.Error(codes.ResourceExhausted, err.Error())
 		}
@@ -119,7 +119,7 @@ func (s *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersReques
 func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	n := s.Replica.Consumers().Counts(c.Consumer, c.lag.Records)
 	q := &logv1.Queue{
-		Topic: c.Topic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
+		Topic: c.shownTopic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
 		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
 		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
 		Jobs: &logv1.JobCounts{
@@ -269,11 +269,12 @@ func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) erro
 		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}
 	}
 	c.action = action
-	c.Queue = queueOf(req)
+	name := queueOf(req)
+	c.Queue = name.Consumer
 	c.Receipts = req.GetReceipts()
 	c.Worker = req.GetWorker()
 	c.Process = req.GetProcess()
-	by, err := s.permitConsumer(ctx, c.Queue)
+	by, err := s.permitConsumer(ctx, name)
 	if err != nil || req.GetNextRecords() == 0 {
 		return err
 	}

@@ -51,8 +51,8 @@ const confirmTimeout = 2 * time.Second
 //	translateError  converts an error of any step to positions or offsets, as the caller expects
 type readCall struct {
 	s            *Service
-	by           call.Caller // its grant is for this topic
-	name         string
+	by           call.Caller   // its grant is for this topic
+	name         string        // of its row
 	id           uint64        // the id that the topic must have; 0: any, until the first lookup
 	offset       record.Offset // to read next
 	linearizable bool          // once opened, this node has caught up and may respond like the leader
@@ -77,7 +77,8 @@ func (s *Service) readDefault(by call.Caller) readCall {
 // readTopic begins a read of the topic that a request names, if the caller has the permission.
 func (s *Service) readTopic(by call.Caller, name string, id uint64) (readCall, error) {
 	by, err := by.Permit(name)
-	return readCall{s: s, by: by, name: name, id: id}, err
+	by, row := by.ForPartition(name)
+	return readCall{s: s, by: by, name: row, id: id}, err
 }
 
 // proxyRequest is a request of node.v1 that reads.
@@ -128,7 +129,7 @@ func (q *readCall) open(ctx context.Context, seen uint64, timeout time.Duration)
 		}
 	}
 	if q.lookupLocal() == nil && seen <= q.wireProgress() {
-		return timeout, nil
+		return timeout, q.by.CheckPartition()
 	}
 	began := time.Now()
 	if q.failsOver && !q.linearizable && !q.s.Replica.View().IsLeader {
@@ -197,6 +198,8 @@ func (q *readCall) lookup(ctx context.Context) error {
 		err = q.lookupLocal()
 	}
 	switch {
+	case err == nil:
+		return q.by.CheckPartition()
 	case !errors.Is(err, catalog.ErrNotFound):
 		return err
 	case q.id != 0:
@@ -272,6 +275,8 @@ func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leade
 	if off < q.topic.Next {
 		return nil
 	}
+	ctx, release := q.by.UntilPartitioned(ctx)
+	defer release()
 	knowsEnd := q.linearizable || q.s.Replica.View().IsLeader
 	if knowsEnd && (off > q.topic.Next || !leaderWaits) {
 		if err := q.checkPastEnd(ctx, off); err != nil {

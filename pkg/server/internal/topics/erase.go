@@ -40,8 +40,9 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 			return nil, err
 		}
 	}
+	var row string
 	if name != "" || len(req.GetRanges()) > 0 {
-		by, err = by.Permit(name)
+		by, row, err = s.permitAtLeader(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -55,7 +56,7 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 		}
 	}
 	by.Audit("topic", name, "ranges", len(erase.Ranges), "offsets", strings.Join(audited, " "))
-	purge, err := s.Replica.Erase(ctx, name, erase)
+	purge, err := s.Replica.Erase(ctx, row, erase)
 	if errors.Is(err, replica.ErrTooManyErasures) {
 		return nil, apierr.Overloaded{RetryAfter: time.Second, Why: err.Error(), Limit: "erasures"}
 	}
@@ -67,7 +68,7 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 
 // deleteKey appends the tombstone of an erasure. Whoever may erase a key's records need not also be its producer.
 func (s *Service) deleteKey(ctx context.Context, req *logv1.EraseRequest) (*logv1.EraseResponse, error) {
-	by, err := call.CallerOf(ctx).Permit(req.GetTopic())
+	by, row, err := s.permitAtLeader(ctx, req.GetTopic())
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +76,7 @@ func (s *Service) deleteKey(ctx context.Context, req *logv1.EraseRequest) (*logv
 		return nil, apierr.Invalid{Field: "delete_key", Why: "it excludes ranges; make two calls"}
 	}
 	by.Audit("topic", req.GetTopic(), "tombstones", 1)
-	pending, err := s.Replica.SubmitTombstone(ctx, req.GetTopic(), req.GetTopicId(), req.GetDeleteKey())
+	pending, err := s.Replica.SubmitTombstone(ctx, row, req.GetTopicId(), req.GetDeleteKey())
 	if err != nil {
 		return nil, err
 	}

@@ -15,13 +15,18 @@ import (
 
 // GetJobOffsets handles Jobs.GetOffsets.
 func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
-	if _, err := call.CallerOf(ctx).Permit(req.GetTopic()); err != nil {
-		return nil, err
-	}
-	t, described, err := s.findAtLeader(ctx, req.GetTopic())
+	_, row, err := s.permitAtLeader(ctx, req.GetTopic())
 	if err != nil {
 		return nil, err
 	}
+	rows, described, err := s.describeNamed(ctx, req.GetTopic())
+	if err != nil {
+		return nil, err
+	}
+	if len(rows) > 1 { // it has just grown
+		return nil, &catalog.PartitionedError{Topic: row}
+	}
+	t := rows[0]
 	resp := &logv1.TopicOffsetsResponse{TopicId: t.ID, Lowest: described.GetLowest(), Next: described.GetNext(), Now: s.Clock().UnixNano()}
 	if t.HasPins() {
 		resp.Lowest = uint64(t.Pins.From)
@@ -37,21 +42,32 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 	return resp, nil
 }
 
-// findAtLeader returns a topic with its description, if this node leads.
-func (s *Service) findAtLeader(ctx context.Context, name string) (catalog.Topic, *logv1.Topic, error) {
-	if err := s.Progress.ConfirmLeader(ctx); err != nil {
-		return catalog.Topic{}, nil, err
+// permitAtLeader is call.Caller.PermitPartition for a confirmed leader. Any other node may not know that the topic has grown.
+func (s *Service) permitAtLeader(ctx context.Context, name string) (_ call.Caller, row string, _ error) {
+	by, err := call.CallerOf(ctx).Permit(name)
+	if err != nil {
+		return by, "", err
 	}
-	t, err := s.Catalog.Find(name)
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return by, "", err
+	}
+	return by.PermitPartition(name)
+}
+
+// describeNamed returns the rows that a caller's name stands for, and their description.
+func (s *Service) describeNamed(ctx context.Context, name string) ([]catalog.Topic, *logv1.Topic, error) {
+	rows, err := s.Catalog.Select(name)
 	if errors.Is(err, catalog.ErrNotFound) {
-		return t, nil, apierr.TopicNotFound{Topic: name}
+		return nil, nil, apierr.TopicNotFound{Topic: name}
 	}
 	if err != nil {
-		return t, nil, err
+		return nil, nil, err
 	}
-	s.Catalog.LearnFloors(ctx, floorWait, t)
-	described, err := s.describeRepaired(ctx, t)
-	return t, described, err
+	described, err := s.describeSelections(ctx, selection{name, rows})
+	if err != nil {
+		return nil, nil, err
+	}
+	return rows, described[0], nil
 }
 
 // nameOf resolves a topic id, since permissions go by name. A caller that may not see the topic learns neither its name nor

@@ -8,28 +8,25 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // describeLetters tells a manager of a topic where an erasure has to search. A listing hides the topics on which the caller has
 // no permission, so without this it would take hidden letters for none.
 func (s *Service) describeLetters(ctx context.Context, req *logv1.GetErasureRequest) (*logv1.GetErasureResponse, error) {
 	name := req.GetTopic()
-	if _, err := call.CallerOf(ctx).Permit(name); err != nil {
+	// A stale node could miss a topic of dead letters, and the erasure would leave the copies there.
+	_, row, err := s.permitAtLeader(ctx, name)
+	if err != nil {
 		return nil, err
 	}
 	if req.GetErasureId() != 0 {
 		return nil, apierr.Invalid{Field: "topic", Why: "it excludes erasure_id; make two calls"}
 	}
-	// A stale node could miss a topic of dead letters, and the erasure would leave the copies there.
-	if err := s.Progress.ConfirmLeader(ctx); err != nil {
-		return nil, err
-	}
 	letters, err := s.findLetters(name)
 	if err != nil {
 		return nil, err
 	}
-	own, err := s.ownLetters(name)
+	own, err := s.ownLetters(row)
 	if err != nil && !errors.Is(err, catalog.ErrNotFound) {
 		return nil, err
 	}
@@ -41,14 +38,18 @@ func (s *Service) describeLetters(ctx context.Context, req *logv1.GetErasureRequ
 // findLetters looks at <name>.dead, <name>.dead.dead and so on. Each may outlive the one before it.
 func (s *Service) findLetters(name string) (*logv1.DeadLetters, error) {
 	letters := new(logv1.DeadLetters)
-	for name += record.DeadSuffix; len(name) <= record.MaxStoredName; name += record.DeadSuffix {
-		t, err := s.Catalog.Find(name)
+	for name += record.DeadSuffix; len(record.BaseTopic(name)) <= record.MaxStoredName; name += record.DeadSuffix {
+		rows, err := s.Catalog.Select(name)
 		if errors.Is(err, catalog.ErrNotFound) {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
+		if len(rows) > 1 { // an earlier topic of that name had partitions
+			return nil, &catalog.PartitionedError{Topic: name}
+		}
+		t := rows[0]
 		letters.HadRecords = letters.HadRecords || t.Next > 0
 		if t.HasRecords() || t.HasPins() {
 			letters.Topics = append(letters.Topics, name)

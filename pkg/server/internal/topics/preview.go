@@ -1,7 +1,9 @@
 package topics
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -30,24 +32,50 @@ func (s *Service) preview(ctx context.Context, req *logv1.SetTopicRequest) (*log
 	if err != nil {
 		return nil, err
 	}
-	t, described, err := s.findAtLeader(ctx, req.GetTopic())
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+	rows, described, err := s.describeNamed(ctx, req.GetTopic())
 	if err != nil {
 		return nil, err
 	}
+	t := rows[0]
 	next := t.Config.With(change, fields)
-	if err := replica.CheckUpdate(&t.Topic, change, fields); err != nil {
+	if err := cmp.Or(replica.CheckUpdate(&t.Topic, change, fields), replica.CheckGrowth(s.Catalog, &t.Topic, next)); err != nil {
 		return nil, err
 	}
 	if change.Keys == record.KeysNewest && s.servesQueues(t.Name) {
 		return nil, &replica.TopicError{Topic: t.Name, Verdict: machine.CompactsJobs}
 	}
-	described.Preview = s.countLosses(ctx, t, record.Offset(described.GetLowest()), next)
+	described.Preview = s.sumLosses(ctx, rows, next)
 	return described, nil
 }
 
-// servesQueues reports whether a topic holds the jobs or the dead letters of a queue.
+// sumLosses counts what a configuration deletes in all partitions.
+func (s *Service) sumLosses(ctx context.Context, rows []catalog.Topic, next record.TopicConfig) *logv1.TopicPreview {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	sum := new(logv1.TopicPreview)
+	for _, t := range rows {
+		extent, _ := s.Catalog.Extent(t) // after an error, the estimate serves
+		p := s.countLosses(ctx, t, extent.Lowest, next)
+		if p.RetainSeconds != 0 { // the age of dead letters depends on each partition's queues
+			sum.RetainSeconds = min(cmp.Or(sum.RetainSeconds, p.RetainSeconds), p.RetainSeconds)
+		}
+		sum.Records += p.Records
+		sum.ScheduledJobs += p.ScheduledJobs
+		sum.AtMost = sum.AtMost || p.AtMost
+		sum.ClusterBytes = p.ClusterBytes
+	}
+	return sum
+}
+
+// servesQueues reports whether any partition of a topic holds the jobs or the dead letters of a queue.
 func (s *Service) servesQueues(name string) bool {
-	return len(s.Catalog.QueuesOf(name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(name, record.DeadSuffix))) > 0
+	rows, _ := s.Catalog.Select(name) // a missing topic has no queues
+	return slices.ContainsFunc(rows, func(t catalog.Topic) bool {
+		return len(s.Catalog.QueuesOf(t.Name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(t.Name, record.DeadSuffix))) > 0
+	})
 }
 
 // ageOf returns the retention period of a topic with that configuration, or 0 if it has none.
@@ -84,8 +112,6 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 		// The state machine keeps changing the table while the count waits for lookups.
 		queues = append(queues, q.Jobs.Clone())
 	}
-	ctx, cancel := context.WithTimeout(ctx, countTimeout)
-	defer cancel()
 	e := expiry{catalog: s.Catalog, topic: t.NoWait(), lowest: lowest, age: age, now: s.Clock()}
 	end := e.firstKept(ctx)
 	if next.KeepUnfinished {

@@ -2,7 +2,6 @@
 package topics
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
@@ -52,44 +52,6 @@ type Service struct {
 // floorWait is how long a description waits for the bucket. After that, lowest offsets are estimates.
 const floorWait = time.Second
 
-// ListTopics returns, on the leader, a page of the topics on which the caller has any permission.
-func (s *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
-	by := call.CallerOf(ctx)
-	if err := s.Progress.ConfirmLeader(ctx); err != nil {
-		return nil, err
-	}
-	limit := int(min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed))
-	resp := &logv1.ListTopicsResponse{}
-	search := record.SearchNames(req.GetContains())
-	canSee := by.Grant.Visible()
-	isListed := func(name string) bool {
-		return search.Matches(name) && ctx.Err() == nil && canSee(name) // with a large access policy, checking each name may be slow
-	}
-	var listed []catalog.Topic
-	for topic, err := range s.Catalog.TopicsAfter(req.GetPrefix(), req.GetAfter(), limit+1, isListed) {
-		if err != nil {
-			return nil, err
-		}
-		resp.More = len(listed) == limit
-		if resp.More {
-			break
-		}
-		listed = append(listed, topic)
-	}
-	s.Catalog.LearnFloors(ctx, floorWait, listed...)
-	for _, topic := range listed {
-		described, err := s.describeRepaired(ctx, topic)
-		if err != nil {
-			return nil, err
-		}
-		resp.Topics = append(resp.Topics, described)
-	}
-	if err := ctx.Err(); err != nil { // isListed has skipped names
-		return nil, err
-	}
-	return resp, nil
-}
-
 // CreateTopic creates an empty topic.
 func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest) (*logv1.Topic, error) {
 	name := req.GetTopic()
@@ -99,15 +61,16 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 	}
 	config, err := apiconf.FromRequest(req)
 	creator := by.Creator(record.Part{Topic: name})
+	settings := config.NonZero() &^ record.SetsPartitions
 	isManager := by.Grant.Can(name, authz.Admin, authz.Manage)
 	switch {
 	case err != nil:
 		return nil, err
 	case isManager:
 		creator = 0 // only here: a manager's produce to a misspelt name still obeys topics.create
-	case config.NonZero() != 0:
+	case settings != 0:
 		// Settings decide which records are deleted, so the permission to produce is not enough.
-		return nil, by.DenyAdmin(fmt.Sprintf("setting %s of topic %q", config.NonZero(), name), name)
+		return nil, by.DenyAdmin(fmt.Sprintf("setting %s of topic %q", settings, name), name)
 	}
 	if isManager { // auditing every client would crowd out operators' lines
 		by.Audit(config.LogPairs(record.SetsRetainAge|config.NonZero(), "topic", name)...)
@@ -123,6 +86,9 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 	name := req.GetTopic()
 	by, err := call.CallerOf(ctx).Permit(name)
 	if err != nil {
+		return nil, err
+	}
+	if err := entry.CheckWholeTopic(name); err != nil {
 		return nil, err
 	}
 	if req.GetPreview() != nil {
@@ -156,7 +122,8 @@ func (s *Service) parseChange(req *logv1.SetTopicRequest) (record.TopicConfig, r
 	}
 	fields := apiconf.TopicFields(req)
 	declared, _ := s.DeclaredTopic(req.GetTopic())
-	if undone := fields & declared.NonZero() & declared.Diff(config); undone != 0 {
+	// A block's count of partitions is a minimum.
+	if undone := fields & declared.NonZero() & declared.Diff(config) &^ record.SetsPartitions; undone != 0 {
 		return config, 0, declaredTopicError(req.GetTopic(), "change "+undone.String()+" in it")
 	}
 	if fields&record.SetsAppendOnly != 0 && !config.AppendOnly {
@@ -179,12 +146,12 @@ func (s *Service) checkWaitingBlock(name string, block record.TopicConfig) error
 // TrimTopic deletes a topic's oldest records.
 func (s *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest) (*logv1.Topic, error) {
 	name := req.GetTopic()
-	by, err := call.CallerOf(ctx).Permit(name)
+	by, row, err := s.permitAtLeader(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	by.Audit("topic", name, "before", req.GetBefore())
-	if err := s.Replica.TrimTopic(ctx, name, req.GetTopicId(), record.Offset(req.GetBefore())); err != nil {
+	if err := s.Replica.TrimTopic(ctx, row, req.GetTopicId(), record.Offset(req.GetBefore())); err != nil {
 		return nil, err
 	}
 	return s.describeChanged(ctx, name)
@@ -198,6 +165,9 @@ func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest
 	if err != nil {
 		return nil, err
 	}
+	if err := entry.CheckWholeTopic(name); err != nil {
+		return nil, err
+	}
 	if _, ok := s.DeclaredTopic(name); ok {
 		return nil, declaredTopicError(name, "remove it")
 	}
@@ -207,7 +177,10 @@ func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest
 	}
 	resp := &logv1.DeleteTopicResponse{}
 	if holder, ok := s.Catalog.Holder(); ok && by.CanSee(holder.Name) {
-		resp.HoldsMost, _ = s.describeTopic(holder) // the topic is deleted, with or without this hint
+		if described, err := s.describeTopic(holder); err == nil { // the topic is deleted, with or without this hint
+			described.Name = s.Catalog.ShownName(holder.Name)
+			resp.HoldsMost = described
+		}
 	}
 	return resp, nil
 }
@@ -220,19 +193,12 @@ func declaredTopicError(name, advice string) error {
 
 // describeChanged returns a topic that this node has just created or set, unless it was deleted meanwhile.
 // Other errors become an unknown outcome, so that the caller does not take the change as refused.
-func (s *Service) describeChanged(ctx context.Context, name string) (described *logv1.Topic, _ error) {
-	t, err := s.Catalog.Find(name)
-	if err == nil {
-		s.Catalog.LearnFloors(ctx, floorWait, t)
-		described, err = s.describeRepaired(ctx, t)
-	}
-	switch {
-	case errors.Is(err, catalog.ErrNotFound):
-		return nil, apierr.TopicNotFound{Topic: name}
-	case err != nil:
+func (s *Service) describeChanged(ctx context.Context, name string) (*logv1.Topic, error) {
+	_, described, err := s.describeNamed(ctx, name)
+	if err != nil && !errors.As(err, new(apierr.TopicNotFound)) {
 		return nil, call.OutcomeError(err)
 	}
-	return described, nil
+	return described, err
 }
 
 // describeRepaired is describeTopic that waits for the repair of a corrupt index. Only the leader
