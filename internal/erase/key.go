@@ -38,6 +38,9 @@ func (p *Plan) searchKey(ctx context.Context, level int) error {
 	return p.cluster.readKey(ctx, t.info, p.selection.Key, Range{t.searched, t.info.GetNext()}, func(r *logv1.Record) {
 		if offset := r.GetOffset(); r.GetTombstone() {
 			t.key.noteTombstone(offset)
+			if offset < t.cut && len(r.GetHeaders()) > 0 { // an erasure removes them, and leaves the tombstone
+				t.pending = extend(t.pending, offset)
+			}
 		} else if offset < t.cut || p.isCopy(level, r) {
 			t.pending = extend(t.pending, offset)
 			t.key.recordEnd = max(t.key.recordEnd, offset+1)

@@ -15,14 +15,17 @@ import (
 var ErrDueAndPriority = errors.New("a job has either a priority or a due time; once it is due, it passes a backlog anyway")
 
 // NeedsAdd reports whether only Jobs.Add can append the line. Older servers lack that call.
-func (l Line) NeedsAdd() bool { return l.ID != "" || l.Due.Priority != 0 }
+func (l Line) NeedsAdd() bool {
+	deletesWithHeaders := l.Record.GetTombstone() && len(l.Record.GetHeaders()) > 0
+	return l.ID != "" || l.Due.Priority != 0 || deletesWithHeaders
+}
 
 // Job returns the line as a job of Jobs.Add.
 func (l Line) Job(topic string) *logv1.NewJob {
 	job := &logv1.NewJob{Topic: topic, Record: l.Record, RequestId: l.ID}
 	switch {
 	case l.Record.GetTombstone():
-		job.Record = &logv1.Record{Key: l.Record.GetKey()}
+		job.Record = &logv1.Record{Key: l.Record.GetKey(), Timestamp: l.Record.GetTimestamp(), Headers: l.Record.GetHeaders()}
 		job.Delete = true
 	case l.Due.Priority != 0:
 		job.Due = &logv1.NewJob_Priority{Priority: uint32(l.Due.Priority)}

@@ -56,6 +56,8 @@ func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 		JSON    json.RawMessage `json:"json"`
 
 		Tombstone  bool            `json:"tombstone"`
+		NullValue  bool            `json:"null_value"`
+		EmptyKey   bool            `json:"empty_key"`
 		Preview    json.RawMessage `json:"preview"`
 		Due        json.RawMessage `json:"due"`
 		Priority   json.RawMessage `json:"priority"`
@@ -64,12 +66,13 @@ func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 	}
 	err := Decode(line, &in)
 	r := &logv1.Record{Value: in.JSON, Tombstone: in.Tombstone}
+	needsValue := !in.Tombstone && !in.NullValue
 	switch {
 	case in.Preview != nil:
 		return Line{}, errors.New(`"preview" is only the start of a value; list the records without preview to copy them`)
 	case err != nil:
 		return Line{}, err
-	case in.JSON == nil && in.Value == nil && !in.Tombstone:
+	case in.JSON == nil && in.Value == nil && needsValue:
 		return Line{}, errors.New("the value is missing")
 	case in.JSON == nil:
 		r.Value, err = parseBytes(in.Value)
@@ -91,10 +94,11 @@ func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 	if err != nil {
 		return Line{}, fmt.Errorf("headers: %w", err)
 	}
-	hasOnlyKey := len(r.Key) > 0 && len(r.Value) == 0 && len(r.Headers) == 0
-	if r.Tombstone && !hasOnlyKey {
-		return Line{}, errors.New("a tombstone needs a key, and has no value or headers")
+	if r.Tombstone && (len(r.Key) == 0 || len(r.Value) > 0) {
+		return Line{}, errors.New("a tombstone needs a key, and has no value")
 	}
+	r.NullValue = in.NullValue && len(r.Value) == 0 && !r.Tombstone
+	r.EmptyKey = in.EmptyKey && len(r.Key) == 0
 	due, err := ParseDueFields(in.Due, in.Priority)
 	if err != nil {
 		return Line{}, err
@@ -159,17 +163,22 @@ func parseHeaders(raw json.RawMessage, checkItems func([]byte) error) ([]*logv1.
 			return nil, fmt.Errorf(`header %d has no "key"`, i+1)
 		}
 		value, err := ParseScalar(h.Value)
+		if err != nil && isNullValue(h.Value) {
+			headers[i] = &logv1.Header{Key: *h.Key, NullValue: true}
+			continue
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%.40q: %w", *h.Key, err)
 		}
-		headers[i] = &logv1.Header{Key: *h.Key, Value: value}
+		headers[i] = &logv1.Header{Key: *h.Key, Value: value, NullValue: h.NullValue && len(value) == 0}
 	}
 	return headers, nil
 }
 
 type header struct {
-	Key   *string         `json:"key"`
-	Value json.RawMessage `json:"value"`
+	Key       *string         `json:"key"`
+	Value     json.RawMessage `json:"value"`
+	NullValue bool            `json:"null_value"`
 }
 
 // listHeaders returns the headers of an array in their order, or those of an object sorted by name. A client may write
@@ -191,7 +200,7 @@ func listHeaders(raw json.RawMessage) (list []header, err error) {
 			return nil, err
 		}
 		for _, value := range values {
-			list = append(list, header{&name, value})
+			list = append(list, header{Key: &name, Value: value})
 		}
 	}
 	return list, nil

@@ -147,18 +147,22 @@ func (v *verifier) compare(file *Header, e entry) error {
 	isPresent := r != nil && r.GetOffset() == e.offset
 	isGone := !isPresent || isPlaceholder(r)
 	isListed, _ := v.isListed(e.offset)
+	isChanged := !isGone && v.hasher.sum(r) != e.hash
+	isBareTombstone := r.GetTombstone() && len(r.GetHeaders()) == 0 && len(r.GetValue()) == 0
+	// An erasure removes a tombstone's headers. The tombstone of an erasure never had any.
+	mayHaveLostHeaders := isListed && isBareTombstone && !e.isErasure
 	switch {
-	case isGone && isListed:
+	case isGone && isListed, isChanged && mayHaveLostHeaders:
 		v.Erased.add(e.offset)
 	case isGone && file.hasExpired(e), !isPresent && e.isErasure:
 		v.Expired.add(e.offset)
 	case isGone:
 		v.Removed.add(e.offset)
-	case v.hasher.sum(r) != e.hash:
+	case isChanged:
 		v.Changed.add(e.offset)
 	default:
 		v.Matched++
-		if isListed && !r.GetTombstone() {
+		if isListed && !isBareTombstone {
 			v.NotErased.add(e.offset)
 		}
 	}

@@ -70,7 +70,7 @@ func (k Key) Part(records ...*logv1.Record) *logv1.KeyRecords {
 	return &logv1.KeyRecords{Topic: k.topic.name, Key: k.key, Condition: k.condition, Records: records}
 }
 
-// DeletePart is Part for a tombstone.
+// DeletePart is Part for a tombstone. The caller may set its Timestamp. For one with headers, use [Client.AddJobs].
 func (k Key) DeletePart() *logv1.KeyRecords {
 	part := k.Part()
 	part.Delete = true

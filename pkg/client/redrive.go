@@ -87,6 +87,9 @@ func (q *Queue) originalRecord(letter *logv1.Record) *logv1.Record {
 	headers := slices.DeleteFunc(slices.Clone(letter.GetHeaders()), func(h *logv1.Header) bool {
 		return strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix)
 	})
-	headers = append(headers, &logv1.Header{Key: record.HeaderOnlyQueue, Value: []byte(q.topic + "/" + q.name)})
-	return &logv1.Record{Value: letter.GetValue(), Key: letter.GetKey(), Timestamp: letter.GetTimestamp(), Headers: headers}
+	headers = append(headers, &logv1.Header{Key: record.HeaderOnlyQueue, Value: []byte(record.BaseTopic(q.topic) + "/" + q.name)})
+	return &logv1.Record{
+		Value: letter.GetValue(), NullValue: letter.GetNullValue(), Key: letter.GetKey(), EmptyKey: letter.GetEmptyKey(),
+		Timestamp: letter.GetTimestamp(), Headers: headers,
+	}
 }

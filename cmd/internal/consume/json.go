@@ -4,6 +4,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -15,15 +16,18 @@ type RecordJSON struct {
 	Due        string       `json:"due,omitempty"`
 	Priority   uint32       `json:"priority,omitempty"`
 	Key        *BytesJSON   `json:"key,omitempty"`
+	EmptyKey   bool         `json:"empty_key,omitempty"`
 	Headers    []HeaderJSON `json:"headers,omitempty"`
 	Tombstone  bool         `json:"tombstone,omitempty"`
+	NullValue  bool         `json:"null_value,omitempty"`
 	Value      *BytesJSON   `json:"value"` // null: empty
 }
 
 // HeaderJSON is a header of a RecordJSON.
 type HeaderJSON struct {
-	Key   string     `json:"key"`
-	Value *BytesJSON `json:"value,omitempty"`
+	Key       string     `json:"key"`
+	Value     *BytesJSON `json:"value,omitempty"`
+	NullValue bool       `json:"null_value,omitempty"`
 }
 
 // BytesJSON contains bytes as text or, if they are not text, in base64.
@@ -36,8 +40,10 @@ type BytesJSON struct {
 func NewRecordJSON(r *logv1.Record) RecordJSON {
 	out := RecordJSON{Offset: r.GetOffset(), Time: cli.Timestamp(r.GetTimestamp()), Key: newBytesJSON(r.GetKey()), Value: newBytesJSON(r.GetValue())}
 	out.Tombstone = r.GetTombstone()
+	out.EmptyKey = recordjson.HasEmptyKey(r)
+	out.NullValue = recordjson.HasNullValue(r)
 	for _, h := range r.GetHeaders() {
-		out.Headers = append(out.Headers, HeaderJSON{h.GetKey(), newBytesJSON(h.GetValue())})
+		out.Headers = append(out.Headers, HeaderJSON{h.GetKey(), newBytesJSON(h.GetValue()), recordjson.HasNullValue(h)})
 	}
 	return out
 }

@@ -40,7 +40,8 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 	if s.Template != nil {
 		var b bytes.Buffer
 		// A placeholder or a tombstone has no value. If that failed the template, a cursor could never pass it.
-		if err := s.Template.Execute(&b, newFields(r)); err != nil && !client.IsErased(r) && !r.GetTombstone() {
+		lacksValue := client.IsErased(r) || r.GetTombstone() || recordjson.HasNullValue(r)
+		if err := s.Template.Execute(&b, newFields(r)); err != nil && !lacksValue {
 			return nil, fmt.Errorf("offset %d: %w; 'logd consume -h' lists the fields", r.GetOffset(), err)
 		}
 		text = b.Bytes()

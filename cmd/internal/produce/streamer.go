@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/internal/recordjson"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -27,7 +28,7 @@ func (s stream) Send(ctx context.Context, line recordjson.Line) error {
 // Before a tombstone it closes its producer, and opens another for the next record.
 type Streamer struct {
 	open      func(forJobs bool) (producer, error)
-	deleteKey func(key []byte) (offset uint64, _ error)
+	deleteKey func(tombstone *logv1.Record) (offset uint64, _ error)
 	sender    sender
 	takesJobs bool // current is a Batcher
 
@@ -50,13 +51,19 @@ func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t T
 		}
 		return NewBatcher(ctx, window, s.sender.appendAll), nil
 	}
-	s.deleteKey = func(key []byte) (uint64, error) {
+	s.deleteKey = func(tombstone *logv1.Record) (uint64, error) {
 		if t.Topic == "" || t.Due.IsSet {
 			return 0, errTombstone
 		}
 		ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 		defer cancel()
-		return topic.Key(string(key)).Delete(ctx, "")
+		part := topic.Key(string(tombstone.GetKey())).DeletePart()
+		part.Timestamp = tombstone.GetTimestamp()
+		offsets, err := c.AppendKeys(ctx, "", part)
+		if err != nil {
+			return 0, err
+		}
+		return offsets[0], nil
 	}
 	return s, s.reopen(ctx, t.Due.IsSet)
 }
@@ -64,11 +71,12 @@ func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t T
 // Send hands on a line. For a tombstone or the first job, it first waits until all records are acknowledged.
 func (s *Streamer) Send(ctx context.Context, line recordjson.Line) error {
 	line.Due = cmp.Or(line.Due, s.sender.target.Due)
-	// A tombstone with an id travels as a job, unless -delay or -priority forbids it.
-	if line.Record.GetTombstone() && (line.ID == "" || line.Due.IsSet) {
-		return s.sendTombstone(ctx, line.Record.GetKey())
+	// A tombstone with an id or headers travels as a job. If the flags forbid it, deleteKey says so.
+	isForbidden := line.Due.IsSet || s.sender.target.Topic == ""
+	if line.Record.GetTombstone() && (!line.NeedsAdd() || isForbidden) {
+		return s.sendTombstone(ctx, line.Record)
 	}
-	isJob := line.Due.IsSet || line.ID != ""
+	isJob := line.Due.IsSet || line.NeedsAdd()
 	if s.current == nil || isJob && !s.takesJobs {
 		if err := s.reopen(ctx, isJob); err != nil {
 			return err
@@ -80,12 +88,12 @@ func (s *Streamer) Send(ctx context.Context, line recordjson.Line) error {
 // Duplicates returns how many of the acknowledged lines had a known id, and were not appended again.
 func (s *Streamer) Duplicates() uint64 { return s.sender.duplicates.Load() }
 
-func (s *Streamer) sendTombstone(ctx context.Context, key []byte) error {
+func (s *Streamer) sendTombstone(ctx context.Context, tombstone *logv1.Record) error {
 	// The tombstone is a separate call. If it overtook a record in flight, that record would revive the key.
 	if err := s.Close(ctx); err != nil {
 		return err
 	}
-	offset, err := s.deleteKey(key)
+	offset, err := s.deleteKey(tombstone)
 	one := client.Acked{Sent: 1, First: offset, Last: offset}
 	if err == nil {
 		one.Acked = 1

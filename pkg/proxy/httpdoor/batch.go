@@ -3,6 +3,9 @@ package httpdoor
 import (
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -120,7 +123,10 @@ func (b *batch) keyParts(topic string) (parts []keyPart) {
 	for rec, one := range b.each {
 		part := &logv1.KeyRecords{Topic: topic}
 		if one.tombstones != 0 {
-			part.Key = record.KeyField(rec)
+			var tombstone logv1.Record
+			_ = proto.Unmarshal(rec, &tombstone) // bulkBody.encode has made it. One with headers goes through newJobs
+			part.Key = tombstone.GetKey()
+			part.Timestamp = tombstone.GetTimestamp()
 			part.Delete = true
 		} else {
 			part.ProtoReflect().SetUnknown(one.records)
@@ -135,10 +141,11 @@ func (b *batch) newJobs(topic string, expected *uint64) (jobs []*logv1.NewJob) {
 	for rec, one := range b.each {
 		line := one.lines()[0]
 		line.Record = encodedRecord(rec)
-		if one.tombstones != 0 {
-			line.Record = &logv1.Record{Key: record.KeyField(rec), Tombstone: true}
-		}
 		job := line.Job(topic)
+		if one.tombstones != 0 {
+			job.Record = encodedRecord(withoutField(rec, record.FieldTombstone)) // only the log may set it
+			job.Delete = true
+		}
 		if expected != nil {
 			job.ExpectedOffset = new(*expected + uint64(len(jobs)))
 		}
@@ -152,4 +159,18 @@ func encodedRecord(rec []byte) *logv1.Record {
 	r := new(logv1.Record)
 	r.ProtoReflect().SetUnknown(rec)
 	return r
+}
+
+// withoutField returns a copy of a message that lacks the fields with that number.
+func withoutField(message []byte, unwanted protowire.Number) (out []byte) {
+	for {
+		number, _, rest, ok := nextField(message)
+		if !ok {
+			return out
+		}
+		if number != unwanted {
+			out = append(out, message[:len(message)-len(rest)]...)
+		}
+		message = rest
+	}
 }

@@ -248,8 +248,9 @@ func (b *bulkBody) encode(item []byte) (one batch, _ error) {
 	one = batch{records: records, count: 1, size: len(encoded) + record.Overhead, due: cmp.Or(line.Due, b.defaultDue)}
 	b.hasIDs = b.hasIDs || line.ID != ""
 	b.hasOwnDues = b.hasOwnDues || line.Due.IsSet
-	if job := (recordjson.Line{ID: line.ID, Due: one.due}); job.NeedsAdd() {
-		one.jobs = []recordjson.Line{job}
+	line.Due = one.due
+	if line.NeedsAdd() {
+		one.jobs = []recordjson.Line{{ID: line.ID, Due: line.Due}}
 	}
 	if one.due.IsSet {
 		one.size += record.DueBytes

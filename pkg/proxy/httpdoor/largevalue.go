@@ -87,7 +87,7 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 		return writeJSON(w, f.recordToJSON(r))
 	}
 	var text bytes.Buffer
-	rest := asStrings.recordToJSON(&logv1.Record{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), Headers: r.GetHeaders()})
+	rest := asStrings.recordToJSON(&logv1.Record{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), EmptyKey: r.GetEmptyKey(), Headers: r.GetHeaders()})
 	f.addTimes(rest, r)
 	if f.cuts(r.GetValue()) {
 		rest.Size = len(r.GetValue())

@@ -19,8 +19,10 @@ type recordJSON struct {
 	Due        time.Time       `json:"due,omitzero"`
 	Priority   uint32          `json:"priority,omitempty"`
 	Key        any             `json:"key,omitempty"`
+	EmptyKey   bool            `json:"empty_key,omitempty"`
 	Headers    map[string]any  `json:"headers,omitempty"` // a name that comes several times has a list
 	Tombstone  bool            `json:"tombstone,omitempty"`
+	NullValue  bool            `json:"null_value,omitempty"`
 	Size       int             `json:"size,omitempty"` // of the whole value, if Preview is set
 	Preview    any             `json:"preview,omitempty"`
 	Value      any             `json:"value,omitempty"` // nil if JSON or Preview is set
@@ -75,6 +77,8 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 		return nil
 	}
 	out := &recordJSON{Offset: record.Offset(r.GetOffset()), Time: timeOf(r.GetTimestamp()), Headers: map[string]any{}, Tombstone: r.GetTombstone()}
+	out.EmptyKey = recordjson.HasEmptyKey(r)
+	out.NullValue = recordjson.HasNullValue(r)
 	f.addTimes(out, r)
 	switch value := r.GetValue(); {
 	case f.cuts(value):
@@ -90,6 +94,9 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 	}
 	for _, h := range r.GetHeaders() {
 		value := bytesToJSON(h.GetValue())
+		if recordjson.HasNullValue(h) {
+			value = recordjson.NullHeader{NullValue: true}
+		}
 		switch before := out.Headers[h.GetKey()].(type) {
 		case nil:
 		case []any:
