@@ -148,7 +148,7 @@ func (c auditCall) digest(ctx context.Context, t *client.Topic, dir string, o au
 		return err
 	}
 	if !d.IsAppendOnly {
-		warnf(c.env)("topic %s is not append-only, so its writers can be forged and erased records guessed; run logd topic set -append-only %[1]s", d.Topic)
+		warnf(c.env)("topic %s is not append-only, so its writers can be forged and erased records guessed; run logd topic set -append-only %s", d.Topic, cli.WholeTopicArg(d.Topic))
 	}
 	if d.Gone.Count > 0 {
 		warnf(c.env)("the offsets %s were erased or deleted before this digest; 'logd audit verify' needs them in -erased", d.Gone)

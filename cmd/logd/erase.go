@@ -25,6 +25,7 @@ func eraseCommand() cli.Command {
 		Long: `Permanently replaces records by empty placeholders, and also their dead letters and redriven
 copies. Offsets stay, and queues skip placeholders. On a terminal, the command asks first.
 You may retry it. If it has to leave a copy, it names the topic and exits with 1.
+-record-key and -all cover all partitions. -offset needs one of them, like -topic orders:1.
 
 In a topic with keys, -record-key also deletes the key and compacts the topic. The tombstone
 holds the key itself for the topic's tombstone age.
@@ -193,9 +194,10 @@ func keyNotes(e *erasure.Cluster) string {
 		switch {
 		case t.TombstoneAge > 1:
 			fmt.Fprintf(&b, "    A tombstone in topic %s holds the key itself for at least %s, so that readers learn of the deletion.\n"+
-				"    To remove it sooner, lower the age once they have caught up: logd topic set -tombstone-age 1s %[1]s\n", t.Name, cli.AgeText(t.TombstoneAge))
+				"    To remove it sooner, lower the age once they have caught up: logd topic set -tombstone-age 1s %s\n",
+				t.Name, cli.AgeText(t.TombstoneAge), cli.WholeTopicArg(t.Name))
 		case t.TombstoneAge > 0:
-			fmt.Fprintf(&b, "    A tombstone in topic %s holds the key itself until the next compaction: logd topic compact %[1]s\n", t.Name)
+			fmt.Fprintf(&b, "    A tombstone in topic %s holds the key itself until the next compaction: logd topic compact %s\n", t.Name, cli.NameArg(t.Name))
 		case t.KeepsKeys:
 			fmt.Fprintf(&b, "    Placeholders and tombstones in topic %s keep their keys; -record-key erases a key\n", t.Name)
 		}

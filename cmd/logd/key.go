@@ -198,7 +198,7 @@ func (c *keyWrite) warnIfNoKeys(ctx context.Context, server *client.Client) {
 	t, err := server.Topic(*c.topic).Describe(ctx)
 	if err == nil && t.GetKeys() == 0 {
 		warnf(c.env)("topic %[1]s has no keys, so retention treats this value like any record, and reads by key scan the topic. "+
-			"To index it and exempt it from the cluster's retention: logd topic set -keys history %[1]s", t.GetName())
+			"To index it and exempt it from the cluster's retention: logd topic set -keys history %s", t.GetName(), cli.WholeTopicArg(t.GetName()))
 	}
 }
 

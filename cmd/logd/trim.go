@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 
 	"github.com/logd-io/logd/cmd/internal/queuejobs"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -43,7 +45,7 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 		return err
 	}
 	t, err := c.call(ctx, args, (*client.Topic).Describe)
-	if err != nil {
+	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
 		return err
 	}
 	point, err := queuejobs.LocateInTopic(ctx, c.connect, t.GetName(), at)

@@ -126,7 +126,7 @@ func (c *Cluster) queues(ctx context.Context, topic string) (names []string, _ e
 		page, err := call(ctx, c, c.topics().ListQueues, req)
 		for _, q := range page.GetQueues() {
 			names = append(names, q.GetName())
-			req.AfterTopic = topic
+			req.AfterTopic = q.GetTopic()
 			req.AfterName = q.GetName()
 		}
 		if !page.GetMore() {
@@ -242,7 +242,32 @@ func (c *Cluster) Compact(ctx context.Context, topic string, id uint64) (*logv1.
 	} else if t != nil && t.GetKeys() == logv1.KeyMode_KEY_MODE_UNSPECIFIED {
 		return nil, apierr.Invalid{Field: "topic", Why: fmt.Sprintf("%s has no keys, so there is nothing to compact; logd topic set -keys newest keeps only the newest record of each key", topic)}
 	}
-	return call(ctx, c, c.topics().Erase, &logv1.EraseRequest{Topic: topic, TopicId: id})
+	if !topiclist.IsSum(t) {
+		return call(ctx, c, c.topics().Erase, &logv1.EraseRequest{Topic: topic, TopicId: id})
+	}
+	if id != 0 && id != t.GetId() {
+		return nil, apierr.TopicNotFound{Topic: topic, Why: "it was deleted and created again"}
+	}
+	return c.compactPartitions(ctx, t)
+}
+
+// compactPartitions returns the last response, whose erasure includes the earlier ones.
+func (c *Cluster) compactPartitions(ctx context.Context, sum *logv1.Topic) (last *logv1.EraseResponse, _ error) {
+	var partitions []*logv1.Topic
+	err := c.retry(ctx, func(ctx context.Context, _ func()) (err error) {
+		partitions, err = topiclist.Partitions(ctx, c.topics(), sum)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range partitions {
+		last, err = call(ctx, c, c.topics().Erase, &logv1.EraseRequest{Topic: t.GetName(), TopicId: t.GetId()})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return last, nil
 }
 
 // Bucket is the name under which a cluster's bucket appears among the pending members. No node has such an id.

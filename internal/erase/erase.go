@@ -6,6 +6,8 @@
 //
 // A key goes in rounds: a tombstone, the erasure of all that is found, and a search of what has arrived meanwhile. The
 // tombstone comes first, so that reads by key never meet a placeholder. A redrive that lands behind it gets another one.
+//
+// A copy stays in the partition of its original, so each partition is searched and erased by itself.
 package erase
 
 import (
@@ -23,26 +25,32 @@ import (
 // maxRanges is the most ranges that a node accepts in one call.
 const maxRanges = 10_000
 
-// Selection names records by exactly one of Offsets, Key and All.
+// Selection names records by exactly one of Offsets, Key and All. With a bare name, Key and All cover every partition (KF10).
 type Selection struct {
 	Topic   string
 	TopicID uint64 // 0: whichever topic has the name
 	Offsets Offsets
 	Key     []byte
 	All     bool
-	// Ends has, by topic, the offset from which records stay. A mirror's target gets those of its source's Plan.
+	// Ends has, by record.RowName, the offset from which records stay. A mirror's target gets those of its source's Plan.
 	Ends map[string]uint64
 
+	sources map[string]sourceFindings // for a mirror's target, by the record.RowName of each partition
+}
+
+// sourceFindings is what a mirror's target learns from the search of a partition in its source.
+type sourceFindings struct {
 	// known is what the source has found by Key. The target's search misses a pinned record whose job it lacks.
 	known Offsets
 	// origin is that of the source's letters, or nil. The target has the same offsets, but not the order of the source's log.
 	origin *letterOrigin
 }
 
-// Plan is an erasure in progress.
-type Plan struct {
+// partitionPlan is the part of a Plan for one partition, which its selection names.
+type partitionPlan struct {
 	cluster   *Cluster
 	selection Selection
+	source    sourceFindings
 	topics    []*topic // the selected topic, its dead letters, their dead letters, and so on
 	originals originals
 	letters   letters
@@ -59,9 +67,8 @@ type topic struct {
 	pending  Offsets // found by a search, and not erased yet
 }
 
-// Find searches for the records, and changes nothing.
-func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
-	p := &Plan{cluster: c, selection: s}
+func (c *Cluster) findInPartition(ctx context.Context, s Selection) (*partitionPlan, error) {
+	p := &partitionPlan{cluster: c, selection: s, source: s.sources[rowOf(s.Topic)]}
 	if err := p.refresh(ctx); err != nil {
 		return nil, err
 	}
@@ -94,13 +101,13 @@ func (c *Cluster) Find(ctx context.Context, s Selection) (*Plan, error) {
 	for _, t := range p.topics {
 		t.cut = t.info.GetNext()
 	}
-	first.pending = s.known.below(first.info.GetNext())
+	first.pending = p.source.known.below(first.info.GetNext())
 	return p, p.search(ctx, false)
 }
 
 // refresh learns where the topics end. It asks for a topic before its dead letters, so the letter of a redriven record is in
 // the same search or an earlier one.
-func (p *Plan) refresh(ctx context.Context) error {
+func (p *partitionPlan) refresh(ctx context.Context) error {
 	info, err := p.cluster.describe(ctx, p.selection.Topic)
 	if err != nil {
 		return err
@@ -112,14 +119,18 @@ func (p *Plan) refresh(ctx context.Context) error {
 }
 
 // noteTopic updates or adds p.topics[level].
-func (p *Plan) noteTopic(level int, name string, info *logv1.Topic) error {
+func (p *partitionPlan) noteTopic(level int, name string, info *logv1.Topic) error {
+	if topiclist.IsSum(info) {
+		// Its offsets are sums, which name no records.
+		return fmt.Errorf("topic %s has got partitions during the erasure; retry", name)
+	}
 	if level == len(p.topics) {
 		p.topics = append(p.topics, &topic{name: name})
 	} else if info.GetId() != p.topics[level].info.GetId() {
 		// The offsets found so far would name unrelated records of the new topic.
 		return fmt.Errorf("topic %s was deleted or created during the erasure; retry", name)
 	}
-	if end, ok := p.selection.Ends[name]; ok && info != nil {
+	if end, ok := p.selection.Ends[rowOf(name)]; ok && info != nil {
 		// A mirror's target must keep the records that its source has kept.
 		info.Next = min(info.GetNext(), end)
 	}
@@ -127,12 +138,10 @@ func (p *Plan) noteTopic(level int, name string, info *logv1.Topic) error {
 	return nil
 }
 
-// Run erases the records, and the copies that have appeared since Find. The response covers all of them. After an error, a
-// new plan finds what is left. After a success, Check says whether anything is.
-func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
+func (p *partitionPlan) run(ctx context.Context) error {
 	if p.selection.All {
 		if err := p.trimAll(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	named := p.selection.Offsets
@@ -144,29 +153,29 @@ func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
 		for _, t := range order {
 			// The tombstone comes first, or a read by key would return a placeholder.
 			if err := p.deleteKey(ctx, t); err != nil {
-				return nil, err
+				return err
 			}
 			if err := p.erase(ctx, t, t.pending); err != nil {
-				return nil, err
+				return err
 			}
 			t.pending = nil
 		}
 		if err := p.erase(ctx, p.topics[0], named); err != nil {
-			return nil, err
+			return err
 		}
 		named = nil
 		// A worker or a redrive may have copied a record between the search and its erasure.
 		if err := p.refresh(ctx); err != nil {
-			return nil, err
+			return err
 		}
 		if err := p.search(ctx, true); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return p.cluster.Purge(ctx) // the log also holds the copies that it has refused meanwhile
+	return nil
 }
 
-func (p *Plan) erase(ctx context.Context, t *topic, offsets Offsets) error {
+func (p *partitionPlan) erase(ctx context.Context, t *topic, offsets Offsets) error {
 	for _, some := range slices.Backward(slices.Collect(slices.Chunk(offsets, maxRanges))) {
 		// With the id, a recreated topic of this name refuses the call and keeps its records.
 		req := &logv1.EraseRequest{Topic: t.name, TopicId: t.info.GetId(), Ranges: some.ToAPI()}
@@ -178,7 +187,7 @@ func (p *Plan) erase(ctx context.Context, t *topic, offsets Offsets) error {
 }
 
 // trimAll empties each topic before it looks where the dead letters end. Then it searches for letters that were sent back meanwhile.
-func (p *Plan) trimAll(ctx context.Context) error {
+func (p *partitionPlan) trimAll(ctx context.Context) error {
 	// refresh may add topics, which a range loop would miss.
 	for i := 0; i < len(p.topics); i++ {
 		t := p.topics[i]
@@ -217,36 +226,34 @@ type Found struct {
 	KeepsKeys    bool // the records are selected by offset, and their placeholders keep their keys
 }
 
-// Found lists the selected topic, and the others with any copies or tombstones.
-func (p *Plan) Found() (list []Found) {
-	for i, t := range p.topics {
+// found lists the topics with any records or tombstones.
+func (p *partitionPlan) found() (list []Found) {
+	for _, t := range p.topics {
 		f := Found{Topic: t.name, Offsets: t.found, KeepsKeys: t.hasKeys() && len(p.selection.Offsets) > 0}
 		if t.key.tombstoneEnd > 0 {
 			f.Tombstones = Join(slices.Clone(t.key.tombstones))
 			f.TombstoneAge = apiconf.FromTopic(t.info).EffectiveTombstoneAge()
 		}
-		if i == 0 || len(t.found) > 0 || f.TombstoneAge > 0 {
+		if len(t.found) > 0 || f.TombstoneAge > 0 {
 			list = append(list, f)
 		}
 	}
 	return list
 }
 
-// ForMirror returns the selection that erases the same records in a mirror's target.
-func (p *Plan) ForMirror() Selection {
-	s := p.selection
-	s.TopicID = 0 // the copy has another id
-	s.Ends = make(map[string]uint64)
+// tellMirror adds what p has found to the selection for a mirror's target.
+func (p *partitionPlan) tellMirror(s *Selection) {
+	var findings sourceFindings
 	if p.deadTopic() != nil {
-		s.origin = &p.letters.origin
+		findings.origin = &p.letters.origin
 	}
 	if len(s.Key) > 0 {
-		s.known = p.topics[0].found
+		findings.known = p.topics[0].found
 	}
+	s.sources[rowOf(p.selection.Topic)] = findings
 	for _, t := range p.topics {
 		if t.info != nil {
-			s.Ends[t.name] = t.searched
+			s.Ends[rowOf(t.name)] = t.searched
 		}
 	}
-	return s
 }

@@ -33,7 +33,7 @@ func (t *topic) needsTombstone() bool {
 }
 
 // searchKey looks at the key's records that are new to the plan.
-func (p *Plan) searchKey(ctx context.Context, level int) error {
+func (p *partitionPlan) searchKey(ctx context.Context, level int) error {
 	t := p.topics[level]
 	return p.cluster.readKey(ctx, t.info, p.selection.Key, Range{t.searched, t.info.GetNext()}, func(r *logv1.Record) {
 		if offset := r.GetOffset(); r.GetTombstone() {
@@ -50,14 +50,14 @@ func (p *Plan) searchKey(ctx context.Context, level int) error {
 
 // deleteKey appends a tombstone if t needs one. A mirror's target gets its tombstones from the source. A topic that is sealed,
 // a copy, or short of space refuses it. Its values are erased all the same.
-func (p *Plan) deleteKey(ctx context.Context, t *topic) error {
+func (p *partitionPlan) deleteKey(ctx context.Context, t *topic) error {
 	if !t.needsTombstone() || p.selection.Ends != nil {
 		return nil
 	}
 	attempt := func(ctx context.Context, req *logv1.EraseRequest, _ ...grpc.CallOption) (*logv1.EraseResponse, error) {
 		resp, err := p.cluster.topics().Erase(ctx, req)
 		if info, _ := apierr.From(err); info.Reason == apierr.ReasonInvalid || info.Metadata[apierr.KeyDisk] != "" || info.Metadata[apierr.KeyLimit] == "retain_size" {
-			// An error would end or stall the erasure, and leave the values. CheckKeyDeleted reports the refusal.
+			// An error would end or stall the erasure, and leave the values. checkKeyDeleted reports the refusal.
 			t.key.refusal = err
 			return resp, nil
 		}
@@ -74,8 +74,8 @@ func (p *Plan) deleteKey(ctx context.Context, t *topic) error {
 	return nil
 }
 
-// CheckKeyDeleted returns an error if Run has left placeholders with the key, and no tombstone that removes them.
-func (p *Plan) CheckKeyDeleted() error {
+// checkKeyDeleted returns an error if Run has left placeholders with the key, and no tombstone that removes them.
+func (p *partitionPlan) checkKeyDeleted() error {
 	var errs []error
 	for _, t := range p.topics {
 		if !t.needsTombstone() {

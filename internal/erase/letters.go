@@ -41,7 +41,7 @@ func (o letterOrigin) isForeign(letter *logv1.Record) bool {
 }
 
 // askForLetters learns from the leader which topics have letters.
-func (p *Plan) askForLetters(ctx context.Context) error {
+func (p *partitionPlan) askForLetters(ctx context.Context) error {
 	resp, err := call(ctx, p.cluster, p.cluster.topics().GetErasure, &logv1.GetErasureRequest{Topic: p.selection.Topic})
 	info, _ := apierr.From(err)
 	switch {
@@ -57,16 +57,23 @@ func (p *Plan) askForLetters(ctx context.Context) error {
 }
 
 // refreshLetters is refresh for <topic>.dead, <topic>.dead.dead and so on.
-func (p *Plan) refreshLetters(ctx context.Context) error {
+func (p *partitionPlan) refreshLetters(ctx context.Context) error {
 	if err := p.askForLetters(ctx); err != nil {
 		return err
 	}
 	p.letters.hidden = nil
-	withLetters := p.letters.known.GetTopics()
+	var withLetters []string
+	for _, name := range p.letters.known.GetTopics() {
+		withLetters = append(withLetters, rowOf(name))
+	}
 	for level := 1; ; level++ {
 		name := p.selection.Topic + strings.Repeat(record.DeadSuffix, level)
-		if len(name) > record.MaxStoredName {
+		row := rowOf(name)
+		if len(row) > record.MaxStoredName {
 			return nil
+		}
+		if len(name) > record.MaxStoredName {
+			name = row // only partition 0 has the space for so long a name
 		}
 		info, err := p.cluster.describe(ctx, name)
 		if err != nil {
@@ -74,11 +81,11 @@ func (p *Plan) refreshLetters(ctx context.Context) error {
 		}
 		if info == nil {
 			// A topic without permission looks like a missing one, and its copies would stay without a word.
-			if slices.Contains(withLetters, name) {
+			if slices.Contains(withLetters, row) {
 				p.letters.hidden = append(p.letters.hidden, name)
 				p.letters.advice = p.askForRule(ctx, name)
 			}
-			hasDeeper := slices.ContainsFunc(withLetters, func(other string) bool { return len(other) > len(name) })
+			hasDeeper := slices.ContainsFunc(withLetters, func(other string) bool { return len(other) > len(row) })
 			if err := p.checkNoQueues(ctx, p.topics[level-1]); err != nil || !hasDeeper {
 				return err
 			}
@@ -90,20 +97,20 @@ func (p *Plan) refreshLetters(ctx context.Context) error {
 }
 
 // checkNoQueues fails if t must have dead letters that the caller cannot see. A mirror's target may lack them.
-func (p *Plan) checkNoQueues(ctx context.Context, t *topic) error {
+func (p *partitionPlan) checkNoQueues(ctx context.Context, t *topic) error {
 	if t.info == nil || p.selection.Ends != nil {
 		return nil
 	}
 	queues, err := p.cluster.queues(ctx, t.name)
 	if len(queues) > 0 {
 		dead := t.name + record.DeadSuffix
-		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, dead) + p.askForRule(ctx, dead)}
+		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, record.BaseTopic(dead)) + p.askForRule(ctx, dead)}
 	}
 	return err
 }
 
 // askForRule returns the leader's refusal to erase in a topic, as the end of a message. Only the leader knows the caller's principal.
-func (p *Plan) askForRule(ctx context.Context, topic string) string {
+func (p *partitionPlan) askForRule(ctx context.Context, topic string) string {
 	_, err := call(ctx, p.cluster, p.cluster.topics().GetErasure, &logv1.GetErasureRequest{Topic: topic})
 	if info, _ := apierr.From(err); errors.As(info.Err(), new(apierr.PermissionDenied)) {
 		return "; " + aclrule.Narrow(info.Message, topic)
@@ -112,7 +119,7 @@ func (p *Plan) askForRule(ctx context.Context, topic string) string {
 }
 
 // deadTopic returns <topic>.dead, or nil.
-func (p *Plan) deadTopic() *logv1.Topic {
+func (p *partitionPlan) deadTopic() *logv1.Topic {
 	if len(p.topics) < 2 {
 		return nil
 	}
@@ -120,11 +127,11 @@ func (p *Plan) deadTopic() *logv1.Topic {
 }
 
 // findOrigin returns a result that holds for later letters too.
-func (p *Plan) findOrigin() letterOrigin {
+func (p *partitionPlan) findOrigin() letterOrigin {
 	dead := p.deadTopic()
 	switch known := p.letters.known; {
-	case p.selection.origin != nil:
-		return *p.selection.origin
+	case p.source.origin != nil:
+		return *p.source.origin
 	case known != nil:
 		return letterOrigin{dead.GetLowest(), known.GetFirstOwnLetter(), known.GetCompleteFrom()}
 	case dead.GetId() > p.topics[0].info.GetId(): // it was created after the topic
@@ -135,17 +142,11 @@ func (p *Plan) findOrigin() letterOrigin {
 }
 
 // hasLetters reports whether any copy can exist.
-func (p *Plan) hasLetters() bool {
+func (p *partitionPlan) hasLetters() bool {
 	return p.deadTopic().GetNext() > 0 || p.letters.known.GetHadRecords()
 }
 
-// Check returns an error unless Run has done all that the selection asks for.
-func (p *Plan) Check() error { return errors.Join(p.CheckCopies(), p.CheckKeyDeleted()) }
-
-// CheckCopies returns an error if the plan leaves dead letters that may be copies of its records.
-func (p *Plan) CheckCopies() error { return errors.Join(p.checkHidden(), p.checkDoubtful()) }
-
-func (p *Plan) checkHidden() error {
+func (p *partitionPlan) checkHidden() error {
 	if p.letters.refusal != nil && p.deadTopic() == nil {
 		return fmt.Errorf("cannot tell whether topic %s has copies: %w", p.selection.Topic+record.DeadSuffix, p.letters.refusal)
 	}
@@ -156,7 +157,7 @@ func (p *Plan) checkHidden() error {
 		"repeat the erasure with the permissions manage and consume there too", strings.Join(p.letters.hidden, " and ")) + p.letters.advice}
 }
 
-func (p *Plan) checkDoubtful() error {
+func (p *partitionPlan) checkDoubtful() error {
 	offsets := Join(slices.Clone(p.letters.doubtful))
 	if len(offsets) == 0 {
 		return nil

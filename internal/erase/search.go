@@ -62,7 +62,7 @@ type originals struct {
 	hasRedriven bool
 }
 
-func (p *Plan) readOriginals(ctx context.Context) error {
+func (p *partitionPlan) readOriginals(ctx context.Context) error {
 	t := p.topics[0]
 	named := p.selection.Offsets
 	o := &p.originals
@@ -89,7 +89,7 @@ func (p *Plan) readOriginals(ctx context.Context) error {
 }
 
 // search reads what it has not read yet.
-func (p *Plan) search(ctx context.Context, isRepeat bool) error {
+func (p *partitionPlan) search(ctx context.Context, isRepeat bool) error {
 	for n := range p.topics {
 		level := n
 		if len(p.selection.Offsets) > 0 { // the letters come first, since they identify redriven records
@@ -125,7 +125,7 @@ func (p *Plan) search(ctx context.Context, isRepeat bool) error {
 }
 
 // isCopy reports whether a record of p.topics[level] may stem from one that Key or All selects. Compaction may have removed that.
-func (p *Plan) isCopy(level int, r *logv1.Record) bool {
+func (p *partitionPlan) isCopy(level int, r *logv1.Record) bool {
 	if isRedriven(r) {
 		return true
 	}
@@ -137,7 +137,7 @@ func (p *Plan) isCopy(level int, r *logv1.Record) bool {
 }
 
 // matches reports whether a record of p.topics[level] is to be erased. It notes a letter that it cannot judge.
-func (p *Plan) matches(level int, r *logv1.Record) bool {
+func (p *partitionPlan) matches(level int, r *logv1.Record) bool {
 	if p.selection.All {
 		return p.isCopy(level, r)
 	}

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -84,7 +86,7 @@ func (d *digester) add(t *logv1.Topic, records Records) (*Digested, error) {
 	out := &Digested{File: d.last, IsAppendOnly: t.GetAppendOnly()}
 	switch {
 	case d.newest == 0:
-	case t.GetName() != d.last.Topic:
+	case !topiclist.IsSameRow(t.GetName(), d.last.Topic): // after a growth, the chain of orders goes on with orders:0
 		return nil, fmt.Errorf("%s has the digests of topic %q, not %q; give each topic its own directory", d.dir, d.last.Topic, t.GetName())
 	case t.GetNext() < d.last.Next:
 		return nil, fmt.Errorf("the next offset of topic %q is %d, but that of its digests is %d; it is an older copy, or was created again: "+
@@ -99,7 +101,7 @@ func (d *digester) add(t *logv1.Topic, records Records) (*Digested, error) {
 	}
 	out.IsNew = true
 	out.Path = d.path(d.newest + 1)
-	out.Header = Header{Topic: t.GetName(), From: d.last.Next, Next: t.GetNext(), RetainSeconds: t.GetRetainSeconds(), Previous: d.last.Head}
+	out.Header = Header{Topic: cmp.Or(d.last.Topic, t.GetName()), From: d.last.Next, Next: t.GetNext(), RetainSeconds: t.GetRetainSeconds(), Previous: d.last.Head}
 	if d.newest == 0 {
 		// The chain begins at the first record that was read. Retention may have passed the described lowest offset since.
 		out.From = out.Next

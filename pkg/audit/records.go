@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -28,14 +29,14 @@ func ReadTopic(ctx context.Context, topic *client.Topic) Records {
 	}
 }
 
-// describe is Topic.Describe, but tells a missing permission from a missing topic.
+// describe is Topic.Describe, but tells a missing permission from a missing topic. It refuses several partitions.
 func describe(ctx context.Context, topic *client.Topic) (*logv1.Topic, error) {
 	t, err := topic.Describe(ctx)
 	if apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
 		_, refusal := topic.Offsets(ctx)
 		err = cmp.Or(refusal, err)
 	}
-	return t, err
+	return t, cmp.Or(err, topiclist.CheckSingle(t))
 }
 
 var errStopped = errors.New("the iteration has stopped")

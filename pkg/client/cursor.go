@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -132,7 +133,8 @@ func (c *Cursor) hasReason(err error, reason apierr.Reason) bool {
 		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !c.hasReason(err, reason) })
 	}
 	info, _ := apierr.From(err)
-	return info.Reason == reason && cmp.Or(info.Metadata[apierr.KeyTopic], c.topic) == c.topic && cmp.Or(info.Metadata[apierr.KeyName], c.name) == c.name
+	isOwnTopic := topiclist.IsSameRow(cmp.Or(info.Metadata[apierr.KeyTopic], c.topic), c.topic)
+	return info.Reason == reason && isOwnTopic && cmp.Or(info.Metadata[apierr.KeyName], c.name) == c.name
 }
 
 // joinedError is an error with several causes, as errors.Join returns it.

@@ -40,7 +40,7 @@ func (t *Topic) Erase(ctx context.Context, offsets ...uint64) (Erasure, error) {
 }
 
 // EraseKey is like [Topic.Erase], for all records that have the key when the call begins. In a topic without keys,
-// a node scans the whole topic.
+// a node scans the whole topic. Like EraseAll and Compact, it covers all partitions, unless the handle names one.
 //
 // In a topic with keys it also deletes the key, with any records that arrive before the tombstone, and starts a compaction. The
 // tombstone holds the key for the topic's TombstoneAge. A sealed topic or a mirror's copy takes no tombstone: EraseKey then erases

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -161,13 +162,13 @@ func (c *Client) offsetTakenCheck(parts ...*logv1.TopicRecords) func(context.Con
 		conflict, _ := errors.AsType[apierr.Conflict](info.Err())
 		i := slices.IndexFunc(parts, func(p *logv1.TopicRecords) bool {
 			expectsOffset := p.ExpectedOffset != nil && p.GetExpectedOffset() == conflict.Expected
-			return p.GetTopic() == conflict.Topic && expectsOffset && len(p.GetRecords()) > 0
+			return topiclist.IsSameRow(p.GetTopic(), conflict.Topic) && expectsOffset && len(p.GetRecords()) > 0
 		})
 		if i < 0 || conflict.Next <= conflict.Expected {
 			return false
 		}
 		found, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.Record, error) {
-			return c.Topic(conflict.Topic).ReadLinearizable(ctx, conflict.Expected)
+			return c.Topic(parts[i].GetTopic()).ReadLinearizable(ctx, conflict.Expected)
 		})
 		return err == nil && !isCopy(found, parts[i].GetRecords()[0])
 	}

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -140,7 +141,7 @@ func resolve(ctx context.Context, topic *client.Topic, s syntax.Start, log clien
 // ResolveAtLeader returns the offset that s names. It uses the leader's offsets, so that "latest" comes after every acknowledged record.
 func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (uint64, error) {
 	t, err := topic.Describe(ctx)
-	if err != nil {
+	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
 		return 0, err
 	}
 	return resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext()})

@@ -263,7 +263,7 @@ func (p *cursorPrinter) reportBrokenPipe(delivered span) {
 }
 
 func (p *cursorPrinter) rewindCommand(offset uint64) string {
-	return fmt.Sprintf("    logd cursor rewind -topic %s -to %d %s", p.Consumer.Topic, offset, p.Consumer.Name)
+	return fmt.Sprintf("    logd cursor rewind -topic %s -to %d %s", p.Consumer.Topic, offset, cli.NameArg(p.Consumer.Name))
 }
 
 func (p *cursorPrinter) commitWithTimeout(ctx context.Context, done string) error {

@@ -137,17 +137,18 @@ func (j *job) awaitCopies(ctx context.Context, m openMirror, source *Cluster) (s
 	}
 }
 
-// judgeCopies looks at the copies of a topic and its dead letters. delay says which of them is behind.
+// judgeCopies looks at the copies of a topic's partitions and their dead letters. delay says which of them is behind.
 func judgeCopies(copies []mirror.TopicStatus, s erase.Selection) (hasCopy bool, delay string, _ error) {
 	for _, t := range copies {
-		if rest, ok := strings.CutPrefix(t.Name, s.Topic); !ok || strings.ReplaceAll(rest, record.DeadSuffix, "") != "" {
+		if !s.Covers(t.Name) {
 			continue
 		}
 		switch t.State {
 		case mirror.Promoted, mirror.Recreated, mirror.Foreign:
 			return false, "", fmt.Errorf("its topic %s is %s, so the same offsets may be other records; run logd erase with the target's -address", t.Name, t.State)
 		case mirror.New, mirror.Copying:
-			if end := s.Ends[t.Name]; end > 0 && (t.LastCopied == nil || *t.LastCopied < end-1) {
+			row, _ := record.ResolveTopic(t.Name)
+			if end := s.Ends[row]; end > 0 && (t.LastCopied == nil || *t.LastCopied < end-1) {
 				delay = fmt.Sprintf("the mirror has yet to copy offset %d of topic %s; check that it runs", end-1, t.Name)
 			}
 		case mirror.Deleted, mirror.Gap, mirror.Outdated, mirror.Refused:

@@ -79,6 +79,9 @@ func timeText(e offline.LostEntries) (text string) {
 func RetentionCommands(s *offline.Salvage) (commands []string) {
 	age := func(d time.Duration) string { return cmp.Or(cli.AgeText(d.Seconds()), "0") }
 	for _, name := range slices.Sorted(maps.Keys(s.Suspended)) {
+		if _, hasBase := s.Suspended[record.BaseTopic(name)]; hasBase && name != record.BaseTopic(name) {
+			continue // one command sets all partitions
+		}
 		c := s.Suspended[name]
 		command := "logd topic set -retain-age " + age(c.RetainAge)
 		if c.RetainSize > 0 {
@@ -87,7 +90,10 @@ func RetentionCommands(s *offline.Salvage) (commands []string) {
 		if c.Keys != record.NoKeys {
 			command += fmt.Sprintf(" -keys %s -tombstone-age %s", c.Keys, age(c.TombstoneAge))
 		}
-		commands = append(commands, command+" "+name)
+		if c.CompactionLag > 0 {
+			command += " -compaction-lag " + age(c.CompactionLag)
+		}
+		commands = append(commands, command+" "+cli.WholeTopicArg(name))
 	}
 	return commands
 }

@@ -25,5 +25,5 @@ func Narrow(message, topic string) string {
 		return message
 	}
 	// No rule is suggested for a name with a *, so this finds only objects.
-	return strings.ReplaceAll(before, ", *, ", ", "+topic+", ") + after
+	return strings.ReplaceAll(before, ", *, ", ", "+record.BaseTopic(topic)+", ") + after
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/internal/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 type erasedJSON struct {
@@ -17,8 +18,13 @@ type erasedJSON struct {
 
 // erasedKeyJSON counts the copies too, but has only the offsets in the request's topic.
 type erasedKeyJSON struct {
-	Count      uint64 `json:"count"`
-	ID         uint64 `json:"erasure_id"`
+	Count uint64 `json:"count"`
+	ID    uint64 `json:"erasure_id"`
+	erasedOffsetsJSON
+	Partitions map[string]erasedOffsetsJSON `json:"partitions,omitempty"` // by name, if the topic has several
+}
+
+type erasedOffsetsJSON struct {
 	Offsets    string `json:"offsets,omitempty"`
 	Tombstones string `json:"tombstone_offsets,omitempty"`
 }
@@ -77,10 +83,15 @@ func (erasureHandler) eraseKey(ctx context.Context, x *exchange) error {
 	if err := plan.Check(); err != nil {
 		return err
 	}
-	topics := plan.Found()
-	out := erasedKeyJSON{ID: resp.GetErasureId(), Offsets: topics[0].Offsets.String(), Tombstones: topics[0].Tombstones.String()}
-	for _, found := range topics {
+	out := erasedKeyJSON{ID: resp.GetErasureId(), Partitions: map[string]erasedOffsetsJSON{}}
+	for _, found := range plan.Found() {
 		out.Count += found.Offsets.Count()
+		offsets := erasedOffsetsJSON{found.Offsets.String(), found.Tombstones.String()}
+		if found.Topic == x.topic {
+			out.erasedOffsetsJSON = offsets
+		} else if record.BaseTopic(found.Topic) == x.topic {
+			out.Partitions[found.Topic] = offsets
+		}
 	}
 	return x.respond(http.StatusOK, out)
 }

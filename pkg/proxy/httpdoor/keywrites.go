@@ -120,7 +120,7 @@ func appendKeys(ctx context.Context, x *exchange, parts []keyPart, done string) 
 			if info.Metadata[apierr.KeyMissing] != "" {
 				method = http.MethodPut
 			}
-			return nil, withHintFor(http.StatusConflict, err, fmt.Sprintf("or send %s /v1/topics/%s?keys=history", method, info.Metadata[apierr.KeyTopic]))
+			return nil, withHintFor(http.StatusConflict, err, fmt.Sprintf("or send %s /v1/topics/%s?keys=history", method, record.BaseTopic(info.Metadata[apierr.KeyTopic])))
 		}
 		return nil, err
 	}
