@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -32,7 +33,7 @@ type Topics struct {
 // Topic is a topic that the leader creates whenever it is missing: use the same blocks on all nodes.
 // Removing a block changes nothing in the cluster.
 type Topic struct {
-	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
+	// The name: 1 to 249 letters, digits, dots, underscores and hyphens.
 	Name string `hcl:"name,label" reload:"yes"`
 	// The topic's retention period, like "30d". It exempts the topic from the retain block. A shorter period deletes records
 	// once the leader and a majority have it. 0: keep the current period, which logd topic set can change.
@@ -55,6 +56,12 @@ type Topic struct {
 	// majority have it, and exempts the topic from the retain block. The topic then refuses a first or shorter retain_age.
 	// false: keep the current setting. Only logd topic set ends the protection.
 	AppendOnly bool `hcl:"append_only,optional" reload:"yes"`
+	// The least number of partitions, up to 1000. A topic with fewer grows once the leader and a majority have it, and never
+	// shrinks. With several, clients other than Kafka's must name one, like orders:0. 0: keep the current number.
+	Partitions int `hcl:"partitions,optional" reload:"yes"`
+	// How long compaction spares a record, except for an erasure. A shorter lag needs the leader and a majority.
+	// 0: keep the current lag.
+	CompactionLag time.Duration `hcl:"compaction_lag,optional" reload:"yes"`
 }
 
 func (v *validator) topics(t Topics, declared []Topic) {
@@ -73,7 +80,7 @@ func (v *validator) topics(t Topics, declared []Topic) {
 	for _, d := range declared {
 		path := "topic." + d.Name
 		if v.topicName(path, d.Name) && d.Name != record.DefaultTopic {
-			named++
+			named += max(d.Partitions, 1)
 		}
 		v.age(path+".retain_age", d.RetainAge)
 		if d.RetainSize != 0 && d.RetainSize < MiB {
@@ -90,10 +97,29 @@ func (v *validator) topics(t Topics, declared []Topic) {
 		if d.TombstoneAge != 0 {
 			checkRange(v, path+".tombstone_age", d.TombstoneAge, time.Second, maxAge)
 		}
+		if d.CompactionLag != 0 {
+			checkRange(v, path+".compaction_lag", d.CompactionLag, time.Second, maxAge)
+		}
 		v.appendOnly(path+".append_only", d)
+		v.partitions(path, d)
 	}
 	if t.Max > 0 && named > t.Max {
-		v.add("topics.max", "%d is too few for the %d topic blocks", t.Max, named)
+		v.add("topics.max", "%d is too few for the %d topic blocks, counting each partition", t.Max, named)
+	}
+}
+
+func (v *validator) partitions(block string, d Topic) {
+	if base := record.BaseTopic(d.Name); base != d.Name {
+		v.add(block, "all partitions of a topic have the same settings; name the block %q", base)
+	}
+	path := block + ".partitions"
+	checkRange(v, path, d.Partitions, 0, record.MaxPartitions)
+	switch {
+	case d.Partitions <= 1:
+	case d.Name == record.DefaultTopic || strings.HasSuffix(d.Name, record.DeadSuffix):
+		v.add(path, `the topic "default" and those that end in ".dead" cannot have several; use another name`)
+	case d.AppendOnly:
+		v.add(path, "an append-only topic has one order, so it cannot have several; remove one of the two settings")
 	}
 }
 

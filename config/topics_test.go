@@ -65,8 +65,8 @@ func TestMistakesInTopics(t *testing.T) {
 	p := validProxy()
 	p.Listener.Topic = "orders"
 	require.NoError(t, p.Validate())
-	p.Listener.Topic = "-orders"
-	require.ErrorContains(t, p.Validate(), `listener.topic: "-orders" must begin with a letter or a digit`)
+	p.Listener.Topic = "or/ders"
+	require.ErrorContains(t, p.Validate(), `listener.topic: "or/ders" contains '/'`)
 }
 
 func TestServeReloadsQuotas(t *testing.T) {

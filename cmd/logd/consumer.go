@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/queuejobs"
@@ -154,7 +155,13 @@ func listConsumerNames(ctx context.Context, connect *cli.Connect, topic string) 
 		return consumerNames{}, err
 	}
 	queues, err := connect.Queues(ctx, topic)
-	return consumerNames{cli.Names(cursors), cli.Names(queues)}, err
+	return consumerNames{distinct(cli.Names(cursors)), distinct(cli.Names(queues))}, err
+}
+
+// distinct sorts the names of consumers, and drops those that repeat for each partition.
+func distinct(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // text returns one line that lists the cursors and one that lists the queues, and omits an empty list. Each line

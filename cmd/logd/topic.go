@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/cmd/internal/topicconfig"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -34,7 +35,7 @@ func topicListCommand() cli.Command {
 		Long: `Lists, by name, the topics on which you have any permission. -address is a proxy or any node.
 
 SIZE is the size of a topic's records before compression. HOLDS is what they take on each node's
-disk.`,
+disk. A topic with several partitions has one row with their sums.`,
 		Examples: `topic list
 topic list -prefix orders. -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -60,10 +61,11 @@ func topicDescribeCommand() cli.Command {
 		Name:     "topic describe",
 		Synopsis: "Show a topic's offsets, size and settings",
 		Args:     "<topic>",
-		Long:     `Shows one topic, with the figures of 'logd topic list'. -address is a proxy or any node.`,
+		Long: `Shows one topic, with the figures of 'logd topic list', and those of each partition if it has
+several. -address is a proxy or any node.`,
 		Examples: `topic describe orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return topicFlags(fs, env, cli.Sidecar).show("Topic", (*client.Topic).Describe)
+			return topicFlags(fs, env, cli.Sidecar).describe
 		},
 	}
 }
@@ -73,10 +75,11 @@ func topicCreateCommand() cli.Command {
 		Name:     "topic create",
 		Synopsis: "Create an empty topic",
 		Args:     "<name>",
-		Long: `Creates a topic, and fails if it exists. A name has 1 to 128 of A-Z a-z 0-9 . _ - and begins
-with a letter or a digit. -address is a proxy or any node. A setting needs the same permission
-as 'logd topic set'.`,
+		Long: `Creates a topic, and fails if it exists. A name has 1 to 249 of A-Z a-z 0-9 . _ -
+Write -- before one that begins with a dash. -address is a proxy or any node. Any setting but
+-partitions needs the same permission as 'logd topic set'.`,
 		Examples: `topic create orders
+topic create -partitions 6 views
 topic create -retain-age 7d events
 topic create -append-only -retain-age 2557d audit
 topic create -retain-size 50GiB clicks
@@ -94,7 +97,7 @@ topic create -keys newest -tombstone-age 7d prices`,
 func topicSetCommand() cli.Command {
 	return cli.Command{
 		Name:     "topic set",
-		Synopsis: "Change a topic's retention or keys",
+		Synopsis: "Change a topic's retention, keys or partitions",
 		Args:     "<topic>",
 		Long: `Changes the settings that you name, and leaves the others. A shorter period or a smaller size
 deletes records permanently. On a terminal, the command asks before it sets a size that the
@@ -103,6 +106,9 @@ cluster's, deletes records now or scheduled jobs before they are due, and counts
 
 -keys works at any time: the leader indexes the existing records. With newest, compaction then
 permanently deletes all but the newest record of each key.
+
+-partitions adds empty partitions, permanently, so the command asks first. Reads and writes must
+then name one, like orders:0. All have the same settings, and a size applies to each.
 
 With -append-only, the topic refuses deletions, trims, a size, -keys newest, and a first or
 shorter period. -append-only=false ends that, and must be the only setting of its command.
@@ -211,13 +217,28 @@ func (c topicCall) show(title string, method topicMethod) cli.Action {
 		if err != nil {
 			return err
 		}
-		return writeTopic(c.env.Stdout, *c.format, title, t)
+		return writeTopic(c.env.Stdout, *c.format, title, t, nil)
 	}
+}
+
+func (c topicCall) describe(ctx context.Context, args []string) error {
+	var partitions []*logv1.Topic
+	t, err := c.call(ctx, args, func(named *client.Topic, ctx context.Context) (*logv1.Topic, error) {
+		t, err := named.Describe(ctx)
+		if topiclist.IsSum(t) {
+			partitions, err = named.Partitions(ctx)
+		}
+		return t, err
+	})
+	if err != nil {
+		return err
+	}
+	return writeTopic(c.env.Stdout, *c.format, "Topic", t, partitions)
 }
 
 func (c topicCall) set(ctx context.Context, args []string, s client.TopicSettings, ask bool) error {
 	if s == (client.TopicSettings{}) {
-		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys, -tombstone-age or -append-only")
+		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys, -tombstone-age, -compaction-lag, -partitions or -append-only")
 	}
 	if ask {
 		if err := c.confirmLosses(ctx, args, s); err != nil {
@@ -244,6 +265,9 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	t, err := c.call(ctx, args, (*client.Topic).Describe)
 	if err != nil {
 		return err
+	}
+	if base := record.BaseTopic(args[0]); base != args[0] {
+		return cli.Usagef("a partition is deleted only with its topic, %s; 'logd topic trim' deletes its records", base)
 	}
 	consumers, err := listConsumerNames(ctx, c.connect, t.GetName())
 	if err != nil {
@@ -290,7 +314,8 @@ type (
 		Cursors   uint32    `json:"cursors,omitempty"`
 		Queues    uint32    `json:"queues,omitempty"`
 		topicconfig.Properties
-		AppendOnlyFrom *uint64 `json:"append_only_from,omitempty"`
+		AppendOnlyFrom *uint64      `json:"append_only_from,omitempty"`
+		EachPartition  []*topicJSON `json:"each_partition,omitempty"` // only in a description
 	}
 	deleteTopicResult struct {
 		Name      string     `json:"name"`
@@ -331,18 +356,29 @@ func (s *topicJSON) lastWrite() string {
 
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
+	hasPartitions := slices.ContainsFunc(topics, topiclist.IsSum)
+	if hasPartitions {
+		header = append(header, "PARTITIONS")
+	}
 	return cli.WriteList(w, format, topics, newTopicJSON, header, func(s *topicJSON) []any {
 		retain := s.RetainText()
 		if s.Indexing {
 			retain += ",indexing"
 		}
-		return []any{s.Name, s.Lowest, s.Next, s.size(), syntax.CompactSize(s.Held), retain, s.lastWrite()}
+		row := []any{s.Name, s.Lowest, s.Next, s.size(), syntax.CompactSize(s.Held), retain, s.lastWrite()}
+		if hasPartitions {
+			row = append(row, max(s.Partitions, 1))
+		}
+		return row
 	})
 }
 
-func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) error {
+func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic, partitions []*logv1.Topic) error {
 	s := newTopicJSON(t)
 	if format == cli.JSON {
+		for _, p := range partitions {
+			s.EachPartition = append(s.EachPartition, newTopicJSON(p))
+		}
 		return cli.WriteJSON(w, s)
 	}
 	settings := s.Facts()
@@ -352,10 +388,19 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) er
 	if s.Indexing {
 		settings = append(settings, cli.Fact{Name: "Indexing", Value: "in progress; until it ends, reads by key are slow and conditions wait"})
 	}
-	return cli.WriteFacts(w, title+" "+s.Name, slices.Concat([]cli.Fact{
+	offsets := fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)
+	if topiclist.IsSum(t) {
+		offsets = fmt.Sprintf("%d in all partitions", s.Next-s.Lowest)
+	}
+	err := cli.WriteFacts(w, title+" "+s.Name, slices.Concat([]cli.Fact{
 		{Name: "ID", Value: fmt.Sprint(s.ID)},
-		{Name: "Offsets", Value: fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)},
+		{Name: "Offsets", Value: offsets},
 		{Name: "Size", Value: s.size()},
 		{Name: "Holds", Value: syntax.CompactSize(s.Held) + " of each node's disk, or of the bucket"},
 	}, settings, []cli.Fact{{Name: "Last Write", Value: cmp.Or(s.lastWrite(), "-")}}))
+	if err != nil || len(partitions) == 0 {
+		return err
+	}
+	fmt.Fprintln(w)
+	return writeTopics(w, format, partitions)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"flag"
+	"fmt"
 	"strconv"
 
 	"github.com/logd-io/logd/internal/syntax"
@@ -27,7 +28,17 @@ func topicSettingsFlags(fs *flag.FlagSet, isNew bool) *client.TopicSettings {
 	fs.Func("keys", "`history|newest`: index the keys, and keep every record of a key, or only the newest", parseInto(&s.Keys, parseKeyMode))
 	fs.Func("tombstone-age", usage("`duration` that readers have to see the deletion of a key; 0: a day"), parseInto(&s.TombstoneAge, syntax.ParseDuration))
 	fs.BoolFunc("append-only", "let records leave only by -retain-age or an erasure, and name the writer of each", parseInto(&s.AppendOnly, strconv.ParseBool))
+	fs.Func("compaction-lag", usage("`duration` for which compaction spares a record"), parseInto(&s.CompactionLag, syntax.ParseDuration))
+	fs.Func("partitions", "`number` of partitions, from 1 to 1000; it can only grow", parseInto(&s.Partitions, parsePartitions))
 	return s
+}
+
+func parsePartitions(text string) (uint32, error) {
+	n, err := strconv.ParseUint(text, 10, 32)
+	if err != nil || n < 1 || n > record.MaxPartitions {
+		return 0, fmt.Errorf("write a whole number from 1 to %d", record.MaxPartitions)
+	}
+	return uint32(n), nil
 }
 
 func parseKeyMode(text string) (logv1.KeyMode, error) {

@@ -25,12 +25,22 @@ func (c *Client) Topics(ctx context.Context, prefix string) (all []*logv1.Topic,
 	}
 }
 
-// Describe returns the topic's offsets, size and settings.
+// Describe returns the topic's offsets, size and settings. With several partitions, the offsets and sizes are their sums.
 func (t *Topic) Describe(ctx context.Context) (*logv1.Topic, error) {
 	if found, err := topiclist.Find(ctx, t.client.topics, t.name); found != nil || err != nil {
 		return found, err
 	}
 	return nil, apierr.TopicNotFound{Topic: t.name, Why: topiclist.ExplainAbsence(ctx, t.client.topics, t.name)}
+}
+
+// Partitions describes each partition of the topic, in their order. Pass their names, like orders:1, to [Client.Topic].
+// For a topic with one partition, or the handle of a partition, it returns what Describe does.
+func (t *Topic) Partitions(ctx context.Context) ([]*logv1.Topic, error) {
+	whole, err := t.Describe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return topiclist.Partitions(ctx, t.client.topics, whole)
 }
 
 // TopicSettings are the settings to give a topic. A nil field keeps its value. A topic with an age or a size of its own
@@ -50,6 +60,12 @@ type TopicSettings struct {
 	// AppendOnly lets records leave only by RetainAge or an erasure, and exempts the topic from the cluster's retention. The leader
 	// adds the headers logd-writer and logd-salt to each new record. A call that clears it must set nothing else.
 	AppendOnly *bool
+
+	// Partitions is how many partitions the topic has, up to 1,000. The count can only grow. With several, a call that reads or
+	// appends must name one, like orders:1, or it fails with PARTITIONED. RetainSize applies to each.
+	Partitions *uint32
+	// CompactionLag is how long compaction spares a record, in whole seconds. An erasure does not wait for it.
+	CompactionLag *time.Duration
 }
 
 // The values of [TopicSettings.Keys].
@@ -59,12 +75,17 @@ const (
 )
 
 func (s TopicSettings) request(topic string) (req *logv1.SetTopicRequest, err error) {
-	req = &logv1.SetTopicRequest{Topic: topic, RetainBytes: s.RetainSize, KeepUnfinished: s.KeepUnfinished, Keys: s.Keys, AppendOnly: s.AppendOnly}
+	req = &logv1.SetTopicRequest{
+		Topic: topic, RetainBytes: s.RetainSize, KeepUnfinished: s.KeepUnfinished, Keys: s.Keys, AppendOnly: s.AppendOnly, Partitions: s.Partitions,
+	}
 	if s.RetainAge != nil {
 		req.RetainSeconds, err = seconds("retain_seconds", *s.RetainAge)
 	}
 	if s.TombstoneAge != nil && err == nil {
 		req.TombstoneSeconds, err = seconds("tombstone_seconds", *s.TombstoneAge)
+	}
+	if s.CompactionLag != nil && err == nil {
+		req.CompactionLagSeconds, err = seconds("compaction_lag_seconds", *s.CompactionLag)
 	}
 	return req, err
 }
@@ -81,19 +102,16 @@ func (t *Topic) Create(ctx context.Context, age time.Duration) (*logv1.Topic, er
 	return t.CreateWith(ctx, TopicSettings{RetainAge: &age})
 }
 
-// CreateWith is like Create, with any settings. One that is not zero needs the same permission as Set.
+// CreateWith is like Create, with any settings. Except for Partitions, one that is not zero needs the same permission as Set.
 func (t *Topic) CreateWith(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
 	req, err := s.request(t.name)
 	if err != nil {
 		return nil, err
 	}
-	if err := apiconf.CheckAppendOnly(t.name, req, t.settingsSender(ctx)); err != nil {
+	if err := apiconf.CheckSupported(t.name, req, t.settingsSender(ctx)); err != nil {
 		return nil, err
 	}
-	created, err := t.client.topics.CreateTopic(ctx, &logv1.CreateTopicRequest{
-		Topic: t.name, RetainSeconds: req.GetRetainSeconds(), RetainBytes: req.GetRetainBytes(), KeepUnfinished: req.GetKeepUnfinished(),
-		Keys: req.GetKeys(), TombstoneSeconds: req.GetTombstoneSeconds(), AppendOnly: req.GetAppendOnly(),
-	})
+	created, err := t.client.topics.CreateTopic(ctx, apiconf.CreateRequest(req))
 	if err != nil {
 		return nil, err
 	}

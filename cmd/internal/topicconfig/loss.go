@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -12,7 +13,30 @@ import (
 
 // LossWarnings describes what the settings would delete. t is the topic as client.Topic.Preview returns it for them.
 func LossWarnings(t *logv1.Topic, s client.TopicSettings) []string {
-	return slices.Concat(appendOnlyWarnings(t, s), ageWarnings(t, s), otherLossWarnings(t, s))
+	return slices.Concat(appendOnlyWarnings(t, s), ageWarnings(t, s), sizeWarnings(t, s), otherLossWarnings(t, s), growthWarnings(t, s))
+}
+
+// growthWarnings warns of a change that deletes nothing, but cannot be undone and stops clients.
+func growthWarnings(t *logv1.Topic, s client.TopicSettings) []string {
+	if s.Partitions == nil || *s.Partitions <= max(t.GetPartitions(), 1) {
+		return nil
+	}
+	return []string{fmt.Sprintf("Topic %s will have %d partitions, and can never have fewer. Kafka's clients will send a key to another partition than before. "+
+		"Other clients must name a partition, like %[1]s:0.", t.GetName(), *s.Partitions)}
+}
+
+// sizeWarnings describes what a size deletes at once.
+func sizeWarnings(t *logv1.Topic, s client.TopicSettings) []string {
+	size := s.RetainSize
+	switch {
+	case size == nil || *size == 0 || t.GetBytes() <= *size:
+		return nil
+	case t.GetPartitions() > 1:
+		return []string{fmt.Sprintf("Topic %s has %s of records in %d partitions. Each partition permanently loses its oldest records beyond %s.",
+			t.GetName(), syntax.Size(t.GetBytes()), t.GetPartitions(), syntax.Size(*size))}
+	}
+	return []string{fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first.",
+		t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size))}
 }
 
 // appendOnlyWarnings warns even if nothing expires yet, since the topic was meant to keep its records forever.
@@ -23,7 +47,7 @@ func appendOnlyWarnings(t *logv1.Topic, s client.TopicSettings) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("Without -append-only, the cluster's retention applies to topic %s, and will permanently delete its older records. "+
-		"To keep them, first exempt it with: logd topic set -keys history %[1]s", t.GetName())}
+		"To keep them, first exempt it with: logd topic set -keys history %s", t.GetName(), cli.WholeTopicArg(t.GetName()))}
 }
 
 // ageWarnings describes what retention by age deletes once t has the settings.
@@ -79,13 +103,9 @@ func mayShortenAge(t *logv1.Topic, s client.TopicSettings) bool {
 	return followsCluster(t, s) && !followsCluster(t, client.TopicSettings{})
 }
 
-// otherLossWarnings describes what sizes, keep_unfinished and keys delete at once.
+// otherLossWarnings describes what happens to pinned jobs, and what the cluster's size and compaction delete.
 func otherLossWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
 	hasRecords := t.GetNext() > t.GetLowest()
-	if size := s.RetainSize; size != nil && *size > 0 && t.GetBytes() > *size {
-		lines = append(lines, fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first.",
-			t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size)))
-	}
 	lowersSize := s.RetainSize != nil && *s.RetainSize > 0 && *s.RetainSize < t.GetRetainBytes()
 	if lowersSize && t.GetPinnedJobs() > 0 {
 		lines = append(lines, fmt.Sprintf("The %d pinned jobs of topic %s count towards its size. Beyond %s, its queues forget their dead jobs, and then it refuses produces.",
@@ -97,6 +117,10 @@ func otherLossWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) 
 	}
 	if t.GetKeepUnfinished() && s.KeepUnfinished != nil && !*s.KeepUnfinished {
 		lines = append(lines, fmt.Sprintf("This permanently deletes the unfinished jobs of topic %s that are beyond its age or size, including %d pinned.", t.GetName(), t.GetPinnedJobs()))
+	}
+	lowersLag := s.CompactionLag != nil && *s.CompactionLag < time.Duration(t.GetCompactionLagSeconds())*time.Second
+	if lowersLag && t.GetKeys() != 0 && hasRecords {
+		lines = append(lines, fmt.Sprintf("With a shorter lag, compaction permanently deletes the replaced and deleted records of topic %s sooner.", t.GetName()))
 	}
 	setsNewest := s.Keys != nil && *s.Keys == client.KeysNewest
 	if setsNewest && t.GetKeys() != client.KeysNewest && hasRecords {

@@ -3,6 +3,7 @@ package topicconfig
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/logd-io/logd/internal/cli"
@@ -19,13 +20,15 @@ type Properties struct {
 	Keys           string  `json:"keys,omitempty"`
 	TombstoneAge   float64 `json:"tombstone_seconds,omitempty"`
 	AppendOnly     bool    `json:"append_only,omitempty"`
+	Partitions     uint32  `json:"partitions,omitempty"`
+	CompactionLag  float64 `json:"compaction_lag_seconds,omitempty"`
 }
 
 // New converts c.
 func New(c record.TopicConfig) Properties {
 	out := Properties{
 		Retain: c.RetainAge.Seconds(), RetainSize: c.RetainSize, KeepUnfinished: c.KeepUnfinished, TombstoneAge: c.TombstoneAge.Seconds(),
-		AppendOnly: c.AppendOnly,
+		AppendOnly: c.AppendOnly, Partitions: c.Partitions, CompactionLag: c.CompactionLag.Seconds(),
 	}
 	if c.Keys != record.NoKeys {
 		out.Keys = c.Keys.String()
@@ -63,12 +66,15 @@ func (c Properties) Facts() []cli.Fact {
 	if c.Keys != "" || c.AppendOnly {
 		text = cmp.Or(text, "without a limit")
 	}
+	facts := []cli.Fact{{Name: "Retain", Value: cmp.Or(text, "as the cluster does")}}
 	if c.Keys != "" {
-		return []cli.Fact{
-			{Name: "Retain", Value: text},
-			{Name: "Keys", Value: c.Keys},
-			{Name: "Tombstones", Value: "kept for " + cli.AgeText(c.TombstoneAge)},
-		}
+		facts = append(facts, cli.Fact{Name: "Keys", Value: c.Keys}, cli.Fact{Name: "Tombstones", Value: "kept for " + cli.AgeText(c.TombstoneAge)})
 	}
-	return []cli.Fact{{Name: "Retain", Value: cmp.Or(text, "as the cluster does")}}
+	if c.CompactionLag > 0 {
+		facts = append(facts, cli.Fact{Name: "Compaction Lag", Value: cli.AgeText(c.CompactionLag)})
+	}
+	if c.Partitions > 0 {
+		facts = append(facts, cli.Fact{Name: "Partitions", Value: fmt.Sprint(c.Partitions)})
+	}
+	return facts
 }

@@ -135,7 +135,7 @@ func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 	}}
 }
 
-// ownRetention lists the settings that exempt a topic from the cluster's retention.
+// ownRetention lists the settings by which a topic keeps its records.
 func ownRetention(c record.TopicConfig) string {
 	var settings []string
 	if c.RetainAge > 0 {
@@ -146,6 +146,9 @@ func ownRetention(c record.TopicConfig) string {
 	}
 	if c.Keys != record.NoKeys {
 		settings = append(settings, "keys: "+c.Keys.String())
+	}
+	if c.CompactionLag > 0 {
+		settings = append(settings, "compaction lag: "+c.CompactionLag.String())
 	}
 	return cmp.Or(strings.Join(settings, ", "), "–")
 }

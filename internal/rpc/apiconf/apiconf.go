@@ -78,6 +78,15 @@ func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
 		ifSet(req.AppendOnly, record.SetsAppendOnly) | ifSet(req.Partitions, record.SetsPartitions) | ifSet(req.CompactionLagSeconds, record.SetsCompactionLag)
 }
 
+// CreateRequest returns the request that creates a topic with the settings of req.
+func CreateRequest(req *logv1.SetTopicRequest) *logv1.CreateTopicRequest {
+	return &logv1.CreateTopicRequest{
+		Topic: req.GetTopic(), RetainSeconds: req.GetRetainSeconds(), RetainBytes: req.GetRetainBytes(), KeepUnfinished: req.GetKeepUnfinished(),
+		Keys: req.GetKeys(), TombstoneSeconds: req.GetTombstoneSeconds(), AppendOnly: req.GetAppendOnly(),
+		Partitions: req.GetPartitions(), CompactionLagSeconds: req.GetCompactionLagSeconds(),
+	}
+}
+
 // FromNode returns the configuration in a message for a backup or a mirror.
 func FromNode(m NodeMessage) record.TopicConfig {
 	return record.TopicConfig{

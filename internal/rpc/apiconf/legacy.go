@@ -9,6 +9,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
+// newestFields came with format 4. A leader knows all of them or none.
+const newestFields = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag
+
 // Applied returns the response to req, or an error if the topic lacks a setting that released nodes ignore.
 func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
 	lacksSize := req.GetRetainBytes() > 0 && t.GetRetainBytes() == 0
@@ -23,9 +26,9 @@ func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
 		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored keys and tombstone_age; "+
 			"upgrade all nodes, and set them with logd topic set", t.GetName())}
 	}
-	if req.GetAppendOnly() && !t.GetAppendOnly() {
-		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored append_only; "+
-			"upgrade all nodes, run logd operator upgrade, and set it with logd topic set", t.GetName())}
+	if ignored := FromTopic(req).NonZero() & newestFields &^ FromTopic(t).NonZero(); ignored != 0 {
+		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored %s; "+
+			"upgrade all nodes, run logd operator upgrade, and set it with logd topic set", t.GetName(), ignored)}
 	}
 	return t, nil
 }
@@ -39,7 +42,7 @@ func SetTopic(req *logv1.SetTopicRequest, send Sender) (*logv1.Topic, error) {
 	if IsPreview(req) {
 		return send(req)
 	}
-	if err := CheckAppendOnly(req.GetTopic(), req, send); err != nil {
+	if err := CheckSupported(req.GetTopic(), req, send); err != nil {
 		return nil, err
 	}
 	others := FromTopic(req).NonZero() &^ record.SetsRetainAge
@@ -60,10 +63,12 @@ func IsPreview(req *logv1.SetTopicRequest) bool {
 	return req.GetPreview() != nil && TopicFields(req)&^record.SetsAppendOnly == 0
 }
 
-// CheckAppendOnly returns an error if req asks for append_only, and the leader would ignore that. Such a leader would still
+// CheckSupported returns an error if req has one of newestFields, and the leader would ignore it. Such a leader would still
 // create the topic or apply the other settings, and leave the records to the cluster's retention. The check changes nothing.
-func CheckAppendOnly(topic string, req ClientMessage, send Sender) error {
-	if !req.GetAppendOnly() {
+func CheckSupported(topic string, req ClientMessage, send Sender) error {
+	asked := FromTopic(req).NonZero()
+	// Partitions alone need no permission to manage, as the check does. Applied finds a leader that ignores them.
+	if asked&newestFields == 0 || asked == record.SetsPartitions {
 		return nil
 	}
 	// A leader refuses any setting that it knows beside a preview, before it looks for the topic.
@@ -72,8 +77,8 @@ func CheckAppendOnly(topic string, req ClientMessage, send Sender) error {
 	case reason == apierr.ReasonInvalid:
 		return nil
 	case err == nil, reason == apierr.ReasonTopicNotFound:
-		return apierr.Precondition{Why: fmt.Sprintf("nothing has changed for topic %q, since the leader's version of logd has no append_only; "+
-			"upgrade all nodes, and run logd operator upgrade", topic)}
+		return apierr.Precondition{Why: fmt.Sprintf("nothing has changed for topic %q, since the leader's version of logd has no %s; "+
+			"upgrade all nodes, and run logd operator upgrade", topic, asked&newestFields)}
 	}
 	return err
 }

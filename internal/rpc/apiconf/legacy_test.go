@@ -107,8 +107,8 @@ func TestAnIgnoredAppendOnlyIsNoticed(t *testing.T) {
 	req := &logv1.CreateTopicRequest{Topic: "a", AppendOnly: true}
 	oldLeader := func(*logv1.SetTopicRequest) (*logv1.Topic, error) { return nil, apierr.TopicNotFound{Topic: "a"} }
 	newProxy := func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return apiconf.SetTopic(req, oldLeader) }
-	require.ErrorContains(t, apiconf.CheckAppendOnly("a", req, oldLeader), "nothing has changed")
-	require.ErrorContains(t, apiconf.CheckAppendOnly("a", req, newProxy), "nothing has changed")
+	require.ErrorContains(t, apiconf.CheckSupported("a", req, oldLeader), "nothing has changed")
+	require.ErrorContains(t, apiconf.CheckSupported("a", req, newProxy), "nothing has changed")
 
 	_, err := apiconf.Applied(req, &logv1.Topic{Name: "a"}) // an older node was elected after the check
 	require.ErrorContains(t, err, "has ignored append_only")

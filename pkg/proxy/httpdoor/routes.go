@@ -36,7 +36,7 @@ const (
 func routes() []route {
 	const topic, cursor, queue = topicPath, cursorPath, queuePath
 	const get, history = "topic_id linearizable values", "from until order n with_deleted topic_id linearizable values preview with_times"
-	const settings = "retain_age retain_size keep_unfinished keys tombstone_age append_only"
+	const settings = "retain_age retain_size keep_unfinished keys tombstone_age append_only partitions compaction_lag"
 	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age rate_limit rate_period cron cron_zone"
 	var (
 		records  recordHandler
@@ -63,7 +63,7 @@ func routes() []route {
 		{"GET", topic + "/history", "key " + history, "List the records of ?key=", keys.history},
 		{"POST", topic + "/lookup", get + " with_times", "Read the newest records of several keys", keys.lookup},
 		{"POST", "/v1/batches", "done", "Write to several keys and topics atomically", asAppend(keys.writeBatch)},
-		{"GET", "/v1/topics", "prefix contains after n", "List the topics", topics.list},
+		{"GET", "/v1/topics", "prefix contains after n each_partition", "List the topics", topics.list},
 		{"GET", topic, "", "Tell where a topic begins and ends", topics.get},
 		{"PUT", topic, settings, "Create a topic", withBody(topics.create)},
 		{"PATCH", topic, settings, "Change a topic's settings", withBody(topics.set)},

@@ -38,6 +38,8 @@ type topicJSON struct {
 	Queues         uint32    `json:"queues,omitempty"`
 	AppendOnly     bool      `json:"append_only,omitempty"`
 	AppendOnlyFrom *uint64   `json:"append_only_from,omitempty"`
+	Partitions     uint32    `json:"partitions,omitempty"`
+	CompactionLag  uint64    `json:"compaction_lag_seconds,omitempty"`
 }
 
 func topicToJSON(t *logv1.Topic) topicJSON {
@@ -53,7 +55,7 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 	return topicJSON{
 		offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()),
 		t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished(), t.GetPinnedJobs(), keys, t.GetTombstoneSeconds(), t.GetIndexing(),
-		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom,
+		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom, t.GetPartitions(), t.GetCompactionLagSeconds(),
 	}
 }
 
@@ -63,6 +65,7 @@ type topicHandler struct{}
 func (topicHandler) list(ctx context.Context, x *exchange) error {
 	req := &logv1.ListTopicsRequest{
 		Prefix: x.params.Get("prefix"), Contains: x.params.Get("contains"), After: x.params.Get("after"), Limit: valueOr(x.params.count("n"), 0),
+		EachPartition: valueOr(x.params.flag("each_partition"), false),
 	}
 	var resp logv1.ListTopicsResponse
 	if err := x.backend.call(ctx, logv1.Topics_ListTopics_FullMethodName, req, &resp); err != nil {
@@ -83,11 +86,7 @@ func (topicHandler) get(ctx context.Context, x *exchange) error {
 }
 
 func (h topicHandler) create(ctx context.Context, x *exchange) error {
-	s := h.settings(x)
-	req := &logv1.CreateTopicRequest{
-		Topic: x.topic, RetainSeconds: s.GetRetainSeconds(), RetainBytes: s.GetRetainBytes(), KeepUnfinished: s.GetKeepUnfinished(),
-		Keys: s.GetKeys(), TombstoneSeconds: s.GetTombstoneSeconds(), AppendOnly: s.GetAppendOnly(),
-	}
+	req := apiconf.CreateRequest(h.settings(x))
 	var resp logv1.Topic
 	err := x.backend.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp)
 	if apierr.ReasonOf(err) == apierr.ReasonTopicExists && x.isCreateOnly() {
@@ -141,5 +140,6 @@ func (topicHandler) settings(x *exchange) *logv1.SetTopicRequest {
 			return logv1.KeyMode(mode), err
 		}),
 		TombstoneSeconds: x.params.seconds("tombstone_age", "a day"), AppendOnly: x.params.flag("append_only"),
+		Partitions: x.params.count("partitions"), CompactionLagSeconds: x.params.seconds("compaction_lag", "none"),
 	}
 }

@@ -52,7 +52,7 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 	if err != nil {
 		return nil, err
 	}
-	if err := apiconf.CheckAppendOnly(req.GetTopic(), req, svc.sender(ctx, servedBy)); err != nil {
+	if err := apiconf.CheckSupported(req.GetTopic(), req, svc.sender(ctx, servedBy)); err != nil {
 		return nil, err
 	}
 	var topic *logv1.Topic

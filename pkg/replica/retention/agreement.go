@@ -23,10 +23,10 @@ type Settings struct {
 }
 
 // TopicKey returns the key of a topic in Settings. The key is a hash, to hide the name from callers that may not list
-// the topic.
+// the topic. All partitions of a topic have the same key.
 func TopicKey(name string) uint64 {
 	h := fnv.New64a()
-	h.Write([]byte(name))
+	h.Write([]byte(record.BaseTopic(name)))
 	return h.Sum64()
 }
 
@@ -103,16 +103,27 @@ func (a Agreement) Limits() Limits {
 	}
 }
 
-// Topic returns the ages, the size, the keys and append_only that the leader may give a topic. Each is zero unless a majority has one for it.
+// Topic returns the settings that the leader may give a topic. Each is zero unless a majority has one for it.
 func (a Agreement) Topic(name string) record.TopicConfig {
 	key := TopicKey(name)
 	return record.TopicConfig{
-		RetainAge:    time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].RetainAge) })),
-		RetainSize:   a.agreed(func(s *Settings) int64 { return s.Topics[key].RetainSize }),
-		TombstoneAge: time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].TombstoneAge) })),
-		Keys:         keyLimits[a.agreed(func(s *Settings) int64 { return int64(slices.Index(keyLimits, s.Topics[key].Keys)) })],
-		AppendOnly:   a.own.Topics[key].AppendOnly && a.hasMajority(func(s *Settings) bool { return s.Topics[key].AppendOnly }),
+		RetainAge:     time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].RetainAge) })),
+		RetainSize:    a.agreed(func(s *Settings) int64 { return s.Topics[key].RetainSize }),
+		TombstoneAge:  time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].TombstoneAge) })),
+		Keys:          keyLimits[a.agreed(func(s *Settings) int64 { return int64(slices.Index(keyLimits, s.Topics[key].Keys)) })],
+		AppendOnly:    a.own.Topics[key].AppendOnly && a.hasMajority(func(s *Settings) bool { return s.Topics[key].AppendOnly }),
+		CompactionLag: time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].CompactionLag) })),
+		Partitions:    a.partitions(key),
 	}
+}
+
+// partitions returns the count in the leader's block, if a majority asks for at least as many.
+func (a Agreement) partitions(key uint64) uint32 {
+	own := a.own.Topics[key].Partitions
+	if !a.hasMajority(func(s *Settings) bool { return s.Topics[key].Partitions >= own }) {
+		return 0
+	}
+	return own
 }
 
 func (a Agreement) hasMajority(agrees func(*Settings) bool) bool {

@@ -26,7 +26,7 @@ func topicConfig(d config.Topic) record.TopicConfig {
 	keys, _ := record.ParseKeyMode(d.Keys) // it is valid or empty
 	return record.TopicConfig{
 		RetainAge: d.RetainAge, RetainSize: int64(d.RetainSize), KeepUnfinished: d.KeepUnfinished, Keys: keys, TombstoneAge: d.TombstoneAge,
-		AppendOnly: d.AppendOnly,
+		AppendOnly: d.AppendOnly, Partitions: record.PartitionsField(uint32(d.Partitions)), CompactionLag: d.CompactionLag,
 	}
 }
 
@@ -64,7 +64,8 @@ func (p *Policy) Run(ctx context.Context) error {
 // Topic returns the properties of the topic block with that name, if there is one.
 func (p *Policy) Topic(name string) (record.TopicConfig, bool) {
 	for _, d := range p.Settings().Declared {
-		if d.Name == name {
+		if d.Name == record.BaseTopic(name) {
+			d.Partitions = 0 // it is a minimum, so no growth conflicts with it
 			return topicConfig(d), true
 		}
 	}
@@ -89,8 +90,15 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 // ApplyBlock applies one topic block. agreed has the settings that a majority of voters agrees to, or 0 where
 // there is none. The higher of such a limit and the block's applies. Without an agreed limit, ApplyBlock neither lowers
 // the topic's nor sets one for a topic that has none. Keys need a majority too, since a topic never loses them.
-// So does append_only, since no block can undo it.
+// So do append_only and partitions, since no block can undo them.
 func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
+	// A growth is a change of its own, so that its refusal delays no other setting. It comes first, since keys may forbid it.
+	growthErr := p.grow(ctx, d, agreed)
+	return cmp.Or(p.configure(ctx, d, agreed), growthErr)
+}
+
+// configure creates the block's topic, or applies all settings but partitions.
+func (p *Policy) configure(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
 	err := p.applySettings(ctx, d, agreed)
 	awaitsOperator := isRefusedForGood(err) || errors.Is(err, errAppendOnlyNotAgreed)
 	if !d.AppendOnly || !awaitsOperator {
@@ -114,12 +122,18 @@ func (p *Policy) applySettings(ctx context.Context, d config.Topic, agreed recor
 	d.RetainAge = max(d.RetainAge, agreed.RetainAge)
 	d.RetainSize = max(d.RetainSize, config.Size(agreed.RetainSize))
 	d.TombstoneAge = max(d.TombstoneAge, agreed.TombstoneAge)
+	d.CompactionLag = max(d.CompactionLag, agreed.CompactionLag)
 	if agreed.Keys != record.NoKeys {
 		d.Keys = agreed.Keys.String()
 	}
 	t, err := p.Replica.Topics().Find(d.Name)
 	wanted := topicConfig(d)
 	fields := wanted.NonZero() & wanted.Diff(t.Config) // a block leaves alone what it does not set
+	var raised record.TopicFields
+	if err == nil {
+		fields &^= record.SetsPartitions // grow sets them
+		raised = t.Config.RaisedBy(wanted)
+	}
 	if err == nil && fields == 0 {
 		return nil
 	}
@@ -127,7 +141,6 @@ func (p *Policy) applySettings(ctx context.Context, d config.Topic, agreed recor
 		// The topic may have refused this very age before the salvage.
 		return errors.New("a salvage has suspended the retention of this append-only topic; check the block's retain_age, and confirm it with logd topic set -retain-age")
 	}
-	raised := t.Config.RaisedBy(wanted)
 	if lacking := fields &^ agreed.NonZero() &^ record.SetsKeepUnfinished; lacking != 0 && raised == 0 {
 		if lacking == record.SetsAppendOnly {
 			return errAppendOnlyNotAgreed
@@ -149,8 +162,8 @@ func (p *Policy) applySettings(ctx context.Context, d config.Topic, agreed recor
 		fields = raised
 	case err == nil:
 		// Count before the change, which deletes the records.
-		expired := p.lossByBlock(d)
-		compacted := p.lossByKeys(d)
+		expired := p.sumLosses(d, p.lossByBlock)
+		compacted := p.sumLosses(d, p.lossByKeys)
 		err = p.Replica.UpdateTopic(ctx, d.Name, wanted, fields)
 		if !isRefusedForGood(err) {
 			p.warn(expired)

@@ -59,8 +59,8 @@ func (p *Policy) WarnOfLosses(next *config.Node) (warnings []string) {
 		add(p.lossByRetain(next), true)
 	}
 	for _, d := range next.Declared {
-		add(p.lossByBlock(d), !p.Replica.View().IsLeader) // the leader logs it when it applies the block
-		add(p.lossByKeys(d), !p.Replica.View().IsLeader)
+		add(p.sumLosses(d, p.lossByBlock), !p.Replica.View().IsLeader) // the leader logs it when it applies the block
+		add(p.sumLosses(d, p.lossByKeys), !p.Replica.View().IsLeader)
 	}
 	return warnings
 }
@@ -134,12 +134,11 @@ func topicsBelow(c *catalog.Catalog, floorOf func(catalog.Topic) record.Position
 }
 
 // lossByBlock returns what a topic block deletes, by the setting that deletes more.
-func (p *Policy) lossByBlock(d config.Topic) loss {
+func (p *Policy) lossByBlock(d config.Topic, t catalog.Topic) loss {
 	topics := p.Replica.Topics()
 	block := topicConfig(d)
-	t, err := topics.Find(d.Name)
 	lowered := block.NonZero() & block.Diff(t.Config) &^ t.Config.RaisedBy(block)
-	if err != nil || lowered == 0 || t.Config.AppendOnly {
+	if lowered == 0 || t.Config.AppendOnly {
 		return loss{}
 	}
 	from, err := topics.Lowest(t)
@@ -181,15 +180,21 @@ func (p *Policy) lossByBlock(d config.Topic) loss {
 }
 
 // lossByKeys returns what a topic block deletes by compaction. Only a pass could count the replaced records.
-func (p *Policy) lossByKeys(d config.Topic) loss {
+func (p *Policy) lossByKeys(d config.Topic, t catalog.Topic) loss {
 	topics := p.Replica.Topics()
-	t, err := topics.Find(d.Name)
 	beginsCompaction := topicConfig(d).Keys == record.KeysNewest && t.Config.Keys != record.KeysNewest && !t.Config.AppendOnly
-	if err != nil || !beginsCompaction || !t.HasRecords() {
+	lowersLag := t.Config.Keys != record.NoKeys && d.CompactionLag > 0 && d.CompactionLag < t.Config.CompactionLag
+	if !beginsCompaction && !lowersLag || !t.HasRecords() {
 		return loss{}
 	}
 	lowest, _ := topics.Lowest(t) // 0 gives a bound too
 	n := uint64(max(t.Next-lowest, 1) - 1)
+	if !beginsCompaction {
+		return loss{
+			setting: record.SetsCompactionLag.String(), message: "this change of compaction_lag deletes records", records: n, isBound: true,
+			details: fmt.Sprintf(" of topic %q: those that compaction has spared so far", d.Name), fields: []any{"topic", d.Name, "records", n},
+		}
+	}
 	return loss{
 		setting: record.SetsKeys.String(), message: "this change of keys deletes records", records: n, isBound: true,
 		details: fmt.Sprintf(` of topic %q: all but the newest of each key. "history" keeps them`, d.Name),

@@ -113,6 +113,7 @@ func (p *Policy) Report() *nodev1.Retention {
 		AgeNanos: int64(s.Age), Bytes: s.Bytes,
 		TopicAgeNanos: map[uint64]int64{}, TopicBytes: map[uint64]int64{}, TopicKeepsUnfinished: map[uint64]bool{},
 		TopicKeys: map[uint64]uint32{}, TopicTombstoneNanos: map[uint64]int64{}, TopicAppendOnly: map[uint64]bool{},
+		TopicCompactionLagNanos: map[uint64]int64{}, TopicPartitions: map[uint64]uint32{},
 	}
 	for key, block := range s.Topics {
 		if block.RetainAge > 0 {
@@ -128,6 +129,12 @@ func (p *Policy) Report() *nodev1.Retention {
 		}
 		if block.AppendOnly {
 			r.TopicAppendOnly[key] = true
+		}
+		if block.CompactionLag > 0 {
+			r.TopicCompactionLagNanos[key] = int64(block.CompactionLag)
+		}
+		if block.IsPartitioned() {
+			r.TopicPartitions[key] = block.Partitions
 		}
 	}
 	return r
@@ -155,6 +162,12 @@ func (p *Policy) Note(id string, reported *nodev1.Retention) {
 			block := s.Topics[key]
 			block.AppendOnly = isAppendOnly
 			s.Topics[key] = block
+		}
+		for key, lag := range reported.GetTopicCompactionLagNanos() {
+			s.Topics[key] = s.Topics[key].With(record.TopicConfig{CompactionLag: time.Duration(lag)}, record.SetsCompactionLag)
+		}
+		for key, count := range reported.GetTopicPartitions() {
+			s.Topics[key] = s.Topics[key].With(record.TopicConfig{Partitions: count}, record.SetsPartitions)
 		}
 	}
 	if p.reports.Note(id, s) {
@@ -194,6 +207,9 @@ func (p *Policy) OutdatedTopics() map[string]record.TopicConfig {
 		if t, err := p.Replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && retention.KeepsMore(topicConfig(d), t.Config) {
 			// The block is not applied yet. Retention by the stored settings would delete what the block keeps.
 			outdated[d.Name] = t.Config
+			for _, partition := range p.partitionsOf(d.Name) {
+				outdated[partition.Name] = partition.Config
+			}
 		}
 	}
 	for _, t := range p.keptByOthers() {
