@@ -35,6 +35,9 @@ func explainFlag(fs *flag.FlagSet, err error) error {
 		if name != "" && '0' <= name[0] && name[0] <= '9' {
 			return fmt.Errorf("%w; write -- before arguments that begin with a dash", err)
 		}
+		if isPartition := name == "p" || name == "partition"; isPartition && fs.Lookup("topic") != nil {
+			return fmt.Errorf("%w; write the partition after the topic's name, like -topic orders:1", err)
+		}
 		var names []string
 		fs.VisitAll(func(f *flag.Flag) { names = append(names, f.Name) })
 		closest := closestName(name, names)

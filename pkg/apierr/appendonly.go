@@ -12,7 +12,7 @@ type AppendOnly struct{ Topic string }
 
 func (e AppendOnly) Error() string {
 	return fmt.Sprintf(`topic %q is append-only, so it refuses deletions, trims, a size, keys "newest", and a first or shorter age; `+
-		"a manager can erase single records, or end the protection with logd topic set -append-only=false %[1]s", e.Topic)
+		"a manager can erase single records, or end the protection with logd topic set -append-only=false %s", e.Topic, topicArg(e.Topic))
 }
 
 // GRPCStatus returns e as a gRPC status.

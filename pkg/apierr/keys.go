@@ -62,9 +62,9 @@ type KeysDisabled struct {
 
 func (e KeysDisabled) Error() string {
 	if e.IsMissing {
-		return fmt.Sprintf("lookups, conditions and deletions need a topic with keys, and %q does not exist: run logd topic create -keys history %[1]s", e.Topic)
+		return fmt.Sprintf("lookups, conditions and deletions need a topic with keys, and %q does not exist: run logd topic create -keys history %s", e.Topic, topicArg(e.Topic))
 	}
-	return fmt.Sprintf("lookups, conditions and deletions need a topic with keys: run logd topic set -keys history %s, which keeps all its records", e.Topic)
+	return fmt.Sprintf("lookups, conditions and deletions need a topic with keys: run logd topic set -keys history %s, which keeps all its records", topicArg(e.Topic))
 }
 
 // GRPCStatus returns e as a gRPC status.

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -20,12 +21,13 @@ import (
 
 // DumpOptions selects entries and their contents.
 type DumpOptions struct {
-	Topic    string // "": all
+	Topic    string // "": all. A bare name covers all partitions
 	ByOffset bool   // From and To are offsets of Topic, not indexes of entries
 	From, To uint64 // both inclusive
 	Records  bool   // include the records of each batch
 
-	stored offline.Records
+	stored           offline.Records
+	coversPartitions bool
 }
 
 // An Entry describes an entry of the log, and a Batch one of its batches or parts.
@@ -71,10 +73,36 @@ type (
 
 var errRangeEnd = errors.New("enough")
 
+// resolveTopic replaces d.Topic by its stored name, and returns those of all partitions that it covers.
+func (d *DumpOptions) resolveTopic() ([]string, error) {
+	row, namesPartition := record.ResolveTopic(d.Topic)
+	d.Topic = row
+	if row == "" || namesPartition {
+		return []string{row}, nil
+	}
+	rows := d.stored.Partitions(row)
+	if d.ByOffset && len(rows) > 1 {
+		return nil, apierr.Partitioned{Topic: row, Partitions: uint32(len(rows))}
+	}
+	d.coversPartitions = !d.ByOffset
+	return rows, nil
+}
+
+func (d *DumpOptions) covers(row string) bool {
+	if d.coversPartitions {
+		row = record.BaseTopic(row)
+	}
+	return d.Topic == "" || row == d.Topic
+}
+
 // Dump calls show for each selected entry. A retained batch whose entry has left the log comes as an entry of type
 // TypePacked. If Dump has met corruption, it fails after the last entry.
 func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error) (err error) {
 	d.stored, err = o.Records()
+	if err != nil {
+		return err
+	}
+	rows, err := d.resolveTopic()
 	if err != nil {
 		return err
 	}
@@ -88,8 +116,10 @@ func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error)
 		from = uint64(position)
 	}
 	if d.ByOffset || d.From <= o.Store.Log.Start.Index {
-		if err := d.dumpPacked(ctx, show); err != nil && !errors.Is(err, errRangeEnd) {
-			return err
+		for _, row := range rows {
+			if err := d.dumpPacked(ctx, row, show); err != nil && !errors.Is(err, errRangeEnd) {
+				return err
+			}
 		}
 	}
 	err = o.Entries(from, d.ByOffset, func(e *offline.Entry) error {
@@ -123,12 +153,12 @@ func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error)
 // TypePacked is the Type of an Entry that stands for one batch in a pack. Its Segment is the index file of the run.
 const TypePacked = "packed"
 
-func (d *DumpOptions) dumpPacked(ctx context.Context, show func(*Entry) error) error {
+func (d *DumpOptions) dumpPacked(ctx context.Context, row string, show func(*Entry) error) error {
 	var from record.Offset
 	if d.ByOffset {
 		from = record.Offset(d.From)
 	}
-	return d.stored.Packed(d.Topic, from, func(topic, file string, b *pack.Batch) error {
+	return d.stored.Packed(row, from, func(topic, file string, b *pack.Batch) error {
 		first, last := b.Index, b.Index
 		if d.ByOffset {
 			first, last = uint64(b.First), uint64(b.Next()-1)
@@ -159,7 +189,7 @@ func (d *DumpOptions) convertEntry(e *offline.Entry) (_ *Entry, past bool) {
 	}
 	for i := range e.Batches {
 		b := &e.Batches[i]
-		if d.Topic != "" && b.Topic != d.Topic {
+		if !d.covers(b.Topic) {
 			continue
 		}
 		accepted := b.Verdict == offline.VerdictAccepted
@@ -173,7 +203,7 @@ func (d *DumpOptions) convertEntry(e *offline.Entry) (_ *Entry, past bool) {
 		s.Batches = append(s.Batches, d.convertBatch(b))
 	}
 	for _, m := range e.Marks {
-		if !d.ByOffset && (d.Topic == "" || m.Topic == d.Topic) {
+		if !d.ByOffset && d.covers(m.Topic) {
 			s.Marks = append(s.Marks, dumpMark(&m.Mark, m.Verdict))
 		}
 	}

@@ -12,7 +12,7 @@ func listRequest(x *exchange) *logv1.ListConsumersRequest {
 	req := &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name(), Contains: x.params.Get("contains"), Limit: valueOr(x.params.count("n"), 0)}
 	switch after := x.params.Get("after"); {
 	case after == "":
-	case x.topic != "":
+	case x.topic != "" && !strings.Contains(after, "/"):
 		req.AfterTopic = x.topic
 		req.AfterName = after
 	default:

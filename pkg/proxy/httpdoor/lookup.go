@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
@@ -52,7 +53,7 @@ func (keyHandler) lookup(ctx context.Context, x *exchange) error {
 	var resp logv1.GetManyKeysResponse
 	if err := x.backend.call(ctx, logv1.Keys_GetMany_FullMethodName, req, &resp); err != nil {
 		if apierr.ReasonOf(err) == apierr.ReasonKeysDisabled {
-			return withHintFor(http.StatusConflict, err, "over HTTP: PATCH /v1/topics/"+x.topic+"?keys=history")
+			return withHintFor(http.StatusConflict, err, "over HTTP: PATCH /v1/topics/"+record.BaseTopic(x.topic)+"?keys=history")
 		}
 		return err
 	}
