@@ -31,7 +31,7 @@ export class Problem extends Error {
     super(reason === 'OFFSET_OUT_OF_RANGE' && metadata?.next
       ? `The topic has the offsets from ${metadata.lowest} on, and its next record gets ${metadata.next}.`
       : message.replace(/^\/log\.v1\.\S+: /, ''));
-    Object.assign(this, {status, reason, isTransient: [0, 429, 502, 503, 504].includes(status)});
+    Object.assign(this, {status, reason, metadata, isTransient: [0, 429, 502, 503, 504].includes(status)});
   }
 }
 
@@ -99,8 +99,11 @@ export async function list(path, params, signal, budget) {
 
 // describeTopic returns a topic with its settings, which only the list has.
 export async function describeTopic(name, signal) {
-  const {topics: [topic]} = await get('topics', {prefix: name, n: 1}, signal);
-  if (topic?.name === name) return topic;
+  // A topic's only partition is listed under the bare name.
+  for (const prefix of new Set([name, name.replace(/:0\b/, '')])) {
+    const {topics: [topic]} = await get('topics', {prefix, n: 1, each_partition: name.includes(':') || null}, signal);
+    if (topic?.name === prefix) return topic;
+  }
   await get(`topics/${name}`, {}, signal); // its error tells a missing topic from a missing permission
   throw new Problem(404, {message: `The topic ${name} does not exist.`});
 }

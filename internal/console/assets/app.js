@@ -6,6 +6,7 @@ import {h, patch} from './dom.js';
 import {field, form, submit} from './forms.js';
 import {jobView} from './jobs.js';
 import {poll, refresh, refreshMs, state} from './live.js';
+import {namePattern} from './names.js';
 import {describeHealth, nodesView} from './nodes.js';
 import {button, heading, link} from './parts.js';
 import {produceView} from './produce.js';
@@ -15,8 +16,7 @@ import {historyView, recordsView} from './records.js';
 import {createView, settingsView} from './settings.js';
 import {topicsView} from './topics.js';
 
-// Names go into the paths of requests, so a link must not be able to put ".." or "/" there.
-const patterns = {':topic': '(?<topic>\\w[\\w.-]*)', ':name': '(?<name>\\w[\\w.-]*)', ':offset': '(?<offset>\\d+)'};
+const patterns = {':topic': `(?<topic>${namePattern})`, ':name': `(?<name>${namePattern})`, ':offset': '(?<offset>\\d+)'};
 
 const routes = [
   ['topics', topicsView, 'Topics'],
@@ -44,7 +44,7 @@ function show() {
   const isFirst = !current, focused = document.activeElement.id;
   current?.abort();
   current = new AbortController();
-  const [, written, search] = location.hash.match(/^#?\/?(.*?)\/?(?:\?(.*))?$/), path = written || 'topics';
+  const [, written, search] = location.hash.match(/^#?\/?(.*?)\/?(?:\?(.*))?$/), path = written.replace(/%3A/gi, ':') || 'topics';
   const {pattern, build, section} = routes.find(({pattern}) => pattern.test(path));
   const view = {...pattern.exec(path).groups, path, query: Object.fromEntries(new URLSearchParams(search)), signal: current.signal};
   main.replaceChildren(h('div.stack', needsLogin ? loginView() : build(view)));

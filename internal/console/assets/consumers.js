@@ -46,11 +46,11 @@ const kinds = {
 const consumerList = (kind, view) => live(view.signal, async () => {
   const {topic, query: {q, after}} = view, {title, purpose, columns} = kinds[kind];
   const {[kind]: rows, more} = await get(view.path, {contains: q, after, n: pageSize}, view.signal);
-  const keyOf = (row) => topic ? row.name : `${row.topic}/${row.name}`;
+  const keyOf = (row) => row.topic === topic ? row.name : `${row.topic}/${row.name}`;
   if (rows.length === 0) return [q || after ? state(`No ${kind} match`) : state(`No ${kind}`, purpose), pager(view, false)];
   return [table(`${title}s`, rows, keyOf, [
     [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
-    !topic && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
+    rows.some((row) => row.topic !== topic) && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
     ['Lag', (c) => number(lagOf(c)), 'number steady'],
     ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
     ['Oldest', ageOf, 'number steady'],

@@ -26,7 +26,7 @@ const maxBytes = 128 << 20; // of responses, since the tab holds the whole file
 /** @type {(name: string, parts: BlobPart[]) => void} */
 export function saveFile(name, parts) {
   const url = URL.createObjectURL(new Blob(parts, {type: 'application/octet-stream'}));
-  h('a', {href: url, download: name}).click();
+  h('a', {href: url, download: name.replaceAll(':', '-')}).click(); // Windows allows no colon
   setTimeout(URL.revokeObjectURL, 60_000, url);
 }
 

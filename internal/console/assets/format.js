@@ -130,5 +130,6 @@ export function indentJSON(text) {
   });
 }
 
-// headersOf returns a record's headers as [name, value].
-export const headersOf = (record) => Object.entries(record.headers ?? {}).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
+// headersOf returns a record's headers as [name, value, isNull]. Kafka's null has an empty value.
+export const headersOf = (record) => Object.entries(record.headers ?? {})
+  .flatMap(([name, values]) => [values].flat().map((value) => value.null_value ? [name, '', true] : [name, value, false]));

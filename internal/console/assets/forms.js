@@ -54,7 +54,7 @@ export function searchBox(view, label, attributes) {
     history.replaceState(null, '', href(view.path, view.query));
     refresh();
   };
-  return h('input.search', {type: 'search', 'aria-label': label, placeholder: label, value: view.query.q, maxlength: 128, ...attributes, oninput({target}) {
+  return h('input.search', {type: 'search', 'aria-label': label, placeholder: label, value: view.query.q, maxlength: 255, ...attributes, oninput({target}) {
     clearTimeout(timer);
     timer = setTimeout(search, 150, target.value.trim());
   }});

@@ -35,7 +35,7 @@ export function valueCell(record, {hasHeaders = true, search} = {}) {
   others.sort(([a], [b]) => Number(a === 'logd-salt') - Number(b === 'logd-salt')); // random digits would push the writer out of sight
   const headers = others.slice(0, 8).map(([name, value]) => `${excerpt(name, 40)}: ${excerpt(value, 60)}`);
   return absence(record) || [
-    h('div.data.line', record.size > 1024 && [badge(size(record.size)), ' '], data === '' ? badge('empty') : marked(excerpt(data, preview), search), record.size && '…'),
+    h('div.data.line', record.size > 1024 && [badge(size(record.size)), ' '], data === '' ? badge(record.null_value ? 'null' : 'empty') : marked(excerpt(data, preview), search), record.size && '…'),
     reason && h('div.line.error', excerpt(reason[1], preview)),
     hasHeaders && headers.length > 0 && h('div.line.note', marked(headers.join(' · '), search)),
   ];
@@ -74,6 +74,7 @@ function writerOf(topic, record) {
 // recordDetails shows a whole record. It is interactive, so it belongs in a region that loads once.
 export function recordDetails(topic, record) {
   const headers = headersOf(record), limit = 1000;
+  const noValue = absence(record) || record.null_value && badge('null');
   return [
     facts([
       record.time && ['Time', fullTime(record.time)],
@@ -81,14 +82,14 @@ export function recordDetails(topic, record) {
       writerOf(topic, record),
       record.due && ['Scheduled for', fullTime(record.due)],
       record.priority && ['Priority', record.priority],
-      ['Key', keyLink(topic, record.key, keyText) ?? h('span.note', 'none')],
+      ['Key', keyLink(topic, record.key, keyText) ?? h('span.note', record.empty_key ? 'empty' : 'none')],
       ['Headers', headers.length === 0 ? h('span.note', 'none') : [
-        headers.slice(0, limit).map(([name, value]) => h('div', h('b.data', excerpt(name)), ': ', h('span.data', excerpt(value)))),
+        headers.slice(0, limit).map(([name, value, isNull]) => h('div', h('b.data', excerpt(name)), ': ', isNull ? badge('null') : h('span.data', excerpt(value)))),
         headers.length > limit && h('p.note', `${headers.length - limit} more are not shown.`),
       ]],
-      absence(record) && ['Value', absence(record)],
+      noValue && ['Value', noValue],
     ]),
-    !absence(record) && valueViewer(record.value, `${topic}-${record.offset}`),
+    !noValue && valueViewer(record.value, `${topic}-${record.offset}`),
   ];
 }
 

@@ -5,6 +5,7 @@ import {h} from './dom.js';
 import {count, exactDuration, exactSize, size} from './format.js';
 import {act, announce, ask, field, form, pointField, submit} from './forms.js';
 import {live} from './live.js';
+import {baseOf, isName} from './names.js';
 import {button, danger, go, heading, link} from './parts.js';
 import {consumersOf, recordsOf, topicHeading} from './topics.js';
 
@@ -27,39 +28,42 @@ const settingsFields = (t) => [
   t.append_only ? appendOnlyPeriodField(t) : retentionFields(t),
   field('Keys', 'keys', {value: t.keys, options: keyModesOf(t), hint: 'An index makes reads by key quick, and allows conditions. It cannot be removed.'}),
   field('Tombstone age', 'tombstone_age', {value: exactDuration(1000 * t.tombstone_seconds), hint: 'With keys: how long readers have to see a deletion. By default 1d.'}),
+  field('Compaction lag', 'compaction_lag', {value: exactDuration(1000 * t.compaction_lag_seconds), hint: 'With keys: how long compaction spares a record.'}),
+  !t.append_only && field('Partitions', 'partitions', {value: t.partitions, placeholder: 1, hint: 'Up to 1000, and never fewer again. All have the same settings.'}),
 ];
 
 const appendOnlyMeaning = 'Records leave only by the topic’s own retention period or by an erasure, and each new one names its writer.';
 
 export function createView() {
   const send = async (_, {topic, ...settings}) => {
-    if (!/^[A-Za-z0-9][\w.-]*$/.test(topic ?? '')) throw new Error('A name begins with a letter or a digit, and can also have . _ -');
+    if (!isName(topic ?? '')) throw new Error('A name has letters, digits and . _ - and is neither . nor ..');
     await call('PUT', `topics/${topic}`, settings);
     announce(`Created ${topic}.`);
     go(`topics/${topic}`);
   };
   return [heading('Create topic', [link('Topics', 'topics')]), form('form.stack.card', send,
-    field('Name', 'topic', {required: true, hint: 'Up to 128 letters, digits and . _ -'}), settingsFields({}),
+    field('Name', 'topic', {required: true, hint: 'Up to 249 letters, digits and . _ -'}), settingsFields({}),
     field('Append-only', 'append_only', {type: 'checkbox', hint: `${appendOnlyMeaning} It excludes a size, and keeping only the newest of a key.`}),
     h('div.row', submit('Create')))];
 }
 
 export function settingsView(view) {
-  const {topic, signal} = view;
+  const {topic, path, signal} = view, base = baseOf(topic); // only a trim applies to one partition
   const load = async () => {
-    const t = await describeTopic(topic, signal);
+    const t = await describeTopic(base, signal);
     return h('div.columns',
-      form('form.stack.card', (values, changes) => save(view, values, changes), settingsFields(t), h('div.row', submit('Save'))),
+      form('form.stack.card', (values, changes) => save({topic: base, path}, values, changes), settingsFields(t), h('div.row', submit('Save'))),
       h('div.stack', appendOnlyCard(t), !t.append_only && [
         form('form.stack.card', ({point}) => askToTrim(topic, point), h('h2', 'Trim'), pointField('Delete the records before'), h('div.row', submit('Trim…', 'danger'))),
         h('div.stack.card', h('h2', 'Delete'), h('p', 'Deletes the topic with its records, cursors and queues.'),
-          h('div.row', danger('Delete topic…', act(() => askToDelete(topic))))),
+          h('div.row', danger('Delete topic…', act(() => askToDelete(base))))),
       ]));
   };
   return [topicHeading(view, 'settings'), live(signal, load, {once: true})];
 }
 
-function obstacleToAppendOnly({name, retain_bytes: bytes, keys}) {
+function obstacleToAppendOnly({name, retain_bytes: bytes, keys, partitions}) {
+  if (partitions) return 'A topic with several partitions cannot be append-only.';
   if (name === 'default') return 'The topic default cannot be append-only.';
   if (keys === 'newest') return 'A topic that keeps only the newest of a key cannot be append-only.';
   return bytes > 0 && 'Remove the retention size first.';
@@ -140,14 +144,16 @@ async function save({topic, path}, values, changes) {
   const hasOwnRetention = isSet(values.retain_age) || isSet(values.retain_size) || values.keys || t.append_only;
   const losses = [
     ...preview ? lossesByAge(preview) : [isSet(changes.retain_age) && `Records older than ${changes.retain_age} will be deleted, even if their jobs are not due yet.`],
-    isSet(changes.retain_size) && `The oldest records beyond ${changes.retain_size} will be deleted. The topic has ${size(t.bytes)}.`,
+    isSet(changes.retain_size) && `The oldest records beyond ${changes.retain_size} will be deleted${t.partitions ? ' in each partition' : ''}. The topic has ${size(t.bytes)}.`,
     !hasOwnRetention && 'The cluster’s retention will apply, and may delete records.',
     changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(t.pinned_jobs ?? 0, 'pinned job')}.`,
     changes.keys === 'newest' && 'All but the newest record of each key will be deleted.',
+    'compaction_lag' in changes && t.compaction_lag_seconds && 'With a shorter lag, compaction deletes records sooner.',
   ];
   const text = [
     changes.keys && !t.keys && 'Keys cannot be switched off again, and the cluster’s retention no longer applies to a topic with keys.',
     t.append_only && 'retain_age' in changes && 'While the topic is append-only, you cannot go back to a shorter period.',
+    changes.partitions > 1 && `Partitions cannot be removed. Kafka’s clients will send a key to another one than before, and other clients must name one, like ${topic}:0.`,
     ...losses,
     losses.some(Boolean) && `Deleted records do not come back${consumersOf(t) && ', even if a consumer has yet to read them'}.`,
   ];
@@ -187,6 +193,7 @@ async function askToDelete(topic) {
     title: `Delete ${topic}?`, action: 'Delete topic',
     text: [
       `This permanently deletes ${t.keys === 'newest' ? 'up to ' : ''}${count(recordsOf(t), 'record')} (${size(t.bytes)})${consumersOf(t) && `, ${consumersOf(t)}`}.`,
+      t.partitions && `All ${t.partitions} partitions are deleted.`,
       t.queues && `Dead letters stay in ${topic}.dead.`,
       'Producers get errors for an hour, unless you create the topic again.',
     ],

@@ -5,6 +5,7 @@ import {h, patch} from './dom.js';
 import {count, date, exactDuration, number, relative, size} from './format.js';
 import {searchBox} from './forms.js';
 import {live, poll, refreshMs, state} from './live.js';
+import {baseOf, isName, isSum, partitionNames} from './names.js';
 import {badge, go, heading, href, link, pageSize, pager, table, tabs} from './parts.js';
 import {observe, rate} from './series.js';
 
@@ -12,7 +13,7 @@ import {observe, rate} from './series.js';
 export const recordsOf = (topic) => topic.next_offset - topic.lowest_offset;
 
 function rateOf(topic) {
-  const perSecond = rate(observe(`topic ${topic.id}`, topic.next_offset));
+  const perSecond = rate(observe(`topic ${topic.id} ${topic.name}`, topic.next_offset));
   return perSecond === null ? '…' : `${number(perSecond)}/s`;
 }
 
@@ -26,10 +27,26 @@ const keysOf = ({keys, indexing}) => keys && badge(`keys: ${keys}${indexing ? ',
 
 const appendOnlyOf = ({append_only: isAppendOnly, append_only_from: from}) => isAppendOnly && badge(`append-only${from ? ` from offset ${from}` : ''}`, 'good');
 
+const partitionsOf = ({partitions}) => partitions && badge(count(partitions, 'partition'));
+
+// partitionSelect leads to the same tab of another partition. It drops the query, whose offsets belong to this one.
+function partitionSelect({name, partitions}, path) {
+  const onchange = ({target}) => go(path.replace(/^topics\/[^/]+/, `topics/${target.value}`));
+  const option = (value, text) => h('option', {value, selected: value === name}, text);
+  return partitions && h('select', {id: 'partition', 'aria-label': 'Partition', onchange},
+    option(baseOf(name), `All ${partitions} partitions`), partitionNames(name, partitions).map((each, i) => option(each, `Partition ${i}`)));
+}
+
+function offsetsOf(t) {
+  if (isSum(t)) return (t.keys === 'newest' ? 'Up to ' : '') + count(recordsOf(t), 'record');
+  return recordsOf(t) ? `Offsets ${t.lowest_offset} to ${t.next_offset - 1}` : `Next offset ${t.next_offset}`;
+}
+
 // openOnEnter opens the topic of exactly that name. That works without a leader, which the list needs.
 function openOnEnter({key, target}) {
   const name = target.value.trim();
-  if (key === 'Enter' && /^\w[\w.-]*$/.test(name)) get(`topics/${name}`).then(() => go(`topics/${name}`), () => {});
+  const open = () => go(`topics/${name}`);
+  if (key === 'Enter' && isName(name)) get(`topics/${name}`).then(open, ({reason}) => reason === 'PARTITIONED' && open());
 }
 
 export function topicsView(view) {
@@ -40,7 +57,7 @@ export function topicsView(view) {
       return [q || after ? state('No topic matches') : state('No topics', 'There are none, or you have no permission on any.'), pager(view, false)];
     }
     return [table('Topics', topics, (t) => t.name, [
-      ['Topic', (t) => [link(t.name, `topics/${t.name}`), ' ', keysOf(t), ' ', appendOnlyOf(t)], 'title'],
+      ['Topic', (t) => [link(t.name, `topics/${t.name}`), ' ', keysOf(t), ' ', appendOnlyOf(t), partitionsOf(t)], 'title'],
       ['Records', (t) => (t.keys === 'newest' && recordsOf(t) ? '≤ ' : '') + number(recordsOf(t)), 'number'],
       ['Size', (t) => size(t.bytes), 'number'],
       ['Rate', rateOf, 'number steady'],
@@ -55,20 +72,20 @@ export function topicsView(view) {
   ];
 }
 
-export function topicHeading({topic, signal}, tab) {
-  const summary = h('p.summary');
+export function topicHeading({topic, path: viewPath, signal}, tab) {
+  const summary = h('p.summary'), choice = h('div');
   poll(signal, refreshMs, async () => {
     try {
       const t = await describeTopic(topic, signal);
-      const offsets = recordsOf(t) ? `Offsets ${t.lowest_offset} to ${t.next_offset - 1}` : `Next offset ${t.next_offset}`;
-      patch(summary, keysOf(t), appendOnlyOf(t), [offsets, size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
+      patch(choice, partitionSelect(t, viewPath));
+      patch(summary, keysOf(t), appendOnlyOf(t), [offsetsOf(t), size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
     } catch (error) {
       patch(summary); // the view below reports the error
       return error.status !== 403;
     }
   });
   const path = `topics/${topic}`;
-  return [h('div', heading(topic, [link('Topics', 'topics')]), summary), tabs('Topic', tab, [
+  return [h('div', heading(topic, [link('Topics', 'topics')], choice), summary), tabs('Topic', tab, [
     ['records', 'Records', href(path)],
     ['consumers', 'Consumers', href(`${path}/consumers`)],
     ['produce', 'Produce', href(`${path}/produce`)],
