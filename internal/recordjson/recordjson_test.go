@@ -19,11 +19,14 @@ import (
 func TestLines(t *testing.T) {
 	type b = []byte
 	for line, want := range map[string]*logv1.Record{
-		`{"json": {"n": 12345678901234567890.10, "s":"\u00e9<"} }`: {Value: b(`{"n": 12345678901234567890.10, "s":"\u00e9<"}`)},
-		`{"key":"k","tombstone":true}`:                             {Key: b("k"), Tombstone: true},
-		`{"json":null}`:                                            {Value: b("null")},
-		`{"json":"a","key":17,"time":null}`:                        {Value: b(`"a"`), Key: b("17")},
-		`{"offset":3,"value":null,"time":"0001-01-01T00:00:00Z"}`:  {},
+		`{"json": {"n": 12345678901234567890.10, "s":"\u00e9<"} }`:                               {Value: b(`{"n": 12345678901234567890.10, "s":"\u00e9<"}`)},
+		`{"null_value":true,"empty_key":true}`:                                                   {NullValue: true, EmptyKey: true},
+		`{"key":1,"value":"v","null_value":true,"empty_key":true}`:                               {Key: b("1"), Value: b("v")},
+		`{"value":null,"headers":{"h":[null,{"null_value":true}]}}`:                              {Headers: []*logv1.Header{{Key: "h"}, {Key: "h", NullValue: true}}},
+		`{"key":"k","tombstone":true}`:                                                           {Key: b("k"), Tombstone: true},
+		`{"json":null}`:                                                                          {Value: b("null")},
+		`{"json":"a","key":17,"time":null}`:                                                      {Value: b(`"a"`), Key: b("17")},
+		`{"offset":3,"value":null,"time":"0001-01-01T00:00:00Z"}`:                                {},
 		`{"value":{"text":"a"},"key":{"base64":"/w=="},"time":"1970-01-01T00:00:00.000000017Z"}`: {Value: b("a"), Key: b{255}, Timestamp: 17},
 		`{"value":"","headers":{"z":["2",1],"a":null}}`:                                          {Headers: []*logv1.Header{{Key: "a"}, {Key: "z", Value: b("2")}, {Key: "z", Value: b("1")}}},
 		`{"value":"","headers":[{"key":"z","value":{"text":"2"}},{"key":""},{"key":"z"}]}`:       {Headers: []*logv1.Header{{Key: "z", Value: b("2")}, {}, {Key: "z"}}},

@@ -113,3 +113,15 @@ func TestAnIgnoredAppendOnlyIsNoticed(t *testing.T) {
 	_, err := apiconf.Applied(req, &logv1.Topic{Name: "a"}) // an older node was elected after the check
 	require.ErrorContains(t, err, "has ignored append_only")
 }
+
+func TestIgnoredPartitionsAndLagsAreNoticed(t *testing.T) {
+	oldLeader := func(*logv1.SetTopicRequest) (*logv1.Topic, error) { return &logv1.Topic{Name: "a"}, nil }
+	for want, req := range map[string]*logv1.SetTopicRequest{
+		"has ignored partitions": {Partitions: new(uint32(2))},
+		"has no partitions":      {Partitions: new(uint32(2)), RetainBytes: new(uint64(1 << 20))},
+		"has no compaction_lag":  {CompactionLagSeconds: new(uint64(1))},
+	} {
+		_, err := apiconf.SetTopic(req, oldLeader)
+		require.ErrorContains(t, err, want)
+	}
+}

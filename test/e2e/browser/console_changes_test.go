@@ -106,7 +106,7 @@ func manageATopic(t *testing.T, p person) {
 	period, lowest := setting("retain_seconds"), setting("lowest_offset")
 	p.click("Create topic")
 	p.enter("Name", "my notes")
-	p.sees("A name begins with")
+	p.sees("A name has letters")
 	p.fill("Name", "notes")
 	p.fill("Retention period", "2d")
 	p.fill("Retention size", "1GiB")

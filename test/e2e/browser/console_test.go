@@ -77,6 +77,7 @@ func TestSystemConsole(t *testing.T) {
 		"manage a queue":    manageAQueue,
 		"rewind a cursor":   rewindACursor,
 		"manage a topic":    manageATopic,
+		"choose partitions": choosePartitions,
 		"shorten a period":  shortenAPeriod,
 		"keep pinned jobs":  keepPinnedJobs,
 		"markup stays text": markupStaysText,
