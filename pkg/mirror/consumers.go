@@ -34,7 +34,7 @@ func (s *session) changesOf(due *comparison) (all []entry.CopiedConsumer, _ erro
 		if !s.current.isFlowing(t) {
 			continue
 		}
-		changes, err := consumerChanges(t, s.current.find(t.GetName()).target)
+		changes, err := consumerChanges(t, s.current.find(t.GetName()).target, s.current.storesExtensions())
 		if err != nil {
 			return nil, err
 		}
@@ -90,9 +90,10 @@ func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 }
 
 // consumerChanges returns the changes that give a copy the consumers of its origin.
-func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
+func consumerChanges(origin, copied *nodev1.MirrorTopic, storesExtensions bool) (changes []entry.CopiedConsumer, _ error) {
 	hasSameRows := slices.EqualFunc(origin.GetConsumers(), copied.GetConsumers(), bytes.Equal) &&
-		maps.Equal(origin.GetCursorCleans(), copied.GetCursorCleans())
+		maps.Equal(origin.GetCursorCleans(), copied.GetCursorCleans()) &&
+		maps.EqualFunc(origin.GetCursorCommits(), copied.GetCursorCommits(), bytes.Equal)
 	hasQueues := len(origin.GetQueues())+len(copied.GetQueues()) > 0
 	if hasSameRows && !hasQueues && storedStop(copied) == 0 {
 		return nil, nil
@@ -103,6 +104,9 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.Copied
 	}
 	// The source's stop concerns its own origin. In the target, it would stop a correct copy.
 	delete(want, stopOf(origin))
+	if !storesExtensions {
+		fitCursors(want)
+	}
 	got, err := decodeConsumers(copied)
 	for name := range got {
 		if want[name] == nil {
@@ -119,7 +123,8 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.Copied
 		}
 		old := got[name]
 		isComparable := old != nil && !old.isOutline
-		if !isComparable || old.Clean != p.Clean || !bytes.Equal(old.Append(nil), p.Append(nil)) {
+		hasSameFields := isComparable && old.Clean == p.Clean && old.Committed == p.Committed
+		if !hasSameFields || !bytes.Equal(old.Append(nil), p.Append(nil)) {
 			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Progress: p.Progress})
 		}
 	}
@@ -211,6 +216,11 @@ func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, erro
 		}
 		if !p.Queue {
 			p.Clean = record.Offset(t.GetCursorCleans()[p.Name])
+			var err error
+			p.Committed, err = entry.DecodeCommitted(t.GetCursorCommits()[p.Name])
+			if err != nil {
+				return nil, unreadable()
+			}
 		}
 		all[p.Consumer] = &consumer{Progress: p}
 	}

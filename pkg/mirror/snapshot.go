@@ -101,7 +101,7 @@ func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapsho
 		return err
 	}
 	for _, k := range cursorsAndRemovals {
-		if err := w.add(ctx, k, len(k.Topic)+len(k.Name)); err != nil {
+		if err := w.add(ctx, k, len(k.Topic)+len(k.Name)+len(k.Committed.Metadata)); err != nil {
 			return err
 		}
 	}

@@ -120,6 +120,10 @@ func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, 
 		}
 		return r, err
 	})
+	if err == nil && r.IsUsedByGroup {
+		// The commit in the background would fail unnoticed.
+		return at, refusal(name, machine.GroupNotEmpty)
+	}
 	// A token behind the cursor is no error: a consumer repeats its call after a lost response.
 	if v := r.Consumer.Judge(&at, r.Topic.Next); err == nil && v != machine.AlreadyDone {
 		err = refusal(name, v)
@@ -235,7 +239,7 @@ func (t *term) commitSoon(at record.Mark) {
 // isAhead reports whether committing the mark would advance its cursor.
 func (t *term) isAhead(at record.Mark) bool {
 	r, err := t.lookupInEpoch(at.Consumer, at.Epoch)
-	return err == nil && at.Offset > r.Consumer.Next
+	return err == nil && at.Offset > r.Consumer.Next && !r.IsUsedByGroup
 }
 
 // flush proposes the pending commits. It schedules itself again until all are applied or obsolete, or the term ends.

@@ -29,12 +29,20 @@ type Committed struct {
 	Metadata string
 }
 
-// Fields is the stored form of k.
-func (k *Committed) Fields(c *row.Codec) {
+func (k *Committed) fields(c *row.Codec) {
 	c.Bool(1, &k.IsCreator)
 	c.Bool(2, &k.IsLast)
 	row.Int(c, 3, &k.Outside)
 	c.String(4, &k.Metadata)
+}
+
+// Encode returns k as a mirror's description has it.
+func (k Committed) Encode() []byte { return row.Append(nil, &k, (*Committed).fields) }
+
+// DecodeCommitted reads the result of Encode.
+func DecodeCommitted(b []byte) (k Committed, _ error) {
+	err := row.Read(b, &k, (*Committed).fields)
+	return k, err
 }
 
 // IsZero reports whether the cursor has no trace of a group.
@@ -99,11 +107,6 @@ func (g *GroupCommit) Check() error {
 	if n := len(g.Offsets); n == 0 || n > record.MaxCommitOffsets || g.Size() > MaxBatchBytes {
 		return &record.InvalidError{Field: "offsets", Why: fmt.Sprintf("a commit must have 1 to %d offsets in at most %d bytes, not %d in %d",
 			record.MaxCommitOffsets, MaxBatchBytes, n, g.Size())}
-	}
-	for _, o := range g.Offsets {
-		if len(o.Metadata) > record.MaxCommitMetadata {
-			return &record.InvalidError{Field: "metadata", Why: fmt.Sprintf("%d bytes exceed the limit of %d", len(o.Metadata), record.MaxCommitMetadata)}
-		}
 	}
 	return record.CheckCursor(g.Group)
 }

@@ -114,7 +114,7 @@ func (p *Progress) RowFields(c *row.Codec) {
 	row.Int(c, 9, &p.Clean)
 	// The numbers from 10 to 29 belong to the messages that embed this one.
 	row.Int(c, 30, &p.LastTick)
-	row.Message(c, 31, &p.Committed, (*Committed).Fields)
+	row.Message(c, 31, &p.Committed, (*Committed).fields)
 }
 
 func (c *ConsumerChange) fields(codec *row.Codec) {

@@ -11,12 +11,17 @@ import (
 
 // decideCommit returns a verdict for each offset of a commit, and carries them out.
 func (m *Machine) decideCommit(c *entry.GroupCommit, result *Result) Outcome {
-	if v := m.topics.groups.judgeCommitter(c); v != Accepted {
-		return Outcome{Marks: slices.Repeat([]Verdict{v}, len(c.Offsets))}
-	}
+	committer := m.topics.groups.judgeCommitter(c)
 	verdicts := make([]Verdict, len(c.Offsets))
 	for i := range c.Offsets {
-		verdicts[i] = m.commitOffset(c, &c.Offsets[i], result)
+		switch t := m.topics.byName(c.Offsets[i].Topic); {
+		case t == nil:
+			verdicts[i] = NotFound
+		case committer != Accepted:
+			verdicts[i] = committer
+		default:
+			verdicts[i] = m.commitOffset(t, c, &c.Offsets[i], result)
+		}
 	}
 	if slices.Contains(verdicts, Accepted) {
 		g := m.topics.groups.get(c.Group, c.Creator)
@@ -67,12 +72,8 @@ func (gs *groups) judgeMember(c *entry.GroupCommit) Verdict {
 
 // commitOffset creates or moves one cursor. It returns Exists if the client may not adopt the cursor, Fenced if that has an
 // exclusive owner, and StateFull if the metadata does not fit.
-func (m *Machine) commitOffset(commit *entry.GroupCommit, o *entry.GroupOffset, result *Result) Verdict {
+func (m *Machine) commitOffset(t *Topic, commit *entry.GroupCommit, o *entry.GroupOffset, result *Result) Verdict {
 	s := m.topics
-	t := s.byName(o.Topic)
-	if t == nil {
-		return NotFound
-	}
 	to := entry.Progress{
 		Consumer: record.Consumer{Topic: t.Name, Name: commit.Group},
 		// Beyond the end, a native reader of the cursor would skip records that are yet to be appended.
@@ -87,6 +88,8 @@ func (m *Machine) commitOffset(commit *entry.GroupCommit, o *entry.GroupOffset, 
 	switch {
 	case t.IsCopy():
 		return Mirrored
+	case len(o.Metadata) > record.MaxCommitMetadata:
+		return StateFull
 	case c == nil:
 		return m.createCommitted(&to, commit.Creator, result)
 	case !c.Committed.IsCreator && !o.MayAdopt:

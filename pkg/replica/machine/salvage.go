@@ -95,6 +95,7 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 			s.Upgrade()
 		}
 		s.needExtension(b.Extension())
+		s.applyCommit(b.Offsets)
 		for _, mark := range b.Marks {
 			s.applyMark(mark, mark.Action == record.Lease, 0) // only a leader writes a lease
 		}
@@ -197,6 +198,10 @@ func (s *Salvage) applyControl(data []byte) error {
 		s.changeTopic(c.Topic)
 	case c.Consumer != nil:
 		s.changeConsumer(c.Consumer)
+	case c.Group != nil:
+		s.changeGroup(c.Group)
+	case c.GroupDeletion != nil:
+		s.deleteGroup(c.GroupDeletion)
 	case c.Erase != nil:
 		s.erase(c.Erase)
 	case c.Swap != nil:

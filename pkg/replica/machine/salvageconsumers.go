@@ -22,6 +22,7 @@ func (s *Salvage) changeConsumer(c *entry.ConsumerChange) {
 		// The newest records may be lost, and the machine refuses a consumer beyond its topic's end.
 		c.Next = min(c.Next, t.Next)
 	}
+	s.allowRewind(c)
 	before := s.m.Consumer(c.Consumer)
 	s.m.changeConsumer(c, new(Result))
 	if after := s.m.Consumer(c.Consumer); before == nil || after == nil || before.Epoch != after.Epoch {

@@ -237,6 +237,8 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 		return apierr.CursorMoved{Topic: e.Topic, Cursor: e.Name}
 	case v == machine.NoConsumer:
 		return apierr.CursorNotFound{Topic: e.Topic, Cursor: e.Name}
+	case v == machine.GroupNotEmpty:
+		return apierr.Invalid{Field: "cursor", Why: e.String() + " belongs to a Kafka group with members; stop them first, or use another cursor"}
 	case v == machine.AlreadyDone:
 		return apierr.AlreadyDone{Topic: e.Topic, Name: e.Name}
 	case v == machine.NotDelivered && e.Queue:

@@ -1,18 +1,34 @@
-// Package commits serves the committed offsets of Kafka's groups.
+// Package commits serves the committed offsets of Kafka's groups, which are cursors with the group's name. Only the leader
+// serves them.
 package commits
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
 
 // Replica is what the service needs of a replica.Replica.
-type Replica interface{ Topics() *catalog.Catalog }
+type Replica interface {
+	CommitOffsets(ctx context.Context, c entry.GroupCommit) ([]machine.Verdict, error)
+	DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machine.Verdict, error)
+	Consumers() *dispatch.Dispatcher
+}
 
 // Service handles the calls.
 type Service struct {
@@ -23,22 +39,97 @@ type Service struct {
 	Errors   call.Errors
 }
 
-// CommitOffsets creates or moves a group's cursors.
-func (svc *Service) CommitOffsets(context.Context, *nodev1.CommitOffsetsRequest) (*nodev1.CommitOffsetsResponse, error) {
-	return nil, apierr.Failed{Why: "it is not served yet"}
+// groupCall is one call about a group.
+type groupCall struct {
+	*Service
+	by       call.Caller
+	name     string // of the group's cursors
+	denials  map[permission]error
+	refusals []*nodev1.OffsetRefusal
 }
 
-// FetchOffsets returns a group's committed offsets. It is linearizable.
-func (svc *Service) FetchOffsets(context.Context, *nodev1.FetchOffsetsRequest) (*nodev1.FetchOffsetsResponse, error) {
-	return nil, apierr.Failed{Why: "it is not served yet"}
+type permission struct {
+	topic  string
+	action authz.Action
 }
 
-// DeleteOffsets deletes some of a group's cursors.
-func (svc *Service) DeleteOffsets(context.Context, *nodev1.DeleteOffsetsRequest) (*nodev1.DeleteOffsetsResponse, error) {
-	return nil, apierr.Failed{Why: "it is not served yet"}
+// begin checks the group's id, the caller's permission on it, and the number of partitions.
+func (svc *Service) begin(ctx context.Context, group []byte, partitions int) (*groupCall, error) {
+	c := &groupCall{Service: svc, by: call.CallerOf(ctx), name: record.GroupCursor(string(group)), denials: make(map[permission]error)}
+	if record.CheckCursor(c.name) != nil {
+		return c, kafkaerr.New(kerr.InvalidGroupID,
+			"the group id must take 1 to %d bytes; a byte other than a letter, a digit, '.', '_' or '-' counts as three", record.MaxStoredName)
+	}
+	if partitions > record.MaxCommitOffsets {
+		return c, apierr.Invalid{Field: "partitions", Why: fmt.Sprintf("%d exceed the limit of %d; split the call", partitions, record.MaxCommitOffsets)}
+	}
+	_, err := c.by.PermitGroup(string(group))
+	return c, err
 }
 
-// DeleteGroups deletes empty groups with their cursors.
-func (svc *Service) DeleteGroups(context.Context, *nodev1.DeleteGroupsRequest) (*nodev1.DeleteGroupsResponse, error) {
-	return nil, apierr.Failed{Why: "it is not served yet"}
+// split returns a refusal for the response. Any other error becomes the call's status, by which the proxy decides whether
+// to repeat the call.
+func split(err error) (*nodev1.KafkaError, error) {
+	if errors.As(err, new(*kafkaerr.Error)) {
+		return kafkaerr.Group.ToProto(err), nil
+	}
+	return nil, err
+}
+
+// refuse notes the refusal of the request's partition i. One message for each code keeps the response and the proxy's log short.
+func (c *groupCall) refuse(i int, err error) {
+	code := int32(kafkaerr.Group.CodeOf(err).Code)
+	for _, r := range c.refusals {
+		if r.GetError().GetCode() == code {
+			r.Indexes = append(r.Indexes, uint32(i))
+			return
+		}
+	}
+	c.refusals = append(c.refusals, &nodev1.OffsetRefusal{Error: kafkaerr.Group.ToProto(err), Indexes: []uint32{uint32(i)}})
+}
+
+// permit checks a permission on the topic of a row. It audits a denial once for all partitions.
+func (c *groupCall) permit(row string, action authz.Action) error {
+	key := permission{record.BaseTopic(row), action}
+	denial, isKnown := c.denials[key]
+	if !isKnown {
+		if _, err := c.by.Permit(key.topic, action); err != nil {
+			denial = kafkaerr.New(kerr.TopicAuthorizationFailed, "%s", kafkaerr.Message(err))
+		}
+		c.denials[key] = denial
+	}
+	return denial
+}
+
+// permittedRow returns the row of a partition, if it can exist and the caller has the permission on its topic.
+func (c *groupCall) permittedRow(p *nodev1.GroupOffset, action authz.Action) (string, error) {
+	row, canExist := rowOf(p)
+	if !canExist {
+		return "", kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %.255q has no partition %d", p.GetTopic(), p.GetPartition())
+	}
+	return row, c.permit(row, action)
+}
+
+// rowOf returns the stored name of a partition, and whether Kafka's clients can have such a partition.
+func rowOf(p *nodev1.GroupOffset) (row string, canExist bool) {
+	topic := string(p.GetTopic())
+	partition := int(p.GetPartition())
+	limit := record.MaxPartitions
+	if strings.HasSuffix(topic, record.DeadSuffix) {
+		limit = 1 // Kafka does not list orders:1.dead
+	}
+	if record.CheckBareTopic(topic) != nil || partition < 0 || partition >= limit {
+		return "", false
+	}
+	return record.RowName(topic, partition), true
+}
+
+func missingPartition(row string) error {
+	topic, partition, _ := record.SplitPartition(row)
+	return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q does not exist, or has no partition %d", topic, partition)
+}
+
+func copyRefusal(row string) error {
+	return kafkaerr.New(kerr.PolicyViolation,
+		"topic %q is a mirror's copy, whose offsets come from the source: use that cluster, or fail over with logd mirror promote", row)
 }

@@ -106,6 +106,13 @@ func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.
 			}
 			part.CursorCleans[c.Name] = uint64(c.Clean)
 		}
+		if committed := c.Committed.Encode(); len(committed) > 0 {
+			part = w.continueTopic(len(row) + len(committed))
+			if part.CursorCommits == nil {
+				part.CursorCommits = map[string][]byte{}
+			}
+			part.CursorCommits[c.Name] = committed
+		}
 	}
 	return nil
 }

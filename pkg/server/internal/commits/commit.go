@@ -1,0 +1,114 @@
+package commits
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// CommitOffsets creates or moves a group's cursors, in one entry.
+func (svc *Service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRequest) (*nodev1.CommitOffsetsResponse, error) {
+	c, err := svc.begin(ctx, req.GetGroup(), len(req.GetOffsets()))
+	if err == nil {
+		err = c.commit(ctx, req)
+	}
+	refusal, err := split(err)
+	return &nodev1.CommitOffsetsResponse{Error: refusal, Refusals: c.refusals}, err
+}
+
+// commit leaves every decision that needs the current state to the state machine, so it confirms no leadership first.
+func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest) error {
+	commit := entry.GroupCommit{Group: c.name, Generation: int64(req.GetGeneration()), Member: string(req.GetMemberId()), InstanceID: string(req.GetInstanceId())}
+	var indexes []int // in the request
+	var isRewind []bool
+	var topic string
+	var mayAdopt bool
+	for i, p := range req.GetOffsets() {
+		row, err := c.permittedRow(p, authz.Commit)
+		if err != nil {
+			c.refuse(i, err)
+			continue
+		}
+		if topic != string(p.GetTopic()) {
+			topic = string(p.GetTopic())
+			mayAdopt = c.by.Grant.Can(topic, authz.ManageConsumers)
+			commit.Creator = cmp.Or(commit.Creator, c.by.Creator(record.Part{Topic: topic}))
+		}
+		o := entry.GroupOffset{Topic: row, Offset: p.GetOffset(), Metadata: string(p.GetMetadata()), MayAdopt: mayAdopt}
+		cursor := c.Catalog.Cursor(row, c.name)
+		o.FreeEpoch, err = c.freeEpoch(cursor)
+		if err != nil {
+			return err
+		}
+		commit.Offsets = append(commit.Offsets, o)
+		indexes = append(indexes, i)
+		isRewind = append(isRewind, cursor != nil && max(o.Offset, 0) < int64(cursor.Next))
+	}
+	if len(indexes) == 0 {
+		return nil
+	}
+	verdicts, err := c.Replica.CommitOffsets(ctx, commit)
+	var rewinds []entry.GroupOffset
+	for i, v := range verdicts {
+		if v != machine.Accepted {
+			c.refuse(indexes[i], c.commitRefusal(&commit, &commit.Offsets[i], v))
+		} else if isRewind[i] {
+			rewinds = append(rewinds, commit.Offsets[i])
+		}
+	}
+	if len(rewinds) > 0 { // as for native cursors, a move ahead is too frequent for the audit log
+		c.by.AuditConsumer(record.Consumer{Topic: rewinds[0].Topic, Name: c.name}, "offset", rewinds[0].Offset, "partitions", len(rewinds))
+	}
+	return err
+}
+
+// freeEpoch returns the entry.GroupOffset.FreeEpoch for a cursor, which may be nil.
+func (c *groupCall) freeEpoch(cursor *machine.Consumer) (uint64, error) {
+	if cursor == nil || cursor.Term == 0 {
+		return 0, nil
+	}
+	if isOwned, err := c.Replica.Consumers().IsOwned(cursor); isOwned || err != nil {
+		return 0, err
+	}
+	return cursor.Epoch, nil
+}
+
+func (c *groupCall) commitRefusal(commit *entry.GroupCommit, o *entry.GroupOffset, v machine.Verdict) error {
+	cursor := record.Consumer{Topic: o.Topic, Name: c.name}
+	switch v {
+	case machine.NotFound:
+		return missingPartition(o.Topic)
+	case machine.Mirrored:
+		return copyRefusal(o.Topic)
+	case machine.UnknownMember:
+		return kafkaerr.New(kerr.UnknownMemberID, "the group has no member %.100q; join it, or commit without a generation while it is empty", commit.Member)
+	case machine.OldGeneration:
+		return kafkaerr.New(kerr.IllegalGeneration, "the group is not in generation %d; join it again", commit.Generation)
+	case machine.InstanceFenced:
+		return kafkaerr.New(kerr.FencedInstanceID, "another member has taken the instance id %.100q; give each consumer its own", commit.InstanceID)
+	case machine.Rebalancing:
+		return kafkaerr.New(kerr.RebalanceInProgress, "the group awaits its assignments")
+	case machine.GroupsFull:
+		return kafkaerr.New(kerr.GroupMaxSizeReached, "the cluster allows %d groups with %d MiB, and a principal 80%% of that; delete unused groups",
+			machine.MaxGroups, machine.MaxGroupStateBytes>>20)
+	case machine.StateFull:
+		return kafkaerr.New(kerr.OffsetMetadataTooLarge, "the metadata of %s exceeds %d bytes, or this principal's share of the %d MiB of all groups; "+
+			"shorten it, or delete unused groups", cursor, record.MaxCommitMetadata, machine.MaxGroupStateBytes>>20)
+	case machine.Fenced:
+		return kafkaerr.New(kerr.InvalidCommitOffsetSize, "an exclusive stream owns %s; stop it, or use another group id", cursor)
+	case machine.Exists:
+		// The rules may have changed since, and then a retry succeeds.
+		denial := cmp.Or[error](c.permit(o.Topic, authz.ManageConsumers), kerr.NotCoordinator)
+		return kafkaerr.New(kafkaerr.Group.CodeOf(denial), "no group has created %s: %v", cursor, denial)
+	}
+	return c.Errors.StatusFor(c.by, nodev1.Kafka_CommitOffsets_FullMethodName, &dispatch.RefusedError{Consumer: cursor, Verdict: v})
+}

@@ -1,0 +1,95 @@
+package commits
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// FetchOffsets returns a page of a group's committed offsets. It is linearizable.
+func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRequest) (*nodev1.FetchOffsetsResponse, error) {
+	c, err := svc.begin(ctx, req.GetGroup(), len(req.GetPartitions()))
+	if err == nil {
+		// A client that misses its commit starts anew, by default at the end of the topic (KF4).
+		err = svc.Progress.ConfirmLeader(ctx)
+	}
+	if err != nil {
+		refusal, err := split(err)
+		return &nodev1.FetchOffsetsResponse{Error: refusal}, err
+	}
+	cursors := svc.Catalog.CursorsNamed(c.name)
+	var p page
+	if req.GetAll() {
+		c.fetchAll(&p, cursors, req.GetAfter())
+	} else {
+		c.fetchNamed(&p, cursors, req.GetPartitions())
+	}
+	return &nodev1.FetchOffsetsResponse{Offsets: p.offsets, More: p.isFull, Refusals: c.refusals}, nil
+}
+
+// page is the offsets of one response.
+type page struct {
+	offsets []*nodev1.GroupOffset
+	bytes   int
+	isFull  bool
+}
+
+// add reports whether the page has taken the offset of a partition. cursor may be nil.
+func (p *page) add(o *nodev1.GroupOffset, cursor *machine.Consumer) bool {
+	o.Offset = -1
+	if cursor != nil {
+		o.Offset = cursor.GroupOffset()
+		o.Metadata = []byte(cursor.Committed.Metadata)
+	}
+	p.bytes += len(o.GetTopic()) + len(o.GetMetadata())
+	p.isFull = len(p.offsets) == record.MaxCommitOffsets || p.bytes > record.MaxCommitBytes
+	if !p.isFull {
+		p.offsets = append(p.offsets, o)
+	}
+	return !p.isFull
+}
+
+func search(cursors []*machine.Consumer, row string) (int, bool) {
+	return slices.BinarySearchFunc(cursors, row, func(k *machine.Consumer, row string) int { return strings.Compare(k.Topic, row) })
+}
+
+func (c *groupCall) fetchAll(p *page, cursors []*machine.Consumer, after *nodev1.GroupOffset) {
+	last, _ := rowOf(after)
+	from, _ := search(cursors, last+"\x00")
+	canSee := c.by.Grant.Visible()
+	for _, cursor := range cursors[from:] {
+		topic, partition, _ := record.SplitPartition(cursor.Topic)
+		o := &nodev1.GroupOffset{Topic: []byte(topic), Partition: int32(partition)}
+		if _, isListed := rowOf(o); !isListed || !canSee(topic) {
+			continue
+		}
+		if !p.add(o, cursor) {
+			return
+		}
+	}
+}
+
+func (c *groupCall) fetchNamed(p *page, cursors []*machine.Consumer, partitions []*nodev1.GroupOffset) {
+	for i, asked := range partitions {
+		var cursor *machine.Consumer
+		var denial error
+		row, canExist := rowOf(asked)
+		if canExist && !c.by.CanSee(row) {
+			denial = c.permit(row, authz.Read)
+		}
+		if at, exists := search(cursors, row); exists && denial == nil {
+			cursor = cursors[at]
+		}
+		if !p.add(new(nodev1.GroupOffset), cursor) {
+			return
+		}
+		if denial != nil {
+			c.refuse(i, denial)
+		}
+	}
+}
