@@ -155,6 +155,7 @@ func (e *engine) startLoops() {
 	e.wg.Go(func() { e.topics.IndexKeys(e.stop) })
 	e.wg.Go(func() { e.maintainer.run(ctx) })
 	e.wg.Go(func() { e.packer.Run(ctx) })
+	e.wg.Go(func() { e.groups.Run(ctx, coordinatorNode{e}) })
 
 	h := handover{shared: e.shared, followers: e.followers, transfer: e.transfer}
 	e.wg.Go(func() { h.run(ctx) })

@@ -21,6 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/coordinator"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
@@ -119,6 +120,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r.openClock()
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.consumers.Clock = r.clock
+	r.groups = coordinator.New(dispatchRaft{r}.Refusal, r.logger.With("node", cfg.ID), cfg.Registerer)
 	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newestEntry, r.logger)
 	if r.store.HasState() { // a node without state has nothing to forget

@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/coordinator"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/internal/lead"
@@ -38,6 +39,7 @@ type shared struct {
 
 	clock     *clock.Guard
 	consumers *dispatch.Dispatcher
+	groups    *coordinator.Coordinator
 	retention *retention.Enforcer
 	settings  *lead.SettingsLock
 	limits    atomic.Pointer[TopicLimits]

@@ -1,12 +1,21 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
-	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/proxy/leader"
 )
 
-func (r *request) heartbeat(context.Context, *kmsg.HeartbeatRequest) (response, error) {
-	return nil, errors.ErrUnsupported
+func (r *request) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) (response, error) {
+	beat := &nodev1.HeartbeatRequest{Group: []byte(req.Group), Member: memberName(req.MemberID, req.InstanceID), Generation: req.Generation}
+	got, err := leader.InvokeAs[nodev1.HeartbeatResponse](ctx, r.leaderCall(leader.Repeatable), r.principal, nodev1.Kafka_Heartbeat_FullMethodName, beat)
+
+	resp := kmsg.NewPtrHeartbeatResponse()
+	resp.ErrorCode = r.code(cmp.Or(err, kafkaerr.FromProto(got.GetError())), req.Group)
+	return resp, nil
 }

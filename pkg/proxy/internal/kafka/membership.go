@@ -1,0 +1,47 @@
+package kafka
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+)
+
+// membershipBytes is the memory of a node's response with a whole group, encoded and decoded.
+const membershipBytes = 5 << 20
+
+// awaitMembers makes a call that waits for a group's other members, which may take minutes. The hold timeout limits only
+// each wait for a leader. Most responses are small, so the call needs no memory while it waits.
+func (r *request) awaitMembers(ctx context.Context, method string, req, resp proto.Message) error {
+	call := r.leaderCall(leader.Repeatable)
+	return r.Relay.FetchWithin(ctx, membershipBytes, true, func(limit grpc.CallOption) error {
+		err := call.Repeat(ctx, r.principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			return conn.Invoke(ctx, method, req, resp, grpc.StaticMethod(), limit)
+		})
+		r.memory.Set(proto.Size(resp))
+		return err
+	})
+}
+
+func memberName(id string, instanceID *string) *nodev1.GroupMemberName {
+	return &nodev1.GroupMemberName{Id: []byte(id), InstanceId: membershipText(instanceID)}
+}
+
+// membershipText returns a nullable string for a node, to which null and empty are the same.
+func membershipText(s *string) []byte {
+	if s == nil {
+		return nil
+	}
+	return []byte(*s)
+}
+
+// memberInstanceID returns nil for a dynamic member.
+func memberInstanceID(m *nodev1.GroupMember) *string {
+	if id := m.GetName().GetInstanceId(); len(id) > 0 {
+		return new(string(id))
+	}
+	return nil
+}
