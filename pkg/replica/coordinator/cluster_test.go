@@ -88,7 +88,7 @@ func (c *cluster) apply(data []byte) machine.Verdict {
 	if c.onApplied != nil {
 		c.onApplied(c.row())
 	}
-	return res.Verdict
+	return res.Change
 }
 
 func (c *cluster) Catalog() *catalog.Catalog { return c.topics }
