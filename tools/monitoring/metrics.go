@@ -43,6 +43,7 @@ var sections = []section{
 	{nodeChapter, "Topics", `^logd_topic`},
 	{nodeChapter, "Keys", `^logd_keys_`},
 	{nodeChapter, "Cursors and queues", `^logd_consumer`},
+	{nodeChapter, "Kafka groups", `^logd_kafka_`},
 	{nodeChapter, "Access", ``},
 	{proxyChapter, "Produces and reads", `^logproxy_forward_`},
 	{proxyChapter, "Routing", `^logproxy_(alien|discovery|hints|leader|route|upstream|watch)_`},

@@ -160,6 +160,15 @@ func Node() Dashboard {
 			graph("Cursors and queues", "none", "They stay until they, or their topics, are deleted.",
 				query{`max by (kind) (logd_consumers{@})`, "{{kind}}"}),
 		}},
+		{"Kafka groups", []Panel{
+			graph("Groups and members", "none", "Groups that have members. Their committed offsets are cursors, so the row above has their lag.",
+				query{`max(logd_kafka_groups{@})`, "groups"},
+				query{`max(logd_kafka_groups_rebalancing{@})`, "rebalancing"},
+				query{`max(logd_kafka_members{@})`, "members"}),
+			graph("Rebalances", "none", "Per interval. The leader's log names the group and the cause.",
+				query{`sum(increase(logd_kafka_rebalances_total{@}[$__rate_interval]))`, "rebalances"},
+				query{`sum(increase(logd_kafka_members_expired_total{@}[$__rate_interval]))`, "members timed out"}),
+		}},
 		{"Packs", []Panel{
 			graph("Size of the packs", "bytes", "The compressed files with the older records. A pack is rewritten when half of it is reclaimable.",
 				query{`logd_packs_bytes{@}`, "packs " + perNode},

@@ -74,6 +74,14 @@ func Proxy() Dashboard {
 			graph("Kept for slower streams", "bytes", "Fetched records. 64 MiB at most.",
 				query{`logproxy_forward_tail_ring_bytes{@}`, perNode}),
 		}},
+		{"Kafka", []Panel{
+			graph("Kafka requests", "reqps", "Finished requests, by API.",
+				rateOf("logproxy_kafka_requests_total", "api", "{{api}}")),
+			graph("Kafka outcomes", "reqps", "NONE is success. MEMBER_ID_REQUIRED and REBALANCE_IN_PROGRESS are part of a normal rebalance.",
+				rateOf("logproxy_kafka_requests_total", "code", "{{code}}")),
+			graph("Kafka connections", "none", "Open connections of Kafka's clients.",
+				query{`logproxy_kafka_connections{@}`, perNode}),
+		}},
 		{"Nodes", []Panel{
 			graph("Healthy", "none", "Proxies that send requests to the node.",
 				query{`sum by (upstream) (logproxy_upstream_healthy{@})`, "{{upstream}}"}),
