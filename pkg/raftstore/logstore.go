@@ -95,7 +95,7 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 		s.afterRead()
 	}
 	if err == nil && applied {
-		s.cold.put(e)
+		s.keep(e)
 	}
 	return e, err
 }

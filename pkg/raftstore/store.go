@@ -99,6 +99,7 @@ type Store struct {
 	closed bool
 
 	cold      coldCache               // entries read from disk last
+	outlines  coldCache               // large entries read from disk last, without their data
 	noop      atomic.Pointer[EntryID] // the newest no-op that Raft has stored
 	fullCount atomic.Uint64           // calls of Raft that failed because of a full disk
 	fullIndex atomic.Uint64           // the newest entry that a full disk has refused
@@ -319,5 +320,6 @@ func (s *Store) Close() error {
 	}
 	s.closed = true
 	s.cold.clear()
+	s.outlines.clear()
 	return errors.Join(s.log.Close(), s.stable.close())
 }

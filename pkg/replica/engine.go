@@ -192,6 +192,7 @@ func (e *engine) netOptions(snaps *raftstore.Snapshots, logger hclog.Logger) raf
 		Admit: e.reserve.Admit, IsCandidacyDelayed: func() bool { return e.candidacy.isDelayed(time.Now()) },
 		Votes: e.votes, Term: e.store.Term, VoterIDs: e.voterIDs, IsLeaderless: e.isLeaderless,
 		Commit: func() uint64 { return e.raft.CommitIndex() }, AnswerTTL: e.cfg.Heartbeat / 10,
+		GetLog: e.store.GetLog,
 	}
 	if e.probe != nil && e.probe.Transport != nil {
 		e.probe.Transport(&opt)

@@ -26,3 +26,11 @@ func (s pushedLog) StoreLogs(logs []*raft.Log) error {
 	}
 	return s.e.trans.Store(logs, s.LogStore.StoreLogs)
 }
+
+// GetLog reads an entry. Raft needs the data of an applied one only to send it, so the transport reads a large one itself.
+func (s pushedLog) GetLog(index uint64, out *raft.Log) error {
+	if index > s.e.fsm.applied.Load() {
+		return s.LogStore.GetLog(index, out)
+	}
+	return s.e.store.GetOutline(index, out)
+}

@@ -106,7 +106,34 @@ func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool,
 		if err != nil {
 			return nil, from, err
 		}
+		if e := &entries[0]; len(e.Records) > entry.MaxBatchBytes {
+			return r.finishEntry(*a, e, from, to, wants)
+		}
 		entries = entries[1:]
+	}
+	return r.batches, next, nil
+}
+
+// finishEntry ends a read with the batches that follow last in its entry e. Each part of a large Kafka batch would
+// otherwise read and verify the whole entry again.
+func (r *logReader) finishEntry(last commitlog.Applied, e *commitlog.RecordBatch, from, to record.Position, wants func(*pack.Batch) bool) (_ []pack.Batch, next record.Position, err error) {
+	next = r.batches[len(r.batches)-1].PositionAfter()
+	r.found, err = r.log.Batches(r.found[:0], last.FirstOffset, len(e.Records))
+	if err != nil {
+		return nil, from, err
+	}
+	for i := 1; i < len(r.found) && r.found[i].Index == last.Index && next < to; i++ {
+		a := &r.found[i]
+		b := BatchOf(a)
+		next = b.PositionAfter()
+		if !wants(&b) {
+			continue
+		}
+		e.FirstOffset = a.FirstOffset
+		if err := r.complete(&b, a, e); err != nil {
+			return nil, from, err
+		}
+		r.batches = append(r.batches, b)
 	}
 	return r.batches, next, nil
 }

@@ -228,7 +228,7 @@ func TestAnAnnouncementChangesNothing(t *testing.T) {
 	m := New()
 	_, err := m.applyControl(entry.Announce(entry.Announcement{Index: 7, Digest: 1 << 63, By: "n1.00000001"}), new(Result))
 	require.NoError(t, err)
-	require.Equal(t, New(), m)
+	require.Equal(t, New().Encode(), m.Encode())
 }
 
 func FuzzDecode(f *testing.F) {

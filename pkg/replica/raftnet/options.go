@@ -25,6 +25,8 @@ type Options struct {
 	Logger hclog.Logger
 	// Start returns the entry just below the first one of this node's log.
 	Start func() (index, term uint64)
+	// GetLog reads the whole entry for an outline (raftstore.Store.GetOutline). It may be nil if Raft gets none.
+	GetLog func(index uint64, out *raft.Log) error
 	// Restored is called when Raft has restored its state, before it does anything else.
 	Restored func()
 	// OnAppend is called for every AppendEntries that is not a heartbeat, with the leader's term and its

@@ -94,6 +94,8 @@ func (c *timedConn) Write(b []byte) (int, error) {
 		deadline = time.Now().Add(stallTimeout + timeFor(rpc.sent, loadPerMiB))
 	case rpc.perMiB > 0:
 		deadline = rpc.deadline.Add(timeFor(rpc.sent, rpc.perMiB))
+	case rpc.sent > maxAppendBytes: // one large entry: a link that carries full requests in time must carry it too
+		deadline = rpc.deadline.Add(timeFor(rpc.sent-maxAppendBytes, 2*fastPerMiB))
 	}
 	if !deadline.IsZero() {
 		if err := c.Conn.SetDeadline(deadline); err != nil {

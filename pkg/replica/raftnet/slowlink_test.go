@@ -96,3 +96,14 @@ func TestAFastLinkHasNoExtraTime(t *testing.T) {
 		require.InDelta(t, rpcTimeout, time.Since(begun), float64(time.Second/2))
 	})
 }
+
+func TestALargestEntryIsSentOnceOnALinkThatCarriesFullRequests(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var rate atomic.Int64
+		rate.Store(3e6)
+		l, begun := newThrottledPair(t, 1, &rate, true), time.Now()
+		l.log[len(l.log)-1].Data = make([]byte, 15e6)
+		l.replicate(t, 0, 1)
+		require.InDelta(t, 5*time.Second, time.Since(begun), float64(time.Second/2))
+	})
+}

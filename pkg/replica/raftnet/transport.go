@@ -120,6 +120,9 @@ func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 // AppendEntries implements raft.Transport. It may shorten req, because with one RPC in flight Raft reads back
 // the same struct that it passed.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := t.completeEntries(req); err != nil {
+		return err
+	}
 	if t.opt.OnSend != nil {
 		t.opt.OnSend(req)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -47,7 +48,7 @@ func newCodecSettings(writeBytes int) *codecSettings {
 	s.enc.WriterBufferSize = writeBytes
 	s.enc.TimeNotBuiltin = true // the form in which the library sends times
 	// By default the decoder would copy an entry again after each 256 KiB of it.
-	s.dec.MaxInitLen = entry.MaxBatchBytes + entry.FullBytes
+	s.dec.MaxInitLen = record.MaxKafkaBatch + entry.FullBytes
 	s.dec.ErrorIfNoArrayExpand = true // see entrySlots
 	return s
 }

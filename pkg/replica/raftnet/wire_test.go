@@ -165,7 +165,7 @@ func FuzzRequest(f *testing.F) {
 		w := newWire(bufferConn{r: bytes.NewReader(b)}, responseSettings)
 		// The decoder allocates up to MaxInitLen bytes for data that claims to be long, and an entry for as little as
 		// one byte.
-		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(8<<20+256*len(b)))
+		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(24<<20+256*len(b)))
 		require.Equal(t, err == nil, req != nil)
 	})
 }

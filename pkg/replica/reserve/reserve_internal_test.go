@@ -70,3 +70,13 @@ func TestTheBallastFollowsTheState(t *testing.T) {
 		require.EqualValues(t, mib[1]<<20, disk.Used())
 	}
 }
+
+// I22.
+func TestACriticalDiskTakesTwoLargestKafkaBatches(t *testing.T) {
+	for reserve, want := range map[uint64]int{1 << 20: 2 << 20, 64 << 20: 8 << 20, 1 << 30: 16 << 20, 0: 16 << 20} {
+		var d Disk
+		d.state.Store(&diskState{reserve: reserve})
+		require.Equal(t, want, d.MaxKafkaBytes())
+		require.Greater(t, d.lastRecordBytes(), int64(2*want))
+	}
+}

@@ -8,6 +8,8 @@ import (
 	"io"
 	"time"
 
+	"google.golang.org/grpc"
+
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -19,6 +21,8 @@ const (
 	// transferTimeout is how long a peer may take to send the next part of a checkpoint or of its entries. That is enough
 	// for 4 MiB on the slowest link (I33 of replica). Keepalives notice a dead peer sooner.
 	transferTimeout = 80 * time.Second
+	// maxEntriesMessage admits the largest entry. With gRPC's default, no node could repair a large Kafka batch.
+	maxEntriesMessage = commitlog.MaxEntryBytes + 1<<20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -55,7 +59,7 @@ func (s *RepairSource) PeerState(ctx context.Context, id string) (st repair.Peer
 // Entries implements repair.Source.
 func (s *RepairSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
 	return s.ask(ctx, id, transferTimeout, func(ctx context.Context, onProgress func(), node nodev1.NodeClient, _ *nodev1.StatsResponse) error {
-		stream, err := node.FetchEntries(ctx, &nodev1.FetchEntriesRequest{First: first, Last: last})
+		stream, err := node.FetchEntries(ctx, &nodev1.FetchEntriesRequest{First: first, Last: last}, grpc.MaxCallRecvMsgSize(maxEntriesMessage))
 		if err != nil {
 			return err
 		}
