@@ -136,7 +136,7 @@ func (n packerNode) Propose(ctx context.Context, s *manifest.Swap, confirmed []s
 		return n.commitSwap(ctx, s)
 	}
 	return n.settings.Settled(ctx, n.engine, func() error {
-		if n.packer.RemovesYoungTombstones(s) || n.packer.CompactsDisputed(s) { // the state machine compares only the mode of keys
+		if n.packer.RemovesYoungTombstones(s) || n.packer.CompactsDisputed(s) || n.packer.IgnoresRaisedLag(s) { // the state machine compares only the mode of keys
 			return lead.ErrOutdatedPlan
 		}
 		return n.commitSwap(ctx, s)

@@ -8,11 +8,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// isDisputed reports whether a topic block may keep the records that a pass over t would remove as replaced. Even a forced
+// isDisputed reports whether a topic block may keep the records that a pass over t would remove, by its mode or its lag. Even a forced
 // pass then waits. outdated is the result of Config.Outdated.
 func isDisputed(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
 	_, isOutdated := outdated[t.Name]
-	return isOutdated && t.Config.Keys == record.KeysNewest
+	return isOutdated && (t.Config.Keys == record.KeysNewest || t.Config.CompactionLag > 0)
 }
 
 // CompactsDisputed reports whether a swap compacts a topic whose history a topic block may keep. Node.Propose asks while no

@@ -61,6 +61,7 @@ type passTopic struct {
 	id               uint64
 	mode             record.KeyMode
 	coversPins       bool
+	lag              time.Duration
 	through, horizon record.Offset
 	skipsTo          record.Position // the end of the last run that it has skipped; then it does not become clean
 }
@@ -115,7 +116,8 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 // flushForFloor packs the tombstones at which retention has stopped, since a pass sees only packs. An ordinary flush could
 // come long after the topic's age.
 func (l *leader) flushForFloor(v *catalog.View, t *catalog.Topic) {
-	if t.AwaitsPass() && t.PositionAfter > v.Packed && time.Now().After(l.keys.floorFlushAt) {
+	needsFlush := t.AwaitsPass() && t.PositionAfter > v.Packed && !l.waitsForLag(v, t)
+	if needsFlush && time.Now().After(l.keys.floorFlushAt) {
 		l.flushes.urgentTo = l.Catalog.NextPosition()
 		l.keys.floorFlushAt = time.Now().Add(floorFlushPause)
 	}
@@ -127,11 +129,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	age := t.Config.EffectiveTombstoneAge()
 	now := l.Guarded.Read().Stamp // as in endPass, or a pass could find its own time in the future
 	since := func(unixNano int64) time.Duration { return now.Sub(time.Unix(0, unixNano)) }
-	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), horizon: k.Horizon}
+	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), lag: t.Config.CompactionLag, horizon: k.Horizon}
 	isAged := l.hasAgedTombstones(t, outdated)
-	if isAged {
-		p.horizon = k.Aging
-	}
 	mayHaveReplaced := p.mode == record.KeysNewest && (t.Next > k.Clean || k.PassedAt == 0)
 	// A copy inherits its clean offset and horizon, so before its first pass they say nothing of its own tombstones.
 	mayHaveDeleted := k.TombstoneEnd > k.Clean || k.PassedAt == 0 && k.TombstoneEnd > 0
@@ -146,19 +145,34 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		extent, _ := l.Catalog.Extent(*t)
 		isWorthIt = extent.Bytes > size+size/4
 	}
-	isTimed := isAged || since(k.PassedAt) < -maxClockLead
-	isWanted := isForced || isTimed || isDirty && isWorthIt
+	isAhead := since(k.PassedAt) < -maxClockLead
+	isPaused := p.lag > 0 && since(k.PassedAt) < lagPause(p.lag)
+	isOrdinary := isDirty && isWorthIt && !isPaused
+	isWanted := isForced || isAged || isAhead || isOrdinary
 	if !isWanted || isDisputed(t, outdated) {
 		return p, false
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
+	if p.lag > 0 {
+		through, horizon := l.lagLimits(t)
+		// An unfinished pass with a shorter lag has set Through, which cannot fall. The other runs would lose young records.
+		if k.Through > through {
+			return p, false
+		}
+		end = min(end, through)
+		isAged = isAged && k.Aging <= horizon
+	}
+	if isAged {
+		p.horizon = k.Aging
+	}
 	p.through = max(end, k.Through)
 	// end must describe the runs of v, and must not take the clean offset back.
 	if err != nil || l.Catalog.View().Last != v.Last || end < k.Clean {
 		return p, false
 	}
 	isFirst := k.PassedAt == 0 && end > 0
-	return p, isTimed || isFirst || end > k.Clean
+	advances := (isForced || isOrdinary) && (isFirst || end > k.Clean)
+	return p, isAged || isAhead || advances
 }
 
 // passTask returns the next task of the pass, or nil. The last one has no run.
@@ -174,7 +188,7 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 	return t
 }
 
-// passTopics yields the topics of the pass that no new mode, format, topic block or mirror has overtaken, with their current progress.
+// passTopics yields the topics of the pass that no new mode, lag, format, topic block or mirror has overtaken, with their current progress.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass
 	outdated := l.Outdated()
@@ -183,7 +197,7 @@ func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 		t.Keys = l.Catalog.KeysOf(t.ID)
 		// tombstone_age may have been raised. The horizon then stays low, or endPass would take the remaining tombstones for removed.
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
-		hasNewRules := t.Config.Keys != p.topics[i].mode || t.Keys.CoversPins() != p.topics[i].coversPins
+		hasNewRules := t.Config.Keys != p.topics[i].mode || t.Keys.CoversPins() != p.topics[i].coversPins || t.Config.CompactionLag > p.topics[i].lag
 		if hasNewRules || t.Keys.Clean > p.topics[i].through || isDisputed(&t, outdated) {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
 			continue
@@ -200,6 +214,7 @@ var errNoSwap = errors.New("the task needs no swap")
 // compact builds a task of the pass.
 func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.Swap, _ error) {
 	p := &l.keys.pass
+	l.publishLags()
 	if t.runs == nil {
 		// The clean offsets rise only after the last run. Otherwise a tombstone could expire while a run still has a
 		// record that it deletes (K2).

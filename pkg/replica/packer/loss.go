@@ -101,9 +101,20 @@ func (p *Packer) trimCommands(v *catalog.View, lost []manifest.File) string {
 	var commands []string
 	trims := p.trimsFor(v, lost)
 	for _, name := range slices.Sorted(maps.Keys(trims)) {
-		commands = append(commands, fmt.Sprintf("logd topic trim -before %d %s", trims[name], name))
+		commands = append(commands, fmt.Sprintf("logd topic trim -before %d %s", trims[name], p.trimArgument(name)))
 	}
 	return firstOf(commands)
+}
+
+// trimArgument returns how a command line names one row of a topic.
+func (p *Packer) trimArgument(name string) string {
+	if record.BaseTopic(name) == name && p.Catalog.Partitions(name) > 1 {
+		name = record.PartitionName(name, 0)
+	}
+	if strings.HasPrefix(name, "-") {
+		return "-- " + name
+	}
+	return name
 }
 
 func firstOf(list []string) string {

@@ -110,7 +110,8 @@ type Packer struct {
 	shortage    atomic.Pointer[Shortage]
 	flushTo     atomic.Uint64 // the argument of FlushTo
 	isBuilding  atomic.Bool
-	lastFailure atomic.Pointer[string] // nil: the last task succeeded
+	plannedLags atomic.Pointer[map[uint64]time.Duration] // by topic, for the current pass
+	lastFailure atomic.Pointer[string]                   // nil: the last task succeeded
 }
 
 // New returns a packer that has yet to run.

@@ -87,7 +87,7 @@ func (c *kafkaChange) run(ctx context.Context) error {
 	if err := c.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
-	t, err := c.findRow(0)
+	t, err := c.findFirst()
 	if err == nil && c.req.GetTopicId() != 0 && c.req.GetTopicId() != t.ID {
 		err = apierr.TopicNotFound{Topic: c.name}
 	}
@@ -111,11 +111,11 @@ func (c *kafkaChange) run(ctx context.Context) error {
 
 func (c *kafkaChange) isManager() bool { return c.by.Grant.Can(c.name, authz.Admin, authz.Manage) }
 
-func (c *kafkaChange) findRow(partition int) (catalog.Topic, error) {
-	name := record.RowName(c.name, partition)
-	t, err := c.Catalog.Find(name)
+// findFirst returns partition 0.
+func (c *kafkaChange) findFirst() (catalog.Topic, error) {
+	t, err := c.Catalog.Find(c.name)
 	if errors.Is(err, catalog.ErrNotFound) {
-		return t, apierr.TopicNotFound{Topic: name}
+		return t, apierr.TopicNotFound{Topic: c.name}
 	}
 	return t, err
 }
@@ -168,13 +168,15 @@ func (c *kafkaChange) update(ctx context.Context, t *catalog.Topic, to kafkaconf
 }
 
 func (c *kafkaChange) trim(ctx context.Context, first *catalog.Topic, req *nodev1.ChangeTopicsRequest_Trim) error {
-	t, err := c.findRow(int(req.GetPartition()))
-	if err != nil {
+	rows, err := c.Catalog.Rows(c.name)
+	if errors.Is(err, catalog.ErrRestoring) {
 		return err
 	}
-	if again, _ := c.findRow(0); again.ID != first.ID {
-		return apierr.TopicNotFound{Topic: c.name} // t may belong to a new topic of that name
+	partition := int(req.GetPartition())
+	if partition < 0 || partition >= len(rows) || rows[0].ID != first.ID {
+		return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q has no partition %d", c.name, partition)
 	}
+	t := rows[partition]
 	before := req.GetBefore()
 	if before == -1 {
 		before = int64(t.Next)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -38,7 +39,7 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	case errors.Is(err, catalog.ErrNotFound):
 	case err != nil:
 		return err
-	case req.GetImplicit(), c.req.GetRetry() && invalid == nil && bothSettings(&t) == wanted && c.isUnwritten(&t):
+	case req.GetImplicit(), c.req.GetRetry() && invalid == nil && bothSettings(&t) == wanted && c.isUnwritten():
 		c.describeCreated(&t)
 		return nil
 	default:
@@ -88,13 +89,9 @@ func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create) (kafkaconf.Topic, err
 
 // isUnwritten reports whether no partition has had a record. Otherwise a topic may be someone else's, and a retry's
 // success would hide that.
-func (c *kafkaChange) isUnwritten(first *catalog.Topic) bool {
-	for partition := range first.Config.PartitionCount() {
-		if t, err := c.findRow(partition); err != nil || t.Next > 0 {
-			return false
-		}
-	}
-	return true
+func (c *kafkaChange) isUnwritten() bool {
+	rows, err := c.Catalog.Rows(c.name)
+	return err == nil && !slices.ContainsFunc(rows, func(t catalog.Topic) bool { return t.Next > 0 })
 }
 
 // checkCreation returns the refusals that need no entry. Clients repeat a refused creation many times a second.
@@ -117,7 +114,7 @@ func (c *kafkaChange) commitCreation(ctx context.Context, change entry.TopicChan
 	if err != nil && !(change.IsImplicit && hasVerdict(err, machine.Exists)) {
 		return err
 	}
-	switch t, err := c.findRow(0); {
+	switch t, err := c.findFirst(); {
 	case errors.Is(err, catalog.ErrRestoring):
 		return call.OutcomeError(err)
 	case err != nil:

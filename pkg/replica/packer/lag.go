@@ -1,0 +1,64 @@
+package packer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// lagPause returns the shortest time between two ordinary passes over a topic with that compaction_lag. Its records come of
+// age one by one, so there would always be some for another pass.
+func lagPause(lag time.Duration) time.Duration { return min(lag/8, time.Hour) }
+
+// lagLimits returns the offsets up to which the compaction_lag of t lets a pass compact, and remove tombstones.
+func (l *leader) lagLimits(t *catalog.Topic) (through, horizon record.Offset) {
+	k := &t.Keys
+	cutoff := l.Guarded.Read().Cutoff(t.Config.CompactionLag)
+	// Flushes must not wait for the bucket. The search starts a download, which a later survey finds.
+	aged, err := l.Catalog.OffsetAt(t.NoWait(), cutoff.UnixNano())
+	if err != nil {
+		aged = 0
+	}
+	through = aged
+	switch {
+	case !k.IsCleanTo(k.Due): // an erasure does not wait
+		through = max(aged, k.Due, k.Through, k.Clean)
+	case k.PassedAt != 0: // nothing is left to compact below the clean offset
+		through = max(aged, k.Clean)
+	}
+	return through, max(aged, k.Due)
+}
+
+// waitsForLag reports whether t has a lag and packed records that no pass has reached, so that a flush would not help it.
+func (l *leader) waitsForLag(v *catalog.View, t *catalog.Topic) bool {
+	if t.Config.CompactionLag == 0 {
+		return false
+	}
+	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
+	return err == nil && end > t.Keys.Clean
+}
+
+// publishLags tells IgnoresRaisedLag by which lags the current pass was planned.
+func (l *leader) publishLags() {
+	lags := make(map[uint64]time.Duration)
+	for _, t := range l.keys.pass.topics {
+		lags[t.id] = t.lag
+	}
+	l.plannedLags.Store(&lags)
+}
+
+// IgnoresRaisedLag reports whether a swap of the current pass compacts a topic whose compaction_lag has risen since that was
+// planned. Node.Propose asks while no change of a topic is in flight.
+func (p *Packer) IgnoresRaisedLag(s *manifest.Swap) bool {
+	var planned map[uint64]time.Duration
+	if lags := p.plannedLags.Load(); lags != nil {
+		planned = *lags
+	}
+	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {
+		t, err := p.Catalog.FindID(c.Topic)
+		return err == nil && t.Config.CompactionLag > planned[c.Topic]
+	})
+}
