@@ -29,7 +29,8 @@ that are ten higher.
 
 Each proxy may act only as its own principal, proxy/<machine>. With -app, the proxies share the
 principal proxy/<app>, so a request id that is retried on another machine is appended once.
-Run the command once for each application.
+Run the command once for each application. With -kafka, these proxies also serve Kafka's clients,
+and a new policy lets them configure and delete topics.
 
 To turn logd serve into a cluster, stop it and run this command on its machine with -grow.
 Name that machine first in -nodes. The other nodes copy its records when they start.`,
@@ -49,6 +50,7 @@ init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.
 			fs.StringVar(&o.CAKeyFile, "ca-key", "", "`file` with the CA's key. Default: ca/ca-key.pem in -out")
 			fs.StringVar(&o.Grow, "grow", "", "data `directory` of a stopped logd serve, which the first of -nodes takes over")
 			fs.BoolVar(&o.InPlace, "in-place", false, "run everything on this machine and in these directories, to try it")
+			kafkaFlag(fs, &o.Kafka)
 			format := cli.FormatFlag(fs)
 			return func(context.Context, []string) error {
 				o.Nodes = splitList(*nodes)

@@ -92,7 +92,7 @@ func (c *clusterFiles) make(path string) error {
 	case modelFile:
 		return vfs.WriteFileAtomic(fsys, target, []byte(clusterModel))
 	case rulesFile:
-		return vfs.WriteFileAtomic(fsys, target, []byte(clusterRules))
+		return vfs.WriteFileAtomic(fsys, target, []byte(clusterRules+c.kafkaPolicy()))
 	}
 	for _, m := range c.Machines {
 		if path == joinConfigPath(m) {
@@ -270,6 +270,7 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 	}
 	port := func(host string, i int) string { return net.JoinHostPort(host, strconv.Itoa(m.Port+proxyPort+i)) }
 	s.Listener = port(m.loopbackHost(), 0)
+	s.Kafka = m.kafkaListen()
 	s.Gossip = port(s.Bind, 1)
 	s.Admin = port(m.loopbackHost(), 2)
 	file := filepath.Join(dir, "logproxy.hcl")

@@ -27,8 +27,9 @@ type machine struct {
 	Node  bool   `json:"node"`
 	First bool   `json:"first"` // the node is one of the nodes that bootstrap the cluster
 	Proxy bool   `json:"proxy"`
-	App   string `json:"app,omitempty"`  // the application of its proxy; empty: the machine is its own
-	Data  string `json:"data,omitempty"` // the data directory that its node takes over from logd serve
+	App   string `json:"app,omitempty"`   // the application of its proxy; empty: the machine is its own
+	Data  string `json:"data,omitempty"`  // the data directory that its node takes over from logd serve
+	Kafka string `json:"kafka,omitempty"` // kafka.listen of its proxy, separated by commas
 }
 
 // proxyName returns the name in the proxy's certificate. Replicas of an application have the same one. The policy derives

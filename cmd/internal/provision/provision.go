@@ -23,6 +23,7 @@ type Options struct {
 	Dir            string
 	Nodes, Proxies []string // each is a host, with an optional first port
 	App            string   // the application whose principal the Proxies share; empty: each has its own
+	Kafka          []string // kafka.listen of the Proxies
 	Cluster        string   // the name of a new cluster; empty: logd
 	DNSName        string   // for all nodes of a new cluster together; empty: logd in their domain
 	CAKeyFile      string   // empty: ca/ca-key.pem in Dir
@@ -71,6 +72,9 @@ func Run(o Options) (*Result, error) {
 	}
 	requested, err := p.add(dir, nodes, proxies, o.App)
 	if err != nil {
+		return nil, err
+	}
+	if err := p.addKafka(dir, proxies, o.Kafka); err != nil {
 		return nil, err
 	}
 	files := clusterFiles{plan: &p, dir: dir, caKey: cmp.Or(o.CAKeyFile, filepath.Join(dir, caDir, "ca-key.pem"))}

@@ -60,6 +60,7 @@ func (c *clusterFiles) report(dir string, requested, made []string) *Result {
 		i.Steps = append(i.Steps, Step{What: fmt.Sprintf("%s takes over the records in %s. Keep logd serve stopped, and copy\n"+
 			"its retain, topics, topic, log and bucket settings into the logd.hcl of every node.", m.Name, m.Data)})
 	}
+	i.Steps = append(i.Steps, c.kafkaSteps(dir, requested, made)...)
 	i.Steps = append(i.Steps, start)
 	first, grown := c.soleBootstrapNode()
 	isRequested := len(requested) == 0 || slices.Contains(requested, first.Name)

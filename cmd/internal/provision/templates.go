@@ -56,7 +56,7 @@ type settings struct {
 	Expect int
 	Ports  []int // none: the defaults
 
-	Principal, Listener, Gossip, Advertise, Admin string // only a proxy's template uses these
+	Principal, Listener, Kafka, Gossip, Advertise, Admin string // only a proxy's template uses these
 }
 
 var nodeTemplate = hclTemplate(`# A node of logd. Every other setting has a default: logd validate -show <this file>
@@ -109,6 +109,12 @@ data_dir = {{q .Data}}
 listener {
   address = {{q .Listener}}
 }
+{{- if .Kafka}}
+
+kafka {
+  listen = {{.Kafka}}
+}
+{{- end}}
 
 gossip {
   address    = {{q .Gossip}}
