@@ -1,0 +1,31 @@
+package config_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+)
+
+func TestKafkaListen(t *testing.T) {
+	for entries, why := range map[string]string{
+		"127.0.0.1:9092, [::1]:9092 = localhost:19092": "",
+		":9092":                       "-plaintext",
+		"9092":                        "port",
+		"PLAINTEXT://localhost:9092":  "without a scheme",
+		"localhost:9092=":             "advertised address",
+		"localhost:9092=:9092":        "advertised address",
+		"localhost:9092=0.0.0.0:9092": "cannot be reached",
+	} {
+		_, err := config.LoadServe(config.From{Flags: map[string]string{"kafka.listen": entries}})
+		if why == "" {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, why, entries)
+		}
+	}
+	exposed := config.Kafka{Listen: []string{":9092"}}
+	require.ErrorContains(t, exposed.Check(config.Listener{}), "needs TLS")
+	require.NoError(t, exposed.Check(config.Listener{AllowPlaintext: true, TokenFile: "tokens"}))
+}
