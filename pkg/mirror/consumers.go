@@ -173,6 +173,9 @@ func (m *Mirror) createDeadLetterTopics(ctx context.Context, c *comparison) erro
 		if exists[dead] || !slices.ContainsFunc(slices.Collect(maps.Keys(consumers)), func(c record.Consumer) bool { return c.Queue }) {
 			continue
 		}
+		if base, partition, _ := record.SplitPartition(dead); t.GetPartitions() > 1 {
+			dead = record.PartitionName(base, partition)
+		}
 		if err := m.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
 			_, err := leader.StartTopic(ctx, &nodev1.StartTopicRequest{Topic: dead})
 			return err

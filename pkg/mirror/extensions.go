@@ -25,7 +25,7 @@ func (c *comparison) stopInexpressible(p *pair) {
 	if stateOf(c.link) == entry.Promote || !mayBeBound && !p.isFlowing() {
 		return
 	}
-	if x := entry.TopicExtension(apiconf.FromNode(p.source)); x != "" && !c.storesExtensions() {
+	if x := entry.RowExtension(p.name, apiconf.FromNode(p.source), ""); x != "" && !c.storesExtensions() {
 		p.stop(Refused, "%s needs format 4: %s", x, upgradeAdvice)
 	} else if setting := settingOfFormat3(p.source); setting != "" && !c.hasJobs() {
 		p.stop(Refused, "%s needs format 3: %s", setting, upgradeAdvice)

@@ -100,6 +100,7 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
 		c.stopInexpressible(p)
+		c.stopWithFirstPartition(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
 			c.extraPause += periodPerTopic
@@ -207,6 +208,8 @@ func (c *comparison) classifyNew(p *pair) {
 		// Appending to the target's own records would mix two histories in one topic.
 		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
 	case src == nil:
+	case dst.GetPartitions() > src.GetPartitions():
+		p.stop(Foreign, "it has %d partitions in the target, and %d in the source: delete the topic in the target", dst.GetPartitions(), max(src.GetPartitions(), 1))
 	case dst.GetNext() > src.GetNext():
 		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
 	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0:
@@ -341,7 +344,7 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 		return false
 	}
 	o := p.target.GetOrigin()
-	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom()
+	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
 	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || hasOutdatedSettings
 }
 
@@ -351,6 +354,6 @@ func (c *comparison) binding(p *pair) entry.Binding {
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
 		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: c.configOf(p.source), Keys: keys,
-		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()),
+		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: c.kafkaSettingsOf(p.source),
 	}
 }

@@ -36,6 +36,7 @@ func newSite(t *testing.T, changes ...func(*config.Node)) *site {
 	t.Helper()
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Heartbeat, o.Logger = 1, 50*time.Millisecond, nil
+		o.Kafka = []string{"127.0.0.1:0"}
 		o.Configure = func(n *config.Node) {
 			n.BindAddr, n.Log.SegmentSize, n.Log.CacheSize = testutil.Loopback(n.DataDir), 2*config.MiB, config.MiB
 			for _, change := range changes {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -160,6 +159,7 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	if err != nil {
 		return b.isTransient(err), fmt.Errorf("find the end of the log: %w", err)
 	}
+	needed := takeNeeded(b.plan, export.Scope(b.Topic))
 	b.topics = nil
 	for _, t := range b.plan.GetTopics() {
 		b.topics = append(b.topics, exportTopic(t))
@@ -168,10 +168,27 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	if err := export.Narrow(b.topics, b.From, b.To); err != nil {
 		return false, err
 	}
-	b.header, err = newHeader(b.plan, b.topics)
+	b.header, err = newHeader(b.plan, export.Join(b.topics, needed))
 	b.records = export.Records(b.topics, b.header.Consumers...)
 	b.plan.Consumers = nil // the node does not need them back
 	return false, err
+}
+
+// takeNeeded returns the rows that the file lists without their records, and removes them from the plan's topics.
+func takeNeeded(plan *nodev1.BackupPlan, scope export.Scope) (needed []export.Topic) {
+	if dead := plan.GetDeadLetters(); dead != nil {
+		needed = append(needed, exportTopic(dead))
+	}
+	var selected []*nodev1.BackupTopic
+	for _, t := range plan.GetTopics() {
+		if scope.Has(t.GetName()) {
+			selected = append(selected, t)
+		} else {
+			needed = append(needed, exportTopic(t))
+		}
+	}
+	plan.Topics = selected
+	return needed
 }
 
 func exportTopic(t *nodev1.BackupTopic) export.Topic {
@@ -179,6 +196,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
 		Config: apiconf.FromNode(t), ID: t.GetId(), Floor: record.Offset(t.GetFloor()),
 		Clean: record.Offset(t.GetClean()), Horizon: record.Offset(t.GetHorizon()), AppendOnlyFrom: record.Offset(t.GetAppendOnlyFrom()),
+		KafkaSettings: record.KafkaSettings(t.GetKafkaSettings()),
 	}
 }
 
@@ -191,9 +209,6 @@ func newHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header,
 			// Skipping an item that this version cannot read would silently drop a cursor, a queue or jobs.
 			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
 		}
-	}
-	if dead := plan.GetDeadLetters(); dead != nil {
-		topics = append(slices.Clip(topics), exportTopic(dead))
 	}
 	return export.NewHeader(plan.GetClusterId(), topics, consumers...), nil
 }

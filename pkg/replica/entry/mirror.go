@@ -36,8 +36,9 @@ const (
 // Patterns select topics by name. In a pattern, * stands for any text.
 type Patterns []string
 
-// Match reports whether a pattern matches the topic. A dead-letter topic also matches if its source topic does.
+// Match reports whether a pattern matches the topic. Its partitions and its dead letters match if it does.
 func (ps Patterns) Match(topic string) bool {
+	topic = record.BaseTopic(topic)
 	for _, p := range ps {
 		if ok, _ := path.Match(p, topic); ok { // Check allows no syntax that can fail
 			return true
@@ -53,8 +54,8 @@ func (ps Patterns) Check() error {
 		return &record.InvalidError{Field: "topics", Why: fmt.Sprintf("%d patterns exceed the limit of %d", len(ps), MaxPatterns)}
 	}
 	for _, p := range ps {
-		if record.CheckTopic(strings.ReplaceAll(p, "*", "x")) != nil {
-			return &record.InvalidError{Field: "topics", Why: fmt.Sprintf("%.140q is not a valid pattern: use a topic name, in which * matches any text", p)}
+		if record.CheckBareTopic(strings.ReplaceAll(p, "*", "x")) != nil {
+			return &record.InvalidError{Field: "topics", Why: fmt.Sprintf("%.140q is not a valid pattern: use a topic name without a partition, in which * matches any text", p)}
 		}
 	}
 	return nil
@@ -122,7 +123,8 @@ type Binding struct {
 	Floor  Boundary      // for that fill, as Keep.From; the target's leader sets it
 	Keys   SourceKeys
 
-	AppendOnlyFrom record.Offset // in the source, if Config is append-only
+	AppendOnlyFrom record.Offset        // in the source, if Config is append-only
+	KafkaSettings  record.KafkaSettings // in the source
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.
@@ -158,7 +160,7 @@ func (c *MirrorChange) String() string {
 func (c *MirrorChange) Check() error {
 	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check()}
 	for _, b := range c.Bindings {
-		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, First: max(b.First, b.Lowest)}).Check())
+		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, KafkaSettings: b.KafkaSettings, First: max(b.First, b.Lowest)}).Check())
 		if b.SourceID == 0 {
 			return ErrMalformed
 		}
@@ -172,6 +174,30 @@ func (c *MirrorChange) Check() error {
 		return ErrMalformed
 	}
 	return errors.Join(errs...)
+}
+
+// RowExtension returns a feature of a topic's row that needs format 4.
+func RowExtension(name string, c record.TopicConfig, settings record.KafkaSettings) Extension {
+	return (&TopicChange{Name: name, Config: c, KafkaSettings: settings}).Extension()
+}
+
+// topicExtension returns a feature of the patterns or bindings that needs format 4, and the topic that uses it.
+func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
+	for _, p := range c.Patterns {
+		if x := NameExtension(strings.ReplaceAll(p, "*", "x")); x != "" {
+			return x, p
+		}
+	}
+	for i := range c.Bindings {
+		b := &c.Bindings[i]
+		if b.AppendOnlyFrom != 0 {
+			return appendOnlyExtension, b.Name
+		}
+		if x := RowExtension(b.Name, b.Config, b.KafkaSettings); x != "" {
+			return x, b.Name
+		}
+	}
+	return "", ""
 }
 
 // ChangeMirror returns the control entry of a change that Check accepts.

@@ -84,7 +84,7 @@ func (k *CopiedConsumer) check() error {
 // NeedsTables reports whether only format 3 has such a change.
 func (c *MirrorChange) NeedsTables() bool {
 	return c.Op >= Sync || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
-		return b.Lowest != 0 || b.Keys != SourceKeys{} || b.Config != LegacyTopicConfig(b.Config)
+		return b.Lowest != 0 || b.KafkaSettings != "" || b.Keys != SourceKeys{} || b.Config != LegacyTopicConfig(b.Config)
 	})
 }
 
@@ -102,6 +102,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 11, &b.Keys.Horizon)
 	row.Int(c, 12, &b.Keys.Through)
 	row.Int(c, 13, &b.AppendOnlyFrom)
+	c.String(14, (*string)(&b.KafkaSettings))
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -130,7 +130,7 @@ func (h Header) Format() int {
 }
 
 func (h Header) needsExtension() bool {
-	return slices.ContainsFunc(h.Topics, func(t Topic) bool { return entry.TopicExtension(t.Config) != "" }) ||
+	return slices.ContainsFunc(h.Topics, func(t Topic) bool { return entry.RowExtension(t.Name, t.Config, t.KafkaSettings) != "" }) ||
 		slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Extension() != "" })
 }
 

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -21,6 +22,7 @@ type Topic struct {
 	// With keys: the tombstones below Clean have taken effect, and those from Horizon on are in the export (K2).
 	Clean, Horizon record.Offset
 	AppendOnlyFrom record.Offset // as in machine.Topic
+	KafkaSettings  record.KafkaSettings
 }
 
 // checkRecords returns an error unless an import can append e to t.
@@ -45,7 +47,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 		return nil
 	}
 	if len(topics) != 1 {
-		return fmt.Errorf("offsets need one topic, but there are %d topics: name one with -topic", len(topics))
+		return fmt.Errorf("offsets need one topic, but there are %d topics: name one with -topic, or one partition like orders:0", len(topics))
 	}
 	t := &topics[0]
 	first := from
@@ -79,7 +81,7 @@ func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 }
 
 func (t *Topic) fitsVersion1() bool {
-	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0
+	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0 && t.KafkaSettings == ""
 }
 
 // Contents returns the topics of an export of any version. The argument is the next offset from the export's end
@@ -122,6 +124,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 7, &t.Clean)
 	row.Int(c, 8, &t.Horizon)
 	row.Int(c, 9, &t.AppendOnlyFrom)
+	c.String(10, (*string)(&t.KafkaSettings))
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {
@@ -191,7 +194,7 @@ func newTally(h Header) (tally, error) {
 		c.remaining = append(c.remaining, newPendingTopic(t, h.Consumers))
 		prevName = t.Name
 	}
-	return c, h.checkConsumers()
+	return c, cmp.Or(checkPartitions(h.Topics), h.checkConsumers())
 }
 
 // add counts a batch for the topic with that number, unless it leaves a gap or passes the topic's end.

@@ -3,9 +3,11 @@ package machine
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/kafkaconf"
 )
 
 // Link is this cluster's side of a mirror to or from another cluster. A link is never removed, since it also fences
@@ -205,21 +207,25 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	case !s.links[link].Patterns.Match(b.Name), b.TargetID != 0 && (t == nil || t.ID != b.TargetID):
 		return NotFound
 	case t.isCopyOf(link, b.SourceID):
-		if skip {
-			m.startAt(t, b.First)
-		}
+	case isPartition(b.Name) && !s.takesPartition(link, b.Name):
+		return NotFound
 	case t == nil:
-		if v := m.admit(topicUsage(b.Name).plus(usage{bytes: originSize}), 0, 0); v != Accepted {
-			return v
-		}
-		t = s.create(b.Name, 0, 0)
+	case t.Config.PartitionCount() > b.Config.PartitionCount() && !isPartition(b.Name):
+		// After a promotion, producers would send a key to another partition.
+		return Conflict
 	case t.IsCopy(), t.Next > b.First, t.PositionAfter > 0 && (b.TargetID == 0 || t.Next != b.First):
 		// The topic has another history. Binding it would drop its records, or give their offsets to other ones.
 		return Conflict
 	case s.checkSpace(usage{bytes: originSize - t.Origin.size()}, 0) != Accepted:
 		return StateFull
 	}
-	t = s.byID.Edit(t.ID)
+	if v := m.ensureBoundRows(b); v != Accepted {
+		return v
+	}
+	t = s.byID.Edit(s.ids[b.Name])
+	if t.IsCopy() && skip {
+		m.startAt(t, b.First)
+	}
 	if !t.IsCopy() {
 		s.charge(0, usage{bytes: originSize - t.Origin.size()})
 		t.Origin = Origin{Link: uint32(link), ID: b.SourceID, Config: t.Config} // so a new copy gets the source's configuration
@@ -241,7 +247,34 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	return Accepted
 }
 
+// takesPartition reports whether the named partition can become a copy. Only the binding of partition 0 creates the others:
+// the topic might be the old copy of one that the source has recreated.
+func (s *topics) takesPartition(link int, name string) bool {
+	first := s.byName(record.BaseTopic(name))
+	isCopy := first != nil && first.isCopyOf(link, first.Origin.ID)
+	return isCopy && (s.byName(name) != nil || strings.HasSuffix(name, record.DeadSuffix))
+}
+
+// ensureBoundRows creates the rows that a binding needs.
+func (m *Machine) ensureBoundRows(b *entry.Binding) Verdict {
+	s := m.topics
+	switch isMissing := s.byName(b.Name) == nil; {
+	case isPartition(b.Name) && isMissing:
+		return m.ensureLetterRow(b.Name, usage{}, 0, 0)
+	case isPartition(b.Name):
+	case b.Config.IsPartitioned():
+		return m.ensurePartitions(b.Name, b.Config.PartitionCount(), 0, 0)
+	case isMissing:
+		if v := m.admit(topicUsage(b.Name).plus(usage{bytes: originSize}), 0, 0); v != Accepted {
+			return v
+		}
+		s.create(b.Name, 0, 0)
+	}
+	return Accepted
+}
+
 // inheritConfig gives a copy the settings that its source has changed. One that was set here stays until then.
+// All partitions have the same settings, so only the binding of partition 0 changes them.
 func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 	from := b.AppendOnlyFrom
 	if t.Config.AppendOnly && t.PositionAfter > 0 {
@@ -250,7 +283,17 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 	}
 	if changed := t.Origin.Config.Diff(b.Config); changed != 0 {
 		t.Origin.Config = b.Config
-		m.setConfig(t, t.Config.With(b.Config, changed))
+		if !isPartition(t.Name) {
+			// ensureBoundRows has raised the count, and a slower mirror must not lower it.
+			config := t.Config.With(b.Config, changed&^record.SetsPartitions)
+			for _, row := range m.topics.rowsOf(t.Name) {
+				m.setConfig(m.topics.byID.Edit(row.ID), config)
+			}
+		}
+		m.topics.Changes++
+	}
+	if settings := kafkaconf.Follow(b.KafkaSettings, b.Config, t.Config); settings != t.KafkaSettings {
+		t.KafkaSettings = settings
 		m.topics.Changes++
 	}
 	if t.Config.AppendOnly && t.AppendOnlyFrom != from {
@@ -339,6 +382,15 @@ func (m *Machine) startTopic(c *entry.TopicChange) Verdict {
 	switch v := s.checkWritable(c.Name); {
 	case v != Accepted:
 		return v
+	case t == nil && isPartition(c.Name):
+		// Only a row of dead letters can be missing from a topic. A promotion creates it for its queue.
+		if len(s.queues.of(strings.TrimSuffix(c.Name, record.DeadSuffix))) == 0 {
+			return NotFound
+		}
+		if v := m.ensureLetterRow(c.Name, usage{}, 0, c.Time); v != Accepted {
+			return v
+		}
+		t = s.byName(c.Name)
 	case t == nil:
 		if v := m.admit(topicUsage(c.Name), 0, c.Time); v != Accepted {
 			return v

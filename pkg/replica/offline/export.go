@@ -53,7 +53,7 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 		x.Salvage, err = o.Salvage(progress)
 	}
 	if err == nil {
-		err = x.plan(s.Topic, s.From, s.To)
+		err = x.plan(export.Scope(s.Topic), s.From, s.To)
 	}
 	if err == nil {
 		err = x.write(w)
@@ -64,29 +64,29 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 // exporter is one run of Export.
 type exporter struct {
 	ExportResult
-	node             *Node
-	records          *records
-	progress         func(index, last uint64) error // may be nil
-	topics           []Topic                        // in the order of ExportResult.Topics
-	deadLetterTopics []export.Topic                 // set if the one selected topic has a queue; exported without records
-	begin            record.Position                // no record of the export lies below it
+	node     *Node
+	records  *records
+	progress func(index, last uint64) error // may be nil
+	topics   []Topic                        // in the order of ExportResult.Topics
+	needed   []export.Topic                 // exported without records; see export.Scope.Needs
+	begin    record.Position                // no record of the export lies below it
 }
 
 // plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
 // needs, so that an operator can save the records on both sides of corruption.
-func (x *exporter) plan(name string, from, to record.Offset) error {
+func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 	corruption := x.openRecords()
 	// Without an upper bound, the export would end at the corruption, and look complete.
 	if x.records == nil || corruption != nil && to == math.MaxUint64 {
 		return corruption
 	}
 	m := x.records.m
-	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return name != "" && t.Name != name })
+	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return !scope.Has(t.Name) })
 	if len(x.topics) == 0 {
-		return errors.Join(fmt.Errorf("this node knows no topic %q", name), corruption)
+		return errors.Join(fmt.Errorf("this node knows no topic %q", scope), corruption)
 	}
 	x.begin = floorOf(x.topics)
-	if err := x.refuseLosses(name, from, to); err != nil {
+	if err := x.refuseLosses(scope, from, to); err != nil {
 		return err
 	}
 	if err := x.findFirst(from); err != nil {
@@ -96,7 +96,7 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	for _, t := range x.topics {
 		saved := export.Topic{
 			Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID,
-			Clean: t.Keys.Clean, Horizon: t.Keys.Horizon, AppendOnlyFrom: t.AppendOnlyFrom,
+			Clean: t.Keys.Clean, Horizon: t.Keys.Horizon, AppendOnlyFrom: t.AppendOnlyFrom, KafkaSettings: t.KafkaSettings,
 		}
 		if t.HasPins() {
 			saved.First = min(t.Pins.From, t.Next)
@@ -108,9 +108,13 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	if err := export.Narrow(x.Topics, from, to); err != nil {
 		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), corruption)
 	}
-	// A queue cannot be imported without the topic for its dead letters.
-	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(c export.Consumer) bool { return c.Queue }) {
-		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID, AppendOnlyFrom: t.AppendOnlyFrom}}
+	hasQueue := slices.ContainsFunc(x.Consumers, func(c export.Consumer) bool { return c.Queue })
+	for t := range m.Topics() {
+		if scope.Needs(t.Name, hasQueue) {
+			x.needed = append(x.needed, export.Topic{
+				Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID, AppendOnlyFrom: t.AppendOnlyFrom, KafkaSettings: t.KafkaSettings,
+			})
+		}
 	}
 	return nil
 }
@@ -134,12 +138,12 @@ func (x *exporter) openRecords() error {
 }
 
 // refuseLosses returns an error if the packs lack a selected record. A topic would otherwise seem to begin after it.
-func (x *exporter) refuseLosses(name string, from, to record.Offset) error {
+func (x *exporter) refuseLosses(scope export.Scope, from, to record.Offset) error {
 	if isCorrupt, err := x.records.hasCorruptRun(x.begin); !isCorrupt || x.Salvage != nil {
 		return err
 	}
 	lost, err := x.records.losses()
-	lost = slices.DeleteFunc(lost, func(l Loss) bool { return name != "" && l.Topic != name || l.Next <= from || l.First >= to })
+	lost = slices.DeleteFunc(lost, func(l Loss) bool { return !scope.Has(l.Topic) || l.Next <= from || l.First >= to })
 	if len(lost) > 0 {
 		return fmt.Errorf("%s: export another node, or the other records with -topic, -from and -to; logd inspect verify shows the details", describeLosses(lost))
 	}
@@ -182,7 +186,7 @@ func (x *exporter) findFirst(from record.Offset) error {
 var errLacksRecords = errors.New("the entries lack records that a checkpoint counts; logd inspect verify says more")
 
 func (x *exporter) write(w io.Writer) error {
-	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, slices.Concat(x.Topics, x.deadLetterTopics), x.Consumers...))
+	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, export.Join(x.Topics, x.needed), x.Consumers...))
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/kafkaconf"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -77,7 +78,9 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	for i := range x.Header.Topics {
 		t := &x.Header.Topics[i]
 		if im.WithoutAges {
+			saved := t.Config
 			t.Config.RetainAge = 0
+			t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, saved, t.Config)
 		}
 		if !t.Config.KeepUnfinished { // otherwise only finished jobs expire
 			ages[t.Name] = t.Config.RetainAge
@@ -104,7 +107,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	}
 	err = runGuarded(func(fail func(error)) error {
 		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
-			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}, isAppendOnly: map[string]bool{}}
+			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}, configs: map[string]record.TopicConfig{}}
 			return i.run(out.NodeID)
 		})
 	})
@@ -129,11 +132,11 @@ type importer struct {
 	result machine.Result // the result of one flush, reused
 	config raft.Configuration
 
-	ages         map[string]time.Duration // by topic
-	expired      map[string]uint64        // ImportResult.Expired
-	filled       map[string]record.Offset // the next offset of each topic with pinned records
-	isAppendOnly map[string]bool          // by topic
-	newest       int64                    // the time of the last batch
+	ages    map[string]time.Duration      // by topic
+	expired map[string]uint64             // ImportResult.Expired
+	filled  map[string]record.Offset      // the next offset of each topic with pinned records
+	configs map[string]record.TopicConfig // by topic
+	newest  int64                         // the time of the last batch
 
 	data    []byte // batches of the entry being gathered
 	batches int
@@ -282,15 +285,18 @@ func (i *importer) createTopics() error {
 		return err
 	}
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
-		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, First: t.First, Time: i.x.Header.MadeAt}
+		c := entry.TopicChange{
+			Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, KafkaSettings: t.KafkaSettings, First: t.First, Time: i.x.Header.MadeAt,
+		}
+		i.configs[t.Name] = t.Config
 		if t.Config.AppendOnly {
 			// A narrowed export may end before that offset, and the new cluster names the writers of its own records.
 			c.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next)
-			i.isAppendOnly[t.Name] = true
 		}
 		if t.Name == record.DefaultTopic {
 			c.Op = entry.Update
-			c.Fields = record.AllTopicFields &^ record.SetsAppendOnly
+			c.Fields = t.Config.NonZero() | record.SetsRetainAge // an update sets at least one field
+			c.IsKafka = t.KafkaSettings != ""
 			c.ID = 0
 			c.First = 0
 		}
@@ -309,7 +315,8 @@ func (i *importer) createTopics() error {
 
 // add puts a batch into the entry being gathered.
 func (i *importer) add(b *export.Batch) error {
-	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, IsExempt: i.isAppendOnly[b.Topic]}
+	config := i.configs[b.Topic]
+	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, IsExempt: config.AppendOnly, NamesPartition: config.IsPartitioned()}
 	if len(b.Records) == 0 { // a hole, which has no time if no record follows it
 		part.Conditional = true
 		part.Expected = b.FirstOffset

@@ -118,9 +118,10 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		return snap, err
 	}
 	selected := snap.topics
-	if i, ok := findTopic(selected, req.GetTopic()); ok {
-		selected = selected[i : i+1]
-	} else if req.GetTopic() != "" {
+	if scope := export.Scope(req.GetTopic()); scope != "" {
+		selected = slices.DeleteFunc(slices.Clone(selected), func(t catalog.Topic) bool { return !scope.Has(t.Name) })
+	}
+	if len(selected) == 0 {
 		return snap, apierr.TopicNotFound{Topic: req.GetTopic()}
 	}
 	snap.begin = selected[0].Position
@@ -161,7 +162,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 
 // checkVersion refuses a released program that would silently drop a setting of the topic, or its pinned records.
 func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
-	if err := checkExtension(entry.TopicExtension(t.Config), t.Name, req.GetExportVersion()); err != nil {
+	if err := checkExtension(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), t.Name, req.GetExportVersion()); err != nil {
 		return err
 	}
 	if req.GetExportVersion() < export.VersionJobs && (t.Config != record.TopicConfig{RetainAge: t.Config.RetainAge} || t.HasPins()) {
@@ -186,31 +187,47 @@ func findTopic(sorted []catalog.Topic, name string) (int, bool) {
 func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{
 		Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), AppendOnlyFrom: uint64(t.AppendOnlyFrom),
+		KafkaSettings: string(t.KafkaSettings),
 	})
 }
 
-// planConsumers adds the consumers of the requested topics to the plan.
+// planConsumers adds the consumers of the requested topics to the plan, and then the rows that an import needs beside them.
 func planConsumers(w *planWriter, req *nodev1.PlanBackupRequest, consumers []*machine.Consumer, topics []catalog.Topic) error {
-	onlyTopic := req.GetTopic()
+	scope := export.Scope(req.GetTopic())
+	hasQueue := false
 	for _, c := range consumers {
-		if onlyTopic != "" && c.Topic != onlyTopic {
+		if !scope.Has(c.Topic) {
 			continue
 		}
-		i, hasDead := findTopic(topics, c.Topic+record.DeadSuffix)
-		switch {
-		case c.Queue && !hasDead: // an export leaves such a queue out too
+		if _, hasDead := findTopic(topics, c.Topic+record.DeadSuffix); c.Queue && !hasDead { // an export leaves such a queue out too
 			continue
-		case c.Queue && onlyTopic != "":
-			if err := checkVersion(&topics[i], req); err != nil {
-				return err
-			}
-			w.Page(0).DeadLetters = backupTopic(&topics[i], topics[i].Next)
 		}
+		hasQueue = hasQueue || c.Queue
 		if err := planConsumer(w, c, req.GetExportVersion()); err != nil {
 			return err
 		}
 	}
+	for i := range topics {
+		if scope.Needs(topics[i].Name, hasQueue) {
+			if err := planEmptyRow(w, req, &topics[i]); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
+}
+
+func planEmptyRow(w *planWriter, req *nodev1.PlanBackupRequest, t *catalog.Topic) error {
+	if err := checkVersion(t, req); err != nil {
+		return err
+	}
+	row := backupTopic(t, t.Next)
+	if page := w.Page(proto.Size(row)); t.Name == req.GetTopic()+record.DeadSuffix {
+		page.DeadLetters = row // where released programs look for it
+	} else {
+		page.Topics = append(page.Topics, row)
+	}
+	return w.Err()
 }
 
 func planConsumer(w *planWriter, c *machine.Consumer, version uint32) error {

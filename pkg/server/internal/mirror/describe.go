@@ -126,7 +126,7 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 
 // extensionOf returns a setting of t or its queues that needs format 4.
 func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
-	x := entry.TopicExtension(t.Config)
+	x := entry.RowExtension(t.Name, t.Config, t.KafkaSettings)
 	for _, c := range s.consumersOf(t) {
 		x = cmp.Or(x, c.Extension())
 	}
@@ -135,7 +135,9 @@ func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
 
 // settingsOf returns what a mirror needs to make a copy of t.
 func settingsOf(t *catalog.Topic) *nodev1.MirrorTopic {
-	return apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom)})
+	return apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
+		Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom), KafkaSettings: string(t.KafkaSettings),
+	})
 }
 
 // joinRequest returns the maps of all pages. It keeps only the topics of s, so that endless pages take no memory.

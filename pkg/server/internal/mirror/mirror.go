@@ -45,12 +45,12 @@ type Service struct {
 
 // StartTopic sets the next offset of an empty or missing topic.
 func (s *Service) StartTopic(ctx context.Context, req *nodev1.StartTopicRequest) (*nodev1.StartTopicResponse, error) {
-	by, err := call.CallerOf(ctx).Permit(req.GetTopic())
+	by, row, err := call.CallerOf(ctx).PermitPartition(req.GetTopic())
 	if err != nil {
 		return nil, err
 	}
 	by.Audit("topic", req.GetTopic(), "offset", req.GetOffset())
-	return &nodev1.StartTopicResponse{}, s.Replica.StartTopic(ctx, req.GetTopic(), record.Offset(req.GetOffset()))
+	return &nodev1.StartTopicResponse{}, s.Replica.StartTopic(ctx, row, record.Offset(req.GetOffset()))
 }
 
 // Copy appends batches from the source cluster to this cluster's copies of their topics. The source has accepted the

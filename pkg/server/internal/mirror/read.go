@@ -147,7 +147,7 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 // refuseOldTarget returns an error if an older mirror or target would copy t wrongly.
 func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
 	var why string
-	switch x := entry.TopicExtension(t.Config); {
+	switch x := entry.RowExtension(t.Name, t.Config, ""); {
 	case x != "" && r.format < entry.FormatExtended:
 		why = string(x) + ", which its copy would lack"
 	case r.dones == nil && t.HasKeys():
@@ -241,9 +241,11 @@ func (r *mirrorStream) peek(ctx context.Context, end record.Position) (*pack.Bat
 
 // collect adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
 // log. But it may stop where compaction has split one, since the holes of one batch can exceed the limit of a request.
+// So can a large batch of a Kafka client.
 func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) error {
 	var last pack.Batch
 	size := 0
+	batchBytes := 0 // of the atomic batch that is being added
 	end := r.s.Progress.NextPosition()
 	for {
 		next, err := r.peek(ctx, end)
@@ -252,7 +254,13 @@ func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) e
 		}
 		// The target may commit each message alone. A promotion between two would leave it half of an atomic batch.
 		isOtherBatch := next.Index != last.Index || next.Timestamp != last.Timestamp
-		if size >= mirrorReadBytes && (isOtherBatch || r.isAfterCompacted(next, &last)) {
+		if isOtherBatch {
+			batchBytes = 0
+		}
+		batchBytes += len(next.Records)
+		// Only the batch of a Kafka client is that large. It has no done, and its consumers may read a part of it anyway.
+		isTooLarge := batchBytes > 2*entry.MaxBatchBytes && next.Done == ""
+		if size >= mirrorReadBytes && (isOtherBatch || isTooLarge || r.isAfterCompacted(next, &last)) {
 			return err
 		}
 		n := len(resp.Batches)
