@@ -68,7 +68,8 @@ func (c *Cluster) split(ctx context.Context, s Selection) (selections []Selectio
 		numbered, err = topiclist.Numbered(ctx, c.topics(), s.Topic)
 		return err
 	})
-	if err != nil || len(numbered) == 0 {
+	hasPartitions := slices.ContainsFunc(numbered, func(t *logv1.Topic) bool { return t.GetPartitions() > 1 })
+	if err != nil || !hasPartitions {
 		return []Selection{s}, err
 	}
 	if err := c.checkOffsetsAreClear(ctx, s); err != nil {

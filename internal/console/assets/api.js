@@ -99,11 +99,8 @@ export async function list(path, params, signal, budget) {
 
 // describeTopic returns a topic with its settings, which only the list has.
 export async function describeTopic(name, signal) {
-  // A topic's only partition is listed under the bare name.
-  for (const prefix of new Set([name, name.replace(/:0\b/, '')])) {
-    const {topics: [topic]} = await get('topics', {prefix, n: 1, each_partition: name.includes(':') || null}, signal);
-    if (topic?.name === prefix) return topic;
-  }
+  const {topics: [topic]} = await get('topics', {prefix: name, n: 1}, signal);
+  if (topic?.name === name) return topic;
   await get(`topics/${name}`, {}, signal); // its error tells a missing topic from a missing permission
   throw new Problem(404, {message: `The topic ${name} does not exist.`});
 }

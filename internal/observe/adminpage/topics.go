@@ -129,8 +129,12 @@ func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 		size = syntax.Size(topic.Bytes)
 		held = syntax.Size(topic.Held)
 	}
+	name := topic.Name
+	if topic.Config.IsPartitioned() {
+		name += fmt.Sprintf(" (sum of %d partitions)", topic.Config.Partitions)
+	}
 	return Row{Key: topic.Name, Cells: []Cell{
-		{Text: topic.Name}, {Text: written}, {Text: rate}, {Text: lowest}, {Text: strconv.FormatUint(topic.Next, 10)},
+		{Text: name}, {Text: written}, {Text: rate}, {Text: lowest}, {Text: strconv.FormatUint(topic.Next, 10)},
 		{Text: size}, {Text: held}, {Text: ownRetention(topic.Config)},
 	}}
 }

@@ -14,18 +14,8 @@ import (
 
 // Find returns the topic or partition with the given name, or nil if the server does not list it. See IsSum.
 func Find(ctx context.Context, server logv1.TopicsClient, name string) (*logv1.Topic, error) {
-	row, namesPartition := record.ResolveTopic(name)
-	t, err := findListed(ctx, server, name, namesPartition)
-	if t == nil && err == nil && row != name {
-		// A topic's only partition is listed under the bare name.
-		return findListed(ctx, server, row, true)
-	}
-	return t, err
-}
-
-func findListed(ctx context.Context, server logv1.TopicsClient, name string, eachPartition bool) (*logv1.Topic, error) {
-	// A name sorts before all others that begin with it.
-	page, err := server.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: name, Limit: 1, EachPartition: eachPartition})
+	// A name sorts before all others that begin with it. A prefix with a colon lists partitions.
+	page, err := server.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: name, Limit: 1})
 	if topics := page.GetTopics(); len(topics) > 0 && topics[0].GetName() == name {
 		return topics[0], nil
 	}
