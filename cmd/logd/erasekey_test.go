@@ -154,7 +154,7 @@ func TestValuesAreErasedWithoutSpaceForATombstone(t *testing.T) {
 		require.NoError(t, err)
 		_, err = plan.Run(t.Context())
 		require.NoError(t, err)
-		require.ErrorIs(t, plan.CheckKeyDeleted(), refusal)
+		require.ErrorIs(t, plan.Check(), refusal)
 		require.Equal(t, "\n", user.ok("key get -topic t k"))
 		user.ok("erase -topic t -record-key k")
 		user.exitsWith(4, "key get -topic t k")
