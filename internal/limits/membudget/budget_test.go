@@ -114,7 +114,7 @@ func TestRandomCallsStayWithinTheLimitsAndEnd(t *testing.T) {
 					defer cancel()
 				}
 				a := b.For(strconv.Itoa(random.IntN(5)))
-				for i, limit := range []int{200, 300, 400, 100} {
+				for i, limit := range []int{200, 200, 300, 400, 100} {
 					use := membudget.Requests + membudget.Use(i)
 					r := a.Reserve(use)
 					defer r.Release()

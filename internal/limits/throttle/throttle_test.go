@@ -325,3 +325,15 @@ func TestPrincipalsAreForgotten(t *testing.T) {
 		require.Error(t, th.Produce("greedy", mib))
 	})
 }
+
+func TestAMessageAboveTheBurstCountsInFull(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		th, _ := newThrottle(t, throttle.Rates{Produce: mib})
+		start := time.Now()
+		require.NoError(t, th.Message(t.Context(), "a", 16*mib, time.Second))
+		require.Equal(t, 11*time.Second, retryAfter(t, th.WaitProduce(t.Context(), "a", time.Second)))
+		th.ChargeProduced("a", 5*mib)
+		require.NoError(t, th.WaitProduce(t.Context(), "a", 0))
+		require.Equal(t, 17*time.Second, time.Since(start))
+	})
+}

@@ -20,3 +20,9 @@ func TestBuffersAreUsedAgain(t *testing.T) {
 		require.Len(t, *buffers.Pool.Get(n), n)
 	}
 }
+
+func TestCapacityIsThatOfGet(t *testing.T) {
+	for _, n := range []int{0, 2048, 2049, 4096, 4097, 4 << 20, 4<<20 + 1} {
+		require.Equal(t, cap(*buffers.Pool.Get(n)), buffers.Capacity(n))
+	}
+}

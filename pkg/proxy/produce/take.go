@@ -32,6 +32,9 @@ func (a *appender) nextAdmission() admission {
 		// The log remembers only record.Window batches of a producer, and could not recognise the resend of an older
 		// one.
 		return admitNone
+	case a.bytesInFlight() > record.Window*record.MaxProduceBatch:
+		// Only Kafka's batches are that large. With several in flight, a light client would wait for all of them.
+		return admitNone
 	case n < maxPartialBatches && !a.isGathering():
 		return admitAll
 	}
@@ -73,6 +76,14 @@ func (a *appender) isGathering() bool {
 func (a *appender) recordsInFlight() (n int) {
 	for _, b := range a.inflight {
 		n += len(b.ops)
+	}
+	return n
+}
+
+// bytesInFlight returns the size of the batches without an outcome. mu is held.
+func (a *appender) bytesInFlight() (n int) {
+	for _, b := range a.inflight {
+		n += b.bytes
 	}
 	return n
 }

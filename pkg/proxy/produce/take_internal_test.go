@@ -257,3 +257,13 @@ func TestManyCallersAreGatheredIntoABatch(t *testing.T) {
 	a.mu.Unlock()
 	require.Equal(t, of(3), a.sendBatch())
 }
+
+func TestNoBatchFollowsALargestOneInFlight(t *testing.T) {
+	a := newAppender(&Service{}, appenderKey{kind: forKafka})
+	a.hasHeader = true
+	a.queue.pushBack(&op{client: new(client)})
+	a.inflight = []*batch{{bytes: 1 << 20}}
+	require.Equal(t, admitAll, a.nextAdmission())
+	a.inflight[0].bytes = 16 << 20
+	require.Equal(t, admitNone, a.nextAdmission())
+}

@@ -83,6 +83,11 @@ func (c *Cluster) notLeader() error {
 	return e
 }
 
+// AppendKafka is Append. It does not check Kafka's sequences.
+func (n *Node) AppendKafka(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+	return n.Append(s)
+}
+
 func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
 	md, _ := metadata.FromIncomingContext(s.Context())
 	var refused <-chan error
