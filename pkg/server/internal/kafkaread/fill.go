@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// markerVersion is the first version of Fetch in which all clients hide commit markers.
+	// markerVersion is the first version of Fetch in which all clients hide commit markers. kafka-go uses version 10, and
+	// would pass one to its application.
 	markerVersion = 11
 	// maxMarkers keeps the markers of a response from taking the capacity that its first record needs.
 	maxMarkers = 100
@@ -49,16 +50,24 @@ func (r *response) fill(ctx context.Context) error {
 		}
 		r.fillPartition(ctx, p)
 		if r.isCut {
-			// The client does not know that limit, and may never change its order. A partition that has had the whole
-			// response goes last, and any other first.
-			next := i
-			if p == r.firstServed {
-				next++
-			}
-			r.nextFirst = new(uint32(next % len(r.partitions)))
+			r.nextFirst = new(uint32(r.firstNeglected(i)))
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// firstNeglected returns the partition that should go first next time, after the response was cut at an index. The client
+// does not know that limit, and may never change its order.
+func (r *response) firstNeglected(cut int) int {
+	for i := range cut {
+		if got := &r.partitions[i].last; got.isAtLimit && got.size == 0 {
+			return i // its record is so large that it passes only as the first
+		}
+	}
+	if &r.partitions[cut] == r.firstServed { // it has had the whole response
+		return (cut + 1) % len(r.partitions)
+	}
+	return cut
 }
 
 func (r *response) fillPartition(ctx context.Context, p *partition) {
