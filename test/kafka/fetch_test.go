@@ -258,7 +258,7 @@ func fetchDuringADrain(t *testing.T, c *cluster, _ *rawConn) {
 func fetchBesideFrozenReaders(t *testing.T, c *cluster, _ *rawConn) {
 	fetchFill(c, "frozen", 300, 10_000)
 	s := c.addProxy(func(p *config.Proxy) { p.Limits.Memory = 64 * config.MiB })
-	used := func() float64 { return testutil.Sum(t, s.registry, "logproxy_memory_used_bytes", "use", "streams") }
+	used := func() float64 { return testutil.Sum(t, s.registry, "logproxy_memory_reserved_bytes", "use", "streams") }
 	for range 20 {
 		dial(t, s.broker).send(fetchRequest("frozen", 300, 0))
 	}
