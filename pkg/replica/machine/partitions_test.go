@@ -157,6 +157,7 @@ func TestASalvageInfersPartitionsFromLaterRecords(t *testing.T) {
 		accepted := original.apply(data).Accepted
 		require.NoError(t, s.Apply(original.Applied, 1, data, accepted))
 	}
+	keep(entry.ChangeTopic(partitionedCreation("orders", 0, 0)))
 	for range 2 {
 		keep(partsEntry(entry.Batch{}, partForRow("orders")))
 		lose(entry.TopicChange{Op: entry.Delete, Name: "orders"})

@@ -211,8 +211,6 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	switch {
 	case t.forbidsChange(c) && (c.ID == 0 || c.ID == t.ID):
 		return AppendOnly
-	case c.Op == entry.Start && t == nil && isPartition(c.Name):
-		return NotFound
 	case c.Op == entry.Start:
 		return m.startTopic(c)
 	case c.Op == entry.Create && t != nil:

@@ -3,6 +3,7 @@ package topics
 import (
 	"context"
 	"errors"
+	"slices"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -38,24 +39,37 @@ func (s *Service) describeLetters(ctx context.Context, req *logv1.GetErasureRequ
 // findLetters looks at <name>.dead, <name>.dead.dead and so on. Each may outlive the one before it.
 func (s *Service) findLetters(name string) (*logv1.DeadLetters, error) {
 	letters := new(logv1.DeadLetters)
+	count := s.Catalog.Partitions(record.BaseTopic(name))
 	for name += record.DeadSuffix; len(record.BaseTopic(name)) <= record.MaxStoredName; name += record.DeadSuffix {
-		rows, err := s.Catalog.Select(name)
-		if errors.Is(err, catalog.ErrNotFound) {
-			continue
-		}
-		if err != nil {
+		rows, err := s.letterRows(name, count)
+		if err != nil && !errors.Is(err, catalog.ErrNotFound) {
 			return nil, err
 		}
-		if len(rows) > 1 { // an earlier topic of that name had partitions
-			return nil, &catalog.PartitionedError{Topic: name}
+		if slices.ContainsFunc(rows, func(t catalog.Topic) bool { return t.Next > 0 }) {
+			letters.HadRecords = true
 		}
-		t := rows[0]
-		letters.HadRecords = letters.HadRecords || t.Next > 0
-		if t.HasRecords() || t.HasPins() {
+		if slices.ContainsFunc(rows, func(t catalog.Topic) bool { return t.HasRecords() || t.HasPins() }) {
 			letters.Topics = append(letters.Topics, name)
 		}
 	}
 	return letters, nil
+}
+
+// letterRows returns the rows that count for a name of dead letters, whose topic has count partitions. An earlier topic of that
+// name may have had more. Their letters count for partition 0, since a caller that cannot list them would never ask (KF10).
+func (s *Service) letterRows(name string, count int) ([]catalog.Topic, error) {
+	base, partition, namesPartition := record.SplitPartition(name)
+	if partition > 0 {
+		return s.Catalog.Select(name)
+	}
+	rows, err := s.Catalog.Select(base)
+	if len(rows) > 1 && !namesPartition {
+		return nil, &catalog.PartitionedError{Topic: name}
+	}
+	return slices.DeleteFunc(rows, func(t catalog.Topic) bool {
+		_, partition, _ := record.SplitPartition(t.Name)
+		return 0 < partition && partition < count
+	}), err
 }
 
 func (s *Service) ownLetters(name string) (catalog.OwnLetters, error) {

@@ -121,12 +121,11 @@ func (s *Service) parseChange(req *logv1.SetTopicRequest) (record.TopicConfig, r
 		return config, 0, err
 	}
 	fields := apiconf.TopicFields(req)
-	declared, _ := s.DeclaredTopic(req.GetTopic())
-	// A block's count of partitions is a minimum.
-	if undone := fields & declared.NonZero() & declared.Diff(config) &^ record.SetsPartitions; undone != 0 {
-		return config, 0, declaredTopicError(req.GetTopic(), "change "+undone.String()+" in it")
+	if err := s.checkBlock(req.GetTopic(), config, fields); err != nil {
+		return config, 0, err
 	}
 	if fields&record.SetsAppendOnly != 0 && !config.AppendOnly {
+		declared, _ := s.DeclaredTopic(req.GetTopic())
 		return config, fields, s.checkWaitingBlock(req.GetTopic(), declared)
 	}
 	return config, fields, nil
