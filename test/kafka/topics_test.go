@@ -75,7 +75,7 @@ func TestTopicSettingsAgreeInBothProtocols(t *testing.T) {
 	requireNative(client.KeysHistory, 3600)
 	a.is(nil, a.alter("users", "retention.ms"))
 
-	_, err = users.Queue("mail").Set(t.Context(), new(logv1.QueueSettings))
+	_, err = users.Queue("mail").Ensure(t.Context(), new(logv1.QueueSettings))
 	require.NoError(t, err)
 	a.is(kerr.InvalidConfig, a.alter("users", "cleanup.policy=compact"))
 
