@@ -48,13 +48,13 @@ func (c *Coordinator) Join(ctx context.Context, name string, j Join) (Joined, er
 }
 
 func (g *group) join(j Join, w waiter[Joined]) error {
+	if err := g.checkProtocols(j); err != nil {
+		return err
+	}
 	isInvited := g.invited.rows[j.ID] != nil && j.InstanceID == ""
 	known, err := g.find(MemberName{j.ID, j.InstanceID})
 	canBeUnknown := isInvited || j.IsNew && g.members.rows[j.ID] == nil
 	if err != nil && !canBeUnknown {
-		return err
-	}
-	if err := g.checkProtocols(j); err != nil {
 		return err
 	}
 	if static := g.instance(j.InstanceID); static != nil && j.IsNew {

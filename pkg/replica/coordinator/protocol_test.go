@@ -58,6 +58,7 @@ func TestMembersVoteOnTheirCommonProtocols(t *testing.T) {
 		c.settle(newcomer("a", "x", "y"), newcomer("b", "z", "y", "x"), newcomer("c", "z", "y", "x"))
 		require.Equal(t, "y", c.row().Protocol)
 		c.join(newcomer("d", "z")).ends(kerr.InconsistentGroupProtocol)
+		c.join(again("stranger", "z")).ends(kerr.InconsistentGroupProtocol)
 		worker := newcomer("d", "y")
 		worker.ProtocolType = "connect"
 		c.join(worker).ends(kerr.InconsistentGroupProtocol)

@@ -49,18 +49,17 @@ func (svc *Service) describe(ctx context.Context, id []byte) (*nodev1.DescribeGr
 	if !exists {
 		return &nodev1.DescribeGroupsResponse_Group{State: "Dead"}, nil
 	}
-	// During a rebalance, the stored protocol and assignments may be those of the last generation.
+	// During a rebalance, Kafka shows the last assignments, but neither a protocol nor its metadata.
 	isStable := g.State == entry.GroupStable
 	described := &nodev1.DescribeGroupsResponse_Group{State: g.State.String(), ProtocolType: []byte(g.ProtocolType)}
 	if isStable {
 		described.Protocol = []byte(g.Protocol)
 	}
 	for _, m := range g.Members {
-		member := &nodev1.GroupMember{Name: nameToProto(&m), ClientId: []byte(m.ClientID), ClientHost: []byte(m.ClientHost)}
+		member := &nodev1.GroupMember{Name: nameToProto(&m), ClientId: []byte(m.ClientID), ClientHost: []byte(m.ClientHost), Assignment: []byte(m.Assignment)}
 		if isStable {
 			metadata, _ := coordinator.Metadata(&m, g.Protocol)
 			member.Metadata = []byte(metadata)
-			member.Assignment = []byte(m.Assignment)
 		}
 		described.Members = append(described.Members, member)
 	}
