@@ -113,14 +113,8 @@ func (c Control) Extension() (_ Extension, topic string) {
 }
 
 func (c *MirrorChange) extension() (_ Extension, topic string) {
-	for i := range c.Bindings {
-		b := &c.Bindings[i]
-		if b.AppendOnlyFrom != 0 {
-			return appendOnlyExtension, b.Name
-		}
-		if x := cmp.Or(TopicExtension(b.Config), NameExtension(b.Name)); x != "" {
-			return x, b.Name
-		}
+	if x, topic := c.topicExtension(); x != "" {
+		return x, topic
 	}
 	for i := range c.Consumers {
 		if x := c.Consumers[i].Extension(); x != "" {

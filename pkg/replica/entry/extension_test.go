@@ -23,7 +23,7 @@ func requireGated[Config record.TopicConfig | record.QueueConfig](t *testing.T, 
 		case v.CanInt():
 			v.SetInt(int64(time.Hour))
 		case v.CanUint():
-			v.SetUint(1)
+			v.SetUint(2) // one partition is stored as 0
 		case v.Kind() == reflect.String:
 			v.SetString("text")
 		default:
