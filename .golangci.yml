@@ -93,6 +93,7 @@ linters:
             - "!**/internal/rpc/rpcserver/**" # it implements the protocol
             # A proxy may receive a transport's status, which has no reason.
             - "!**/pkg/proxy/**"
+            - "!**/internal/rpc/kafkaerr/**"
             # telemetry uses the code only to count and log calls.
             - "!**/pkg/telemetry/**"
             - "!**/test/**"

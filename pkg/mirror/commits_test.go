@@ -29,6 +29,7 @@ func TestACopyHasTheCommitsOfKafkaGroups(t *testing.T) {
 	old := newMirror(a, b)
 	seeInFormat(&old.target, entry.FormatTables)
 	require.NoError(t, old.run(ctx, &task{isCatchUp: true}))
+	require.Equal(t, []string{`topic "in": its copy lacks cursor "g:20:232", whose name needs format 4: ` + upgradeAdvice}, old.Last().Problems)
 	requireCopied("g", 2, "")
 	requireCopied("g #2", -1, "")
 

@@ -49,7 +49,7 @@ func (c *comparison) droppedSetting(p *pair) string {
 			return fmt.Sprintf("topic %q: the copy of queue %q lacks %s, which needs format 4: %s", p.name, k.Name, x, upgradeAdvice)
 		}
 	}
-	return ""
+	return p.droppedCursor()
 }
 
 // fitQueue removes the settings that the target cannot store. droppedSetting reports them.

@@ -20,7 +20,6 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/commits"
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
 	"github.com/logd-io/logd/pkg/server/internal/groups"
-	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -61,7 +60,6 @@ type Replica interface {
 	cluster.State
 	cluster.Store
 	consumers.Replica
-	kafkaread.Replica
 	topics.KafkaReplica
 	groups.Replica
 	commits.Replica

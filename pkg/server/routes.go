@@ -45,16 +45,13 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
 	}
-	fetching := &kafkaread.Service{
-		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		NodeID: cfg.NodeID,
-	}
+	fetching := &kafkaread.Service{Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs}
 	kafkaTopics := &topics.Kafka{Service: managing, Changes: rep, Errors: errs}
 	grouping := &groups.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 	}
 	committing := &commits.Service{
-		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
+		Replica: rep, Catalog: catalog, Progress: tracker, Errors: errs,
 	}
 	state := &cluster.Status{
 		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,

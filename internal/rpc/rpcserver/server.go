@@ -98,28 +98,12 @@ func (s *Server) Serve(lis net.Listener) error {
 	s.mu.Lock()
 	s.listener = lis
 	s.mu.Unlock()
-	for pause := time.Duration(0); !wait.IsClosed(s.stopped); {
-		raw, err := lis.Accept()
-		switch {
-		case err == nil:
-			pause = 0
-			s.accept(raw)
-		case isTemporary(err):
-			pause = min(2*pause+5*time.Millisecond, time.Second)
-			wait.SleepUnless(pause, s.stopped)
-		case !wait.IsClosed(s.stopped):
-			return err
-		}
+	if err := netlimit.AcceptUntil(lis, s.stopped, s.accept); err != nil {
+		return err
 	}
 	_ = lis.Close() // a stop before Serve has not closed it
 	s.serving.Wait()
 	return nil
-}
-
-// isTemporary returns whether a later Accept may succeed, as when the process has run out of file descriptors.
-func isTemporary(err error) bool {
-	var t interface{ Temporary() bool }
-	return errors.As(err, &t) && t.Temporary()
 }
 
 // accept starts the handshake of raw, or closes it if the server has stopped.

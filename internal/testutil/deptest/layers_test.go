@@ -18,10 +18,10 @@ var layers = []struct {
 	name     string
 	packages []string
 }{
-	{"state", inReplica("entry", "machine", "jobs", "requestid", "manifest", "table", "row", "identity")},
+	{"state", inReplica("entry", "machine", "jobs", "requestid", "kafkaconf", "manifest", "table", "row", "identity")},
 	{"store", inReplica("pack", "bucket/...", "catalog", "datadir")},
 	{"consensus", append(inReplica("raftnet", "election", "followers", "divergence", "repair", "raftlog", "future"), "pkg/raftstore")},
-	{"leader", inReplica("batcher", "dispatch", "retention", "packer", "reserve", "internal/lead", "internal/upkeep")},
+	{"leader", inReplica("batcher", "dispatch", "coordinator", "retention", "packer", "reserve", "internal/lead", "internal/upkeep")},
 }
 
 func inReplica(names ...string) (packages []string) {

@@ -1,7 +1,7 @@
 // Package kafkaconf maps Kafka's topic settings to logd's. A topic stores the pairs that Kafka's clients have given beside
 // its native settings. Only the native ones take effect, and the pairs never contradict them.
 //
-// It belongs to the state layer. The state machine calls Follow, so its rules and the definitions are part of the format.
+// It belongs to the replica's state layer. The state machine calls Follow, so its rules and the definitions are part of the format.
 package kafkaconf
 
 import (

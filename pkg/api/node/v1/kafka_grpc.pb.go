@@ -47,7 +47,7 @@ type KafkaClient interface {
 	ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error)
 	// DescribeTopics returns the ids, partition counts and settings of topics. Any node serves it.
 	DescribeTopics(ctx context.Context, in *DescribeTopicsRequest, opts ...grpc.CallOption) (*DescribeTopicsResponse, error)
-	// ChangeTopics creates, grows, configures, trims or deletes topics, each independently.
+	// ChangeTopics creates, grows, configures, trims or deletes one topic.
 	ChangeTopics(ctx context.Context, in *ChangeTopicsRequest, opts ...grpc.CallOption) (*ChangeTopicsResponse, error)
 	// JoinGroup adds a member, and responds once the next generation is committed.
 	JoinGroup(ctx context.Context, in *JoinGroupRequest, opts ...grpc.CallOption) (*JoinGroupResponse, error)
@@ -229,7 +229,7 @@ type KafkaServer interface {
 	ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error)
 	// DescribeTopics returns the ids, partition counts and settings of topics. Any node serves it.
 	DescribeTopics(context.Context, *DescribeTopicsRequest) (*DescribeTopicsResponse, error)
-	// ChangeTopics creates, grows, configures, trims or deletes topics, each independently.
+	// ChangeTopics creates, grows, configures, trims or deletes one topic.
 	ChangeTopics(context.Context, *ChangeTopicsRequest) (*ChangeTopicsResponse, error)
 	// JoinGroup adds a member, and responds once the next generation is committed.
 	JoinGroup(context.Context, *JoinGroupRequest) (*JoinGroupResponse, error)

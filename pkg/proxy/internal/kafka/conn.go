@@ -111,7 +111,6 @@ func (c *conn) run() {
 	close(c.pending)
 	writer.Wait()
 
-	c.produces.close()
 	c.stopRevocation()
 	c.memory.Release()
 	c.logEnd()

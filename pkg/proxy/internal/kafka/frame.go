@@ -133,7 +133,7 @@ func (r *request) readClientID(length int) error {
 		return err
 	}
 	if string(id) != r.clientID {
-		r.clientID = strings.Clone(strings.ToValidUTF8(shorten(string(id)), "?"))
+		r.clientID = strings.Clone(shorten(string(id)))
 		r.conn.lastClientID = r.clientID
 	}
 	return nil

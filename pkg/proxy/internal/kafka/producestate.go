@@ -92,8 +92,5 @@ func (s *produceState) succeed(t produceTicket) {
 	}
 }
 
-// close is called once the last request of the connection has finished.
-func (*produceState) close() {}
-
 // producePrecedes compares two sequences, which wrap after 2³¹−1.
 func producePrecedes(a, b int32) bool { return (b-a)<<1 > 0 }

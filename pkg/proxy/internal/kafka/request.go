@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -170,7 +171,7 @@ func isRoutine(code *kerr.Error) bool {
 }
 
 // shorten cuts a client's text to a length that suits the log.
-func shorten(text string) string { return text[:min(len(text), 255)] }
+func shorten(text string) string { return strings.ToValidUTF8(text[:min(len(text), 255)], "?") }
 
 // handler serves a decoded request.
 type handler func(*request, context.Context, kmsg.Request) (response, error)

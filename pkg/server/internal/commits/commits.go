@@ -35,7 +35,6 @@ type Service struct {
 	Replica  Replica
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
-	Streams  *call.Supervisor
 	Errors   call.Errors
 }
 

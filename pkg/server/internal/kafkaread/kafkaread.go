@@ -32,17 +32,12 @@ const (
 	readBytes = 1 << 20
 )
 
-// Replica is what the service needs of a replica.Replica.
-type Replica interface{ Topics() *catalog.Catalog }
-
 // Service handles the calls.
 type Service struct {
-	Replica  Replica
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
 	Streams  *call.Supervisor
 	Errors   call.Errors
-	NodeID   string
 
 	lowest lowestOffsets
 }
