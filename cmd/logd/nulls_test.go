@@ -41,13 +41,13 @@ func TestNullsAndWholeTombstones(t *testing.T) {
 	})
 	user.run("an erasure removes a tombstone's headers", func(t *testing.T, s shell) {
 		digests := t.TempDir()
-		s.exitsWith(0, "audit digest -topic source", digests)
+		head := strings.TrimSpace(s.exitsWith(0, "audit digest -topic source", digests).stdout)
 		s.ok("erase -topic source -offset 3")
 		s.ok("erase -topic source -record-key d -wait")
 		require.Equal(t, `{"offset":3,"time":"2024-01-02T03:04:07Z","key":{"text":"c"},"tombstone":true,"value":null}`+"\n",
 			s.ok("consume -format json -topic source -from 3 -n 1"))
 		require.Empty(t, filesWith(t, c, "secret-"))
-		s.exitsWith(1, "audit verify -topic source", digests)
-		s.exitsWith(0, "audit verify -topic source -erased 3-4", digests)
+		s.exitsWith(1, "audit verify -topic source -head", head, digests)
+		s.exitsWith(0, "audit verify -topic source -erased 3-4 -head", head, digests)
 	})
 }

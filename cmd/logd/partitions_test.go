@@ -35,12 +35,12 @@ func TestPartitionsInCommands(t *testing.T) {
 		s.ok("produce -topic grown a")
 		s.ok("queue create -topic grown q")
 		s.ok("consume -topic grown:0 -cursor eu:20billing")
-		s.exitsWith(0, "audit digest -topic grown", digests)
+		head := s.exitsWith(0, "audit digest -topic grown", digests).stdout
 		s.ok("topic set -partitions 2 grown")
 		for _, command := range []string{
 			"produce b", "consume", "consume -record-key k", "consume -f -from 0 -n 1", "consume -cursor eu:20billing", "key put k v", "key get k", "key history k",
 			"key list", "cursor rewind -to latest eu:20billing", "cursor delete eu:20billing", "queue describe q", "queue jobs q", "queue redrive q", "queue purge q",
-			"queue create other", "audit digest " + digests, "audit verify " + digests, "erase -offset 0",
+			"queue create other", "audit digest " + digests, "audit verify " + digests + " -head " + head, "erase -offset 0",
 		} {
 			require.Contains(t, s.exitsWith(1, command+" -topic grown").stderr, "like grown:0", command)
 			s.exitsWith(0, command+" -topic grown:0")

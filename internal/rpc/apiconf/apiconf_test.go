@@ -24,7 +24,7 @@ func filled[Config record.TopicConfig | record.QueueConfig]() (c Config) {
 		case v.CanInt():
 			v.SetInt(int64(time.Hour))
 		case v.CanUint():
-			v.SetUint(1)
+			v.SetUint(2) // one partition is stored as 0
 		case v.Kind() == reflect.String:
 			v.SetString("text")
 		default:

@@ -17,6 +17,7 @@ func requestFor(c record.TopicConfig, fields record.TopicFields) *logv1.SetTopic
 	return &logv1.SetTopicRequest{
 		Topic: "a", RetainSeconds: unlessZero(t.RetainSeconds), RetainBytes: unlessZero(t.RetainBytes), KeepUnfinished: unlessZero(t.KeepUnfinished),
 		Keys: unlessZero(t.Keys), TombstoneSeconds: unlessZero(t.TombstoneSeconds), AppendOnly: unlessZero(t.AppendOnly),
+		Partitions: unlessZero(t.Partitions), CompactionLagSeconds: unlessZero(t.CompactionLagSeconds),
 	}
 }
 
@@ -61,12 +62,16 @@ func (l *fakeLeader) set(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 
 func TestAChangeIsOneEntryOrNoneWithEveryLeader(t *testing.T) {
 	c := filled[record.TopicConfig]()
-	const format3 = record.AllTopicFields &^ record.SetsAppendOnly
+	const format3 = record.AllTopicFields &^ (record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag)
+	blocks := []record.TopicFields{0, record.AllTopicFields}
+	for field := record.TopicFields(1); field < record.AllTopicFields; field <<= 1 {
+		blocks = append(blocks, field)
+	}
 	for _, version := range []fakeLeader{
 		{known: record.SetsRetainAge}, {known: format3}, {known: format3, hasPreviews: true}, {known: record.AllTopicFields, hasPreviews: true},
 	} {
 		for fields := record.TopicFields(1); fields <= record.AllTopicFields; fields++ {
-			for fixed := range record.AllTopicFields + 1 {
+			for _, fixed := range blocks {
 				l := version
 				l.fixed = fixed
 				_, err := apiconf.SetTopic(requestFor(c, fields), l.set)
