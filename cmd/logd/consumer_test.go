@@ -263,7 +263,7 @@ func TestTheLargestRecordCanBeRedrivenRepeatedly(t *testing.T) {
 	}
 	for _, r := range []*logv1.Record{
 		{Value: value, Key: []byte("k")},
-		{Value: value, Headers: []*logv1.Header{{Key: record.HeaderOnlyQueue, Value: make([]byte, 300)}}},
+		{Value: value, Headers: []*logv1.Header{{Key: record.HeaderOnlyQueue, Value: make([]byte, 3*record.MaxStoredName)}}},
 	} {
 		_, err = c.ProduceBatch(ctx, "", topic.Part(r))
 		require.ErrorContains(t, err, "the limit is")

@@ -121,7 +121,7 @@ func TestTopicUsageAndVersionErrors(t *testing.T) {
 	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError}) })}}
 	for _, line := range []string{
 		"produce -topic= x", "produce -expected-offset 0 x", "consume -topic a/b", "topic create", "topic delete a b",
-		"topic describe .a", "topic set a", "bench produce -topics 2", "bench consume -topic a,",
+		"topic describe ..", "topic set a", "bench produce -topics 2", "bench consume -topic a,",
 	} {
 		old.exitsWith(2, line)
 	}
