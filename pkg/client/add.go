@@ -120,7 +120,7 @@ func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*l
 		_, err = produceOnce(ctx, cmp.Or(requestID, rand.Text()), attempt, hasLost)
 	}
 	if attempts.Results == nil {
-		return nil, explainOldServer(err, "add jobs with priorities, conditions or ids")
+		return nil, explainOldServer(err, "add jobs with priorities, conditions or ids, or tombstones with headers")
 	}
 	var firstErr error
 	for i, r := range attempts.Results {
