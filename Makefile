@@ -22,6 +22,7 @@ TOOLS := $(BIN)/tools
 LINT  := $(TOOLS)/golangci-lint
 # The underscore hides the folder from ./..., since npm packages can contain Go files.
 SCRIPT_TOOLS := $(TOOLS)/_scripts
+KAFKA_TOOLS  := $(TOOLS)/_kafka
 BUF   := PATH="$(TOOLS):$$PATH" buf
 
 # TEST_TIMEOUT limits the tests of one package. TEST_P is the number of packages tested at
@@ -50,6 +51,8 @@ CRASH_FLAGS  ?=
 CHAOS        ?= 1m
 STAGES       ?=
 PLANTED      ?=
+# kafka-python 2.0.2, which only make test-kafka runs, needs Python 3.11 or older.
+KAFKA_PYTHON ?= python3
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
 RELEASED := 60640dff
@@ -67,7 +70,8 @@ BEFORE_PACKS  := 32e62148
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
-	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile
+	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile \
+	kafka-clients test-kafka test-kafka-quick test-kafka-differential test-kafka-memory
 
 help: ## list the targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -122,7 +126,7 @@ TEST = $(if $(TEST_REPORTS),$(TOOLS)/gotestsum --format-hide-empty-pkg --jsonfil
 SYSTEM_TEST = LOGD_TEST_TOOLS=$(TOOLS) $(TEST) -v -tags grpcnotrace,system -p 1
 
 # The longest packages come first, so that none runs alone at the end.
-LONGEST = $(if $(filter ./...,$(PKG)),./pkg/replica ./pkg/replica/internal/sim ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster)
+LONGEST = $(if $(filter ./...,$(PKG)),./pkg/replica ./pkg/replica/internal/sim ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster ./test/kafka)
 # The packages whose tests start the programs.
 E2E = /test/(e2e|soak)$$
 
@@ -163,7 +167,7 @@ test-long: ## run only those end-to-end tests that take a minute each
 # and java are required.
 test-system: $(TOOLS)/test.stamp ## run the tests that need root, iproute2, curl, chromium, prometheus, PostgreSQL or other clients (build tag system)
 	@status=0; \
-	$(SYSTEM_TEST) -run '^TestSystem' -skip '^TestSystem(Packaged|Bucket)' $(TEST_FLAGS) ./test/e2e/... ./tools/monitoring || status=1; \
+	$(SYSTEM_TEST) -run '^TestSystem' -skip '^TestSystem(Packaged|Bucket|KafkaClientsStay)' $(TEST_FLAGS) ./test/e2e/... ./tools/monitoring || status=1; \
 	(cd test/deploy && $(SYSTEM_TEST) -run '^TestSystem' $(TEST_FLAGS) ./k8s) || status=1; \
 	$(MAKE) --no-print-directory test-browser && exit $$status
 
@@ -178,6 +182,27 @@ test-kubernetes: TEST_TIMEOUT = 110m
 test-kubernetes: ## follow docs/ops/kubernetes.md on throw-away clusters, which need root, or on that of LOGD_TEST_KUBECONFIG
 	$(if $(LOGD_TEST_KUBECONFIG),,test/kubernetes/cluster/install.sh $(TOOLS)/kubernetes)
 	PATH="$(TOOLS)/kubernetes/bin:$$PATH" CNI=$(TOOLS)/kubernetes/cni $(SYSTEM_TEST) -parallel 2 $(TEST_FLAGS) ./test/kubernetes
+
+# test/kafka/interop is a separate module, so that logd does not depend on sarama or kafka-go.
+KAFKA_DRIVERS := test/kafka/interop/drivers
+KAFKA_TEST     = cd test/kafka/interop && $(TEST) -parallel 4 .
+kafka-clients: $(addprefix $(KAFKA_TOOLS)/,java-4/Driver.class python/installed node/driver.mjs)
+	$(GO) build -C $(KAFKA_DRIVERS)/golang -buildvcs=false -ldflags '-s -w' -o $(KAFKA_TOOLS)/golang .
+
+test-kafka-quick: build kafka-clients ## run the part of test-kafka that CI runs (TEST_FLAGS)
+	$(KAFKA_TEST) -short $(TEST_FLAGS)
+
+test-kafka: $(KAFKA_TOOLS)/java-3/Driver.class $(KAFKA_TOOLS)/python-old/installed
+test-kafka: build kafka-clients ## run Kafka's clients, then test-kafka-differential; needs a JDK, Maven, Python, npm, kcat and curl (TEST_FLAGS)
+	@status=0; \
+	($(KAFKA_TEST) $(TEST_FLAGS)) || status=1; \
+	$(MAKE) --no-print-directory test-kafka-differential && exit $$status
+
+test-kafka-differential: $(KAFKA_TOOLS)/broker/jars ## send the same random calls to logd and to Apache Kafka; needs a JDK and Maven (TEST_FLAGS)
+	test/kafka/interop/with-kafka.sh $< $(TEST) ./test/kafka -run Differential $(TEST_FLAGS)
+
+test-kafka-memory: ## check that a proxy stays within 256 MiB under 500 demanding Kafka connections
+	$(SYSTEM_TEST) -run '^TestSystemKafkaClientsStay' ./test/e2e $(TEST_FLAGS)
 
 # test/deploy is a separate module because its dependencies (Kubernetes, Helm) are large.
 test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafana, against their libraries and our programs
@@ -220,7 +245,7 @@ crash: ## check every state that a crash can leave (two million) against a model
 	LOGD_FULL=1 $(TEST) -run '^TestPacks|^TestAPurge' ./test/crash
 
 chaos: ## inject random faults under full load, and check the clients' histories (CHAOS=1m for each test)
-	LOGD_CHAOS=$(CHAOS) $(TEST) -run '^TestChaos' -parallel 1 $(TEST_FLAGS) ./test/e2e
+	LOGD_CHAOS=$(CHAOS) $(TEST) -tags grpcnotrace,system -run '^TestChaos' -parallel 1 $(TEST_FLAGS) ./test/e2e
 
 planted: ## build the code with deliberate bugs, and show that a test catches each (PLANTED selects by name)
 	$(TEST) -run TestPlantedBugs ./test/crash
@@ -291,7 +316,7 @@ bench-go: ## run the Go benchmarks, for benchstat (BENCH, PKG, TEST_FLAGS)
 ## --- the source ---
 
 # OURS lists the modules that contain our own packages. The other MODULES only pin tools.
-OURS    := . test/bench test/deploy test/e2e/browser tools/promises tools/supply
+OURS    := . test/bench test/deploy test/e2e/browser test/kafka/interop tools/promises tools/supply
 MODULES := $(sort $(OURS) $(patsubst %/go.mod,%,$(wildcard tools/*/go.mod)))
 
 lint: $(LINT) ## run golangci-lint, which includes vet, on all modules or on PKG
@@ -307,12 +332,14 @@ NODE_EXAMPLES   := examples/workers/worker.mjs
 # Of these, tsc checks the files that begin with @ts-check.
 BROWSER_SCRIPTS := internal/console/assets/*.js test/e2e/browser/testdata/keys.js
 TSC             := $(SCRIPT_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --skipLibCheck
-lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes and the console; needs Python, Node 20.19 and npm
-	$(SCRIPT_TOOLS)/bin/ruff check --no-cache --config tools/scripts/ruff.toml $(PYTHON_EXAMPLES)
-	$(SCRIPT_TOOLS)/bin/ruff format --no-cache --config tools/scripts/ruff.toml --diff $(PYTHON_EXAMPLES)
+lint-scripts: $(KAFKA_TOOLS)/python/installed $(KAFKA_TOOLS)/node/driver.mjs
+lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes, the console and the Kafka drivers; needs Python, Node 20.19 and npm
+	$(SCRIPT_TOOLS)/bin/ruff check --no-cache --config tools/scripts/ruff.toml $(PYTHON_EXAMPLES) $(KAFKA_DRIVERS)/python
+	$(SCRIPT_TOOLS)/bin/ruff format --no-cache --config tools/scripts/ruff.toml --diff $(PYTHON_EXAMPLES) $(KAFKA_DRIVERS)/python
 	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache $(PYTHON_EXAMPLES)
-	$(SCRIPT_TOOLS)/node_modules/.bin/eslint -c $(SCRIPT_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES) $(BROWSER_SCRIPTS)
-	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(SCRIPT_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES)
+	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache --python-executable $(KAFKA_TOOLS)/python/bin/python $(KAFKA_DRIVERS)/python
+	$(SCRIPT_TOOLS)/node_modules/.bin/eslint -c $(SCRIPT_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES) $(BROWSER_SCRIPTS) $(KAFKA_DRIVERS)/node/driver.mjs
+	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(SCRIPT_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES) $(KAFKA_TOOLS)/node/driver.mjs
 	$(TSC) --module preserve --lib es2024,dom $(BROWSER_SCRIPTS)
 
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
@@ -415,12 +442,12 @@ supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, an
 	fi
 
 # go list -export compiles, and links nothing. The order is that in which .ci/run needs the results.
-precompile: ## fill the build cache for test-system, test-deploy, lint and test-race-short
+precompile: ## fill the build cache for test-system, test-deploy, test-kafka-quick, lint and test-race-short
 	@$(GO) list -C tools/test -export tool >/dev/null
 	@set -eu; for module in test/e2e/browser test/deploy test/bench; do \
 		$(GO) list -C "$$module" -export -test ./... >/dev/null; \
 	done
-	@$(MAKE) -s $(LINT) $(SCRIPT_TOOLS)/installed
+	@$(MAKE) -s kafka-clients $(LINT) $(SCRIPT_TOOLS)/installed
 	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
 
 ci: ## run .ci/run without installing anything
@@ -451,6 +478,25 @@ $(SCRIPT_TOOLS)/installed: $(wildcard tools/scripts/*)
 	cp tools/scripts/package*.json tools/scripts/eslint.config.mjs $(@D)
 	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 	@touch $@
+
+# The folder's name selects a profile of pom.xml. Maven writes beside that file, so it gets a copy.
+$(patsubst %,$(KAFKA_TOOLS)/%/jars,java-3 java-4 broker): $(KAFKA_TOOLS)/%/jars: $(KAFKA_DRIVERS)/java/pom.xml
+	rm -rf $(@D) && mkdir -p $(@D) && cp $< $(@D)
+	MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -q -B -f $(@D)/pom.xml -P $* dependency:copy-dependencies
+	mv $(@D)/target/dependency $@
+
+$(KAFKA_TOOLS)/%/Driver.class: $(KAFKA_TOOLS)/%/jars $(wildcard $(KAFKA_DRIVERS)/java/*.java)
+	javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -Xlint:all -Werror -cp '$</*' -d $(@D) $(filter %.java,$^)
+
+$(KAFKA_TOOLS)/%/installed: $(KAFKA_DRIVERS)/python/%.txt $(KAFKA_DRIVERS)/python/codecs.txt
+	$(KAFKA_PYTHON) -m venv --clear $(@D)
+	$(@D)/bin/pip install -q --disable-pip-version-check -r $<
+	@touch $@
+
+# Node looks for packages beside the script.
+$(KAFKA_TOOLS)/node/driver.mjs: $(wildcard $(KAFKA_DRIVERS)/node/*.*)
+	mkdir -p $(@D) && cp $^ $(@D)
+	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 
 $(TOOLS)/ceph.stamp: tools/s3/unpack-ceph.sh
 	$< $(TOOLS)/ceph

@@ -8,6 +8,7 @@
 //	TestUpgradeOlder…          make upgrade-older; they need the programs of formats 1 and 2
 //	TestUpgradeFormat…         both targets; each has its own releases serve the stored clusters of formats 1 and 2
 //	TestSystemPackag…          make release-check; they build images
+//	TestSystemKafkaClients…    make test-kafka-memory; it saturates the machine
 //	other TestSystem…          make test-system; they need root or other programs, and the build tag system
 //	all others                 make test-e2e; make test-long runs only TestLong…
 //
