@@ -238,10 +238,10 @@ func readPage(t *testing.T) (text, head string, listed map[string]monitoring.Met
 // allowedLabels lists the allowed labels, and what bounds their values. Before adding one, ask how many values it can
 // have.
 var allowedLabels = map[string]string{
-	"action": "of authz", "certificate": "leaf and ca", "code": "of gRPC", "grpc_code": "of gRPC", "grpc_method": "of our services, or other",
+	"action": "of authz", "certificate": "leaf and ca", "code": "of gRPC or Kafka", "grpc_code": "of gRPC", "grpc_method": "of our services, or other",
 	"grpc_service": "ours, or other", "grpc_type": "four, or other", "goversion": "one", "limit": "four", "source": "four", "why": "four", "method": "of our services, or other",
 	"outcome": "of throttle", "peer": "nodes of the Raft configuration", "reason": "of control", "result": "at most seven", "revision": "one", "role": "two", "setting": "tls, upstream.tls, listener.tls",
-	"state": "three", "consumer": "at most 50 at a time", "kind": "of consumers or quotas", "op": "of a bucket", "direction": "two",
+	"state": "three", "consumer": "at most 50 at a time", "kind": "of consumers or quotas", "op": "of a bucket", "direction": "two", "api": "the served APIs of Kafka",
 	"topic": "at most 50 that the operator lists, or those of consumer", "upstream": "nodes in the table, and at most 64", "use": "of membudget", "verdict": "three", "version": "one",
 }
 
