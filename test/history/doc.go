@@ -77,5 +77,5 @@
 // NP-hard for other objects. The check puts events into buckets by the log length that they prove, and walks
 // the buckets in order. It tracks the latest start so far for real time, and the earliest end so far for
 // sessions. Only the rules between topics and for jobs sort by time. Package linear checks samples with an independent
-// algorithm.
+// algorithm. Package kafka records and checks the histories of Kafka's clients.
 package history
