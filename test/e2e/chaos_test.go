@@ -43,6 +43,13 @@ func TestChaos(t *testing.T) {
 
 // prepareChaos starts a cluster with two proxies, and returns a function that calls injectFaults.
 func prepareChaos(t *testing.T, tweaks ...func(*harness.Options)) (*world, func(*workload)) {
+	w, injectFaults := planChaos(t, "", tweaks...)
+	w.up()
+	return w, injectFaults
+}
+
+// planChaos is like prepareChaos, but starts nothing.
+func planChaos(t *testing.T, secondProxyConfig string, tweaks ...func(*harness.Options)) (*world, func(*workload)) {
 	length := 15 * time.Second
 	if v := os.Getenv("LOGD_CHAOS"); v != "" {
 		var err error
@@ -52,9 +59,8 @@ func prepareChaos(t *testing.T, tweaks ...func(*harness.Options)) (*world, func(
 	seed := testutil.Seed(t, "LOGD_CHAOS_SEED", uint64(time.Now().UnixNano()))
 
 	w := prepareFor(t, nil, length+8*time.Minute, append(tweaks, withAppPrincipal)...)
-	_, err := w.AddProxy("")
+	_, err := w.AddProxy(secondProxyConfig)
 	require.NoError(t, err)
-	w.up()
 	return w, func(c *workload) { w.injectFaults(rand.New(rand.NewPCG(seed, 1)), length, c.failed) }
 }
 
