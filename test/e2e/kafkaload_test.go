@@ -70,6 +70,7 @@ func (k *kafkaLoad) withClient(ctx context.Context, name string, proxy int, opts
 	cl, err := kgo.NewClient(append(opts,
 		kgo.WithContext(ctx), kgo.SeedBrokers("proxy.invalid"), kgo.Dialer(dial), kgo.ClientID(fmt.Sprint(name, " at ", proxy)),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
+		kgo.AlwaysRetryEOF(), // or a proxy that dies before its first response counts as misconfigured
 	)...)
 	if assert.NoError(k.w.t, err) {
 		defer cl.Close()
