@@ -44,6 +44,8 @@ group.initial.rebalance.delay.ms=0
 log.cleaner.dedupe.buffer.size=8388608
 # Kafka's retention goes by the records' timestamps, and tests write old ones.
 log.retention.ms=-1
+# This check deletes empty groups, which the comparison would see.
+offsets.retention.check.interval.ms=86400000
 END
 
 java=(java -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Djava.io.tmpdir="$dir" -cp "$jars/*")
