@@ -8,11 +8,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// isDisputed reports whether a topic block may keep the records that a pass over t would remove, by its mode or its lag. Even a forced
-// pass then waits. outdated is the result of Config.Outdated.
+// isDisputed reports whether a topic block may keep the records that a pass over t would remove, by its mode or its lag. A forced
+// pass waits too, unless the topic has history and no lag. outdated is the result of Config.Outdated.
 func isDisputed(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
 	_, isOutdated := outdated[t.Name]
-	return isOutdated && (t.Config.Keys == record.KeysNewest || t.Config.CompactionLag > 0)
+	isForced := !t.Keys.IsCleanTo(t.Keys.Due)
+	return isOutdated && (!isForced || t.Config.Keys == record.KeysNewest || t.Config.CompactionLag > 0)
 }
 
 // CompactsDisputed reports whether a swap compacts a topic whose history a topic block may keep. Node.Propose asks while no
@@ -21,6 +22,7 @@ func (p *Packer) CompactsDisputed(s *manifest.Swap) bool {
 	outdated := p.Outdated()
 	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {
 		t, err := p.Catalog.FindID(c.Topic)
+		t.Keys = p.Catalog.KeysOf(c.Topic)
 		return err == nil && isDisputed(&t, outdated)
 	})
 }
@@ -30,8 +32,8 @@ func (p *Packer) isForcedPassDisputed() bool {
 	outdated := p.Outdated()
 	for name := range outdated {
 		t, err := p.Catalog.Find(name)
-		keys := p.Catalog.KeysOf(t.ID)
-		if err == nil && isDisputed(&t, outdated) && !keys.IsCleanTo(keys.Due) {
+		t.Keys = p.Catalog.KeysOf(t.ID)
+		if err == nil && isDisputed(&t, outdated) && !t.Keys.IsCleanTo(t.Keys.Due) {
 			return true
 		}
 	}

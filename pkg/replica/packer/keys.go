@@ -153,6 +153,9 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		return p, false
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
+	if _, isOutdated := outdated[t.Name]; isOutdated {
+		end = min(end, k.Due) // a block's lag may spare the records since the erasure
+	}
 	if p.lag > 0 {
 		through, horizon := l.lagLimits(t)
 		// An unfinished pass with a shorter lag has set Through, which cannot fall. The other runs would lose young records.
