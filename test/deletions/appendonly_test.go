@@ -20,8 +20,8 @@ func (t *topic) breaksProtection(c record.TopicConfig) bool {
 	if !c.AppendOnly {
 		return false
 	}
-	// "The topic default cannot be append-only, nor one with a size or newest."
-	if t.name == "default" || c.RetainSize > 0 || c.Keys == record.KeysNewest {
+	// "The topic default cannot be append-only, nor one with a size or newest." Several partitions exclude it too.
+	if t.name == "default" || c.RetainSize > 0 || c.Keys == record.KeysNewest || c.Partitions > 0 {
 		return true
 	}
 	isFirstOrShorter := c.RetainAge > 0 && (t.config.RetainAge == 0 || c.RetainAge < t.config.RetainAge)

@@ -22,11 +22,16 @@ func (w *world) check() {
 	w.allowDeletions()
 	w.checkTopics(seen)
 	for _, t := range sorted(w.topics) {
+		t.shown = seen[t.name].Name
 		w.checkSettings(t, seen[t.name])
+		w.checkPartitions(t)
 		w.checkNewRecords(t, seen[t.name])
 	}
 	w.allowDeletions()
-	if !w.isSettled() {
+	if w.doubtedTime() > 0 {
+		w.doubtedAt = time.Now()
+	}
+	if !w.isSettled() || w.doubtedTime() > 0 {
 		w.calmSince = time.Now()
 	}
 	for _, t := range sorted(w.topics) {
@@ -49,6 +54,7 @@ func (w *world) noteElection() {
 	if term := leader.agent.View().Term; term != w.term {
 		w.logf("  %s leads", leader.file.Name)
 		w.term = term
+		w.electedAt = time.Now()
 		w.leaders = w.voters
 		w.calmSince = time.Now()
 		w.equalSince = time.Now()
@@ -61,8 +67,13 @@ func (w *world) checkTopics(seen map[string]*seenTopic) {
 			w.violation("deleted without a cause", "topic %s", t.name)
 		}
 	}
-	for name, s := range seen {
+	for _, name := range slices.Sorted(maps.Keys(seen)) {
+		s := seen[name]
 		if w.topics[name] != nil {
+			continue
+		}
+		if first := w.topics[record.BaseTopic(name)]; first != nil {
+			w.addTopic(name, s.Id, first.config) // checkPartitions judges it
 			continue
 		}
 		isDeclared := w.anyAccepts(w.leaders, func(file *config.Node) bool {
@@ -86,7 +97,8 @@ func (w *world) checkSettings(t *topic, s *seenTopic) {
 		t.configure(c)
 	}
 	declared := withBlock(t.config, w.voters[0].file, t.name)
-	if !w.areFilesEqual() || !w.canHave(t, declared) {
+	exceedsQuota := len(w.topics)+partitionCount(declared)-partitionCount(t.config) > w.cluster.leader().file.Topics.Max
+	if !w.areFilesEqual() || !w.canHave(t, declared) || declared.Partitions > t.config.Partitions && exceedsQuota {
 		w.equalSince = time.Now()
 	}
 	if declared != t.config && w.checkedAt.Sub(w.equalSince) > shortWhile && time.Since(t.changedAt) > shortWhile {
@@ -118,6 +130,8 @@ func (w *world) checkNewRecords(t *topic, s *seenTopic) {
 		j.diedAt = w.checkedAt
 		j.note("its letter has offset %d", got.Offset)
 		r.key, r.value = j.record.key, j.record.value
+		r.nulls = j.record.nulls
+		r.copyOf = j.record
 		r.letter = &letter{queue: q.name, original: j.record}
 		j.letter = r.letter
 		t.append(r)
@@ -140,12 +154,14 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 		case got != nil:
 			w.checkContent(t, r, got)
 			w.checkKept(t, &r.fate, w.mustDelete(t, r), describe)
+			w.countSpared(t, r)
 			r.seenAt = time.Now()
 		case r.isReadable():
 			if r.offset >= s.Lowest { // retention leaves no holes
 				r.allowed = filter(r.allowed, isCompaction)
 			}
 			w.checkGone(&r.fate, describe)
+			w.countGone(t, r)
 			r.goneAt = time.Now()
 			r.wentInFormat3 = !w.hasFormat4
 		}
@@ -162,7 +178,10 @@ func (w *world) checkContent(t *topic, r *item, got *logv1.Record) {
 		w.violation("wrong erasure", "erased is %t for %s", client.IsErased(got), describeRecord(t, r))
 	}
 	if !bytes.Equal(got.Value, value) || string(got.Key) != r.key || got.Tombstone != r.isTombstone {
-		w.violation("wrong content", "key %q and %d bytes for %s", got.Key, len(got.Value), describeRecord(t, r))
+		w.violation("wrong content", "key %q, %d bytes and tombstone %t for %s", got.Key, len(got.Value), got.Tombstone, describeRecord(t, r))
+	}
+	if !r.isErased && !r.isTombstone && nullsOf(got) != r.nulls {
+		w.violation("wrong content", "%+v in place of %+v for %s", nullsOf(got), r.nulls, describeRecord(t, r))
 	}
 }
 
@@ -226,8 +245,10 @@ func (w *world) checkCursors(t *topic, s *seenTopic) {
 	for name, c := range t.cursors {
 		next, exists := s.cursors[name]
 		if !exists {
-			w.violation("deleted without a cause", "cursor %s/%s", t.name, name)
+			w.checkExpired(t, name)
+			continue
 		}
+		w.checkUnexpired(t, name)
 		if t.firstFrom(next) != t.firstFrom(c.next) {
 			w.violation("changed without a cause", "cursor %s/%s is at %d, not %d", t.name, name, next, c.next)
 		}

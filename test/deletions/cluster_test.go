@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,6 +45,7 @@ type cluster struct {
 type node struct {
 	*voter
 	disk *memfs.FS
+	skew atomic.Int64 // by how many nanoseconds its clock is ahead
 
 	agent   *agent.Agent // nil while the node is down
 	client  *client.Client
@@ -55,8 +57,7 @@ type node struct {
 func (n *node) isDown() bool { return n.agent == nil }
 
 func startCluster(t *testing.T, voters, firstFormat int) *cluster {
-	ca := tlstest.NewCA(t, "test")
-	c := &cluster{t: t, firstFormat: firstFormat, network: &network{listeners: map[string]*bufconn.Listener{}}, admin: ca.Source(t, tlsconf.RoleAdmin, principal)}
+	c := &cluster{t: t, firstFormat: firstFormat, network: &network{listeners: map[string]*bufconn.Listener{}}}
 	t.Cleanup(func() {
 		for _, n := range c.running() {
 			c.kill(n)
@@ -75,13 +76,24 @@ func startCluster(t *testing.T, voters, firstFormat int) *cluster {
 		file.Log.SegmentSize = 64 * config.KiB
 		file.Log.CacheSize = config.MiB
 		file.Log.ScrubRate = 0
-		certs := ca.Files(t, tlsconf.RoleStorage, file.Name)
-		file.TLS = config.TLS{CAFile: certs.CA, CertFile: certs.Cert, KeyFile: certs.Key}
-		require.NoError(t, file.Validate())
 		c.nodes = append(c.nodes, &node{voter: &voter{file: &file}, disk: memfs.New()})
-		c.start(c.nodes[i])
+	}
+	c.issueCertificates()
+	for _, n := range c.nodes {
+		c.start(n)
 	}
 	return c
+}
+
+// issueCertificates gives the nodes and the client certificates for an hour. All nodes are down.
+func (c *cluster) issueCertificates() {
+	ca := tlstest.NewCA(c.t, "test")
+	c.admin = ca.Source(c.t, tlsconf.RoleAdmin, principal)
+	for _, n := range c.nodes {
+		certs := ca.Files(c.t, tlsconf.RoleStorage, n.file.Name)
+		n.file = new(changed(*n.file, change{"TLS": config.TLS{CAFile: certs.CA, CertFile: certs.Cert, KeyFile: certs.Key}}))
+		require.NoError(c.t, n.file.Validate())
+	}
 }
 
 func (c *cluster) running() []*node { return slices.DeleteFunc(slices.Clone(c.nodes), (*node).isDown) }
@@ -91,6 +103,7 @@ func (c *cluster) start(n *node) {
 	a, err := agent.Open(*n.file, agent.Deps{
 		Logger:   hclog.New(&hclog.LoggerOptions{Name: n.file.Name, Output: &c.log, TimeFormat: timeFormat, TimeFn: func() time.Time { return time.Now().UTC() }}),
 		Registry: n.metrics, FS: n.disk, Listen: c.network.listen, Dial: c.network.dial, Gossip: c.network.join, FirstFormat: c.firstFormat,
+		Clock: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
 		OpenAdmin: func(o telemetry.AdminOptions) (*telemetry.Admin, error) {
 			o.Listen = c.network.listen
 			return telemetry.OpenAdmin(o)

@@ -17,7 +17,7 @@ import (
 
 func (w *world) callQueue(name string, t *topic, queue string, details any, send func(context.Context, *client.Queue) error, effect func()) {
 	w.call(name, fmt.Sprintf("%s/%s %v", t.name, queue, details), func(ctx context.Context, cl *client.Client) error {
-		return send(ctx, cl.Topic(t.name).Queue(queue))
+		return send(ctx, cl.Topic(t.shown).Queue(queue))
 	}, effect)
 }
 
@@ -34,6 +34,9 @@ func (w *world) setQueue(t *topic, name string, c change) {
 		next := withDefaults(changed(q.config, c))
 		if next.RateLimit > 0 || next.Cron != "" {
 			w.checkFormat4("a rate or a cron expression")
+			if t.config.Partitions > 0 {
+				w.violation("not refused", "queue %s/%s has %+v with %v", t.name, name, next, t.config)
+			}
 		}
 		w.countChanges("queue", q.config, next)
 		q.configure(next)
@@ -218,11 +221,11 @@ func (w *world) rewind(t *topic, q *queue, to uint64) {
 // rewindToEarliest does what the command and the HTTP API do. It keeps all pinned jobs.
 func (w *world) rewindToEarliest(t *topic, q *queue) {
 	w.call("rewind to earliest", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
-		earliest, err := jobrange.Locate(ctx, jobrange.Over(cl.Conn()), t.name, syntax.Start{})
+		earliest, err := jobrange.Locate(ctx, jobrange.Over(cl.Conn()), t.shown, syntax.Start{})
 		if err != nil {
 			return err
 		}
-		_, err = jobrange.Rewind(ctx, jobrange.Over(cl.Conn()), t.name, q.name, earliest.Offset, false)
+		_, err = jobrange.Rewind(ctx, jobrange.Over(cl.Conn()), t.shown, q.name, earliest.Offset, false)
 		return err
 	}, func() {
 		for _, j := range q.jobs {
@@ -236,15 +239,30 @@ func (w *world) rewindToEarliest(t *topic, q *queue) {
 // rewindCursor moves a cursor, or creates it.
 func (w *world) rewindCursor(t *topic, name string, to uint64) {
 	w.call("rewind cursor", fmt.Sprintf("%s/%s %d", t.name, name, to), func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Topic(t.name).Cursor(name).Rewind(ctx, to)
+		_, err := cl.Topic(t.shown).Cursor(name).Rewind(ctx, to)
 		return err
-	}, func() { t.cursors[name] = &cursor{next: to, keys: map[string]*item{}} })
+	}, func() {
+		w.checkUnused(t, name)
+		t.moveCursor(name, to, false)
+	})
+}
+
+// moveCursor moves a cursor to another offset than the next, or creates it.
+func (t *topic) moveCursor(name string, to uint64, isByGroup bool) {
+	c := &cursor{next: to, keys: map[string]*item{}, isFromGroup: isByGroup, isMovedByGroup: isByGroup}
+	if old := t.cursors[name]; old != nil {
+		c.isFromGroup = old.isFromGroup
+	}
+	t.cursors[name] = c
 }
 
 func (w *world) deleteCursor(t *topic, name string) {
 	w.call("delete cursor", t.name+"/"+name, func(ctx context.Context, cl *client.Client) error {
-		return cl.Topic(t.name).Cursor(name).Delete(ctx)
-	}, func() { delete(t.cursors, name) })
+		return cl.Topic(t.shown).Cursor(name).Delete(ctx)
+	}, func() {
+		w.checkUnused(t, name)
+		delete(t.cursors, name)
+	})
 }
 
 // readCursor reads one record, and commits it.
@@ -252,7 +270,7 @@ func (w *world) readCursor(t *topic, name string) {
 	c := t.cursors[name]
 	want := t.firstFrom(c.next)
 	w.call("read cursor", t.name+"/"+name, func(ctx context.Context, cl *client.Client) error {
-		res, err := cl.Topic(t.name).Cursor(name).Next(ctx, "", 0)
+		res, err := cl.Topic(t.shown).Cursor(name).Next(ctx, "", 0)
 		if apierr.ReasonOf(err) == apierr.ReasonTombstonesMissed && len(filter(t.records, func(r *item) bool { return r.isTombstone })) == 0 {
 			w.violation("wrong cursor", "%s/%s: %v", t.name, name, err)
 		}
@@ -262,7 +280,7 @@ func (w *world) readCursor(t *topic, name string) {
 		if (res.Record == nil) != (want == nil) || want != nil && res.Record.Offset != want.offset {
 			w.violation("wrong cursor", "%s/%s at %d has read %.40v", t.name, name, c.next, res.Record)
 		}
-		return cl.Topic(t.name).Cursor(name).Commit(ctx, res.Done)
+		return cl.Topic(t.shown).Cursor(name).Commit(ctx, res.Done)
 	}, func() {
 		for _, r := range c.keys {
 			tombstone := r.deletedBy
@@ -270,7 +288,9 @@ func (w *world) readCursor(t *topic, name string) {
 				w.violation("tombstone missed", "cursor %s has passed %s", name, describeRecord(t, tombstone))
 			}
 		}
+		c.mayHaveMoved = true
 		if want != nil {
+			c.isMovedByGroup = false
 			c.next = want.offset + 1
 			c.keys[want.key] = want
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // quickSeeds is how many seeds make test runs. Any run of as many must see all that wanted lists.
@@ -55,6 +56,7 @@ func play(t *testing.T, seed uint64, counts map[string]int) {
 	for range w.voters { // checks read from the leader
 		w.elect()
 	}
+	idleWeek(w, seed%8 == 4)
 }
 
 // wanted returns what a run must count. Without it, a cluster that refuses every call would pass.
@@ -62,17 +64,24 @@ func wanted() (names []string) {
 	for _, c := range allCauses {
 		names = append(names, "deletion by "+string(c))
 	}
+	modes := []string{record.NoKeys.String(), "history", "newest"}
 	for prefix, all := range map[string][]string{
-		"change of topic ": topicChoices.fields(),
-		"change of block ": blockChoices.fields(),
-		"change of queue ": queueChoices.fields(),
-		"change of node ":  slices.Concat(retainChoices.fields(), otherChoices.fields()),
-		"refusal of ":      {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch"},
-		"protection from ": forbiddenCalls,
-		"":                 {"tick", "duplicate", "urgent delivery", "limited delivery", "settled letter"},
+		"change of topic ":      topicChoices.fields(),
+		"change of block ":      blockChoices.fields(),
+		"change of queue ":      queueChoices.fields(),
+		"change of node ":       slices.Concat(retainChoices.fields(), otherChoices.fields()),
+		"refusal of ":           {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch", "AlterConfigs", "CreatePartitions", "DeleteRecords", "Produce", "DeleteGroups"},
+		"change of pair ":       slices.Sorted(maps.Keys(pairChoices)),
+		"spared ":               {"by the lag", "by compact", "despite a null value", "empty key", "native cursor", "cursor that a native call moved", "cursor of a member"},
+		"gone ":                 {"after the lag", "within the lag", "within a disputed lag", "by a null value", "from a later partition", "by retention.ms", "by retention.bytes"},
+		"null value with keys ": modes,
+		"empty key with keys ":  modes,
+		"protection from ":      forbiddenCalls,
+		"":                      {"tick", "duplicate", "urgent delivery", "limited delivery", "settled letter", "wrong clock"},
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
 			"move key", "receive unknown", "finish batch", "upgrade",
+			"CreateTopics", "CreatePartitions", "DeleteTopics", "OffsetDelete", "DeleteGroups", "LeaveGroup",
 		},
 	} {
 		for _, name := range all {

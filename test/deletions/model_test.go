@@ -19,6 +19,11 @@ type model struct {
 	calmSince time.Time // the last election, or the last check at which the voters' files were not in force
 
 	hasFormat4 bool
+
+	groups      map[string]*group
+	electedAt   time.Time
+	longestStop time.Duration // of all voters at once
+	doubtedAt   time.Time     // the last check at which that stop did not count towards ages
 }
 
 type voter struct {
@@ -32,8 +37,10 @@ type earlierFile struct {
 	until time.Time
 }
 
+// topic is a topic with one partition, or a partition.
 type topic struct {
-	name      string
+	name      string // red for partition 0, and then red:1
+	shown     string // as lists show it and calls need it: red:0 once there are several partitions
 	id        uint64
 	config    record.TopicConfig
 	changedAt time.Time
@@ -42,6 +49,8 @@ type topic struct {
 	queues    map[string]*queue
 	cursors   map[string]*cursor
 
+	given          pairs  // by Kafka's clients; immutable, and only in partition 0
+	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
 	appendOnlyFrom uint64
 	requests       []*logv1.NewJob // those of the last Jobs.Add
 }
@@ -52,8 +61,10 @@ type item struct {
 	offset      uint64
 	batch       uint64 // the first offset that may be in the same batch
 	key         string
-	value       []byte // unique, except that dead letters and their redriven copies have that of their job
-	maxSize     int64  // with headers and framing
+	value       []byte // unique unless it is null, except that copies have that of their job
+	nulls       nulls
+	copyOf      *item // the job of a dead letter, or the letter of a redriven record
+	maxSize     int64 // with headers and framing
 	appendedAt  time.Time
 	seenAt      time.Time // the last check at which plain readers got it
 	goneAt      time.Time // zero while plain readers get it
@@ -99,6 +110,10 @@ type job struct {
 type cursor struct {
 	next uint64
 	keys map[string]*item // its consumer's copy of the topic: the last record that it has read of each key
+
+	isFromGroup    bool // a Kafka group has created it
+	isMovedByGroup bool // and no native call has moved it since
+	mayHaveMoved   bool // a native reader has committed without a record
 }
 
 // fate says whether a record or a job may go, or must.
@@ -129,6 +144,14 @@ func (f *fate) allow(causes ...cause) {
 func (r *item) isReadable() bool { return r.goneAt.IsZero() }
 func (j *job) isDead() bool      { return !j.diedAt.IsZero() }
 func (t *topic) next() uint64    { return uint64(len(t.records)) }
+
+// original returns the record that a client has appended.
+func (r *item) original() *item {
+	if r.copyOf == nil {
+		return r
+	}
+	return r.copyOf.original()
+}
 
 func (r *item) schedule(delay time.Duration) {
 	if delay > 0 {
@@ -186,6 +209,7 @@ func (t *topic) configure(c record.TopicConfig) {
 	if !t.config.AppendOnly {
 		t.appendOnlyFrom = t.next()
 	}
+	t.given = t.given.afterNativeChange(t.config, c)
 	t.config = c
 	t.changedAt = time.Now()
 }

@@ -103,6 +103,27 @@ func (w *world) halt(nodes ...*node) {
 	w.sleep(time.Second)
 }
 
+// stopFor stops all nodes for a time that would cost too much with running ones.
+func (w *world) stopFor(d time.Duration) {
+	w.logf("stop all nodes for %v", d)
+	for _, n := range w.cluster.running() {
+		w.cluster.stop(n)
+	}
+	time.Sleep(d)
+	w.longestStop = max(w.longestStop, d)
+	w.cluster.issueCertificates()
+	w.startAll()
+}
+
+// setClockAhead makes the clock of the leader wrong. The model stays as it is: "One wrong clock deletes nothing early."
+func (w *world) setClockAhead(d time.Duration) {
+	leader := w.cluster.leader()
+	w.logf("the clock of %s is %v ahead", leader.file.Name, d)
+	leader.skew.Store(int64(d))
+	w.counts["wrong clock"]++
+	w.sleep(4 * time.Second)
+}
+
 // elect moves the leadership to the next running node.
 func (w *world) elect() {
 	nodes := slices.DeleteFunc(w.byRole(), (*node).isDown)

@@ -54,16 +54,16 @@ func (w *world) observe() map[string]*seenTopic {
 }
 
 func readAll(ctx context.Context, c *client.Client, key string) (map[string]*seenTopic, error) {
-	topics, topicsErr := c.Topics(ctx, "")
+	topics, topicsErr := logv1.NewTopicsClient(c.Conn()).ListTopics(ctx, &logv1.ListTopicsRequest{EachPartition: true})
 	queues, queuesErr := c.Queues(ctx, "")
 	cursors, cursorsErr := c.Cursors(ctx, "")
 	if err := cmp.Or(topicsErr, queuesErr, cursorsErr); err != nil {
 		return nil, err
 	}
 	seen := map[string]*seenTopic{}
-	for _, t := range topics {
+	for _, t := range topics.Topics {
 		s := &seenTopic{Topic: t, key: key, records: map[uint64]*logv1.Record{}, queues: map[string]seenQueue{}, cursors: map[string]uint64{}}
-		seen[t.Name] = s
+		seen[modelName(t.Name)] = s
 		if err := cmp.Or(s.readRecords(ctx, c.Topic(t.Name)), s.readKey(ctx, c.Topic(t.Name).Key(key))); err != nil {
 			return nil, fmt.Errorf("topic %s: %w", t.Name, err)
 		}
@@ -73,11 +73,11 @@ func readAll(ctx context.Context, c *client.Client, key string) (map[string]*see
 		if err != nil {
 			return nil, fmt.Errorf("queue %s/%s: %w", q.Topic, q.Name, err)
 		}
-		seen[q.Topic].queues[q.Name] = seenQueue{q, jobs}
+		seen[modelName(q.Topic)].queues[q.Name] = seenQueue{q, jobs}
 	}
 	for _, cursor := range cursors {
 		if !strings.HasPrefix(cursor.Name, redrivePrefix) { // the next redrive shows where those are
-			seen[cursor.Topic].cursors[cursor.Name] = cursor.Next
+			seen[modelName(cursor.Topic)].cursors[cursor.Name] = cursor.Next
 		}
 	}
 	return seen, nil
@@ -130,10 +130,15 @@ func (s *seenTopic) readKey(ctx context.Context, k client.Key) (err error) {
 }
 
 func (s *seenTopic) config() record.TopicConfig {
-	return record.TopicConfig{
+	c := record.TopicConfig{
 		RetainAge: time.Duration(s.RetainSeconds) * time.Second, RetainSize: int64(s.RetainBytes), KeepUnfinished: s.KeepUnfinished,
 		Keys: record.KeyMode(s.Keys), TombstoneAge: time.Duration(s.TombstoneSeconds) * time.Second, AppendOnly: s.AppendOnly,
+		CompactionLag: time.Duration(s.CompactionLagSeconds) * time.Second,
 	}
+	if !strings.HasSuffix(s.Name, ".dead") { // the count of those follows the queues, and is no setting
+		c.Partitions = s.Partitions
+	}
+	return c
 }
 
 func (q seenQueue) config() record.QueueConfig {

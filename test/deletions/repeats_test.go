@@ -22,7 +22,7 @@ const redrivePrefix = "redrive."
 
 // newJob returns a job with an id, and a forged writer. A priority of 0 is none.
 func newJob(t *topic, key string, priority uint32, delay time.Duration) *logv1.NewJob {
-	j := &logv1.NewJob{Topic: t.name, RequestId: rand.Text(), Record: &logv1.Record{
+	j := &logv1.NewJob{Topic: t.shown, RequestId: rand.Text(), Record: &logv1.Record{
 		Key: []byte(key), Value: []byte(rand.Text()), Headers: []*logv1.Header{{Key: "logd-writer", Value: []byte("forged")}},
 	}}
 	if priority > 0 {
@@ -38,6 +38,9 @@ func (w *world) add(t *topic, fresh ...*logv1.NewJob) {
 	const maxRetried = 8
 	jobs := slices.Concat(t.requests[max(0, len(t.requests)-maxRetried):], fresh)
 	t.requests = jobs
+	for _, j := range jobs {
+		j.Topic = t.shown // the topic may have grown
+	}
 	var res *logv1.AddJobsResponse
 	now := time.Now()
 	w.call("add", fmt.Sprintf("%s at %d: %d jobs, %d new", t.name, t.next(), len(jobs), len(fresh)), func(ctx context.Context, cl *client.Client) (err error) {
@@ -114,11 +117,11 @@ func (w *world) redrive(t *topic, q *queue) {
 	letters := w.topics[t.name+".dead"]
 	var sent *item
 	w.call("redrive", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
-		n, err := cl.Topic(t.name).Queue(q.name).Redrive(ctx, 1)
+		n, err := cl.Topic(t.shown).Queue(q.name).Redrive(ctx, 1)
 		if err != nil || n == 0 {
 			return err
 		}
-		c, err := cl.Topic(letters.name).Cursor(redrivePrefix + q.name).Describe(ctx)
+		c, err := cl.Topic(letters.shown).Cursor(redrivePrefix + q.name).Describe(ctx)
 		if err == nil {
 			sent = letters.records[c.Next-1]
 		}
@@ -133,7 +136,10 @@ func (w *world) redrive(t *topic, q *queue) {
 		}
 		sent.letter.isRedriven = true
 		q.drop(letterRedriven, func(j *job) bool { return j.letter == sent.letter })
-		t.append(&item{batch: t.next(), key: sent.key, value: sent.value, maxSize: onlyQueueBytes + writerBytes, appendedAt: time.Now(), onlyQueue: q.name})
+		t.append(&item{
+			batch: t.next(), key: sent.key, value: sent.value, nulls: sent.nulls, copyOf: sent,
+			maxSize: onlyQueueBytes + writerBytes, appendedAt: time.Now(), onlyQueue: q.name,
+		})
 	})
 }
 
@@ -164,7 +170,7 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 	}
 	output := &logv1.Record{Value: []byte(rand.Text())}
 	w.call("finish batch", fmt.Sprintf("%s/%s [%d, %d)", t.name, name, first, end), func(ctx context.Context, cl *client.Client) error {
-		res, err := cl.Topic(t.name).Cursor(name).Next(ctx, "", 0)
+		res, err := cl.Topic(t.shown).Cursor(name).Next(ctx, "", 0)
 		if err != nil {
 			return err
 		}
@@ -177,7 +183,7 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 		}
 		token.Offset = record.Offset(end)
 		token.Span = end - first
-		_, err = cl.ProduceDone(ctx, "", token.Token(), cl.Topic(t.name).Part(output))
+		_, err = cl.ProduceDone(ctx, "", token.Token(), cl.Topic(t.shown).Part(output))
 		if w.hasFormat4 && apierr.ReasonOf(err) != want {
 			w.violation("wrong batch", "cursor %s/%s is at %d, and the append has got %v in place of %q", t.name, name, c.next, err, want)
 		}

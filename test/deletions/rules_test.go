@@ -26,18 +26,19 @@ func newCause(name cause) cause {
 }
 
 var (
-	topicAge     = newCause("the topic's age")
-	topicSize    = newCause("the topic's size")
-	clusterAge   = newCause("the cluster's age")
-	clusterSize  = newCause("the cluster's size")
-	letterAge    = newCause("the age of dead letters")
-	replaced     = newCause("compaction of a replaced record")
-	keyDeleted   = newCause("compaction of a deleted key")
-	tombstoneAge = newCause("tombstone_age")
-	trimmed      = newCause("a trim")
-	erased       = newCause("an erasure")
-	letterErased = newCause("the erasure of a dead letter")
-	allErased    = newCause("the erasure of a whole topic")
+	topicAge       = newCause("the topic's age")
+	topicSize      = newCause("the topic's size")
+	clusterAge     = newCause("the cluster's age")
+	clusterSize    = newCause("the cluster's size")
+	letterAge      = newCause("the age of dead letters")
+	replaced       = newCause("compaction of a replaced record")
+	keyDeleted     = newCause("compaction of a deleted key")
+	tombstoneAge   = newCause("tombstone_age")
+	trimmed        = newCause("a trim")
+	erased         = newCause("an erasure")
+	letterErased   = newCause("the erasure of a dead letter")
+	recordsDeleted = newCause("DeleteRecords")
+	allErased      = newCause("the erasure of a whole topic")
 
 	acked           = newCause("an ack")
 	cancelled       = newCause("a cancel")
@@ -54,6 +55,8 @@ var (
 	deadAge         = newCause("dead_age")
 	deadSize        = newCause("the size of a topic with dead jobs")
 	maxJobs         = newCause("queues.max_jobs")
+
+	groupExpired = newCause("the expiry of a group")
 )
 
 const (
@@ -241,6 +244,8 @@ func (m *model) mayExceed(t *topic, r *item, size int64) bool {
 // mayCompact returns why compaction may remove a record.
 func (t *topic) mayCompact(r *item, v view) []cause {
 	switch {
+	case r.isWithinLag(v.TopicConfig) && r.offset >= t.forcedTo:
+		return nil
 	case r.deletedBy != nil:
 		return []cause{keyDeleted}
 	case r.replacedBy != nil && v.Keys == record.KeysNewest:
@@ -249,6 +254,24 @@ func (t *topic) mayCompact(r *item, v view) []cause {
 		return []cause{tombstoneAge}
 	}
 	return nil
+}
+
+// isWithinLag follows "A compaction_lag spares the records that are younger than it, except in an erasure."
+func (r *item) isWithinLag(c record.TopicConfig) bool {
+	return time.Since(r.appendedAt) < c.CompactionLag
+}
+
+// forceCompaction notes an erasure: "logd topic compact counts as one".
+func (t *topic) forceCompaction() {
+	if t.config.Keys != record.NoKeys {
+		t.forcedTo = t.next()
+	}
+}
+
+// compactionPause follows: compaction "runs on packed records ... a day after the last compaction, or after tombstone_age if
+// that is shorter". With a lag, it waits "an eighth of the lag".
+func compactionPause(c record.TopicConfig) time.Duration {
+	return max(tombstoneAgeOf(c), c.CompactionLag/8) + shortWhile
 }
 
 // earliestApplied returns a lower bound of the time in "Once compaction has applied a tombstone, readers have
@@ -324,7 +347,7 @@ type deadlines map[cause]time.Duration
 func (m *model) mustDelete(t *topic, r *item) deadlines {
 	v := view{t.config, m.voters[0].file.Retain}
 	due := deadlines{}
-	if !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() {
+	if !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() && !t.awaitsLag(r) {
 		// "A record may outlive its age by about 3% or a few seconds."
 		if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
 			due[why] = age*3/100 + shortWhile
@@ -336,15 +359,23 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 			due[clusterSize] = shortWhile
 		}
 	}
-	// Compaction "runs on packed records ... a day after the last compaction, or after tombstone_age if that is shorter".
-	pause := tombstoneAgeOf(t.config) + shortWhile
-	if why := t.mustCompact(r); why != "" {
+	pause := compactionPause(t.config)
+	if why := t.mustCompact(r, t.config.CompactionLag); why != "" {
 		due[why] = pause
 	}
-	if r.isTombstone && r.isPacked {
+	if r.isTombstone && r.isPacked && !r.isWithinLag(t.config) {
 		due[tombstoneAge] = 3 * pause // one until it is applied, and then "one to two times the topic's tombstone_age"
 	}
 	return due
+}
+
+// awaitsLag reports whether a lag may stop retention before r: with keep_unfinished, it "deletes no tombstone before compaction has
+// applied it to the jobs".
+func (t *topic) awaitsLag(r *item) bool {
+	lag := t.config.CompactionLag
+	return lag > 0 && slices.ContainsFunc(t.readable(), func(other *item) bool {
+		return other.isTombstone && other.batch <= r.batch && time.Since(other.appendedAt) < lag+lag/8
+	})
 }
 
 func (t *topic) lastOfBatch(r *item) uint64 {
@@ -355,13 +386,14 @@ func (t *topic) lastOfBatch(r *item) uint64 {
 }
 
 // mustCompact returns why the next compaction must remove a record, or "".
-func (t *topic) mustCompact(r *item) cause {
+func (t *topic) mustCompact(r *item, lag time.Duration) cause {
+	isRipe := func(later *item) bool { return later != nil && later.isPacked && time.Since(later.appendedAt) >= lag }
 	switch {
 	case r.isTombstone:
 		return ""
-	case r.deletedBy != nil && r.deletedBy.isPacked:
+	case isRipe(r.deletedBy):
 		return keyDeleted
-	case t.config.Keys == record.KeysNewest && r.replacedBy != nil && r.replacedBy.isPacked:
+	case t.config.Keys == record.KeysNewest && isRipe(r.replacedBy):
 		return replaced
 	}
 	return ""
@@ -377,8 +409,8 @@ func (m *model) mustForget(t *topic, q *queue, j *job) deadlines {
 	case tombstone == nil:
 	case !tombstone.isReadable():
 		due[pinKeyDeleted] = shortWhile // "Retention deletes no tombstone before compaction has applied it to the jobs."
-	case tombstone.isPacked:
-		due[pinKeyDeleted] = tombstoneAgeOf(t.config) + shortWhile
+	case tombstone.isPacked && !tombstone.isWithinLag(t.config):
+		due[pinKeyDeleted] = compactionPause(t.config)
 	}
 	return due
 }

@@ -29,6 +29,8 @@ var (
 		"Keys":           {record.NoKeys, record.KeysHistory, record.KeysNewest},
 		"TombstoneAge":   {0, 5 * time.Second, 30 * time.Second, time.Hour},
 		"AppendOnly":     {false, true},
+		"Partitions":     {0, 0, 2, 3},
+		"CompactionLag":  {0, 20 * time.Second, time.Hour},
 	}
 	blockChoices = choices{
 		"RetainAge":      {0, time.Minute, 2 * time.Minute, time.Hour},
@@ -37,6 +39,8 @@ var (
 		"Keys":           {"", "history", "newest"},
 		"TombstoneAge":   {0, 5 * time.Second, time.Hour},
 		"AppendOnly":     {false, true},
+		"Partitions":     {0, 0, 2},
+		"CompactionLag":  {0, 20 * time.Second, time.Hour},
 	}
 	queueChoices = choices{
 		"Lease":       {time.Second, 30 * time.Second, time.Hour, time.Millisecond}, // the last is refused
@@ -65,7 +69,7 @@ var (
 		"RequestIDs.Max": {1}, "RequestIDs.Age": {2 * time.Minute},
 		"Limits.ProduceRate": {1 << 20}, "Limits.ConsumeRate": {1 << 20}, "Limits.RequestRate": {10},
 		"LogLevel":          {"warn"},
-		"Retain.TrustClock": {true}, // it changes nothing here, since no stop lasts a minute
+		"Retain.TrustClock": {true}, // it matters only in idleWeek
 	}
 )
 
@@ -153,6 +157,8 @@ func (c change) topicSettings() client.TopicSettings {
 		Keys:           ifSet(c, "Keys", logv1.KeyMode(v.Keys)),
 		TombstoneAge:   ifSet(c, "TombstoneAge", v.TombstoneAge),
 		AppendOnly:     ifSet(c, "AppendOnly", v.AppendOnly),
+		Partitions:     ifSet(c, "Partitions", max(v.Partitions, 1)),
+		CompactionLag:  ifSet(c, "CompactionLag", v.CompactionLag),
 	}
 }
 

@@ -68,8 +68,18 @@ var steps = []step{
 	{3, onCursor((*world).readCursor)},
 	{1, onCursor((*world).deleteCursor)},
 
+	{6, (*world).produceSomeNulls},
+	{7, func(w *world, t *topic) { w.alterConfigs(t, w.drawPairs(), w.oneIn(4)) }},
+	{1, func(w *world, _ *topic) { w.createTopics(pick(w, topicNames...), pick(w, 1, 2), w.drawPairs()) }},
+	{1, func(w *world, t *topic) { w.createPartitions(t, pick(w, 2, 3)) }},
+	{2, func(w *world, t *topic) { w.deleteRecords(t, pick(w, -1, int64(w.anyOffset(t)))) }},
+	{1, (*world).deleteTopics},
+	{3, func(w *world, t *topic) { w.commit(t, pick(w, consumerNames...), max(t.lowest, w.anyOffset(t))) }},
+	{1, onCursor((*world).deleteOffset)},
+	{1, func(w *world, _ *topic) { w.deleteGroup(pick(w, consumerNames...)) }},
+
 	{3, func(w *world, _ *topic) { w.reload(w.someNodes(), w.draw(retainChoices, 3)) }},
-	{4, func(w *world, t *topic) { w.declare(w.someNodes(), t.name, w.draw(blockChoices, 4)) }},
+	{4, func(w *world, t *topic) { w.declare(w.someNodes(), t.base(), w.draw(blockChoices, 4)) }},
 	{1, func(w *world, _ *topic) { w.declare(w.someNodes(), pick(w, topicNames...), w.draw(blockChoices, 2)) }},
 	{1, func(w *world, _ *topic) { // the zone needs a restart, so the whole reload is refused
 		w.reload(w.byRole(), change{"Retain.Age": 61 * time.Second, "Zone": "elsewhere"})
@@ -91,11 +101,11 @@ func (w *world) wander(n int, name string) {
 	}
 	for range n {
 		s := pick(w, deck...)
-		t := w.topics[name]
-		if w.oneIn(3) || t == nil {
-			t = pick(w, filter(sorted(w.topics), func(t *topic) bool { return !strings.HasSuffix(t.name, ".dead") })...)
+		among := w.partitionsOf(name)
+		if w.oneIn(3) || among == nil {
+			among = filter(sorted(w.topics), func(t *topic) bool { return !strings.HasSuffix(t.name, ".dead") })
 		}
-		s.run(w, t)
+		s.run(w, pick(w, among...))
 	}
 }
 

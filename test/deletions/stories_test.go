@@ -14,6 +14,7 @@ import (
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
+	changingPolicy, laggingCompaction, disputedLag, growingTopic,
 }
 
 // tell runs a story on a new topic, and then random steps.

@@ -34,7 +34,7 @@ func (w *world) createTopic(name string, c change) {
 
 func (w *world) setTopic(t *topic, c change) {
 	w.call("set topic", fmt.Sprint(t.name, " ", c), func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Topic(t.name).Set(ctx, c.topicSettings())
+		_, err := cl.Topic(t.base()).Set(ctx, c.topicSettings())
 		return err
 	}, func() {
 		next := changed(t.config, c)
@@ -43,24 +43,30 @@ func (w *world) setTopic(t *topic, c change) {
 			w.violation("not refused", "topic %s with %d queues went from %v to %v", t.name, len(t.queues), t.config, next)
 		}
 		w.countChanges("topic", t.config, next)
-		t.configure(next)
+		for _, p := range w.partitionsOf(t.base()) {
+			p.configure(next)
+		}
 	})
 }
 
 func (w *world) deleteTopic(t *topic) {
 	w.call("delete topic", t.name, func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Topic(t.name).Delete(ctx)
+		_, err := cl.Topic(t.base()).Delete(ctx)
 		return err
-	}, func() {
-		w.checkUnprotected(t)
-		delete(w.topics, t.name)
-	})
+	}, func() { w.noteDeletion(t) })
+}
+
+func (w *world) noteDeletion(t *topic) {
+	w.checkUnprotected(t)
+	for _, p := range w.partitionsOf(t.base()) {
+		delete(w.topics, p.name)
+	}
 }
 
 // produce appends a batch with one record for each key. It and deleteKey make one attempt, where the client's methods would
 // wait while the topic is full.
 func (w *world) produce(t *topic, size int, delay time.Duration, keys ...string) {
-	part := &logv1.TopicRecords{Topic: t.name}
+	part := &logv1.TopicRecords{Topic: t.shown}
 	now := time.Now()
 	for _, key := range keys {
 		// "The age counts from the append, not from the record's timestamp."
@@ -90,7 +96,7 @@ func (w *world) produce(t *topic, size int, delay time.Duration, keys ...string)
 
 func (w *world) deleteKey(t *topic, key string) {
 	w.call("delete key", fmt.Sprintf("%s of %s at %d", key, t.name, t.next()), func(ctx context.Context, cl *client.Client) error {
-		_, err := logv1.NewKeysClient(cl.Conn()).Delete(ctx, &logv1.DeleteKeyRequest{Topic: t.name, Key: []byte(key)})
+		_, err := logv1.NewKeysClient(cl.Conn()).Delete(ctx, &logv1.DeleteKeyRequest{Topic: t.shown, Key: []byte(key)})
 		return err
 	}, func() {
 		w.checkUnprotected(t)
@@ -104,7 +110,7 @@ func (w *world) appendTombstone(t *topic, key string) {
 
 func (w *world) trim(t *topic, before uint64) {
 	w.call("trim", fmt.Sprint(t.name, " before ", before), func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Topic(t.name).Trim(ctx, before)
+		_, err := cl.Topic(t.shown).Trim(ctx, before)
 		return err
 	}, func() { w.noteTrim(t, before, trimmed) })
 }
@@ -121,21 +127,21 @@ func (w *world) eraseAll(t *topic) {
 		_, err := cl.Topic(t.name).EraseAll(ctx)
 		return err
 	}, func() {
-		w.noteTrim(t, t.next(), allErased)
-		if letters := w.topics[t.name+".dead"]; letters != nil {
-			w.noteTrim(letters, letters.next(), allErased)
+		for _, p := range w.erasedWith(t) {
+			w.noteTrim(p, p.next(), allErased)
 		}
 	})
 }
 
 func (w *world) eraseRecord(t *topic, r *item) {
-	isCopy := func(other *item) bool { return bytes.Equal(other.value, r.value) }
+	isCopy := func(other *item) bool { return other.original() == r.original() }
+	looksRedriven := func(other *item) bool { return other.onlyQueue != "" && bytes.Equal(other.value, r.value) }
 	isIntact := r.isReadable() && !r.isErased && !r.isTombstone
-	if !isIntact && slices.ContainsFunc(t.records, func(other *item) bool { return other.onlyQueue != "" && isCopy(other) }) {
-		return // which redriven copies it finds depends on the letters that remain
+	if (!isIntact || r.nulls.isValueNull) && slices.ContainsFunc(t.records, looksRedriven) {
+		return // which redriven copies it finds depends on the letters that remain, and null values look alike
 	}
 	w.call("erase record", fmt.Sprint(r.offset, " of ", t.name), func(ctx context.Context, cl *client.Client) error {
-		erasure, err := cl.Topic(t.name).Erase(ctx, r.offset)
+		erasure, err := cl.Topic(t.shown).Erase(ctx, r.offset)
 		letters := w.topics[t.name+".dead"]
 		if err == nil || erasure.ID == 0 || letters == nil || isIntact {
 			return err
@@ -143,7 +149,7 @@ func (w *world) eraseRecord(t *topic, r *item) {
 		// Without the record, letters "may stem from an earlier topic of the same name". The user must erase the right ones.
 		w.logf("  incomplete: %v", err)
 		for _, letter := range filter(letters.readable(), isCopy) {
-			if _, err := cl.Topic(letters.name).Erase(ctx, letter.offset); err != nil {
+			if _, err := cl.Topic(letters.shown).Erase(ctx, letter.offset); err != nil {
 				return err
 			}
 		}
@@ -152,31 +158,42 @@ func (w *world) eraseRecord(t *topic, r *item) {
 }
 
 func (w *world) eraseKey(t *topic, key string) {
-	var offsets client.Offsets
+	var deletedIn []*topic
 	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
 		erasure, err := cl.Topic(t.name).EraseKey(ctx, []byte(key))
 		if err != nil && erasure.ID == 0 || apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
 			return err
 		}
-		isDeleted := err == nil && t.config.Keys != record.NoKeys && len(t.history(key)) > 0 // a full topic takes no tombstone
-		offsets, err = cl.Topic(t.name).Offsets(ctx)
-		if err == nil && isDeleted && offsets.Next == t.next() {
-			w.violation("not deleted", "the erased key %s of %s has no tombstone", key, t.name)
+		isComplete := err == nil // a full topic takes no tombstone
+		for _, p := range w.partitionsOf(t.name) {
+			offsets, err := cl.Topic(p.shown).Offsets(ctx)
+			switch {
+			case err != nil:
+				return err
+			case offsets.Next > p.next():
+				deletedIn = append(deletedIn, p)
+			case isComplete && p.config.Keys != record.NoKeys && len(p.history(key)) > 0:
+				w.violation("not deleted", "the erased key %s of %s has no tombstone", key, p.name)
+			}
 		}
-		return err
+		return nil
 	}, func() {
-		w.noteErasure(t, func(r *item) bool { return r.key == key })
-		if offsets.Next > t.next() {
-			w.appendTombstone(t, key)
+		for _, p := range deletedIn {
+			w.appendTombstone(p, key)
 		}
+		w.noteErasure(t, func(r *item) bool { return r.key == key })
 	})
 }
 
 // noteErasure turns the matching records and dead letters into placeholders, and finishes their jobs.
 func (w *world) noteErasure(source *topic, matches func(*item) bool) {
-	for why, t := range map[cause]*topic{erased: source, letterErased: w.topics[source.name+".dead"]} {
-		if t == nil {
-			continue
+	for _, t := range w.erasedWith(source) {
+		why := erased
+		if t.base() != source.base() {
+			why = letterErased
+		}
+		if slices.ContainsFunc(t.records, matches) {
+			t.forceCompaction()
 		}
 		for _, r := range t.records {
 			if r.isTombstone || r.isErased || !matches(r) {
@@ -210,7 +227,7 @@ func (t *topic) removeKey(r *item) {
 func (w *world) pack(compacted *topic) {
 	name, req := "pack", &logv1.EraseRequest{}
 	if compacted != nil {
-		name, req.Topic = "compact", compacted.name
+		name, req.Topic = "compact", compacted.shown
 	}
 	// The wait includes nodes that are down, and compaction needs the voters' agreement.
 	canWait := w.isSettled() && !slices.ContainsFunc(w.cluster.nodes, (*node).isDown)
@@ -221,6 +238,9 @@ func (w *world) pack(compacted *topic) {
 		}
 		return cl.WaitErased(ctx, res.ErasureId)
 	}, func() {
+		if compacted != nil {
+			compacted.forceCompaction()
+		}
 		if !canWait {
 			return
 		}
@@ -233,7 +253,7 @@ func (w *world) pack(compacted *topic) {
 			return
 		}
 		for _, r := range compacted.readable() {
-			if why := compacted.mustCompact(r); why != "" {
+			if why := compacted.mustCompact(r, 0); why != "" {
 				r.order(why)
 			}
 		}

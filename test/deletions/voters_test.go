@@ -24,7 +24,7 @@ var keyModes = map[string]record.KeyMode{"history": record.KeysHistory, "newest"
 
 func blockOf(file *config.Node, topic string) (block config.Topic, exists bool) {
 	for _, b := range file.Declared {
-		if b.Name == topic {
+		if b.Name == record.BaseTopic(topic) {
 			return b, true
 		}
 	}
@@ -40,6 +40,8 @@ func withBlock(c record.TopicConfig, file *config.Node, topic string) record.Top
 	c.Keys = cmp.Or(keyModes[b.Keys], c.Keys)
 	c.TombstoneAge = cmp.Or(b.TombstoneAge, c.TombstoneAge)
 	c.AppendOnly = b.AppendOnly || c.AppendOnly
+	c.Partitions = max(uint32(b.Partitions), c.Partitions)
+	c.CompactionLag = cmp.Or(b.CompactionLag, c.CompactionLag)
 	return c
 }
 
@@ -86,11 +88,12 @@ func (m *model) agreedCauses(t *topic, rule func(view) []cause) (all []cause) {
 
 // mayDeclare reports whether the topic blocks can have changed a topic's settings to c.
 func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
-	// Each function gives a setting as a limit: a lower one keeps less, and 0 is none.
+	// Each function gives a setting as a limit: a lower one keeps less, and 0 is none, except for the lag.
 	limits := map[string]func(record.TopicConfig) int64{
-		"RetainAge":    func(c record.TopicConfig) int64 { return int64(c.RetainAge) },
-		"RetainSize":   func(c record.TopicConfig) int64 { return c.RetainSize },
-		"TombstoneAge": func(c record.TopicConfig) int64 { return int64(c.TombstoneAge) },
+		"RetainAge":     func(c record.TopicConfig) int64 { return int64(c.RetainAge) },
+		"RetainSize":    func(c record.TopicConfig) int64 { return c.RetainSize },
+		"TombstoneAge":  func(c record.TopicConfig) int64 { return int64(c.TombstoneAge) },
+		"CompactionLag": func(c record.TopicConfig) int64 { return int64(c.CompactionLag) },
 		"Keys": func(c record.TopicConfig) int64 {
 			return map[record.KeyMode]int64{record.KeysNewest: 1, record.KeysHistory: 2}[c.Keys]
 		},
@@ -101,18 +104,25 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 		if !isDeclared || fieldOf(c, field).IsZero() {
 			return false
 		}
-		if field == "AppendOnly" && !(m.hasFormat4 && m.isAgreed(func(file *config.Node) bool { return block(file).AppendOnly })) {
+		if field == "AppendOnly" && !m.isAgreed(func(file *config.Node) bool { return block(file).AppendOnly }) {
+			return false
+		}
+		if field == "Partitions" && !(m.canGrow(t, c) && m.isAgreed(func(file *config.Node) bool { return block(file).Partitions >= c.Partitions })) {
 			return false
 		}
 		limit := limits[field]
-		if limit == nil || limit(t.config) > 0 && limit(c) > limit(t.config) {
+		if limit == nil || (limit(t.config) > 0 || field == "CompactionLag") && limit(c) > limit(t.config) {
 			continue // to keep more needs no majority
 		}
 		if !m.isAgreed(func(file *config.Node) bool { return limit(block(file)) > 0 && limit(block(file)) <= limit(c) }) {
 			return false
 		}
 	}
-	return !t.breaksProtection(c)
+	return !t.breaksProtection(c) && m.hasFormatFor(c)
+}
+
+func (m *model) hasFormatFor(c record.TopicConfig) bool {
+	return m.hasFormat4 || !c.AppendOnly && c.Partitions == 0 && c.CompactionLag == 0
 }
 
 func (m *model) areFilesEqual() bool {
@@ -135,12 +145,12 @@ func (m *model) isSettled() bool {
 // canHave reports whether a topic may get those settings.
 func (m *model) canHave(t *topic, c record.TopicConfig) bool {
 	switch {
-	case t.breaksProtection(c), c.AppendOnly && !m.hasFormat4:
+	case t.breaksProtection(c), !m.hasFormatFor(c), c.Partitions != t.config.Partitions && !m.canGrow(t, c):
 		return false
 	case c.KeepUnfinished && c.RetainSize == 0:
 		return false
 	case c.Keys == record.KeysNewest:
-		return len(t.queues) == 0 && !c.KeepUnfinished
+		return len(m.queuesOf(t.base())) == 0 && !c.KeepUnfinished
 	}
 	return c.Keys != record.NoKeys || t.config.Keys == record.NoKeys
 }

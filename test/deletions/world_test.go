@@ -39,7 +39,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T, seed uint64, voters, format int, counts map[string]int) *world {
-	w := &world{model: model{topics: map[string]*topic{}}, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts}
+	w := &world{model: model{topics: map[string]*topic{}, groups: map[string]*group{}}, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts}
 	t.Cleanup(w.report)
 	w.hasFormat4 = format >= 4
 	w.cluster = startCluster(t, voters, format)
@@ -76,6 +76,12 @@ func (w *world) report() {
 }
 
 func (w *world) countDeletion(c cause) { w.counts["deletion by "+string(c)]++ }
+
+func (w *world) countIf(name string, isSeen bool) {
+	if isSeen {
+		w.counts[name]++
+	}
+}
 
 func (w *world) countChanges(kind string, from, to any) {
 	for _, field := range differences(from, to) {
@@ -133,4 +139,11 @@ func (w *world) sleep(d time.Duration) {
 		time.Sleep(min(pause, time.Until(end)))
 		w.check()
 	}
+}
+
+// sleepUnchecked is sleep with only one check, at its end.
+func (w *world) sleepUnchecked(d time.Duration) {
+	w.logf("sleep %v", d)
+	time.Sleep(d)
+	w.check()
 }

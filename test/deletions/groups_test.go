@@ -1,0 +1,153 @@
+package deletions
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+)
+
+// This file has the rules and calls of "Committed offsets" in docs/guides/kafka.md: "After seven days without members or commits,
+// the leader deletes a group with the cursors that it both created and moved last. Other cursors never expire."
+
+const (
+	week = 7 * 24 * time.Hour
+	// expiryInterval is how often a leader looks for idle groups. A new one skips its first turn.
+	expiryInterval = 5 * time.Minute
+	// sessionTimeout outlasts idleWeek, since a "new leader gives each member a full session".
+	sessionTimeout = 30 * time.Minute
+)
+
+type group struct {
+	activeAt  time.Time // the last commit, or when the member left
+	hasMember bool
+}
+
+var member = &nodev1.GroupMemberName{Id: []byte("member")}
+
+func (m *model) group(name string) *group {
+	if m.groups[name] == nil {
+		m.groups[name] = &group{activeAt: time.Now()}
+	}
+	return m.groups[name]
+}
+
+// doubtedTime follows "A single server cannot tell a stop from a clock that has jumped ahead. So it adds the longest stop".
+func (m *model) doubtedTime() time.Duration {
+	if len(m.voters) > 1 || m.voters[0].file.Retain.TrustClock {
+		return 0
+	}
+	return m.longestStop
+}
+
+func (m *model) idleTime(g *group) time.Duration { return time.Since(g.activeAt) - m.doubtedTime() }
+
+// protection returns why a cursor stays however old the last commit is, or "".
+func (c *cursor) protection(g *group) string {
+	switch {
+	case !c.isFromGroup:
+		return "native cursor"
+	case !c.isMovedByGroup:
+		return "cursor that a native call moved"
+	case g.hasMember:
+		return "cursor of a member"
+	}
+	return ""
+}
+
+// checkExpired judges a cursor that has gone since the last check.
+func (w *world) checkExpired(t *topic, name string) {
+	g := w.group(name)
+	if why := t.cursors[name].protection(g); why != "" || w.idleTime(g) < week {
+		w.violation("deleted without a cause", "%s %s/%s, after %v without a commit", cmp.Or(why, "cursor"), t.name, name, w.idleTime(g))
+	}
+	w.logf("  cursor %s/%s has expired", t.name, name)
+	w.countDeletion(groupExpired)
+	delete(t.cursors, name)
+}
+
+// checkUnexpired judges a cursor that is still there.
+func (w *world) checkUnexpired(t *topic, name string) {
+	c, g := t.cursors[name], w.group(name)
+	overdue := min(w.idleTime(g)-week, time.Since(w.electedAt)-expiryInterval, time.Since(w.doubtedAt))
+	switch why := c.protection(g); {
+	case overdue <= expiryInterval+shortWhile:
+	case why != "":
+		w.counts["spared "+why]++
+	case !c.mayHaveMoved:
+		w.violation("not deleted", "%s has left cursor %s/%s after %v", groupExpired, t.name, name, w.idleTime(g))
+	}
+}
+
+// checkUnused follows a successful native change: "While a group has members, native calls cannot change the cursors that it moved last."
+func (w *world) checkUnused(t *topic, name string) {
+	if c := t.cursors[name]; c != nil && c.isMovedByGroup && w.group(name).hasMember {
+		w.violation("not refused", "a member uses cursor %s/%s", t.name, name)
+	}
+}
+
+func (w *world) checkEmpty(name string) {
+	if w.group(name).hasMember {
+		w.violation("not refused", "group %s has a member", name)
+	}
+}
+
+func (t *topic) groupOffsets(offset uint64) []*nodev1.GroupOffset {
+	return []*nodev1.GroupOffset{{Topic: []byte(t.base()), Partition: t.number(), Offset: int64(offset)}}
+}
+
+// commit comes from a client that is no member.
+func (w *world) commit(t *topic, name string, offset uint64) {
+	w.callKafka("OffsetCommit", fmt.Sprintf("%s/%s %d", t.name, name, offset), func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
+		res, err := k.CommitOffsets(ctx, &nodev1.CommitOffsetsRequest{Group: []byte(name), Generation: -1, Offsets: t.groupOffsets(offset)})
+		return cmp.Or(res.GetError(), cmp.Or(res.GetRefusals()...).GetError()), err
+	}, func() {
+		w.checkEmpty(name)
+		w.group(name).activeAt = time.Now()
+		t.moveCursor(name, min(offset, t.next()), true)
+	})
+}
+
+func (w *world) deleteOffset(t *topic, name string) {
+	w.callKafka("OffsetDelete", t.name+"/"+name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
+		res, err := k.DeleteOffsets(ctx, &nodev1.DeleteOffsetsRequest{Group: []byte(name), Partitions: t.groupOffsets(0)})
+		return cmp.Or(res.GetError(), cmp.Or(res.GetRefusals()...).GetError()), err
+	}, func() { delete(t.cursors, name) })
+}
+
+// deleteGroup "deletes all cursors with its name, also native ones".
+func (w *world) deleteGroup(name string) {
+	w.callKafka("DeleteGroups", name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
+		res, err := k.DeleteGroups(ctx, &nodev1.DeleteGroupsRequest{Group: []byte(name)})
+		return res.GetError(), err
+	}, func() {
+		w.checkEmpty(name)
+		for _, t := range w.topics {
+			delete(t.cursors, name)
+		}
+	})
+}
+
+// join gives a group its only member.
+func (w *world) join(name string) {
+	w.callKafka("JoinGroup", name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
+		joined, err := k.JoinGroup(ctx, &nodev1.JoinGroupRequest{
+			Group: []byte(name), Member: member, IsNew: true, SessionTimeoutMillis: int32(sessionTimeout.Milliseconds()),
+			ProtocolType: []byte("consumer"), Protocols: []*nodev1.GroupProtocol{{Name: []byte("range")}},
+		})
+		if err != nil || joined.Error != nil {
+			return joined.GetError(), err
+		}
+		synced, err := k.SyncGroup(ctx, &nodev1.SyncGroupRequest{Group: []byte(name), Member: member, Generation: joined.Generation})
+		return synced.GetError(), err
+	}, func() { w.group(name).hasMember = true })
+}
+
+func (w *world) leave(name string) {
+	w.callKafka("LeaveGroup", name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
+		res, err := k.LeaveGroup(ctx, &nodev1.LeaveGroupRequest{Group: []byte(name), Members: []*nodev1.GroupMemberName{member}})
+		return cmp.Or(res.GetError(), cmp.Or(res.GetMembers()...)), err
+	}, func() { w.groups[name] = &group{activeAt: time.Now()} })
+}

@@ -1,0 +1,221 @@
+package deletions
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file has Kafka's calls about topics and records as a proxy forwards them, each with its effect on the model.
+
+// kafkaRefusals are the errors that the calls here can deserve.
+var kafkaRefusals = []error{
+	kerr.InvalidConfig, kerr.PolicyViolation, kerr.InvalidPartitions, kerr.TopicAlreadyExists, kerr.OffsetOutOfRange,
+	kerr.InvalidCommitOffsetSize, kerr.UnknownMemberID, kerr.GroupIDNotFound, kerr.NonEmptyGroup,
+}
+
+// callKafka does nothing in format 3, where a proxy forwards no call.
+func (w *world) callKafka(name, details string, send func(context.Context, nodev1.KafkaClient) (*nodev1.KafkaError, error), effect func()) {
+	if !w.hasFormat4 {
+		return
+	}
+	w.call(name, details, func(ctx context.Context, cl *client.Client) error {
+		refusal, err := send(ctx, nodev1.NewKafkaClient(cl.Conn()))
+		if err != nil || refusal.GetCode() == 0 {
+			return err
+		}
+		err = kerr.ErrorForCode(int16(refusal.Code))
+		if slices.Contains(kafkaRefusals, err) {
+			err = errExpected
+		}
+		return fmt.Errorf("%w: %v", err, refusal)
+	}, effect)
+}
+
+func (w *world) changeTopic(name string, req *nodev1.ChangeTopicsRequest, effect func(id uint64)) {
+	var res *nodev1.ChangeTopicsResponse
+	send := func(ctx context.Context, k nodev1.KafkaClient) (_ *nodev1.KafkaError, err error) {
+		res, err = k.ChangeTopics(ctx, req)
+		return res.GetTopic().GetError(), err
+	}
+	if w.oneIn(4) {
+		req.ValidateOnly = true
+		w.callKafka("validate", name+" "+req.String(), send, func() {})
+		req.ValidateOnly = false
+	}
+	w.callKafka(name, req.String(), send, func() { effect(res.Topic.Id) })
+}
+
+func (p pairs) edits() (all []*nodev1.KafkaSettingEdit) {
+	for _, name := range slices.Sorted(maps.Keys(p)) {
+		edit := &nodev1.KafkaSettingEdit{Name: name, Value: p[name]}
+		if edit.Value == reset {
+			edit.Op = int32(kmsg.IncrementalAlterConfigOpDelete)
+		}
+		all = append(all, edit)
+	}
+	return all
+}
+
+func (w *world) createTopics(name string, partitions int, p pairs) {
+	p = p.values()
+	create := &nodev1.ChangeTopicsRequest_Create{Partitions: int32(partitions), Settings: p.edits()}
+	w.changeTopic("CreateTopics", &nodev1.ChangeTopicsRequest{Topic: name, Change: &nodev1.ChangeTopicsRequest_Create_{Create: create}}, func(id uint64) {
+		if w.topics[name] != nil {
+			w.violation("not refused", "topic %s exists", name)
+		}
+		var c record.TopicConfig
+		if partitions > 1 {
+			c.Partitions = uint32(partitions)
+		}
+		w.addTopic(name, id, c)
+		w.noteKafkaSettings(w.topics[name], p.over(c), p)
+	})
+}
+
+// alterConfigs is IncrementalAlterConfigs, unless it replaces the topic's pairs.
+func (w *world) alterConfigs(t *topic, edits pairs, replaces bool) {
+	t = w.topics[t.base()]
+	if replaces {
+		edits = edits.values()
+	}
+	alter := &nodev1.ChangeTopicsRequest_Configure{Edits: edits.edits(), Replace: replaces}
+	w.changeTopic("AlterConfigs", &nodev1.ChangeTopicsRequest{Topic: t.name, Change: &nodev1.ChangeTopicsRequest_Configure_{Configure: alter}}, func(uint64) {
+		next, given := t.altered(edits, replaces)
+		for name := range pairChoices {
+			if given[name] != t.given[name] && len(t.readable()) > 0 {
+				w.counts["change of pair "+name]++
+			}
+		}
+		w.noteKafkaSettings(t, next, given)
+	})
+}
+
+func (w *world) createPartitions(t *topic, count int) {
+	t = w.topics[t.base()]
+	grow := &nodev1.ChangeTopicsRequest_Grow{Partitions: int32(count)}
+	w.changeTopic("CreatePartitions", &nodev1.ChangeTopicsRequest{Topic: t.name, Change: &nodev1.ChangeTopicsRequest_Grow_{Grow: grow}}, func(uint64) {
+		w.noteKafkaSettings(t, changed(t.config, change{"Partitions": count}), t.given)
+	})
+}
+
+func (w *world) noteKafkaSettings(first *topic, next record.TopicConfig, given pairs) {
+	if !w.canHave(first, next) || slices.Contains(sorted(given), invalid) {
+		w.violation("not refused", "topic %s went from %v to %v by %v", first.name, first.config, next, given)
+	}
+	for _, t := range w.partitionsOf(first.name) {
+		t.configure(next)
+	}
+	first.given = given
+}
+
+// deleteRecords follows "DeleteRecords trims a partition. As in Kafka, cleanup.policy=compact alone refuses it." -1 is the end.
+func (w *world) deleteRecords(t *topic, before int64) {
+	trim := &nodev1.ChangeTopicsRequest_Trim{Partition: t.number(), Before: before}
+	w.changeTopic("DeleteRecords", &nodev1.ChangeTopicsRequest{Topic: t.base(), Change: &nodev1.ChangeTopicsRequest_Trim_{Trim: trim}}, func(uint64) {
+		if w.topics[t.base()].given.policy(t.config) == "compact" || before > int64(t.next()) {
+			w.violation("not refused", "topic %s ends at %d, and has %v", t.name, t.next(), t.config)
+		}
+		if before == -1 {
+			before = int64(t.next())
+		}
+		w.noteTrim(t, uint64(before), recordsDeleted)
+	})
+}
+
+func (w *world) deleteTopics(t *topic) {
+	deletion := &nodev1.ChangeTopicsRequest_Delete_{Delete: &nodev1.ChangeTopicsRequest_Delete{}}
+	w.changeTopic("DeleteTopics", &nodev1.ChangeTopicsRequest{Topic: t.base(), Change: deletion}, func(uint64) { w.noteDeletion(t) })
+}
+
+// nulls tells a null value from an empty one, and an empty key from a null one.
+type nulls struct{ isValueNull, isKeyEmpty bool }
+
+func nullsOf(r *logv1.Record) nulls { return nulls{isValueNull: r.NullValue, isKeyEmpty: r.EmptyKey} }
+
+func withValue(key string) *logv1.Record {
+	return &logv1.Record{Key: []byte(key), EmptyKey: key == "", Value: []byte(rand.Text())}
+}
+
+func withNullValue(key string) *logv1.Record {
+	return &logv1.Record{Key: []byte(key), EmptyKey: key == "", NullValue: true}
+}
+
+func withNullKey() *logv1.Record { return &logv1.Record{Value: []byte(rand.Text())} }
+
+func (w *world) produceSomeNulls(t *topic) {
+	batch := make([]*logv1.Record, 1+w.rand.IntN(3))
+	for i := range batch {
+		key := pick(w, keys...)
+		batch[i] = pick(w, withValue(key), withNullValue(key), pick(w, withValue(""), withNullValue(""), withNullKey()))
+	}
+	w.produceKafka(t, batch...)
+}
+
+// produceKafka follows "Null values": with keys = newest, "a record with a key and a null value is a tombstone. ... In any other
+// topic it deletes nothing. A compacted topic refuses a batch with a null key. It accepts an empty key".
+func (w *world) produceKafka(t *topic, records ...*logv1.Record) {
+	if !w.hasFormat4 {
+		return
+	}
+	now := time.Now()
+	details := fmt.Sprintf("%s at %d: %v", t.name, t.next(), records)
+	for _, r := range records {
+		r.Timestamp = now.AddDate(pick(w, -1, 0, 1), 0, 0).UnixNano() // "Ages and the lag count from the append"
+	}
+	w.call("Produce", details, func(ctx context.Context, cl *client.Client) error { return appendKafka(ctx, cl, t, records) }, func() {
+		batch := t.next()
+		isCompacted := t.config.Keys == record.KeysNewest
+		for _, r := range records {
+			hasKey := len(r.Key) > 0
+			switch {
+			case r.EmptyKey:
+				w.counts["empty key with keys "+t.config.Keys.String()]++
+			case !hasKey && isCompacted:
+				w.violation("not refused", "topic %s has a null key and %v", t.name, t.config)
+			case r.NullValue:
+				w.counts["null value with keys "+t.config.Keys.String()]++
+			}
+			t.append(&item{batch: batch, key: string(r.Key), value: r.Value, nulls: nullsOf(r), appendedAt: now, isTombstone: isCompacted && hasKey && r.NullValue})
+		}
+	})
+}
+
+func appendKafka(ctx context.Context, cl *client.Client, t *topic, records []*logv1.Record) error {
+	part := &nodev1.Part{Topic: fmt.Sprint(t.base(), ":", t.number()), Count: uint32(len(records)), Kafka: &nodev1.KafkaBatch{ProducerId: -1}}
+	for _, r := range records {
+		encoded, err := proto.Marshal(r)
+		if err != nil {
+			return err
+		}
+		part.Records = record.AppendToBatch(part.Records, encoded)
+	}
+	stream, err := nodev1.NewNodeClient(cl.Conn()).AppendKafka(ctx)
+	if err != nil {
+		return err
+	}
+	_ = stream.Send(&nodev1.AppendRequest{Count: part.Count, Parts: []*nodev1.Part{part}}) // Recv has the error
+	res, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	outcome := status.New(codes.OK, "").Proto()
+	if err := proto.Unmarshal(res.Parts[0].Error, outcome); err != nil {
+		return err
+	}
+	return status.ErrorProto(outcome)
+}

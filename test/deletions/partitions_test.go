@@ -1,0 +1,55 @@
+package deletions
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file has the rules of "Partitions" in docs/guides/topics.md. All other rules treat a partition as a topic.
+
+func modelName(shown string) string { return strings.Replace(shown, ":0", "", 1) }
+
+func partitionCount(c record.TopicConfig) int { return max(int(c.Partitions), 1) }
+
+func (t *topic) base() string { return record.BaseTopic(t.name) }
+
+func (t *topic) number() int32 {
+	_, number, _ := record.SplitPartition(t.name)
+	return int32(number)
+}
+
+// partitionsOf returns all partitions for a bare name, and otherwise the named one.
+func (m *model) partitionsOf(name string) []*topic {
+	return filter(sorted(m.topics), func(t *topic) bool { return t.name == name || t.base() == name })
+}
+
+// erasedWith returns what an erasure covers by the name of t. A bare name covers "every partition and its dead letters" (KF10).
+func (m *model) erasedWith(t *topic) []*topic {
+	return slices.Concat(m.partitionsOf(t.name), m.partitionsOf(t.name+".dead"))
+}
+
+func (m *model) queuesOf(name string) (all []*queue) {
+	for _, t := range m.partitionsOf(name) {
+		all = append(all, sorted(t.queues)...)
+	}
+	return all
+}
+
+// canGrow reports whether t may get the partitions of c: "A topic with -keys history or a by_key queue cannot grow".
+func (m *model) canGrow(t *topic, c record.TopicConfig) bool {
+	needsOne := func(q *queue) bool { return q.config.ByKey || q.config.RateLimit > 0 || q.config.Cron != "" }
+	if t.name == "default" || t.config.Keys == record.KeysHistory || slices.ContainsFunc(m.queuesOf(t.base()), needsOne) {
+		return false
+	}
+	return c.Partitions > t.config.Partitions
+}
+
+// checkPartitions checks the count, and that "All partitions have the same settings".
+func (w *world) checkPartitions(t *topic) {
+	all := w.partitionsOf(t.base())
+	if t.config != all[0].config || !strings.HasSuffix(t.name, ".dead") && len(all) != partitionCount(t.config) {
+		w.violation("wrong partitions", "%s has %v, and the first of %d partitions has %v", t.name, t.config, len(all), all[0].config)
+	}
+}
