@@ -10,7 +10,7 @@ import (
 )
 
 // This file has the rules and calls of "Committed offsets" in docs/guides/kafka.md: "After seven days without members or commits,
-// the leader deletes a group with the cursors that it both created and moved last. Other cursors never expire."
+// the leader deletes a group, with the cursors that it both created and moved last. Other cursors never expire."
 
 const (
 	week = 7 * 24 * time.Hour
@@ -117,7 +117,7 @@ func (w *world) deleteOffset(t *topic, name string) {
 	}, func() { delete(t.cursors, name) })
 }
 
-// deleteGroup "deletes all cursors with its name, also native ones".
+// deleteGroup "deletes all cursors with its name", also native ones.
 func (w *world) deleteGroup(name string) {
 	w.callKafka("DeleteGroups", name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
 		res, err := k.DeleteGroups(ctx, &nodev1.DeleteGroupsRequest{Group: []byte(name)})

@@ -123,7 +123,7 @@ func (w *world) noteKafkaSettings(first *topic, next record.TopicConfig, given p
 	first.given = given
 }
 
-// deleteRecords follows "DeleteRecords trims a partition. As in Kafka, cleanup.policy=compact alone refuses it." -1 is the end.
+// deleteRecords trims a partition. As in Kafka, cleanup.policy=compact alone refuses it. -1 is the end.
 func (w *world) deleteRecords(t *topic, before int64) {
 	trim := &nodev1.ChangeTopicsRequest_Trim{Partition: t.number(), Before: before}
 	w.changeTopic("DeleteRecords", &nodev1.ChangeTopicsRequest{Topic: t.base(), Change: &nodev1.ChangeTopicsRequest_Trim_{Trim: trim}}, func(uint64) {
@@ -167,7 +167,7 @@ func (w *world) produceSomeNulls(t *topic) {
 }
 
 // produceKafka follows "Null values": with keys = newest, "a record with a key and a null value is a tombstone. ... In any other
-// topic it deletes nothing. A compacted topic refuses a batch with a null key. It accepts an empty key".
+// topic it deletes nothing". As in Kafka, a compacted topic refuses a null key, and accepts an empty one.
 func (w *world) produceKafka(t *topic, records ...*logv1.Record) {
 	if !w.hasFormat4 {
 		return

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file says what Kafka's settings mean. The quotes are from "Topic settings" in docs/guides/kafka.md.
+// This file says what Kafka's settings mean. The quotes are from docs/guides/kafka.md.
 
 const (
 	cleanupPolicy  = "cleanup.policy"
@@ -96,7 +96,7 @@ func (p pairs) over(c record.TopicConfig) record.TopicConfig {
 	case policy == "compact,delete":
 		next.Keys = record.KeysNewest
 	case c.Keys != record.NoKeys:
-		// "With keys = history, Kafka's clients can only raise tombstone_age and compaction_lag."
+		// Kafka ignores tombstone_age and the lag without compaction, so its clients can only raise them.
 		next.Keys = record.KeysHistory
 		next.CompactionLag = max(next.CompactionLag, c.CompactionLag)
 		if tombstoneAgeOf(next) < tombstoneAgeOf(c) {
@@ -117,7 +117,7 @@ func (t *topic) altered(edits pairs, replaces bool) (record.TopicConfig, pairs) 
 	}
 	maps.Copy(p, edits)
 	next := p.over(t.config)
-	// Lifting a topic's only limit "also sets retention.ms=-1, so that the cluster's limits delete nothing".
+	// Lifting a topic's only limit must not expose it to the cluster's limits.
 	_, namesAge := p[retentionMs]
 	resetsGivenSize := t.given[retentionBytes] != reset && p[retentionBytes] == reset
 	if isExempt(t.config) && !isExempt(next) && !namesAge && !resetsGivenSize {
