@@ -91,7 +91,7 @@ func (k *kafkaLoad) await(what string, ok func() error) {
 	}
 }
 
-// finish lets the group catch up, and checks the history. It saves a failing one to a file.
+// finish lets the group catch up, and checks the history. It saves it when verifyHistory would.
 func (k *kafkaLoad) finish() {
 	t := k.w.t
 	t.Helper()
@@ -130,7 +130,7 @@ func (k *kafkaLoad) finish() {
 	for _, api := range []string{"Produce", "Fetch", "ListOffsets", "Metadata", "SyncGroup", "OffsetCommit", "OffsetFetch"} {
 		assert.Positive(t, report.Calls[api][0], "the history has no successful %s", api)
 	}
-	if t.Failed() {
+	if t.Failed() || os.Getenv("LOGD_HISTORY") != "" {
 		f, err := os.CreateTemp(historyFolder(), t.Name()+"-*.json")
 		require.NoError(t, err)
 		require.NoError(t, errors.Join(json.NewEncoder(f).Encode(h), f.Close()))
