@@ -164,7 +164,10 @@ func (k *kafkaLoad) visit(ctx context.Context) {
 		}
 		k.consume(life, stay, "visitor", i%2)
 		cancel()
-		harness.Sleep(ctx, rand.N(3*time.Second))
+		// A crashed member delays a rebalance by its session, so one visitor after another could keep the group from committing.
+		for enough := k.committed.Load() + 10; k.committed.Load() < enough && ctx.Err() == nil; {
+			harness.Sleep(ctx, 100*time.Millisecond)
+		}
 	}
 }
 
