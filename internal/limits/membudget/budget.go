@@ -60,6 +60,7 @@ type Budget struct {
 // pool is the memory of one use.
 type pool struct {
 	limit, used int
+	isPassable  bool                     // modest reservations pass its waiters
 	held        map[string]int           // by owner; has no zeros
 	queues      map[string]*list.Element // the element of turns for each owner that waits
 	turns       list.List                // of *list.List, which has one owner's *waiter values, oldest first
@@ -83,6 +84,7 @@ func New(limit int, onRefusal func()) *Budget {
 	for use := range b.pools {
 		p := &b.pools[use]
 		p.limit = limit / 8 * uses[use].eighths
+		p.isPassable = Use(use) == Requests || Use(use) == Expansion
 		p.held = map[string]int{}
 		p.queues = map[string]*list.Element{}
 	}
@@ -97,14 +99,20 @@ func (b *Budget) fits(use Use, n int) bool {
 	if use != Calls {
 		limit -= limit / 8
 	}
-	return p.used == 0 || p.used+n <= p.limit && b.total+n <= limit
+	return p.isEmptyFor(n) || p.used+n <= p.limit && b.total+n <= limit
+}
+
+// isEmptyFor returns whether the pool counts as empty for n bytes. Long polls and modest requests may never leave it
+// all at once, so a huge reservation does not wait for the last quarter.
+func (p *pool) isEmptyFor(n int) bool {
+	return p.used == 0 || p.isPassable && n > p.limit/2 && p.used <= p.limit/4
 }
 
 // isFair returns whether owner may have n more bytes. It may hold as much as is free, so there is always memory for
 // another owner.
 func (p *pool) isFair(owner string, n int) bool {
 	held := p.held[owner]
-	return held == 0 || held+n <= p.limit-p.used
+	return held == 0 || held+n <= p.limit-p.used || p.isEmptyFor(n)
 }
 
 // next returns the element of turns whose first waiter is the next to get memory, or nil.
@@ -120,7 +128,7 @@ func (p *pool) next() (*list.Element, *waiter) {
 // canTake returns whether owner can have n more bytes without passing a waiter.
 func (b *Budget) canTake(use Use, owner string, n int) bool {
 	p := &b.pools[use]
-	isModest := (use == Requests || use == Expansion) && 0 < n && n < p.limit/128
+	isModest := p.isPassable && 0 < n && n < p.limit/128
 	fitsOverdraft := p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit
 	if isModest && fitsOverdraft && p.held[owner] < p.limit/8 {
 		return true // a modest request passes large ones, which may be slow or many

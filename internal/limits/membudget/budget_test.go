@@ -55,6 +55,22 @@ func TestAModestRequestPassesSlowUploads(t *testing.T) {
 	require.True(t, hold(b.For("a"), membudget.Requests, 0).Try(100<<10))
 }
 
+func TestAHugeRequestDoesNotWaitForLongPolls(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		for _, use := range []membudget.Use{membudget.Requests, membudget.Expansion} {
+			for _, size := range []int{100, 101, 200, 1000} {
+				b := newBudget()
+				hold(b.For("a"), use, 50)
+				time.AfterFunc(time.Second, hold(b.For("b"), use, 1).Release)
+				huge := hold(b.For("a"), use, 0)
+				require.False(t, huge.Try(size))
+				require.NoError(t, huge.WaitBriefly(t.Context(), size))
+				require.False(t, hold(b.For("c"), use, 0).Try(size), "one at a time")
+			}
+		}
+	})
+}
+
 func TestOwnersTakeTurns(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		b := newBudget()

@@ -24,6 +24,18 @@ func (b *Budget) Usage(use Use) Usage {
 	return Usage{p.used, p.waiting, p.refused}
 }
 
+// IsContended returns whether calls wait for a use. Nothing waits for Calls or Windows, so those are contended from half
+// of their limit.
+func (b *Budget) IsContended(use Use) bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := &b.pools[use]
+	return p.waiting > 0 || use < Requests && p.used > p.limit/2
+}
+
 // Limit returns the size of the budget in bytes, or 0 if there is no limit.
 func (b *Budget) Limit() int {
 	if b == nil {

@@ -28,6 +28,9 @@ func (a *Account) Reserve(use Use) Reservation { return Reservation{account: a, 
 // Size returns the reserved bytes.
 func (r *Reservation) Size() int { return r.n }
 
+// Use returns the purpose of the bytes.
+func (r *Reservation) Use() Use { return r.use }
+
 // Release makes r empty.
 func (r *Reservation) Release() { r.Set(0) }
 
