@@ -2,16 +2,13 @@ package consume
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
@@ -47,7 +44,7 @@ func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *
 	r.extraTime = maxWait + partitionsWork
 	r.prefer(*servedBy)
 	got := new(FetchedPartitions)
-	err = WithinCallRate(ctx, func() error {
+	err = withinCallRate(ctx, func() error {
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) error {
 			// Rounding down would end the wait early.
 			req.WaitMs = uint32(max(time.Until(waitEnd)+time.Millisecond-1, 0).Milliseconds())
@@ -65,12 +62,10 @@ func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *
 	return got, nil
 }
 
-// WithinCallRate repeats a call for as long as a node refuses it for a rate. Kafka's clients expect a delay, not an error.
-func WithinCallRate(ctx context.Context, call func() error) error {
+// withinCallRate repeats a call for as long as a node refuses it for a rate. Kafka's clients expect a delay, not an error.
+func withinCallRate(ctx context.Context, call func() error) error {
 	for {
-		err := call()
-		refusal, ok := errors.AsType[apierr.Overloaded](err)
-		if !ok || refusal.Limit == "" || wait.Sleep(ctx, max(refusal.RetryAfter, time.Millisecond)) != nil {
+		if err := call(); !relay.AwaitRate(ctx, err) || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -36,6 +36,8 @@ type Call struct {
 	// NoHoldTimeout makes the call wait for a leader until its context ends. Otherwise the call waits up to the
 	// hold timeout each time that it loses the leader.
 	NoHoldTimeout bool
+	// AwaitsRate makes the call wait while the leader refuses it for a rate.
+	AwaitsRate bool
 	// Deprecated: NeedsJobs has no effect.
 	NeedsJobs bool
 
@@ -111,6 +113,10 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			err := c.ask(ctx, table, try)
 			if err == nil {
 				return nil
+			}
+			if c.AwaitsRate && relay.AwaitRate(ctx, err) {
+				since = time.Now()
+				continue
 			}
 			if err := c.refusal(table.Leader, err); err != nil {
 				if !c.canAwaitRepair(err, began) {

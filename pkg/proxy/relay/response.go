@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
@@ -78,6 +79,21 @@ func RateLimitError(err error) error {
 		return apierr.Overloaded{RetryAfter: e.After, Why: e.Error(), Limit: e.Limit}
 	}
 	return err
+}
+
+// AwaitRate returns whether err is a node's refusal for a rate. If so, it first waits as long as the node asks, or until
+// ctx ends.
+func AwaitRate(ctx context.Context, err error) bool {
+	if apierr.ReasonOf(err) != apierr.ReasonOverloaded {
+		return false
+	}
+	info, _ := apierr.From(err)
+	refusal, _ := errors.AsType[apierr.Overloaded](info.Err())
+	if refusal.Limit == "" {
+		return false
+	}
+	wait.SleepUnless(max(refusal.RetryAfter, time.Millisecond), ctx.Done())
+	return true
 }
 
 // Pushback returns the trailer that tells gRPC clients when to retry after err, or nil if err is not OVERLOADED.

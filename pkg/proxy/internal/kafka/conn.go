@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/peer"
@@ -25,6 +26,8 @@ const (
 	readBufferBytes = 8 << 10
 	// maxPipelined is how many requests of a connection may await their responses. Further ones stay in the socket.
 	maxPipelined = 32
+	// maxListBytes does the same for the memory of wide Produce requests.
+	maxListBytes = 1 << 20
 	// lingerTimeout is how long a client has to close its side, after the proxy has sent all responses.
 	lingerTimeout = time.Second
 )
@@ -38,8 +41,9 @@ type conn struct {
 	port       int32
 	clientHost string // the client's IP address
 
-	produces produceState
-	fetches  fetchState
+	produces  produceState
+	fetches   fetchState
+	listBytes atomic.Int64 // the Windows that its Produce requests hold for their lists of partitions
 
 	raw           net.Conn
 	secure        net.Conn // raw, or TLS over it
@@ -177,7 +181,7 @@ func (c *conn) readRequests() error {
 		if err := c.awaitFrame(); err != nil {
 			return err
 		}
-		if last.request != nil && last.api.start == nil {
+		if last.request != nil && (last.api.start == nil || c.listBytes.Load() > maxListBytes) {
 			<-last.done
 		}
 		if err := context.Cause(c.ending); err != nil {

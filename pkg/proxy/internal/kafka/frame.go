@@ -33,7 +33,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.reads.count(n)
 		return n, err
 	}
-	return c.reads.watch(c.in.Read, b)
+	return c.reads.watch(c.in.Read, b, membudget.Requests)
 }
 
 // readHeader reads a frame up to its body.
@@ -164,16 +164,15 @@ func (r *request) skipHeaderTags() error {
 	return nil
 }
 
-// decode reads the body into a message. It reserves for the most items that a body of that size can have, and then keeps
-// what the real ones need: waiting twice could deadlock.
-func (r *request) decode() (kmsg.Request, error) {
+// decode reads the body into a message.
+func (r *request) decode(account *membudget.Account) (kmsg.Request, error) {
 	size := int(r.body.N)
 	if size > frameBytesDecoded {
 		return nil, fmt.Errorf("a request of %d bytes exceeds the limit of %d: name fewer topics or members in one", size, frameBytesDecoded)
 	}
 	// Small requests never wait, so that heartbeats pass large uploads.
 	if size > membudget.SmallBytes {
-		if err := r.decoded.Wait(r.conn.ending, 2*size+min(size, maxItems)*frameItemBytes); err != nil {
+		if err := r.decoded.WaitBriefly(r.conn.ending, 2*size); err != nil {
 			return nil, err
 		}
 	}
@@ -192,8 +191,29 @@ func (r *request) decode() (kmsg.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.decoded.Set(2*size + items*frameItemBytes)
+	if err := r.reserveItems(account, size, items); err != nil {
+		return nil, err
+	}
 	return req, req.ReadFrom(body)
+}
+
+// reserveItems extends the reservation of a frame to its decoded items.
+func (r *request) reserveItems(account *membudget.Account, size, items int) error {
+	total := 2*size + items*frameItemBytes
+	if size <= membudget.SmallBytes {
+		r.decoded.Set(total)
+		return nil
+	}
+	if r.decoded.Try(total) {
+		return nil
+	}
+	// Frames that kept their Requests while they wait for more could wait for each other.
+	frame := account.Reserve(membudget.Windows)
+	defer frame.Release()
+	if err := frame.Require(size); err != nil {
+		return err
+	}
+	return r.decoded.WaitBriefly(r.conn.ending, total)
 }
 
 // write sends a response with its header.
@@ -224,7 +244,7 @@ func (r *request) write(resp response) error {
 	c.writes.reset()
 	for _, piece := range [][]byte{frame, rest} {
 		for step := range slices.Chunk(piece, stallStepBytes) {
-			if _, err := c.writes.watch(c.secure.Write, step); err != nil {
+			if _, err := c.writes.watch(c.secure.Write, step, r.memory.Use()); err != nil {
 				return err
 			}
 		}

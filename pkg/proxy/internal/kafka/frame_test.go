@@ -127,6 +127,14 @@ func TestAClientThatDoesNotReadIsClosedOnlyWhileOthersWaitForMemory(t *testing.T
 		require.NoError(t, err)
 		require.True(t, wait.SleepUnless(10*time.Minute, ended))
 
+		for _, use := range []membudget.Use{membudget.Requests, membudget.Expansion, membudget.Streams} {
+			full, waiting := s.Memory.For("other").Reserve(use), s.Memory.For("other").Reserve(use)
+			full.Set(s.Memory.Limit())
+			require.Error(t, waiting.WaitBriefly(t.Context(), 1<<20))
+			full.Release()
+			require.False(t, wait.IsClosed(ended), "it holds nothing of use %d", use)
+		}
+
 		all := s.Memory.For("other").Reserve(membudget.Responses)
 		defer all.Release()
 		require.NoError(t, all.Wait(t.Context(), s.Memory.Limit()))
@@ -149,4 +157,36 @@ func TestATricklingUploadIsClosed(t *testing.T) {
 		<-ended
 		require.Contains(t, log.String(), "stalled within a frame for 1m0s")
 	})
+}
+
+// KF9
+func TestDecodingWaitsOnlyForWhatItNeeds(t *testing.T) {
+	wide := &kmsg.DescribeGroupsRequest{Groups: make([]string, 40_000)}
+	for name, c := range map[string]struct {
+		req            kmsg.Request
+		heldFor, waits time.Duration
+		err            error
+	}{
+		"few items":  {&kmsg.SyncGroupRequest{GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: make([]byte, 80_000)}}}, time.Hour, 0, nil},
+		"many items": {wide, time.Second, time.Second, nil},
+		"no memory":  {wide, time.Hour, membudget.MaxWait, io.EOF},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				s, _ := pipeServer(t, route.Spec{})
+				polls := s.Memory.For("other").Reserve(membudget.Requests)
+				polls.Set(10 << 20)
+				time.AfterFunc(c.heldFor, polls.Release)
+				client, _ := connectPipe(s)
+				began := time.Now()
+				_, err := client.Write(framed(c.req))
+				require.NoError(t, err)
+				_, err = client.Read(make([]byte, 100))
+				require.ErrorIs(t, err, c.err)
+				require.WithinRange(t, time.Now(), began.Add(c.waits), began.Add(c.waits+lingerTimeout))
+				require.Zero(t, s.Memory.Usage(membudget.Windows).Reserved)
+				time.Sleep(2 * c.heldFor)
+			})
+		})
+	}
 }

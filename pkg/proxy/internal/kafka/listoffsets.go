@@ -8,7 +8,6 @@ import (
 
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/proxy/consume"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -24,7 +23,7 @@ func (r *request) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest)
 	l := &listOffsetsCall{request: r}
 	resp := l.prepare(req)
 	for len(l.results) > 0 {
-		if err := consume.WithinCallRate(ctx, func() error { return l.ask(ctx) }); err != nil {
+		if err := l.ask(ctx); err != nil {
 			code := r.readFailureCode(ctx, err)
 			for _, out := range l.results {
 				out.ErrorCode = code

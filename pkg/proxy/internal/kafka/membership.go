@@ -11,7 +11,7 @@ import (
 )
 
 // membershipBytes is the memory of a node's response with a whole group, encoded and decoded.
-const membershipBytes = 5 << 20
+const membershipBytes = 8 << 20
 
 // awaitMembers makes a call that waits for a group's other members, which may take minutes. The hold timeout limits only
 // each wait for a leader. Most responses are small, so the call needs no memory while it waits.

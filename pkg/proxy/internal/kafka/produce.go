@@ -28,6 +28,8 @@ const (
 	produceMaxMessages = 16
 )
 
+var errProduceLate error = apierr.Overloaded{Why: "the request has waited for most of its timeout: produce less, or raise request.timeout.ms"}
+
 // produceRequest is a Produce request, of which only one partition's batch is in memory as the client sent it.
 type produceRequest struct {
 	*request
@@ -74,6 +76,13 @@ func (r *request) produce(ctx context.Context) (finish, error) {
 		itemMemory: membudget.From(ctx).Reserve(membudget.Windows),
 	}
 	p.readOptions()
+	if p.acks != 0 {
+		// After its timeout the client sends the request again, so a longer wait would append batches twice. A fifth of the
+		// time is left for the commit.
+		var endWaits context.CancelFunc
+		ctx, endWaits = context.WithTimeoutCause(ctx, max(p.timeout/5*4, time.Second), errProduceLate)
+		defer endWaits()
+	}
 	for left := p.readCount(); left > 0 && p.frame.err == nil; left-- {
 		p.readTopic(ctx)
 	}
@@ -109,9 +118,15 @@ func (p *produceRequest) readCount() int {
 // while it waits for its next batch. The first few items belong to the call's fixed cost.
 func (p *produceRequest) reserveItem(nameBytes int) {
 	p.itemBytes += produceItemBytes + nameBytes
-	if p.itemBytes > p.itemMemory.Size()+membudget.SmallBytes {
+	if held := p.itemMemory.Size(); p.itemBytes > held+membudget.SmallBytes {
 		p.frame.fail(p.itemMemory.Require(p.itemBytes))
+		p.conn.listBytes.Add(int64(p.itemMemory.Size() - held))
 	}
+}
+
+func (p *produceRequest) releaseItems() {
+	p.conn.listBytes.Add(-int64(p.itemMemory.Size()))
+	p.itemMemory.Release()
 }
 
 func (p *produceRequest) readTopic(ctx context.Context) {
@@ -181,10 +196,9 @@ func (p *produceRequest) admit(ctx context.Context, size int) error {
 	if err := p.limits.CheckPayload(size); err != nil {
 		return err
 	}
-	// After its timeout the client sends the batch again, so a longer wait would append it twice.
-	maxWait := max(p.timeout, time.Second)
-	if p.acks == 0 {
-		maxWait = 0
+	var maxWait time.Duration // 0: no limit
+	if deadline, ok := ctx.Deadline(); ok {
+		maxWait = max(time.Until(deadline), time.Nanosecond)
 	}
 	return relay.RateLimitError(p.Relay.Rates.WaitProduce(ctx, p.principal, maxWait))
 }
@@ -209,7 +223,7 @@ func (p *produceRequest) translate(ctx context.Context, header *ingest.Header, s
 
 // respond is the request's finish.
 func (p *produceRequest) respond() (response, error) {
-	defer p.itemMemory.Release()
+	defer p.releaseItems()
 	outcomes, servedBy := p.call.Wait()
 	p.servedBy = servedBy
 	if p.frame.err != nil {

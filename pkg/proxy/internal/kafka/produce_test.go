@@ -24,11 +24,13 @@ import (
 	"github.com/logd-io/logd/internal/limits/throttle"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -174,6 +176,56 @@ func TestAProducerAboveItsRateIsDelayed(t *testing.T) {
 			require.NoError(t, g.send(half))
 		}
 		require.InDelta(t, 2, time.Since(start).Seconds(), 0.01, "6 MiB precede the last batch, and 4 MiB are the burst")
+	})
+}
+
+func TestThePartitionsOfAProduceShareItsTimeout(t *testing.T) {
+	withProduceRig(t, func(t *testing.T, g *produceRig) {
+		g.server.Relay.Rates.Set(throttle.Rates{Produce: 1 << 20})
+		req := kafkabatch.Request("t", slices.Repeat([]kafkabatch.Batch{kafkabatch.Zeros(1, 1<<19)}, 16)...)
+		req.TimeoutMillis = 2000
+		requireRefusedInTime := func() {
+			start := time.Now()
+			require.Equal(t, kerr.NotEnoughReplicas.Code, g.start(req)()[15].ErrorCode)
+			require.Less(t, time.Since(start), 2*time.Second)
+			require.Empty(t, g.TopicValues("t:15"))
+		}
+		others := g.budget.For("others").Reserve(membudget.Expansion)
+		others.Set(16 << 20)
+		requireRefusedInTime()
+		others.Release()
+		requireRefusedInTime()
+
+		req.Acks = 0
+		finish, err := g.startBytes(req.Version, req.AppendTo(nil))
+		require.NoError(t, err)
+		_, err = finish()
+		require.NoError(t, err)
+		require.Len(t, g.TopicValues("t:15"), 1)
+	})
+}
+
+// KF9
+func TestUnreadWideProducesLeaveWindowsForOthers(t *testing.T) {
+	withProduceRig(t, func(t *testing.T, g *produceRig) {
+		s, _ := pipeServer(t, route.Spec{})
+		s.apis = servedAPIs()
+		s.Produces = g.server.Produces
+		client, ended := connectPipe(s)
+		req := kafkabatch.Request("t")
+		req.Topics[0].Partitions = make([]kmsg.ProduceRequestTopicPartition, 5000)
+		go func() { _, _ = client.Write(bytes.Repeat(framed(req), 10)) }() // it fails when the server closes
+		require.True(t, wait.SleepUnless(time.Minute, ended))
+		require.Less(t, s.Memory.Usage(membudget.Windows).Reserved, 2*maxListBytes)
+
+		client, other := connectPipe(s)
+		_, err := client.Write(framed(req)[:25_000])
+		require.NoError(t, err)
+		half := s.Memory.For("").Reserve(membudget.Windows)
+		half.Set(8 << 20)
+		require.False(t, wait.SleepUnless(2*stallTimeout, other))
+		half.Release()
+		require.Zero(t, s.Memory.Usage(membudget.Windows).Reserved)
 	})
 }
 

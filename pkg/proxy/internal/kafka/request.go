@@ -66,7 +66,7 @@ func (r *request) begin() (finish, error) {
 		}
 		return rest, err
 	}
-	req, err := r.decode()
+	req, err := r.decode(account)
 	if err != nil {
 		return nil, fmt.Errorf("%s, version %d: %w", r.api.key.Name(), r.version, err)
 	}
@@ -127,7 +127,7 @@ func (e *encoded) AppendTo(dst []byte) []byte { return append(dst, e.body...) }
 
 // leaderCall returns a call that the proxy holds while there is no leader, and repeats at the next one.
 func (r *request) leaderCall(kind leader.Kind) leader.Call {
-	return leader.Call{Relay: r.Relay, Kind: kind, ServedBy: &r.servedBy}
+	return leader.Call{Relay: r.Relay, Kind: kind, ServedBy: &r.servedBy, AwaitsRate: true}
 }
 
 // refusalKind groups the log's lines about refusals.

@@ -94,7 +94,8 @@ func (r *request) changeTopic(ctx context.Context, req *nodev1.ChangeTopicsReque
 	defer cancel()
 	send := func(kind leader.Kind) error {
 		req.ValidateOnly = kind == leader.Read
-		call := leader.Call{Relay: r.Relay, Kind: kind, ServedBy: servedBy}
+		call := r.leaderCall(kind)
+		call.ServedBy = servedBy
 		err := call.Run(ctx, r.principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 			req.Retry = call.IsOutcomeUnknown()
 			resp, err = nodev1.NewKafkaClient(conn).ChangeTopics(ctx, req)

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -30,8 +29,13 @@ type watchdog struct {
 	moved  int
 	waited time.Duration
 
-	// since is when the step would have begun without its pauses. It is nil between reads or writes.
-	since atomic.Pointer[time.Time]
+	current atomic.Pointer[transfer] // nil between reads or writes
+}
+
+// transfer is a read or a write that has not returned.
+type transfer struct {
+	since time.Time     // when the step would have begun without its pauses
+	use   membudget.Use // of the frame's memory
 }
 
 func newWatchdog(c *conn, timeout time.Duration) *watchdog {
@@ -54,36 +58,37 @@ func (w *watchdog) count(n int) {
 	}
 }
 
-// watch runs a read or a write.
-func (w *watchdog) watch(move func([]byte) (int, error), b []byte) (int, error) {
+// watch runs a read or a write of a frame that holds memory of the given use.
+func (w *watchdog) watch(move func([]byte) (int, error), b []byte, use membudget.Use) (int, error) {
 	since := time.Now().Add(-w.waited)
-	w.since.Store(&since)
+	w.current.Store(&transfer{since, use})
 	w.timer.Reset(stallTimeout - w.waited)
 	n, err := move(b)
 	w.timer.Stop()
-	w.since.Store(nil)
+	w.current.Store(nil)
 	w.waited = time.Since(since)
 	w.count(n)
 	return n, err
 }
 
 func (w *watchdog) check() {
-	since := w.since.Load()
-	if since == nil {
+	current := w.current.Load()
+	if current == nil {
 		return
 	}
-	stalled := time.Since(*since).Round(time.Millisecond)
+	stalled := time.Since(current.since).Round(time.Millisecond)
 	switch {
 	case w.timeout > 0 && stalled >= w.timeout:
 		w.conn.abort(fmt.Errorf("the client has stalled within a frame for %v", stalled))
-	case stalled >= stallTimeout && w.isMemoryShort():
+	case stalled >= stallTimeout && w.blocksOthers(current.use):
 		w.conn.abort(fmt.Errorf("the client has stalled within a frame for %v, while other requests wait for memory; if it is only slow, raise limits.memory", stalled))
 	default:
 		w.timer.Reset(stallTimeout / 4)
 	}
 }
 
-func (w *watchdog) isMemoryShort() bool {
-	uses := []membudget.Use{membudget.Requests, membudget.Expansion, membudget.Responses, membudget.Streams}
-	return slices.ContainsFunc(uses, func(use membudget.Use) bool { return w.conn.server.Memory.Usage(use).Waiting > 0 })
+// blocksOthers reports whether closing the connection would free memory that is short. Expansion is freed without the client.
+func (w *watchdog) blocksOthers(use membudget.Use) bool {
+	memory := w.conn.server.Memory
+	return memory.IsContended(use) || w.conn.listBytes.Load() > 0 && memory.IsContended(membudget.Windows)
 }
