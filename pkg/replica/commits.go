@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -19,14 +20,21 @@ func (e *engine) changeGroup(ctx context.Context, c entry.GroupChange) (machine.
 	return e.proposeForGroup(ctx, entry.ChangeGroup(c), c.String())
 }
 
-// DeleteGroup commits a deletion. One of many cursors takes several entries, and stops at the first refusal.
+// DeleteGroup commits a deletion. One of many cursors takes several entries, and stops at the first refusal. If earlier
+// entries have deleted cursors by then, the error is ErrOutcomeUnknown.
 func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machine.Verdict, error) {
 	e := r.engine.Load()
 	if e == nil {
 		return 0, &NotLeaderError{}
 	}
+	hasBegun := false
 	for data := range d.Entries {
-		if v, err := e.proposeForGroup(ctx, data, d.String()); err != nil || v != machine.Accepted {
+		switch v, err := e.proposeForGroup(ctx, data, d.String()); {
+		case err == nil && v == machine.Accepted:
+			hasBegun = true
+		case hasBegun:
+			return v, fmt.Errorf("%w: only some cursors of group %q are deleted", ErrOutcomeUnknown, d.Name)
+		default:
 			return v, err
 		}
 	}

@@ -256,3 +256,28 @@ func TestKafkaSearchesAgreeWithAScan(t *testing.T) {
 		})
 	}
 }
+
+func TestAFetchWithoutMarkersReadsAGapOnce(t *testing.T) {
+	r := startKafkaReads(t, func(*replica.Config) {})
+	var offsets []uint64
+	for offset := range uint64(20) { // more than one call reads
+		r.fill("orders", large)
+		offsets = append(offsets, offset)
+	}
+	call(r.orders.Erase(r.ctx, offsets...)).ok(t)
+	r.fill("orders-other", "a")
+	fetch := func() *nodev1.FetchPartitionsResponse {
+		return call(r.kafka.FetchPartitions(r.forAlice, &nodev1.FetchPartitionsRequest{
+			MinBytes: 1, MaxBytes: mib, Capacity: mib, Version: 10, Topics: [][]byte{[]byte("orders"), []byte("orders-other")},
+			Partitions: []*nodev1.FetchPartitionsRequest_Partition{{MaxBytes: mib}, {Topic: 1, MaxBytes: mib}},
+		})).ok(t)
+	}
+	for range offsets { // each call passes at least one
+		if got := fetch(); got.NextFirst != nil {
+			require.EqualValues(t, 1, got.GetNextFirst())
+		}
+	}
+	require.Positive(t, fetch().Partitions[1].Size)
+	r.fill("orders", "after the gap")
+	require.Contains(t, string(fetch().Records), "after the gap")
+}

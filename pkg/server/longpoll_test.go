@@ -80,15 +80,21 @@ func TestALongPollEndsBeforeTheDeadlineAndIsNotCountedAsLatency(t *testing.T) {
 		defer cancel()
 		return call(r.alice.Receive(ctx, mail(1, longestWaitMs))).err
 	})
+	timed := r.timedCalls()
+	require.Equal(t, []uint64{1, 0}, []uint64{timed["Consume"], timed["Receive"]})
+}
+
+// timedCalls returns how many calls of each method the latency histogram has.
+func (r *topicRig) timedCalls() map[string]uint64 {
 	timed := make(map[string]uint64)
-	for _, f := range call(r.reg.Gather()).ok(t) {
+	for _, f := range call(r.reg.Gather()).ok(r.t) {
 		if f.GetName() == "grpc_server_handling_seconds" {
 			for _, m := range f.GetMetric() {
 				timed[m.GetLabel()[0].GetValue()] += m.GetHistogram().GetSampleCount()
 			}
 		}
 	}
-	require.Equal(t, []uint64{1, 0}, []uint64{timed["Consume"], timed["Receive"]})
+	return timed
 }
 
 func TestCursorsAndQueuesShareTheReadRate(t *testing.T) {

@@ -158,17 +158,17 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Node_Tunnel_FullMethodName:             serverStream(tunnels.Tunnel),
 
 		nodev1.Kafka_FetchPartitions_FullMethodName: raw(fetching.FetchPartitions),
-		nodev1.Kafka_ListOffsets_FullMethodName:     unary(fetching.ListOffsets),
-		nodev1.Kafka_DescribeTopics_FullMethodName:  unary(kafkaTopics.DescribeTopics),
+		nodev1.Kafka_ListOffsets_FullMethodName:     confirmedRead(cfg, fetching.ListOffsets),
+		nodev1.Kafka_DescribeTopics_FullMethodName:  confirmedRead(cfg, kafkaTopics.DescribeTopics),
 		nodev1.Kafka_ChangeTopics_FullMethodName:    unary(kafkaTopics.ChangeTopics),
-		nodev1.Kafka_JoinGroup_FullMethodName:       unary(grouping.JoinGroup),
-		nodev1.Kafka_SyncGroup_FullMethodName:       unary(grouping.SyncGroup),
+		nodev1.Kafka_JoinGroup_FullMethodName:       longPoll(unary(grouping.JoinGroup)),
+		nodev1.Kafka_SyncGroup_FullMethodName:       longPoll(unary(grouping.SyncGroup)),
 		nodev1.Kafka_Heartbeat_FullMethodName:       unary(grouping.Heartbeat),
 		nodev1.Kafka_LeaveGroup_FullMethodName:      unary(grouping.LeaveGroup),
-		nodev1.Kafka_DescribeGroups_FullMethodName:  unary(grouping.DescribeGroups),
-		nodev1.Kafka_ListGroups_FullMethodName:      unary(grouping.ListGroups),
+		nodev1.Kafka_DescribeGroups_FullMethodName:  confirmedRead(cfg, grouping.DescribeGroups),
+		nodev1.Kafka_ListGroups_FullMethodName:      confirmedRead(cfg, grouping.ListGroups),
 		nodev1.Kafka_CommitOffsets_FullMethodName:   unary(committing.CommitOffsets),
-		nodev1.Kafka_FetchOffsets_FullMethodName:    unary(committing.FetchOffsets),
+		nodev1.Kafka_FetchOffsets_FullMethodName:    confirmedRead(cfg, committing.FetchOffsets),
 		nodev1.Kafka_DeleteOffsets_FullMethodName:   unary(committing.DeleteOffsets),
 		nodev1.Kafka_DeleteGroups_FullMethodName:    unary(committing.DeleteGroups),
 
@@ -233,6 +233,34 @@ func unary[Req any, Resp proto.Message](handle func(context.Context, *Req) (Resp
 			return req, in.Decode(req.(proto.Message))
 		},
 		unary: func(ctx context.Context, req any) (any, error) { return handle(ctx, req.(*Req)) },
+	}
+}
+
+// confirmedRead is unary for a read that confirms the leader. It drops a result that may stem from an older state (KF4).
+func confirmedRead[Req any, Resp proto.Message](cfg *Config, handle func(context.Context, *Req) (Resp, error)) handler {
+	return unary(func(ctx context.Context, req *Req) (Resp, error) {
+		checkLoads := cfg.Replica.Topics().WatchLoads()
+		resp, err := handle(ctx, req)
+		if err == nil {
+			err = checkLoads()
+		}
+		return resp, err
+	})
+}
+
+// waitingRequest is a request that package telemetry leaves out of its latency histogram.
+type waitingRequest struct{ message any }
+
+func (waitingRequest) IsLongPoll() bool { return true }
+
+// longPoll marks a unary RPC that waits for other clients.
+func longPoll(h handler) handler {
+	return handler{
+		request: func(receive func(any) error) (any, error) {
+			req, err := h.request(receive)
+			return waitingRequest{req}, err
+		},
+		unary: func(ctx context.Context, req any) (any, error) { return h.unary(ctx, req.(waitingRequest).message) },
 	}
 }
 

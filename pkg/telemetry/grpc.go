@@ -190,7 +190,7 @@ func (c *Calls) UnaryServer(ctx context.Context, req any, info *grpc.UnaryServer
 	begin := time.Now()
 	m.BeginUnary()
 	resp, err := next(ctx, req)
-	// Package server has the only such request type, and this package cannot import it.
+	// Package server has the only such request types, and this package cannot import it.
 	if r, ok := req.(interface{ IsLongPoll() bool }); ok && r.IsLongPoll() {
 		m.EndLongPoll(CodeOf(err))
 	} else {

@@ -131,8 +131,8 @@ func TestMembership(t *testing.T) {
 		}
 	})
 
-	t.Run("2 MiB", func(t *testing.T) {
-		large := make([]byte, 2<<20-1<<10)
+	t.Run("3.5 MiB", func(t *testing.T) {
+		large := make([]byte, 3<<20+511<<10)
 		m := newWireMember(t, c.broker, "large", 9)
 		m.req.Protocols[0].Metadata = large
 		m.lead(nil)
@@ -141,7 +141,7 @@ func TestMembership(t *testing.T) {
 		m.lead(large)
 		require.Equal(t, len(large), len(m.describe("large", "none", "large")[2].Members[0].MemberAssignment))
 
-		m.req.Protocols[0].Metadata = make([]byte, 3<<20)
+		m.req.Protocols[0].Metadata = make([]byte, 3<<20+512<<10)
 		require.Equal(t, kerr.GroupMaxSizeReached.Code, ask[*kmsg.JoinGroupResponse](m.rawConn, m.req).ErrorCode)
 		require.NoError(t, m.heartbeat())
 	})

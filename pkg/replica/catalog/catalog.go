@@ -80,6 +80,7 @@ type Catalog struct {
 	log     Log
 	format  atomic.Int32 // written under mu
 	version atomic.Uint64
+	loads   atomic.Uint64 // written under mu
 
 	creators creatorNames
 	tails    keyTails

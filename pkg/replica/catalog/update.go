@@ -62,6 +62,7 @@ func (u *Update) Add(c entry.Control) {
 func (c *Catalog) Load(m *machine.Machine) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.loads.Add(1)
 	c.wakeAll()
 	c.clearConsumers()
 	clear(c.slots)
@@ -80,6 +81,18 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.wake()
 	c.written = nil // it had every topic
 	c.version.Store(m.Applied)
+}
+
+// WatchLoads returns a check that fails with ErrRestoring after the next Load. A restart of Raft loads an older state, so
+// a leader's confirmation does not cover what is read after it.
+func (c *Catalog) WatchLoads() (check func() error) {
+	loads := c.loads.Load()
+	return func() error {
+		if c.loads.Load() != loads {
+			return ErrRestoring
+		}
+		return nil
+	}
 }
 
 // Begin must precede the machine's Apply, which changes the job tables that the catalog shares.

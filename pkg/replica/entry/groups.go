@@ -22,7 +22,7 @@ const (
 // The limits of one group. They decide verdicts, so they are part of the format.
 const (
 	MaxMembers    = 1000
-	MaxGroupBytes = 2 << 20 // the sum of Member.Size
+	MaxGroupBytes = 3<<20 + 512<<10 // the sum of Member.Size; a request and a checkpoint's row have up to 4 MiB
 )
 
 const (

@@ -217,7 +217,7 @@ func TestTheLimitsOfGroupsRefuseOnlyGrowth(t *testing.T) {
 		}
 		return n
 	}
-	require.Equal(t, []int{25, 6}, []int{fill(1, large), fill(2, large)})
+	require.Equal(t, []int{14, 4}, []int{fill(1, large), fill(2, large)})
 	fill(3)
 	byMember := entry.GroupCommit{Generation: 2, Member: "0", Creator: 9}
 	require.Equal(t, Accepted, d.apply(d.change(entry.GroupStable, 2, leaving())).Change)

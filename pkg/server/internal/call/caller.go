@@ -84,19 +84,6 @@ func (c Caller) Permit(topic string, actions ...authz.Action) (Caller, error) {
 	return c, nil
 }
 
-// PermitGroup is Permit for the action consume.group on the id of a Kafka group.
-func (c Caller) PermitGroup(group string) (Caller, error) {
-	grant, err := c.guard.authz.CheckGroup(c.Grant, group)
-	if err != nil {
-		return c, c.Deny(err)
-	}
-	c.Grant = grant
-	return c, nil
-}
-
-// CanUseGroup reports whether PermitGroup would succeed. It audits nothing.
-func (c Caller) CanUseGroup(group string) bool { return c.Grant.CanUseGroup(group) }
-
 // PermitSelected is like Permit, for one of the topics that a job reads. job is "backup" or "mirror". The refusal omits
 // the topic's name if the caller may not see that topic.
 func (c Caller) PermitSelected(topic, job string) (Caller, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // CommitOffsets creates or moves a group's cursors, in one entry.
@@ -21,13 +22,14 @@ func (svc *Service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsets
 	if err == nil {
 		err = c.commit(ctx, req)
 	}
-	refusal, err := split(err)
+	refusal, err := call.SplitGroupError(err)
 	return &nodev1.CommitOffsetsResponse{Error: refusal, Refusals: c.refusals}, err
 }
 
 // commit leaves every decision that needs the current state to the state machine, so it confirms no leadership first.
 func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest) error {
 	commit := entry.GroupCommit{Group: c.name, Generation: int64(req.GetGeneration()), Member: string(req.GetMemberId()), InstanceID: string(req.GetInstanceId())}
+	commit.Creator = c.by.GroupCreator()
 	var indexes []int // in the request
 	var isRewind []bool
 	var topic string
@@ -41,7 +43,6 @@ func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest
 		if topic != string(p.GetTopic()) {
 			topic = string(p.GetTopic())
 			mayAdopt = c.by.Grant.Can(topic, authz.ManageConsumers)
-			commit.Creator = cmp.Or(commit.Creator, c.by.Creator(record.Part{Topic: topic}))
 		}
 		o := entry.GroupOffset{Topic: row, Offset: p.GetOffset(), Metadata: string(p.GetMetadata()), MayAdopt: mayAdopt}
 		cursor := c.Catalog.Cursor(row, c.name)

@@ -4,7 +4,6 @@ package commits
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -45,6 +44,8 @@ type groupCall struct {
 	name     string // of the group's cursors
 	denials  map[permission]error
 	refusals []*nodev1.OffsetRefusal
+
+	checkLoads func() error // fails if the catalog may have gone back since the call began
 }
 
 type permission struct {
@@ -54,25 +55,13 @@ type permission struct {
 
 // begin checks the group's id, the caller's permission on it, and the number of partitions.
 func (svc *Service) begin(ctx context.Context, group []byte, partitions int) (*groupCall, error) {
-	c := &groupCall{Service: svc, by: call.CallerOf(ctx), name: record.GroupCursor(string(group)), denials: make(map[permission]error)}
-	if record.CheckCursor(c.name) != nil {
-		return c, kafkaerr.New(kerr.InvalidGroupID,
-			"the group id must take 1 to %d bytes; a byte other than a letter, a digit, '.', '_' or '-' counts as three", record.MaxStoredName)
-	}
+	by := call.CallerOf(ctx)
+	_, name, err := by.PermitGroup(group)
+	c := &groupCall{Service: svc, by: by, name: name, denials: make(map[permission]error), checkLoads: svc.Catalog.WatchLoads()}
 	if partitions > record.MaxCommitOffsets {
 		return c, apierr.Invalid{Field: "partitions", Why: fmt.Sprintf("%d exceed the limit of %d; split the call", partitions, record.MaxCommitOffsets)}
 	}
-	_, err := c.by.PermitGroup(string(group))
 	return c, err
-}
-
-// split returns a refusal for the response. Any other error becomes the call's status, by which the proxy decides whether
-// to repeat the call.
-func split(err error) (*nodev1.KafkaError, error) {
-	if errors.As(err, new(*kafkaerr.Error)) {
-		return kafkaerr.Group.ToProto(err), nil
-	}
-	return nil, err
 }
 
 // refuse notes the refusal of the request's partition i. One message for each code keeps the response and the proxy's log short.

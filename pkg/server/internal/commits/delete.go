@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // DeleteGroups deletes an empty group with all its cursors.
@@ -24,7 +25,7 @@ func (svc *Service) DeleteGroups(ctx context.Context, req *nodev1.DeleteGroupsRe
 	if err == nil {
 		err = c.deleteGroup(ctx)
 	}
-	refusal, err := split(err)
+	refusal, err := call.SplitGroupError(err)
 	return &nodev1.DeleteGroupsResponse{Error: refusal}, err
 }
 
@@ -56,7 +57,7 @@ func (svc *Service) DeleteOffsets(ctx context.Context, req *nodev1.DeleteOffsets
 	if err == nil {
 		err = c.deleteOffsets(ctx, req.GetPartitions())
 	}
-	refusal, err := split(err)
+	refusal, err := call.SplitGroupError(err)
 	return &nodev1.DeleteOffsetsResponse{Error: refusal, Refusals: c.refusals}, err
 }
 
@@ -87,7 +88,7 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 		}
 	}
 	if len(d.Topics) == 0 {
-		return nil
+		return c.checkLoads()
 	}
 	return c.delete(ctx, d)
 }
@@ -120,7 +121,7 @@ func (c *groupCall) confirmedGroup(ctx context.Context) (catalog.KafkaGroup, err
 	if err == nil && !exists {
 		err = kafkaerr.New(kerr.GroupIDNotFound, "the group does not exist")
 	}
-	return g, err
+	return g, cmp.Or(c.checkLoads(), err)
 }
 
 func notEmpty(g *catalog.KafkaGroup) error {
@@ -147,6 +148,9 @@ func (c *groupCall) checkDeletable(row string, inUse *kerr.Error) error {
 }
 
 func (c *groupCall) delete(ctx context.Context, d entry.GroupDeletion) error {
+	if err := c.checkLoads(); err != nil {
+		return err
+	}
 	first := record.Consumer{Name: c.name}
 	if len(d.Topics) > 0 {
 		first.Topic = d.Topics[0]

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // FetchOffsets returns a page of a group's committed offsets. It is linearizable.
@@ -19,7 +20,7 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 		err = svc.Progress.ConfirmLeader(ctx)
 	}
 	if err != nil {
-		refusal, err := split(err)
+		refusal, err := call.SplitGroupError(err)
 		return &nodev1.FetchOffsetsResponse{Error: refusal}, err
 	}
 	cursors := svc.Catalog.CursorsNamed(c.name)

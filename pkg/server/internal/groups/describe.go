@@ -38,7 +38,7 @@ func (svc *Service) DescribeGroups(ctx context.Context, req *nodev1.DescribeGrou
 }
 
 func (svc *Service) describe(ctx context.Context, id []byte) (*nodev1.DescribeGroupsResponse_Group, error) {
-	_, name, err := permit(ctx, id)
+	_, name, err := call.CallerOf(ctx).PermitGroup(id)
 	if err != nil {
 		return &nodev1.DescribeGroupsResponse_Group{Error: kafkaerr.Group.ToProto(err)}, nil
 	}

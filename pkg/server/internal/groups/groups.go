@@ -3,14 +3,10 @@ package groups
 
 import (
 	"context"
-	"errors"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/coordinator"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -32,36 +28,16 @@ type Service struct {
 	Errors   call.Errors
 }
 
-// permit checks a group's id and the caller's permission on it. It returns the name under which the group is stored.
-func permit(ctx context.Context, id []byte) (by call.Caller, name string, err error) {
-	name = record.GroupCursor(string(id))
-	if name == "" || len(name) > record.MaxStoredName {
-		return by, "", kafkaerr.New(kerr.InvalidGroupID,
-			"the group id takes %d bytes, and must take 1 to %d; a byte other than a letter, a digit, '.', '_' or '-' counts as three", len(name), record.MaxStoredName)
-	}
-	by, err = call.CallerOf(ctx).PermitGroup(string(id))
-	return by, name, err
-}
-
-// split returns a refusal for the response. Any other error becomes the call's status, by which the proxy decides whether
-// to repeat the call.
-func split(err error) (*nodev1.KafkaError, error) {
-	if _, isRefusal := errors.AsType[*kafkaerr.Error](err); isRefusal {
-		return kafkaerr.Group.ToProto(err), nil
-	}
-	return nil, err
-}
-
 // await runs a call that may wait for other members. It ends when the server stops or the caller loses its permission.
 func await[T any](ctx context.Context, svc *Service, id []byte, wait func(ctx context.Context, name string, creator uint64) (T, error)) (none T, _ error) {
-	by, name, err := permit(ctx, id)
+	by, name, err := call.CallerOf(ctx).PermitGroup(id)
 	if err != nil {
 		return none, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(call.ErrEnded)
 	svc.Streams.Watch(ctx, by, cancel)
-	response, err := wait(ctx, name, by.Creator(record.Part{Topic: "*"}))
+	response, err := wait(ctx, name, by.GroupCreator())
 	if err != nil {
 		return none, err
 	}
@@ -95,7 +71,7 @@ func (svc *Service) JoinGroup(ctx context.Context, req *nodev1.JoinGroupRequest)
 		metadata, _ := coordinator.Metadata(&m, joined.Protocol)
 		resp.Members = append(resp.Members, &nodev1.GroupMember{Name: nameToProto(&m), Metadata: []byte(metadata)})
 	}
-	resp.Error, err = split(err)
+	resp.Error, err = call.SplitGroupError(err)
 	return resp, err
 }
 
@@ -125,17 +101,17 @@ func (svc *Service) SyncGroup(ctx context.Context, req *nodev1.SyncGroupRequest)
 		})
 	})
 	resp := &nodev1.SyncGroupResponse{ProtocolType: []byte(synced.ProtocolType), Protocol: []byte(synced.Protocol), Assignment: []byte(synced.Assignment)}
-	resp.Error, err = split(err)
+	resp.Error, err = call.SplitGroupError(err)
 	return resp, err
 }
 
 // Heartbeat extends a member's session.
 func (svc *Service) Heartbeat(ctx context.Context, req *nodev1.HeartbeatRequest) (*nodev1.HeartbeatResponse, error) {
-	_, name, err := permit(ctx, req.GetGroup())
+	_, name, err := call.CallerOf(ctx).PermitGroup(req.GetGroup())
 	if err == nil {
 		err = svc.Replica.Groups().Heartbeat(ctx, name, nameOf(req.GetMember()), req.GetGeneration())
 	}
-	refusal, err := split(err)
+	refusal, err := call.SplitGroupError(err)
 	return &nodev1.HeartbeatResponse{Error: refusal}, err
 }
 
@@ -146,12 +122,12 @@ func (svc *Service) LeaveGroup(ctx context.Context, req *nodev1.LeaveGroupReques
 	for _, refusal := range refusals {
 		resp.Members = append(resp.Members, kafkaerr.Group.ToProto(refusal)) // nil is sent as an empty message
 	}
-	resp.Error, err = split(err)
+	resp.Error, err = call.SplitGroupError(err)
 	return resp, err
 }
 
 func (svc *Service) leave(ctx context.Context, req *nodev1.LeaveGroupRequest) ([]error, error) {
-	_, name, err := permit(ctx, req.GetGroup())
+	_, name, err := call.CallerOf(ctx).PermitGroup(req.GetGroup())
 	if err != nil {
 		return nil, err
 	}

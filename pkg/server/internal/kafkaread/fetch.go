@@ -1,6 +1,7 @@
 package kafkaread
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"reflect"
@@ -113,10 +114,11 @@ func (f *fetch) lookUp(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+	checkLoads := f.Catalog.WatchLoads()
 	isConfirmed := f.Progress.CatchUp(bounded, progress.DefaultWait) == nil
 	f.position = max(f.position, f.Progress.NextPosition())
 	_, err := f.lookUpLocally(isConfirmed)
-	return err
+	return cmp.Or(err, checkLoads())
 }
 
 func (f *fetch) lookUpLocally(isConfirmed bool) (isAnyMissing bool, err error) {

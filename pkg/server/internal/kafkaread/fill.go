@@ -64,7 +64,7 @@ func (r *response) firstNeglected(cut int) int {
 			return i // its record is so large that it passes only as the first
 		}
 	}
-	if &r.partitions[cut] == r.firstServed { // it has had the whole response
+	if &r.partitions[cut] == r.firstServed || r.isAmidGap { // it has had the whole response, or the rest of the allowance
 		return (cut + 1) % len(r.partitions)
 	}
 	return cut
@@ -73,9 +73,15 @@ func (r *response) firstNeglected(cut int) int {
 func (r *response) fillPartition(ctx context.Context, p *partition) {
 	got := &p.last
 	got.start = r.batches.Len()
-	got.next = record.Offset(p.req.GetOffset())
-	got.afterRecord = got.next
+	asked := gapStart{p.topic.ID, record.Offset(p.req.GetOffset())}
+	from := min(r.gaps.skip(asked), p.topic.Next)
+	got.next = from
+	got.afterRecord = asked.offset
 	err := r.readPartition(ctx, p)
+	if got.afterRecord == asked.offset && got.next > from {
+		r.gaps.note(asked, got.next)
+		r.isAmidGap = r.isCut && !r.lacksMemory
+	}
 	got.counted = r.batches.Len() - got.start
 	if got.isAtLimit {
 		got.counted = max(got.counted, r.limitOf(p))
@@ -100,9 +106,7 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 // readPartition adds records until the partition ends, or a limit is reached.
 func (r *response) readPartition(ctx context.Context, p *partition) error {
 	for p.last.next < p.topic.Next && !r.isFull && !p.last.isAtLimit {
-		// A client without markers would begin at the start of a long gap again, and never get past it.
-		mustGoOn := r.req.GetVersion() < markerVersion && r.firstEnd == 0 && p.last.next > p.last.afterRecord
-		if r.allowance.isSpent() && !mustGoOn || ctx.Err() != nil {
+		if r.allowance.isSpent() || ctx.Err() != nil {
 			r.isFull = true
 			r.isCut = true
 		} else if err := r.readBatches(p); err != nil {

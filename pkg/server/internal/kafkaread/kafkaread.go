@@ -40,6 +40,7 @@ type Service struct {
 	Errors   call.Errors
 
 	lowest lowestOffsets
+	gaps   knownGaps
 }
 
 // namedTopic is a topic of a request.

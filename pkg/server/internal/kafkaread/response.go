@@ -40,6 +40,7 @@ type response struct {
 	isFull      bool // no further partition is read
 	isCut       bool // by a limit that is not the client's
 	lacksMemory bool // that limit is the capacity
+	isAmidGap   bool // a partition has spent the allowance without finding a record
 	nextFirst   *uint32
 }
 
@@ -111,7 +112,7 @@ func (r *response) isReady() (bool, error) {
 		return true, nil
 	case fault != nil && r.firstEnd == 0:
 		return false, fault
-	case fault != nil, r.lacksMemory, r.isFull && r.batches.Len() > 0:
+	case fault != nil, r.lacksMemory, r.isAmidGap, r.isFull && r.batches.Len() > 0:
 		return true, nil
 	}
 	return counted >= r.minBytes(), nil

@@ -84,10 +84,14 @@ func (c *kafkaChange) run(ctx context.Context) error {
 	if !c.isManager() {
 		return c.by.DenyAdmin(fmt.Sprintf("changing, trimming or deleting topic %q", c.name), c.name)
 	}
+	checkLoads := c.Catalog.WatchLoads()
 	if err := c.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
 	t, err := c.findFirst()
+	if err := checkLoads(); err != nil {
+		return err
+	}
 	if err == nil && c.req.GetTopicId() != 0 && c.req.GetTopicId() != t.ID {
 		err = apierr.TopicNotFound{Topic: c.name}
 	}
