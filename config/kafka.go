@@ -13,8 +13,9 @@ type Kafka struct {
 	// Each host:port to bind, like "127.0.0.1:9092". Behind a load balancer or a mapped port, add the address that clients
 	// use: ":19092=localhost:19092". Empty: Kafka's protocol is off.
 	Listen []string `hcl:"listen,optional"`
-	// The largest batch, after decompression. Other writers wait for such a batch, so lower it if the nodes' links carry
-	// less than 4 MiB/s. With too low a value, clients must split their batches, and some cannot.
+	// The largest batch, after decompression and with about 30 more bytes for each record. Other writers wait for such a
+	// batch, so lower it if the nodes' links carry less than 4 MiB/s. With too low a value, clients must
+	// split their batches, and some cannot.
 	MaxBatchSize Size `hcl:"max_batch_size,optional"`
 }
 
@@ -39,6 +40,7 @@ func (v *validator) kafka(k Kafka, l Listener) {
 	if k.MaxBatchSize != 0 {
 		checkRange(v, "kafka.max_batch_size", k.MaxBatchSize, 2*MiB, record.MaxKafkaBatch)
 	}
+	taken := map[string]bool{l.Address: true}
 	for _, entry := range k.Listen {
 		address, advertised := SplitKafkaListen(entry)
 		if strings.Contains(entry, "://") {
@@ -49,6 +51,10 @@ func (v *validator) kafka(k Kafka, l Listener) {
 			v.add(path, "%v", err)
 			continue
 		}
+		if taken[address] && !strings.HasSuffix(address, ":0") {
+			v.add(path, "%q is bound twice: give each entry and listener.address a port of its own", address)
+		}
+		taken[address] = true
 		if isExposed(address) && l.TLS.IsZero() && !l.AllowPlaintext {
 			v.add(path, "%q can be reached from outside this machine, so it needs TLS: bind a loopback address like 127.0.0.1:9092, or add a tls block to listener; "+
 				"behind a TLS load balancer, set token_file and allow_plaintext there", address)

@@ -12,6 +12,7 @@ func TestKafkaListen(t *testing.T) {
 	for entries, why := range map[string]string{
 		"127.0.0.1:9092, [::1]:9092 = localhost:19092": "",
 		":9092":                       "-plaintext",
+		"127.0.0.1:8410":              "bound twice",
 		"9092":                        "port",
 		"PLAINTEXT://localhost:9092":  "without a scheme",
 		"localhost:9092=":             "advertised address",

@@ -188,6 +188,9 @@ func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
 	if bestRanges == nil {
 		return false
 	}
+	if program == "logproxy" && exclusiveRanges(body, reflect.ValueOf(Proxy{}), reflect.ValueOf(Serve{})) == nil {
+		commands += ", or for logd validate -serve and logd serve"
+	}
 	l.partial = true
 	l.problems = append(l.problems, problemOf("", &hcl.Diagnostic{
 		Severity: hcl.DiagError,

@@ -15,9 +15,13 @@ import (
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 	"github.com/logd-io/logd/pkg/proxy/internal/kafka"
+	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
+
+// ErrKafkaListen marks an error of Open that is about an address of kafka.listen.
+var ErrKafkaListen = errors.New("kafka.listen")
 
 // kafkaListener is a bound entry of kafka.listen.
 type kafkaListener struct {
@@ -33,11 +37,11 @@ func (p *Proxy) listenKafka(before string) error {
 		previous, before, _ = strings.Cut(before, ",")
 		lis, err := net.Listen("tcp", p.reusePort(address, previous))
 		if err != nil {
-			return fmt.Errorf("kafka.listen: %w", err)
+			return fmt.Errorf("%w: %w", ErrKafkaListen, err)
 		}
 		p.kafkaListeners = append(p.kafkaListeners, kafkaListener{lis, advertised})
 		if isUnprotected(lis, p.cfg.Listener) {
-			return fmt.Errorf("kafka.listen: %s can be reached from outside this machine, so it needs TLS: bind a loopback address, or add a tls block to listener", lis.Addr())
+			return fmt.Errorf("%w: %s can be reached from outside this machine, so it needs TLS: bind a loopback address, or add a tls block to listener", ErrKafkaListen, lis.Addr())
 		}
 	}
 	p.addrs.Kafka = strings.Join(p.KafkaAddrs(), ",")
@@ -50,6 +54,18 @@ func (p *Proxy) KafkaAddrs() (addrs []string) {
 		addrs = append(addrs, lis.Addr().String())
 	}
 	return addrs
+}
+
+// warnOfOldFormat tells the operator before any client tries, since clients blame their own settings for a closed connection.
+func (p *Proxy) warnOfOldFormat(ctx context.Context) error {
+	hasWarned := false
+	p.follow(ctx, func(t *route.Table) {
+		if t.LacksKafka && !hasWarned {
+			p.log.Warn("Kafka's clients cannot connect until the cluster has switched to format 4: upgrade all nodes, and run logd operator upgrade, with -data-dir for logd serve")
+		}
+		hasWarned = t.LacksKafka
+	})
+	return nil
 }
 
 // newKafka returns the server for Kafka's clients. If source is nil, it speaks plaintext.

@@ -31,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// The parts that serve calls must outlive ctx, whose end only requests the stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 12+len(p.certs)+len(p.kafkaListeners)) // one from each part
+	failed := make(chan error, 13+len(p.certs)+len(p.kafkaListeners)) // one from each part
 	start := func(name string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
@@ -67,6 +67,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 	}
 	if p.tokens != nil {
 		watchers = append(watchers, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
+	}
+	if p.kafkaListeners != nil {
+		watchers = append(watchers, start("format", p.warnOfOldFormat))
 	}
 	httpAPI := start("http", func(context.Context) error { return p.httpAPI.Run() })
 	listener := start("listener", func(context.Context) error { return p.server.Serve(p.limited(p.lis)) })

@@ -42,7 +42,7 @@ func Run(ctx context.Context, env cli.Env, opt Options) (err error) {
 	}
 	fmt.Fprintf(env.Stdout, "==> Starting %d nodes and a proxy\n", opt.Nodes)
 	c, err := devcluster.Start(opt.Options)
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, proxy.ErrKafkaListen) {
 		return fmt.Errorf("%w. Is logd serve or another logd dev running? -port-base chooses other ports", err)
 	}
 	if err != nil {

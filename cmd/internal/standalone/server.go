@@ -85,7 +85,11 @@ func Open(conf config.Serve, deps Deps) (_ *Server, err error) {
 		Logger: logger.Named("proxy"), Registry: s.proxyMetrics, Tracing: deps.Tracing, Version: deps.Build.Version, NoAdmin: true,
 	})
 	if errors.Is(err, syscall.EADDRINUSE) {
-		err = fmt.Errorf("%w: stop the program that uses it, or choose another address with -listen", err)
+		flag := "-listen"
+		if errors.Is(err, proxy.ErrKafkaListen) {
+			flag = "-kafka"
+		}
+		err = fmt.Errorf("%w: stop the program that uses it, or choose another address with %s", err, flag)
 	}
 	if err != nil {
 		return nil, err

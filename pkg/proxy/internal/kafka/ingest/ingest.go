@@ -31,7 +31,7 @@ func (l Limits) CheckPayload(size int) error {
 }
 
 func (l Limits) batchTooLarge() error {
-	return kafkaerr.New(kerr.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes (kafka.max_batch_size); send smaller batches", l.Batch)
+	return kafkaerr.New(kerr.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes (kafka.max_batch_size), counting about 30 more for each record; send smaller batches", l.Batch)
 }
 
 // Batch is a translated batch.
