@@ -27,6 +27,7 @@ func TestMetadata(t *testing.T) {
 	require.Len(t, a.metadata(false, slices.Repeat([]string{"orders"}, 5000)...).Topics, 1)
 	for _, name := range []string{"", "a b", "orders:1", "\xff", strings.Repeat("x", 250)} {
 		a.is(kerr.InvalidTopicException, a.findOrCreate(name))
+		a.is(kerr.InvalidTopicException, a.alter(name, "retention.ms=-1"))
 	}
 
 	id := a.find("orders").TopicID

@@ -34,7 +34,7 @@ func TestCreateTopicsValidatesAsItCreates(t *testing.T) {
 		for _, topic := range a.createAll(validateOnly,
 			topicToCreate("default", 1), topicToCreate("a/b", 1), topicToCreate("twice", 1), topicToCreate("twice", 1),
 			topicToCreate("none", 0), topicToCreate("many", 1001), assigned("gap", 0, 2), assigned("assigned", 1, 0),
-			topicToCreate("odd", 1, "\xff=1"), topicToCreate("null", 1, "retention.ms"), topicToCreate("a.dead", 2),
+			topicToCreate("odd", 1, "\xff=1"), topicToCreate("null", 1, "retention.ms", "retention.ms=-1"), topicToCreate("a.dead", 2),
 			topicToCreate("users", 2, "cleanup.policy=compact"),
 		) {
 			got[topic.Topic] = kerr.ErrorForCode(topic.ErrorCode)

@@ -53,14 +53,16 @@ func createChange(t *kmsg.CreateTopicsRequestTopic) (*nodev1.ChangeTopicsRequest
 	if err := cmp.Or(err, checkConfigCount(len(t.Configs))); err != nil {
 		return nil, err
 	}
+	for _, c := range t.Configs {
+		if c.Value == nil {
+			return nil, kafkaerr.New(kerr.InvalidConfig, "%.100q is null; give a value, or omit it", c.Name)
+		}
+	}
 	create := &nodev1.ChangeTopicsRequest_Create{Partitions: count}
 	configs := slices.Clone(t.Configs)
 	slices.Reverse(configs) // the last value of a name counts
 	configs, _ = distinctTopicItems(configs, func(c kmsg.CreateTopicsRequestTopicConfig) string { return c.Name })
 	for _, c := range configs {
-		if c.Value == nil {
-			return nil, kafkaerr.New(kerr.InvalidConfig, "%.100q is null; give a value, or omit it", c.Name)
-		}
 		edit, err := configEdit(kmsg.IncrementalAlterConfigOpSet, c.Name, *c.Value)
 		if err != nil {
 			return nil, err

@@ -67,7 +67,7 @@ func (c configResource) checkAlterable() error {
 	if c.kind != kmsg.ConfigResourceTypeTopic {
 		return kafkaerr.New(kerr.InvalidRequest, "only a topic's settings can be altered, not those of a %s; change the nodes' configuration", c.kind)
 	}
-	return checkExistingTopicName(c.name)
+	return checkTopicName(c.name)
 }
 
 func checkConfigCount(n int) error {
