@@ -1,0 +1,107 @@
+package kafka_test
+
+import "regexp"
+
+type diffRule struct {
+	reason string
+	lines  []*regexp.Regexp
+}
+
+// diffAccepted lists every accepted difference from Apache Kafka. Those that users notice belong into docs/guides/kafka.md too.
+// The patterns match lines like
+//
+//	Produce v9 (notes) /Topics:t0/Partitions:1/ErrorCode kafka=3 logd=17
+var diffAccepted = []diffRule{
+	accept("each side has its own addresses and ids",
+		`/(Port|ClusterID|Dir) `, `/ProducerID kafka=\d+ logd=\d+$`),
+	accept("messages are logd's own, and there is one for a whole batch",
+		`/ErrorMessage `, `/ErrorRecords:\S* kafka=present`),
+	accept("logd serves fewer APIs and versions",
+		`^ApiVersions .*/(ApiKeys:\d+ kafka=present|MaxVersion |(Supported|Finalized)Features)`),
+	accept("no leader epochs, since committed records are never truncated",
+		`/LeaderEpoch kafka=0 logd=-1$`),
+	accept("no fetch sessions, since a proxy keeps no state",
+		`^Fetch .*/SessionID kafka=\d+ logd=0$`),
+	accept("Produce has no log start offset, which clients need only after UNKNOWN_PRODUCER_ID",
+		`^Produce .*/LogStartOffset kafka=\d+ logd=-1$`),
+	accept("logd's permissions are not Kafka's operations",
+		`^(Metadata|DescribeCluster) .*AuthorizedOperations kafka=\d+ logd=-2147483648$`, `^DescribeGroups .*/AuthorizedOperations kafka=\d+ logd=328$`),
+	accept("a client that needs no token may still use SASL",
+		`^SASLHandshake .*/(ErrorCode kafka=34 logd=0$|SupportedMechanisms )`),
+	accept("sizes count uncompressed records",
+		`^DescribeLogDirs .*/Size `),
+	accept("the broker has few settings, which are read-only and no synonyms of a topic's",
+		`\(broker\) \S+/Configs:[^/]+( kafka=present|/ReadOnly )`, `/ConfigSynonyms:[^/]+ kafka=`, `retention.ms/Source kafka=(4|STATIC_BROKER_CONFIG) logd=(5|DEFAULT_CONFIG)$`,
+		`min.insync.replicas/Source kafka=(3|DYNAMIC_DEFAULT_BROKER_CONFIG) logd=(5|DEFAULT_CONFIG)$`),
+	accept("Kafka's documentation of a setting would not describe logd",
+		`/Documentation .* logd=null$`),
+	accept("the scratch topic has batches that only one side took",
+		`scratch/Partitions:0/BaseOffset `),
+	accept("an invalid name, like orders:1, can never exist, and clients would retry an unknown topic",
+		`^(Produce|Fetch|ListOffsets) .*invalid\S+/ErrorCode kafka=3 logd=17$`),
+	accept("a request with two mistakes may be refused for the other one, since the proxy checks what it can before a node does",
+		`^Produce .*(bad checksum|acks 2).*/ErrorCode kafka=3 logd=(2|21)$`, `^Produce .*/ErrorCode kafka=87 logd=(45|47)$`,
+		`^CreateTopics .*/ErrorCode kafka=(36|40) logd=(38|39|40|42)$`, `^(Incremental)?AlterConfigs .*/ErrorCode kafka=(40|42) logd=(3|17)$`,
+		`^CreatePartitions .*/ErrorCode kafka=(3|37) logd=39$`),
+	accept("an item that a request repeats gets the same refusal, but once or twice; clients look it up by name",
+		`^(ListOffsets|IncrementalAlterConfigs) .*\+ kafka=`),
+	accept("a topic that is only validated has no id",
+		`\(validate true\) \S+/TopicID kafka=id logd=zero$`),
+	accept("for a repeated batch, Kafka returns the records' time as that of the append",
+		`^Produce .*repeated.*/LogAppendTime kafka=\d+ logd=-1$`),
+	accept("logd stores records, not batches, so its size limit is for an uncompressed record",
+		`\(large batch\) \S+ kafka=10 logd=0$`, `\(large compressed record\) \S+ kafka=0 logd=10$`),
+	accept("retention counts from the append, so a future timestamp does no harm",
+		`\(future time\) \S+ kafka=32 logd=0$`),
+	accept("logd serves a request whose flaw is in a field that it does not need",
+		`\((base offset|early zstd)\) \S+ kafka=(87|76) logd=0$`, `\(old version\) / kafka=absent`,
+		`^SyncGroup v5 \(no protocol\)`, `\(session epoch 3\) \S+ kafka=(70|absent) `),
+	accept("logd cannot store a header's name that is not UTF-8, or a negative epoch",
+		`\((binary header name|negative epoch)\) \S+ kafka=0 logd=87$`),
+	accept("logd names the cause where Kafka responds UNKNOWN_SERVER_ERROR",
+		`\((unknown|wrong) codec\) \S+ kafka=-1 logd=(76|87)$`),
+	accept("a member shows its last assignment until it gets the next, even if a rebalance starts over",
+		`^DescribeGroups v\d \(\w+Rebalance\) \S+/MemberAssignment kafka="" `),
+	accept("a refused join repeats the request's member id, which clients ignore",
+		`^JoinGroup .* /MemberID kafka="" `),
+	accept("a repeated batch is in the log, so it succeeds even if the topic has begun to refuse its null keys",
+		`^Produce .*repeated.*/(ErrorCode kafka=87 logd=0$|BaseOffset kafka=-1 )`),
+	accept("lifting a topic's only limit also sets retention.ms=-1, so that the cluster's limits delete nothing",
+		`^DescribeConfigs .*:retention.ms/Source kafka=STATIC_BROKER_CONFIG logd=DYNAMIC_TOPIC_CONFIG$`),
+	accept("Kafka's search for the highest timestamp also finds deleted records",
+		`\(max-timestamp after a trim\) \S+/(Offset|Timestamp) `),
+	accept("a creation shows values as a description does, whereas Kafka repeats their spelling",
+		`^CreateTopics .*/Value kafka="(FALSE|delete, compact| 3000000000000 |\+2000000000|\.50)" `, `^CreateTopics .*/Value kafka="1" logd="1.0"$`),
+	accept("a topic that is no longer compacted keeps the history of its keys, which a growth would split",
+		`\(formerly compacted\) \S+ kafka=0 logd=44$`),
+
+	// After these the states would differ, so the steps avoid them.
+	accept("an unknown producer's batch cannot overtake a refused one of its connection (KF3)"),
+	accept("logd refuses an AlterConfigs that names a topic twice, whereas Kafka does not respond"),
+	accept("a refused join or commit changes nothing, whereas Kafka may create an empty group"),
+	accept("OffsetDelete protects the members' current subscriptions, not those of the last rebalance"),
+	accept("Kafka chooses a group's next leader, and the winner of a tied vote, by the order of a hash table"),
+	accept("each side has its own moments for retention, compaction and expiry; logd has no active segment that it spares"),
+	accept("any replication factor is accepted, since every node has every partition"),
+	accept("logd has no transactions, no LogAppendTime, no empty cleanup.policy, and no group with an empty id"),
+}
+
+func accept(reason string, patterns ...string) diffRule {
+	rule := diffRule{reason: reason}
+	for _, pattern := range patterns {
+		rule.lines = append(rule.lines, regexp.MustCompile(pattern))
+	}
+	return rule
+}
+
+// diffReason returns why a difference is accepted, or "".
+func diffReason(line string) string {
+	for _, rule := range diffAccepted {
+		for _, pattern := range rule.lines {
+			if pattern.MatchString(line) {
+				return rule.reason
+			}
+		}
+	}
+	return ""
+}

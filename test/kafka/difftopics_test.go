@@ -1,0 +1,237 @@
+package kafka_test
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func (d *differ) scratchTopic() string { return d.prefix + "scratch" }
+
+func (d *differ) topicNames() []string {
+	return []string{d.prefix + "t0", d.prefix + "t1", d.prefix + "T_2.x", d.prefix + strings.Repeat("l", 249-len(d.prefix))}
+}
+
+func (d *differ) anyTopic() string {
+	return mostly(d, oneOf(d, d.topicNames()...), d.prefix+"invalid name", d.prefix+"invalid:1", d.prefix+"invalid"+strings.Repeat("l", 229))
+}
+
+// topic mostly returns one that exists.
+func (d *differ) topic() string {
+	if len(d.topics) == 0 || d.oneIn(5) {
+		return d.anyTopic()
+	}
+	return oneOf(d, slices.Sorted(maps.Keys(d.topics))...)
+}
+
+func (d *differ) someTopics() []string {
+	return slices.Compact([]string{d.topic(), d.topic()}[:oneOf(d, 1, 1, 2)])
+}
+
+func (d *differ) somePartitions(topic string) []int32 {
+	count := int32(max(len(d.topics[topic]), 1))
+	return slices.Compact([]int32{mostly(d, oneOf(d, 0, d.Int32N(count)), -1, count, 5000), d.Int32N(count)}[:oneOf(d, 1, 1, 2)])
+}
+
+func (s *diffSide) setting(topic, name string) string {
+	shown := s.ask(&kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{name}},
+	}}).(*kmsg.DescribeConfigsResponse).Resources[0].Configs
+	if len(shown) == 0 {
+		return ""
+	}
+	return *shown[0].Value
+}
+
+func (d *differ) isCompacted(topic string) bool {
+	return strings.Contains(d.kafka.setting(topic, "cleanup.policy"), "compact")
+}
+
+// settle waits until Kafka's broker has applied what its controller has confirmed, and then compares the topics.
+// The broker applies changes in order, but shows each one before it is complete. So this awaits two further ones.
+func (d *differ) settle() {
+	for i := range 2 {
+		mark := strconv.Itoa(2*len(d.history) + i)
+		d.kafka.ask(topicEdits(d.scratchTopic(), "file.delete.delay.ms="+mark))
+		d.await("Kafka's broker", func() bool { return d.kafka.setting(d.scratchTopic(), "file.delete.delay.ms") == mark })
+	}
+	req := &kmsg.MetadataRequest{Version: 12}
+	for _, name := range d.topicNames() {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	for _, topic := range d.call(req).(*kmsg.MetadataResponse).Topics {
+		name := *topic.Topic
+		if topic.ErrorCode != 0 {
+			delete(d.topics, name)
+			delete(d.wasCompacted, name)
+			continue
+		}
+		d.wasCompacted[name] = d.wasCompacted[name] || d.isCompacted(name)
+		d.topics[name] = append(d.topics[name], make([]diffPartition, len(topic.Partitions)-len(d.topics[name]))...)
+	}
+}
+
+func (d *differ) metadata() {
+	req := &kmsg.MetadataRequest{Version: d.version(kmsg.Metadata), AllowAutoTopicCreation: d.oneIn(3), IncludeTopicAuthorizedOperations: d.oneIn(8)}
+	if d.oneIn(6) {
+		req.Version = 12
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(d.anyTopic()), TopicID: diffByID}}
+		d.call(req)
+		return
+	}
+	req.Topics = oneOf(d, nil, []kmsg.MetadataRequestTopic{})
+	for range mostly(d, 1+d.IntN(2), 0) {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: new(d.anyTopic())})
+	}
+	if req.Version >= 4 && !req.AllowAutoTopicCreation {
+		d.call(req)
+		return
+	}
+	// Kafka creates topics in the background, and its clients ask again.
+	d.await("Kafka's new topics", func() bool {
+		return !slices.ContainsFunc(d.kafka.ask(req).(*kmsg.MetadataResponse).Topics, func(t kmsg.MetadataResponseTopic) bool {
+			return kerr.IsRetriable(kerr.ErrorForCode(t.ErrorCode))
+		})
+	})
+	d.call(req)
+	d.settle()
+}
+
+// setting returns none that would delete records during the test, since the sides choose different moments for that.
+func (d *differ) setting() (name string, value *string) {
+	choices := oneOf(d, [][]string{
+		{"cleanup.policy", "compact", "delete"},
+		{"cleanup.policy", "delete", "compact,delete", "delete, compact", "Compact"},
+		{"retention.ms", "-1", "3000000000001", " 3000000000000 ", "-2"},
+		{"retention.bytes", "-1", "1000000000", "+2000000000"},
+		{"delete.retention.ms", "3600001", "86400000", "-1"},
+		{"min.compaction.lag.ms", "0", "1500", "3000000000001"},
+		{"max.compaction.lag.ms", "3000000000000", "9223372036854775807"},
+		{"segment.bytes", "52428800", "1048576", "1000", "3000000000"},
+		{"min.cleanable.dirty.ratio", "0.01", "1", ".50", "2"},
+		{"compression.type", "producer", "gzip", "uncompressed", "none"},
+		{"unclean.leader.election.enable", "true", "FALSE"},
+		{"message.timestamp.type", "CreateTime"},
+		{"max.message.bytes", "2000000"},
+		{"min.insync.replicas", "1", "2", "0"},
+	}...)
+	return mostly(d, choices[0], choices[0], "no.such.setting"), mostly(d, new(oneOf(d, choices[1:]...)), new("7d"), nil)
+}
+
+func (d *differ) createTopics() {
+	req := &kmsg.CreateTopicsRequest{Version: d.version(kmsg.CreateTopics), TimeoutMillis: diffTimeout, ValidateOnly: d.oneIn(3)}
+	for range oneOf(d, 1, 1, 2) {
+		topic := kmsg.CreateTopicsRequestTopic{
+			Topic: d.anyTopic(), NumPartitions: mostly(d, oneOf[int32](d, -1, 1, 2, 3), 0, -2), ReplicationFactor: mostly(d, oneOf[int16](d, -1, 1), 0),
+		}
+		if d.oneIn(8) {
+			topic.NumPartitions = -1
+			topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Partition: mostly[int32](d, 0, 1), Replicas: []int32{mostly[int32](d, 1, 2)}}}
+		}
+		for range d.IntN(3) {
+			name, value := d.setting()
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: value})
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	d.call(req, "validate "+strconv.FormatBool(req.ValidateOnly))
+	d.settle()
+}
+
+func (d *differ) createPartitions() {
+	req := &kmsg.CreatePartitionsRequest{Version: d.version(kmsg.CreatePartitions), TimeoutMillis: diffTimeout, ValidateOnly: d.oneIn(4)}
+	var notes []string
+	for range oneOf(d, 1, 1, 2) {
+		topic := kmsg.CreatePartitionsRequestTopic{Topic: d.topic(), Count: d.Int32N(5)}
+		if d.oneIn(4) {
+			topic.Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{mostly[int32](d, 1, 2)}}}
+		}
+		if d.wasCompacted[topic.Topic] && !d.isCompacted(topic.Topic) {
+			req.ValidateOnly = true
+			notes = []string{"formerly compacted"}
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	d.call(req, notes...)
+	d.settle()
+}
+
+func (d *differ) deleteTopics() {
+	names := []string{d.anyTopic(), d.anyTopic()}[:oneOf(d, 1, 2)]
+	d.call(&kmsg.DeleteTopicsRequest{Version: d.version(kmsg.DeleteTopics), TimeoutMillis: diffTimeout, TopicNames: names})
+	d.settle()
+}
+
+func (d *differ) describeConfigs() {
+	req := &kmsg.DescribeConfigsRequest{Version: d.version(kmsg.DescribeConfigs), IncludeSynonyms: d.oneIn(8), IncludeDocumentation: d.oneIn(8)}
+	for _, topic := range d.someTopics() {
+		name, _ := d.setting()
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: oneOf(d, nil, nil, []string{}, []string{name}),
+		})
+	}
+	d.call(req)
+}
+
+func (d *differ) alterConfigs() {
+	req := &kmsg.AlterConfigsRequest{Version: d.version(kmsg.AlterConfigs), ValidateOnly: d.oneIn(5)}
+	for _, topic := range d.someTopics() {
+		resource := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+		for range d.IntN(3) {
+			name, value := d.setting()
+			resource.Configs = append(resource.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: name, Value: value})
+		}
+		req.Resources = append(req.Resources, resource)
+	}
+	d.call(req)
+	d.settle()
+}
+
+func (d *differ) incrementalAlterConfigs() {
+	req := &kmsg.IncrementalAlterConfigsRequest{Version: d.version(kmsg.IncrementalAlterConfigs), ValidateOnly: d.oneIn(5)}
+	for range mostly(d, 1, 2) {
+		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: d.topic()}
+		for range oneOf(d, 1, 1, 2) {
+			var edit kmsg.IncrementalAlterConfigsRequestResourceConfig
+			edit.Name, edit.Value = d.setting()
+			edit.Op = mostly(d, oneOf(d, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete),
+				kmsg.IncrementalAlterConfigOpAppend)
+			if d.oneIn(8) {
+				edit.Name = "leader.replication.throttled.replicas"
+				edit.Value = new(oneOf(d, "0:1", "1:1", "0:1,2:1"))
+				edit.Op = oneOf(d, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
+			}
+			resource.Configs = append(resource.Configs, edit)
+		}
+		req.Resources = append(req.Resources, resource)
+	}
+	d.call(req)
+	d.settle()
+}
+
+func (d *differ) describeLogDirs() {
+	req := &kmsg.DescribeLogDirsRequest{Version: d.version(kmsg.DescribeLogDirs)}
+	for _, name := range d.someTopics() {
+		req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: name, Partitions: d.somePartitions(name)})
+	}
+	d.call(req)
+}
+
+// describeBroker sends the calls whose responses never change.
+func (d *differ) describeBroker() {
+	d.call(&kmsg.ApiVersionsRequest{Version: d.version(kmsg.ApiVersions), ClientSoftwareName: "test", ClientSoftwareVersion: "1"})
+	d.call(&kmsg.DescribeClusterRequest{Version: d.version(kmsg.DescribeCluster), IncludeClusterAuthorizedOperations: d.oneIn(2)})
+	d.call(&kmsg.DescribeACLsRequest{
+		Version: d.version(kmsg.DescribeACLs), ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+	})
+	d.call(&kmsg.DescribeConfigsRequest{Version: d.version(kmsg.DescribeConfigs), Resources: []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: oneOf(d, "1", "2", "")},
+	}}, "broker")
+	d.call(&kmsg.SASLHandshakeRequest{Version: d.version(kmsg.SASLHandshake), Mechanism: "PLAIN"})
+	d.call(&kmsg.SASLAuthenticateRequest{Version: d.version(kmsg.SASLAuthenticate)})
+}
