@@ -15,8 +15,8 @@ type Setting struct {
 }
 
 // Describe returns every topic setting by name: the given value, else what applies, else Kafka's default. age is the
-// retention period that applies to the topic, which may be the cluster's. 0 stands for none.
-func (t Topic) Describe(age time.Duration) []Setting {
+// retention period that applies to the topic, which may be the cluster's. 0 stands for none, also in clusterSize.
+func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 	c := t.Config
 	given := t.pairs()
 	applied := map[string]Setting{
@@ -27,6 +27,10 @@ func (t Topic) Describe(age time.Duration) []Setting {
 	}
 	if c.RetainSize > 0 {
 		applied[retentionBytes] = Setting{Value: strconv.FormatInt(c.RetainSize, 10), IsOwn: true}
+	}
+	if t.isLimitedBy(clusterSize) {
+		delete(given, retentionBytes) // a -1 from before the cluster had a size protects nothing
+		applied[retentionBytes] = Setting{Value: strconv.FormatInt(clusterSize, 10)}
 	}
 	all := make([]Setting, len(definitions))
 	for i, d := range definitions {

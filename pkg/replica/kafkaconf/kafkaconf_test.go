@@ -2,6 +2,7 @@ package kafkaconf
 
 import (
 	"cmp"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -50,21 +51,22 @@ func altered(t *testing.T, from native, calls string) Topic {
 
 func TestPairsSetTheirNativeSettings(t *testing.T) {
 	for calls, c := range map[string]struct{ from, want native }{
-		"retention.ms=0":          {want: native{RetainAge: time.Second}},
-		"retention.ms= +1001 ":    {want: native{RetainAge: 2 * time.Second}},
-		"retention.ms=-1":         {want: native{RetainAge: forever}},
-		"retention.ms=" + maxLong: {want: native{RetainAge: forever}},
-		"retention.bytes=0":       {want: native{RetainSize: 1}},
-		"retention.bytes=-7":      {},
-		"retention.bytes=-1":      {native{RetainSize: 5}, native{RetainAge: forever}},
-		"retention.ms":            {from: native{RetainAge: time.Hour}},
-		"retention.ms=5":          {native{Keys: newest}, native{Keys: newest}},
-		"segment.ms=5":            {native{Keys: newest, RetainSize: 5}, native{Keys: newest, RetainSize: 5}},
-		"cleanup.policy":          {native{Keys: newest}, native{Keys: history}},
-		"cleanup.policy=compact":  {native{RetainAge: time.Hour, RetainSize: 5}, native{Keys: newest}},
-		"cleanup.policy+=compact": {native{RetainSize: 5}, native{Keys: newest, RetainSize: 5}},
-		"cleanup.policy-=delete":  {native{Keys: newest, RetainSize: 5}, native{Keys: newest}},
-		"delete.retention.ms=5":   {native{Keys: history}, native{Keys: history}},
+		"retention.ms=0":             {want: native{RetainAge: time.Second}},
+		"retention.ms= +1001 ":       {want: native{RetainAge: 2 * time.Second}},
+		"retention.ms=-1":            {want: native{RetainAge: forever}},
+		"retention.ms=" + maxLong:    {want: native{RetainAge: forever}},
+		"retention.bytes=0":          {want: native{RetainSize: record.MaxKafkaBatch}},
+		"retention.bytes=" + maxLong: {want: native{RetainSize: math.MaxInt64}},
+		"retention.bytes=-7":         {},
+		"retention.bytes=-1":         {native{RetainSize: 5}, native{RetainAge: forever}},
+		"retention.ms":               {from: native{RetainAge: time.Hour}},
+		"retention.ms=5":             {native{Keys: newest}, native{Keys: newest}},
+		"segment.ms=5":               {native{Keys: newest, RetainSize: 5}, native{Keys: newest, RetainSize: 5}},
+		"cleanup.policy":             {native{Keys: newest}, native{Keys: history}},
+		"cleanup.policy=compact":     {native{RetainAge: time.Hour, RetainSize: 5}, native{Keys: newest}},
+		"cleanup.policy+=compact":    {native{RetainSize: 5}, native{Keys: newest, RetainSize: 5}},
+		"cleanup.policy-=delete":     {native{Keys: newest, RetainSize: 5}, native{Keys: newest}},
+		"delete.retention.ms=5":      {native{Keys: history}, native{Keys: history}},
 
 		"retention.bytes=5|retention.bytes":                           {},
 		"cleanup.policy=compact;retention.ms=5":                       {want: native{Keys: newest}},
@@ -73,6 +75,19 @@ func TestPairsSetTheirNativeSettings(t *testing.T) {
 		"cleanup.policy=compact;min.compaction.lag.ms=1":              {want: native{Keys: newest, CompactionLag: time.Second}},
 	} {
 		require.Equal(t, c.want, altered(t, c.from, calls).Config, calls)
+	}
+}
+
+func TestNoSizeLimitAlsoLiftsTheClusters(t *testing.T) {
+	topic := altered(t, native{}, "retention.bytes=-1")
+	require.Equal(t, topic, topic.LeaveClusterSize(0, editsOf("retention.bytes=-1")))
+	require.Equal(t, topic, topic.LeaveClusterSize(9, editsOf("segment.ms=1")))
+	require.Zero(t, Topic{}.LeaveClusterSize(9, editsOf("retention.bytes")))
+	require.Contains(t, topic.Describe(0, 9), Setting{retentionBytes, "9", typeLong, false})
+	for _, call := range []string{"retention.bytes=-1", "retention.ms"} {
+		exempt := topic.LeaveClusterSize(9, editsOf(call))
+		require.Equal(t, native{RetainAge: forever}, exempt.Config)
+		require.Contains(t, exempt.Describe(forever, 9), Setting{retentionBytes, "-1", typeLong, true})
 	}
 }
 
@@ -107,12 +122,13 @@ func TestANativeChangeRemovesThePairsThatItContradicts(t *testing.T) {
 func TestEveryDescribedSettingCanBeWrittenBack(t *testing.T) {
 	topic := Topic{Config: native{Keys: newest, RetainAge: time.Hour, RetainSize: 5, TombstoneAge: time.Minute, CompactionLag: time.Second}}
 	var edits []Edit
-	for _, s := range topic.Describe(time.Hour) {
+	for _, s := range topic.Describe(time.Hour, 0) {
 		edits = append(edits, Edit{Name: s.Name, Value: s.Value})
 	}
 	require.Len(t, edits, 37)
 	copied, err := Topic{}.Replace(edits)
 	require.NoError(t, err)
+	topic.Config.RetainSize += record.MaxKafkaBatch
 	require.Equal(t, topic.Config, copied.Config)
 }
 
@@ -122,7 +138,7 @@ func requireSound(t *testing.T, topic Topic) {
 	require.NoError(t, c.Check())
 	require.Equal(t, topic.Pairs, Follow(topic.Pairs, c, c))
 	shown := pairs{}
-	for _, s := range topic.Describe(c.RetainAge) {
+	for _, s := range topic.Describe(c.RetainAge, 0) {
 		shown[s.Name] = s.Value
 	}
 	cleanup := policy(shown[cleanupPolicy])

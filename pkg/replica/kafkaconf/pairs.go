@@ -6,6 +6,7 @@ package kafkaconf
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,7 +101,8 @@ func (p pairs) native() (c record.TopicConfig) {
 		c.RetainAge = max(durationOf(ms), time.Second)
 	}
 	if size, ok := p.number(retentionBytes); ok && size >= 0 {
-		c.RetainSize = max(size, 1)
+		// Kafka keeps at least the size, and logd at most. Without room for a batch, a cut could take the start of the newest one.
+		c.RetainSize = min(size, math.MaxInt64-record.MaxKafkaBatch) + record.MaxKafkaBatch
 	}
 	if ms, ok := p.number(tombstoneMs); ok {
 		c.TombstoneAge = max(durationOf(ms), time.Second)

@@ -128,7 +128,7 @@ func (k *Kafka) listVisible(ctx context.Context, req *nodev1.DescribeTopicsReque
 func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest) *nodev1.KafkaTopicDescription {
 	d := &nodev1.KafkaTopicDescription{Name: t.Name, Id: t.ID, Partitions: uint32(t.Config.PartitionCount())}
 	if req.GetWithSettings() {
-		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config)))
+		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config), k.Retention().GetBytes()))
 	}
 	if req.GetWithSizes() {
 		d.Sizes = make([]uint64, d.GetPartitions())

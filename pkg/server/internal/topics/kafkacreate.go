@@ -33,7 +33,7 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	if err := c.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
-	wanted, invalid := newKafkaTopic(req)
+	wanted, invalid := newKafkaTopic(req, c.Retention().GetBytes())
 	// Applications create their topics at each start, and go on if those exist. So that comes before other refusals.
 	switch t, err := c.Catalog.Find(c.name); {
 	case errors.Is(err, catalog.ErrNotFound):
@@ -74,8 +74,9 @@ func (c *kafkaChange) permitProducer(req *nodev1.ChangeTopicsRequest_Create) err
 	return err
 }
 
-func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create) (kafkaconf.Topic, error) {
-	t, err := kafkaconf.Topic{}.Alter(kafkaEdits(req.GetSettings()))
+func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create, clusterSize int64) (kafkaconf.Topic, error) {
+	edits := kafkaEdits(req.GetSettings())
+	t, err := kafkaconf.Topic{}.Alter(edits)
 	if err != nil {
 		return t, kafkaerr.New(kerr.InvalidConfig, "%v", err)
 	}
@@ -84,7 +85,7 @@ func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create) (kafkaconf.Topic, err
 		return t, kafkaerr.New(kerr.InvalidPartitions, "a topic has from 1 to %d partitions, not %d", record.MaxPartitions, count)
 	}
 	t.Config.Partitions = record.PartitionsField(uint32(count))
-	return t, nil
+	return t.LeaveClusterSize(clusterSize, edits), nil
 }
 
 // isUnwritten reports whether no partition has had a record. Otherwise a topic may be someone else's, and a retry's
