@@ -94,24 +94,42 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
 	// A growth is a change of its own, so that its refusal delays no other setting. It comes first, since keys may forbid it.
 	growthErr := p.grow(ctx, d, agreed)
-	return cmp.Or(p.configure(ctx, d, agreed), growthErr)
+	rest := d
+	if growthErr != nil && cmp.Or(agreed.Keys, topicConfig(d).Keys) == record.KeysHistory {
+		// With history, no retry could succeed.
+		rest.Keys = ""
+		agreed.Keys = record.NoKeys
+	}
+	return p.notePause(d, cmp.Or(p.configure(ctx, rest, agreed), growthErr))
+}
+
+// notePause adds to the error of a block that it holds up retention.
+func (p *Policy) notePause(d config.Topic, err error) error {
+	if err == nil {
+		return nil
+	}
+	if t, findErr := p.Replica.Topics().Find(d.Name); findErr == nil && retention.KeepsMore(topicConfig(d), t.Config) {
+		return fmt.Errorf("%w; until then, retention is paused for this topic", err)
+	}
+	return err
 }
 
 // configure creates the block's topic, or applies all settings but partitions.
 func (p *Policy) configure(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
 	err := p.applySettings(ctx, d, agreed)
 	awaitsOperator := isRefusedForGood(err) || errors.Is(err, errAppendOnlyNotAgreed)
-	if !d.AppendOnly || !awaitsOperator {
+	if !awaitsOperator {
 		return err
 	}
-	// The other settings need not wait for append_only.
+	// The other settings need not wait for append_only, or for a lag that the format lacks.
 	rest := d
 	rest.AppendOnly = false
-	if topicConfig(rest).NonZero() != 0 {
-		err = cmp.Or(p.applySettings(ctx, rest, agreed), err)
+	if errors.As(err, new(*replica.UpgradeError)) {
+		rest.CompactionLag = 0
+		agreed.CompactionLag = 0
 	}
-	if t, findErr := p.Replica.Topics().Find(d.Name); findErr == nil && retention.KeepsMore(topicConfig(d), t.Config) {
-		return fmt.Errorf("%w; until then, retention is paused for this topic", err)
+	if c := topicConfig(rest); c != topicConfig(d) && c.NonZero() != 0 {
+		err = cmp.Or(p.applySettings(ctx, rest, agreed), err)
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 func TestBlocksWithPartitionsOrACompactionLag(t *testing.T) {
@@ -49,4 +50,37 @@ func TestBlocksWithPartitionsOrACompactionLag(t *testing.T) {
 			require.Equal(t, c.want, last.Config, name)
 		})
 	}
+}
+
+func TestALagInFormat3DelaysNoOtherSetting(t *testing.T) {
+	withReplica(t, entry.FormatTables, func(t *testing.T, r *replica.Replica) {
+		for _, age := range []time.Duration{time.Hour, 2 * time.Hour} { // a creation, and an update
+			block := config.Topic{Name: "users", Keys: "newest", RetainAge: age, CompactionLag: time.Hour}
+			p := policyOf(self, block)
+			p.Replica = r
+			agreed, _ := p.Topic("users")
+			err := p.ApplyBlock(t.Context(), block, agreed)
+			require.ErrorContains(t, err, "needs format 4")
+			require.ErrorContains(t, err, "retention is paused")
+			got, _ := r.Topics().Find("users")
+			require.Equal(t, record.TopicConfig{Keys: record.KeysNewest, RetainAge: age}, got.Config)
+			require.Len(t, p.OutdatedTopics(), 1)
+		}
+	})
+}
+
+func TestHistoryWaitsForTheGrowthOfItsBlock(t *testing.T) {
+	withReplica(t, replica.Format, func(t *testing.T, r *replica.Replica) {
+		require.NoError(t, r.CreateTopic(t.Context(), "orders", record.TopicConfig{Keys: record.KeysNewest}, 0))
+		block := config.Topic{Name: "orders", Keys: "history", Partitions: 2}
+		p := policyOf(self, block)
+		p.Replica = r
+		agreed := record.TopicConfig{Keys: record.KeysHistory}
+		require.ErrorContains(t, p.ApplyBlock(t.Context(), block, agreed), "no majority")
+		require.Len(t, p.OutdatedTopics(), 1, "compaction waits too")
+		agreed.Partitions = 2
+		require.NoError(t, p.ApplyBlock(t.Context(), block, agreed))
+		got, _ := r.Topics().Find("orders:1")
+		require.Equal(t, agreed, got.Config)
+	})
 }
