@@ -12,9 +12,11 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
+	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -52,12 +54,8 @@ type hasher struct {
 
 // sum must never change, since auditors keep its results for years.
 func (h *hasher) sum(r *logv1.Record) Hash {
-	var tombstone uint64
-	if r.GetTombstone() {
-		tombstone = 1
-	}
 	b := appendString(h.input[:0], "logd-audit-1")
-	for _, n := range []uint64{r.GetOffset(), uint64(r.GetAppendTime()), uint64(r.GetTimestamp()), tombstone} {
+	for _, n := range []uint64{r.GetOffset(), uint64(r.GetAppendTime()), uint64(r.GetTimestamp()), flagsOf(r)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	b = appendString(b, r.GetKey())
@@ -67,10 +65,27 @@ func (h *hasher) sum(r *logv1.Record) Hash {
 	slices.SortStableFunc(h.headers, func(a, b *logv1.Header) int { return strings.Compare(a.GetKey(), b.GetKey()) })
 	for _, header := range h.headers {
 		b = appendString(b, header.GetKey())
-		b = appendString(b, header.GetValue())
+		if recordjson.HasNullValue(header) {
+			b = binary.BigEndian.AppendUint64(b, math.MaxUint64) // -1, which no string has as its length
+		} else {
+			b = appendString(b, header.GetValue())
+		}
 	}
 	h.input = b
 	return sha256.Sum256(b)
+}
+
+func flagsOf(r *logv1.Record) (flags uint64) {
+	const tombstone, nullValue, emptyKey = 1, 2, 4
+	if r.GetTombstone() {
+		flags = tombstone
+	} else if recordjson.HasNullValue(r) {
+		flags = nullValue
+	}
+	if recordjson.HasEmptyKey(r) {
+		flags |= emptyKey
+	}
+	return flags
 }
 
 func appendString[S string | []byte](b []byte, s S) []byte {

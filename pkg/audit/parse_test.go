@@ -86,11 +86,16 @@ func lineOf(t testing.TB, r *logv1.Record) []byte {
 	encode := func(b []byte) any { return map[string][]byte{"base64": append([]byte{}, b...)} }
 	headers := map[string][]any{}
 	for _, h := range r.Headers {
-		headers[h.Key] = append(headers[h.Key], encode(h.Value))
+		value := encode(h.Value)
+		if h.NullValue {
+			value = map[string]bool{"null_value": true}
+		}
+		headers[h.Key] = append(headers[h.Key], value)
 	}
 	line, err := json.Marshal(map[string]any{
 		"offset": r.Offset, "append_time": time.Unix(0, r.AppendTime).UTC(), "time": time.Unix(0, r.Timestamp).UTC(),
 		"key": encode(r.Key), "value": encode(r.Value), "headers": headers, "tombstone": r.Tombstone,
+		"null_value": r.NullValue, "empty_key": r.EmptyKey,
 	})
 	require.NoError(t, err)
 	return append(line, '\n')
@@ -100,6 +105,21 @@ func requireRoundTrip(t *testing.T, r *logv1.Record) {
 	again, err := parseLine(lineOf(t, r))
 	require.NoError(t, err)
 	require.Equal(t, HashRecord(r), HashRecord(again))
+}
+
+func TestTheHashTellsNullFromEmpty(t *testing.T) {
+	seen := map[Hash]bool{}
+	for _, r := range []*logv1.Record{
+		{}, {NullValue: true}, {EmptyKey: true}, {NullValue: true, EmptyKey: true},
+		{Key: []byte("k"), NullValue: true}, {Key: []byte("k"), NullValue: true, Tombstone: true},
+		{Headers: []*logv1.Header{{Key: "h"}}}, {Headers: []*logv1.Header{{Key: "h", NullValue: true}}},
+	} {
+		r.AppendTime = 1e18
+		r.Timestamp = 1e18
+		require.NotContains(t, seen, HashRecord(r), r)
+		seen[HashRecord(r)] = true
+		requireRoundTrip(t, r)
+	}
 }
 
 func TestRandomRecordsAndEntriesSurviveTheirLines(t *testing.T) {
