@@ -173,3 +173,24 @@ func TestASalvageInfersPartitionsFromLaterRecords(t *testing.T) {
 	}
 	require.GreaterOrEqual(t, salvaged.topics.byName("orders:1").ID, original.Summary().NextID)
 }
+
+func TestASalvageKeepsThePartitionsThatNoLaterWriteReplaces(t *testing.T) {
+	original := newForPartitions(t)
+	creation := partitionedCreation("orders", 2, 0)
+	require.Equal(t, Accepted, original.applyChange(creation))
+	original.apply(partsEntry(entry.Batch{}, partForRow("orders"), partForRow("orders:1")))
+	salvaged := *original
+	salvaged.restart()
+	s := NewSalvage(salvaged.Machine, highLimits, map[uint64]string{})
+	for _, lost := range []entry.TopicChange{{Op: entry.Delete, Name: "orders"}, creation} {
+		require.Equal(t, Accepted, original.applyChange(lost))
+		require.NoError(t, s.Lost(original.Applied, 1, nil, nil))
+	}
+	write := partsEntry(entry.Batch{}, partForRow("orders"))
+	accepted := original.apply(write).Accepted
+	require.NoError(t, s.Apply(original.Applied, 1, write, accepted))
+	s.Finish(original.Applied, 1)
+	salvaged.requireRows(creation.Config, "orders", "orders:1")
+	require.Equal(t, original.topics.byName("orders").ID, salvaged.topics.byName("orders").ID)
+	require.True(t, salvaged.topics.byName("orders:1").HasRecords())
+}
