@@ -5,31 +5,57 @@ import (
 	"maps"
 	"slices"
 
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// fitCursors removes what a target below format 4 cannot store. A group's offset remains as a plain cursor, if its name allows.
-func fitCursors(all map[record.Consumer]*consumer) {
+// needsExtendedName reports whether a target below format 4 cannot store the name of a consumer or its topic.
+func needsExtendedName(c record.Consumer) bool {
+	return (&entry.Progress{Consumer: c}).Extension() != ""
+}
+
+// fitConsumers removes what a target below format 4 cannot store. A group's offset remains as a plain cursor, if its name allows.
+func fitConsumers(all map[record.Consumer]*consumer) {
 	for name, c := range all {
 		c.Committed = entry.Committed{}
-		if !name.Queue && entry.NameExtension(name.Name) != "" {
+		if needsExtendedName(name) {
 			delete(all, name)
 		}
 	}
 }
 
-// droppedCursor describes something that fitCursors removes from a topic, or returns "".
-func (p *pair) droppedCursor() string {
+// fitDone removes a done whose consumer the target cannot store. A batch without an index makes the target doubt the link (R4).
+func (c *comparison) fitDone(b *nodev1.MirrorBatch) {
+	if c.storesExtensions() || len(b.GetDone()) == 0 {
+		return
+	}
+	if done, err := entry.DecodeDone(b.GetDone()); err == nil && needsExtendedName(done.Consumer) { // the target reports the error
+		b.Done = nil
+		b.InputTopicId = 0
+		b.Index = 0
+	}
+}
+
+// droppedConsumer describes a cursor or a queue that fitConsumers removes from a topic, or returns "".
+func (c *comparison) droppedConsumer(p *pair) string {
+	if c.storesExtensions() {
+		return ""
+	}
 	all, _ := decodeConsumers(p.source) // changesOf reports the error
-	var lacksCommit string
 	for _, name := range slices.SortedFunc(maps.Keys(all), record.Consumer.Compare) {
-		switch {
-		case !name.Queue && entry.NameExtension(name.Name) != "":
-			return fmt.Sprintf("topic %q: its copy lacks cursor %q, whose name needs format 4: %s", p.name, name.Name, upgradeAdvice)
-		case !all[name].Committed.IsZero():
-			lacksCommit = fmt.Sprintf("topic %q: the copy of cursor %q lacks its Kafka group, which needs format 4: %s", p.name, name.Name, upgradeAdvice)
+		if needsExtendedName(name) {
+			return fmt.Sprintf("topic %q: its copy lacks %s %q, whose name needs format 4: %s", p.name, name.Kind(), name.Name, upgradeAdvice)
 		}
 	}
-	return lacksCommit
+	return ""
+}
+
+// droppedCommit describes a commit that fitConsumers removes from a cursor, or returns "".
+func (p *pair) droppedCommit() string {
+	names := slices.Sorted(maps.Keys(p.source.GetCursorCommits()))
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("topic %q: the copy of cursor %q lacks its Kafka group, which needs format 4: %s", p.name, names[0], upgradeAdvice)
 }

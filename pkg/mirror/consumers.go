@@ -105,7 +105,7 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic, storesExtensions bool) 
 	// The source's stop concerns its own origin. In the target, it would stop a correct copy.
 	delete(want, stopOf(origin))
 	if !storesExtensions {
-		fitCursors(want)
+		fitConsumers(want)
 	}
 	got, err := decodeConsumers(copied)
 	for name := range got {

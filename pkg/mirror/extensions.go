@@ -43,13 +43,16 @@ func (c *comparison) droppedSetting(p *pair) string {
 	if c.storesExtensions() {
 		return ""
 	}
+	if dropped := c.droppedConsumer(p); dropped != "" {
+		return dropped
+	}
 	for _, q := range p.source.GetQueues() {
 		k, _ := entry.DecodeCopiedConsumer(q.GetHead()) // changesOf reports the error
 		if x := k.Progress.Extension(); x != "" {
 			return fmt.Sprintf("topic %q: the copy of queue %q lacks %s, which needs format 4: %s", p.name, k.Name, x, upgradeAdvice)
 		}
 	}
-	return p.droppedCursor()
+	return p.droppedCommit()
 }
 
 // fitQueue removes the settings that the target cannot store. droppedSetting reports them.

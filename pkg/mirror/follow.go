@@ -276,6 +276,7 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 	req := &nodev1.CopyRequest{Source: s.source.id, Batches: batches}
 	for _, b := range batches {
 		s.current.fitTombstones(b)
+		s.current.fitDone(b)
 		if clean := s.read.GetCleans()[b.GetTopicId()]; clean != 0 {
 			put(&req.Cleans, b.GetTopicId(), clean)
 		}

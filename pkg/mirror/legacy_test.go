@@ -76,8 +76,8 @@ func newFormat2Mirror(a, b *site) *Mirror {
 
 func seeInFormat2(old *cluster) { seeInFormat(old, entry.FormatTopics) }
 
-func seeInFormat(old *cluster, format uint32) {
-	redial(old,
+func seeInFormat(old *cluster, format uint32, more ...grpc.DialOption) {
+	redial(old, append(more,
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, resp any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			defer lowerFormat(resp, format)
 			return invoke(ctx, method, req, resp, c, opts...)
@@ -85,7 +85,7 @@ func seeInFormat(old *cluster, format uint32) {
 		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 			s, err := open(ctx, d, c, method, opts...)
 			return inFormat{s, format}, err
-		}))
+		}))...)
 }
 
 func TestFormat2GetsWhatItCanExpress(t *testing.T) {

@@ -345,7 +345,7 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 	}
 	o := p.target.GetOrigin()
 	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
-	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || hasOutdatedSettings
+	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || hasOutdatedSettings || p.awaitsGrowth()
 }
 
 func (c *comparison) binding(p *pair) entry.Binding {

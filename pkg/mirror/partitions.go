@@ -23,6 +23,11 @@ func (c *comparison) stopWithFirstPartition(p *pair) {
 	}
 }
 
+// awaitsGrowth reports whether p is partition 0 of a copy with too few partitions. The target's quota may have refused them.
+func (p *pair) awaitsGrowth() bool {
+	return record.BaseTopic(p.name) == p.name && p.target.GetPartitions() < p.source.GetPartitions()
+}
+
 // kafkaSettingsOf returns those of a source's topic, if the target can store them. The native settings have all their effect.
 func (c *comparison) kafkaSettingsOf(t *nodev1.MirrorTopic) record.KafkaSettings {
 	if !c.storesExtensions() {

@@ -1,21 +1,26 @@
 package mirror
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/rpc/apiconf"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
-
-import logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 
 func (s *site) grow(topic string, partitions uint32) {
 	must(logv1.NewTopicsClient(s.Conn()).SetTopic(s.t.Context(), &logv1.SetTopicRequest{Topic: topic, Partitions: &partitions}))
@@ -79,6 +84,52 @@ func TestATargetInFormat3GetsNoPartitionsOrNewNames(t *testing.T) {
 		require.Contains(t, problem, "needs format 4")
 	}
 	require.NoError(t, checkEqual(a, b, "plain"))
+}
+
+func TestATargetInFormat3GetsTheOutputsOfConsumersThatItCannotStore(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	m := newMirror(a, b)
+	seeInFormat(&m.target, entry.FormatTables, grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		copied, _ := req.(*nodev1.CopyRequest)
+		for _, batch := range copied.GetBatches() {
+			require.Empty(t, batch.GetDone())
+		}
+		return call(ctx, method, req, resp, cc, opts...)
+	}))
+	process := func(topic, queue string) {
+		a.produce(topic, 1)
+		a.output(must(a.Topic(topic).Queue(queue).Receive(ctx, client.ReceiveOptions{Max: 1}))[0].GetReceipt())
+		require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
+		require.NoError(t, checkEqual(a, b, "in", "out"))
+		require.False(t, must(m.inspect(ctx, "")).link.GetExact())
+		require.Empty(t, must(m.inspect(ctx, "")).queues)
+	}
+	process("in", "_q")
+	require.Equal(t, []string{`topic "in": its copy lacks queue "_q", whose name needs format 4: ` + upgradeAdvice}, m.Last().Problems)
+	a.produce("orders", 1)
+	a.grow("orders", 2)
+	process("orders:1", "q")
+
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	require.Len(t, must(m.inspect(ctx, "")).queues, 2)
+	require.Empty(t, mayRepeat(a, b))
+}
+
+func TestACopyThatCannotGrowYetFollowsItsSettings(t *testing.T) {
+	t.Parallel()
+	ctx, a, b := t.Context(), newSite(t), newSite(t, func(n *config.Node) { n.Topics.Max = 2 })
+	b.produce("other", 1)
+	a.produce("orders", 1)
+	mirrorOnce(a, b, "orders")
+	a.grow("orders", 2)
+	must(logv1.NewTopicsClient(a.Conn()).SetTopic(ctx, &logv1.SetTopicRequest{Topic: "orders", RetainSeconds: new(uint64(3600))}))
+	a.produce("orders:1", 1)
+	require.Equal(t, Refused, topicOf(mirrorOnce(a, b), "orders:1").State)
+	require.Equal(t, record.TopicConfig{RetainAge: time.Hour}, apiconf.FromNode(b.copyOf("orders")))
+
+	must(logv1.NewTopicsClient(b.Conn()).DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "other"}))
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	require.NoError(t, checkEqual(a, b, "orders:1"))
 }
 
 // kafkaClient returns a client that sends all its records as one batch, at Flush.

@@ -129,7 +129,7 @@ func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapsho
 func (c *comparison) isCovered() bool {
 	isInexact := func(l *nodev1.MirrorLink) bool { return stateOf(l) == entry.Follow && !l.GetExact() }
 	return !slices.ContainsFunc(c.pairs, func(p *pair) bool {
-		return p.problem != "" || isInexact(linkTo(c.source, p.source.GetOrigin().GetClusterId()))
+		return p.problem != "" || c.droppedConsumer(p) != "" || isInexact(linkTo(c.source, p.source.GetOrigin().GetClusterId()))
 	})
 }
 
@@ -241,6 +241,9 @@ func (s *session) newGeneration(b *nodev1.MirrorBatch) ([]entry.CopiedConsumer, 
 	k, err := entry.DecodeCopiedConsumer(b.GetRun())
 	if err != nil {
 		return nil, fmt.Errorf("a batch of topic %q names a queue that this version cannot read: %w", b.GetTopic(), err)
+	}
+	if !s.current.storesExtensions() && needsExtendedName(k.Consumer) {
+		return nil, nil
 	}
 	if held, ok := s.current.queues[k.Consumer]; ok && held.Run == k.Run {
 		return nil, nil

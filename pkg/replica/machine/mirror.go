@@ -219,8 +219,11 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	case s.checkSpace(usage{bytes: originSize - t.Origin.size()}, 0) != Accepted:
 		return StateFull
 	}
-	if v := m.ensureBoundRows(b); v != Accepted {
-		return v
+	// A copy that cannot grow still takes the rest. With outdated settings, it could delete what its source keeps.
+	isBound := t.isCopyOf(link, b.SourceID)
+	growth := m.ensureBoundRows(b)
+	if growth != Accepted && !isBound {
+		return growth
 	}
 	t = s.byID.Edit(s.ids[b.Name])
 	if t.IsCopy() && skip {
@@ -244,7 +247,10 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	if t.HasKeys() {
 		t.inheritKeys(b.Keys)
 	}
-	return Accepted
+	if skip {
+		return Accepted // the skip has happened, and the next binding reports the growth
+	}
+	return growth
 }
 
 // takesPartition reports whether the named partition can become a copy. Only the binding of partition 0 creates the others:
@@ -284,7 +290,7 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 	if changed := t.Origin.Config.Diff(b.Config); changed != 0 {
 		t.Origin.Config = b.Config
 		if !isPartition(t.Name) {
-			// ensureBoundRows has raised the count, and a slower mirror must not lower it.
+			// Only ensureBoundRows raises the count, and a slower mirror must not lower it.
 			config := t.Config.With(b.Config, changed&^record.SetsPartitions)
 			for _, row := range m.topics.rowsOf(t.Name) {
 				m.setConfig(m.topics.byID.Edit(row.ID), config)

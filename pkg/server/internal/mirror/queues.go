@@ -165,6 +165,9 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 
 // writeChanges writes what the target lacks of a queue.
 func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedConsumer) {
+	if name := (entry.Progress{Consumer: c.Consumer}); w.format < entry.FormatExtended && name.Extension() != "" {
+		return // the target cannot store this queue, and the mirror reports that
+	}
 	h := cmp.Or(w.held[c.Consumer], new(heldQueue))
 	if w.format >= entry.FormatExtended {
 		// The letters go first. Otherwise a promotion amid the snapshot could find a cancelled job gone, and its letter not settled.
