@@ -21,4 +21,6 @@ func TestATopicWithoutASizeLimitLeavesTheClusters(t *testing.T) {
 
 	c.createTopic("plain", 1)
 	require.Equal(t, "1073741824", *a.describe(kmsg.ConfigResourceTypeTopic, "plain", "retention.bytes").Configs[0].Value)
+	a.is(nil, a.alter("plain", "retention.bytes=-1"))
+	require.Equal(t, unlimited, a.ownSettings("plain"))
 }

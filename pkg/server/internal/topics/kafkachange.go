@@ -129,11 +129,12 @@ func (c *kafkaChange) configure(ctx context.Context, t *catalog.Topic, req *node
 	if req.GetReplace() {
 		alter = bothSettings(t).Replace
 	}
-	to, err := alter(kafkaEdits(req.GetEdits()))
+	edits := kafkaEdits(req.GetEdits())
+	to, err := alter(edits)
 	if err != nil {
 		return kafkaerr.New(kerr.InvalidConfig, "%v", err)
 	}
-	return c.update(ctx, t, to)
+	return c.update(ctx, t, to.LeaveClusterSize(c.Retention().GetBytes(), edits))
 }
 
 func (c *kafkaChange) grow(ctx context.Context, t *catalog.Topic, req *nodev1.ChangeTopicsRequest_Grow) error {
