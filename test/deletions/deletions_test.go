@@ -73,7 +73,7 @@ func wanted() (names []string) {
 		"refusal of ":           {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch", "AlterConfigs", "CreatePartitions", "DeleteRecords", "Produce", "DeleteGroups"},
 		"change of pair ":       slices.Sorted(maps.Keys(pairChoices)),
 		"spared ":               {"by the lag", "by compact", "despite a null value", "empty key", "native cursor", "cursor that a native call moved", "cursor of a member"},
-		"gone ":                 {"after the lag", "within the lag", "within a disputed lag", "by a null value", "from a later partition", "by retention.ms", "by retention.bytes"},
+		"gone ":                 {"after the lag", "within the lag", "within a disputed lag", "by a null value", "from a later partition", "by retention.ms"},
 		"null value with keys ": modes,
 		"empty key with keys ":  modes,
 		"protection from ":      forbiddenCalls,

@@ -83,7 +83,7 @@ func (w *world) createTopics(name string, partitions int, p pairs) {
 			c.Partitions = uint32(partitions)
 		}
 		w.addTopic(name, id, c)
-		w.noteKafkaSettings(w.topics[name], p.over(c), p)
+		w.noteKafkaSettings(w.topics[name], w.withoutClusterSize(p.over(c), p, p), p)
 	})
 }
 
@@ -101,7 +101,7 @@ func (w *world) alterConfigs(t *topic, edits pairs, replaces bool) {
 				w.counts["change of pair "+name]++
 			}
 		}
-		w.noteKafkaSettings(t, next, given)
+		w.noteKafkaSettings(t, w.withoutClusterSize(next, given, edits), given)
 	})
 }
 

@@ -72,8 +72,10 @@ func (p pairs) policy(c record.TopicConfig) string {
 func nativeValue(name, value string) int64 {
 	n, _ := strconv.ParseInt(value, 10, 64) // reset is 0
 	switch {
-	case value == reset, name == retentionBytes:
-		return max(n, 0) // "-1 is none"
+	case value == reset, name == retentionBytes && n < 0:
+		return 0
+	case name == retentionBytes:
+		return n + 16<<20 // Kafka keeps at least the size, so there is room for the largest batch
 	case n < 0:
 		return int64(forever) // "-1 is 100 years"
 	case name != lagMs:
@@ -124,6 +126,16 @@ func (t *topic) altered(edits pairs, replaces bool) (record.TopicConfig, pairs) 
 		next.RetainAge = forever
 	}
 	return next, p.values()
+}
+
+// withoutClusterSize keeps the cluster's size from a topic that has retention.bytes=-1 after a call about its retention.
+func (w *world) withoutClusterSize(c record.TopicConfig, given, edits pairs) record.TopicConfig {
+	_, editsAge := edits[retentionMs]
+	_, editsSize := edits[retentionBytes]
+	if (editsAge || editsSize) && given[retentionBytes] == "-1" && !isExempt(c) && w.cluster.leader().file.Retain.Size > 0 {
+		c.RetainAge = forever
+	}
+	return c
 }
 
 // afterNativeChange follows "A native change replaces the given value." No pair that has had no effect may gain one by it.

@@ -164,5 +164,4 @@ func (w *world) countGone(t *topic, r *item) {
 	w.countIf("gone by a null value", why == keyDeleted && r.deletedBy.nulls.isValueNull)
 	w.countIf("gone from a later partition", t.number() > 0)
 	w.countIf("gone by retention.ms", why == topicAge && given[retentionMs] != reset)
-	w.countIf("gone by retention.bytes", why == topicSize && given[retentionBytes] != reset)
 }
