@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/sample"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/proxy"
 )
 
 // readyTimeout is how long a cluster on one machine may take to elect a leader.
