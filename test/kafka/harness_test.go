@@ -60,6 +60,10 @@ func start(t testing.TB, changes ...func(*devcluster.Options)) *cluster {
 		o.Kafka = []string{"127.0.0.1:0"}
 		c.dir = o.Dir
 	})...)
+	// A follower that has never caught up serves no reads, and some tests leave it no leader to catch up with.
+	for _, n := range c.Nodes() {
+		require.Eventually(t, func() bool { return n.Agent().View().Ready }, testTimeout, 5*time.Millisecond)
+	}
 	c.broker = c.Kafka()[0]
 	c.log = clustertest.Dial(t, c.Cluster)
 	return c

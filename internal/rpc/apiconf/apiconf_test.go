@@ -54,7 +54,7 @@ func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	}
 
 	var backup bytes.Buffer
-	w, err := export.NewWriter(&backup, export.NewHeader("0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47", []export.Topic{{Name: "a", ID: 2, Config: c}}))
+	w, err := export.NewWriter(&backup, export.NewHeader("0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47", []export.Topic{{Name: "a", ID: 2, Config: c}, {Name: "a:1", ID: 3, Config: c}}))
 	require.NoError(t, err)
 	require.NoError(t, w.End())
 	r, err := export.NewReader(&backup)

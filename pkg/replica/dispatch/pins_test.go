@@ -13,7 +13,7 @@ import (
 
 func TestAQueueSkipsHolesAndPlaceholdersButNoPin(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: record.TopicConfig{KeepUnfinished: true, RetainSize: 999}, Fields: record.AllTopicFields &^ record.SetsAppendOnly}))
+		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: record.TopicConfig{KeepUnfinished: true, RetainSize: 999}, Fields: record.SetsKeepUnfinished | record.SetsRetainSize}))
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Ensure}))
 		l.apply(entry.ChangeKeep(entry.Keep{Op: entry.BeginFill, Topic: "orders", To: entry.Boundary{Offset: 3001}}))
 		l.fill(1)

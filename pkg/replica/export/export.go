@@ -322,12 +322,12 @@ func NewReader(r io.Reader) (*Reader, error) {
 		}
 		h.First = 0
 	}
-	if v < h.version() {
-		return nil, x.errorf("version %d cannot have jobs or settings of a later one", v)
-	}
 	x.tally, err = newTally(h)
 	if err != nil {
 		return nil, x.errorf("%v", err)
+	}
+	if v < h.version() {
+		return nil, x.errorf("version %d cannot have jobs or settings of a later one", v)
 	}
 	x.Header = h
 	return x, nil
