@@ -29,4 +29,5 @@ func choosePartitions(t *testing.T, p person) {
 		return p.field(t, "topics?prefix=-views", "topics").([]any)[0].(map[string]any)["partitions"]
 	}
 	p.confirm(func() { p.click("Save") }, count, "Change settings", "Partitions cannot be removed")
+	p.forgive("409 (Conflict)") // PARTITIONED, at which the console offers the choice
 }

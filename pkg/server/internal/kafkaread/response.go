@@ -98,6 +98,8 @@ func (r *response) free() {
 
 // isReady reports whether the client need not wait any longer. If the response has only this node's faults to tell, it
 // returns one, so that the proxy asks another node.
+//
+//nolint:nilerr // the response carries the errors of single partitions
 func (r *response) isReady() (bool, error) {
 	var counted int
 	var refusal, fault error

@@ -56,7 +56,7 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 	t, findErr := s.Catalog.Find(topic)
 	lacksPartition := t.Config.Partitions > 1 && !namesPartition
 	w.exclusive = !plain || findErr != nil || lacksPartition
-	return w, nil
+	return w, nil //nolint:nilerr // the write creates a missing topic
 }
 
 // groupParser returns the parser of a request that is one group of parts.
