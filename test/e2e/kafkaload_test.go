@@ -50,7 +50,7 @@ type kafkaIdentity struct {
 	generation int32
 }
 
-// withClient calls use with a client. When ctx ends, the client loses its connections for good, as if it had crashed.
+// withClient calls use with a client. When ctx ends, the client permanently loses its connections, as if it had crashed.
 func (k *kafkaLoad) withClient(ctx context.Context, name string, proxy int, opts []kgo.Opt, use func(*kgo.Client)) {
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		target := proxy
