@@ -1161,7 +1161,9 @@ type Delivery struct {
 	// The first attempt is 1.
 	Attempt uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The remaining time of the lease.
-	LeaseMs       uint32 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	LeaseMs uint32 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// The record's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1220,6 +1222,13 @@ func (x *Delivery) GetAttempt() uint32 {
 func (x *Delivery) GetLeaseMs() uint32 {
 	if x != nil {
 		return x.LeaseMs
+	}
+	return 0
+}
+
+func (x *Delivery) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1728,12 +1737,15 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x0fReceiveResponse\x120\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x10.log.v1.DeliveryR\n" +
-	"deliveries\"\x81\x01\n" +
+	"deliveries\"\xb2\x01\n" +
 	"\bDelivery\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x18\n" +
 	"\areceipt\x18\x02 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x19\n" +
-	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\"\x87\x02\n" +
+	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\x12!\n" +
+	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\x87\x02\n" +
 	"\n" +
 	"AckRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -1842,6 +1854,7 @@ func file_log_v1_consumers_proto_init() {
 	file_log_v1_log_proto_init()
 	file_log_v1_consumers_proto_msgTypes[8].OneofWrappers = []any{}
 	file_log_v1_consumers_proto_msgTypes[9].OneofWrappers = []any{}
+	file_log_v1_consumers_proto_msgTypes[13].OneofWrappers = []any{}
 	file_log_v1_consumers_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

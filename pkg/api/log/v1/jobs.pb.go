@@ -463,7 +463,9 @@ type AddJobResult struct {
 	// unless the reason is OUTCOME_UNKNOWN.
 	Error *JobError `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// As in AppendKeysResponse.
-	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The job's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -522,6 +524,13 @@ func (x *AddJobResult) GetError() *JobError {
 func (x *AddJobResult) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
+	}
+	return 0
+}
+
+func (x *AddJobResult) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -771,7 +780,9 @@ type Job struct {
 	// Unset if retention has deleted it.
 	Record *Record `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"`
 	// From 1 to 9, while the job waits for its first attempt; otherwise 0.
-	Priority      uint32 `protobuf:"varint,9,opt,name=priority,proto3" json:"priority,omitempty"`
+	Priority uint32 `protobuf:"varint,9,opt,name=priority,proto3" json:"priority,omitempty"`
+	// The job's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,10,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -865,6 +876,13 @@ func (x *Job) GetRecord() *Record {
 func (x *Job) GetPriority() uint32 {
 	if x != nil {
 		return x.Priority
+	}
+	return 0
+}
+
+func (x *Job) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1647,12 +1665,15 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x03dueB\x12\n" +
 	"\x10_expected_offset\"A\n" +
 	"\x0fAddJobsResponse\x12.\n" +
-	"\aresults\x18\x01 \x03(\v2\x14.log.v1.AddJobResultR\aresults\"\x87\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x14.log.v1.AddJobResultR\aresults\"\xb8\x01\n" +
 	"\fAddJobResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12&\n" +
 	"\x05error\x18\x03 \x01(\v2\x10.log.v1.JobErrorR\x05error\x12\x19\n" +
-	"\btopic_id\x18\x04 \x01(\x04R\atopicId\"\xc9\x01\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12!\n" +
+	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\xc9\x01\n" +
 	"\bJobError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
@@ -1673,7 +1694,7 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x19\n" +
-	"\bdelay_ms\x18\x04 \x01(\x04R\adelayMs\"\xb5\x02\n" +
+	"\bdelay_ms\x18\x04 \x01(\x04R\adelayMs\"\xe6\x02\n" +
 	"\x03Job\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12&\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x10.log.v1.JobStateR\x05state\x12\x1a\n" +
@@ -1685,8 +1706,12 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\vdead_letter\x18\a \x01(\x04H\x00R\n" +
 	"deadLetter\x88\x01\x01\x12&\n" +
 	"\x06record\x18\b \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x1a\n" +
-	"\bpriority\x18\t \x01(\rR\bpriorityB\x0e\n" +
-	"\f_dead_letter\"S\n" +
+	"\bpriority\x18\t \x01(\rR\bpriority\x12!\n" +
+	"\tpartition\x18\n" +
+	" \x01(\rH\x01R\tpartition\x88\x01\x01B\x0e\n" +
+	"\f_dead_letterB\f\n" +
+	"\n" +
+	"_partition\"S\n" +
 	"\rGetJobRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
@@ -1875,6 +1900,7 @@ func file_log_v1_jobs_proto_init() {
 		(*NewJob_DelayMs)(nil),
 		(*NewJob_Priority)(nil),
 	}
+	file_log_v1_jobs_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[6].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[8].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[14].OneofWrappers = []any{

@@ -120,7 +120,9 @@ type GetKeyResponse struct {
 	TopicId uint64  `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// A topic without an index is scanned, a limited amount for each call. If this is not 0, the
 	// scan has found nothing yet: call again with it.
-	ScanBefore    uint64 `protobuf:"varint,3,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
+	ScanBefore uint64 `protobuf:"varint,3,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
+	// The record's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,4,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +174,13 @@ func (x *GetKeyResponse) GetTopicId() uint64 {
 func (x *GetKeyResponse) GetScanBefore() uint64 {
 	if x != nil {
 		return x.ScanBefore
+	}
+	return 0
+}
+
+func (x *GetKeyResponse) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -320,7 +329,9 @@ func (x *GetManyKeysResponse) GetMore() bool {
 type KeyResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset if the key does not exist.
-	Record        *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	Record *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	// The record's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +371,13 @@ func (x *KeyResult) GetRecord() *Record {
 		return x.Record
 	}
 	return nil
+}
+
+func (x *KeyResult) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 type ReadKeyRequest struct {
@@ -950,7 +968,9 @@ type AppendKeysResponse struct {
 	// For each part, the id of its topic. 0: the topic is deleted by now, or the leader predates keys.
 	TopicIds []uint64 `protobuf:"varint,2,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
 	// As in ProduceResponse.
-	Duplicate     bool `protobuf:"varint,3,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,3,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// Where the records went, for each part that has the bare name of a topic with several partitions.
+	Placements    []*Placement `protobuf:"bytes,4,rep,name=placements,proto3" json:"placements,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1004,6 +1024,13 @@ func (x *AppendKeysResponse) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *AppendKeysResponse) GetPlacements() []*Placement {
+	if x != nil {
+		return x.Placements
+	}
+	return nil
 }
 
 type DeleteKeyRequest struct {
@@ -1071,7 +1098,9 @@ type DeleteKeyResponse struct {
 	// The offset of the tombstone.
 	Offset uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	// As in ProduceResponse.
-	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// The tombstone's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1120,6 +1149,13 @@ func (x *DeleteKeyResponse) GetDuplicate() bool {
 	return false
 }
 
+func (x *DeleteKeyResponse) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
 var File_log_v1_keys_proto protoreflect.FileDescriptor
 
 const file_log_v1_keys_proto_rawDesc = "" +
@@ -1133,12 +1169,15 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\vscan_before\x18\x05 \x01(\x04R\n" +
 	"scanBefore\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\x06 \x01(\bR\twithTimes\"t\n" +
+	"with_times\x18\x06 \x01(\bR\twithTimes\"\xa5\x01\n" +
 	"\x0eGetKeyResponse\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1f\n" +
 	"\vscan_before\x18\x03 \x01(\x04R\n" +
-	"scanBefore\"\x9c\x01\n" +
+	"scanBefore\x12!\n" +
+	"\tpartition\x18\x04 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\x9c\x01\n" +
 	"\x12GetManyKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\"\n" +
@@ -1149,9 +1188,12 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x13GetManyKeysResponse\x12+\n" +
 	"\aresults\x18\x01 \x03(\v2\x11.log.v1.KeyResultR\aresults\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"3\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"d\n" +
 	"\tKeyResult\x12&\n" +
-	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\"\xe7\x01\n" +
+	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\xe7\x01\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
@@ -1204,18 +1246,24 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\ttimestamp\x18\x06 \x01(\x03R\ttimestamp\"Q\n" +
 	"\x11AppendKeysRequest\x12(\n" +
 	"\x05parts\x18\x01 \x03(\v2\x12.log.v1.KeyRecordsR\x05parts\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\tR\x04done\"i\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"\x9c\x01\n" +
 	"\x12AppendKeysResponse\x12\x18\n" +
 	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\x12\x1b\n" +
 	"\ttopic_ids\x18\x02 \x03(\x04R\btopicIds\x12\x1c\n" +
-	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"n\n" +
+	"\tduplicate\x18\x03 \x01(\bR\tduplicate\x121\n" +
+	"\n" +
+	"placements\x18\x04 \x03(\v2\x11.log.v1.PlacementR\n" +
+	"placements\"n\n" +
 	"\x10DeleteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x122\n" +
-	"\tcondition\x18\x04 \x01(\v2\x14.log.v1.KeyConditionR\tcondition\"I\n" +
+	"\tcondition\x18\x04 \x01(\v2\x14.log.v1.KeyConditionR\tcondition\"z\n" +
 	"\x11DeleteKeyResponse\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate2\x88\x03\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12!\n" +
+	"\tpartition\x18\x03 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition2\x88\x03\n" +
 	"\x04Keys\x126\n" +
 	"\x03Get\x12\x15.log.v1.GetKeyRequest\x1a\x16.log.v1.GetKeyResponse\"\x00\x12D\n" +
 	"\aGetMany\x12\x1a.log.v1.GetManyKeysRequest\x1a\x1b.log.v1.GetManyKeysResponse\"\x00\x129\n" +
@@ -1253,6 +1301,7 @@ var file_log_v1_keys_proto_goTypes = []any{
 	(*DeleteKeyRequest)(nil),    // 12: log.v1.DeleteKeyRequest
 	(*DeleteKeyResponse)(nil),   // 13: log.v1.DeleteKeyResponse
 	(*Record)(nil),              // 14: log.v1.Record
+	(*Placement)(nil),           // 15: log.v1.Placement
 }
 var file_log_v1_keys_proto_depIdxs = []int32{
 	14, // 0: log.v1.GetKeyResponse.record:type_name -> log.v1.Record
@@ -1262,24 +1311,25 @@ var file_log_v1_keys_proto_depIdxs = []int32{
 	14, // 4: log.v1.KeyRecords.records:type_name -> log.v1.Record
 	8,  // 5: log.v1.KeyRecords.condition:type_name -> log.v1.KeyCondition
 	9,  // 6: log.v1.AppendKeysRequest.parts:type_name -> log.v1.KeyRecords
-	8,  // 7: log.v1.DeleteKeyRequest.condition:type_name -> log.v1.KeyCondition
-	0,  // 8: log.v1.Keys.Get:input_type -> log.v1.GetKeyRequest
-	2,  // 9: log.v1.Keys.GetMany:input_type -> log.v1.GetManyKeysRequest
-	5,  // 10: log.v1.Keys.Read:input_type -> log.v1.ReadKeyRequest
-	6,  // 11: log.v1.Keys.ReadRange:input_type -> log.v1.ReadKeyRangeRequest
-	10, // 12: log.v1.Keys.Append:input_type -> log.v1.AppendKeysRequest
-	12, // 13: log.v1.Keys.Delete:input_type -> log.v1.DeleteKeyRequest
-	1,  // 14: log.v1.Keys.Get:output_type -> log.v1.GetKeyResponse
-	3,  // 15: log.v1.Keys.GetMany:output_type -> log.v1.GetManyKeysResponse
-	7,  // 16: log.v1.Keys.Read:output_type -> log.v1.ReadKeyResponse
-	7,  // 17: log.v1.Keys.ReadRange:output_type -> log.v1.ReadKeyResponse
-	11, // 18: log.v1.Keys.Append:output_type -> log.v1.AppendKeysResponse
-	13, // 19: log.v1.Keys.Delete:output_type -> log.v1.DeleteKeyResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	15, // 7: log.v1.AppendKeysResponse.placements:type_name -> log.v1.Placement
+	8,  // 8: log.v1.DeleteKeyRequest.condition:type_name -> log.v1.KeyCondition
+	0,  // 9: log.v1.Keys.Get:input_type -> log.v1.GetKeyRequest
+	2,  // 10: log.v1.Keys.GetMany:input_type -> log.v1.GetManyKeysRequest
+	5,  // 11: log.v1.Keys.Read:input_type -> log.v1.ReadKeyRequest
+	6,  // 12: log.v1.Keys.ReadRange:input_type -> log.v1.ReadKeyRangeRequest
+	10, // 13: log.v1.Keys.Append:input_type -> log.v1.AppendKeysRequest
+	12, // 14: log.v1.Keys.Delete:input_type -> log.v1.DeleteKeyRequest
+	1,  // 15: log.v1.Keys.Get:output_type -> log.v1.GetKeyResponse
+	3,  // 16: log.v1.Keys.GetMany:output_type -> log.v1.GetManyKeysResponse
+	7,  // 17: log.v1.Keys.Read:output_type -> log.v1.ReadKeyResponse
+	7,  // 18: log.v1.Keys.ReadRange:output_type -> log.v1.ReadKeyResponse
+	11, // 19: log.v1.Keys.Append:output_type -> log.v1.AppendKeysResponse
+	13, // 20: log.v1.Keys.Delete:output_type -> log.v1.DeleteKeyResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_keys_proto_init() }
@@ -1288,11 +1338,14 @@ func file_log_v1_keys_proto_init() {
 		return
 	}
 	file_log_v1_log_proto_init()
+	file_log_v1_keys_proto_msgTypes[1].OneofWrappers = []any{}
+	file_log_v1_keys_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_keys_proto_msgTypes[6].OneofWrappers = []any{}
 	file_log_v1_keys_proto_msgTypes[8].OneofWrappers = []any{
 		(*KeyCondition_Offset)(nil),
 		(*KeyCondition_Exists)(nil),
 	}
+	file_log_v1_keys_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

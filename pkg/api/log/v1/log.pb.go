@@ -298,7 +298,9 @@ type ProduceResponse struct {
 	// The offset of the appended record.
 	Offset uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	// An earlier call with the same request id has appended the record, and this one nothing.
-	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// The record's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -345,6 +347,13 @@ func (x *ProduceResponse) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *ProduceResponse) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 type ConsumeRequest struct {
@@ -441,7 +450,9 @@ type ConsumeResponse struct {
 	// offset, where the stream continues.
 	HoleEnd uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
 	// Only from Consume with a cursor, for proxies: the cluster accepts the done token of a batch.
-	BatchTokens   bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
+	BatchTokens bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
+	// The record's partition. It is set if the request has the bare name of a topic with several.
+	Partition     *uint32 `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +527,13 @@ func (x *ConsumeResponse) GetBatchTokens() bool {
 		return x.BatchTokens
 	}
 	return false
+}
+
+func (x *ConsumeResponse) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 type GetServersRequest struct {
@@ -768,6 +786,78 @@ func (x *GetOffsetsResponse) GetAtTime() uint64 {
 	return 0
 }
 
+// A Placement has those records of a request's part that went to one partition.
+type Placement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index of the part in the request.
+	Part      uint32 `protobuf:"varint,1,opt,name=part,proto3" json:"part,omitempty"`
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The first record's offset. The others follow it.
+	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The indexes of the records in the part.
+	Records       []uint32 `protobuf:"varint,4,rep,packed,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_log_v1_log_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_log_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_log_v1_log_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Placement) GetPart() uint32 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *Placement) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *Placement) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Placement) GetRecords() []uint32 {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
 var File_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_log_v1_log_proto_rawDesc = "" +
@@ -795,10 +885,13 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"null_value\x18\xff\x0f \x01(\bR\tnullValue\"8\n" +
 	"\x0eProduceRequest\x12&\n" +
-	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\"G\n" +
+	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\"x\n" +
 	"\x0fProduceResponse\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xc3\x01\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12!\n" +
+	"\tpartition\x18\x03 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\xc3\x01\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12&\n" +
@@ -807,15 +900,18 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
 	"\n" +
 	"with_times\x18\r \x01(\bR\twithTimesB\x0f\n" +
-	"\r_clean_offset\"\xe4\x01\n" +
+	"\r_clean_offset\"\x95\x02\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x04R\askipped\x12&\n" +
 	"\fclean_offset\x18\x05 \x01(\x04H\x00R\vcleanOffset\x88\x01\x01\x12\x19\n" +
 	"\bhole_end\x18\x06 \x01(\x04R\aholeEnd\x12!\n" +
-	"\fbatch_tokens\x18\a \x01(\bR\vbatchTokensB\x0f\n" +
-	"\r_clean_offsetJ\x04\b\x01\x10\x02\"\x13\n" +
+	"\fbatch_tokens\x18\a \x01(\bR\vbatchTokens\x12!\n" +
+	"\tpartition\x18\b \x01(\rH\x01R\tpartition\x88\x01\x01B\x0f\n" +
+	"\r_clean_offsetB\f\n" +
+	"\n" +
+	"_partitionJ\x04\b\x01\x10\x02\"\x13\n" +
 	"\x11GetServersRequest\">\n" +
 	"\x12GetServersResponse\x12(\n" +
 	"\aservers\x18\x01 \x03(\v2\x0e.log.v1.ServerR\aservers\"P\n" +
@@ -831,7 +927,12 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01B\n" +
 	"\n" +
-	"\b_at_time2\x9d\x03\n" +
+	"\b_at_time\"o\n" +
+	"\tPlacement\x12\x12\n" +
+	"\x04part\x18\x01 \x01(\rR\x04part\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x18\n" +
+	"\arecords\x18\x04 \x03(\rR\arecords2\x9d\x03\n" +
 	"\x03Log\x12<\n" +
 	"\aProduce\x12\x16.log.v1.ProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12<\n" +
 	"\aConsume\x12\x16.log.v1.ConsumeRequest\x1a\x17.log.v1.ConsumeResponse\"\x00\x12D\n" +
@@ -854,7 +955,7 @@ func file_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_log_v1_log_proto_rawDescData
 }
 
-var file_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_log_v1_log_proto_goTypes = []any{
 	(*Record)(nil),             // 0: log.v1.Record
 	(*Header)(nil),             // 1: log.v1.Header
@@ -867,6 +968,7 @@ var file_log_v1_log_proto_goTypes = []any{
 	(*Server)(nil),             // 8: log.v1.Server
 	(*GetOffsetsRequest)(nil),  // 9: log.v1.GetOffsetsRequest
 	(*GetOffsetsResponse)(nil), // 10: log.v1.GetOffsetsResponse
+	(*Placement)(nil),          // 11: log.v1.Placement
 }
 var file_log_v1_log_proto_depIdxs = []int32{
 	1,  // 0: log.v1.Record.headers:type_name -> log.v1.Header
@@ -897,6 +999,7 @@ func file_log_v1_log_proto_init() {
 	if File_log_v1_log_proto != nil {
 		return
 	}
+	file_log_v1_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[5].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
@@ -907,7 +1010,7 @@ func file_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_log_proto_rawDesc), len(file_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

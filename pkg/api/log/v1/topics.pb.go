@@ -278,7 +278,9 @@ type ProduceBatchResponse struct {
 	// For each part, the offset of its first record.
 	Offsets []uint64 `protobuf:"varint,1,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	// As in ProduceResponse.
-	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// Where the records went, for each part that has the bare name of a topic with several partitions.
+	Placements    []*Placement `protobuf:"bytes,3,rep,name=placements,proto3" json:"placements,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -325,6 +327,13 @@ func (x *ProduceBatchResponse) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *ProduceBatchResponse) GetPlacements() []*Placement {
+	if x != nil {
+		return x.Placements
+	}
+	return nil
 }
 
 type TopicConsumeRequest struct {
@@ -2046,10 +2055,13 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\arecords\x18\x02 \x03(\v2\x0e.log.v1.RecordR\arecords\x12,\n" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
-	"\x10_expected_offset\"N\n" +
+	"\x10_expected_offset\"\x81\x01\n" +
 	"\x14ProduceBatchResponse\x12\x18\n" +
 	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xa6\x03\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x121\n" +
+	"\n" +
+	"placements\x18\x03 \x03(\v2\x11.log.v1.PlacementR\n" +
+	"placements\"\xa6\x03\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -2299,92 +2311,94 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*DeadLetters)(nil),          // 23: log.v1.DeadLetters
 	(*PendingMember)(nil),        // 24: log.v1.PendingMember
 	(*Record)(nil),               // 25: log.v1.Record
-	(*CommitRequest)(nil),        // 26: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 27: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 28: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 29: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 30: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 31: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 32: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 33: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 34: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 35: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 36: log.v1.CommitResponse
-	(*Cursor)(nil),               // 37: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 38: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 39: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 40: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 41: log.v1.AckResponse
-	(*Queue)(nil),                // 42: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 43: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 44: log.v1.DeleteQueueResponse
+	(*Placement)(nil),            // 26: log.v1.Placement
+	(*CommitRequest)(nil),        // 27: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 28: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 29: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 30: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 31: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 32: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 33: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 34: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 35: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 36: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 37: log.v1.CommitResponse
+	(*Cursor)(nil),               // 38: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 39: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 40: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 41: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 42: log.v1.AckResponse
+	(*Queue)(nil),                // 43: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 44: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 45: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
 	25, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	3,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
 	25, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
-	0,  // 3: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	9,  // 4: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
-	8,  // 5: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 6: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	0,  // 7: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	14, // 8: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
-	0,  // 9: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
-	8,  // 10: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	19, // 11: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	24, // 12: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	23, // 13: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	1,  // 14: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	2,  // 15: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	1,  // 16: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	5,  // 17: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	5,  // 18: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	6,  // 19: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	10, // 20: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	12, // 21: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	13, // 22: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	15, // 23: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	16, // 24: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	18, // 25: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	21, // 26: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	26, // 27: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	27, // 28: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	28, // 29: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	29, // 30: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	30, // 31: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	31, // 32: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	31, // 33: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	32, // 34: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	28, // 35: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	33, // 36: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	34, // 37: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	4,  // 38: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	34, // 39: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	35, // 40: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	35, // 41: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	7,  // 42: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	11, // 43: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	8,  // 44: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	8,  // 45: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	8,  // 46: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	17, // 47: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	20, // 48: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	22, // 49: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	36, // 50: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	37, // 51: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	38, // 52: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	39, // 53: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	40, // 54: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	41, // 55: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	41, // 56: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	42, // 57: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	43, // 58: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	44, // 59: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	37, // [37:60] is the sub-list for method output_type
-	14, // [14:37] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	26, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
+	0,  // 4: log.v1.Topic.keys:type_name -> log.v1.KeyMode
+	9,  // 5: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	8,  // 6: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 7: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	0,  // 8: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	14, // 9: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	0,  // 10: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	8,  // 11: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	19, // 12: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	24, // 13: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	23, // 14: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	1,  // 15: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	2,  // 16: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	1,  // 17: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	5,  // 18: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	5,  // 19: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	6,  // 20: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	10, // 21: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	12, // 22: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	13, // 23: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	15, // 24: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	16, // 25: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	18, // 26: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	21, // 27: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	27, // 28: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	28, // 29: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	29, // 30: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	30, // 31: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	31, // 32: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	32, // 33: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	32, // 34: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	33, // 35: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	29, // 36: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	34, // 37: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	35, // 38: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	4,  // 39: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	35, // 40: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	36, // 41: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	36, // 42: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	7,  // 43: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	11, // 44: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	8,  // 45: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	8,  // 46: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	8,  // 47: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	17, // 48: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	20, // 49: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	22, // 50: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	37, // 51: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	38, // 52: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	39, // 53: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	40, // 54: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	41, // 55: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	42, // 56: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	42, // 57: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	43, // 58: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	44, // 59: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	45, // 60: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	38, // [38:61] is the sub-list for method output_type
+	15, // [15:38] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
