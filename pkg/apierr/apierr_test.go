@@ -67,6 +67,10 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.CursorNotFound{Topic: "a", Cursor: "b"}, codes.NotFound, "CURSOR_NOT_FOUND",
 			map[string]string{"topic": "a", "name": "b"}, apierr.RetryNever,
 		},
+		"group not found": {
+			apierr.GroupNotFound{Group: "b"}, codes.NotFound, "GROUP_NOT_FOUND",
+			map[string]string{"name": "b"}, apierr.RetryNever,
+		},
 		"queue not found": {
 			apierr.QueueNotFound{Topic: "a", Queue: "b"}, codes.NotFound, "QUEUE_NOT_FOUND",
 			map[string]string{"topic": "a", "name": "b"}, apierr.RetryNever,

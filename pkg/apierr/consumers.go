@@ -34,6 +34,18 @@ func (e CursorNotFound) GRPCStatus() *status.Status {
 	return build(codes.NotFound, ReasonCursorNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Cursor})
 }
 
+// GroupNotFound says that no Kafka group has the name.
+type GroupNotFound struct{ Group string }
+
+func (e GroupNotFound) Error() string {
+	return fmt.Sprintf("the Kafka group %q does not exist", e.Group)
+}
+
+// GRPCStatus returns e as a gRPC status.
+func (e GroupNotFound) GRPCStatus() *status.Status {
+	return build(codes.NotFound, ReasonGroupNotFound, e.Error(), map[string]string{KeyName: e.Group})
+}
+
 // QueueNotFound says that the topic has no such queue, or that a receipt is from an earlier queue of that name.
 type QueueNotFound struct{ Topic, Queue string }
 
@@ -78,7 +90,7 @@ func (e ConsumerLimit) GRPCStatus() *status.Status {
 	return build(codes.ResourceExhausted, ReasonConsumerLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name, KeyLimit: e.Limit})
 }
 
-// consumerErr returns the typed value of an error about a cursor or a queue, or nil for any other.
+// consumerErr returns the typed value of an error about a cursor, a group or a queue, or nil for any other.
 func (i Info) consumerErr() error {
 	topic := i.Metadata[KeyTopic]
 	name := i.Metadata[KeyName]
@@ -87,6 +99,8 @@ func (i Info) consumerErr() error {
 		return CursorMoved{Topic: topic, Cursor: name}
 	case ReasonCursorNotFound:
 		return CursorNotFound{Topic: topic, Cursor: name}
+	case ReasonGroupNotFound:
+		return GroupNotFound{Group: name}
 	case ReasonQueueNotFound:
 		return QueueNotFound{Topic: topic, Queue: name}
 	case ReasonAlreadyDone:

@@ -33,6 +33,7 @@ const (
 	ReasonCursorMoved     Reason = "CURSOR_MOVED"
 	ReasonCursorNotFound  Reason = "CURSOR_NOT_FOUND"
 	ReasonQueueNotFound   Reason = "QUEUE_NOT_FOUND"
+	ReasonGroupNotFound   Reason = "GROUP_NOT_FOUND"
 	ReasonAlreadyDone     Reason = "ALREADY_DONE"
 	ReasonConsumerLimit   Reason = "CONSUMER_LIMIT"
 
@@ -105,7 +106,7 @@ func RetryOf(r Reason) Retry {
 	case ReasonInvalid, ReasonRequestIDReused, ReasonFenced, ReasonUnknownProducer, ReasonSequenceGap,
 		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
 		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit,
-		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonAlreadyDone, ReasonConsumerLimit,
+		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonGroupNotFound, ReasonAlreadyDone, ReasonConsumerLimit,
 		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed, ReasonAppendOnly, ReasonPartitioned:
 		return RetryNever
 	default:

@@ -39,6 +39,7 @@ func TestReference(t *testing.T) {
 	r.file(logv1.File_log_v1_consumers_proto)
 	r.file(logv1.File_log_v1_jobs_proto)
 	r.file(logv1.File_log_v1_keys_proto)
+	r.file(logv1.File_log_v1_groups_proto)
 	r.file(logv1.File_log_v1_log_proto)
 	if *update {
 		require.NoError(t, os.WriteFile(referencePage, []byte(r.String()), 0o644))
