@@ -61,6 +61,9 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 			if s.onCorruption == nil {
 				s.Fail(err)
 			}
+			if s.starting.Load() {
+				s.neededToStart.Store(index)
+			}
 			s.interrupted.Store(true)
 			s.onCorruption()
 			runtime.Goexit()

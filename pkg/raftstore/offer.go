@@ -75,7 +75,12 @@ func (s *Store) Term() uint64 {
 
 // SetStarting sets whether Raft is being started. During the start, an error because of corruption would
 // make Raft panic, so the store ends Raft's goroutine instead.
-func (s *Store) SetStarting(starting bool) { s.starting.Store(starting) }
+func (s *Store) SetStarting(starting bool) {
+	if starting {
+		s.neededToStart.Store(0)
+	}
+	s.starting.Store(starting)
+}
 
 // HasFailed returns whether the store has had a fatal fault. If the store has ended a goroutine and HasFailed is false,
 // the cause was corruption that can be repaired.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -57,7 +58,10 @@ func (s *Store) Damage() Damage {
 	d.Checkpoint = s.checkpoints.checkRestorable(s.log.Start())
 	d.Base = s.missingBase()
 	lacksState := d.Checkpoint != nil || d.Base != nil && !s.HasCheckpoint()
-	d.Blocked = d.Stable != nil || lacksState || s.log.Quarantined()
+	// A start can need an entry that a checkpoint covers: Raft always reads the last one.
+	needed := s.neededToStart.Load()
+	lacksEntry := slices.ContainsFunc(d.Log, func(l commitlog.Damage) bool { return l.First <= needed && needed <= l.Last })
+	d.Blocked = d.Stable != nil || lacksState || lacksEntry || s.log.Quarantined()
 	if d.Stable != nil {
 		d.TermAtLeast = max(s.stable.highestKnownTerm(), s.lastTerm())
 	}

@@ -83,12 +83,13 @@ type Store struct {
 
 	afterRead func() // lets a test pause a reader that has read an entry from disk; may be nil
 
-	onCorruption func()      // nil: corruption that Raft must not see is fatal
-	isLeader     func() bool // nil: never
-	onRefused    func()
-	onCut        func(below EntryID)
-	interrupted  atomic.Bool // corruption has ended a goroutine of Raft
-	starting     atomic.Bool // see SetStarting
+	onCorruption  func()      // nil: corruption that Raft must not see is fatal
+	isLeader      func() bool // nil: never
+	onRefused     func()
+	onCut         func(below EntryID)
+	interrupted   atomic.Bool   // corruption has ended a goroutine of Raft
+	starting      atomic.Bool   // see SetStarting
+	neededToStart atomic.Uint64 // the corrupt entry that has ended a start of Raft, until the next start; 0: none
 
 	onFatal func(error)
 	dead    atomic.Bool // set by the first fatal fault, before onFatal is called

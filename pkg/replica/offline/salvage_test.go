@@ -318,3 +318,21 @@ func TestSeveralRunsWithoutAnIndexKeepTheirRecords(t *testing.T) {
 		require.Equal(t, h.topics, start(t, h.fs, nil).contents())
 	})
 }
+
+// Raft reads the last entry when it starts, even if a checkpoint covers it.
+func TestACorruptLastEntryBelowACheckpointStopsTheServer(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := start(t, memfs.New(), func(c *replica.Config) { c.CheckpointEntries = 1 })
+		for range 3 {
+			time.Sleep(time.Second)
+			s.produce("default")
+		}
+		time.Sleep(10 * time.Millisecond)
+		h := s.end(false, nil)
+		last := h.frames[len(h.frames)-1]
+		c := corruption{last.file, last.at + frameHeader, 1}
+		_, refusal := tryStart(t, h.corrupted(t, c), nil)
+		require.ErrorContains(t, refusal, "logd recover -accept-damage")
+		h.corruptAndSalvage(t, c)
+	})
+}
