@@ -55,6 +55,7 @@ func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 		Value   json.RawMessage `json:"value"`
 		JSON    json.RawMessage `json:"json"`
 
+		Partition  uint32          `json:"partition"` // ignored, like the offset
 		Tombstone  bool            `json:"tombstone"`
 		NullValue  bool            `json:"null_value"`
 		EmptyKey   bool            `json:"empty_key"`

@@ -11,13 +11,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Options selects the records that Range reads.
@@ -138,15 +136,6 @@ func resolve(ctx context.Context, topic *client.Topic, s syntax.Start, log clien
 	return s.Resolve(log.Lowest, log.Next, 0), nil
 }
 
-// ResolveAtLeader returns the offset that s names. It uses the leader's offsets, so that "latest" comes after every acknowledged record.
-func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (uint64, error) {
-	t, err := topic.Describe(ctx)
-	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
-		return 0, err
-	}
-	return resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext()})
-}
-
 // Rewind moves a cursor, or creates it. before is nil for a new one. The topic's client must reach a proxy or the leader.
 func Rewind(ctx context.Context, topic *client.Topic, name string, to syntax.Start) (before, after *logv1.Cursor, err error) {
 	cursor := topic.Cursor(name)
@@ -159,19 +148,4 @@ func Rewind(ctx context.Context, topic *client.Topic, name string, to syntax.Sta
 		after, err = cursor.Rewind(ctx, offset)
 	}
 	return before, after, err
-}
-
-// CreateQueue creates a queue, and fails if it exists. The topic's client must reach a proxy or the leader.
-func CreateQueue(ctx context.Context, topic *client.Topic, name record.Consumer, from syntax.Start, s *logv1.QueueSettings) (*logv1.Queue, error) {
-	q := topic.Queue(name.Name)
-	if _, err := q.Describe(ctx); err == nil {
-		return nil, fmt.Errorf("%s already exists; 'logd queue set' changes it", name)
-	} else if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
-		return nil, err
-	}
-	offset, err := ResolveAtLeader(ctx, topic, from)
-	if err != nil {
-		return nil, err
-	}
-	return q.EnsureAt(ctx, offset, s)
 }

@@ -10,6 +10,7 @@ import (
 
 // RecordJSON is a record in the JSON of all commands.
 type RecordJSON struct {
+	Partition  *uint32      `json:"partition,omitempty"`
 	Offset     uint64       `json:"offset"`
 	Time       string       `json:"time,omitempty"`
 	AppendTime string       `json:"append_time,omitempty"`

@@ -27,6 +27,14 @@ type Style struct {
 	Terminal   bool               // escape control characters, so that the terminal does not obey them
 	// OnBareTombstone, if set, is called for each tombstone that is printed like an empty value.
 	OnBareTombstone func()
+
+	partition *uint32
+}
+
+// InPartition returns the style for the records of one of several partitions. With nil, lines name no partition.
+func (s Style) InPartition(partition *uint32) Style {
+	s.partition = partition
+	return s
 }
 
 // Line returns the text for r, with its delimiter.
@@ -41,7 +49,7 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 		var b bytes.Buffer
 		// A placeholder or a tombstone has no value. If that failed the template, a cursor could never pass it.
 		lacksValue := client.IsErased(r) || r.GetTombstone() || recordjson.HasNullValue(r)
-		if err := s.Template.Execute(&b, newFields(r)); err != nil && !lacksValue {
+		if err := s.Template.Execute(&b, newFields(r, s.partition)); err != nil && !lacksValue {
 			return nil, fmt.Errorf("offset %d: %w; 'logd consume -h' lists the fields", r.GetOffset(), err)
 		}
 		text = b.Bytes()
@@ -56,6 +64,9 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 	} else if r.GetTombstone() && s.OnBareTombstone != nil {
 		s.OnBareTombstone()
 	}
+	if s.Offsets && s.partition != nil {
+		line = fmt.Appendf(line, "%d:", *s.partition)
+	}
 	if s.Offsets {
 		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
 	}
@@ -69,6 +80,7 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 
 func (s Style) object(r *logv1.Record) ([]byte, error) {
 	object := NewRecordJSON(r)
+	object.Partition = s.partition
 	object.Due = cli.Timestamp(recordjson.DueAhead(r))
 	object.Priority = r.GetPriority()
 	if s.AppendTime {

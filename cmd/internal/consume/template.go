@@ -63,6 +63,7 @@ func endsWith(t *template.Template, suffix string) bool {
 
 // fields is a record as a template sees it. Scripts rely on these names.
 type fields struct {
+	Partition  uint32
 	Offset     uint64
 	Time       timeField
 	Key, Value string
@@ -70,8 +71,11 @@ type fields struct {
 	Tombstone  bool
 }
 
-func newFields(r *logv1.Record) fields {
+func newFields(r *logv1.Record, partition *uint32) fields {
 	f := fields{Offset: r.GetOffset(), Time: timeField{time.Unix(0, r.GetTimestamp()).UTC()}, Key: string(r.GetKey()), Value: string(r.GetValue())}
+	if partition != nil {
+		f.Partition = *partition
+	}
 	f.Tombstone = r.GetTombstone()
 	for _, h := range r.GetHeaders() {
 		f.Headers = append(f.Headers, headerField{h.GetKey(), string(h.GetValue())})

@@ -88,6 +88,7 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 	}
 	var text bytes.Buffer
 	rest := asStrings.recordToJSON(&logv1.Record{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), EmptyKey: r.GetEmptyKey(), Headers: r.GetHeaders()})
+	rest.Partition = f.partition
 	f.addTimes(rest, r)
 	if f.cuts(r.GetValue()) {
 		rest.Size = len(r.GetValue())

@@ -13,6 +13,7 @@ import (
 
 // recordJSON is a record in JSON. recordjson.ParseLine reads the same form.
 type recordJSON struct {
+	Partition  *uint32         `json:"partition,omitempty"`
 	Offset     record.Offset   `json:"offset"`
 	Time       time.Time       `json:"time,omitzero"`
 	AppendTime time.Time       `json:"append_time,omitzero"`
@@ -41,9 +42,17 @@ type valueForm struct {
 
 	// Only a read with_times sets these. In any other, the fields would be the producer's.
 	showsDue, showsAppendTime bool
+
+	partition *uint32 // of the records; nil unless the request has the bare name of a topic with several
 }
 
 var asStrings valueForm
+
+// inPartition returns the form for the records of a partition, which may be nil.
+func (f valueForm) inPartition(partition *uint32) valueForm {
+	f.partition = partition
+	return f
+}
 
 func (f valueForm) cuts(value []byte) bool {
 	return f.preview != nil && uint64(len(value)) > *f.preview
@@ -77,6 +86,7 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 		return nil
 	}
 	out := &recordJSON{Offset: record.Offset(r.GetOffset()), Time: timeOf(r.GetTimestamp()), Headers: map[string]any{}, Tombstone: r.GetTombstone()}
+	out.Partition = f.partition
 	out.EmptyKey = recordjson.HasEmptyKey(r)
 	out.NullValue = recordjson.HasNullValue(r)
 	f.addTimes(out, r)

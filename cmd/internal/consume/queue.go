@@ -1,0 +1,38 @@
+package consume
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/logd-io/logd/internal/rpc/topiclist"
+	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// ResolveAtLeader returns the offset that s names. It uses the leader's offsets, so that "latest" comes after every acknowledged record.
+func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (uint64, error) {
+	t, err := topic.Describe(ctx)
+	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
+		return 0, err
+	}
+	return resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext()})
+}
+
+// CreateQueue creates a queue, and fails if it exists. The topic's client must reach a proxy or the leader.
+func CreateQueue(ctx context.Context, topic *client.Topic, name record.Consumer, from syntax.Start, s *logv1.QueueSettings) (*logv1.Queue, error) {
+	q := topic.Queue(name.Name)
+	if _, err := q.Describe(ctx); err == nil {
+		return nil, fmt.Errorf("%s already exists; 'logd queue set' changes it", name)
+	} else if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
+		return nil, err
+	}
+	offset, err := ResolveAtLeader(ctx, topic, from)
+	if err != nil {
+		return nil, err
+	}
+	return q.EnsureAt(ctx, offset, s)
+}
