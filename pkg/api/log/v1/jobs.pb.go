@@ -956,7 +956,10 @@ type ListJobsRequest struct {
 	// The lowest offset to list.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// At most 1,000; 0 means 1,000. A page also ends with the record that takes it over 1 MiB.
-	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// A topic's bare name lists one partition after the other, and this is the partition of offset.
+	// If there are several, an offset above 0 needs it.
+	FromPartition *uint32 `protobuf:"varint,6,opt,name=from_partition,json=fromPartition,proto3,oneof" json:"from_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1022,6 +1025,13 @@ func (x *ListJobsRequest) GetOffset() uint64 {
 func (x *ListJobsRequest) GetLimit() uint32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListJobsRequest) GetFromPartition() uint32 {
+	if x != nil && x.FromPartition != nil {
+		return *x.FromPartition
 	}
 	return 0
 }
@@ -1474,7 +1484,9 @@ type PurgeQueueRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// Unset: the topic's next offset.
-	Before        *uint64 `protobuf:"varint,3,opt,name=before,proto3,oneof" json:"before,omitempty"`
+	Before *uint64 `protobuf:"varint,3,opt,name=before,proto3,oneof" json:"before,omitempty"`
+	// It replaces before, as time replaces offset in RewindCursorRequest.
+	Time          *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1530,6 +1542,13 @@ func (x *PurgeQueueRequest) GetBefore() uint64 {
 	return 0
 }
 
+func (x *PurgeQueueRequest) GetTime() int64 {
+	if x != nil && x.Time != nil {
+		return *x.Time
+	}
+	return 0
+}
+
 type ChangeJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many jobs the call has changed. It ignores jobs in other states. If a proxy has retried a
@@ -1581,7 +1600,9 @@ type RewindQueueRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// Unset: the lowest. An offset outside the topic's [lowest, next] gets OUT_OF_RANGE.
-	Offset        *uint64 `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	Offset *uint64 `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	// As in RewindCursorRequest.
+	Time          *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1633,6 +1654,13 @@ func (x *RewindQueueRequest) GetQueue() string {
 func (x *RewindQueueRequest) GetOffset() uint64 {
 	if x != nil && x.Offset != nil {
 		return *x.Offset
+	}
+	return 0
+}
+
+func (x *RewindQueueRequest) GetTime() int64 {
+	if x != nil && x.Time != nil {
+		return *x.Time
 	}
 	return 0
 }
@@ -1715,13 +1743,15 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\rGetJobRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x93\x01\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\xd2\x01\n" +
 	"\x0fListJobsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12&\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x10.log.v1.JobStateR\x05state\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"G\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12*\n" +
+	"\x0efrom_partition\x18\x06 \x01(\rH\x00R\rfromPartition\x88\x01\x01B\x11\n" +
+	"\x0f_from_partition\"G\n" +
 	"\x10ListJobsResponse\x12\x1f\n" +
 	"\x04jobs\x18\x01 \x03(\v2\v.log.v1.JobR\x04jobs\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"\xa5\x01\n" +
@@ -1751,19 +1781,23 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
-	"\ball_dead\x18\x04 \x01(\bR\aallDead\"g\n" +
+	"\ball_dead\x18\x04 \x01(\bR\aallDead\"\x89\x01\n" +
 	"\x11PurgeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1b\n" +
-	"\x06before\x18\x03 \x01(\x04H\x00R\x06before\x88\x01\x01B\t\n" +
-	"\a_before\"*\n" +
+	"\x06before\x18\x03 \x01(\x04H\x00R\x06before\x88\x01\x01\x12\x17\n" +
+	"\x04time\x18\x04 \x01(\x03H\x01R\x04time\x88\x01\x01B\t\n" +
+	"\a_beforeB\a\n" +
+	"\x05_time\"*\n" +
 	"\x12ChangeJobsResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"h\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x8a\x01\n" +
 	"\x12RewindQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1b\n" +
-	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x88\x01\x01B\t\n" +
-	"\a_offset*\xc3\x01\n" +
+	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12\x17\n" +
+	"\x04time\x18\x04 \x01(\x03H\x01R\x04time\x88\x01\x01B\t\n" +
+	"\a_offsetB\a\n" +
+	"\x05_time*\xc3\x01\n" +
 	"\bJobState\x12\x19\n" +
 	"\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fJOB_STATE_READY\x10\x01\x12\x17\n" +
@@ -1903,6 +1937,7 @@ func file_log_v1_jobs_proto_init() {
 	file_log_v1_jobs_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[6].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[8].OneofWrappers = []any{}
+	file_log_v1_jobs_proto_msgTypes[10].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[14].OneofWrappers = []any{
 		(*MoveJobsRequest_At)(nil),
 		(*MoveJobsRequest_DelayMs)(nil),
