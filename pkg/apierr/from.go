@@ -137,7 +137,7 @@ func (i Info) Err() error {
 	case ReasonAppendOnly:
 		return AppendOnly{Topic: i.Metadata[KeyTopic]}
 	case ReasonPartitioned:
-		return Partitioned{Topic: i.Metadata[KeyTopic], Partitions: uint32(u(KeyPartitions))}
+		return Partitioned{Topic: i.Metadata[KeyTopic], Partitions: uint32(u(KeyPartitions)), Why: i.Metadata[KeyWhy]}
 	case ReasonTopicExists:
 		return TopicExists{Topic: i.Metadata[KeyTopic]}
 	case ReasonTopicLimit:

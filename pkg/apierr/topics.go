@@ -71,9 +71,13 @@ func (e OutOfRange) At(position uint64) error {
 type Partitioned struct {
 	Topic      string
 	Partitions uint32
+	Why        string // if the call usually accepts a bare name: the cause and the remedy
 }
 
 func (e Partitioned) Error() string {
+	if e.Why != "" {
+		return fmt.Sprintf("topic %q has %d partitions, and %s", e.Topic, e.Partitions, e.Why)
+	}
 	// The partition of dead letters stands before their suffix.
 	stem := e.Topic
 	for strings.HasSuffix(stem, ".dead") {
@@ -84,5 +88,9 @@ func (e Partitioned) Error() string {
 
 // GRPCStatus returns e as a gRPC status.
 func (e Partitioned) GRPCStatus() *status.Status {
-	return build(codes.FailedPrecondition, ReasonPartitioned, e.Error(), map[string]string{KeyTopic: e.Topic, KeyPartitions: num(uint64(e.Partitions))})
+	md := map[string]string{KeyTopic: e.Topic, KeyPartitions: num(uint64(e.Partitions))}
+	if e.Why != "" {
+		md[KeyWhy] = e.Why
+	}
+	return build(codes.FailedPrecondition, ReasonPartitioned, e.Error(), md)
 }

@@ -122,7 +122,9 @@ type GetKeyResponse struct {
 	// scan has found nothing yet: call again with it.
 	ScanBefore uint64 `protobuf:"varint,3,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
-	Partition     *uint32 `protobuf:"varint,4,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Partition *uint32 `protobuf:"varint,4,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// With partition: the topic id that a condition on that partition expects.
+	PartitionId   uint64 `protobuf:"varint,5,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +183,13 @@ func (x *GetKeyResponse) GetScanBefore() uint64 {
 func (x *GetKeyResponse) GetPartition() uint32 {
 	if x != nil && x.Partition != nil {
 		return *x.Partition
+	}
+	return 0
+}
+
+func (x *GetKeyResponse) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
 	}
 	return 0
 }
@@ -331,7 +340,9 @@ type KeyResult struct {
 	// Unset if the key does not exist.
 	Record *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
-	Partition     *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// As in GetKeyResponse.
+	PartitionId   uint64 `protobuf:"varint,3,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -376,6 +387,13 @@ func (x *KeyResult) GetRecord() *Record {
 func (x *KeyResult) GetPartition() uint32 {
 	if x != nil && x.Partition != nil {
 		return *x.Partition
+	}
+	return 0
+}
+
+func (x *KeyResult) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
 	}
 	return 0
 }
@@ -1169,13 +1187,14 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\vscan_before\x18\x05 \x01(\x04R\n" +
 	"scanBefore\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\x06 \x01(\bR\twithTimes\"\xa5\x01\n" +
+	"with_times\x18\x06 \x01(\bR\twithTimes\"\xc8\x01\n" +
 	"\x0eGetKeyResponse\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1f\n" +
 	"\vscan_before\x18\x03 \x01(\x04R\n" +
 	"scanBefore\x12!\n" +
-	"\tpartition\x18\x04 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x04 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n" +
+	"\fpartition_id\x18\x05 \x01(\x04R\vpartitionIdB\f\n" +
 	"\n" +
 	"_partition\"\x9c\x01\n" +
 	"\x12GetManyKeysRequest\x12\x14\n" +
@@ -1188,10 +1207,11 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x13GetManyKeysResponse\x12+\n" +
 	"\aresults\x18\x01 \x03(\v2\x11.log.v1.KeyResultR\aresults\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"d\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\x87\x01\n" +
 	"\tKeyResult\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12!\n" +
-	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n" +
+	"\fpartition_id\x18\x03 \x01(\x04R\vpartitionIdB\f\n" +
 	"\n" +
 	"_partition\"\xe7\x01\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +

@@ -792,9 +792,11 @@ type MirrorCompaction struct {
 	Clean   uint64 `protobuf:"varint,1,opt,name=clean,proto3" json:"clean,omitempty"`
 	Horizon uint64 `protobuf:"varint,2,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	// Each removed record was replaced or deleted below this offset.
-	Through       uint64 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Through uint64 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
+	// As in BackupTopic.
+	DoubtfulBefore uint64 `protobuf:"varint,4,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MirrorCompaction) Reset() {
@@ -844,6 +846,13 @@ func (x *MirrorCompaction) GetHorizon() uint64 {
 func (x *MirrorCompaction) GetThrough() uint64 {
 	if x != nil {
 		return x.Through
+	}
+	return 0
+}
+
+func (x *MirrorCompaction) GetDoubtfulBefore() uint64 {
+	if x != nil {
+		return x.DoubtfulBefore
 	}
 	return 0
 }
@@ -1700,11 +1709,12 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_first_pin\"\\\n" +
+	"_first_pin\"\x85\x01\n" +
 	"\x10MirrorCompaction\x12\x14\n" +
 	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\x02 \x01(\x04R\ahorizon\x12\x18\n" +
-	"\athrough\x18\x03 \x01(\x04R\athrough\"\x94\x04\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\x12'\n" +
+	"\x0fdoubtful_before\x18\x04 \x01(\x04R\x0edoubtfulBefore\"\x94\x04\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
