@@ -24,6 +24,7 @@ const (
 	deliveryReceipt           = 2
 	deliveryAttempt           = 3
 	deliveryLease             = 4
+	deliveryPartition         = 5
 	jobRecord                 = 8
 )
 
@@ -81,20 +82,24 @@ func AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
 }
 
 // AppendDelivery appends a delivery of rec to a log.v1.ReceiveResponse. It takes the record's offset and the attempt
-// number from the receipt.
-func AppendDelivery(b, rec []byte, receipt *Mark, lease time.Duration) []byte {
-	return appendDelivery(b, receiveResponseDeliveries, rec, receipt, lease)
+// number from the receipt, and with namesPartition also the partition.
+func AppendDelivery(b, rec []byte, receipt *Mark, lease time.Duration, namesPartition bool) []byte {
+	return appendDelivery(b, receiveResponseDeliveries, rec, receipt, lease, namesPartition)
 }
 
 // AppendNextDelivery is AppendDelivery for a log.v1.AckResponse.
-func AppendNextDelivery(b, rec []byte, receipt *Mark, lease time.Duration) []byte {
-	return appendDelivery(b, ackResponseDeliveries, rec, receipt, lease)
+func AppendNextDelivery(b, rec []byte, receipt *Mark, lease time.Duration, namesPartition bool) []byte {
+	return appendDelivery(b, ackResponseDeliveries, rec, receipt, lease, namesPartition)
 }
 
-func appendDelivery(b []byte, num protowire.Number, rec []byte, receipt *Mark, lease time.Duration) []byte {
+func appendDelivery(b []byte, num protowire.Number, rec []byte, receipt *Mark, lease time.Duration, namesPartition bool) []byte {
 	rest := appendTokenField(make([]byte, 0, MaxDone), deliveryReceipt, receipt)
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryAttempt, protowire.VarintType), uint64(receipt.Attempt))
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryLease, protowire.VarintType), uint64(lease.Milliseconds()))
+	if namesPartition {
+		_, partition, _ := SplitPartition(receipt.Topic)
+		rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryPartition, protowire.VarintType), uint64(partition))
+	}
 	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeWithOffset(len(rec), receipt.Offset)) + len(rest)
 	b = protowire.AppendVarint(protowire.AppendTag(b, num, protowire.BytesType), uint64(size))
 	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset, nil), rest...)

@@ -40,6 +40,8 @@ type Delivery struct {
 	Record  []byte // as stored; the receipt has its offset and attempt
 	Receipt record.Mark
 	Lease   time.Duration // remaining time
+	// NamesPartition says that the leader has chosen among several partitions.
+	NamesPartition bool
 
 	lease *lease
 }

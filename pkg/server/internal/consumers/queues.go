@@ -65,7 +65,7 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 }
 
 // encodeDeliveries encodes each delivery with the given function. It also returns the total size of their records.
-func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *record.Mark, lease time.Duration) []byte) (b []byte, read int) {
+func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *record.Mark, lease time.Duration, namesPartition bool) []byte) (b []byte, read int) {
 	overhead := 0
 	for i := range got {
 		read += len(got[i].Record)
@@ -73,7 +73,7 @@ func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *
 	}
 	b = make([]byte, 0, read+overhead)
 	for i := range got {
-		b = add(b, got[i].Record, &got[i].Receipt, got[i].Lease)
+		b = add(b, got[i].Record, &got[i].Receipt, got[i].Lease, got[i].NamesPartition)
 	}
 	return b, read
 }
