@@ -25,6 +25,8 @@ const (
 	// MetadataSentAt marks an Append stream whose first batch begins an epoch and may be in the log already. It
 	// is a position that the log had reached before the proxy first sent that batch.
 	MetadataSentAt = "logd-sent-at"
+	// MetadataLocations marks an Append stream whose proxy reads the partition and offset of each record from the responses.
+	MetadataLocations = "logd-locations"
 	// MetadataSizeLimit is the largest response to a Receive for which a proxy has memory, in bytes. The leader refuses
 	// with ResourceExhausted instead of leasing more. Older nodes ignore it.
 	MetadataSizeLimit = "logd-size-limit"

@@ -36,9 +36,9 @@ type Part struct {
 	HasWriter bool // AddWriter has prepared the records
 	IsExempt  bool // an erasure or an import writes the part, so it may have tombstones and lack a writer
 
-	// NamesPartition says that the writer means only the partition Topic. Without it, the bare name of a topic with
-	// several partitions is refused.
+	// NamesPartition says that the writer means only the partition Topic. Without it, a bare name means the whole topic.
 	NamesPartition bool
+	Spread         Spread      // the leader sets it for the bare name of a topic with several partitions
 	Kafka          *KafkaBatch // the group comes from a Kafka client; only on its first part
 }
 

@@ -210,7 +210,8 @@ func (x *ProduceBatchRequest) GetDone() string {
 	return ""
 }
 
-// TopicRecords are one or more records that get consecutive offsets in a topic.
+// TopicRecords are one or more records that get consecutive offsets in a topic. With the bare name of
+// a topic with several partitions, each record goes to the partition of its key.
 type TopicRecords struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Topic   string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -275,7 +276,7 @@ func (x *TopicRecords) GetExpectedOffset() uint64 {
 
 type ProduceBatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For each part, the offset of its first record.
+	// For each part, the offset of its first record. The others follow it, unless the part has placements.
 	Offsets []uint64 `protobuf:"varint,1,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	// As in ProduceResponse.
 	Duplicate bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`

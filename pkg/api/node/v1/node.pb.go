@@ -346,7 +346,11 @@ type PartResult struct {
 	// The topic that has the offset. Older nodes omit it.
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The part's request id was known. A batch that is only resent by its sequence does not count.
-	Duplicate     bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// For the bare name of a topic with several partitions: the partition and the offset of each record.
+	// topic_id is then that of the last record's partition.
+	Partitions    []uint32 `protobuf:"varint,5,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Offsets       []uint64 `protobuf:"varint,6,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -407,6 +411,20 @@ func (x *PartResult) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *PartResult) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *PartResult) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
 }
 
 type FetchKeyRequest struct {
@@ -1543,8 +1561,10 @@ type BackupTopic struct {
 	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,18,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// With keys and partitions: a record below this offset may not be the newest of its key in the whole topic.
+	DoubtfulBefore uint64 `protobuf:"varint,19,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1701,6 +1721,13 @@ func (x *BackupTopic) GetKafkaSettings() string {
 		return x.KafkaSettings
 	}
 	return ""
+}
+
+func (x *BackupTopic) GetDoubtfulBefore() uint64 {
+	if x != nil {
+		return x.DoubtfulBefore
+	}
+	return 0
 }
 
 type FetchBackupRequest struct {
@@ -4662,13 +4689,17 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"producerId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x05R\bsequence\x12'\n" +
-	"\x0fhas_predecessor\x18\x04 \x01(\bR\x0ehasPredecessor\"s\n" +
+	"\x0fhas_predecessor\x18\x04 \x01(\bR\x0ehasPredecessor\"\xad\x01\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\fR\x05error\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1c\n" +
-	"\tduplicate\x18\x04 \x01(\bR\tduplicate\"h\n" +
+	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x05 \x03(\rR\n" +
+	"partitions\x12\x18\n" +
+	"\aoffsets\x18\x06 \x03(\x04R\aoffsets\"h\n" +
 	"\x0fFetchKeyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\x12\x18\n" +
 	"\ahistory\x18\x02 \x01(\bR\ahistory\x12!\n" +
@@ -4756,7 +4787,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xab\x04\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xd4\x04\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -4779,7 +4810,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"partitions\x18\x10 \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12%\n" +
-	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\"V\n" +
+	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\x12'\n" +
+	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +
