@@ -71,7 +71,7 @@ BEFORE_PACKS  := 32e62148
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile \
-	kafka-clients test-kafka test-kafka-quick test-kafka-differential test-kafka-memory
+	test-kafka test-kafka-quick test-kafka-differential test-kafka-memory
 
 help: ## list the targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -184,16 +184,14 @@ test-kubernetes: ## follow docs/ops/kubernetes.md on throw-away clusters, which 
 	PATH="$(TOOLS)/kubernetes/bin:$$PATH" CNI=$(TOOLS)/kubernetes/cni $(SYSTEM_TEST) -parallel 2 $(TEST_FLAGS) ./test/kubernetes
 
 # test/kafka/interop is a separate module, so that logd does not depend on sarama or kafka-go.
-KAFKA_DRIVERS := test/kafka/interop/drivers
-KAFKA_TEST     = cd test/kafka/interop && $(TEST) -parallel 4 .
-kafka-clients: $(addprefix $(KAFKA_TOOLS)/,java-4/Driver.class python/installed node/driver.mjs)
-	$(GO) build -C $(KAFKA_DRIVERS)/golang -buildvcs=false -ldflags '-s -w' -o $(KAFKA_TOOLS)/golang .
+KAFKA_TEST = cd test/kafka/interop && $(TEST) -parallel 4 .
+include test/kafka/interop/install.mk
 
 test-kafka-quick: build kafka-clients ## run the part of test-kafka that CI runs (TEST_FLAGS)
 	$(KAFKA_TEST) -short $(TEST_FLAGS)
 
 test-kafka: $(KAFKA_TOOLS)/java-3/Driver.class $(KAFKA_TOOLS)/python-old/installed
-test-kafka: build kafka-clients ## run Kafka's clients, then test-kafka-differential; needs a JDK, Maven, Python, npm, kcat and curl (TEST_FLAGS)
+test-kafka: build kafka-clients kafka-applications ## run Kafka's clients and applications, then test-kafka-differential; test/kafka/interop/README.md lists what it needs (TEST_FLAGS)
 	@status=0; \
 	($(KAFKA_TEST) $(TEST_FLAGS)) || status=1; \
 	$(MAKE) --no-print-directory test-kafka-differential && exit $$status
@@ -478,25 +476,6 @@ $(SCRIPT_TOOLS)/installed: $(wildcard tools/scripts/*)
 	cp tools/scripts/package*.json tools/scripts/eslint.config.mjs $(@D)
 	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 	@touch $@
-
-# The folder's name selects a profile of pom.xml. Maven writes beside that file, so it gets a copy.
-$(patsubst %,$(KAFKA_TOOLS)/%/jars,java-3 java-4 broker): $(KAFKA_TOOLS)/%/jars: $(KAFKA_DRIVERS)/java/pom.xml
-	rm -rf $(@D) && mkdir -p $(@D) && cp $< $(@D)
-	MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -q -B -f $(@D)/pom.xml -P $* dependency:copy-dependencies
-	mv $(@D)/target/dependency $@
-
-$(KAFKA_TOOLS)/%/Driver.class: $(KAFKA_TOOLS)/%/jars $(wildcard $(KAFKA_DRIVERS)/java/*.java)
-	javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -Xlint:all -Werror -cp '$</*' -d $(@D) $(filter %.java,$^)
-
-$(KAFKA_TOOLS)/%/installed: $(KAFKA_DRIVERS)/python/%.txt $(KAFKA_DRIVERS)/python/codecs.txt
-	$(KAFKA_PYTHON) -m venv --clear $(@D)
-	$(@D)/bin/pip install -q --disable-pip-version-check -r $<
-	@touch $@
-
-# Node looks for packages beside the script.
-$(KAFKA_TOOLS)/node/driver.mjs: $(wildcard $(KAFKA_DRIVERS)/node/*.*)
-	mkdir -p $(@D) && cp $^ $(@D)
-	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 
 $(TOOLS)/ceph.stamp: tools/s3/unpack-ceph.sh
 	$< $(TOOLS)/ceph

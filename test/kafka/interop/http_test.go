@@ -21,10 +21,14 @@ import (
 // topic returns the name of the test's own topic.
 func topic(t *testing.T) string { return strings.ReplaceAll(t.Name(), "/", ".") }
 
+func (w *world) url(t *testing.T, suffix string) string {
+	return "http://" + w.Proxy[0].Addr + "/v1/topics/" + topic(t) + suffix
+}
+
 // call requires that an HTTP request succeeds, and returns the response. suffix follows the name of the test's topic.
 func (w *world) call(t *testing.T, method, suffix string, body io.Reader) []byte {
 	t.Helper()
-	url := "http://" + w.Proxy[0].Addr + "/v1/topics/" + topic(t) + suffix
+	url := w.url(t, suffix)
 	req, err := http.NewRequestWithContext(testutil.Context(t, timeout), method, url, body)
 	require.NoError(t, err)
 	req.Header.Set("Content-Type", "application/x-ndjson")

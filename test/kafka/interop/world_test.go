@@ -33,6 +33,7 @@ g, proxy2, users
 g, alice, users
 g, client, users
 p, proxy1, *, manage
+p, proxy2, *, manage
 p, proxy1, *, impersonate
 p, proxy2, *, impersonate
 p, proxy3, *, impersonate
