@@ -12,6 +12,29 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
+// These timestamps ask for an offset by its role.
+const (
+	listEarliest              = -2
+	listMaxTimestamp          = -3
+	listEarliestLocal         = -4
+	listLatestTiered          = -5
+	listEarliestPendingUpload = -6
+)
+
+func lowestListTimestamp(version int16) int64 {
+	switch {
+	case version >= 11:
+		return listEarliestPendingUpload
+	case version >= 9:
+		return listLatestTiered
+	case version == 8:
+		return listEarliestLocal
+	case version == 7:
+		return listMaxTimestamp
+	}
+	return listEarliest
+}
+
 // listOffsetsCall is one ListOffsets request.
 type listOffsetsCall struct {
 	*request
@@ -46,10 +69,6 @@ func (l *listOffsetsCall) prepare(req *kmsg.ListOffsetsRequest) *kmsg.ListOffset
 			mentions[name{t.Topic, p.Partition}]++
 		}
 	}
-	lowestTimestamp := int64(-2) // the earliest offset
-	if l.version >= 7 {
-		lowestTimestamp = -3 // the highest timestamp
-	}
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for i, t := range req.Topics {
 		l.node.Topics = append(l.node.Topics, []byte(t.Topic))
@@ -59,7 +78,7 @@ func (l *listOffsetsCall) prepare(req *kmsg.ListOffsetsRequest) *kmsg.ListOffset
 			switch {
 			case mentions[name{t.Topic, p.Partition}] > 1:
 				err = kafkaerr.New(kerr.InvalidRequest, "the request names partition %d more than once", p.Partition)
-			case p.Timestamp < lowestTimestamp:
+			case p.Timestamp < lowestListTimestamp(l.version):
 				err = kafkaerr.New(kerr.UnsupportedVersion, "the timestamp %d has no meaning in version %d", p.Timestamp, l.version)
 			default:
 				l.node.Partitions = append(l.node.Partitions, &nodev1.ListOffsetsRequest_Partition{Topic: uint32(i), Partition: p.Partition, Timestamp: p.Timestamp})

@@ -23,6 +23,10 @@ const (
 	wantsNext    = -1
 	wantsLowest  = -2
 	wantsHighest = -3
+	// Kafka's clients see no tiers. All records count as local, even those in a bucket.
+	wantsLowestLocal  = -4
+	wantsLastTiered   = -5
+	wantsNextToUpload = -6
 )
 
 // searchBytes is the size of one read of a search.
@@ -92,7 +96,9 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	case req.GetTimestamp() == wantsNext:
 		found.Offset = int64(t.Next)
 		return found, nil
-	case req.GetTimestamp() == wantsLowest:
+	case req.GetTimestamp() == wantsLastTiered, req.GetTimestamp() == wantsNextToUpload:
+		return found, nil
+	case req.GetTimestamp() == wantsLowest, req.GetTimestamp() == wantsLowestLocal:
 		lowest, err := l.catalog.Lowest(t.NoWait())
 		found.Offset = int64(lowest)
 		return found, err
