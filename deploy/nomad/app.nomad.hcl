@@ -10,6 +10,12 @@ variable "image" {
   description = "The image made from deploy/docker/Dockerfile."
 }
 
+variable "kafka" {
+  type        = bool
+  default     = false
+  description = "Whether the proxy serves Kafka's clients on 127.0.0.1:9092."
+}
+
 job "tail" {
   type = "service"
 
@@ -99,6 +105,7 @@ job "tail" {
         LOGPROXY_GOSSIP_ADDRESS           = "0.0.0.0:${NOMAD_PORT_gossip}"
         LOGPROXY_ADMIN_METRICS            = "lean"
         LOGPROXY_ZONE                     = "${node.datacenter}"
+        LOGPROXY_KAFKA_LISTEN             = var.kafka ? "127.0.0.1:9092" : ""
       }
 
       template {

@@ -11,6 +11,12 @@ variable "image" {
   description = "The image made from deploy/docker/Dockerfile."
 }
 
+variable "kafka" {
+  type        = bool
+  default     = false
+  description = "Whether the proxy serves Kafka's clients on 127.0.0.1:9092."
+}
+
 job "export" {
   type = "batch"
 
@@ -65,7 +71,8 @@ job "export" {
       }
 
       env {
-        LOGPROXY_ZONE = "${node.datacenter}"
+        LOGPROXY_ZONE         = "${node.datacenter}"
+        LOGPROXY_KAFKA_LISTEN = var.kafka ? "127.0.0.1:9092" : ""
       }
 
       # The list of nodes changes whenever one restarts. The proxy needs it only to start, and

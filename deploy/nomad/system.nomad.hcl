@@ -11,6 +11,12 @@ variable "image" {
   description = "The image made from deploy/docker/Dockerfile."
 }
 
+variable "kafka" {
+  type        = bool
+  default     = false
+  description = "Whether the proxy serves Kafka's clients on 127.0.0.1:9092."
+}
+
 # Before Nomad 1.11, a system job's update ignores health, so one mistake stops every host's
 # proxy. A service job's update stops at the first proxy that does not become ready.
 variable "hosts" {
@@ -98,6 +104,7 @@ job "logproxy" {
       env {
         LOGPROXY_GOSSIP_ADVERTISE_ADDRESS = "${attr.unique.network.ip-address}"
         LOGPROXY_ZONE                     = "${node.datacenter}"
+        LOGPROXY_KAFKA_LISTEN             = var.kafka ? "127.0.0.1:9092" : ""
       }
 
       template {

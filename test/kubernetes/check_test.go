@@ -124,6 +124,7 @@ func (o *operator) explain() {
 		"kubectl -n logd logs -l app.kubernetes.io/name --all-containers --prefix --ignore-errors --tail 100",
 		"kubectl -n logd logs logd-test --all-containers --ignore-errors",
 		"kubectl -n apps logs deployment/shop --all-containers --prefix --ignore-errors --tail 100",
+		"kubectl -n apps logs -l app=billing --all-containers --prefix --ignore-errors --tail 30",
 	} {
 		out, err := o.try(line)
 		if err != nil {

@@ -37,7 +37,10 @@ func TestSystemTheManual(t *testing.T) {
 
 			o.install()
 			o.startPrograms()
-			o.restart()
+			o.withKafkaGroup(o.restart)
+			if testing.Short() {
+				return
+			}
 			o.loseVolume()
 			o.enlargeVolumes()
 			o.scaleUp()
@@ -89,24 +92,32 @@ func (o *operator) startPrograms() {
 	require.Contains(o.t, o.play("The gateway"), "hello")
 	o.play("Open the admin page")
 	o.play("Add an application")
-
-	shop := testutil.ReadFile(o.t, "testdata/shop.yaml")
-	if o.tool == "helm" {
-		head, _, _ := strings.Cut(shop, "  template:\n")
-		_, tail, _ := strings.Cut(shop, "      volumes:\n")
-		o.write("shop/Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n"+o.yaml("chart"))
-		o.write("shop/values.yaml", o.yaml("values"))
-		o.write("shop/templates/shop.yaml", head+o.yaml("template")+tail)
-		o.edit("shop/templates/shop.yaml", "      labels:\n", "      labels:\n        app: shop\n")
-		o.run("helm dependency update --skip-refresh shop && helm install shop ./shop -n apps")
-	} else {
-		o.write("deployment.yaml", shop)
-		o.write("kustomization.yaml", o.yaml("kustomization")+o.yaml("patch"))
-		o.run("kubectl -n apps apply -k .")
-	}
-	o.run("kubectl -n apps rollout status deployment/shop")
+	o.deploy("shop", false)
 	o.checkAfterOutage(3) // the nodes get the new policy at different times
 	require.Equal(o.t, before, o.containers())
+}
+
+// deploy starts a Deployment of testdata, with the sidecar that the page gives to shop.
+func (o *operator) deploy(name string, hasKafka bool) {
+	deployment := testutil.ReadFile(o.t, "testdata/"+name+".yaml")
+	if o.tool == "helm" {
+		head, _, _ := strings.Cut(deployment, "  template:\n")
+		_, tail, _ := strings.Cut(deployment, "      volumes:\n")
+		o.write(name+"/Chart.yaml", "apiVersion: v2\nname: "+name+"\nversion: 1.0.0\n"+o.yaml("chart"))
+		o.write(name+"/values.yaml", o.yaml("values"))
+		o.write(name+"/templates/app.yaml", head+o.yaml("template")+tail)
+		o.edit(name+"/templates/app.yaml", "      labels:\n", "      labels:\n        app: "+name+"\n")
+		o.run(fmt.Sprintf("helm dependency update --skip-refresh %s && helm install %[1]s ./%[1]s -n apps --set logproxy.kafka=%t", name, hasKafka))
+	} else {
+		o.write("deployment.yaml", deployment)
+		o.write("kustomization.yaml", o.yaml("kustomization")+o.yaml("patch"))
+		o.edit("kustomization.yaml", "{name: shop}", "{name: "+name+"}")
+		if hasKafka {
+			o.edit("kustomization.yaml", "images:", "  - deploy/k8s/components/kafka\nimages:")
+		}
+		o.run("kubectl -n apps apply -k .")
+	}
+	o.run("kubectl -n apps rollout status deployment/" + name)
 }
 
 func (o *operator) restart() {

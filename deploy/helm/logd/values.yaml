@@ -83,6 +83,7 @@ tls:
 # A proxy for clients that cannot run a sidecar.
 gateway:
   enabled: false
+  kafka: false # serves Kafka's clients on port 9092
   replicas: 2
   cpu: 500m
   memoryMiB: 1024

@@ -9,6 +9,8 @@ namespace: logd
 
 discovery: gossip # or dns, for pods that should hold no gossip key
 
+kafka: false # serves Kafka's clients on 127.0.0.1:9092
+
 # Holds the proxy's certificate and, for gossip, gossip.key.
 secretName: logproxy
 secretKeys: {ca: ca.pem, cert: tls.pem, key: tls-key.pem} # cert-manager: ca.crt, tls.crt, tls.key

@@ -267,6 +267,10 @@ func (s agentConfig) ports(t *testing.T) []string {
 	} else {
 		add(s.proxy.Listener.Address, corev1.ProtocolTCP)
 		add(s.proxy.Admin.Address, corev1.ProtocolTCP)
+		for _, entry := range s.proxy.Kafka.Listen {
+			address, _ := config.SplitKafkaListen(entry)
+			add(address, corev1.ProtocolTCP)
+		}
 		if s.proxy.HasGossip() {
 			add(s.proxy.Gossip.Address, corev1.ProtocolTCP, corev1.ProtocolUDP)
 		}

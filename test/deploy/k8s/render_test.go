@@ -55,7 +55,7 @@ settings: {retain: {age: 168h, size: 7GiB}}
 	"cert-manager": `
 nodes: {replicas: 5, spread: preferred, memoryMiB: 2048, storage: {size: 100Gi, class: fast}}
 tls: {certManager: {enabled: true}}
-gateway: {enabled: true, replicas: 3, memoryMiB: 160}
+gateway: {enabled: true, kafka: true, replicas: 3, memoryMiB: 160}
 monitoring: {enabled: true, labels: {release: prometheus}}
 `,
 	"bucket": `

@@ -178,3 +178,15 @@ func TestProxiesWaitForTheNodes(t *testing.T) {
 	}
 	require.Equal(t, 2, n)
 }
+
+func TestOneVariableOpensAProxyToKafka(t *testing.T) {
+	for name, vars := range map[string][]string{"app.nomad.hcl": nil, "batch.nomad.hcl": nil, "system.nomad.hcl": {"hosts=3"}} {
+		for given, want := range map[string][]string{"kafka=true": {"127.0.0.1:9092"}, "kafka=false": nil} {
+			job, err := parse(folder+"/"+name, append(vars, "image=logd:dev", given)...)
+			require.NoError(t, err)
+			g := group(t, job)
+			_, proxy := jobTask{name, *job.ID, g, g.Tasks[0]}.load(t)
+			require.ElementsMatch(t, want, proxy.Kafka.Listen, name)
+		}
+	}
+}

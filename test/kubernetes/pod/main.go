@@ -5,6 +5,8 @@
 //	pod pause     makes the producer wait, and returns when no call is in flight
 //	pod resume    lets it continue
 //	pod store     serves a bucket from memory
+//	pod pay       appends records through the gateway as a Kafka client, and prints their values
+//	pod bill      joins a Kafka group through the sidecar, and prints its assignments and records
 package main
 
 import (
@@ -16,9 +18,9 @@ import (
 )
 
 func main() {
-	commands := map[string]func() error{"produce": produce, "verify": verify, "pause": pause, "resume": resume, "store": store}
+	commands := map[string]func() error{"produce": produce, "verify": verify, "pause": pause, "resume": resume, "store": store, "pay": pay, "bill": bill}
 	if len(os.Args) != 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: pod produce|verify|pause|resume|store")
+		fmt.Fprintln(os.Stderr, "usage: pod produce|verify|pause|resume|store|pay|bill")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](); err != nil {

@@ -9,6 +9,12 @@ listener {
     key_file  = "/etc/logproxy/tls/tls.key"
   }
 }
+{{- if get .Values.gateway "kafka" }}
+
+kafka { # clients must use the name that the certificate has
+  listen = [":9092={{ include "logd.name" . }}-gateway.{{ .Release.Namespace }}.svc:9092"]
+}
+{{- end }}
 
 gossip {
   retry_join = [{{ include "logd.gossipAddresses" . }}]

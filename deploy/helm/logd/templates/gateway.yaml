@@ -63,6 +63,10 @@ spec:
           ports:
             - name: log
               containerPort: 8410
+            {{- if get .Values.gateway "kafka" }}
+            - name: kafka
+              containerPort: 9092
+            {{- end }}
             - name: gossip
               containerPort: 8411
             - name: gossip-udp
@@ -135,6 +139,11 @@ spec:
     - name: log
       port: 8410
       targetPort: log
+    {{- if get .Values.gateway "kafka" }}
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

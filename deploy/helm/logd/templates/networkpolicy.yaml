@@ -96,6 +96,9 @@ spec:
   ingress:
     - ports:
         - port: 8410
+        {{- if get .Values.gateway "kafka" }}
+        - port: 9092
+        {{- end }}
     - from:
         - podSelector:
             matchLabels:

@@ -25,6 +25,9 @@ logd.io/cluster: {{ .Values.logproxy.clusterName | quote }}
 {{- $_ := set $env "LOGPROXY_DISCOVERY_DNS_NAME" $service }}
 {{- $_ := set $env "LOGPROXY_DISCOVERY_DNS_PORT" "8400" }}
 {{- end }}
+{{- if get $v "kafka" }}
+{{- $_ := set $env "LOGPROXY_KAFKA_LISTEN" "127.0.0.1:9092" }}
+{{- end }}
 {{- range $name, $value := $v.env }}
 {{- /* Without toJson, Helm would print 1000000 as 1e+06. */}}
 {{- $_ := set $env $name (kindIs "string" $value | ternary $value (toJson $value)) }}
