@@ -23,12 +23,19 @@ type member struct {
 	syncing  waiter[Synced]
 	turn     uint64 // orders the members by their last join
 	owesSync bool   // it was told of the generation, and has not asked for its assignment
+
+	revokeBy   time.Time // the end of its rebalance timeout, while it has partitions to give up
+	reader     Reader    // of its last heartbeat; nil: this leader has had none
+	heardEpoch uint32    // of its last heartbeat
 }
 
 // phase is the part of a group that is not about one member.
 type phase struct {
 	entry.GroupHead
 	deadline time.Time // for the joins while the group prepares, and then for the syncs; zero: none
+
+	targetsFor catalog.TopicsVersion // the topics with which the targets were last computed; zero: compute them again
+	changedAt  time.Time             // when this leader last began an epoch
 }
 
 // group is a group's state during a step. Its methods do no I/O. The runner ends each step with keep or undo.
@@ -43,6 +50,7 @@ type group struct {
 	// These describe the current step.
 	before    phase
 	responses []func()
+	beats     []acceptedBeat
 	creator   uint64 // of the first member of an empty group
 	cause     string // of the rebalance that the step begins
 }
@@ -80,8 +88,8 @@ func (g *group) change() (c entry.GroupChange, hasChanges bool) {
 			c.Remove = append(c.Remove, id)
 		case old == nil || !m.hasSettingsOf(&old.Member):
 			c.Put = append(c.Put, m.Member)
-		case m.Assignment != old.Assignment:
-			c.Assign = append(c.Assign, entry.Assignment{Member: id, Bytes: m.Assignment})
+		case m.Assignment != old.Assignment || !m.HasOwnership(&old.Ownership):
+			c.Assign = append(c.Assign, entry.Assignment{Member: id, Bytes: m.Assignment, Ownership: m.Ownership})
 		}
 	}
 	return c, g.GroupHead != g.before.GroupHead || len(c.Remove)+len(c.Put)+len(c.Assign) > 0
@@ -91,14 +99,22 @@ func (g *group) change() (c entry.GroupChange, hasChanges bool) {
 func (m *member) hasSettingsOf(other *entry.Member) bool {
 	isSameClient := m.InstanceID == other.InstanceID && m.ClientID == other.ClientID && m.ClientHost == other.ClientHost
 	hasSameTimeouts := m.SessionTimeout == other.SessionTimeout && m.RebalanceTimeout == other.RebalanceTimeout
-	return isSameClient && hasSameTimeouts && slices.Equal(m.Protocols, other.Protocols)
+	wantsSame := slices.Equal(m.Protocols, other.Protocols) && m.Subscription == other.Subscription && m.Rack == other.Rack
+	return isSameClient && hasSameTimeouts && wantsSame
 }
 
 func (g *group) keep() {
 	// A session starts with the response, however long the step has taken. A member sends nothing while it waits.
 	for id := range g.members.before {
-		if m := g.members.rows[id]; m != nil && m.expires.IsZero() {
+		m := g.members.rows[id]
+		if m == nil {
+			continue
+		}
+		if m.expires.IsZero() {
 			m.expires = g.after(m.SessionTimeout)
+		}
+		if len(m.Revoking) > 0 && m.revokeBy.IsZero() {
+			m.revokeBy = g.after(max(m.RebalanceTimeout, minRebalance))
 		}
 	}
 	for _, send := range g.responses {
@@ -108,6 +124,7 @@ func (g *group) keep() {
 	g.invited.keep()
 	g.before = g.phase
 	g.responses = nil
+	g.beats = nil
 	g.cause = ""
 }
 
@@ -116,6 +133,7 @@ func (g *group) undo() {
 	g.invited.undo()
 	g.phase = g.before
 	g.responses = nil
+	g.beats = nil
 	g.cause = ""
 }
 
@@ -137,8 +155,11 @@ func (g *group) find(name MemberName) (*member, error) {
 	return nil, errUnknownMember
 }
 
-// checkCurrent refuses a call unless it comes from a member that knows the current generation.
+// checkCurrent refuses a call unless it comes from a classic member that knows the current generation.
 func (g *group) checkCurrent(name MemberName, generation int32) error {
+	if g.Type != entry.ClassicGroup {
+		return errUnknownMember
+	}
 	if _, err := g.find(name); err != nil {
 		return err
 	}

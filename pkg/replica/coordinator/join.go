@@ -78,6 +78,7 @@ func (g *group) add(j Join, w waiter[Joined]) error {
 		return errIDRequired
 	}
 	if len(g.members.rows) == 0 {
+		g.Type = entry.ClassicGroup
 		g.ProtocolType = j.ProtocolType
 		g.creator = j.Creator
 	}

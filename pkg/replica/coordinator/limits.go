@@ -21,7 +21,7 @@ const (
 	maxNameBytes = 255 // of each of a member's ids and names
 	maxInvited   = 20_000
 
-	// maxRequestBytes bounds the joins and syncs in flight. It exceeds the stored state, so that all groups can rebalance at once.
+	// maxRequestBytes bounds the joins, syncs and subscriptions in flight. It exceeds the stored state, so that all groups can rebalance at once.
 	maxRequestBytes    = 2 * machine.MaxGroupStateBytes
 	requestOverhead    = 2 << 10
 	assignmentOverhead = 128
@@ -60,19 +60,24 @@ func (g *group) checkFits(m entry.Member, replaced *member) error {
 	if replaced == nil && len(g.members.rows) >= entry.MaxMembers {
 		return kafkaerr.New(kerr.GroupMaxSizeReached, "the group has %d members, which is the limit; split it", entry.MaxMembers)
 	}
-	size := m.Size()
-	for _, other := range g.members.rows {
-		if other != replaced {
-			size += other.Size()
-		}
+	size := g.size() + m.Size()
+	if replaced != nil {
+		size -= replaced.Size()
 	}
 	return checkGroupBytes(size)
+}
+
+func (g *group) size() (bytes int) {
+	for _, m := range g.members.rows {
+		bytes += m.Size()
+	}
+	return bytes
 }
 
 func checkGroupBytes(size int) error {
 	if size > entry.MaxGroupBytes {
 		return kafkaerr.New(kerr.GroupMaxSizeReached,
-			"the group's subscriptions and assignments would take %d bytes, and the limit is %d; split the group, or offer fewer assignment strategies",
+			"the group's subscriptions and assignments would take %d bytes, and the limit is %d; split the group, or use fewer topics or assignment strategies",
 			size, entry.MaxGroupBytes)
 	}
 	return nil
@@ -81,7 +86,7 @@ func checkGroupBytes(size int) error {
 // canInvite reports whether there is memory for another invitation. If not, new members join at once, as older clients do.
 func (t *tenure) canInvite() bool { return t.invited.Load() < maxInvited }
 
-// budget counts the bytes of the joins and syncs in flight.
+// budget counts the bytes of the joins, syncs and subscriptions in flight.
 type budget struct {
 	mu        sync.Mutex
 	used      int

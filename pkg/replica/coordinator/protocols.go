@@ -34,6 +34,8 @@ func (g *group) checkProtocols(j Join) error {
 	switch {
 	case j.ProtocolType == "" || len(j.Protocols) == 0:
 		return kafkaerr.New(kerr.InconsistentGroupProtocol, "a member needs a protocol type and at least one protocol")
+	case len(g.members.rows) > 0 && g.Type != entry.ClassicGroup:
+		return kafkaerr.New(kerr.InconsistentGroupProtocol, "the group's members have group.protocol=consumer; use that too, or stop them all first")
 	case len(g.members.rows) > 0 && j.ProtocolType != g.ProtocolType:
 		return kafkaerr.New(kerr.InconsistentGroupProtocol, "the group's protocol type is %q, not %q; use another group id", g.ProtocolType, j.ProtocolType)
 	case !slices.ContainsFunc(j.Protocols, g.isCommon):

@@ -15,7 +15,7 @@ func (g *group) prepare(id, why string) {
 		return
 	}
 	g.State = entry.GroupPreparing
-	g.cause = fmt.Sprintf("member %q %s", id, why)
+	g.cause = memberCause(id, why)
 	g.deadline = g.after(g.rebalanceTimeout())
 	for _, m := range g.members.rows {
 		if m.syncing != nil {
@@ -24,6 +24,8 @@ func (g *group) prepare(id, why string) {
 		}
 	}
 }
+
+func memberCause(id, why string) string { return fmt.Sprintf("member %q %s", id, why) }
 
 func (g *group) rebalanceTimeout() time.Duration {
 	longest := minRebalance

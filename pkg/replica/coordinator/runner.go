@@ -172,7 +172,15 @@ func (r *runner) step(calls []*call) (hasChanges bool, err error) {
 		c.serve(r.group)
 	}
 	r.group.completeIfJoined()
+	r.group.finishBeats(r.node.Catalog())
 	change, hasChanges := r.group.change()
+	if hasChanges {
+		// The size of new targets is known only now.
+		if err := checkGroupBytes(r.group.size()); err != nil {
+			r.group.undo()
+			return true, err
+		}
+	}
 	verdict := machine.Accepted
 	if hasChanges {
 		verdict, err = r.commit(change)
@@ -190,7 +198,7 @@ func (r *runner) step(calls []*call) (hasChanges bool, err error) {
 	}
 	r.group.renew()
 	if err == nil {
-		err = r.unavailable() // the empty row has just been deleted
+		err = r.unavailable() // the empty row has just been deleted, or one step has both emptied the group and changed its type
 	}
 	return hasChanges, err
 }

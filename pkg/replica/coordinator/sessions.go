@@ -60,7 +60,11 @@ func (g *group) leave(name MemberName) error {
 // dismiss removes a member, and lets the others share its work.
 func (g *group) dismiss(m *member, why string) {
 	g.remove(m, errUnknownMember)
-	g.prepare(m.ID, why)
+	if g.Type == entry.ConsumerGroup {
+		g.beginEpoch(memberCause(m.ID, why))
+	} else {
+		g.prepare(m.ID, why)
+	}
 }
 
 // touch gives a member a full session from the end of the step. It returns the member for further changes.
@@ -89,7 +93,9 @@ func (g *group) isDue(asOf time.Time) bool { return !g.due.IsZero() && !g.due.Af
 func (g *group) renew() {
 	g.due = time.Time{}
 	for id := range g.members.rows {
-		g.touch(id)
+		if m := g.touch(id); len(m.Revoking) > 0 {
+			m.revokeBy = g.after(max(m.RebalanceTimeout, minSession))
+		}
 	}
 	// Members may have to reconnect first. This also spaces the attempts to commit an expiry.
 	g.deadline = g.after(max(g.rebalanceTimeout(), minSession))
@@ -114,6 +120,8 @@ func (g *group) expire(asOf time.Time) {
 	for _, m := range g.members.rows {
 		if m.joining == nil && m.syncing == nil && hasPassed(m.expires) {
 			g.dismiss(m, "has sent no heartbeat within its session timeout")
+		} else if hasPassed(m.revokeBy) {
+			g.dismiss(m, "has not given up its partitions within the rebalance timeout")
 		}
 	}
 	switch {

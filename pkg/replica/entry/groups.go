@@ -38,8 +38,14 @@ const (
 // GroupType is the protocol by which a group's members get their assignments.
 type GroupType uint8
 
-// ClassicGroup is a group whose members join and sync, and of which one assigns.
-const ClassicGroup GroupType = 0
+// The types of groups.
+const (
+	ClassicGroup  GroupType = iota // its members join and sync, and one of them assigns
+	ConsumerGroup                  // its members only send heartbeats, and the coordinator assigns (KIP-848)
+)
+
+// String returns the name that Kafka has for the type.
+func (t GroupType) String() string { return [...]string{"classic", "consumer"}[t] }
 
 // GroupState is how far a group's rebalance has got.
 type GroupState uint8
@@ -50,14 +56,17 @@ const (
 	GroupPreparing             // its members must join again
 	GroupCompleting            // they await their assignments
 	GroupStable
+	GroupAssigning   // a ConsumerGroup has no targets for its generation yet
+	GroupReconciling // a member of a ConsumerGroup has not reached its target
 )
 
 // String returns the name that Kafka has for the state.
 func (s GroupState) String() string {
-	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[s]
+	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling"}[s]
 }
 
-// GroupHead is what a group's coordinator stores beside the members.
+// GroupHead is what a group's coordinator stores beside the members. In a ConsumerGroup, Protocol is the assignor, and
+// Generation is what Kafka calls the group's epoch.
 type GroupHead struct {
 	Type                   GroupType
 	State                  GroupState
@@ -78,7 +87,7 @@ func (h *GroupHead) Fields(c *row.Codec) {
 
 // IsValid reports whether a group can have the head.
 func (h *GroupHead) IsValid() bool {
-	isKnown := h.Type == ClassicGroup && h.State <= GroupStable
+	isKnown := h.Type <= ConsumerGroup && h.State <= GroupReconciling
 	textBytes := len(h.ProtocolType) + len(h.Protocol) + len(h.Leader)
 	return isKnown && textBytes <= maxHeadBytes && h.Generation <= math.MaxInt32
 }
@@ -94,6 +103,11 @@ type Member struct {
 	SessionTimeout, RebalanceTimeout time.Duration
 	Protocols                        []Protocol // immutable; the preferred one comes first
 	Assignment                       string
+
+	// In a ConsumerGroup, these replace Protocols and Assignment.
+	Rack         string
+	Subscription Subscription
+	Ownership
 }
 
 // Fields is the stored form of a member. The number 1 belongs to the row that embeds it.
@@ -109,6 +123,9 @@ func (m *Member) Fields(c *row.Codec) {
 		c.String(2, &p.Metadata)
 	})
 	c.String(9, &m.Assignment)
+	c.String(10, &m.Rack)
+	row.Message(c, 11, &m.Subscription, (*Subscription).fields)
+	m.ownershipFields(c)
 }
 
 // Size returns what the member counts against the limits. It is at least its size in an entry.
@@ -117,11 +134,14 @@ func (m *Member) Size() int {
 	for _, p := range m.Protocols {
 		size += protocolBytes + len(p.Name) + len(p.Metadata)
 	}
-	return size
+	return size + len(m.Rack) + m.Subscription.size() + m.ownershipSize()
 }
 
-// Assignment is the opaque assignment of the member with an id.
-type Assignment struct{ Member, Bytes string }
+// Assignment replaces the Assignment and the Ownership of the member with an id.
+type Assignment struct {
+	Member, Bytes string
+	Ownership
+}
 
 // GroupChange creates a group or replaces its head, and changes the members that it names. It names each at most once.
 type GroupChange struct {
@@ -144,6 +164,7 @@ func (g *GroupChange) fields(c *row.Codec) {
 	row.List(c, 6, &g.Assign, MaxMembers, func(a *Assignment, c *row.Codec) {
 		c.String(1, &a.Member)
 		c.String(2, &a.Bytes)
+		a.ownershipFields(c)
 	})
 	row.Int(c, 7, &g.Creator)
 	row.Int(c, 8, &g.Time)
@@ -166,7 +187,7 @@ func (g *GroupChange) IsTooLarge() bool {
 		size += g.Put[i].Size()
 	}
 	for _, a := range g.Assign {
-		size += len(a.Member) + len(a.Bytes)
+		size += len(a.Member) + len(a.Bytes) + a.ownershipSize()
 	}
 	return size > maxGroupChangeBytes || max(len(g.Remove), len(g.Put), len(g.Assign)) > MaxMembers
 }

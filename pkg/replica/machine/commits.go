@@ -2,6 +2,7 @@ package machine
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -11,15 +12,16 @@ import (
 
 // decideCommit returns a verdict for each offset of a commit, and carries them out.
 func (m *Machine) decideCommit(c *entry.GroupCommit, result *Result) Outcome {
-	committer := m.topics.groups.judgeCommitter(c)
+	judge := m.commitJudge(c)
 	verdicts := make([]Verdict, len(c.Offsets))
 	for i := range c.Offsets {
-		switch t := m.topics.byName(c.Offsets[i].Topic); {
-		case t == nil:
+		t := m.topics.byName(c.Offsets[i].Topic)
+		if t == nil {
 			verdicts[i] = NotFound
-		case committer != Accepted:
-			verdicts[i] = committer
-		default:
+			continue
+		}
+		verdicts[i] = judge(t)
+		if verdicts[i] == Accepted {
 			verdicts[i] = m.commitOffset(t, c, &c.Offsets[i], result)
 		}
 	}
@@ -29,6 +31,57 @@ func (m *Machine) decideCommit(c *entry.GroupCommit, result *Result) Outcome {
 		m.topics.groups.put(g, result)
 	}
 	return Outcome{Marks: verdicts}
+}
+
+// commitJudge returns the function that decides whether the client may commit for a partition. Its verdict Stale is about
+// the epoch of a member of an entry.ConsumerGroup.
+func (m *Machine) commitJudge(c *entry.GroupCommit) func(*Topic) Verdict {
+	gs := m.topics.groups
+	v := gs.judgeCommitter(c)
+	k := gs.members.Get(memberKey{c.Group, c.Member})
+	if v != Accepted || k == nil || gs.get(c.Group, 0).Type != entry.ConsumerGroup {
+		return func(*Topic) Verdict { return v }
+	}
+	holdsDeleted := sync.OnceValue(func() bool { return m.lacksTopicOf(k.Held()) })
+	return func(t *Topic) Verdict {
+		p, isHeld := m.topics.findHeld(&k.Ownership, t.Name)
+		switch {
+		case k.IsAway || c.Generation > int64(k.Epoch):
+			return Stale
+		case isHeld && c.Generation >= int64(p.Since):
+			// A heartbeat may have overtaken the commit, but the partition has had no other owner since (KF6).
+			return Accepted
+		case c.Generation < int64(k.Epoch):
+			return Stale
+		case holdsDeleted():
+			// A commit has only the topic's name. An offset of the deleted topic would skip records of a recreated one.
+			return NotFound
+		}
+		return Accepted // as in Kafka, a current member may commit for any partition
+	}
+}
+
+// findHeld returns the partition with a stored name, if a member holds it.
+func (s *topics) findHeld(o *entry.Ownership, row string) (entry.Partition, bool) {
+	base, index, _ := record.SplitPartition(row)
+	first := s.byName(base)
+	if first == nil {
+		return entry.Partition{}, false
+	}
+	wanted := entry.Partition{Topic: first.ID, Index: uint32(index)}
+	if p, ok := o.Assigned.Find(wanted); ok {
+		return p, true
+	}
+	return o.Revoking.Find(wanted)
+}
+
+func (m *Machine) lacksTopicOf(partitions entry.Partitions) bool {
+	for id := range partitions.ByTopic() {
+		if _, exists := m.TopicByID(id); !exists {
+			return true
+		}
+	}
+	return false
 }
 
 // judgeCommitter decides whether a client may commit for its group. On the leader alone, the check could pass just before
@@ -46,6 +99,8 @@ func (gs *groups) judgeCommitter(c *entry.GroupCommit) Verdict {
 		return OldGeneration // as in Kafka
 	case v != Accepted:
 		return v
+	case g.Type == entry.ConsumerGroup:
+		// Its members have their own epochs, which commitJudge compares.
 	case c.Generation != int64(g.Generation):
 		return OldGeneration
 	case g.State == entry.GroupCompleting:

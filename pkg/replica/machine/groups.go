@@ -271,6 +271,7 @@ func (gs *groups) changedMembers(c *entry.GroupChange) ([]entry.Member, Verdict)
 		}
 		assigned := old.Member
 		assigned.Assignment = a.Bytes
+		assigned.Ownership = a.Ownership
 		changed = append(changed, assigned)
 	}
 	return changed, Accepted

@@ -29,14 +29,15 @@ func (s *Salvage) applyCommit(c *entry.GroupCommit) {
 		return
 	}
 	tables := s.m.topics
-	isCurrent := tables.groups.judgeCommitter(c) == Accepted ||
-		s.HasLostChanges && c.Generation >= int64(tables.groups.get(c.Group, 0).Generation)
+	judge := s.m.commitJudge(c)
+	mayBeCurrent := s.HasLostChanges && c.Generation >= int64(tables.groups.get(c.Group, 0).Generation)
 	for _, o := range c.Offsets {
 		name := record.Consumer{Topic: o.Topic, Name: c.Group}
 		before := s.m.Consumer(name)
 		mayHaveRewound := s.HasLostChanges && before != nil && o.Offset < int64(before.Next)
 		t := tables.byName(o.Topic)
-		if t == nil || !isCurrent && !mayHaveRewound {
+		mayHaveCounted := mayBeCurrent || mayHaveRewound
+		if t == nil || judge(t) != Accepted && !mayHaveCounted {
 			continue
 		}
 		o.Offset = min(o.Offset, int64(t.Next)) // the newest records may be lost

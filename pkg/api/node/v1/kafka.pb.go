@@ -26,7 +26,7 @@ var File_node_v1_kafka_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_proto_rawDesc = "" +
 	"\n" +
-	"\x13node/v1/kafka.proto\x12\anode.v1\x1a\x1bnode/v1/kafka_commits.proto\x1a\x1anode/v1/kafka_groups.proto\x1a\x19node/v1/kafka_reads.proto\x1a\x1anode/v1/kafka_topics.proto2\xca\b\n" +
+	"\x13node/v1/kafka.proto\x12\anode.v1\x1a\x1bnode/v1/kafka_commits.proto\x1a\x1anode/v1/kafka_groups.proto\x1a\x19node/v1/kafka_reads.proto\x1a\x1anode/v1/kafka_topics.proto2\xa8\t\n" +
 	"\x05Kafka\x12V\n" +
 	"\x0fFetchPartitions\x12\x1f.node.v1.FetchPartitionsRequest\x1a .node.v1.FetchPartitionsResponse\"\x00\x12J\n" +
 	"\vListOffsets\x12\x1b.node.v1.ListOffsetsRequest\x1a\x1c.node.v1.ListOffsetsResponse\"\x00\x12S\n" +
@@ -34,7 +34,8 @@ const file_node_v1_kafka_proto_rawDesc = "" +
 	"\fChangeTopics\x12\x1c.node.v1.ChangeTopicsRequest\x1a\x1d.node.v1.ChangeTopicsResponse\"\x00\x12D\n" +
 	"\tJoinGroup\x12\x19.node.v1.JoinGroupRequest\x1a\x1a.node.v1.JoinGroupResponse\"\x00\x12D\n" +
 	"\tSyncGroup\x12\x19.node.v1.SyncGroupRequest\x1a\x1a.node.v1.SyncGroupResponse\"\x00\x12D\n" +
-	"\tHeartbeat\x12\x19.node.v1.HeartbeatRequest\x1a\x1a.node.v1.HeartbeatResponse\"\x00\x12G\n" +
+	"\tHeartbeat\x12\x19.node.v1.HeartbeatRequest\x1a\x1a.node.v1.HeartbeatResponse\"\x00\x12\\\n" +
+	"\x11ConsumerHeartbeat\x12!.node.v1.ConsumerHeartbeatRequest\x1a\".node.v1.ConsumerHeartbeatResponse\"\x00\x12G\n" +
 	"\n" +
 	"LeaveGroup\x12\x1a.node.v1.LeaveGroupRequest\x1a\x1b.node.v1.LeaveGroupResponse\"\x00\x12S\n" +
 	"\x0eDescribeGroups\x12\x1e.node.v1.DescribeGroupsRequest\x1a\x1f.node.v1.DescribeGroupsResponse\"\x00\x12G\n" +
@@ -46,34 +47,36 @@ const file_node_v1_kafka_proto_rawDesc = "" +
 	"\fDeleteGroups\x12\x1c.node.v1.DeleteGroupsRequest\x1a\x1d.node.v1.DeleteGroupsResponse\"\x00B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
 
 var file_node_v1_kafka_proto_goTypes = []any{
-	(*FetchPartitionsRequest)(nil),  // 0: node.v1.FetchPartitionsRequest
-	(*ListOffsetsRequest)(nil),      // 1: node.v1.ListOffsetsRequest
-	(*DescribeTopicsRequest)(nil),   // 2: node.v1.DescribeTopicsRequest
-	(*ChangeTopicsRequest)(nil),     // 3: node.v1.ChangeTopicsRequest
-	(*JoinGroupRequest)(nil),        // 4: node.v1.JoinGroupRequest
-	(*SyncGroupRequest)(nil),        // 5: node.v1.SyncGroupRequest
-	(*HeartbeatRequest)(nil),        // 6: node.v1.HeartbeatRequest
-	(*LeaveGroupRequest)(nil),       // 7: node.v1.LeaveGroupRequest
-	(*DescribeGroupsRequest)(nil),   // 8: node.v1.DescribeGroupsRequest
-	(*ListGroupsRequest)(nil),       // 9: node.v1.ListGroupsRequest
-	(*CommitOffsetsRequest)(nil),    // 10: node.v1.CommitOffsetsRequest
-	(*FetchOffsetsRequest)(nil),     // 11: node.v1.FetchOffsetsRequest
-	(*DeleteOffsetsRequest)(nil),    // 12: node.v1.DeleteOffsetsRequest
-	(*DeleteGroupsRequest)(nil),     // 13: node.v1.DeleteGroupsRequest
-	(*FetchPartitionsResponse)(nil), // 14: node.v1.FetchPartitionsResponse
-	(*ListOffsetsResponse)(nil),     // 15: node.v1.ListOffsetsResponse
-	(*DescribeTopicsResponse)(nil),  // 16: node.v1.DescribeTopicsResponse
-	(*ChangeTopicsResponse)(nil),    // 17: node.v1.ChangeTopicsResponse
-	(*JoinGroupResponse)(nil),       // 18: node.v1.JoinGroupResponse
-	(*SyncGroupResponse)(nil),       // 19: node.v1.SyncGroupResponse
-	(*HeartbeatResponse)(nil),       // 20: node.v1.HeartbeatResponse
-	(*LeaveGroupResponse)(nil),      // 21: node.v1.LeaveGroupResponse
-	(*DescribeGroupsResponse)(nil),  // 22: node.v1.DescribeGroupsResponse
-	(*ListGroupsResponse)(nil),      // 23: node.v1.ListGroupsResponse
-	(*CommitOffsetsResponse)(nil),   // 24: node.v1.CommitOffsetsResponse
-	(*FetchOffsetsResponse)(nil),    // 25: node.v1.FetchOffsetsResponse
-	(*DeleteOffsetsResponse)(nil),   // 26: node.v1.DeleteOffsetsResponse
-	(*DeleteGroupsResponse)(nil),    // 27: node.v1.DeleteGroupsResponse
+	(*FetchPartitionsRequest)(nil),    // 0: node.v1.FetchPartitionsRequest
+	(*ListOffsetsRequest)(nil),        // 1: node.v1.ListOffsetsRequest
+	(*DescribeTopicsRequest)(nil),     // 2: node.v1.DescribeTopicsRequest
+	(*ChangeTopicsRequest)(nil),       // 3: node.v1.ChangeTopicsRequest
+	(*JoinGroupRequest)(nil),          // 4: node.v1.JoinGroupRequest
+	(*SyncGroupRequest)(nil),          // 5: node.v1.SyncGroupRequest
+	(*HeartbeatRequest)(nil),          // 6: node.v1.HeartbeatRequest
+	(*ConsumerHeartbeatRequest)(nil),  // 7: node.v1.ConsumerHeartbeatRequest
+	(*LeaveGroupRequest)(nil),         // 8: node.v1.LeaveGroupRequest
+	(*DescribeGroupsRequest)(nil),     // 9: node.v1.DescribeGroupsRequest
+	(*ListGroupsRequest)(nil),         // 10: node.v1.ListGroupsRequest
+	(*CommitOffsetsRequest)(nil),      // 11: node.v1.CommitOffsetsRequest
+	(*FetchOffsetsRequest)(nil),       // 12: node.v1.FetchOffsetsRequest
+	(*DeleteOffsetsRequest)(nil),      // 13: node.v1.DeleteOffsetsRequest
+	(*DeleteGroupsRequest)(nil),       // 14: node.v1.DeleteGroupsRequest
+	(*FetchPartitionsResponse)(nil),   // 15: node.v1.FetchPartitionsResponse
+	(*ListOffsetsResponse)(nil),       // 16: node.v1.ListOffsetsResponse
+	(*DescribeTopicsResponse)(nil),    // 17: node.v1.DescribeTopicsResponse
+	(*ChangeTopicsResponse)(nil),      // 18: node.v1.ChangeTopicsResponse
+	(*JoinGroupResponse)(nil),         // 19: node.v1.JoinGroupResponse
+	(*SyncGroupResponse)(nil),         // 20: node.v1.SyncGroupResponse
+	(*HeartbeatResponse)(nil),         // 21: node.v1.HeartbeatResponse
+	(*ConsumerHeartbeatResponse)(nil), // 22: node.v1.ConsumerHeartbeatResponse
+	(*LeaveGroupResponse)(nil),        // 23: node.v1.LeaveGroupResponse
+	(*DescribeGroupsResponse)(nil),    // 24: node.v1.DescribeGroupsResponse
+	(*ListGroupsResponse)(nil),        // 25: node.v1.ListGroupsResponse
+	(*CommitOffsetsResponse)(nil),     // 26: node.v1.CommitOffsetsResponse
+	(*FetchOffsetsResponse)(nil),      // 27: node.v1.FetchOffsetsResponse
+	(*DeleteOffsetsResponse)(nil),     // 28: node.v1.DeleteOffsetsResponse
+	(*DeleteGroupsResponse)(nil),      // 29: node.v1.DeleteGroupsResponse
 }
 var file_node_v1_kafka_proto_depIdxs = []int32{
 	0,  // 0: node.v1.Kafka.FetchPartitions:input_type -> node.v1.FetchPartitionsRequest
@@ -83,29 +86,31 @@ var file_node_v1_kafka_proto_depIdxs = []int32{
 	4,  // 4: node.v1.Kafka.JoinGroup:input_type -> node.v1.JoinGroupRequest
 	5,  // 5: node.v1.Kafka.SyncGroup:input_type -> node.v1.SyncGroupRequest
 	6,  // 6: node.v1.Kafka.Heartbeat:input_type -> node.v1.HeartbeatRequest
-	7,  // 7: node.v1.Kafka.LeaveGroup:input_type -> node.v1.LeaveGroupRequest
-	8,  // 8: node.v1.Kafka.DescribeGroups:input_type -> node.v1.DescribeGroupsRequest
-	9,  // 9: node.v1.Kafka.ListGroups:input_type -> node.v1.ListGroupsRequest
-	10, // 10: node.v1.Kafka.CommitOffsets:input_type -> node.v1.CommitOffsetsRequest
-	11, // 11: node.v1.Kafka.FetchOffsets:input_type -> node.v1.FetchOffsetsRequest
-	12, // 12: node.v1.Kafka.DeleteOffsets:input_type -> node.v1.DeleteOffsetsRequest
-	13, // 13: node.v1.Kafka.DeleteGroups:input_type -> node.v1.DeleteGroupsRequest
-	14, // 14: node.v1.Kafka.FetchPartitions:output_type -> node.v1.FetchPartitionsResponse
-	15, // 15: node.v1.Kafka.ListOffsets:output_type -> node.v1.ListOffsetsResponse
-	16, // 16: node.v1.Kafka.DescribeTopics:output_type -> node.v1.DescribeTopicsResponse
-	17, // 17: node.v1.Kafka.ChangeTopics:output_type -> node.v1.ChangeTopicsResponse
-	18, // 18: node.v1.Kafka.JoinGroup:output_type -> node.v1.JoinGroupResponse
-	19, // 19: node.v1.Kafka.SyncGroup:output_type -> node.v1.SyncGroupResponse
-	20, // 20: node.v1.Kafka.Heartbeat:output_type -> node.v1.HeartbeatResponse
-	21, // 21: node.v1.Kafka.LeaveGroup:output_type -> node.v1.LeaveGroupResponse
-	22, // 22: node.v1.Kafka.DescribeGroups:output_type -> node.v1.DescribeGroupsResponse
-	23, // 23: node.v1.Kafka.ListGroups:output_type -> node.v1.ListGroupsResponse
-	24, // 24: node.v1.Kafka.CommitOffsets:output_type -> node.v1.CommitOffsetsResponse
-	25, // 25: node.v1.Kafka.FetchOffsets:output_type -> node.v1.FetchOffsetsResponse
-	26, // 26: node.v1.Kafka.DeleteOffsets:output_type -> node.v1.DeleteOffsetsResponse
-	27, // 27: node.v1.Kafka.DeleteGroups:output_type -> node.v1.DeleteGroupsResponse
-	14, // [14:28] is the sub-list for method output_type
-	0,  // [0:14] is the sub-list for method input_type
+	7,  // 7: node.v1.Kafka.ConsumerHeartbeat:input_type -> node.v1.ConsumerHeartbeatRequest
+	8,  // 8: node.v1.Kafka.LeaveGroup:input_type -> node.v1.LeaveGroupRequest
+	9,  // 9: node.v1.Kafka.DescribeGroups:input_type -> node.v1.DescribeGroupsRequest
+	10, // 10: node.v1.Kafka.ListGroups:input_type -> node.v1.ListGroupsRequest
+	11, // 11: node.v1.Kafka.CommitOffsets:input_type -> node.v1.CommitOffsetsRequest
+	12, // 12: node.v1.Kafka.FetchOffsets:input_type -> node.v1.FetchOffsetsRequest
+	13, // 13: node.v1.Kafka.DeleteOffsets:input_type -> node.v1.DeleteOffsetsRequest
+	14, // 14: node.v1.Kafka.DeleteGroups:input_type -> node.v1.DeleteGroupsRequest
+	15, // 15: node.v1.Kafka.FetchPartitions:output_type -> node.v1.FetchPartitionsResponse
+	16, // 16: node.v1.Kafka.ListOffsets:output_type -> node.v1.ListOffsetsResponse
+	17, // 17: node.v1.Kafka.DescribeTopics:output_type -> node.v1.DescribeTopicsResponse
+	18, // 18: node.v1.Kafka.ChangeTopics:output_type -> node.v1.ChangeTopicsResponse
+	19, // 19: node.v1.Kafka.JoinGroup:output_type -> node.v1.JoinGroupResponse
+	20, // 20: node.v1.Kafka.SyncGroup:output_type -> node.v1.SyncGroupResponse
+	21, // 21: node.v1.Kafka.Heartbeat:output_type -> node.v1.HeartbeatResponse
+	22, // 22: node.v1.Kafka.ConsumerHeartbeat:output_type -> node.v1.ConsumerHeartbeatResponse
+	23, // 23: node.v1.Kafka.LeaveGroup:output_type -> node.v1.LeaveGroupResponse
+	24, // 24: node.v1.Kafka.DescribeGroups:output_type -> node.v1.DescribeGroupsResponse
+	25, // 25: node.v1.Kafka.ListGroups:output_type -> node.v1.ListGroupsResponse
+	26, // 26: node.v1.Kafka.CommitOffsets:output_type -> node.v1.CommitOffsetsResponse
+	27, // 27: node.v1.Kafka.FetchOffsets:output_type -> node.v1.FetchOffsetsResponse
+	28, // 28: node.v1.Kafka.DeleteOffsets:output_type -> node.v1.DeleteOffsetsResponse
+	29, // 29: node.v1.Kafka.DeleteGroups:output_type -> node.v1.DeleteGroupsResponse
+	15, // [15:30] is the sub-list for method output_type
+	0,  // [0:15] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

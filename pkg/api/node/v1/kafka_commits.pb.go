@@ -285,7 +285,9 @@ type FetchOffsetsRequest struct {
 	// In place of partitions, it selects all that have an offset and that the caller may see.
 	All bool `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`
 	// With all: the last offset of the previous response.
-	After         *GroupOffset `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	After *GroupOffset `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	// If it is set, a group of the type consumer must have this member.
+	MemberId      []byte `protobuf:"bytes,5,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +346,13 @@ func (x *FetchOffsetsRequest) GetAll() bool {
 func (x *FetchOffsetsRequest) GetAfter() *GroupOffset {
 	if x != nil {
 		return x.After
+	}
+	return nil
+}
+
+func (x *FetchOffsetsRequest) GetMemberId() []byte {
+	if x != nil {
+		return x.MemberId
 	}
 	return nil
 }
@@ -637,14 +646,15 @@ const file_node_v1_kafka_commits_proto_rawDesc = "" +
 	"\aoffsets\x18\x05 \x03(\v2\x14.node.v1.GroupOffsetR\aoffsets\"v\n" +
 	"\x15CommitOffsetsResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x122\n" +
-	"\brefusals\x18\x02 \x03(\v2\x16.node.v1.OffsetRefusalR\brefusals\"\x9f\x01\n" +
+	"\brefusals\x18\x02 \x03(\v2\x16.node.v1.OffsetRefusalR\brefusals\"\xbc\x01\n" +
 	"\x13FetchOffsetsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x124\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x14.node.v1.GroupOffsetR\n" +
 	"partitions\x12\x10\n" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12*\n" +
-	"\x05after\x18\x04 \x01(\v2\x14.node.v1.GroupOffsetR\x05after\"\xb9\x01\n" +
+	"\x05after\x18\x04 \x01(\v2\x14.node.v1.GroupOffsetR\x05after\x12\x1b\n" +
+	"\tmember_id\x18\x05 \x01(\fR\bmemberId\"\xb9\x01\n" +
 	"\x14FetchOffsetsResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x122\n" +
 	"\brefusals\x18\x02 \x03(\v2\x16.node.v1.OffsetRefusalR\brefusals\x12.\n" +

@@ -137,9 +137,11 @@ type GroupMember struct {
 	Name     *GroupMemberName       `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Metadata []byte                 `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Only DescribeGroups sets the remaining fields.
-	Assignment    []byte `protobuf:"bytes,3,opt,name=assignment,proto3" json:"assignment,omitempty"`
-	ClientId      []byte `protobuf:"bytes,4,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	ClientHost    []byte `protobuf:"bytes,5,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"`
+	Assignment []byte `protobuf:"bytes,3,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	ClientId   []byte `protobuf:"bytes,4,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	ClientHost []byte `protobuf:"bytes,5,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"`
+	// In a group of the type consumer, it replaces metadata and assignment.
+	Consumer      *ConsumerMember `protobuf:"bytes,6,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -209,6 +211,143 @@ func (x *GroupMember) GetClientHost() []byte {
 	return nil
 }
 
+func (x *GroupMember) GetConsumer() *ConsumerMember {
+	if x != nil {
+		return x.Consumer
+	}
+	return nil
+}
+
+// ConsumerMember describes a member to which the coordinator assigns partitions.
+type ConsumerMember struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         int32                  `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Rack          []byte                 `protobuf:"bytes,2,opt,name=rack,proto3" json:"rack,omitempty"`
+	Topics        []string               `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	Pattern       []byte                 `protobuf:"bytes,4,opt,name=pattern,proto3" json:"pattern,omitempty"`
+	Assigned      *GroupPartitions       `protobuf:"bytes,5,opt,name=assigned,proto3" json:"assigned,omitempty"`
+	Target        *GroupPartitions       `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumerMember) Reset() {
+	*x = ConsumerMember{}
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerMember) ProtoMessage() {}
+
+func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerMember.ProtoReflect.Descriptor instead.
+func (*ConsumerMember) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ConsumerMember) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ConsumerMember) GetRack() []byte {
+	if x != nil {
+		return x.Rack
+	}
+	return nil
+}
+
+func (x *ConsumerMember) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *ConsumerMember) GetPattern() []byte {
+	if x != nil {
+		return x.Pattern
+	}
+	return nil
+}
+
+func (x *ConsumerMember) GetAssigned() *GroupPartitions {
+	if x != nil {
+		return x.Assigned
+	}
+	return nil
+}
+
+func (x *ConsumerMember) GetTarget() *GroupPartitions {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+// GroupPartitions is a set of partitions.
+type GroupPartitions struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Topics        []*GroupPartitions_Topic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupPartitions) Reset() {
+	*x = GroupPartitions{}
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupPartitions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupPartitions) ProtoMessage() {}
+
+func (x *GroupPartitions) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupPartitions.ProtoReflect.Descriptor instead.
+func (*GroupPartitions) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GroupPartitions) GetTopics() []*GroupPartitions_Topic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
 type JoinGroupRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Group  []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -231,7 +370,7 @@ type JoinGroupRequest struct {
 
 func (x *JoinGroupRequest) Reset() {
 	*x = JoinGroupRequest{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[3]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -243,7 +382,7 @@ func (x *JoinGroupRequest) String() string {
 func (*JoinGroupRequest) ProtoMessage() {}
 
 func (x *JoinGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[3]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -256,7 +395,7 @@ func (x *JoinGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinGroupRequest.ProtoReflect.Descriptor instead.
 func (*JoinGroupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *JoinGroupRequest) GetGroup() []byte {
@@ -351,7 +490,7 @@ type JoinGroupResponse struct {
 
 func (x *JoinGroupResponse) Reset() {
 	*x = JoinGroupResponse{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[4]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -363,7 +502,7 @@ func (x *JoinGroupResponse) String() string {
 func (*JoinGroupResponse) ProtoMessage() {}
 
 func (x *JoinGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[4]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -376,7 +515,7 @@ func (x *JoinGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinGroupResponse.ProtoReflect.Descriptor instead.
 func (*JoinGroupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{4}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *JoinGroupResponse) GetError() *KafkaError {
@@ -436,7 +575,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[5]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +587,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[5]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +600,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SyncGroupRequest) GetGroup() []byte {
@@ -518,7 +657,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[6]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +669,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[6]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +682,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SyncGroupResponse) GetError() *KafkaError {
@@ -585,7 +724,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[7]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +736,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[7]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +749,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HeartbeatRequest) GetGroup() []byte {
@@ -643,7 +782,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[8]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -655,7 +794,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[8]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -668,12 +807,215 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HeartbeatResponse) GetError() *KafkaError {
 	if x != nil {
 		return x.Error
+	}
+	return nil
+}
+
+type ConsumerHeartbeatRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Group  []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Member *GroupMemberName       `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	// 0 joins, -1 leaves, and with -2 a static member leaves for a restart.
+	Epoch      int32  `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	ClientId   []byte `protobuf:"bytes,4,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	ClientHost []byte `protobuf:"bytes,5,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"`
+	// An earlier attempt may have taken effect, and the client has not seen its response.
+	IsRepeated bool `protobuf:"varint,6,opt,name=is_repeated,json=isRepeated,proto3" json:"is_repeated,omitempty"`
+	// The remaining fields are absent if they have not changed.
+	RebalanceTimeoutMillis *int32                          `protobuf:"varint,7,opt,name=rebalance_timeout_millis,json=rebalanceTimeoutMillis,proto3,oneof" json:"rebalance_timeout_millis,omitempty"`
+	Rack                   []byte                          `protobuf:"bytes,8,opt,name=rack,proto3,oneof" json:"rack,omitempty"`
+	Topics                 *ConsumerHeartbeatRequest_Names `protobuf:"bytes,9,opt,name=topics,proto3" json:"topics,omitempty"`
+	Pattern                []byte                          `protobuf:"bytes,10,opt,name=pattern,proto3,oneof" json:"pattern,omitempty"`
+	Assignor               []byte                          `protobuf:"bytes,11,opt,name=assignor,proto3,oneof" json:"assignor,omitempty"`
+	Owned                  *GroupPartitions                `protobuf:"bytes,12,opt,name=owned,proto3" json:"owned,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *ConsumerHeartbeatRequest) Reset() {
+	*x = ConsumerHeartbeatRequest{}
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerHeartbeatRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerHeartbeatRequest) ProtoMessage() {}
+
+func (x *ConsumerHeartbeatRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerHeartbeatRequest.ProtoReflect.Descriptor instead.
+func (*ConsumerHeartbeatRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ConsumerHeartbeatRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetMember() *GroupMemberName {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ConsumerHeartbeatRequest) GetClientId() []byte {
+	if x != nil {
+		return x.ClientId
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetClientHost() []byte {
+	if x != nil {
+		return x.ClientHost
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetIsRepeated() bool {
+	if x != nil {
+		return x.IsRepeated
+	}
+	return false
+}
+
+func (x *ConsumerHeartbeatRequest) GetRebalanceTimeoutMillis() int32 {
+	if x != nil && x.RebalanceTimeoutMillis != nil {
+		return *x.RebalanceTimeoutMillis
+	}
+	return 0
+}
+
+func (x *ConsumerHeartbeatRequest) GetRack() []byte {
+	if x != nil {
+		return x.Rack
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetTopics() *ConsumerHeartbeatRequest_Names {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetPattern() []byte {
+	if x != nil {
+		return x.Pattern
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetAssignor() []byte {
+	if x != nil {
+		return x.Assignor
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatRequest) GetOwned() *GroupPartitions {
+	if x != nil {
+		return x.Owned
+	}
+	return nil
+}
+
+type ConsumerHeartbeatResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Error          *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Epoch          int32                  `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	IntervalMillis int32                  `protobuf:"varint,3,opt,name=interval_millis,json=intervalMillis,proto3" json:"interval_millis,omitempty"`
+	Assigned       *GroupPartitions       `protobuf:"bytes,4,opt,name=assigned,proto3" json:"assigned,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ConsumerHeartbeatResponse) Reset() {
+	*x = ConsumerHeartbeatResponse{}
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerHeartbeatResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerHeartbeatResponse) ProtoMessage() {}
+
+func (x *ConsumerHeartbeatResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerHeartbeatResponse.ProtoReflect.Descriptor instead.
+func (*ConsumerHeartbeatResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ConsumerHeartbeatResponse) GetError() *KafkaError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *ConsumerHeartbeatResponse) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ConsumerHeartbeatResponse) GetIntervalMillis() int32 {
+	if x != nil {
+		return x.IntervalMillis
+	}
+	return 0
+}
+
+func (x *ConsumerHeartbeatResponse) GetAssigned() *GroupPartitions {
+	if x != nil {
+		return x.Assigned
 	}
 	return nil
 }
@@ -689,7 +1031,7 @@ type LeaveGroupRequest struct {
 
 func (x *LeaveGroupRequest) Reset() {
 	*x = LeaveGroupRequest{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[9]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +1043,7 @@ func (x *LeaveGroupRequest) String() string {
 func (*LeaveGroupRequest) ProtoMessage() {}
 
 func (x *LeaveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[9]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +1056,7 @@ func (x *LeaveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveGroupRequest.ProtoReflect.Descriptor instead.
 func (*LeaveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LeaveGroupRequest) GetGroup() []byte {
@@ -742,7 +1084,7 @@ type LeaveGroupResponse struct {
 
 func (x *LeaveGroupResponse) Reset() {
 	*x = LeaveGroupResponse{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[10]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +1096,7 @@ func (x *LeaveGroupResponse) String() string {
 func (*LeaveGroupResponse) ProtoMessage() {}
 
 func (x *LeaveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[10]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +1109,7 @@ func (x *LeaveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveGroupResponse.ProtoReflect.Descriptor instead.
 func (*LeaveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LeaveGroupResponse) GetError() *KafkaError {
@@ -785,15 +1127,17 @@ func (x *LeaveGroupResponse) GetMembers() []*KafkaError {
 }
 
 type DescribeGroupsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Groups        [][]byte               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Groups [][]byte               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// It selects groups of the type consumer in place of classic ones. A group of the other type has the state Dead.
+	WantsConsumerType bool `protobuf:"varint,2,opt,name=wants_consumer_type,json=wantsConsumerType,proto3" json:"wants_consumer_type,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DescribeGroupsRequest) Reset() {
 	*x = DescribeGroupsRequest{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[11]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +1149,7 @@ func (x *DescribeGroupsRequest) String() string {
 func (*DescribeGroupsRequest) ProtoMessage() {}
 
 func (x *DescribeGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[11]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +1162,7 @@ func (x *DescribeGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DescribeGroupsRequest) GetGroups() [][]byte {
@@ -826,6 +1170,13 @@ func (x *DescribeGroupsRequest) GetGroups() [][]byte {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *DescribeGroupsRequest) GetWantsConsumerType() bool {
+	if x != nil {
+		return x.WantsConsumerType
+	}
+	return false
 }
 
 type DescribeGroupsResponse struct {
@@ -838,7 +1189,7 @@ type DescribeGroupsResponse struct {
 
 func (x *DescribeGroupsResponse) Reset() {
 	*x = DescribeGroupsResponse{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[12]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +1201,7 @@ func (x *DescribeGroupsResponse) String() string {
 func (*DescribeGroupsResponse) ProtoMessage() {}
 
 func (x *DescribeGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[12]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,7 +1214,7 @@ func (x *DescribeGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeGroupsResponse) GetGroups() []*DescribeGroupsResponse_Group {
@@ -883,7 +1234,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[13]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +1246,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[13]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +1259,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListGroupsRequest) GetPage() string {
@@ -929,7 +1280,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[14]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1292,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[14]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1305,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*ListGroupsResponse_Group {
@@ -971,6 +1322,67 @@ func (x *ListGroupsResponse) GetNextPage() string {
 	return ""
 }
 
+type GroupPartitions_Topic struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Partitions []int32                `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	// Only DescribeGroups sets it.
+	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupPartitions_Topic) Reset() {
+	*x = GroupPartitions_Topic{}
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupPartitions_Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupPartitions_Topic) ProtoMessage() {}
+
+func (x *GroupPartitions_Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupPartitions_Topic.ProtoReflect.Descriptor instead.
+func (*GroupPartitions_Topic) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{4, 0}
+}
+
+func (x *GroupPartitions_Topic) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *GroupPartitions_Topic) GetPartitions() []int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *GroupPartitions_Topic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 type SyncGroupRequest_Assignment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MemberId      []byte                 `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -981,7 +1393,7 @@ type SyncGroupRequest_Assignment struct {
 
 func (x *SyncGroupRequest_Assignment) Reset() {
 	*x = SyncGroupRequest_Assignment{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[15]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1405,7 @@ func (x *SyncGroupRequest_Assignment) String() string {
 func (*SyncGroupRequest_Assignment) ProtoMessage() {}
 
 func (x *SyncGroupRequest_Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[15]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1418,7 @@ func (x *SyncGroupRequest_Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest_Assignment.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest_Assignment) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{5, 0}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{7, 0}
 }
 
 func (x *SyncGroupRequest_Assignment) GetMemberId() []byte {
@@ -1023,21 +1435,68 @@ func (x *SyncGroupRequest_Assignment) GetData() []byte {
 	return nil
 }
 
-type DescribeGroupsResponse_Group struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Error *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	// Kafka's name for the state.
-	State         string         `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	ProtocolType  []byte         `protobuf:"bytes,3,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
-	Protocol      []byte         `protobuf:"bytes,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	Members       []*GroupMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+type ConsumerHeartbeatRequest_Names struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *ConsumerHeartbeatRequest_Names) Reset() {
+	*x = ConsumerHeartbeatRequest_Names{}
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerHeartbeatRequest_Names) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerHeartbeatRequest_Names) ProtoMessage() {}
+
+func (x *ConsumerHeartbeatRequest_Names) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerHeartbeatRequest_Names.ProtoReflect.Descriptor instead.
+func (*ConsumerHeartbeatRequest_Names) Descriptor() ([]byte, []int) {
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{11, 0}
+}
+
+func (x *ConsumerHeartbeatRequest_Names) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type DescribeGroupsResponse_Group struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Error *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	// Kafka's name for the state.
+	State        string         `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	ProtocolType []byte         `protobuf:"bytes,3,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
+	Protocol     []byte         `protobuf:"bytes,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Members      []*GroupMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	// Only a group of the type consumer has epochs.
+	Epoch           int32 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	AssignmentEpoch int32 `protobuf:"varint,7,opt,name=assignment_epoch,json=assignmentEpoch,proto3" json:"assignment_epoch,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
 func (x *DescribeGroupsResponse_Group) Reset() {
 	*x = DescribeGroupsResponse_Group{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[16]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1508,7 @@ func (x *DescribeGroupsResponse_Group) String() string {
 func (*DescribeGroupsResponse_Group) ProtoMessage() {}
 
 func (x *DescribeGroupsResponse_Group) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[16]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1521,7 @@ func (x *DescribeGroupsResponse_Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupsResponse_Group.ProtoReflect.Descriptor instead.
 func (*DescribeGroupsResponse_Group) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{12, 0}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *DescribeGroupsResponse_Group) GetError() *KafkaError {
@@ -1100,6 +1559,20 @@ func (x *DescribeGroupsResponse_Group) GetMembers() []*GroupMember {
 	return nil
 }
 
+func (x *DescribeGroupsResponse_Group) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *DescribeGroupsResponse_Group) GetAssignmentEpoch() int32 {
+	if x != nil {
+		return x.AssignmentEpoch
+	}
+	return 0
+}
+
 type ListGroupsResponse_Group struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Id           []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1113,7 +1586,7 @@ type ListGroupsResponse_Group struct {
 
 func (x *ListGroupsResponse_Group) Reset() {
 	*x = ListGroupsResponse_Group{}
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[17]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1598,7 @@ func (x *ListGroupsResponse_Group) String() string {
 func (*ListGroupsResponse_Group) ProtoMessage() {}
 
 func (x *ListGroupsResponse_Group) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_kafka_groups_proto_msgTypes[17]
+	mi := &file_node_v1_kafka_groups_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1611,7 @@ func (x *ListGroupsResponse_Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse_Group.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse_Group) Descriptor() ([]byte, []int) {
-	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{14, 0}
+	return file_node_v1_kafka_groups_proto_rawDescGZIP(), []int{18, 0}
 }
 
 func (x *ListGroupsResponse_Group) GetId() []byte {
@@ -1180,7 +1653,7 @@ const file_node_v1_kafka_groups_proto_rawDesc = "" +
 	"instanceId\"?\n" +
 	"\rGroupProtocol\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x1a\n" +
-	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xb5\x01\n" +
+	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xea\x01\n" +
 	"\vGroupMember\x12,\n" +
 	"\x04name\x18\x01 \x01(\v2\x18.node.v1.GroupMemberNameR\x04name\x12\x1a\n" +
 	"\bmetadata\x18\x02 \x01(\fR\bmetadata\x12\x1e\n" +
@@ -1189,7 +1662,23 @@ const file_node_v1_kafka_groups_proto_rawDesc = "" +
 	"assignment\x12\x1b\n" +
 	"\tclient_id\x18\x04 \x01(\fR\bclientId\x12\x1f\n" +
 	"\vclient_host\x18\x05 \x01(\fR\n" +
-	"clientHost\"\xd0\x03\n" +
+	"clientHost\x123\n" +
+	"\bconsumer\x18\x06 \x01(\v2\x17.node.v1.ConsumerMemberR\bconsumer\"\xd4\x01\n" +
+	"\x0eConsumerMember\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x05R\x05epoch\x12\x12\n" +
+	"\x04rack\x18\x02 \x01(\fR\x04rack\x12\x16\n" +
+	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x18\n" +
+	"\apattern\x18\x04 \x01(\fR\apattern\x124\n" +
+	"\bassigned\x18\x05 \x01(\v2\x18.node.v1.GroupPartitionsR\bassigned\x120\n" +
+	"\x06target\x18\x06 \x01(\v2\x18.node.v1.GroupPartitionsR\x06target\"\x96\x01\n" +
+	"\x0fGroupPartitions\x126\n" +
+	"\x06topics\x18\x01 \x03(\v2\x1e.node.v1.GroupPartitions.TopicR\x06topics\x1aK\n" +
+	"\x05Topic\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\x05R\n" +
+	"partitions\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"\xd0\x03\n" +
 	"\x10JoinGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x120\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.node.v1.GroupMemberNameR\x06member\x12\x15\n" +
@@ -1240,23 +1729,54 @@ const file_node_v1_kafka_groups_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x05R\n" +
 	"generation\">\n" +
 	"\x11HeartbeatResponse\x12)\n" +
-	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\"]\n" +
+	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\"\xbe\x04\n" +
+	"\x18ConsumerHeartbeatRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x120\n" +
+	"\x06member\x18\x02 \x01(\v2\x18.node.v1.GroupMemberNameR\x06member\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\x12\x1b\n" +
+	"\tclient_id\x18\x04 \x01(\fR\bclientId\x12\x1f\n" +
+	"\vclient_host\x18\x05 \x01(\fR\n" +
+	"clientHost\x12\x1f\n" +
+	"\vis_repeated\x18\x06 \x01(\bR\n" +
+	"isRepeated\x12=\n" +
+	"\x18rebalance_timeout_millis\x18\a \x01(\x05H\x00R\x16rebalanceTimeoutMillis\x88\x01\x01\x12\x17\n" +
+	"\x04rack\x18\b \x01(\fH\x01R\x04rack\x88\x01\x01\x12?\n" +
+	"\x06topics\x18\t \x01(\v2'.node.v1.ConsumerHeartbeatRequest.NamesR\x06topics\x12\x1d\n" +
+	"\apattern\x18\n" +
+	" \x01(\fH\x02R\apattern\x88\x01\x01\x12\x1f\n" +
+	"\bassignor\x18\v \x01(\fH\x03R\bassignor\x88\x01\x01\x12.\n" +
+	"\x05owned\x18\f \x01(\v2\x18.node.v1.GroupPartitionsR\x05owned\x1a\x1d\n" +
+	"\x05Names\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05namesB\x1b\n" +
+	"\x19_rebalance_timeout_millisB\a\n" +
+	"\x05_rackB\n" +
+	"\n" +
+	"\b_patternB\v\n" +
+	"\t_assignor\"\xbb\x01\n" +
+	"\x19ConsumerHeartbeatResponse\x12)\n" +
+	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12'\n" +
+	"\x0finterval_millis\x18\x03 \x01(\x05R\x0eintervalMillis\x124\n" +
+	"\bassigned\x18\x04 \x01(\v2\x18.node.v1.GroupPartitionsR\bassigned\"]\n" +
 	"\x11LeaveGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x122\n" +
 	"\amembers\x18\x02 \x03(\v2\x18.node.v1.GroupMemberNameR\amembers\"n\n" +
 	"\x12LeaveGroupResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12-\n" +
-	"\amembers\x18\x02 \x03(\v2\x13.node.v1.KafkaErrorR\amembers\"/\n" +
+	"\amembers\x18\x02 \x03(\v2\x13.node.v1.KafkaErrorR\amembers\"_\n" +
 	"\x15DescribeGroupsRequest\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\fR\x06groups\"\x93\x02\n" +
+	"\x06groups\x18\x01 \x03(\fR\x06groups\x12.\n" +
+	"\x13wants_consumer_type\x18\x02 \x01(\bR\x11wantsConsumerType\"\xd4\x02\n" +
 	"\x16DescribeGroupsResponse\x12=\n" +
-	"\x06groups\x18\x01 \x03(\v2%.node.v1.DescribeGroupsResponse.GroupR\x06groups\x1a\xb9\x01\n" +
+	"\x06groups\x18\x01 \x03(\v2%.node.v1.DescribeGroupsResponse.GroupR\x06groups\x1a\xfa\x01\n" +
 	"\x05Group\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12#\n" +
 	"\rprotocol_type\x18\x03 \x01(\fR\fprotocolType\x12\x1a\n" +
 	"\bprotocol\x18\x04 \x01(\fR\bprotocol\x12.\n" +
-	"\amembers\x18\x05 \x03(\v2\x14.node.v1.GroupMemberR\amembers\"'\n" +
+	"\amembers\x18\x05 \x03(\v2\x14.node.v1.GroupMemberR\amembers\x12\x14\n" +
+	"\x05epoch\x18\x06 \x01(\x05R\x05epoch\x12)\n" +
+	"\x10assignment_epoch\x18\a \x01(\x05R\x0fassignmentEpoch\"'\n" +
 	"\x11ListGroupsRequest\x12\x12\n" +
 	"\x04page\x18\x01 \x01(\tR\x04page\"\xd4\x01\n" +
 	"\x12ListGroupsResponse\x129\n" +
@@ -1280,51 +1800,66 @@ func file_node_v1_kafka_groups_proto_rawDescGZIP() []byte {
 	return file_node_v1_kafka_groups_proto_rawDescData
 }
 
-var file_node_v1_kafka_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_node_v1_kafka_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_node_v1_kafka_groups_proto_goTypes = []any{
-	(*GroupMemberName)(nil),              // 0: node.v1.GroupMemberName
-	(*GroupProtocol)(nil),                // 1: node.v1.GroupProtocol
-	(*GroupMember)(nil),                  // 2: node.v1.GroupMember
-	(*JoinGroupRequest)(nil),             // 3: node.v1.JoinGroupRequest
-	(*JoinGroupResponse)(nil),            // 4: node.v1.JoinGroupResponse
-	(*SyncGroupRequest)(nil),             // 5: node.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),            // 6: node.v1.SyncGroupResponse
-	(*HeartbeatRequest)(nil),             // 7: node.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),            // 8: node.v1.HeartbeatResponse
-	(*LeaveGroupRequest)(nil),            // 9: node.v1.LeaveGroupRequest
-	(*LeaveGroupResponse)(nil),           // 10: node.v1.LeaveGroupResponse
-	(*DescribeGroupsRequest)(nil),        // 11: node.v1.DescribeGroupsRequest
-	(*DescribeGroupsResponse)(nil),       // 12: node.v1.DescribeGroupsResponse
-	(*ListGroupsRequest)(nil),            // 13: node.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),           // 14: node.v1.ListGroupsResponse
-	(*SyncGroupRequest_Assignment)(nil),  // 15: node.v1.SyncGroupRequest.Assignment
-	(*DescribeGroupsResponse_Group)(nil), // 16: node.v1.DescribeGroupsResponse.Group
-	(*ListGroupsResponse_Group)(nil),     // 17: node.v1.ListGroupsResponse.Group
-	(*KafkaError)(nil),                   // 18: node.v1.KafkaError
+	(*GroupMemberName)(nil),                // 0: node.v1.GroupMemberName
+	(*GroupProtocol)(nil),                  // 1: node.v1.GroupProtocol
+	(*GroupMember)(nil),                    // 2: node.v1.GroupMember
+	(*ConsumerMember)(nil),                 // 3: node.v1.ConsumerMember
+	(*GroupPartitions)(nil),                // 4: node.v1.GroupPartitions
+	(*JoinGroupRequest)(nil),               // 5: node.v1.JoinGroupRequest
+	(*JoinGroupResponse)(nil),              // 6: node.v1.JoinGroupResponse
+	(*SyncGroupRequest)(nil),               // 7: node.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),              // 8: node.v1.SyncGroupResponse
+	(*HeartbeatRequest)(nil),               // 9: node.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),              // 10: node.v1.HeartbeatResponse
+	(*ConsumerHeartbeatRequest)(nil),       // 11: node.v1.ConsumerHeartbeatRequest
+	(*ConsumerHeartbeatResponse)(nil),      // 12: node.v1.ConsumerHeartbeatResponse
+	(*LeaveGroupRequest)(nil),              // 13: node.v1.LeaveGroupRequest
+	(*LeaveGroupResponse)(nil),             // 14: node.v1.LeaveGroupResponse
+	(*DescribeGroupsRequest)(nil),          // 15: node.v1.DescribeGroupsRequest
+	(*DescribeGroupsResponse)(nil),         // 16: node.v1.DescribeGroupsResponse
+	(*ListGroupsRequest)(nil),              // 17: node.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 18: node.v1.ListGroupsResponse
+	(*GroupPartitions_Topic)(nil),          // 19: node.v1.GroupPartitions.Topic
+	(*SyncGroupRequest_Assignment)(nil),    // 20: node.v1.SyncGroupRequest.Assignment
+	(*ConsumerHeartbeatRequest_Names)(nil), // 21: node.v1.ConsumerHeartbeatRequest.Names
+	(*DescribeGroupsResponse_Group)(nil),   // 22: node.v1.DescribeGroupsResponse.Group
+	(*ListGroupsResponse_Group)(nil),       // 23: node.v1.ListGroupsResponse.Group
+	(*KafkaError)(nil),                     // 24: node.v1.KafkaError
 }
 var file_node_v1_kafka_groups_proto_depIdxs = []int32{
 	0,  // 0: node.v1.GroupMember.name:type_name -> node.v1.GroupMemberName
-	0,  // 1: node.v1.JoinGroupRequest.member:type_name -> node.v1.GroupMemberName
-	1,  // 2: node.v1.JoinGroupRequest.protocols:type_name -> node.v1.GroupProtocol
-	18, // 3: node.v1.JoinGroupResponse.error:type_name -> node.v1.KafkaError
-	2,  // 4: node.v1.JoinGroupResponse.members:type_name -> node.v1.GroupMember
-	0,  // 5: node.v1.SyncGroupRequest.member:type_name -> node.v1.GroupMemberName
-	15, // 6: node.v1.SyncGroupRequest.assignments:type_name -> node.v1.SyncGroupRequest.Assignment
-	18, // 7: node.v1.SyncGroupResponse.error:type_name -> node.v1.KafkaError
-	0,  // 8: node.v1.HeartbeatRequest.member:type_name -> node.v1.GroupMemberName
-	18, // 9: node.v1.HeartbeatResponse.error:type_name -> node.v1.KafkaError
-	0,  // 10: node.v1.LeaveGroupRequest.members:type_name -> node.v1.GroupMemberName
-	18, // 11: node.v1.LeaveGroupResponse.error:type_name -> node.v1.KafkaError
-	18, // 12: node.v1.LeaveGroupResponse.members:type_name -> node.v1.KafkaError
-	16, // 13: node.v1.DescribeGroupsResponse.groups:type_name -> node.v1.DescribeGroupsResponse.Group
-	17, // 14: node.v1.ListGroupsResponse.groups:type_name -> node.v1.ListGroupsResponse.Group
-	18, // 15: node.v1.DescribeGroupsResponse.Group.error:type_name -> node.v1.KafkaError
-	2,  // 16: node.v1.DescribeGroupsResponse.Group.members:type_name -> node.v1.GroupMember
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	3,  // 1: node.v1.GroupMember.consumer:type_name -> node.v1.ConsumerMember
+	4,  // 2: node.v1.ConsumerMember.assigned:type_name -> node.v1.GroupPartitions
+	4,  // 3: node.v1.ConsumerMember.target:type_name -> node.v1.GroupPartitions
+	19, // 4: node.v1.GroupPartitions.topics:type_name -> node.v1.GroupPartitions.Topic
+	0,  // 5: node.v1.JoinGroupRequest.member:type_name -> node.v1.GroupMemberName
+	1,  // 6: node.v1.JoinGroupRequest.protocols:type_name -> node.v1.GroupProtocol
+	24, // 7: node.v1.JoinGroupResponse.error:type_name -> node.v1.KafkaError
+	2,  // 8: node.v1.JoinGroupResponse.members:type_name -> node.v1.GroupMember
+	0,  // 9: node.v1.SyncGroupRequest.member:type_name -> node.v1.GroupMemberName
+	20, // 10: node.v1.SyncGroupRequest.assignments:type_name -> node.v1.SyncGroupRequest.Assignment
+	24, // 11: node.v1.SyncGroupResponse.error:type_name -> node.v1.KafkaError
+	0,  // 12: node.v1.HeartbeatRequest.member:type_name -> node.v1.GroupMemberName
+	24, // 13: node.v1.HeartbeatResponse.error:type_name -> node.v1.KafkaError
+	0,  // 14: node.v1.ConsumerHeartbeatRequest.member:type_name -> node.v1.GroupMemberName
+	21, // 15: node.v1.ConsumerHeartbeatRequest.topics:type_name -> node.v1.ConsumerHeartbeatRequest.Names
+	4,  // 16: node.v1.ConsumerHeartbeatRequest.owned:type_name -> node.v1.GroupPartitions
+	24, // 17: node.v1.ConsumerHeartbeatResponse.error:type_name -> node.v1.KafkaError
+	4,  // 18: node.v1.ConsumerHeartbeatResponse.assigned:type_name -> node.v1.GroupPartitions
+	0,  // 19: node.v1.LeaveGroupRequest.members:type_name -> node.v1.GroupMemberName
+	24, // 20: node.v1.LeaveGroupResponse.error:type_name -> node.v1.KafkaError
+	24, // 21: node.v1.LeaveGroupResponse.members:type_name -> node.v1.KafkaError
+	22, // 22: node.v1.DescribeGroupsResponse.groups:type_name -> node.v1.DescribeGroupsResponse.Group
+	23, // 23: node.v1.ListGroupsResponse.groups:type_name -> node.v1.ListGroupsResponse.Group
+	24, // 24: node.v1.DescribeGroupsResponse.Group.error:type_name -> node.v1.KafkaError
+	2,  // 25: node.v1.DescribeGroupsResponse.Group.members:type_name -> node.v1.GroupMember
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_kafka_groups_proto_init() }
@@ -1333,13 +1868,14 @@ func file_node_v1_kafka_groups_proto_init() {
 		return
 	}
 	file_node_v1_kafka_error_proto_init()
+	file_node_v1_kafka_groups_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_kafka_groups_proto_rawDesc), len(file_node_v1_kafka_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -21,20 +21,21 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Kafka_FetchPartitions_FullMethodName = "/node.v1.Kafka/FetchPartitions"
-	Kafka_ListOffsets_FullMethodName     = "/node.v1.Kafka/ListOffsets"
-	Kafka_DescribeTopics_FullMethodName  = "/node.v1.Kafka/DescribeTopics"
-	Kafka_ChangeTopics_FullMethodName    = "/node.v1.Kafka/ChangeTopics"
-	Kafka_JoinGroup_FullMethodName       = "/node.v1.Kafka/JoinGroup"
-	Kafka_SyncGroup_FullMethodName       = "/node.v1.Kafka/SyncGroup"
-	Kafka_Heartbeat_FullMethodName       = "/node.v1.Kafka/Heartbeat"
-	Kafka_LeaveGroup_FullMethodName      = "/node.v1.Kafka/LeaveGroup"
-	Kafka_DescribeGroups_FullMethodName  = "/node.v1.Kafka/DescribeGroups"
-	Kafka_ListGroups_FullMethodName      = "/node.v1.Kafka/ListGroups"
-	Kafka_CommitOffsets_FullMethodName   = "/node.v1.Kafka/CommitOffsets"
-	Kafka_FetchOffsets_FullMethodName    = "/node.v1.Kafka/FetchOffsets"
-	Kafka_DeleteOffsets_FullMethodName   = "/node.v1.Kafka/DeleteOffsets"
-	Kafka_DeleteGroups_FullMethodName    = "/node.v1.Kafka/DeleteGroups"
+	Kafka_FetchPartitions_FullMethodName   = "/node.v1.Kafka/FetchPartitions"
+	Kafka_ListOffsets_FullMethodName       = "/node.v1.Kafka/ListOffsets"
+	Kafka_DescribeTopics_FullMethodName    = "/node.v1.Kafka/DescribeTopics"
+	Kafka_ChangeTopics_FullMethodName      = "/node.v1.Kafka/ChangeTopics"
+	Kafka_JoinGroup_FullMethodName         = "/node.v1.Kafka/JoinGroup"
+	Kafka_SyncGroup_FullMethodName         = "/node.v1.Kafka/SyncGroup"
+	Kafka_Heartbeat_FullMethodName         = "/node.v1.Kafka/Heartbeat"
+	Kafka_ConsumerHeartbeat_FullMethodName = "/node.v1.Kafka/ConsumerHeartbeat"
+	Kafka_LeaveGroup_FullMethodName        = "/node.v1.Kafka/LeaveGroup"
+	Kafka_DescribeGroups_FullMethodName    = "/node.v1.Kafka/DescribeGroups"
+	Kafka_ListGroups_FullMethodName        = "/node.v1.Kafka/ListGroups"
+	Kafka_CommitOffsets_FullMethodName     = "/node.v1.Kafka/CommitOffsets"
+	Kafka_FetchOffsets_FullMethodName      = "/node.v1.Kafka/FetchOffsets"
+	Kafka_DeleteOffsets_FullMethodName     = "/node.v1.Kafka/DeleteOffsets"
+	Kafka_DeleteGroups_FullMethodName      = "/node.v1.Kafka/DeleteGroups"
 )
 
 // KafkaClient is the client API for Kafka service.
@@ -55,6 +56,8 @@ type KafkaClient interface {
 	SyncGroup(ctx context.Context, in *SyncGroupRequest, opts ...grpc.CallOption) (*SyncGroupResponse, error)
 	// Heartbeat extends a member's session.
 	Heartbeat(ctx context.Context, in *HeartbeatRequest, opts ...grpc.CallOption) (*HeartbeatResponse, error)
+	// ConsumerHeartbeat adds, keeps or removes a member of a group of the type consumer, and returns its partitions.
+	ConsumerHeartbeat(ctx context.Context, in *ConsumerHeartbeatRequest, opts ...grpc.CallOption) (*ConsumerHeartbeatResponse, error)
 	// LeaveGroup removes members.
 	LeaveGroup(ctx context.Context, in *LeaveGroupRequest, opts ...grpc.CallOption) (*LeaveGroupResponse, error)
 	// DescribeGroups returns groups with their members.
@@ -149,6 +152,16 @@ func (c *kafkaClient) Heartbeat(ctx context.Context, in *HeartbeatRequest, opts 
 	return out, nil
 }
 
+func (c *kafkaClient) ConsumerHeartbeat(ctx context.Context, in *ConsumerHeartbeatRequest, opts ...grpc.CallOption) (*ConsumerHeartbeatResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConsumerHeartbeatResponse)
+	err := c.cc.Invoke(ctx, Kafka_ConsumerHeartbeat_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kafkaClient) LeaveGroup(ctx context.Context, in *LeaveGroupRequest, opts ...grpc.CallOption) (*LeaveGroupResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LeaveGroupResponse)
@@ -237,6 +250,8 @@ type KafkaServer interface {
 	SyncGroup(context.Context, *SyncGroupRequest) (*SyncGroupResponse, error)
 	// Heartbeat extends a member's session.
 	Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error)
+	// ConsumerHeartbeat adds, keeps or removes a member of a group of the type consumer, and returns its partitions.
+	ConsumerHeartbeat(context.Context, *ConsumerHeartbeatRequest) (*ConsumerHeartbeatResponse, error)
 	// LeaveGroup removes members.
 	LeaveGroup(context.Context, *LeaveGroupRequest) (*LeaveGroupResponse, error)
 	// DescribeGroups returns groups with their members.
@@ -281,6 +296,9 @@ func (UnimplementedKafkaServer) SyncGroup(context.Context, *SyncGroupRequest) (*
 }
 func (UnimplementedKafkaServer) Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Heartbeat not implemented")
+}
+func (UnimplementedKafkaServer) ConsumerHeartbeat(context.Context, *ConsumerHeartbeatRequest) (*ConsumerHeartbeatResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConsumerHeartbeat not implemented")
 }
 func (UnimplementedKafkaServer) LeaveGroup(context.Context, *LeaveGroupRequest) (*LeaveGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method LeaveGroup not implemented")
@@ -450,6 +468,24 @@ func _Kafka_Heartbeat_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Kafka_ConsumerHeartbeat_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConsumerHeartbeatRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KafkaServer).ConsumerHeartbeat(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kafka_ConsumerHeartbeat_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KafkaServer).ConsumerHeartbeat(ctx, req.(*ConsumerHeartbeatRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Kafka_LeaveGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LeaveGroupRequest)
 	if err := dec(in); err != nil {
@@ -610,6 +646,10 @@ var Kafka_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Heartbeat",
 			Handler:    _Kafka_Heartbeat_Handler,
+		},
+		{
+			MethodName: "ConsumerHeartbeat",
+			Handler:    _Kafka_ConsumerHeartbeat_Handler,
 		},
 		{
 			MethodName: "LeaveGroup",

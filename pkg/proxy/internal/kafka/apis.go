@@ -32,10 +32,10 @@ func servedAPIs() []api {
 	return []api{
 		{key: kmsg.Produce, min: 0, max: 9, kind: kafkaerr.Produce, start: (*request).produce},
 		{key: kmsg.Fetch, min: 4, max: 12, kind: kafkaerr.Read, serve: typed((*request).fetch), canWait: true},
-		{key: kmsg.ListOffsets, min: 1, max: 7, kind: kafkaerr.Read, serve: typed((*request).listOffsets), canWait: true},
+		{key: kmsg.ListOffsets, min: 1, max: 11, kind: kafkaerr.Read, serve: typed((*request).listOffsets), canWait: true},
 		{key: kmsg.Metadata, min: 0, max: 12, kind: kafkaerr.Metadata, serve: typed((*request).metadata)},
-		{key: kmsg.OffsetCommit, min: 2, max: 8, kind: kafkaerr.Group, serve: typed((*request).offsetCommit)},
-		{key: kmsg.OffsetFetch, min: 1, max: 7, kind: kafkaerr.Group, serve: typed((*request).offsetFetch)},
+		{key: kmsg.OffsetCommit, min: 2, max: 9, kind: kafkaerr.Group, serve: typed((*request).offsetCommit)},
+		{key: kmsg.OffsetFetch, min: 1, max: 9, kind: kafkaerr.Group, serve: typed((*request).offsetFetch)},
 		{key: kmsg.FindCoordinator, min: 0, max: 4, kind: kafkaerr.Group, serve: typed((*request).findCoordinator)},
 		{key: kmsg.JoinGroup, min: 0, max: 9, kind: kafkaerr.Group, serve: typed((*request).joinGroup), canWait: true},
 		{key: kmsg.Heartbeat, min: 0, max: 4, kind: kafkaerr.Group, serve: typed((*request).heartbeat)},
@@ -59,6 +59,8 @@ func servedAPIs() []api {
 		{key: kmsg.IncrementalAlterConfigs, min: 0, max: 1, kind: kafkaerr.Admin, serve: typed((*request).incrementalAlterConfigs)},
 		{key: kmsg.OffsetDelete, min: 0, max: 0, kind: kafkaerr.Group, serve: typed((*request).offsetDelete)},
 		{key: kmsg.DescribeCluster, min: 0, max: 0, kind: kafkaerr.Admin, serve: typed((*request).describeCluster)},
+		{key: kmsg.ConsumerGroupHeartbeat, min: 0, max: 1, kind: kafkaerr.Group, serve: typed((*request).consumerGroupHeartbeat), canWait: true},
+		{key: kmsg.ConsumerGroupDescribe, min: 0, max: 1, kind: kafkaerr.Group, serve: typed((*request).consumerGroupDescribe)},
 	}
 }
 

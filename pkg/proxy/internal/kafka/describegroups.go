@@ -45,18 +45,19 @@ func (r *request) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRe
 // findGroups returns the groups in the order of their ids. With an error it returns the first ones, and the client asks
 // again for the others.
 func (r *request) findGroups(ctx context.Context, ids []string) (found []*nodev1.DescribeGroupsResponse_Group, _ error) {
-	size := 0
+	var size, decoded int
 	for len(found) < len(ids) {
 		page, err := r.describeGroupPage(ctx, ids[len(found):])
 		if err != nil {
 			return found, err
 		}
 		size += proto.Size(page)
+		decoded += describedPartitionsBytes(page)
 		if size > maxDescribedGroupBytes {
 			return found, kafkaerr.New(kerr.NotCoordinator, "the descriptions exceed %d MiB; ask for fewer groups", maxDescribedGroupBytes>>20)
 		}
 		// The response is encoded while the pages are still in memory.
-		if err := r.memory.Require(2 * size); err != nil {
+		if err := r.memory.Require(2*size + decoded); err != nil {
 			return found, err
 		}
 		found = append(found, page.GetGroups()...)
@@ -65,7 +66,7 @@ func (r *request) findGroups(ctx context.Context, ids []string) (found []*nodev1
 }
 
 func (r *request) describeGroupPage(ctx context.Context, ids []string) (*nodev1.DescribeGroupsResponse, error) {
-	req := new(nodev1.DescribeGroupsRequest)
+	req := &nodev1.DescribeGroupsRequest{WantsConsumerType: r.api.key == kmsg.ConsumerGroupDescribe}
 	for _, id := range ids[:min(len(ids), describedGroupsPerCall)] {
 		req.Groups = append(req.Groups, []byte(id))
 	}

@@ -30,7 +30,7 @@ func memberName(id string, instanceID *string) *nodev1.GroupMemberName {
 	return &nodev1.GroupMemberName{Id: []byte(id), InstanceId: membershipText(instanceID)}
 }
 
-// membershipText returns a nullable string for a node, to which null and empty are the same.
+// membershipText returns a nullable string for a node. Only an optional field tells null from empty.
 func membershipText(s *string) []byte {
 	if s == nil {
 		return nil

@@ -26,27 +26,87 @@ type offsetResult = kmsg.OffsetFetchResponseTopicPartition
 
 // offsetFetcher gathers the pages of one response.
 type offsetFetcher struct {
-	r     *request
-	group string
-	bytes int // of the pages so far
+	r      *request
+	group  string
+	member *string
+	bytes  int // of the pages so far
 }
 
 func (r *request) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) (response, error) {
 	f := &offsetFetcher{r: r, group: req.Group}
 	resp := kmsg.NewPtrOffsetFetchResponse()
-	var err error
-	if req.Topics == nil && r.version >= 2 {
-		resp.Topics, err = f.all(ctx)
-	} else {
-		resp.Topics = offsetsMissing(req.Topics, 0)
-		err = f.fill(ctx, resp.Topics)
+	if r.version >= 8 {
+		resp.Groups = f.groups(ctx, req.Groups)
+		return resp, nil
 	}
-	if err != nil {
-		resp.ErrorCode = r.code(err, req.Group)
-		// A client that reads only the partitions would take -1 without a code for a missing commit (KF4, KF8).
-		resp.Topics = offsetsMissing(req.Topics, resp.ErrorCode)
-	}
+	topics, err := f.topics(ctx, req.Topics)
+	resp.Topics, resp.ErrorCode = f.outcome(req.Topics, topics, err)
 	return resp, nil
+}
+
+// groups serves the versions that ask for several groups.
+func (f *offsetFetcher) groups(ctx context.Context, groups []kmsg.OffsetFetchRequestGroup) (results []kmsg.OffsetFetchResponseGroup) {
+	var err error
+	for _, g := range groups {
+		f.group = g.Group
+		f.member = g.MemberID
+		asked := offsetTopicsOf(g)
+		hasEarlierOffsets := f.bytes > 0
+		var topics []kmsg.OffsetFetchResponseTopic
+		// Without a leader, each further group would wait as long. The client asks for them again.
+		if kafkaerr.Group.CodeOf(err) != kerr.NotCoordinator {
+			topics, err = f.topics(ctx, asked)
+		}
+		if hasEarlierOffsets && errors.Is(err, kerr.OffsetMetadataTooLarge) {
+			err = kafkaerr.New(kerr.NotCoordinator, "%v", err) // the group may fit a response of its own
+		}
+		topics, code := f.outcome(asked, topics, err)
+		results = append(results, kmsg.OffsetFetchResponseGroup{Group: g.Group, ErrorCode: code, Topics: offsetGroupTopics(topics)})
+	}
+	return results
+}
+
+// offsetTopicsOf returns nil only if all topics are wanted.
+func offsetTopicsOf(g kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestTopic {
+	if g.Topics == nil {
+		return nil
+	}
+	asked := make([]kmsg.OffsetFetchRequestTopic, len(g.Topics))
+	for i, t := range g.Topics {
+		asked[i] = kmsg.OffsetFetchRequestTopic{Topic: t.Topic, Partitions: t.Partitions}
+	}
+	return asked
+}
+
+func offsetGroupTopics(topics []kmsg.OffsetFetchResponseTopic) []kmsg.OffsetFetchResponseGroupTopic {
+	converted := make([]kmsg.OffsetFetchResponseGroupTopic, len(topics))
+	for i, t := range topics {
+		partitions := make([]kmsg.OffsetFetchResponseGroupTopicPartition, len(t.Partitions))
+		for j, p := range t.Partitions {
+			partitions[j] = kmsg.OffsetFetchResponseGroupTopicPartition(p)
+		}
+		converted[i] = kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic, Partitions: partitions}
+	}
+	return converted
+}
+
+// topics returns the offsets of the current group.
+func (f *offsetFetcher) topics(ctx context.Context, asked []kmsg.OffsetFetchRequestTopic) ([]kmsg.OffsetFetchResponseTopic, error) {
+	if asked == nil && f.r.version >= 2 {
+		return f.all(ctx)
+	}
+	topics := offsetsMissing(asked, 0)
+	return topics, f.fill(ctx, topics)
+}
+
+// outcome returns the topics and the code with which the response shows a result of topics.
+func (f *offsetFetcher) outcome(asked []kmsg.OffsetFetchRequestTopic, got []kmsg.OffsetFetchResponseTopic, err error) ([]kmsg.OffsetFetchResponseTopic, int16) {
+	code := f.r.code(err, f.group)
+	if code != 0 {
+		// A client that reads only the partitions would take -1 without a code for a missing commit (KF4, KF8).
+		got = offsetsMissing(asked, code)
+	}
+	return got, code
 }
 
 // offsetsMissing returns a result without an offset for each partition.
@@ -134,6 +194,7 @@ func (f *offsetFetcher) page(ctx context.Context, req *nodev1.FetchOffsetsReques
 		return nil, err
 	}
 	req.Group = offsetName(f.group)
+	req.MemberId = membershipText(f.member)
 	got := new(nodev1.FetchOffsetsResponse)
 	if _, err := f.r.offsetCall(ctx, leader.Read, nodev1.Kafka_FetchOffsets_FullMethodName, req, got); err != nil {
 		return nil, err

@@ -57,10 +57,10 @@ var requestShapes = func() map[kmsg.Key][]shape {
 			i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
 			structs(text, structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)), partitions.since(7), text.since(11),
 		},
-		kmsg.ListOffsets:             {i32, i8.since(2), structs(text, structs(i32, i32.since(4), i64))},
+		kmsg.ListOffsets:             {i32, i8.since(2), structs(text, structs(i32, i32.since(4), i64)), i32.since(10)},
 		kmsg.Metadata:                {structs(id.since(10), text), i8.since(4), i8.since(8).until(10), i8.since(8)},
 		kmsg.OffsetCommit:            {text, i32, text, text.since(7), i64.until(4), structs(text, structs(i32, i64, i32.since(6), text))},
-		kmsg.OffsetFetch:             {text, partitions, i8.since(7)},
+		kmsg.OffsetFetch:             {text.until(7), partitions.until(7), structs(text, text.since(9), i32.since(9), partitions).since(8), i8.since(7)},
 		kmsg.FindCoordinator:         {text.until(3), i8.since(1), values(text).since(4)},
 		kmsg.JoinGroup:               {text, i32, i32.since(1), text, text.since(5), text, structs(text, data), text.since(8)},
 		kmsg.Heartbeat:               {text, i32, text, text.since(3)},
@@ -83,6 +83,8 @@ var requestShapes = func() map[kmsg.Key][]shape {
 		kmsg.IncrementalAlterConfigs: {structs(i8, text, structs(text, i8, text)), i8},
 		kmsg.OffsetDelete:            {text, partitions},
 		kmsg.DescribeCluster:         {i8},
+		kmsg.ConsumerGroupHeartbeat:  {text, text, i32, text, text, i32, values(text), text.since(1), text, structs(id, values(i32))},
+		kmsg.ConsumerGroupDescribe:   {values(text), i8},
 	}
 }()
 

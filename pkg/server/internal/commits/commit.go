@@ -94,6 +94,8 @@ func (c *groupCall) commitRefusal(commit *entry.GroupCommit, o *entry.GroupOffse
 		return kafkaerr.New(kerr.UnknownMemberID, "the group has no member %.100q; join it, or commit without a generation while it is empty", commit.Member)
 	case machine.OldGeneration:
 		return kafkaerr.New(kerr.IllegalGeneration, "the group is not in generation %d; join it again", commit.Generation)
+	case machine.Stale:
+		return kafkaerr.New(kerr.StaleMemberEpoch, "the member is not in epoch %d, and has not owned the partition since; commit after its next heartbeat", commit.Generation)
 	case machine.InstanceFenced:
 		return kafkaerr.New(kerr.FencedInstanceID, "another member has taken the instance id %.100q; give each consumer its own", commit.InstanceID)
 	case machine.Rebalancing:

@@ -69,7 +69,7 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 	if g.MemberCount > 0 && g.ProtocolType != "consumer" {
 		return notEmpty(&g) // nothing tells which topics its members read
 	}
-	isSubscribed := subscriptionsOf(g.Members)
+	isSubscribed := c.subscriptionsOf(g.Members)
 	d := entry.GroupDeletion{Name: c.name, Version: g.Version}
 	for i, p := range partitions {
 		row, err := c.permittedRow(p, authz.ManageConsumers)
@@ -94,9 +94,16 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 }
 
 // subscriptionsOf returns a test of whether any member reads a topic. An unreadable subscription stands for all topics.
-func subscriptionsOf(members []entry.Member) func(topic string) bool {
+func (svc *Service) subscriptionsOf(members []entry.Member) func(topic string) bool {
 	topics := make(map[string]bool)
 	for i := range members {
+		for _, topic := range members[i].Subscription.Names() {
+			topics[topic] = true
+		}
+		// Each topic of a pattern is in some member's target.
+		for _, t := range svc.Catalog.NamePartitions(members[i].Target) {
+			topics[t.Topic] = true
+		}
 		for _, p := range members[i].Protocols {
 			// Every version begins with the fields of version 0, and clients disagree about the rest.
 			metadata := []byte(p.Metadata)

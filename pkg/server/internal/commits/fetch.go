@@ -5,9 +5,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
@@ -18,6 +22,9 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 	if err == nil {
 		// A client that misses its commit starts anew, by default at the end of the topic (KF4).
 		err = svc.Progress.ConfirmLeader(ctx)
+	}
+	if err == nil && len(req.GetMemberId()) > 0 {
+		err = c.checkMember(string(req.GetMemberId()))
 	}
 	if err != nil {
 		refusal, err := call.SplitGroupError(err)
@@ -31,6 +38,16 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 		c.fetchNamed(&p, cursors, req.GetPartitions())
 	}
 	return &nodev1.FetchOffsetsResponse{Offsets: p.offsets, More: p.isFull, Refusals: c.refusals}, nil
+}
+
+// checkMember keeps a removed member of a group of the type consumer from starting to read. Unlike Kafka it ignores the
+// epoch, which a concurrent heartbeat may raise: some clients would then give up all their partitions.
+func (c *groupCall) checkMember(id string) error {
+	g, _, err := c.Catalog.Group(c.name)
+	if g.Type == entry.ConsumerGroup && !slices.ContainsFunc(g.Members, func(m entry.Member) bool { return m.ID == id }) {
+		return kafkaerr.New(kerr.UnknownMemberID, "the group has no member %.100q; join it again", id)
+	}
+	return err
 }
 
 // page is the offsets of one response.

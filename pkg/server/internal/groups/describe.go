@@ -21,10 +21,14 @@ func (svc *Service) DescribeGroups(ctx context.Context, req *nodev1.DescribeGrou
 	if err := svc.Progress.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
+	wanted := entry.ClassicGroup
+	if req.GetWantsConsumerType() {
+		wanted = entry.ConsumerGroup
+	}
 	resp := &nodev1.DescribeGroupsResponse{}
 	size := 0
 	for _, id := range req.GetGroups() {
-		described, err := svc.describe(ctx, id)
+		described, err := svc.describe(ctx, id, wanted)
 		if err != nil {
 			return nil, err
 		}
@@ -37,8 +41,8 @@ func (svc *Service) DescribeGroups(ctx context.Context, req *nodev1.DescribeGrou
 	return resp, nil
 }
 
-func (svc *Service) describe(ctx context.Context, id []byte) (*nodev1.DescribeGroupsResponse_Group, error) {
-	_, name, err := call.CallerOf(ctx).PermitGroup(id)
+func (svc *Service) describe(ctx context.Context, id []byte, wanted entry.GroupType) (*nodev1.DescribeGroupsResponse_Group, error) {
+	by, name, err := call.CallerOf(ctx).PermitGroup(id)
 	if err != nil {
 		return &nodev1.DescribeGroupsResponse_Group{Error: kafkaerr.Group.ToProto(err)}, nil
 	}
@@ -46,8 +50,11 @@ func (svc *Service) describe(ctx context.Context, id []byte) (*nodev1.DescribeGr
 	if err != nil {
 		return nil, err
 	}
-	if !exists {
+	if !exists || g.Type != wanted {
 		return &nodev1.DescribeGroupsResponse_Group{State: "Dead"}, nil
+	}
+	if g.Type == entry.ConsumerGroup {
+		return svc.describeConsumers(by, &g), nil
 	}
 	// During a rebalance, Kafka shows the last assignments, but neither a protocol nor its metadata.
 	isStable := g.State == entry.GroupStable
@@ -83,7 +90,7 @@ func (svc *Service) ListGroups(ctx context.Context, req *nodev1.ListGroupsReques
 			resp.NextPage = g.Name
 			break
 		}
-		listed := &nodev1.ListGroupsResponse_Group{Id: []byte(id), ProtocolType: []byte(g.ProtocolType), State: g.State.String(), Type: "classic"}
+		listed := &nodev1.ListGroupsResponse_Group{Id: []byte(id), ProtocolType: []byte(g.ProtocolType), State: g.State.String(), Type: g.Type.String()}
 		resp.Groups = append(resp.Groups, listed)
 		size += proto.Size(listed)
 	}
