@@ -71,7 +71,7 @@ BEFORE_PACKS  := 32e62148
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
 	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile \
-	test-kafka test-kafka-quick test-kafka-differential test-kafka-memory
+	test-kafka test-kafka-quick test-kafka-differential test-kafka-franz test-kafka-move test-kafka-memory
 
 help: ## list the targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -190,14 +190,20 @@ include test/kafka/interop/install.mk
 test-kafka-quick: build kafka-clients ## run the part of test-kafka that CI runs (TEST_FLAGS)
 	$(KAFKA_TEST) -short $(TEST_FLAGS)
 
-test-kafka: $(KAFKA_TOOLS)/java-3/Driver.class $(KAFKA_TOOLS)/python-old/installed
-test-kafka: build kafka-clients kafka-applications ## run Kafka's clients and applications, then test-kafka-differential; test/kafka/interop/README.md lists what it needs (TEST_FLAGS)
+test-kafka: $(KAFKA_TOOLS)/java-3/Driver.class $(KAFKA_TOOLS)/python-old/installed $(KAFKA_TOOLS)/admin/jars
+test-kafka: build kafka-clients kafka-applications ## run Kafka's clients, scripts and applications, then the next three targets; test/kafka/interop/README.md lists what it needs (TEST_FLAGS)
 	@status=0; \
 	($(KAFKA_TEST) $(TEST_FLAGS)) || status=1; \
-	$(MAKE) --no-print-directory test-kafka-differential && exit $$status
+	$(if $(findstring -run,$(TEST_FLAGS)),true,$(MAKE) --no-print-directory -k -j1 test-kafka-differential test-kafka-franz test-kafka-move) && exit $$status
 
 test-kafka-differential: $(KAFKA_TOOLS)/broker/jars ## send the same random calls to logd and to Apache Kafka; needs a JDK and Maven (TEST_FLAGS)
 	test/kafka/interop/with-kafka.sh $< $(TEST) ./test/kafka -run Differential $(TEST_FLAGS)
+
+test-kafka-franz: $(addprefix $(KAFKA_TOOLS)/,broker/jars kgo.test) build ## run franz-go's integration tests against logd and Apache Kafka (TEST_FLAGS)
+	cd test/kafka/interop && ./with-kafka.sh $< $(TEST) -parallel 4 . -run FranzGoSuite $(TEST_FLAGS)
+
+test-kafka-move: $(patsubst %,$(KAFKA_TOOLS)/%/jars,broker admin mirror-maker) build ## move records and offsets from Apache Kafka as the guide says (TEST_FLAGS)
+	cd test/kafka/interop && ./with-kafka.sh $< $(TEST) . -run MoveFromKafka $(TEST_FLAGS)
 
 test-kafka-memory: ## check that a proxy stays within 256 MiB under 500 demanding Kafka connections
 	$(SYSTEM_TEST) -run '^TestSystemKafkaClientsStay' ./test/e2e $(TEST_FLAGS)

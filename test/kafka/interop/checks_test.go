@@ -22,7 +22,7 @@ func TestClients(t *testing.T) {
 		}{
 			{"records", w.checkRecords, true},
 			{"search", w.checkSearchByTime, true},
-			{"group", w.checkGroupResumes, true},
+			{"group", func(t *testing.T, c client) { w.checkGroupResumes(t, c) }, true},
 			{"sasl", w.checkSASLOverTLS, true},
 			{"transaction", w.checkTransactionIsRefused, !c.hasNoTransactions},
 			{"certificate", w.checkClientCertificate, c.isJava() && !testing.Short()},
@@ -78,7 +78,7 @@ func (w *world) checkSearchByTime(t *testing.T, c client) {
 }
 
 // checkGroupResumes has c read what HTTP has written, through one sidecar after the other.
-func (w *world) checkGroupResumes(t *testing.T, c client) {
+func (w *world) checkGroupResumes(t *testing.T, c client, options ...string) {
 	const partitions = 3
 	w.createTopic(t, partitions)
 	next := 0
@@ -90,7 +90,7 @@ func (w *world) checkGroupResumes(t *testing.T, c client) {
 			unread = append(unread, records...)
 		}
 		next += len(samples())
-		c.requireReads(t, broker, unread)
+		c.requireReads(t, broker, unread, options...)
 		for partition := range partitions {
 			require.Equal(t, next, w.nextOffset(t, fmt.Sprintf(":%d/cursors/%s", partition, topic(t))), "the commit of partition %d", partition)
 		}

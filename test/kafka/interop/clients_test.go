@@ -41,10 +41,12 @@ var allClients = []client{
 	{name: "kafka-go", command: golang("kafka-go"), readsEmptyAsNull: true, hasNoTopicCreation: true, hasNoTransactions: true},
 }
 
-func java(folder string) []string {
+func java(folder string) []string { return append([]string{"java"}, jvmArgs(folder, "Driver")...) }
+
+func jvmArgs(folder, class string) []string {
 	return []string{
-		"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-		"-cp", tools + folder + ":" + tools + folder + "/jars/*", "Driver",
+		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+		"-cp", tools + folder + ":" + tools + folder + "/jars/*", class,
 	}
 }
 
@@ -75,6 +77,10 @@ var jvm sync.Mutex
 // clients returns the clients of this run.
 func clients() []client {
 	return slices.DeleteFunc(slices.Clone(allClients), func(c client) bool { return testing.Short() && !c.isQuick })
+}
+
+func clientNamed(name string) client {
+	return allClients[slices.IndexFunc(allClients, func(c client) bool { return c.name == name })]
 }
 
 // peer returns the client that reads what c has written.

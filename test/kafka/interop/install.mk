@@ -18,7 +18,7 @@ endef
 kafka-clients: $(addprefix $(KAFKA_TOOLS)/,java-4/Driver.class python/installed node/driver.mjs)
 	$(GO) build -C $(KAFKA_DRIVERS)/golang -buildvcs=false -ldflags '-s -w' -o $(KAFKA_TOOLS)/golang .
 
-$(patsubst %,$(KAFKA_TOOLS)/%/jars,java-3 java-4 broker): $(KAFKA_TOOLS)/%/jars: $(KAFKA_DRIVERS)/java/pom.xml
+$(patsubst %,$(KAFKA_TOOLS)/%/jars,java-3 java-4 broker admin mirror-maker): $(KAFKA_TOOLS)/%/jars: $(KAFKA_DRIVERS)/java/pom.xml
 	$(install-jars)
 
 $(KAFKA_TOOLS)/%/Driver.class: $(KAFKA_TOOLS)/%/jars $(wildcard $(KAFKA_DRIVERS)/java/*.java)
@@ -33,6 +33,9 @@ $(KAFKA_TOOLS)/%/installed: $(KAFKA_DRIVERS)/python/%.txt $(KAFKA_DRIVERS)/pytho
 $(KAFKA_TOOLS)/node/driver.mjs: $(wildcard $(KAFKA_DRIVERS)/node/*.*)
 	mkdir -p $(@D) && cp $^ $(@D)
 	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
+
+$(KAFKA_TOOLS)/kgo.test: test/kafka/interop/go.mod
+	$(GO) test -C $(<D) -c -vet=off -o $@ github.com/twmb/franz-go/pkg/kgo
 
 # --- applications ---
 

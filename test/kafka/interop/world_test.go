@@ -135,6 +135,16 @@ func writeFile(t *testing.T, text string) (path string) {
 	return path
 }
 
+func startUntilCleanup(t *testing.T, p *harness.Process) {
+	t.Helper()
+	p.Log = filepath.Join(t.TempDir(), "log")
+	require.NoError(t, p.Start())
+	t.Cleanup(func() {
+		_ = p.Kill() // it may have ended
+		logOnFailure(t, p)
+	})
+}
+
 func logOnFailure(t *testing.T, p *harness.Process) {
 	t.Helper()
 	if t.Failed() {

@@ -55,7 +55,11 @@ func (c franzClient) produce(ctx context.Context, codec string) error {
 }
 
 func (c franzClient) consume(ctx context.Context, group string, count int) error {
-	consumer, err := c.open(kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic))
+	options := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic)}
+	if c.groupProtocol == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	consumer, err := c.open(options...)
 	if err != nil {
 		return err
 	}

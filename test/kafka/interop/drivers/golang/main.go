@@ -32,6 +32,8 @@ type target struct {
 	token  string
 	caFile string
 	tls    *tls.Config // nil without a token
+
+	groupProtocol string // only franz-go has a choice
 }
 
 const user = "anyone"
@@ -76,7 +78,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 func newClient(name string, options map[string]string) (client, error) {
-	to := target{broker: options["broker"], topic: options["topic"], token: options["token"], caFile: options["ca"]}
+	to := target{broker: options["broker"], topic: options["topic"], token: options["token"], caFile: options["ca"], groupProtocol: options["group.protocol"]}
 	if to.token != "" {
 		ca, err := os.ReadFile(to.caFile)
 		if err != nil {

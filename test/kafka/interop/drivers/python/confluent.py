@@ -9,6 +9,7 @@ from contract import COMMAND, OPTIONS, TOPIC, Record, print_record, read_batches
 
 def settings() -> dict[str, str]:
     result = {"bootstrap.servers": OPTIONS["broker"]}
+    result |= {name: value for name, value in OPTIONS.items() if "." in name}
     if "token" in OPTIONS:
         result |= {
             "security.protocol": "SASL_SSL",
