@@ -23,7 +23,7 @@ func keyListCommand() cli.Command {
 downloads the whole topic, also with -prefix, and keeps the matching keys in memory.
 
 Control characters and bytes that are not text are escaped. With -format json, each line has the
-exact key, and the offset of its newest record.`,
+exact key, and the offset and any partition of its newest record.`,
 		Examples: `key list -topic prices
 key list -topic accounts -prefix customer- -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -51,7 +51,7 @@ key list -topic accounts -prefix customer- -format json`,
 	}
 }
 
-func (c *keyCall) list(ctx context.Context, prefix []byte) (map[string]uint64, error) {
+func (c *keyCall) list(ctx context.Context, prefix []byte) (map[string]consume.KeyLocation, error) {
 	server, err := c.connect.DialWithCallTimeout()
 	if err != nil {
 		return nil, err
@@ -62,20 +62,21 @@ func (c *keyCall) list(ctx context.Context, prefix []byte) (map[string]uint64, e
 	}
 	scanned := cli.ShowCounter(c.env, "scanning", "records")
 	defer scanned.Stop()
-	return consume.ListKeys(ctx, server.Topic(*c.topic), prefix, func() { scanned.Add(1) })
+	return consume.ListKeys(ctx, server, *c.topic, prefix, func() { scanned.Add(1) })
 }
 
 type listedKey struct {
-	Key    *consume.BytesJSON `json:"key"`
-	Offset uint64             `json:"offset"`
+	Key       *consume.BytesJSON `json:"key"`
+	Offset    uint64             `json:"offset"`
+	Partition *uint32            `json:"partition,omitempty"`
 }
 
-func printKeyList(w io.Writer, format cli.Format, newest map[string]uint64) (err error) {
+func printKeyList(w io.Writer, format cli.Format, newest map[string]consume.KeyLocation) (err error) {
 	out := bufio.NewWriter(w)
 	objects := json.NewEncoder(out)
 	for _, key := range slices.Sorted(maps.Keys(newest)) {
 		if format == cli.JSON {
-			err = objects.Encode(listedKey{consume.NewRecordJSON(&logv1.Record{Key: []byte(key)}).Key, newest[key]})
+			err = objects.Encode(listedKey{consume.NewRecordJSON(&logv1.Record{Key: []byte(key)}).Key, newest[key].Offset, newest[key].Partition})
 		} else {
 			_, err = fmt.Fprintln(out, consume.Escape(key))
 		}

@@ -40,11 +40,11 @@ key get -topic images -delimiter '' -key-encoding hex 00ff >logo.png`,
 					return c.getMany(ctx, args)
 				}
 				return c.readOne(ctx, args, func(ctx context.Context, key client.Key, show showRecord) error {
-					r, err := key.Get(ctx)
+					found, err := key.Find(ctx)
 					if err != nil {
 						return err
 					}
-					return show(r)
+					return show(found)
 				})
 			}
 		},
@@ -92,7 +92,7 @@ func showHistory(ctx context.Context, key client.Key, o client.HistoryOptions, l
 	var shown uint64
 	for r, err := range key.HistoryWith(ctx, o) {
 		if err == nil {
-			err = show(r)
+			err = show(&logv1.KeyResult{Record: r})
 		}
 		shown++
 		if err != nil || shown == limit {
@@ -105,7 +105,7 @@ func showHistory(ctx context.Context, key client.Key, o client.HistoryOptions, l
 	return err
 }
 
-type showRecord func(*logv1.Record) error
+type showRecord func(*logv1.KeyResult) error
 
 // keyRead is one run of logd key get or history.
 type keyRead struct {
@@ -162,7 +162,7 @@ func (c *keyRead) showNewest(ctx context.Context, topic *client.Topic, keys []st
 		if !*c.isStale {
 			rest = rest.Linearizable()
 		}
-		records, more, err := rest.Snapshot(ctx)
+		records, more, err := rest.Find(ctx)
 		if err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ func (c *keyRead) showNewest(ctx context.Context, topic *client.Topic, keys []st
 			warnf(c.env)("one read had only the first %d of %d keys, so the others are read at later moments", len(records), len(keys))
 		}
 		for i, r := range records {
-			if r == nil {
+			if r.GetRecord() == nil {
 				warnf(c.env)("key %.200q does not exist", keys[done+i])
 				notFound = apierr.KeyNotFound{Topic: *c.topic}
 			} else if err := show(r); err != nil {
@@ -189,10 +189,10 @@ func (c *keyRead) print(ctx context.Context, style consume.Style, read func(cont
 	timer := time.AfterFunc(c.connect.Timeout, func() { cancel(fmt.Errorf("no record within %v (-timeout)", c.connect.Timeout)) })
 	defer timer.Stop()
 	out := bufio.NewWriter(c.env.Stdout)
-	err := read(ctx, func(r *logv1.Record) error {
+	err := read(ctx, func(found *logv1.KeyResult) error {
 		timer.Stop()
 		defer timer.Reset(c.connect.Timeout)
-		line, err := style.Line(r)
+		line, err := style.InPartition(found.Partition).Line(found.GetRecord())
 		if err == nil {
 			_, err = out.Write(line)
 		}

@@ -33,13 +33,23 @@ func (k Key) Linearizable() Key {
 	return k
 }
 
-// Get returns the key's newest record, or fails with KEY_NOT_FOUND.
+// Get returns the key's newest record, or fails with KEY_NOT_FOUND. It covers all partitions, unless the topic's handle
+// names one.
 func (k Key) Get(ctx context.Context) (*logv1.Record, error) {
+	found, err := k.Find(ctx)
+	return found.GetRecord(), err
+}
+
+// Find is like Get, but also returns the record's partition if there are several. Conditions and histories need its name.
+func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) {
 	req := &logv1.GetKeyRequest{Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable, WithTimes: k.topic.withTimes}
 	for {
 		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetKeyResponse, error) { return k.topic.client.keys.Get(ctx, req) })
-		if err != nil || res.GetRecord() != nil {
-			return res.GetRecord(), err
+		if err != nil {
+			return nil, err
+		}
+		if res.GetRecord() != nil {
+			return &logv1.KeyResult{Record: res.GetRecord(), Partition: res.Partition, PartitionId: res.GetPartitionId()}, nil
 		}
 		if res.GetScanBefore() == 0 {
 			return nil, errNoRecord

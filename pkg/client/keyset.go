@@ -44,7 +44,7 @@ func (s KeySet) Get(ctx context.Context) (records []*logv1.Record, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		records = append(records, page...)
+		records = appendRecordsOf(records, page)
 		s.keys = s.keys[len(page):]
 		// The other keys must not come from a new topic of the same name.
 		s.topic = s.topic.WithID(topicID)
@@ -56,18 +56,31 @@ func (s KeySet) Get(ctx context.Context) (records []*logv1.Record, _ error) {
 // records of only the first keys. That happens beyond 1,000 keys or about 1 MiB, and beyond 16 records while some are
 // being fetched from the bucket.
 func (s KeySet) Snapshot(ctx context.Context) (records []*logv1.Record, more bool, _ error) {
+	results, more, err := s.Find(ctx)
+	return appendRecordsOf(nil, results), more, err
+}
+
+// Find is like Snapshot, with results like that of [Key.Find]. That of an absent key has no record.
+func (s KeySet) Find(ctx context.Context) (results []*logv1.KeyResult, more bool, _ error) {
 	if len(s.keys) == 0 {
 		return nil, false, nil
 	}
-	records, _, err := s.readPage(ctx)
+	results, _, err := s.readPage(ctx)
 	if err != nil {
 		return nil, false, err
 	}
-	return records, len(records) < len(s.keys), nil
+	return results, len(results) < len(s.keys), nil
 }
 
-// readPage returns the records of the first keys, and at least one.
-func (s KeySet) readPage(ctx context.Context) (records []*logv1.Record, topicID uint64, _ error) {
+func appendRecordsOf(records []*logv1.Record, results []*logv1.KeyResult) []*logv1.Record {
+	for _, result := range results {
+		records = append(records, result.GetRecord())
+	}
+	return records
+}
+
+// readPage returns the results of the first keys, and at least one.
+func (s KeySet) readPage(ctx context.Context) (results []*logv1.KeyResult, topicID uint64, _ error) {
 	t := s.topic
 	req := &logv1.GetManyKeysRequest{Topic: t.name, TopicId: t.id, Keys: s.firstKeys(), Linearizable: s.linearizable, WithTimes: t.withTimes}
 	res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetManyKeysResponse, error) { return t.client.keys.GetMany(ctx, req) })
@@ -77,10 +90,7 @@ func (s KeySet) readPage(ctx context.Context) (records []*logv1.Record, topicID 
 	if n := len(res.GetResults()); n == 0 || n > len(req.GetKeys()) {
 		return nil, 0, errNoRecord
 	}
-	for _, result := range res.GetResults() {
-		records = append(records, result.GetRecord())
-	}
-	return records, res.GetTopicId(), nil
+	return res.GetResults(), res.GetTopicId(), nil
 }
 
 // firstKeys returns the keys that fit into one call.

@@ -10,7 +10,10 @@ import (
 
 func keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
 	c := t.GetCompaction()
-	return entry.SourceKeys{Clean: record.Offset(c.GetClean()), Horizon: record.Offset(c.GetHorizon()), Through: record.Offset(c.GetThrough())}
+	return entry.SourceKeys{
+		Clean: record.Offset(c.GetClean()), Horizon: record.Offset(c.GetHorizon()), Through: record.Offset(c.GetThrough()),
+		DoubtfulBefore: record.Offset(c.GetDoubtfulBefore()),
+	}
 }
 
 // clean returns the Origin.Clean that the copy has after this survey.
@@ -22,9 +25,10 @@ func (p *pair) clean() uint64 {
 	return p.target.GetOrigin().GetClean()
 }
 
-// hasOutdatedKeys reports whether the target must learn of a compaction in the source.
+// hasOutdatedKeys reports whether the target must learn of a compaction or of doubtful records in the source.
 func (p *pair) hasOutdatedKeys() bool {
-	return p.clean() != p.target.GetOrigin().GetClean() || p.lacksHorizon(p.source.GetCompaction())
+	lacksDoubt := keysOf(p.source).DoubtfulBefore > keysOf(p.target).DoubtfulBefore
+	return lacksDoubt || p.clean() != p.target.GetOrigin().GetClean() || p.lacksHorizon(p.source.GetCompaction())
 }
 
 func (p *pair) lacksHorizon(c *nodev1.MirrorCompaction) bool {

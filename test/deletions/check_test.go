@@ -2,6 +2,7 @@ package deletions
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,6 +27,9 @@ func (w *world) check() {
 		w.checkSettings(t, seen[t.name])
 		w.checkPartitions(t)
 		w.checkNewRecords(t, seen[t.name])
+		for _, r := range t.records {
+			r.step = cmp.Or(r.step, len(w.steps))
+		}
 	}
 	w.allowDeletions()
 	if w.doubtedTime() > 0 {
@@ -41,6 +45,9 @@ func (w *world) check() {
 		w.checkKey(t, s)
 		w.checkCursors(t, s)
 		w.checkQueues(t, s)
+	}
+	for _, t := range w.topics {
+		w.checkWholeKey(t, seen[t.name])
 	}
 	w.checkedAt = time.Now()
 	w.leaders = []*voter{w.cluster.leader().voter}
@@ -164,9 +171,11 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			w.countGone(t, r)
 			r.goneAt = time.Now()
 			r.wentInFormat3 = !w.hasFormat4
+			r.wentWithoutKeys = !t.hadKeys
 		}
 	}
 	t.lowest = s.Lowest
+	t.hadKeys = t.config.Keys != record.NoKeys
 }
 
 func (w *world) checkContent(t *topic, r *item, got *logv1.Record) {

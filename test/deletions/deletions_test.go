@@ -56,6 +56,9 @@ func play(t *testing.T, seed uint64, counts map[string]int) {
 	for range w.voters { // checks read from the leader
 		w.elect()
 	}
+	if seed%4 == 0 {
+		largePartition(w)
+	}
 	idleWeek(w, seed%8 == 4)
 }
 
@@ -73,11 +76,11 @@ func wanted() (names []string) {
 		"refusal of ":           {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch", "AlterConfigs", "CreatePartitions", "DeleteRecords", "Produce", "DeleteGroups"},
 		"change of pair ":       slices.Sorted(maps.Keys(pairChoices)),
 		"spared ":               {"by the lag", "by compact", "despite a null value", "empty key", "native cursor", "cursor that a native call moved", "cursor of a member"},
-		"gone ":                 {"after the lag", "within the lag", "within a disputed lag", "by a null value", "from a later partition", "by retention.ms"},
+		"gone ":                 {"after the lag", "within the lag", "within a disputed lag", "by a null value", "from a later partition", "by retention.ms", "by retention.bytes", "after hiding a record"},
 		"null value with keys ": modes,
 		"empty key with keys ":  modes,
 		"protection from ":      forbiddenCalls,
-		"":                      {"tick", "duplicate", "urgent delivery", "limited delivery", "settled letter", "wrong clock"},
+		"":                      {"tick", "duplicate", "urgent delivery", "limited delivery", "settled letter", "wrong clock", "doubtful key"},
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
 			"move key", "receive unknown", "finish batch", "upgrade",

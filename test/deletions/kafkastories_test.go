@@ -1,11 +1,14 @@
 package deletions
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -101,6 +104,30 @@ func growingTopic(w *world, t *topic, detour func() bool) {
 	w.deleteGroup("one")
 }
 
+// largePartition exceeds retention.bytes, to which logd adds 16 MiB. Each check reads all of that, so it makes few.
+func largePartition(w *world) {
+	w.createTopics("large", 2, pairs{retentionBytes: "4096"})
+	require.Contains(w.t, w.topics, "large")
+	t := w.topics["large:1"]
+	w.produceKafka(w.topics["large"], withValue(keys[0]))
+	const count = 18
+	value := make([]byte, 1_000_000)
+	w.call("Produce", t.name, func(ctx context.Context, cl *client.Client) error {
+		for range count {
+			if err := appendKafka(ctx, cl, t, []*logv1.Record{{Value: value}}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func() {
+		for range count {
+			t.append(&item{batch: t.next(), value: value, appendedAt: w.checkedAt})
+		}
+	})
+	w.sleepUnchecked(sizeDelay)
+	w.deleteTopics(t)
+}
+
 // idleWeek ends a seed. The leader looks for idle groups shortly before their week is over, by a wrong clock if it has peers, and
 // again afterwards. With doubtsStop, a single voter is off for longer, and trusts its clock only the second time.
 func idleWeek(w *world, doubtsStop bool) {
@@ -164,4 +191,5 @@ func (w *world) countGone(t *topic, r *item) {
 	w.countIf("gone by a null value", why == keyDeleted && r.deletedBy.nulls.isValueNull)
 	w.countIf("gone from a later partition", t.number() > 0)
 	w.countIf("gone by retention.ms", why == topicAge && given[retentionMs] != reset)
+	w.countIf("gone by retention.bytes", why == topicSize && given[retentionBytes] != reset)
 }

@@ -24,6 +24,7 @@ type seenTopic struct {
 	key     string        // each check reads one key
 	newest  *logv1.Record // nil: the key does not exist
 	history []uint64
+	whole   *wholeKey // only in the first of several partitions with keys
 }
 
 type seenQueue struct {
@@ -64,7 +65,7 @@ func readAll(ctx context.Context, c *client.Client, key string) (map[string]*see
 	for _, t := range topics.Topics {
 		s := &seenTopic{Topic: t, key: key, records: map[uint64]*logv1.Record{}, queues: map[string]seenQueue{}, cursors: map[string]uint64{}}
 		seen[modelName(t.Name)] = s
-		if err := cmp.Or(s.readRecords(ctx, c.Topic(t.Name)), s.readKey(ctx, c.Topic(t.Name).Key(key))); err != nil {
+		if err := cmp.Or(s.readRecords(ctx, c.Topic(t.Name)), s.readKey(ctx, c.Topic(t.Name).Key(key)), s.readWholeKey(ctx, c)); err != nil {
 			return nil, fmt.Errorf("topic %s: %w", t.Name, err)
 		}
 	}

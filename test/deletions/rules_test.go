@@ -363,7 +363,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	if why := t.mustCompact(r, t.config.CompactionLag); why != "" {
 		due[why] = pause
 	}
-	if r.isTombstone && r.isPacked && !r.isWithinLag(t.config) {
+	if r.isTombstone && r.isPacked && !r.isWithinLag(t.config) && !m.mayHide(t, r) {
 		due[tombstoneAge] = 3 * pause // one until it is applied, and then "one to two times the topic's tombstone_age"
 	}
 	return due

@@ -14,7 +14,7 @@ import (
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
-	changingPolicy, laggingCompaction, disputedLag, growingTopic,
+	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -35,7 +35,7 @@ func (w *world) tell(story func(*world, *topic, func() bool), hasDetours bool) {
 	w.createTopic(name, nil)
 	require.Contains(w.t, w.topics, name)
 	story(w, w.topics[name], func() bool { return hasDetours && w.oneIn(2) })
-	w.wander(15, name)
+	w.wander(14, name)
 }
 
 // newQueue creates a queue with some jobs, each in its own batch.

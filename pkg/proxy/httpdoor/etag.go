@@ -101,6 +101,13 @@ func parseTag(text string) etag {
 // hasAny returns whether l, which may be nil, has a *.
 func (l *tagList) hasAny() bool { return l != nil && l.isAny }
 
+// dropOffsets removes the tags that are only an offset, which each partition may have. l may be nil.
+func (l *tagList) dropOffsets() {
+	if l != nil {
+		l.tags = slices.DeleteFunc(l.tags, func(t etag) bool { return t.topicID == 0 })
+	}
+}
+
 // matches returns whether l names a key's newest record. current is nil if the key does not exist.
 func (l *tagList) matches(current *etag) bool {
 	return l != nil && current != nil && (l.isAny || slices.Contains(l.tags, *current) || slices.Contains(l.tags, etag{offset: current.offset}))

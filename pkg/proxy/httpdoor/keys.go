@@ -72,7 +72,12 @@ func (keyHandler) get(ctx context.Context, x *exchange) error {
 			break
 		}
 	}
-	current := x.backend.tagOfRecord(resp.GetTopicId(), resp.GetRecord())
+	current := x.backend.tagOfRecord(cmp.Or(resp.GetPartitionId(), resp.GetTopicId()), resp.GetRecord())
+	if resp.Partition != nil {
+		x.w.Header().Set("Logd-Partition", strconv.FormatUint(uint64(resp.GetPartition()), 10))
+		conditions.match.dropOffsets()
+		conditions.noneMatch.dropOffsets()
+	}
 	x.setETag(current)
 	switch {
 	case conditions.match != nil && !conditions.match.matches(current):

@@ -34,6 +34,28 @@ func (s proxyClient) pagesOf(path, query string) (pages []string) {
 	return pages
 }
 
+// KF10
+func testKeysInPartitions(w fixture) {
+	const topic = "/v1/topics/sharedkeys"
+	s := w.start()
+	s.put(topic+"?keys=newest&partitions=3", "").expect(201)
+	older := s.put(topic+":2/keys/k", "older").expect(200).etag()
+	s.get(topic+"/keys/k", "If-None-Match: "+older).expect(304)
+	newer := s.put(topic+":1/keys/k", "newer").expect(200).etag() // at the same offset
+	got := s.get(topic+"/keys/k", "If-None-Match: 0, "+older).expect(200, "newer")
+	require.Equal(w, newer, got.etag())
+	require.Equal(w, "1", got.header.Get("Logd-Partition"))
+	found := s.do("POST", topic+"/lookup", `{"keys":["absent","k"]}`).expect(200, `[null,`, `"partition":1`)
+	require.Equal(w, newer, `"`+found.field("etag")+`"`)
+
+	s.get(topic+"/history/k").expect(409, "PARTITIONED")
+	s.put(topic+"/keys/k", "x", "If-Match: "+newer).expect(409, "PARTITIONED")
+	s.put(topic+":2/keys/k", "x", "If-Match: "+newer).expect(412)
+	s.do("DELETE", topic+":1/keys/k", "", "If-Match: "+newer).expect(200)
+	s.get(topic+"/keys/k").expect(404, "KEY_NOT_FOUND")
+	s.get(topic+":2/keys/k").expect(200, "older")
+}
+
 func testKeyConditions(w fixture) {
 	const topic, key = "/v1/topics/conditions", "/v1/topics/conditions/keys/k"
 	s := w.start()

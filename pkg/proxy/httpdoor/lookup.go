@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -62,7 +63,8 @@ func (keyHandler) lookup(ctx context.Context, x *exchange) error {
 		if r == nil {
 			return nil
 		}
-		return &taggedRecordJSON{form.recordToJSON(r), x.backend.tagOfRecord(resp.GetTopicId(), r).String()}
+		tag := x.backend.tagOfRecord(cmp.Or(result.GetPartitionId(), resp.GetTopicId()), r)
+		return &taggedRecordJSON{form.inPartition(result.Partition).recordToJSON(r), tag.String()}
 	})
 	x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(resp.GetTopicId(), 10))
 	return x.respond(http.StatusOK, lookupJSON{records, resp.GetMore()})

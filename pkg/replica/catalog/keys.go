@@ -80,6 +80,8 @@ type topicKeys struct {
 	view *View
 	tail *keyTail // nil: no record is unpacked
 	*keyBuffers
+
+	whole *wholeKeys // nil unless the read covers all partitions
 }
 
 func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogFloor()) }
@@ -87,21 +89,27 @@ func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogF
 // tailFloor returns the position at which the index in memory begins. It covers pinned records, which only OffsetsOfKey sees.
 func (k *topicKeys) tailFloor() record.Position { return max(k.PinFloor(), k.view.LogFloor()) }
 
-func (c *Catalog) keysOf(id uint64) (k topicKeys, err error) {
+func (c *Catalog) keysOf(id uint64) (topicKeys, error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	k.c = c
-	k.view = c.View()
-	k.Topic, err = c.findID(id)
+	t, err := c.findID(id)
+	if err != nil {
+		return topicKeys{}, err
+	}
+	return c.keysAt(&t)
+}
+
+// keysAt returns the index of t; mu is held since t was found.
+func (c *Catalog) keysAt(t *Topic) (k topicKeys, err error) {
+	k = topicKeys{Topic: *t, c: c, view: c.View()}
 	switch {
-	case err != nil:
 	case !k.HasKeys():
 		err = ErrNoKeys
 	case k.Position < k.view.Packed:
 		// The packs are ahead of this moment, and may lack the record that was the newest in it.
 		err = ErrRestoring
 	case k.PositionAfter > k.tailFloor():
-		k.tail = c.tails.byTopic[id]
+		k.tail = c.tails.byTopic[k.ID]
 	}
 	return k, err
 }
@@ -113,12 +121,19 @@ type keyBuffers struct {
 
 var keyBufferPool = sync.Pool{New: func() any { return new(keyBuffers) }}
 
-// withKeys calls read again if it has failed while records moved.
+// keyScope returns the index of one partition or of a whole topic.
+type keyScope func(id uint64) (topicKeys, error)
+
 func (c *Catalog) withKeys(id uint64, read func(*topicKeys) error) error {
+	return c.withScope(c.keysOf, id, read)
+}
+
+// withScope calls read again if it has failed while records moved.
+func (c *Catalog) withScope(scope keyScope, id uint64, read func(*topicKeys) error) error {
 	buffers := keyBufferPool.Get().(*keyBuffers)
 	defer keyBufferPool.Put(buffers)
 	for {
-		k, err := c.keysOf(id)
+		k, err := scope(id)
 		if err != nil {
 			return err
 		}
@@ -130,13 +145,22 @@ func (c *Catalog) withKeys(id uint64, read func(*topicKeys) error) error {
 		}
 		if err == nil {
 			return nil
-		} else if now, _ := c.FindID(id); k.view != c.View() || now.Floor != k.Floor {
+		} else if k.hasMoved() {
 			continue
 		} else if isOutOfRange(err) {
 			return ErrRestoring
 		}
 		return asBehind(err)
 	}
+}
+
+// hasMoved reports whether records have been packed or deleted since the moment of k.
+func (k *topicKeys) hasMoved() bool {
+	if k.whole != nil {
+		return slices.ContainsFunc(k.whole.partitions, (*topicKeys).hasMoved)
+	}
+	now, _ := k.c.FindID(k.ID)
+	return k.view != k.c.View() || now.Floor != k.Floor
 }
 
 // open turns k.file to a run.
@@ -238,6 +262,8 @@ type KeyPage struct {
 
 	ScanBefore record.Offset // if not 0, a scan for the newest record has yet to search below this offset
 	Scanned    int           // bytes that a scan has read
+
+	Partitions []KeyPartition // after a read of a whole topic, one for each of Records
 }
 
 // ReadKey reads a key of the topic with that id. Besides those of Read, its errors are ErrNoKeys and ErrNotIndexed.
@@ -335,7 +361,7 @@ func (k *topicKeys) readPacked(r *pack.KeyRow) ([]record.Batch, error) {
 // request asks the bucket for the records of the first rows.
 func (k *topicKeys) request(rows []pack.KeyRow) {
 	for i := range rows[:min(len(rows), parallelReads)] {
-		_, _ = k.readPacked(&rows[i]) // load reports it
+		_, _ = k.holderOf(&rows[i]).readPacked(&rows[i]) // load reports it
 	}
 }
 

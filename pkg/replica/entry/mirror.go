@@ -128,7 +128,7 @@ type Binding struct {
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.
-type SourceKeys struct{ Clean, Horizon, Through record.Offset }
+type SourceKeys struct{ Clean, Horizon, Through, DoubtfulBefore record.Offset }
 
 // CopiedConsumer sets or removes a cursor or a queue of a copy.
 type CopiedConsumer struct {
@@ -192,6 +192,9 @@ func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
 		b := &c.Bindings[i]
 		if b.AppendOnlyFrom != 0 {
 			return appendOnlyExtension, b.Name
+		}
+		if b.Keys.DoubtfulBefore != 0 {
+			return partitionsExtension, b.Name
 		}
 		if x := RowExtension(b.Name, b.Config, b.KafkaSettings); x != "" {
 			return x, b.Name

@@ -103,6 +103,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 12, &b.Keys.Through)
 	row.Int(c, 13, &b.AppendOnlyFrom)
 	c.String(14, (*string)(&b.KafkaSettings))
+	row.Int(c, 15, &b.Keys.DoubtfulBefore)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -23,6 +23,7 @@ type Topic struct {
 	Clean, Horizon record.Offset
 	AppendOnlyFrom record.Offset // as in machine.Topic
 	KafkaSettings  record.KafkaSettings
+	DoubtfulBefore record.Offset // as in machine.PartitionKeys
 }
 
 // checkRecords returns an error unless an import can append e to t.
@@ -125,6 +126,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 8, &t.Horizon)
 	row.Int(c, 9, &t.AppendOnlyFrom)
 	c.String(10, (*string)(&t.KafkaSettings))
+	row.Int(c, 11, &t.DoubtfulBefore)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

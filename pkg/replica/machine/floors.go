@@ -102,6 +102,7 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 
 func (s *topics) setFloor(t *Topic, floor record.Position) {
 	defer s.reindex(t, t.FloorKey())
+	t.noteCut(floor)
 	t.Floor = floor
 }
 

@@ -17,6 +17,7 @@ type Keys struct {
 	PinsSince    uint64        // runs that were planned from this index on have the rows of pinned records; 0 in format 3
 	TombstoneEnd record.Offset // the offset after its newest tombstone
 	Due          record.Offset // an erasure asks for compaction up to here
+	Partition    PartitionKeys
 }
 
 func (k *Keys) fields(c *row.Codec) {
@@ -25,6 +26,7 @@ func (k *Keys) fields(c *row.Codec) {
 	row.Int(c, 21, &k.TombstoneEnd)
 	row.Int(c, 22, &k.Due)
 	row.Int(c, 23, &k.PinsSince)
+	row.Message(c, 24, &k.Partition, (*PartitionKeys).fields)
 }
 
 // IsCleanTo reports whether a pass in the topic's current mode has reached an offset.
@@ -67,6 +69,7 @@ func (m *Machine) noteKeys(t *Topic, p *record.Part) {
 		return
 	}
 	m.written.pending = append(m.written.pending, appended{record.Batch{First: t.Next, Position: m.Next, Records: p.Records}, t.ID})
+	t.noteStrays(p.Records, m.Next+record.Position(p.Count))
 	if n := record.TombstoneEnd(p.Records); n > 0 {
 		t.Keys.TombstoneEnd = t.Next + record.Offset(n)
 	}

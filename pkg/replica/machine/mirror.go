@@ -115,6 +115,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 			m.beginFill(s.byID.Edit(t.ID), entry.Boundary{}, t.Next+record.Offset(p.Count))
 		}
 		m.accept(t, b, 0, index, result)
+		s.noteCopyOrder(b)
 		m.copyDone(link, b, result)
 		s.copyTick(b, result)
 	}
@@ -339,6 +340,7 @@ func (t *Topic) inheritKeys(source entry.SourceKeys) {
 	}
 	k.Horizon = min(max(k.Horizon, min(source.Horizon, o.Clean)), k.Clean)
 	o.Through = max(o.Through, source.Through)
+	k.doubtBefore(source.DoubtfulBefore)
 }
 
 // promoteKeys lowers the clean offsets that came from the source. They do not hold for this cluster's own records, nor for
@@ -347,6 +349,8 @@ func (s *topics) promoteKeys(t *Topic, result *Result) {
 	k := &t.Keys
 	k.Clean = min(k.Clean, t.Next)
 	k.Horizon = min(k.Horizon, t.Next)
+	k.Partition.DoubtfulBefore = min(k.Partition.DoubtfulBefore, t.Next)
+	k.Partition.copyIndex = 0 // the next source has other indexes
 	for _, c := range slices.Collect(s.consumersOf(t.Name)) {
 		if c.Clean > k.Clean {
 			c = s.consumers.Edit(c.Consumer)
@@ -366,6 +370,7 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 	t = m.topics.byID.Edit(t.ID)
 	hadRecords := t.HasRecords() || t.HasPins()
 	was := t.FloorKey()
+	t.noteSkip(m.Next)
 	t.Next = first
 	t.PositionAfter = 0
 	t.Floor = m.Next

@@ -58,6 +58,7 @@ func (m *Machine) swap(s *manifest.Swap) Verdict {
 			lowest := max(k.Lowest, c.Lowest)
 			k.Compaction = c.Compaction
 			k.Floor, k.Lowest = floor, lowest
+			k.doubtBefore(c.DoubtfulBefore)
 		}
 	}
 	return Accepted

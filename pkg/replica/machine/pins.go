@@ -196,6 +196,7 @@ func (m *Machine) setPins(t *Topic, floor record.Position, p Pins) {
 		p = Pins{}
 	}
 	was := t.FloorKey()
+	t.noteCut(floor)
 	t.Floor = max(t.Floor, floor)
 	t.Pins = p
 	m.topics.reindex(t, was)

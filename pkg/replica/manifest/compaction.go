@@ -71,6 +71,8 @@ type Compacted struct {
 	Topic      uint64
 	Mode       record.KeyMode // the topic must still have it
 	CoversPins bool           // the pass has begun in format 4
+
+	DoubtfulBefore record.Offset // as in machine.PartitionKeys; only an import sets it
 }
 
 // MaxCompacted is the most topics that a swap compacts.
@@ -81,6 +83,7 @@ func (t *Compacted) fields(c *row.Codec) {
 	row.Int(c, 20, &t.Topic)
 	row.Int(c, 21, &t.Mode)
 	c.Bool(22, &t.CoversPins)
+	row.Int(c, 23, &t.DoubtfulBefore)
 }
 
 // OffsetSet is a sparse bitmap. Build it with Add, and then call Seal.

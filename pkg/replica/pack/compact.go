@@ -3,6 +3,7 @@ package pack
 import (
 	"cmp"
 	"iter"
+	"math"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -17,7 +18,9 @@ type Removal struct {
 	// Topics are those that lose any record. Horizon is the offset after the last tombstone that goes, or 0.
 	Topics    []manifest.Compacted
 	IsPartial bool // the run may have further such records
-	offsets   map[uint64]*manifest.OffsetSet
+	// Hiding are the topics that keep an expired tombstone, since it hides a record of another partition.
+	Hiding  []uint64
+	offsets map[uint64]*manifest.OffsetSet
 }
 
 // Apply returns rules that also remove these records.
@@ -29,8 +32,14 @@ func (r *Removal) Apply(rules manifest.Rules) manifest.Rules {
 	}
 }
 
+// Siblings are the other partitions of a topic. A later state may have more of them and a higher End, which changes no Removal.
+type Siblings struct {
+	Topics []uint64
+	End    record.Position // from here on, no two partitions have records with the same key
+}
+
 // FindRemoval returns what compacting these topics removes from runs[at]. runs are all those of the manifest.
-func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compacted, pace func() error) (*Removal, error) {
+func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compacted, siblings func(topic uint64) Siblings, pace func() error) (*Removal, error) {
 	removal := &Removal{offsets: make(map[uint64]*manifest.OffsetSet)}
 	c := compactor{s: s, runs: runs, at: at, pace: pace, words: maxRemovedWords, readers: make([]KeyReader, len(runs))}
 	c.own.Open(s, &runs[at].Keys)
@@ -45,7 +54,15 @@ func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compac
 		} else {
 			c.removeDeleted()
 		}
-		c.Horizon = c.removeTombstones()
+		c.siblings = Siblings{}
+		if c.Horizon > 0 {
+			c.siblings = siblings(c.Topic)
+		}
+		var isHiding bool
+		c.Horizon, isHiding = c.removeTombstones()
+		if isHiding {
+			removal.Hiding = append(removal.Hiding, c.Topic)
+		}
 		c.removed.Seal()
 		if c.removed.Words() > 0 {
 			removal.Topics = append(removal.Topics, c.Compacted)
@@ -64,7 +81,8 @@ func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compac
 // compactor compacts one topic at a time.
 type compactor struct {
 	manifest.Compacted
-	removed *manifest.OffsetSet
+	removed  *manifest.OffsetSet
+	siblings Siblings
 
 	s       *Store
 	runs    manifest.Runs
@@ -164,19 +182,51 @@ func (c *compactor) removeDeleted() {
 
 // removeTombstones removes those below the horizon, and returns the offset after the last. A finished pass has removed their
 // records. It checks that all the same, since a wrong clean offset would bring a key back.
-func (c *compactor) removeTombstones() (end record.Offset) {
+func (c *compactor) removeTombstones() (end record.Offset, isHiding bool) {
 	for r := range c.rowsOf(&c.own, true) {
 		isNeeded := r.Offset >= c.Horizon
 		for i := c.at; i >= 0 && c.runs[i].To > c.Floor && !isNeeded; i-- {
 			older, ok := c.reader(i).Last(KeyID{Topic: c.Topic, Hash: r.Hash}, r.Offset)
 			isNeeded = ok && older.Position >= c.Floor
 		}
-		if !isNeeded {
+		switch {
+		case isNeeded:
+		case c.hidesSibling(r):
+			isHiding = true
+		default:
 			c.removed.Add(r.Offset)
 			end = max(end, r.Offset+1)
 		}
 	}
-	return end
+	return end, isHiding
+}
+
+// hidesSibling reports whether a record of another partition could become the newest of its key without a tombstone (K4).
+// It ignores that partition's floor, which the nodes see at different times.
+func (c *compactor) hidesSibling(tombstone *KeyRow) bool {
+	for i := 0; i <= c.at && c.runs[i].From < c.siblings.End; i++ {
+		for _, topic := range c.siblings.Topics {
+			c.step()
+			if c.reader(i).hasRowBefore(KeyID{Topic: topic, Hash: tombstone.Hash}, tombstone.Position) {
+				return c.isLastOfKey(tombstone)
+			}
+		}
+	}
+	return false
+}
+
+// isLastOfKey reports whether no later record or tombstone of the partition takes over from r.
+func (c *compactor) isLastOfKey(r *KeyRow) bool {
+	return max(c.newestRow(KeyID{c.Topic, r.Hash, false}).Offset, c.newestRow(KeyID{c.Topic, r.Hash, true}).Offset) <= r.Offset
+}
+
+// hasRowBefore reports whether the file has a row of a key below a position.
+func (r *KeyReader) hasRowBefore(id KeyID, position record.Position) bool {
+	if _, ok := r.Last(id, math.MaxUint64); !ok { // unlike Seek, it asks the filter
+		return false
+	}
+	first := r.Seek(id, 0)
+	return first != nil && first.Position < position
 }
 
 // eachChunk passes on the chunks of a run that lose records, and how many.

@@ -39,16 +39,18 @@ func rowsOf(batches []Batch) (rows []KeyRow) {
 	return rows
 }
 
+func noSiblings(uint64) Siblings { return Siblings{} }
+
 // compact makes a pass over all runs, one pack at a time.
 func (r *rig) compact(topics ...manifest.Compacted) {
 	for at := 0; at < len(r.m.Runs); {
-		removal, err := r.FindRemoval(r.m.Runs, at, topics, noPause)
+		removal, err := r.FindRemoval(r.m.Runs, at, topics, noSiblings, noPause)
 		require.NoError(r.t, err)
 		if removal.Topics == nil {
 			at++
 			continue
 		}
-		again, err := r.FindRemoval(r.m.Runs, at, removal.Topics, noPause)
+		again, err := r.FindRemoval(r.m.Runs, at, removal.Topics, noSiblings, noPause)
 		require.NoError(r.t, err)
 		require.Equal(r.t, removal, again, "a follower finds the same")
 		task, inputs := r.task(), r.m.Runs[at:at+1]

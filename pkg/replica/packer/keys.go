@@ -64,6 +64,7 @@ type passTopic struct {
 	lag              time.Duration
 	through, horizon record.Offset
 	skipsTo          record.Position // the end of the last run that it has skipped; then it does not become clean
+	isHiding         bool            // see pack.Removal.Hiding
 }
 
 // survey finds the runs to index, and the topics of the next pass.
@@ -149,7 +150,7 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	isPaused := p.lag > 0 && since(k.PassedAt) < lagPause(p.lag)
 	isOrdinary := isDirty && isWorthIt && !isPaused
 	isWanted := isForced || isAged || isAhead || isOrdinary
-	if !isWanted || isDisputed(t, outdated) {
+	if !isWanted || isDisputed(t, outdated) || !l.areSiblingsIndexed(v, t) {
 		return p, false
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
@@ -229,6 +230,7 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	if err != nil {
 		return s, err
 	}
+	p.noteHiding(removal.Hiding)
 	t.done = func() {
 		p.failures = 0
 		// After a partial removal the pass repeats the run, or the topic would become clean with records left to remove.
@@ -296,7 +298,7 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 		return new(pack.Removal), failed
 	}
 	l.keys.pass.suspects = visitors
-	return l.packs.FindRemoval(v.Runs, len(v.Runs.Between(0, run.From)), topics, work.Pace)
+	return l.packs.FindRemoval(v.Runs, len(v.Runs.Between(0, run.From)), topics, l.Catalog.Siblings, work.Pace)
 }
 
 // skipAfter notes a failure of the pass, and reports whether its suspects now skip the run. Later runs may free the space that it lacks.
@@ -348,10 +350,10 @@ func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 		c.PassedAt = now
 		c.Size = sizes[due.id]
 		// The next tombstones begin to age only when the earlier ones are gone. Otherwise each pass would restart the
-		// wait.
+		// wait. One that hides a record of another partition ages again, or no pass might look at it any more.
 		if due.horizon >= c.Aging {
 			c.Aging, c.AgingSince = 0, 0
-			if min(t.Keys.TombstoneEnd, c.Clean) > due.horizon {
+			if min(t.Keys.TombstoneEnd, c.Clean) > due.horizon || due.isHiding {
 				c.Aging, c.AgingSince = c.Clean, now
 			}
 		}

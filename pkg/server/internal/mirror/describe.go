@@ -184,6 +184,11 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 	if t.HasKeys() {
 		k := s.keysOf(&t)
 		d.Compaction = &nodev1.MirrorCompaction{Clean: uint64(k.Clean), Horizon: uint64(k.Horizon), Through: uint64(k.Through)}
+		doubtful, err := s.Catalog.DoubtfulBefore(t)
+		if err != nil {
+			return nil, err
+		}
+		d.Compaction.DoubtfulBefore = uint64(doubtful)
 	}
 	appended := s.Catalog.TimeIfEvicted(t, max(copied, lowest))
 	holeEnd := record.Offset(0)

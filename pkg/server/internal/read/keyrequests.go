@@ -30,17 +30,20 @@ type keyParser func(k *keyCall, in *call.Frame) error
 
 func parseGet(k *keyCall, in *call.Frame) error {
 	req := new(logv1.GetKeyRequest)
-	if err := k.decode(in, req); err != nil {
+	if err := k.decodeForWhole(in, req); err != nil {
 		return err
 	}
 	k.isOneRecord = true
 	q := catalog.KeyQuery{Key: req.GetKey(), OnlyNewest: true, ScanBefore: record.Offset(req.GetScanBefore()), Patience: pack.NoWait}
 	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKey(k.id, q) }
+	k.readWhole = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKeyOfAll(k.id, q) }
 	k.encode = func() ([]byte, error) {
 		if len(k.page.Records) == 0 && k.page.ScanBefore == 0 {
 			return nil, nil
 		}
-		return k.encodeRecords(&logv1.GetKeyResponse{TopicId: k.id, ScanBefore: uint64(k.page.ScanBefore)})
+		rest := &logv1.GetKeyResponse{TopicId: k.id, ScanBefore: uint64(k.page.ScanBefore)}
+		rest.Partition, rest.PartitionId = k.partitionOf(0)
+		return k.encodeRecords(rest)
 	}
 	return record.CheckKey(q.Key)
 }
@@ -51,7 +54,7 @@ func parseGetMany(k *keyCall, in *call.Frame) error {
 		return keyCountError(n)
 	}
 	req := new(logv1.GetManyKeysRequest)
-	if err := k.decode(in, req); err != nil {
+	if err := k.decodeForWhole(in, req); err != nil {
 		return err
 	}
 	keys := req.GetKeys()
@@ -64,6 +67,7 @@ func parseGetMany(k *keyCall, in *call.Frame) error {
 		}
 	}
 	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadNewest(k.id, keys, keyPageBytes) }
+	k.readWhole = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadNewestOfAll(k.id, keys, keyPageBytes) }
 	k.encode = k.encodeResults
 	k.needsKeys = true
 	return nil
@@ -178,10 +182,17 @@ func (k *keyCall) encodeRecords(rest proto.Message) ([]byte, error) {
 func (k *keyCall) encodeResults() ([]byte, error) {
 	out := k.newResponse()
 	var result []byte
-	for _, b := range k.page.Records {
+	for i, b := range k.page.Records {
 		result = result[:0]
 		if b.Count > 0 {
 			result = k.appendRecord(result, b)
+		}
+		if number, id := k.partitionOf(i); number != nil {
+			var err error
+			result, err = proto.MarshalOptions{}.MarshalAppend(result, &logv1.KeyResult{Partition: number, PartitionId: id})
+			if err != nil {
+				return nil, err
+			}
 		}
 		out = protowire.AppendTag(out, resultsField, protowire.BytesType)
 		out = protowire.AppendBytes(out, result)

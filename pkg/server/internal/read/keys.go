@@ -20,7 +20,9 @@ import (
 type keyCall struct {
 	readCall
 	readPage     func() (catalog.KeyPage, error)
-	encode       func() ([]byte, error) // returns the response with page
+	encode       func() ([]byte, error)          // returns the response with page
+	readWhole    func() (catalog.KeyPage, error) // readPage for all partitions
+	isForWhole   bool                            // the request has a bare name, and may use readWhole
 	isOneRecord  bool
 	needsKeys    bool          // the caller has no other way to read a topic without keys
 	isLikeStream bool          // the caller asks for stored records, and not whether the key exists
@@ -100,12 +102,24 @@ type keysRequest interface {
 	GetWithTimes() bool
 }
 
-// decode fills req, and begins the read of its topic if the caller has the permission.
-func (k *keyCall) decode(in *call.Frame, req keysRequest) (err error) {
+// decode is decodeForWhole for a read that needs one partition.
+func (k *keyCall) decode(in *call.Frame, req keysRequest) error {
+	err := k.decodeForWhole(in, req)
+	k.by, _ = k.by.ForPartition(req.GetTopic())
+	k.isForWhole = false
+	return err
+}
+
+// decodeForWhole fills req, and begins the read of its topic if the caller has the permission.
+func (k *keyCall) decodeForWhole(in *call.Frame, req keysRequest) (err error) {
 	if err := in.Decode(req); err != nil {
 		return err
 	}
-	k.readCall, err = k.s.readTopic(k.by, req.GetTopic(), req.GetTopicId())
+	k.by, err = k.by.Permit(req.GetTopic())
+	row, namesPartition := record.ResolveTopic(req.GetTopic())
+	k.name = row
+	k.isForWhole = !namesPartition
+	k.id = req.GetTopicId()
 	k.linearizable = req.GetLinearizable()
 	k.withTimes = req.GetWithTimes()
 	return err
@@ -145,7 +159,7 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 		return nil, err
 	}
 	_, err := awaitPack(ctx, &k.readCall, func() (_ []record.Batch, err error) {
-		k.page, err = k.readPage()
+		k.page, err = k.read()
 		if err != nil {
 			k.page.Records = nil // the call may wait for the bucket, without a reservation
 		}

@@ -1,0 +1,177 @@
+package machine
+
+import (
+	"hash/crc32"
+	"hash/fnv"
+	"iter"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// This file tracks where the partitions of a topic may share keys, and where one may have lost a key's newest record (K4).
+
+// partitioners are the ways in which common clients choose a key's partition. They are part of the format.
+var partitioners = [...]func(key []byte, count int) int{record.PartitionOfKey, librdkafkaPartition, saramaPartition}
+
+func librdkafkaPartition(key []byte, count int) int {
+	return int(crc32.ChecksumIEEE(key) % uint32(count))
+}
+
+func saramaPartition(key []byte, count int) int {
+	hash := fnv.New32a()
+	_, _ = hash.Write(key) // it never fails
+	partition := int(int32(hash.Sum32())) % count
+	return max(partition, -partition)
+}
+
+// strayEnds has, for each partitioner, the position after the newest record that it would have put into another partition.
+type strayEnds [len(partitioners)]record.Position
+
+// PartitionKeys is zero unless a topic has keys and several partitions.
+type PartitionKeys struct {
+	count     uint32 // of partitions, for which strays holds
+	strays    strayEnds
+	cutEnd    record.Position // the floor has deleted no record from here on
+	copyIndex uint64          // in partition 0 of a copy: the highest index in the source of any partition's records
+
+	// DoubtfulBefore is the offset below which this cluster cannot tell whether a record is the newest of its key, because of
+	// what happened before or while it was copied.
+	DoubtfulBefore record.Offset
+}
+
+func (p *PartitionKeys) fields(c *row.Codec) {
+	row.Int(c, 1, &p.count)
+	row.Int(c, 2, &p.cutEnd)
+	row.Int(c, 3, &p.copyIndex)
+	row.Int(c, 4, &p.DoubtfulBefore)
+	for i := range p.strays {
+		row.Int(c, protowire.Number(5+i), &p.strays[i])
+	}
+}
+
+// HasPartitionedKeys reports whether t is one of several partitions with keys.
+func (t *Topic) HasPartitionedKeys() bool { return t.HasKeys() && t.Config.IsPartitioned() }
+
+// strays counts all records from before the topic got its keys or its present count.
+func (t *Topic) strays() strayEnds {
+	ends := t.Keys.Partition.strays
+	if t.Keys.Partition.count != t.Config.Partitions {
+		for i := range ends {
+			ends[i] = max(ends[i], t.PositionAfter)
+		}
+	}
+	return ends
+}
+
+// noteStrays precedes the append of records that end at a position.
+func (t *Topic) noteStrays(records []byte, end record.Position) {
+	if !t.HasPartitionedKeys() {
+		return
+	}
+	p := &t.Keys.Partition
+	p.strays = t.strays()
+	p.count = t.Config.Partitions
+	_, own, _ := record.SplitPartition(t.Name)
+	for len(records) > 0 {
+		var rec []byte
+		rec, records, _ = record.Cut(records)
+		key := record.KeyField(rec)
+		for i, choose := range partitioners {
+			if len(key) > 0 && p.strays[i] < end && choose(key, int(p.count)) != own {
+				p.strays[i] = end
+			}
+		}
+	}
+}
+
+// noteCut precedes a rise of the floor. The floor alone would not do, since it also rises with a partition's first record.
+func (t *Topic) noteCut(floor record.Position) {
+	if end := min(floor, t.PositionAfter); t.HasPartitionedKeys() && end > t.Floor {
+		t.Keys.Partition.cutEnd = end
+	}
+}
+
+// noteSkip precedes a jump of t's offsets at a position. The skipped records may have had any key.
+func (t *Topic) noteSkip(at record.Position) {
+	if !t.HasPartitionedKeys() {
+		return
+	}
+	p := &t.Keys.Partition
+	p.cutEnd = at
+	for i := range p.strays {
+		p.strays[i] = at
+	}
+}
+
+// doubtBefore raises DoubtfulBefore.
+func (k *Keys) doubtBefore(offset record.Offset) {
+	k.Partition.DoubtfulBefore = max(k.Partition.DoubtfulBefore, offset)
+}
+
+// noteCopyOrder follows the append of a copied batch. The records of a partition that catches up get later positions than
+// newer records of the others.
+func (s *topics) noteCopyOrder(b *entry.Batch) {
+	t := s.byName(b.Parts[0].Topic)
+	if !t.HasPartitionedKeys() || b.IsHole() {
+		return
+	}
+	first := s.byName(record.BaseTopic(t.Name))
+	if b.SourceIndex() >= first.Keys.Partition.copyIndex {
+		s.byID.Edit(first.ID).Keys.Partition.copyIndex = b.SourceIndex()
+	} else if OverlapOf(slices.Values(s.rowsOf(first.Name))).End > 0 {
+		s.byID.Edit(t.ID).Keys.doubtBefore(t.Next)
+	}
+}
+
+// Homes are the partitions that the partitioners choose for a key.
+type Homes struct {
+	count      int
+	partitions [len(partitioners)]int
+}
+
+// HomesOf returns the homes of a key among count partitions.
+func HomesOf(key []byte, count int) Homes {
+	h := Homes{count: count}
+	for i, choose := range partitioners {
+		h.partitions[i] = choose(key, count)
+	}
+	return h
+}
+
+// Excludes reports whether t, the partition with that number, certainly has no readable record of the key.
+func (h *Homes) Excludes(t *Topic, number int) bool {
+	for i, end := range t.strays() {
+		if h.count == t.Config.PartitionCount() && end <= t.Floor && h.partitions[i] != number {
+			return true
+		}
+	}
+	return !t.HasRecords()
+}
+
+// Overlap sums up the partitions of a topic with keys.
+type Overlap struct {
+	// End is the position from which one partitioner fits all records, so that each key has a single partition.
+	End record.Position
+	// DoubtEnd is the position below which another partition's floor may have deleted a newer record of a key.
+	DoubtEnd record.Position
+}
+
+// OverlapOf takes all partitions of a topic.
+func OverlapOf(partitions iter.Seq[*Topic]) (o Overlap) {
+	var all strayEnds
+	var cutEnd record.Position
+	for t := range partitions {
+		for i, end := range t.strays() {
+			all[i] = max(all[i], end)
+		}
+		cutEnd = max(cutEnd, t.Keys.Partition.cutEnd)
+	}
+	o.End = slices.Min(all[:])
+	o.DoubtEnd = min(o.End, cutEnd)
+	return o
+}

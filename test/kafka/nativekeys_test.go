@@ -1,0 +1,90 @@
+package kafka_test
+
+import (
+	"fmt"
+	"hash/crc32"
+	"hash/fnv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// K4
+func TestATrimMakesKeysDoubtfulOnlyIfPartitionsMayShareThem(t *testing.T) {
+	c := start(t, oneNode)
+	ctx := t.Context()
+	fnv1a := func(key []byte) uint32 {
+		hash := fnv.New32a()
+		_, _ = hash.Write(key) // it never fails
+		return hash.Sum32()
+	}
+	librdkafka := func(key []byte, n int) int { return int(crc32.ChecksumIEEE(key) % uint32(n)) }
+	for name, hasher := range map[string]kgo.PartitionerHasher{"java": nil, "librdkafka": librdkafka, "sarama": kgo.SaramaCompatHasher(fnv1a)} {
+		c.createTopic(name, 3, "cleanup.policy=compact,delete")
+		producer := newClient(t, c.Kafka()[0], kgo.RecordPartitioner(kgo.StickyKeyPartitioner(hasher)))
+		var keys []string
+		var sent []*kgo.Record
+		for i := range 30 {
+			keys = append(keys, fmt.Sprint("key-", i))
+			sent = append(sent, &kgo.Record{Topic: name, Key: []byte(keys[i]), Value: []byte(keys[i])})
+		}
+		require.NoError(t, producer.ProduceSync(ctx, sent...).FirstErr())
+		deletion := &kgo.Record{Topic: name, Key: sent[0].Key}
+		require.NoError(t, producer.ProduceSync(ctx, deletion).FirstErr())
+		trimmed := c.log.Topic(fmt.Sprint(name, ":", deletion.Partition))
+		_, err := trimmed.Trim(ctx, uint64(deletion.Offset+1))
+		require.NoError(t, err)
+
+		results, _, err := c.log.Topic(name).Keys(keys...).Find(ctx)
+		require.NoError(t, err)
+		var kept string
+		for i, r := range sent {
+			if r.Partition == deletion.Partition {
+				require.Nil(t, results[i].Record)
+				continue
+			}
+			kept = keys[i]
+			require.Equal(t, r.Value, results[i].Record.Value)
+			require.EqualValues(t, r.Partition, *results[i].Partition)
+		}
+
+		offset, err := trimmed.Key(kept).Delete(ctx, "")
+		require.NoError(t, err)
+		_, err = c.log.Topic(name).Key(kept).Get(ctx)
+		require.Equal(t, apierr.ReasonKeyNotFound, apierr.ReasonOf(err))
+		_, err = trimmed.Trim(ctx, offset+1)
+		require.NoError(t, err)
+		_, err = c.log.Topic(name).Key(kept).Get(ctx)
+		require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err))
+		require.ErrorContains(t, err, "may be outdated")
+	}
+}
+
+// KF10
+func TestAScanForAKeyContinuesAcrossPartitions(t *testing.T) {
+	c := start(t, oneNode)
+	ctx := t.Context()
+	_, err := c.log.Topic("plain").CreateWith(ctx, client.TopicSettings{Partitions: new(uint32(3))})
+	require.NoError(t, err)
+	produce := func(partition int, r *logv1.Record) {
+		_, err := c.log.Topic(fmt.Sprint("plain:", partition)).Produce(ctx, r)
+		require.NoError(t, err)
+	}
+	for _, partition := range []int{0, 2, 1} {
+		produce(partition, &logv1.Record{Key: []byte("k")})
+	}
+	for i := range 60 {
+		produce(i%3, &logv1.Record{Value: make([]byte, 300<<10)})
+	}
+	first, err := logv1.NewKeysClient(c.log.Conn()).Get(ctx, &logv1.GetKeyRequest{Topic: "plain", Key: []byte("k")})
+	require.NoError(t, err)
+	require.NotZero(t, first.ScanBefore)
+	found, err := c.log.Topic("plain").Key("k").Find(ctx)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, found.GetPartition())
+}
