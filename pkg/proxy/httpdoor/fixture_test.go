@@ -35,6 +35,7 @@ func TestHTTPAPI(t *testing.T) {
 		"value round trip":          testValuesRoundTrip,
 		"console":                   testConsoleIsPublicAndTheDataIsNot,
 		"conditions on keys":        testKeyConditions,
+		"keys in partitions":        testKeysInPartitions,
 		"conditions on every write": testEveryWriteEvaluatesConditions,
 		"conditions on absence":     testConditionsOnAbsentResources,
 		"tags of erased values":     testErasureChangesTheTag,
