@@ -196,7 +196,8 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
 		Config: apiconf.FromNode(t), ID: t.GetId(), Floor: record.Offset(t.GetFloor()),
 		Clean: record.Offset(t.GetClean()), Horizon: record.Offset(t.GetHorizon()), AppendOnlyFrom: record.Offset(t.GetAppendOnlyFrom()),
-		KafkaSettings: record.KafkaSettings(t.GetKafkaSettings()),
+		DoubtfulBefore: record.Offset(t.GetDoubtfulBefore()),
+		KafkaSettings:  record.KafkaSettings(t.GetKafkaSettings()),
 	}
 }
 

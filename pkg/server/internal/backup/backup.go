@@ -144,6 +144,11 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			row.Clean = uint64(cleans[t.ID])
 			row.Horizon = uint64(s.Catalog.KeysOf(t.ID).Horizon)
 			row.Through = uint64(t.Next)
+			doubtful, err := s.Catalog.DoubtfulBefore(t)
+			if err != nil {
+				return snap, err
+			}
+			row.DoubtfulBefore = uint64(doubtful)
 		}
 		if t.HasPins() {
 			// Unfinished jobs keep records below the floor. A backup from the floor would lose these jobs.
