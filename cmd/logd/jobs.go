@@ -28,7 +28,7 @@ func queueJobsCommand() cli.Command {
 		Name:     "queue jobs",
 		Synopsis: "List a queue's unfinished and dead jobs",
 		Args:     "<queue>",
-		Long: `Lists jobs by offset. A job is a record as one queue sees it, and has one of these states:
+		Long: `Lists jobs by partition and offset. A job is a record as one queue sees it, in one of these states:
 
   ready       it waits for a worker; TIME shows its priority, if it has one
   scheduled   it waits until TIME, which its producer chose
@@ -48,9 +48,13 @@ queue jobs -topic orders -state dead -n 0 -format json mail`,
 			cli.ChoiceVar(fs, &state, "state", "list only such jobs. Default: all", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
 			fs.Uint64Var(&f.From, "from", 0, "lowest `offset` to list. Default: 0")
 			fs.Uint64Var(&f.Limit, "n", 100, "largest `number` of jobs to list; 0 means all. Default: 100")
+			partition := fs.Uint64("from-partition", 0, "`partition` of -from, if the topic has several. The list goes on with the later ones")
 			chosenKey := jobKeyFlags(fs)
 			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				f.State = logv1.JobState(logv1.JobState_value[jobStatePrefix+strings.ToUpper(state)])
+				if cli.IsSet(fs, "from-partition") {
+					f.FromPartition = new(uint32(min(*partition, record.MaxPartitions)))
+				}
 				key, err := chosenKey()
 				if err != nil {
 					return err
@@ -64,12 +68,13 @@ queue jobs -topic orders -state dead -n 0 -format json mail`,
 func (c *consumerCall) listJobs(ctx context.Context, key string, f client.JobFilter) error {
 	write := writeJobTable
 	left := cmp.Or(f.Limit, math.MaxUint64)
+	f.Limit = 0 // one more job shows where to continue
 	if *c.format == cli.JSON {
 		write = writeJobArray
 	}
 	var next *logv1.Job
 	err := write(c.env.Stdout, func(yield func(*logv1.Job, error) bool) {
-		for j, err := range c.queue().Jobs(ctx, key, f.State, f.From) {
+		for j, err := range c.queue().Jobs(ctx, key, f) {
 			if left == 0 {
 				next = j
 				return
@@ -81,7 +86,11 @@ func (c *consumerCall) listJobs(ctx context.Context, key string, f client.JobFil
 		}
 	})
 	if next != nil {
-		warnf(c.env)("more jobs follow: continue with -from %d, or list all with -n 0", next.GetOffset())
+		flags := fmt.Sprintf("-from %d", next.GetOffset())
+		if next.Partition != nil {
+			flags += fmt.Sprintf(" -from-partition %d", next.GetPartition())
+		}
+		warnf(c.env)("more jobs follow: continue with %s, or list all with -n 0", flags)
 	}
 	return err
 }
@@ -134,6 +143,7 @@ func jobsAction(fs *flag.FlagSet, env cli.Env, do func(context.Context, *consume
 
 // jobJSON is a job for -format json.
 type jobJSON struct {
+	Partition     *uint32             `json:"partition,omitempty"`
 	Offset        uint64              `json:"offset"`
 	State         string              `json:"state"`
 	Failures      uint32              `json:"failures"`
@@ -147,7 +157,7 @@ type jobJSON struct {
 
 func newJobJSON(j *logv1.Job) jobJSON {
 	out := jobJSON{
-		Offset: j.GetOffset(), State: jobState(j), Failures: j.GetFailures(), ExpiredLeases: j.GetExpiredLeases(),
+		Partition: j.Partition, Offset: j.GetOffset(), State: jobState(j), Failures: j.GetFailures(), ExpiredLeases: j.GetExpiredLeases(),
 		LastError: j.GetLastError(), Time: cli.Timestamp(j.GetTime()), Priority: j.GetPriority(), DeadLetter: j.DeadLetter,
 	}
 	if j.GetRecord() != nil {
@@ -181,13 +191,26 @@ func writeJobArray(w io.Writer, jobs iter.Seq2[*logv1.Job, error]) error {
 }
 
 func writeJobTable(w io.Writer, jobs iter.Seq2[*logv1.Job, error]) error {
-	rows := cli.NewRows("OFFSET", "STATE", "FAILURES", "TIME", "KEY", "VALUE", "LAST ERROR")
+	var lines [][]any
+	hasPartitions := false
 	for j, err := range jobs {
 		if err != nil {
 			return err
 		}
-		rows.Add(j.GetOffset(), jobState(j), j.GetFailures(), timeOrPriority(j),
-			preview(j.GetRecord().GetKey(), 20), preview(j.GetRecord().GetValue(), 30), preview([]byte(j.GetLastError()), 60))
+		hasPartitions = hasPartitions || j.Partition != nil
+		lines = append(lines, []any{
+			j.GetPartition(), j.GetOffset(), jobState(j), j.GetFailures(), timeOrPriority(j),
+			preview(j.GetRecord().GetKey(), 20), preview(j.GetRecord().GetValue(), 30), preview([]byte(j.GetLastError()), 60),
+		})
+	}
+	firstColumn := 1
+	if hasPartitions {
+		firstColumn = 0
+	}
+	header := []string{"PARTITION", "OFFSET", "STATE", "FAILURES", "TIME", "KEY", "VALUE", "LAST ERROR"}
+	rows := cli.NewRows(header[firstColumn:]...)
+	for _, line := range lines {
+		rows.Add(line[firstColumn:]...)
 	}
 	return rows.Write(w)
 }

@@ -39,15 +39,15 @@ func TestPartitionsInCommands(t *testing.T) {
 		s.ok("topic set -partitions 2 grown")
 		for _, command := range []string{
 			"produce b", "consume", "consume -record-key k", "consume -f -from 0 -n 1", "consume -cursor eu:20billing", "key put k v", "key get k", "key history k",
-			"key list", "cursor rewind -to latest eu:20billing", "cursor delete eu:20billing", "queue describe q", "queue jobs q", "queue redrive q", "queue purge q",
-			"queue create other", "audit digest " + digests, "audit verify " + digests + " -head " + head, "erase -offset 0",
+			"key list", "cursor rewind -to latest eu:20billing",
+			"audit digest " + digests, "audit verify " + digests + " -head " + head, "erase -offset 0",
 		} {
 			require.Contains(t, s.exitsWith(1, command+" -topic grown").stderr, "like grown:0", command)
 			s.exitsWith(0, command+" -topic grown:0")
 		}
 		require.Contains(t, s.exitsWith(1, "topic trim -before 1 grown").stderr, "like grown:0")
 		s.ok("topic trim -before 1 grown:0")
-		for _, path := range []string{"", "/records", "/records/1", "/keys/k", "/queues/q", "/locate?at=latest"} {
+		for _, path := range []string{"", "/records", "/records/1", "/keys/k", "/queues/q/jobs/0", "/locate?at=latest"} {
 			require.Contains(t, callTopicRoute(t, c, http.MethodGet, "grown"+path), "PARTITIONED", path)
 			require.NotContains(t, callTopicRoute(t, c, http.MethodGet, "grown:0"+path), `"reason"`, path)
 		}

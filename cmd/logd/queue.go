@@ -284,6 +284,8 @@ type (
 		Cron       string    `json:"cron"`
 		CronZone   string    `json:"cron_zone"`
 		NextTick   time.Time `json:"next_tick,omitzero"`
+
+		Partitions uint32 `json:"partitions,omitempty"`
 	}
 	jobCountsJSON struct {
 		Ready     uint64 `json:"ready"`
@@ -310,6 +312,7 @@ func newQueueJSON(q *logv1.Queue) queueJSON {
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 		RateLimit: s.GetRateLimit(), RatePeriod: float64(s.GetRatePeriodMs()) / 1000, Cron: s.GetCron(), CronZone: s.GetCronZone(),
+		Partitions: q.GetPartitions(),
 	}
 	if q.GetNextTick() != 0 {
 		out.NextTick = time.Unix(0, q.GetNextTick()).UTC()
@@ -355,8 +358,12 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 			{Name: "Dead Age", Value: cli.AgeText(s.DeadAge)},
 		}
 	}
+	lag := fmt.Sprintf("%d, from offset %d on", s.Lag, s.FirstOpen)
+	if s.Partitions > 0 {
+		lag = fmt.Sprintf("%d, in %d of the topic's partitions", s.Lag, s.Partitions)
+	}
 	return cli.WriteFacts(w, title, slices.Concat([]cli.Fact{
-		{Name: "Lag", Value: fmt.Sprintf("%d, from offset %d on", s.Lag, s.FirstOpen)},
+		{Name: "Lag", Value: lag},
 		{Name: "Oldest", Value: s.oldest()},
 	}, counts, []cli.Fact{
 		{Name: "In Flight", Value: fmt.Sprintf("%d of at most %d", s.InFlight, s.MaxInFlight)},

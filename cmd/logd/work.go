@@ -25,6 +25,7 @@ Delivery is at-least-once: after a crash, a record may be redelivered.
 The command's environment has these variables, each with LOGD_RECORD_ before its name:
 
   TOPIC, QUEUE, OFFSET, TIME
+  PARTITION    only if -topic has several, each of which has its own offsets
   ATTEMPT      1 for the first
   RECEIPT      the "done" for a produce that appends the output exactly once
   KEY_BASE64   the key

@@ -40,13 +40,17 @@ func (r Redriven) Total() uint64 { return r.InPlace + r.Appended }
 // the caller lacks the permission.
 //
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so the next call resumes an interrupted one.
-// Jobs whose letters the cursor has passed stay dead.
+// Jobs whose letters the cursor has passed stay dead. The partitions of a topic are redriven one after the other.
 func (q *Queue) RedriveDead(ctx context.Context, opt RedriveOptions) (Redriven, error) {
+	return q.redriveEach(ctx, opt, (*Queue).redriveDead)
+}
+
+func (q *Queue) redriveDead(ctx context.Context, opt RedriveOptions) (Redriven, error) {
 	dead := q.client.Topic(q.topic + record.DeadSuffix)
 	r := &redrive{queue: q, opt: opt, cursor: dead.Cursor(record.RedriveCursor(q.name))}
-	_, err := retry(ctx, canRetryCall, q.Describe)
+	_, err := retry(ctx, canRetryCall, q.describeOne)
 	if err == nil {
-		r.letters, err = retry(ctx, canRetryCall, dead.Describe)
+		r.letters, err = retry(ctx, canRetryCall, q.describeLetters)
 	}
 	if err != nil {
 		return Redriven{}, err
@@ -120,14 +124,14 @@ func (r *redrive) plan(ctx context.Context) error {
 	r.dead = nil
 	r.batch = nil
 	r.done = ""
-	info, err := retry(ctx, canRetryCall, r.queue.Describe)
+	info, err := retry(ctx, canRetryCall, r.queue.describeOne)
 	if count := info.GetJobs().GetDead(); count > 0 {
 		r.dead, err = r.queue.deadJobs(ctx)
 		if isJobsRefused(err) {
 			return nil
 		}
 		if err == nil {
-			info, err = retry(ctx, canRetryCall, r.queue.Describe)
+			info, err = retry(ctx, canRetryCall, r.queue.describeOne)
 		}
 		// The cursor would pass the letter of a job that the list lacks, and that job would stay dead.
 		if err == nil && uint64(len(r.dead)) < min(count, info.GetJobs().GetDead()) && r.shortLists < maxShortLists {
@@ -162,7 +166,7 @@ func (q *Queue) deadJobs(ctx context.Context) ([]deadJob, error) {
 
 // readLetters handles the letters after the cursor, and returns errEndOfRange after the last one.
 func (r *redrive) readLetters(ctx context.Context) error {
-	first, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return r.cursor.Next(ctx, "", 0) })
+	first, err := nextLetter(ctx, r.cursor, "")
 	if err != nil {
 		return err
 	}
@@ -291,7 +295,7 @@ func (r *redrive) runBatch(ctx context.Context) error {
 	if err != nil || n == size {
 		return err
 	}
-	info, err := retry(ctx, canRetryCall, r.queue.Describe)
+	info, err := retry(ctx, canRetryCall, r.queue.describeOne)
 	if err != nil || info.GetFirstTrackedLetter() != r.firstTracked { // the queue may have forgotten the others meanwhile
 		return cmp.Or(err, errReplan)
 	}

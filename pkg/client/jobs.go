@@ -32,19 +32,28 @@ type JobFilter struct {
 	From uint64
 	// Limit is the most jobs to return. 0 means no limit.
 	Limit uint64
+	// FromPartition is the partition of From. The bare name of a topic with several needs it, unless From is 0.
+	FromPartition *uint32
 }
 
-// Jobs returns the jobs that f selects, by offset. It fetches them page by page, so they are no snapshot. An error is
-// the last element.
+// Jobs returns the jobs that f selects, by partition and offset. It fetches them page by page, so they are no snapshot.
+// An error is the last element.
 func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, error] {
-	return pagedJobs(f, func(from uint64, limit uint32) (jobPage, error) {
-		page, err := q.client.jobs.List(ctx, &logv1.ListJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from, Limit: limit})
-		jobs := page.GetJobs()
-		if len(jobs) == 0 {
-			return jobPage{}, err
-		}
-		return jobPage{jobs, page.GetMore(), jobs[len(jobs)-1].GetOffset() + 1}, err
-	})
+	return func(yield func(*logv1.Job, error) bool) {
+		partition := f.FromPartition
+		pagedJobs(f, func(from uint64, limit uint32) (jobPage, error) {
+			page, err := q.client.jobs.List(ctx, &logv1.ListJobsRequest{
+				Topic: q.topic, Queue: q.name, State: f.State, FromPartition: partition, Offset: from, Limit: limit,
+			})
+			jobs := page.GetJobs()
+			if len(jobs) == 0 {
+				return jobPage{}, err
+			}
+			last := jobs[len(jobs)-1]
+			partition = new(last.GetPartition()) // also for a topic with one, which may grow meanwhile
+			return jobPage{jobs, page.GetMore(), last.GetOffset() + 1}, err
+		})(yield)
+	}
 }
 
 type jobPage struct {

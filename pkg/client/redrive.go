@@ -27,18 +27,26 @@ func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error
 
 // RedriveWithProgress is Redrive, but calls progress after each dead letter with the number sent so far.
 func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress func(sent uint64)) (sent uint64, _ error) {
-	if _, err := retry(ctx, canRetryCall, q.Describe); err != nil {
+	total, err := q.redriveEach(ctx, RedriveOptions{Limit: limit, Progress: progress}, func(q *Queue, ctx context.Context, opt RedriveOptions) (Redriven, error) {
+		n, err := q.appendLetters(ctx, opt.Limit, opt.Progress)
+		return Redriven{Appended: n}, err
+	})
+	return total.Appended, err
+}
+
+func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(sent uint64)) (sent uint64, _ error) {
+	if _, err := retry(ctx, canRetryCall, q.describeOne); err != nil {
 		return 0, err
 	}
 	dead := q.client.Topic(q.topic + record.DeadSuffix)
-	letters, err := retry(ctx, canRetryCall, dead.Describe)
+	letters, err := retry(ctx, canRetryCall, q.describeLetters)
 	if err != nil || letters.GetLowest() == letters.GetNext() {
 		return 0, err
 	}
 	cursor := dead.Cursor(record.RedriveCursor(q.name))
 	done := ""
 	for limit == 0 || sent < limit {
-		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
+		res, err := nextLetter(ctx, cursor, done)
 		if err != nil {
 			return sent, err
 		}

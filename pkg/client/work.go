@@ -71,7 +71,7 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 		opt.OnError = func(error) {}
 	}
 	p := &pool{
-		queue: q, opt: opt, fn: fn, brake: brake{queue: q}, running: make(map[uint64]*keeper),
+		queue: q, opt: opt, fn: fn, brake: brake{queue: q}, running: make(map[jobID]*keeper),
 		polling: make(chan struct{}, maxPolling), acking: make(chan struct{}, maxAcking),
 	}
 	defer p.extending.Wait()
@@ -119,8 +119,8 @@ type pool struct {
 	brake     brake
 
 	mu      sync.Mutex
-	running map[uint64]*keeper // by offset; guarded by mu
-	batch   *ackBatch          // the one that takes further receipts, or nil; guarded by mu
+	running map[jobID]*keeper // guarded by mu
+	batch   *ackBatch         // the one that takes further receipts, or nil; guarded by mu
 }
 
 // work handles one record after the other. It returns nil when ctx ends.
@@ -211,7 +211,7 @@ func (p *pool) withErrorReports(canRetry func(error) bool) func(error) bool {
 
 // handle runs fn for d, and reports the outcome. It returns the worker's next record, if the response has one.
 func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1.Delivery, error) {
-	o := outcome{offset: d.GetRecord().GetOffset(), attempt: d.GetAttempt(), receipt: d.GetReceipt()}
+	o := outcome{job: jobIDOf(d), attempt: d.GetAttempt(), receipt: d.GetReceipt()}
 	jobCtx, cancel := context.WithCancelCause(p.runCtx)
 	defer cancel(nil)
 	// If another worker of this pool still runs the job, it takes the new lease, and the job does not run twice.

@@ -24,7 +24,7 @@ const (
 
 // outcome is the result of one attempt.
 type outcome struct {
-	offset  uint64
+	job     jobID
 	attempt uint32
 	receipt string
 	err     error
@@ -157,9 +157,9 @@ func (p *pool) report(ctx context.Context, o outcome, call ackCall) error {
 		return canRetryCall(err) && lowDiskAttempts < maxLowDiskAttempts
 	}, call)
 	if lowDiskAttempts == maxLowDiskAttempts {
-		p.opt.OnError(fmt.Errorf("offset %d comes again after its lease: %w", o.offset, err))
+		p.opt.OnError(fmt.Errorf("%s comes again after its lease: %w", o.job, err))
 	} else if err != nil {
-		return fmt.Errorf("acknowledging offset %d: %w", o.offset, err)
+		return fmt.Errorf("acknowledging %s: %w", o.job, err)
 	}
 	return nil
 }

@@ -10,12 +10,27 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
+// jobID names a job. A topic's only partition is 0, so its jobs keep their ids when it grows.
+type jobID struct {
+	partition uint32
+	offset    uint64
+}
+
+func jobIDOf(d *logv1.Delivery) jobID { return jobID{d.GetPartition(), d.GetRecord().GetOffset()} }
+
+func (id jobID) String() string {
+	if id.partition == 0 {
+		return fmt.Sprintf("offset %d", id.offset)
+	}
+	return fmt.Sprintf("offset %d of partition %d", id.offset, id.partition)
+}
+
 // keeper extends the lease of the job that one worker runs. Its timer serves all jobs of that worker, so a short job needs
 // no goroutine. pool.mu guards its other fields.
 type keeper struct {
 	pool      *pool
 	timer     *time.Timer
-	offset    uint64
+	job       jobID
 	receipt   string                  // of the newest delivery
 	interval  time.Duration           // between extensions
 	cancelJob context.CancelCauseFunc // nil while there is no lease to keep
@@ -26,15 +41,15 @@ type keeper struct {
 // format 3. Then the running job gets the new receipt and lease, which may be shorter, and begin returns false.
 func (k *keeper) begin(d *logv1.Delivery, cancelJob context.CancelCauseFunc) bool {
 	p := k.pool
-	offset := d.GetRecord().GetOffset()
+	job := jobIDOf(d)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	holder := p.running[offset]
+	holder := p.running[job]
 	// After a rewind, the same offset is a new job, which the running one must not finish.
 	if holder == nil || !isSameEpoch(holder.receipt, d.GetReceipt()) {
 		holder = k
-		p.running[offset] = k
-		k.offset = offset
+		p.running[job] = k
+		k.job = job
 		k.cancelJob = cancelJob
 	}
 	holder.receipt = d.GetReceipt()
@@ -63,8 +78,8 @@ func (k *keeper) forget() {
 	k.endExtension()
 	k.cancelJob = nil
 	// A job of a later epoch may have taken the offset, and must stay registered.
-	if k.pool.running[k.offset] == k {
-		delete(k.pool.running, k.offset)
+	if k.pool.running[k.job] == k {
+		delete(k.pool.running, k.job)
 	}
 }
 
@@ -119,7 +134,7 @@ func (k *keeper) noteExtension(ctx context.Context, res *logv1.AckResponse, err 
 	case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound, err == nil && res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE:
 		k.cancelJob(ErrLeaseLost)
 		k.forget()
-		return fmt.Errorf("offset %d: %w", k.offset, ErrLeaseLost)
+		return fmt.Errorf("%s: %w", k.job, ErrLeaseLost)
 	case err == nil && res.GetResults()[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
 	case res.GetLeaseMs() > 0:
 		k.schedule(res.GetLeaseMs())

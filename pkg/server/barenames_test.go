@@ -28,7 +28,13 @@ import (
 // notForOnePartition are the methods with a field topic that are writes, cover all partitions, or read only "default".
 var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Jobs/Schedule Jobs/Add Keys/Append Keys/Delete
 	Topics/CreateTopic Topics/SetTopic Topics/DeleteTopic Node/PlanBackup Node/PlanBackupPages Node/EnableTopics
-	Node/Fetch Node/FetchStream Node/Offsets`)
+	Node/Fetch Node/FetchStream Node/Offsets Groups/List`)
+
+// coversAllPartitions are the methods that take a bare name too, each with its variant of requestVariants.
+var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor"cursor":"c",
+
+	Topics/Receive Topics/Ack Topics/AckStream Topics/SetQueue Topics/ListQueues Topics/DeleteQueue
+	Jobs/Retry Jobs/Release Jobs/List Jobs/Purge Jobs/Rewind`)
 
 // requestVariants has the fields that a method needs beyond the common ones, for each of its ways to work.
 var requestVariants = map[string][]string{
@@ -39,6 +45,9 @@ var requestVariants = map[string][]string{
 	"Topics/DeleteCursor":  {`"cursor":"c",`},
 	"Node/HoldCursor":      {`"cursor":"c","done":"DONE",`},
 	"Topics/Erase":         {`"ranges":[{"next":1}],`, `"delete_key":"aw==",`},
+	"Jobs/List":            {``, `"offset":1,`},
+	"Jobs/Purge":           {``, `"before":0,`},
+	"Jobs/Rewind":          {``, `"offset":0,`},
 	"Jobs/Move":            {`"delay_ms":0,`},
 	"Mirror/StartTopic":    {`"offset":5,`},
 }
@@ -93,7 +102,11 @@ func TestEveryCallTakesAPartitionAndRefusesItsBareName(t *testing.T) {
 					call(r.root.TrimTopic(r.ctx, &logv1.TrimTopicRequest{Topic: name, Before: 1})).ok(t)
 				}
 				t.Run(short, func(t *testing.T) {
-					for _, bare := range []string{base, base + ".dead"} {
+					refused := []string{base, base + ".dead"}
+					if slices.Contains(coversAllPartitions, short+variant) {
+						refused = nil
+					}
+					for _, bare := range refused {
 						require.Equal(t, apierr.Partitioned{Topic: bare, Partitions: 2}, reasonOf(t, send(t, bare, fields)))
 					}
 					require.NoError(t, send(t, name, fields))
@@ -116,12 +129,11 @@ func firstResponse(t *testing.T, conn *grpc.ClientConn, method string, req proto
 // KF10
 func TestGrowingEndsTheWaitingCallsOnTheBareName(t *testing.T) {
 	r := startIdle(t)
-	ended := make(chan error, 2)
+	ended := make(chan error, 1)
 	next := billing("")
 	next.WaitMs = longestWaitMs
 	go func() { ended <- call(r.alice.Consume(t.Context(), next)).err }()
-	go func() { ended <- call(r.alice.Receive(t.Context(), mail(1, longestWaitMs))).err }()
-	r.awaitReceivers(1)
+	call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t)
 	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "owned", Exclusive: true})).ok(t)
 	call(hold.Recv()).ok(t)
 	open := func(topic, cursor string) logv1.Topics_ConsumeStreamClient {
@@ -136,16 +148,14 @@ func TestGrowingEndsTheWaitingCallsOnTheBareName(t *testing.T) {
 	require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 4 }, testTimeout, time.Millisecond)
 
 	call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", Partitions: new(uint32(3))})).ok(t)
-	require.Eventually(t, func() bool { return len(ended) == 2 }, testTimeout, time.Millisecond)
-	for i, err := range []error{<-ended, <-ended, call(hold.Recv()).err, call(tail.Recv()).err, call(cursor.Recv()).err} {
+	require.Eventually(t, func() bool { return len(ended) == 1 }, testTimeout, time.Millisecond)
+	for i, err := range []error{<-ended, call(hold.Recv()).err, call(tail.Recv()).err, call(cursor.Recv()).err} {
 		require.Equal(t, apierr.Partitioned{Topic: "orders", Partitions: 3}, reasonOf(t, err), "call %d", i)
 	}
 	r.fill("orders:0", "a")
 	require.Equal(t, "a", string(call(first.Recv()).ok(t).Record.Value))
 
-	require.Empty(t, r.all("orders.dead"), "it hides no letters yet")
-	r.usePartition("orders:1")
-	require.Equal(t, apierr.Partitioned{Topic: "orders.dead", Partitions: 2}, call(letters.Recv()).refusal(t))
+	require.Equal(t, apierr.Partitioned{Topic: "orders.dead", Partitions: 3}, call(letters.Recv()).refusal(t))
 }
 
 // KF10

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
+	"github.com/logd-io/logd/internal/rpc/jobrange"
 	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -31,6 +33,9 @@ func CreateQueue(ctx context.Context, topic *client.Topic, name record.Consumer,
 		return nil, err
 	}
 	offset, err := ResolveAtLeader(ctx, topic, from)
+	if jobrange.NeedsTime(err, from) {
+		return q.EnsureAtTime(ctx, time.Unix(0, jobrange.UnixNano(from)), s)
+	}
 	if err != nil {
 		return nil, err
 	}

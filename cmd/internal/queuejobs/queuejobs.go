@@ -2,15 +2,18 @@
 package queuejobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/rpc/jobrange"
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -29,23 +32,24 @@ func (q Queue) atLeader(ctx context.Context, do func(context.Context, *client.Qu
 	})
 }
 
-// Jobs yields the jobs in a state from an offset on, and only those of a key unless that is empty. It fetches them in pages,
+// Jobs yields the jobs that a filter without a limit selects, and only those of a key unless that is empty. It fetches them in pages,
 // so that -timeout limits neither the length of the list nor the time that its reader takes.
-func (q Queue) Jobs(ctx context.Context, key string, state logv1.JobState, from uint64) iter.Seq2[*logv1.Job, error] {
+func (q Queue) Jobs(ctx context.Context, key string, f client.JobFilter) iter.Seq2[*logv1.Job, error] {
 	const pageJobs, pageBytes = 1000, 4 << 20
 	return func(yield func(*logv1.Job, error) bool) {
 		for more := true; more; {
 			var page []*logv1.Job
 			size := 0
 			err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
-				for j, err := range list(ctx, queue, key, client.JobFilter{State: state, From: from}) {
+				for j, err := range list(ctx, queue, key, f) {
 					if err != nil {
 						return err
 					}
 					page = append(page, j)
 					size += proto.Size(j)
 					// After NOT_LEADER this callback runs again, and must not list the page's jobs twice.
-					from = j.GetOffset() + 1
+					f.From = j.GetOffset() + 1
+					f.FromPartition = new(j.GetPartition())
 					if len(page) == pageJobs || size >= pageBytes {
 						return nil
 					}
@@ -75,7 +79,7 @@ func list(ctx context.Context, queue *client.Queue, key string, f client.JobFilt
 
 // OffsetsOfKey returns the jobs of a key, which must not be empty.
 func (q Queue) OffsetsOfKey(ctx context.Context, key string) (offsets []uint64, _ error) {
-	for j, err := range q.Jobs(ctx, key, logv1.JobState_JOB_STATE_UNSPECIFIED, 0) {
+	for j, err := range q.Jobs(ctx, key, client.JobFilter{}) {
 		if err != nil {
 			return nil, err
 		}
@@ -126,9 +130,14 @@ func withCount(err error, changed uint64) error {
 // RedriveChosen runs the dead jobs at the offsets again, and returns their number. The offsets must ascend, and there
 // must be at least one.
 func (q Queue) RedriveChosen(ctx context.Context, offsets []uint64) (uint64, error) {
+	if offsets[0] == 0 { // a list from there on would cover all partitions, while each has its own offsets
+		if err := q.checkSingle(ctx); err != nil {
+			return 0, err
+		}
+	}
 	// RunNow takes other jobs too, so without this filter a wrong offset would run a scheduled job early.
 	var dead []uint64
-	for j, err := range q.Jobs(ctx, "", logv1.JobState_JOB_STATE_DEAD, offsets[0]) {
+	for j, err := range q.Jobs(ctx, "", client.JobFilter{State: logv1.JobState_JOB_STATE_DEAD, From: offsets[0]}) {
 		if err != nil {
 			return 0, err
 		}
@@ -139,6 +148,13 @@ func (q Queue) RedriveChosen(ctx context.Context, offsets []uint64) (uint64, err
 		}
 	}
 	return q.RunNow(ctx, dead)
+}
+
+func (q Queue) checkSingle(ctx context.Context) error {
+	return q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
+		t, err := leader.Topic(q.Topic).Describe(ctx)
+		return cmp.Or(err, topiclist.CheckSingle(t))
+	})
 }
 
 // RedriveAll runs the dead jobs again, oldest first. It also returns the topic with the dead letters, or nil if that
@@ -173,6 +189,22 @@ func (q Queue) Locate(ctx context.Context, at syntax.Start) (state *logv1.Queue,
 	}
 	point, err := LocateInTopic(ctx, q.Connect, q.Topic, at)
 	return state, point.Offset, err
+}
+
+// LocateTime replaces the offset of Locate if jobrange.NeedsTime says so. If a user has yet to confirm the topic's end, that is
+// the cluster's time, so that later jobs stay.
+func (q Queue) LocateTime(ctx context.Context, at syntax.Start, willAsk bool) (t time.Time, err error) {
+	err = q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		call := jobrange.Over(leader.Conn())
+		if at.FromEnd && willAsk {
+			t, err = jobrange.Now(ctx, call, q.Topic)
+			return err
+		}
+		unixNano, err := jobrange.TimeOf(ctx, call, q.Topic, at)
+		t = time.Unix(0, unixNano)
+		return err
+	})
+	return t, err
 }
 
 // LocateInTopic asks the leader for a point in a topic, as its queues see it.

@@ -34,7 +34,11 @@ func (w *worker) judge(ctx context.Context, d *logv1.Delivery, err error) error 
 	default:
 		defer w.noteFailure()
 	}
-	w.Warnf("offset %d, attempt %d: %v%s", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause, note)
+	job := fmt.Sprintf("offset %d", d.GetRecord().GetOffset())
+	if d.Partition != nil {
+		job += fmt.Sprintf(" of partition %d", d.GetPartition())
+	}
+	w.Warnf("%s, attempt %d: %v%s", job, d.GetAttempt(), failed.cause, note)
 	return err
 }
 

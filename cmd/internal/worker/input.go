@@ -41,6 +41,9 @@ func RecordEnviron(inherited []string, queue record.Consumer, d *logv1.Delivery)
 	headers, _ := json.Marshal(append([]consume.HeaderJSON{}, r.Headers...)) // strings and bytes always encode
 	set("TOPIC", queue.Topic)
 	set("QUEUE", queue.Name)
+	if d.Partition != nil {
+		set("PARTITION", fmt.Sprint(d.GetPartition()))
+	}
 	set("OFFSET", fmt.Sprint(r.Offset))
 	set("TIME", r.Time)
 	set("ATTEMPT", fmt.Sprint(d.GetAttempt()))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/rpc/jobrange"
 	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -41,6 +42,7 @@ func countsToJSON(n *logv1.JobCounts) *countsJSON {
 }
 
 type jobJSON struct {
+	Partition     *uint32       `json:"partition,omitempty"`
 	Offset        record.Offset `json:"offset"`
 	State         string        `json:"state"`
 	Failures      uint32        `json:"failures"`
@@ -54,7 +56,7 @@ type jobJSON struct {
 
 func (f valueForm) jobToJSON(j *logv1.Job) jobJSON {
 	return jobJSON{
-		record.Offset(j.GetOffset()), strings.ToLower(strings.TrimPrefix(j.GetState().String(), statePrefix)),
+		j.Partition, record.Offset(j.GetOffset()), strings.ToLower(strings.TrimPrefix(j.GetState().String(), statePrefix)),
 		j.GetFailures(), j.GetExpiredLeases(), j.GetLastError(), timeOf(j.GetTime()), j.GetPriority(), j.DeadLetter, f.recordToJSON(j.GetRecord()),
 	}
 }
@@ -79,6 +81,7 @@ func (h jobHandler) list(ctx context.Context, x *exchange) error {
 	state := p.choice("state", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
 	req := &logv1.ListJobsRequest{
 		Topic: x.topic, Queue: x.name(), State: logv1.JobState(logv1.JobState_value[statePrefix+strings.ToUpper(state)]), Limit: valueOr(p.count("n"), 100),
+		FromPartition: p.count("after_partition"),
 	}
 	if after := p.number("after"); after != nil {
 		// An overflow would restart the list at 0.
@@ -99,6 +102,7 @@ func (h jobHandler) list(ctx context.Context, x *exchange) error {
 			jobs = append(jobs, form.jobToJSON(j))
 			omitted += form.omitted(j.GetRecord())
 			req.Offset = j.GetOffset() + 1
+			req.FromPartition = new(j.GetPartition())
 			req.Limit = n - uint32(len(jobs))
 			kept += keptHeaderBytes * len(j.GetRecord().GetHeaders())
 		}
@@ -137,23 +141,40 @@ func (jobHandler) change(ctx context.Context, x *exchange, method string, req pr
 	return x.respond(http.StatusOK, map[string]uint64{"count": resp.GetCount()})
 }
 
-func (jobHandler) rewind(ctx context.Context, x *exchange) error {
+func (h jobHandler) rewind(ctx context.Context, x *exchange) error {
 	to := x.params.start("to", "")
-	if !to.Exact {
-		if _, err := (topicSource{x}).locate(ctx, scan.Query{}); err != nil { // only a read gives the response its Logd-Position
-			return err
-		}
-		point, err := jobrange.Locate(ctx, x.backend.call, x.topic, to)
-		if err != nil {
-			return err
-		}
-		to.Offset = point.Offset
+	q, err := h.rewindOne(ctx, x, to)
+	if jobrange.NeedsTime(err, to) {
+		q, err = h.rewindAll(ctx, x, to)
 	}
-	q, err := jobrange.Rewind(ctx, x.backend.call, x.topic, x.name(), to.Offset, to.Exact)
 	if err != nil {
 		return err
 	}
 	return x.respond(http.StatusOK, queueToJSON(q))
+}
+
+func (jobHandler) rewindOne(ctx context.Context, x *exchange, to syntax.Start) (*logv1.Queue, error) {
+	if !to.Exact {
+		if _, err := (topicSource{x}).locate(ctx, scan.Query{}); err != nil { // only a read gives the response its Logd-Position
+			return nil, err
+		}
+		point, err := jobrange.Locate(ctx, x.backend.call, x.topic, to)
+		if err != nil {
+			return nil, err
+		}
+		to.Offset = point.Offset
+	}
+	return jobrange.Rewind(ctx, x.backend.call, x.topic, x.name(), to.Offset, to.Exact)
+}
+
+// rewindAll rewinds the queue in all partitions of its topic.
+func (jobHandler) rewindAll(ctx context.Context, x *exchange, to syntax.Start) (*logv1.Queue, error) {
+	at, err := jobrange.TimeOf(ctx, x.backend.call, x.topic, to)
+	if err != nil {
+		return nil, err
+	}
+	q := new(logv1.Queue)
+	return q, x.backend.call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: x.topic, Queue: x.name(), Time: &at}, q)
 }
 
 func (jobHandler) locate(ctx context.Context, x *exchange) error {

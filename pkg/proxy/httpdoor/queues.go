@@ -41,6 +41,8 @@ type queueJSON struct {
 	Cron         *string   `json:"cron,omitempty"`
 	CronZone     *string   `json:"cron_zone,omitempty"`
 	NextTick     time.Time `json:"next_tick,omitzero"`
+
+	Partitions uint32 `json:"partitions,omitempty"`
 }
 
 func queueToJSON(q *logv1.Queue) queueJSON {
@@ -49,7 +51,7 @@ func queueToJSON(q *logv1.Queue) queueJSON {
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
 		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 		s.BackoffMs, s.MaxBackoffMs, s.MaxBlocked, s.DeadAgeMs, countsToJSON(q.GetJobs()),
-		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()),
+		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()), q.GetPartitions(),
 	}
 }
 
@@ -61,7 +63,7 @@ type deliveryJSON struct {
 }
 
 func (f valueForm) deliveryToJSON(d *logv1.Delivery) deliveryJSON {
-	return deliveryJSON{f.recordToJSON(d.GetRecord()), d.GetReceipt(), d.GetAttempt(), d.GetLeaseMs()}
+	return deliveryJSON{f.inPartition(d.Partition).recordToJSON(d.GetRecord()), d.GetReceipt(), d.GetAttempt(), d.GetLeaseMs()}
 }
 
 // queueHandler serves workers, and manages queues.
@@ -99,6 +101,9 @@ func (queueHandler) receive(ctx context.Context, x *exchange) error {
 	x.w.Header().Set("Logd-Receipt", d.GetReceipt())
 	x.w.Header().Set("Logd-Attempt", fmt.Sprint(d.GetAttempt()))
 	x.w.Header().Set("Logd-Lease-Ms", fmt.Sprint(d.GetLeaseMs()))
+	if d.Partition != nil {
+		x.w.Header().Set("Logd-Partition", fmt.Sprint(d.GetPartition()))
+	}
 	return x.sendValue(d.GetRecord())
 }
 

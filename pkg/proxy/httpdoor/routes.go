@@ -90,7 +90,7 @@ func routes() []route {
 		{"DELETE", queue, "", "Delete a queue", queues.delete},
 		{"GET", topic + "/queues", "after n", "List the queues", queues.describe},
 		{"GET", "/v1/queues", "contains after n", "List the queues of all topics", queues.describe},
-		{"GET", queue + "/jobs", "state key after n values preview", "List unfinished and dead jobs", jobs.list},
+		{"GET", queue + "/jobs", "state key after after_partition n values preview", "List unfinished and dead jobs", jobs.list},
 		{"GET", queue + "/jobs/{offset}", "values", "Describe a job", jobs.get},
 		{"POST", queue + "/cancel", "offsets key", "Cancel jobs", withBody(jobs.cancel)},
 		{"POST", queue + "/move", "offsets key due", "Give jobs another due time", withBody(jobs.move)},

@@ -102,6 +102,7 @@ type Catalog struct {
 	consumers    *consumerTree // each has its topic in slots
 	queues       *consumerTree // those consumers that are queues
 	groups       groupIndex
+	watches      partitionWatches
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []write     // the topics that the staged batches extend

@@ -54,6 +54,7 @@ func (c *Catalog) clearConsumers() {
 
 // show replaces one consumer, or removes it if state is nil; mu is held.
 func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
+	c.watches.noteConsumer(name, state)
 	s, exists := c.consumers.Get(namedConsumer{name: name})
 	var old *machine.Consumer
 	if exists {

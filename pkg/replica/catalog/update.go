@@ -13,6 +13,7 @@ type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // the topics that control entries named
 	Bases    []string // the topics whose partitions may all have changed
+	Sources  []string // the topics whose partitions may all have got rows of dead letters
 	Floors   []entry.Floor
 	IDs      []uint64 // the topics that control entries named by id
 	All      bool     // any topic may have changed
@@ -25,6 +26,12 @@ func (u *Update) Add(c entry.Control) {
 	}
 	if c.Topic != nil && c.Topic.Op != entry.Trim {
 		u.Bases = append(u.Bases, record.BaseTopic(c.Topic.Name))
+	}
+	if c.Topic != nil && c.Topic.Fields&record.SetsPartitions != 0 {
+		u.Sources = append(u.Sources, c.Topic.Name)
+	}
+	if c.Consumer != nil && c.Consumer.Queue && c.Consumer.IsWhole {
+		u.Sources = append(u.Sources, c.Consumer.Topic)
 	}
 	if c.Keep != nil {
 		u.Names = append(u.Names, c.Keep.Topic)
@@ -127,7 +134,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if !m.HasTopics() {
 		return
 	}
-	for _, name := range c.namedRows(m, u.Names, u.Bases) {
+	for _, name := range c.namedRows(m, append(letterRows(m, u.Sources), u.Names...), u.Bases) {
 		t, exists := m.Topic(name)
 		// The topic was deleted, and perhaps created again. Its readers must not continue in the new topic's offsets.
 		if s := c.slots[name]; s != nil && s.staged.ID != t.ID {
@@ -160,6 +167,22 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	}
 }
 
+// letterRows returns the rows with the dead letters of some topics, and with the dead letters of those rows.
+func letterRows(m *machine.Machine, sources []string) (names []string) {
+	for _, base := range sources {
+		for _, name := range m.RowNames(base) {
+			for {
+				name += record.DeadSuffix
+				if _, exists := m.Topic(name); !exists {
+					break
+				}
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
 // put stages one topic; mu is held.
 func (c *Catalog) put(t machine.Topic) {
 	s := c.slots[t.Name]
@@ -168,6 +191,7 @@ func (c *Catalog) put(t machine.Topic) {
 		c.slots[t.Name], c.byID[t.ID] = s, s
 		c.names.ReplaceOrInsert(t.Name)
 		c.bareCalls.noteNewRow(t.Name)
+		c.watches.noteRow(t.Name)
 	}
 	if t.PositionAfter != s.staged.PositionAfter || t.Next != s.staged.Next {
 		c.written = append(c.written, write{s, s.staged})
@@ -211,6 +235,7 @@ func (c *Catalog) wake() {
 	for i := range c.written {
 		s := c.written[i].slot
 		s.write = 0
+		c.watches.noteRow(s.staged.Name)
 		s.grew.Fire()
 	}
 	c.written = c.written[:0]

@@ -228,7 +228,7 @@ func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reas
 
 // bury proposes a job's dead letter. It runs without the queue's lock.
 func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
-	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
+	rec, err := r.q.records.read(r.t.topics, r.Topic, m.Offset)
 	if lowest, gone := lostToRetention(err); gone || rec.isErased() || rec.isHole {
 		// There is no record to copy. The job must still end, or every review would try to bury it again.
 		return func(ctx context.Context) ([]machine.Verdict, error) {

@@ -26,7 +26,7 @@ func (r *round) adopt(m record.Mark) *lease {
 	if m.Term == 0 || r.table.Judge(&m, r.rules()) != jobs.Accepted {
 		return nil
 	}
-	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
+	rec, err := r.q.records.read(r.t.topics, r.Topic, m.Offset)
 	if _, gone := lostToRetention(err); err != nil && !gone {
 		// A lease without its key would let the key's next job run beside it (Q2). Only a deleted record has no key.
 		return nil

@@ -17,6 +17,10 @@ type Change struct {
 	Offset      *record.Offset // where a new or rewound consumer begins; nil: at the lowest
 	QueueConfig record.QueueConfig
 	Fields      record.QueueFields // which fields of QueueConfig to apply
+	// Time is an append time that replaces Offset. Only ChangeAll takes it, and only for several partitions.
+	Time *int64
+
+	isWhole bool // it also covers the partitions that the topic gets while the entry is in flight
 }
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
@@ -25,6 +29,13 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
+	}
+	return t.changeOne(ctx, caller, name, c)
+}
+
+func (t *term) changeOne(ctx context.Context, caller Caller, name record.Consumer, c Change) (*machine.Consumer, error) {
+	if c.Time != nil {
+		return nil, errTimeNeedsPartitions
 	}
 	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod) != 0 {
 		release := t.holdQueue(name)
@@ -53,19 +64,43 @@ func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) 
 		if name.Queue && t.forbidsImplicitQueues.Load() {
 			return catalog.ConsumerView{}, refusal(name, machine.NoConsumer)
 		}
-		ended := make(chan struct{})
-		other, busy := t.creating.LoadOrStore(name, ended)
-		if !busy {
-			r, err := t.change(ctx, caller, name, Change{Op: entry.Ensure})
-			// Delete before waking the others. After a failure they would otherwise spin on the closed channel.
-			t.creating.Delete(name)
-			close(ended)
-			return r, err
-		}
-		if err := t.await(ctx, time.Time{}, other.(chan struct{})); err != nil {
+		release, err := t.claimCreation(ctx, name)
+		if err != nil {
 			return catalog.ConsumerView{}, err
 		}
+		if release != nil {
+			r, err := t.change(ctx, caller, name, Change{Op: entry.Ensure})
+			release()
+			return r, err
+		}
 	}
+}
+
+// claimCreation lets the caller create a consumer until it calls release. If another call has that claim, it waits for its end,
+// and returns nil.
+func (t *term) claimCreation(ctx context.Context, name record.Consumer) (release func(), _ error) {
+	ended := make(chan struct{})
+	if other, isBusy := t.creating.LoadOrStore(name, ended); isBusy {
+		return nil, t.await(ctx, time.Time{}, other.(chan struct{}))
+	}
+	return func() {
+		// Delete before waking the others. After a failure they would otherwise spin on the closed channel.
+		t.creating.Delete(name)
+		close(ended)
+	}, nil
+}
+
+// newEntry returns the entry for c, without its offsets.
+func (c *Change) newEntry(caller Caller, name record.Consumer, topicID uint64) (entry.ConsumerChange, error) {
+	// TopicID keeps the change from applying to a new topic of the same name, for which its offset was not checked.
+	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: topicID, Creator: caller.Creator, IsWhole: c.isWhole}
+	if !name.Queue {
+		return change, nil
+	}
+	change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
+	change.Fields = c.Fields
+	err := checkSchedule(&change.QueueConfig)
+	return change, err
 }
 
 func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, c Change) (catalog.ConsumerView, error) {
@@ -73,14 +108,9 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	if err != nil {
 		return r, err
 	}
-	// TopicID keeps the change from applying to a new topic of the same name, for which its offset was not checked.
-	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
-	if name.Queue {
-		change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
-		change.Fields = c.Fields
-		if err := checkSchedule(&change.QueueConfig); err != nil {
-			return r, err
-		}
+	change, err := c.newEntry(caller, name, r.Topic.ID)
+	if err != nil {
+		return r, err
 	}
 	canRewind := r.Consumer != nil || !name.Queue // a rewind creates a cursor, but no queue
 	switch {

@@ -88,6 +88,7 @@ type term struct {
 	mu                 sync.Mutex // guards all below, and the fields of cursors
 	cursors            table[cursor]
 	queues             table[queue]
+	wholeQueues        table[wholeQueue]
 	waiting            int
 	waitingByPrincipal map[string]int                  // waiting, by principal
 	pendingCommits     map[record.Consumer]record.Mark // pending commits; a flush is due while there are any
@@ -113,6 +114,9 @@ func (d *Dispatcher) Lead(number uint64) {
 		close(old.ended)
 	}
 }
+
+// IsLeading reports whether a term has begun. Then the node has applied the entries of all earlier leaders.
+func (d *Dispatcher) IsLeading() bool { return d.current.Load() != nil }
 
 // confirmLeadership returns the current term after a round of ReadIndex.
 func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer) (*term, error) {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -22,6 +23,11 @@ func refusal(name record.Consumer, v machine.Verdict) error {
 		return nil
 	}
 	return &RefusedError{name, v}
+}
+
+func isRefusal(err error, v machine.Verdict) bool {
+	refused, ok := errors.AsType[*RefusedError](err)
+	return ok && refused.Verdict == v
 }
 
 // MissedError stops a cursor at an offset, since tombstones that it has not read have expired (K2).

@@ -14,6 +14,7 @@ import (
 // Finish is a worker's report that records are done, and the response to it.
 type Finish struct {
 	Queue           record.Consumer
+	IsBare          bool // the receipts and the further records may be of any partition of the topic
 	Receipts        []string
 	Next            int    // how many further records the worker wants
 	Worker, Process string // optional
@@ -27,6 +28,9 @@ type Finish struct {
 	first int // the index of its marks in the round
 	rc    *receiver
 	pick  *pick
+
+	parts   []*Finish // one for each partition, which stand in for this one
+	indexes []int     // of a part: where the whole has its receipts
 }
 
 // Finish commits the receipts of several workers at once, leases further records to them without waiting, and sets
@@ -34,18 +38,25 @@ type Finish struct {
 // the leader's log is readable.
 func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
 	g := finishGroup{bytesLeft: maxResponseBytes}
-	var valid []*Finish
+	var valid, whole []*Finish
+	wantsJobs := false
 	for _, f := range all {
 		if f.Err == nil {
 			f.Err = g.prepare(ctx, d, principal, f)
-			if f.Err == nil {
-				valid = append(valid, f)
-			}
 		}
+		switch {
+		case f.Err != nil:
+			continue
+		case f.parts != nil:
+			whole = append(whole, f)
+		default:
+			valid = append(valid, f)
+		}
+		wantsJobs = wantsJobs || f.rc != nil
 	}
+	valid = append(valid, partsOf(whole)...)
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	wantsJobs := slices.ContainsFunc(valid, func(f *Finish) bool { return f.rc != nil })
 	if !wantsJobs {
 		g.bytesLeft = 0
 	} else if !memory.Try(readBytes) {
@@ -56,6 +67,7 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	for rest := valid; len(rest) > 0; {
 		rest = g.propose(rest)
 	}
+	g.pickAnywhere(whole)
 	memory.Set(reserved - g.bytesLeft)
 	var err error
 	for i, f := range valid {
@@ -69,6 +81,10 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 			f.Verdicts, f.Err = checkVerdicts(f.Queue, f.round.verdicts[f.first:][:len(f.marks)])
 		}
 	}
+	for _, f := range whole {
+		f.join(ctx)
+	}
+	valid = append(valid, whole...)
 	again := slices.DeleteFunc(slices.Clone(valid), func(f *Finish) bool { return f.Err != nil || f.pick != nil || f.rc == nil })
 	if len(again) > 0 && g.bytesLeft > 0 {
 		if memory.Try(readBytes) {
@@ -103,7 +119,11 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 	if err := ask.check("next_records"); err != nil {
 		return err
 	}
-	f.marks, err = parseTokens(f.Queue, "receipts", f.Receipts...)
+	if d.spansPartitions(f) {
+		f.parts, err = splitReceipts(f.Queue, f.Receipts)
+	} else {
+		f.marks, err = parseTokens(f.Queue, "receipts", f.Receipts...)
+	}
 	if err != nil {
 		return err
 	}
@@ -115,8 +135,15 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 			return err
 		}
 	}
-	if f.Next > 0 {
-		f.rc = g.t.newReceiver(principal, f.Queue, f.marks[0].Epoch, &ask)
+	caller := Caller{Principal: principal}
+	switch {
+	case f.Next == 0:
+	case f.parts == nil:
+		f.rc = g.t.newReceiver(caller, f.Queue, f.marks[0].Epoch, &ask)
+	default:
+		if first, _ := d.topics.Consumer(f.Queue); first.Consumer != nil {
+			f.rc = g.t.newWholeReceiver(caller, f.Queue, first.Consumer.Epoch, &ask)
+		}
 	}
 	return nil
 }
@@ -199,6 +226,10 @@ func (g *finishGroup) pick(r *round, f *Finish) {
 // reports why.
 func (g *finishGroup) pickAfterCommit(ctx context.Context, all []*Finish) {
 	for _, f := range all {
+		if f.parts != nil {
+			g.pickWhole(f)
+			continue
+		}
 		var err error
 		f.round, err = g.t.propose(f.Queue, f.rc.epoch, func(r *round) { g.pick(r, f) })
 		if err != nil {

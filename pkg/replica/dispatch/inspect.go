@@ -28,11 +28,17 @@ func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
 	t.mu.Lock()
 	cur := t.cursors.byName[c.Consumer]
 	q := t.queues.byName[c.Consumer]
+	whole := t.wholeQueues.byName[c.Consumer]
 	a.Owned = cur != nil && cur.owner != nil
 	t.mu.Unlock()
+	if whole != nil { // the calls that wait for any partition count in the first, so that sums have each once
+		whole.mu.Lock()
+		a.Waiting = whole.waiting
+		whole.mu.Unlock()
+	}
 	if q != nil || c.Jobs != nil && c.Jobs.Summary().Counts[jobs.Leased] > 0 {
 		t.peek(c, func(r *round) {
-			a.Waiting = r.q.waiting
+			a.Waiting += r.q.waiting
 			for _, j := range slices.Collect(r.table.Rows(jobs.Leased, 0)) {
 				// With a mark in flight the row may be outdated, and leaseOf would replace the job's new lease by the row's.
 				if r.pending[j.Offset] > 0 || r.leaseOf(j).isLive(r.now) {
@@ -73,8 +79,9 @@ func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
 // Job is a job as users see it. Its state is as in Counts. The Time of a leased job is its lease's end, and that of a ready one is 0.
 type Job struct {
 	jobs.Job
-	Record   []byte          // as stored; nil if retention or compaction has deleted it
-	Priority record.Priority // set while it puts the job ahead of others
+	Record    []byte          // as stored; nil if retention or compaction has deleted it
+	Priority  record.Priority // set while it puts the job ahead of others
+	Partition *uint32         // set in a list of several partitions
 }
 
 // inspection reads the jobs of a queue at one moment.
@@ -101,9 +108,13 @@ func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*ins
 	if err != nil {
 		return nil, err
 	}
+	return t.newInspection(ctx, name)
+}
+
+func (t *term) newInspection(ctx context.Context, name record.Consumer) (*inspection, error) {
 	view, err := t.lookup(name)
 	if view.Topic.IsCopy() {
-		view.Topic, view.Consumer, err = d.topics.Input(ctx, name, 0)
+		view.Topic, view.Consumer, err = t.topics.Input(ctx, name, 0)
 		view.Topic = view.Topic.WithPins()
 	}
 	if err != nil || view.Consumer == nil {
@@ -111,7 +122,7 @@ func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*ins
 	}
 	// The state machine keeps changing the queue's table. Without the clone, a job could be listed in two states or in
 	// none.
-	return &inspection{t: t, ConsumerView: view, table: tableOf(view.Consumer).Clone(), now: record.Millis(d.Clock.Await().Now.UnixMilli())}, nil
+	return &inspection{t: t, ConsumerView: view, table: tableOf(view.Consumer).Clone(), now: record.Millis(t.Clock.Await().Now.UnixMilli())}, nil
 }
 
 // stateOf returns the state that users see, as far as the row tells it.
@@ -189,15 +200,20 @@ func (d *Dispatcher) Jobs(ctx context.Context, name record.Consumer, from record
 	if err != nil {
 		return nil, false, err
 	}
+	return in.page(ctx, from, limit, maxResponseBytes, states)
+}
+
+// page is list, but waits for the bucket.
+func (in *inspection) page(ctx context.Context, from record.Offset, limit, maxBytes int, states []jobs.State) (list []Job, more bool, err error) {
 	list, err = pack.Await(ctx, pack.MaxWait, func() (page []Job, err error) {
-		page, more, err = in.list(ctx, from, limit, states)
+		page, more, err = in.list(ctx, from, limit, maxBytes, states)
 		return page, err
 	})
 	return list, more, err
 }
 
 // list is Jobs. Its page ends before a record that has yet to come from the bucket.
-func (in *inspection) list(ctx context.Context, from record.Offset, limit int, states []jobs.State) (list []Job, more bool, _ error) {
+func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBytes int, states []jobs.State) (list []Job, more bool, _ error) {
 	first := in.find(from, 1, states)
 	if len(first) == 0 {
 		return nil, false, nil
@@ -227,7 +243,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit int, s
 			from = end
 			continue
 		}
-		if len(list) == limit || size >= maxResponseBytes {
+		if len(list) == limit || size >= maxBytes {
 			return list, true, nil
 		}
 		j, err := in.get(offsets[0])

@@ -37,6 +37,9 @@ func (l *lease) isLive(now time.Time) bool {
 	return !l.isEnding && !l.isFinishing && now.Before(l.until)
 }
 
+// isUsable reports whether a call may deliver the lease again. A lease has no deadline until its round is settled.
+func (l *lease) isUsable(now time.Time) bool { return l.until.IsZero() || l.isLive(now) }
+
 // newLeaseNumber returns a number that no other lease of a job has had.
 func (t *term) newLeaseNumber() uint64 { return t.number<<32 | uint64(t.leaseCount.Add(1)) }
 
@@ -166,7 +169,7 @@ func (r *round) abandon() {
 			r.setDeadline(l, r.now)
 		}
 	}
-	r.q.changed.Fire()
+	r.wake()
 }
 
 // grant gives a worker the queue's full lease, unless it has more time left.

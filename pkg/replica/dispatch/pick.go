@@ -51,8 +51,7 @@ func (r *round) pick(rc *receiver) *pick {
 	if r.Consumer.Paused || rc.isReplaced() {
 		return p
 	}
-	// Either number may be too high: the first if a produce has finished a job, the second while a round is being applied.
-	p.free = int(r.Consumer.MaxOpen) - min(len(r.leases)-r.finishing, int(p.summary.Counts[jobs.Leased])+r.pendingLeases)
+	p.free = int(r.Consumer.MaxOpen) - r.inFlight(&p.summary) - rc.leasesElsewhere
 	marks := len(r.marks)
 	r.q.rate.configure(&r.Consumer.QueueConfig, r.t.began, r.now)
 	p.redeliver()
@@ -73,6 +72,16 @@ func (r *round) pick(rc *receiver) *pick {
 		p.scheduleRescan(r.reviewAt)
 	}
 	return p
+}
+
+// inFlight returns how many leases count against max_in_flight.
+func (r *round) inFlight(summary *jobs.Summary) int {
+	leased := int(summary.Counts[jobs.Leased]) + r.pendingLeases
+	if r.reviewAt.IsZero() { // only the table knows the leases of an earlier leader
+		return leased
+	}
+	// Either number may be too high: the first if a produce has finished a job, the second while a round is being applied.
+	return min(len(r.leases)-r.finishing, leased)
 }
 
 // pickUrgent takes the jobs that have a priority.
@@ -140,9 +149,7 @@ func (p *pick) redeliver() {
 	}
 	for _, j := range slices.Collect(p.table.LeasedTo(p.rc.worker)) {
 		l := p.leaseOf(j)
-		// A lease has no deadline until its round is settled.
-		isUsable := l.until.IsZero() || l.isLive(p.now)
-		if !isUsable || !p.wantsMore() {
+		if !l.isUsable(p.now) || !p.wantsMore() {
 			continue
 		}
 		rec, ok := p.read(j.Offset)
@@ -217,7 +224,7 @@ func (p *pick) tableToScan() *jobs.Table {
 
 // appendDue appends enough of the due jobs to fill the response.
 func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
-	hasIsolated := p.hasIsolated(p.rc.process)
+	hasIsolated := p.rc.isIsolatedElsewhere || p.hasIsolated(p.rc.process)
 	suspects := 0
 	limit := len(due) + max(p.rc.max, p.rc.lookAhead)
 	for j := range oldest {
@@ -399,7 +406,7 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	quota := p.Quota.Plus(len(p.pending))
 	switch maxBlocked := p.Consumer.Effective().MaxBlocked; {
 	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
-		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}
+		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.Consumer.Consumer, maxBlocked)}
 		return false
 	case a == record.Cancel, j.End() == j.Offset+1:
 		// The job needs no new row. Refusing it would keep a full table from draining (Q4).
@@ -413,19 +420,19 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 		return true
 	}
 	p.limit = &LimitError{fmt.Sprintf("%s cannot pass offset %d: all queues together track %d jobs, and the rest of queues.max_jobs (%d) is "+
-		"reserved; raise it, or cancel or purge jobs that need never run", p.rc.name, j.Offset, quota.Rows, quota.Limit)}
+		"reserved; raise it, or cancel or purge jobs that need never run", p.Consumer.Consumer, j.Offset, quota.Rows, quota.Limit)}
 	p.scheduleRescan(p.now.Add(time.Second)) // other queues may free rows
 	return false
 }
 
 func (p *pick) read(offset record.Offset) (rec stored, ok bool) {
-	rec, p.err = p.q.read(p.t.topics, p.Topic, offset)
+	rec, p.err = p.q.records.read(p.t.topics, p.Topic, offset)
 	p.scanned += len(rec.data)
 	return rec, p.err == nil
 }
 
 func (p *pick) deliver(j *jobs.Job, l *lease, rec stored) {
-	d := Delivery{Record: rec.forWorker(), Receipt: p.mark(record.Done, j.Offset), lease: l}
+	d := Delivery{Record: rec.forWorker(), Receipt: p.mark(record.Done, j.Offset), NamesPartition: p.rc.whole != nil, lease: l}
 	d.Receipt.Attempt = j.Attempt()
 	d.Receipt.Term = l.number
 	// Without the record check, the receipt could finish another record at this offset after disks were restored (D4).

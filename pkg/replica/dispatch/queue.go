@@ -15,12 +15,18 @@ import (
 
 // queue is the leader's in-memory state of a queue. It has neither a goroutine nor a timer: its receivers do the work.
 type queue struct {
-	reader
+	records reader
 
-	mu        sync.Mutex // guards all below, and every epochState; held while records are read, but never across a commit
+	lobby     // its mu guards all below, and every epochState
 	state     *epochState
 	rate      leaseRate   // outlasts a rewind
 	changed   wait.Signal // fired when a job may have become free without a change of the replicated state
+	isWatched bool        // by a wholeQueue
+}
+
+// lobby has the receivers of a queue or a wholeQueue.
+type lobby struct {
+	mu        sync.Mutex // held while records are read, but never across a commit
 	waiting   int
 	turn      chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
 	receivers map[uint64]*receiver // the newest call of each named worker
@@ -236,5 +242,13 @@ func (r *round) settle() {
 			delete(r.leases, m.Offset)
 		}
 	}
+	r.wake()
+}
+
+// wake makes the waiting receivers look again; the queue's mu is held.
+func (r *round) wake() {
 	r.q.changed.Fire()
+	if r.q.isWatched {
+		r.t.topics.NoteConsumer(r.Consumer.Consumer)
+	}
 }

@@ -49,7 +49,8 @@ type Delivery struct {
 // receiver is a call that asks for records.
 type receiver struct {
 	t         *term
-	q         *queue
+	q         *lobby
+	caller    Caller
 	name      record.Consumer
 	epoch     uint64
 	worker    uint64 // worker and process are hashes of the names
@@ -63,6 +64,11 @@ type receiver struct {
 	stop        context.CancelCauseFunc // ends the call's wait
 	isConfirmed bool                    // the call has made sure that this node leads (D2)
 	hasTurn     bool
+
+	// A receiver of all partitions has the name and the epoch of the first, and these fields.
+	whole               *wholeQueue
+	leasesElsewhere     int  // in the other partitions than that of the pick
+	isIsolatedElsewhere bool // its process has an isolated job in some partition
 }
 
 // Receive leases records to the caller, and creates a missing queue if it may. If no record becomes available in time, it
@@ -85,8 +91,17 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 			return nil, 0, err
 		}
 	}
-	rc := t.newReceiver(caller.Principal, name, view.Consumer.Epoch, &ask)
+	rc := t.newReceiver(caller, name, view.Consumer.Epoch, &ask)
 	rc.isConfirmed = !canCommit
+	got, position, err := rc.receive(ctx, deadline)
+	if errors.Is(err, errNoRecords) {
+		return nil, view.Topic.Position, nil
+	}
+	return got, position, err
+}
+
+// receive returns the results of Receive, or errNoRecords.
+func (rc *receiver) receive(ctx context.Context, deadline time.Time) ([]Delivery, record.Position, error) {
 	if rc.worker != 0 {
 		ctx, rc.stop = context.WithCancelCause(ctx)
 		unregister := rc.register()
@@ -94,11 +109,9 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	}
 	p, err := rc.take(ctx)
 	if err == nil && len(p.deliveries) == 0 && time.Now().Before(deadline) {
-		p, err = rc.wait(ctx, caller, deadline)
+		p, err = rc.wait(ctx, deadline)
 	}
 	switch {
-	case errors.Is(err, errNoRecords):
-		return nil, view.Topic.Position, nil
 	case err != nil:
 		return nil, 0, err
 	case len(p.deliveries) == 0:
@@ -107,9 +120,10 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	return p.deliveries, p.Topic.Position, err
 }
 
-func (t *term) newReceiver(principal string, name record.Consumer, epoch uint64, ask *ReceiveRequest) *receiver {
+func (t *term) newReceiver(caller Caller, name record.Consumer, epoch uint64, ask *ReceiveRequest) *receiver {
 	return &receiver{
-		t: t, q: t.queue(name), name: name, epoch: epoch, worker: hashName(principal, ask.Worker), process: uint32(hashName(principal, ask.Process)),
+		t: t, q: &t.queue(name).lobby, caller: caller, name: name, epoch: epoch,
+		worker: hashName(caller.Principal, ask.Worker), process: uint32(hashName(caller.Principal, ask.Process)),
 		max: max(ask.Max, 1), maxBytes: maxResponseBytes, sizeLimit: ask.SizeLimit,
 	}
 }
@@ -160,14 +174,14 @@ func (rc *receiver) register() func() {
 }
 
 // dismiss ends a worker's older call without records, since the worker may never get its response; mu is held.
-func (q *queue) dismiss(worker uint64) {
+func (q *lobby) dismiss(worker uint64) {
 	if older := q.receivers[worker]; older != nil {
 		older.stop(errNoRecords)
 		delete(q.receivers, worker)
 	}
 }
 
-// isReplaced reports whether the worker has made a newer call; the queue's mu is held.
+// isReplaced reports whether the worker has made a newer call; the lobby's mu is held.
 func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.receivers[rc.worker] != rc }
 
 // take commits rounds until it has records or has to wait.
@@ -181,24 +195,18 @@ func (rc *receiver) take(ctx context.Context) (*pick, error) {
 }
 
 // takeOnce returns no pick if the next one may find more.
-func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
+func (rc *receiver) takeOnce(ctx context.Context) (*pick, error) {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
 	// Wait for memory before the pick, so that no lease runs out meanwhile.
 	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
 		return nil, err
 	}
-	var expired []record.Mark
-	r, err := rc.t.propose(rc.name, rc.epoch, func(r *round) {
-		if !r.Consumer.Paused {
-			expired = r.review()
-		}
-		if expired == nil {
-			p = r.pick(rc)
-			// The channel is taken under the lock. Otherwise the receiver could miss a job that is freed before it waits.
-			p.freed = r.q.changed.Next()
-		}
-	})
+	p, expired, err := rc.propose()
+	if errors.Is(err, errLacksQueue) {
+		memory.Set(0)
+		return nil, rc.addMissingQueues(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -212,10 +220,10 @@ func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 		rc.passTurn() // so that the leases of many waiting receivers share an entry
 	}
 	// No job leaves before its lease is committed. The next leader would give it to a second worker (Q1).
-	if err := rc.confirm(ctx, r); err != nil {
+	if err := rc.confirm(ctx, p.round); err != nil {
 		return nil, err
 	}
-	isIdle := len(r.marks) == 0 && len(p.deliveries) == 0
+	isIdle := p.isIdle()
 	err = p.handOut(ctx)
 	switch {
 	case err != nil || len(p.deliveries) > 0:
@@ -226,6 +234,34 @@ func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 	rc.lookAhead = entry.MaxMarks
 	return nil, nil
 }
+
+// propose returns a pick whose marks are proposed, or else the marks that end expired leases.
+func (rc *receiver) propose() (p *pick, expired []record.Mark, err error) {
+	if rc.whole != nil {
+		return rc.whole.propose(rc)
+	}
+	_, err = rc.t.propose(rc.name, rc.epoch, func(r *round) {
+		p, expired = r.reviewAndPick(rc)
+		if p != nil {
+			// The channel is taken under the lock. Otherwise the receiver could miss a job that is freed before it waits.
+			p.freed = r.q.changed.Next()
+		}
+	})
+	return p, expired, err
+}
+
+// reviewAndPick picks only if no lease has expired.
+func (r *round) reviewAndPick(rc *receiver) (_ *pick, expired []record.Mark) {
+	if !r.Consumer.Paused {
+		expired = r.review()
+	}
+	if expired != nil {
+		return nil, expired
+	}
+	return r.pick(rc), nil
+}
+
+func (p *pick) isIdle() bool { return len(p.marks) == 0 && len(p.deliveries) == 0 }
 
 // confirm awaits the round. Without marks, it makes sure in another way that the round saw the newest state.
 func (rc *receiver) confirm(ctx context.Context, r *round) (err error) {
@@ -282,8 +318,8 @@ func (p *pick) handOut(ctx context.Context) error {
 
 // wait repeats receiver.take until it gets records or the deadline passes. Waiting receivers take turns, and only the
 // first watches the queue, so that an event wakes only one of them.
-func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time) (*pick, error) {
-	leave, err := rc.t.addWaiter(caller)
+func (rc *receiver) wait(ctx context.Context, deadline time.Time) (*pick, error) {
+	leave, err := rc.t.addWaiter(rc.caller)
 	if err != nil {
 		return nil, err
 	}
@@ -329,7 +365,7 @@ func (rc *receiver) passTurn() {
 }
 
 // addWaiting adds delta to the number of waiting receivers. From then on, q.turn is immutable.
-func (q *queue) addWaiting(delta int) {
+func (q *lobby) addWaiting(delta int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting += delta

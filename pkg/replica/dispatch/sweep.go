@@ -131,7 +131,7 @@ func (r *round) findScheduled() (read int) {
 		if j.Offset >= r.Consumer.BacklogEnd {
 			break
 		}
-		rec, err := r.q.read(r.t.topics, r.Topic, j.Offset)
+		rec, err := r.q.records.read(r.t.topics, r.Topic, j.Offset)
 		if lowest, gone := lostToRetention(err); gone {
 			r.searched = lowest
 			continue

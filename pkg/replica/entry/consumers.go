@@ -3,6 +3,7 @@ package entry
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/jobs"
@@ -141,9 +142,54 @@ type ConsumerChange struct {
 	Creator uint64      // as in Batch
 	Time    int64       // the leader's clock, unix ns
 	Pages   []jobs.Page // Restore: at most one, below Next
+
+	// IsWhole makes the change cover all partitions that the topic has when it is applied, or else none. It needs format 4.
+	IsWhole bool
+	// Starts replaces Next and Clean for the partitions from 1 on. Any further partition is new, so it starts at 0.
+	Starts []PartitionStart
+	// MustExist keeps a whole Ensure from bringing back a consumer that no partition has any more.
+	MustExist bool
+}
+
+// PartitionStart is where a new or rewound consumer begins in one partition.
+type PartitionStart struct{ Next, Clean record.Offset }
+
+func (s *PartitionStart) fields(c *row.Codec) {
+	row.Int(c, 1, &s.Next)
+	row.Int(c, 2, &s.Clean)
+}
+
+// InRow returns what a whole change does to one row of its topic.
+func (c *ConsumerChange) InRow(name string) *ConsumerChange {
+	part := &ConsumerChange{Op: c.Op, Progress: c.Progress, Fields: c.Fields, Creator: c.Creator, Time: c.Time}
+	if name == c.Topic {
+		return part
+	}
+	var start PartitionStart
+	if _, partition, _ := record.SplitPartition(name); partition <= len(c.Starts) {
+		start = c.Starts[partition-1]
+	}
+	part.Topic = name
+	part.Next = start.Next
+	part.Clean = start.Clean
+	return part
+}
+
+// hasValidScope reports whether the fields for partitions fit the rest of the change.
+func (c *ConsumerChange) hasValidScope() bool {
+	if !c.IsWhole {
+		return len(c.Starts) == 0 && !c.MustExist
+	}
+	if c.Queue && slices.ContainsFunc(c.Starts, func(s PartitionStart) bool { return s.Clean != 0 }) {
+		return false
+	}
+	return record.BaseTopic(c.Topic) == c.Topic && c.Op != TakeOver && c.Op != Restore
 }
 
 func (c *ConsumerChange) String() string {
+	if len(c.Starts) > 0 {
+		return fmt.Sprintf("%s %s in %d partitions", consumerOps[c.Op], c.Consumer, len(c.Starts)+1)
+	}
 	if len(c.Pages) > 0 && len(c.Pages[0].Settled) > 0 {
 		return fmt.Sprintf("%s %s: %d rows of settled letters", consumerOps[c.Op], c.Consumer, len(c.Pages[0].Settled))
 	}
@@ -164,7 +210,7 @@ func (c *ConsumerChange) Check() error {
 	}
 	// The layout of format 3 lacks Open, so these records would count as finished.
 	losesOpen := c.NeedsTables() && len(c.Open) > 0
-	if isForOtherKind || losesOpen {
+	if isForOtherKind || losesOpen || !c.hasValidScope() {
 		return &record.InvalidError{Field: c.Kind(), Why: "it has no such change"}
 	}
 	for i, p := range c.Pages {

@@ -80,7 +80,13 @@ func ConsumerExtension(p *Progress, pages []jobs.Page) Extension {
 }
 
 // Extension returns a feature of c that needs format 4.
-func (c *ConsumerChange) Extension() Extension { return ConsumerExtension(&c.Progress, c.Pages) }
+func (c *ConsumerChange) Extension() Extension {
+	x := ConsumerExtension(&c.Progress, c.Pages)
+	if x == "" && c.IsWhole {
+		return partitionsExtension
+	}
+	return x
+}
 
 // Extension returns a feature of k that needs format 4.
 func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Progress, k.Pages) }

@@ -90,7 +90,7 @@ func (h *Batch) NeedsTables() bool {
 }
 
 // NeedsTables reports whether only format 3 has such a change.
-func (c *ConsumerChange) NeedsTables() bool { return c.HasCursorFields() || c.needsJobs() }
+func (c *ConsumerChange) NeedsTables() bool { return c.HasCursorFields() || c.needsJobs() || c.IsWhole }
 
 // HasCursorFields reports whether p has a field of cursors that only RowFields stores.
 func (p *Progress) HasCursorFields() bool { return p.Clean != 0 || !p.Committed.IsZero() }
@@ -125,6 +125,9 @@ func (c *ConsumerChange) fields(codec *row.Codec) {
 	row.Int(codec, 13, &c.Creator)
 	row.Int(codec, 14, &c.Time)
 	row.List(codec, 15, &c.Pages, 1, (*jobs.Page).Fields)
+	codec.Bool(16, &c.IsWhole)
+	row.List(codec, 17, &c.Starts, record.MaxPartitions-1, (*PartitionStart).fields)
+	codec.Bool(18, &c.MustExist)
 }
 
 func decodeConsumerRow(body []byte) (Control, error) {

@@ -48,10 +48,28 @@ func TestEntriesAboutJobs(t *testing.T) {
 	require.Equal(t, &change, c.Consumer)
 }
 
+var wholeChange = entry.ConsumerChange{
+	Op: entry.Ensure, Progress: entry.Progress{Consumer: record.Consumer{Topic: "t", Name: "c"}, Next: 9},
+	IsWhole: true, MustExist: true, Starts: []entry.PartitionStart{{}, {Next: 2, Clean: 1}},
+}
+
+func TestAChangeOfAllPartitionsHasAStartForEach(t *testing.T) {
+	c, err := entry.DecodeControl(entry.ChangeConsumer(wholeChange))
+	require.NoError(t, err)
+	require.Equal(t, &wholeChange, c.Consumer)
+	require.NotEmpty(t, c.Consumer.Extension())
+	for partition, want := range []record.Offset{9, 0, 2, 0} {
+		require.Equal(t, want, c.Consumer.InRow(record.RowName("t", partition)).Next)
+	}
+	c.Consumer.Topic = "t:1"
+	require.Error(t, c.Consumer.Check())
+}
+
 func FuzzJobEntries(f *testing.F) {
 	_, _, data, control := jobEntries()
 	f.Add(data)
 	f.Add(control)
+	f.Add(entry.ChangeConsumer(wholeChange))
 	f.Add(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: "t", ID: 2, Floor: 3}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := entry.DecodeControl(data); err == nil && c.Consumer != nil && c.Consumer.NeedsTables() {

@@ -147,18 +147,19 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	s := m.topics
 	t := s.byName(change.Topic)
 	c := s.consumers.Get(change.Consumer)
-	mayCreate := change.Op == entry.Ensure || change.Op == entry.Rewind && !change.Queue
 	switch {
 	case t == nil || change.TopicID != 0 && change.TopicID != t.ID:
 		return NotFound
+	case change.IsWhole:
+		return m.changeWhole(change, result)
 	case change.Next > t.Next:
 		// The consumer would skip records that are yet to be appended.
 		return NotDelivered
-	case c == nil && mayCreate:
+	case c == nil && mayCreate(change):
 		return m.createConsumer(change, result)
 	case c == nil:
 		return NoConsumer
-	case change.Op != entry.Ensure && change.Op != entry.Configure && s.isUsedByGroup(c):
+	case s.disturbsGroup(change, c):
 		return GroupNotEmpty
 	}
 	c = s.consumers.Edit(c.Consumer)
@@ -194,12 +195,29 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	return Accepted
 }
 
+func mayCreate(change *entry.ConsumerChange) bool {
+	return change.Op == entry.Ensure || change.Op == entry.Rewind && !change.Queue
+}
+
+// disturbsGroup reports whether a change would move or delete a cursor under the members of a Kafka group.
+func (s *topics) disturbsGroup(change *entry.ConsumerChange, c *Consumer) bool {
+	return change.Op != entry.Ensure && change.Op != entry.Configure && s.isUsedByGroup(c)
+}
+
+// compactsJobs reports whether compaction would delete a queue's unfinished jobs, or its dead letters.
+func (s *topics) compactsJobs(c record.Consumer) bool {
+	return c.Queue && (s.keepsOnlyNewest(c.Topic) || s.keepsOnlyNewest(record.BaseTopic(c.Topic)+record.DeadSuffix))
+}
+
 // createConsumer adds a consumer if the limits allow it, and for a queue the topic of its dead letters.
 func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) Verdict {
 	s := m.topics
 	c := &Consumer{Progress: change.Progress, Epoch: m.Hash, Creator: change.Creator}
-	if c.Queue && (s.keepsOnlyNewest(c.Topic) || s.keepsOnlyNewest(record.BaseTopic(c.Topic)+record.DeadSuffix)) {
-		// Compaction would delete unfinished jobs, or dead letters.
+	if _, partition, _ := record.SplitPartition(c.Topic); c.Queue && partition > 0 {
+		// One entry creates the queues of all partitions, and released workers tell jobs apart by offset and epoch alone.
+		c.Epoch = mix(m.Hash, uint64(partition))
+	}
+	if s.compactsJobs(c.Consumer) {
 		return CompactsJobs
 	}
 	if s.refusesQueue(c.Topic, c.QueueConfig) {

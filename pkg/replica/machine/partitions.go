@@ -151,8 +151,8 @@ func (s *topics) refusesQueue(row string, c record.QueueConfig) bool {
 	return settingForOnePartition(c) != "" && s.byName(row).Config.IsPartitioned()
 }
 
-// grow returns the verdict on the count of partitions in an update, and adds the new rows.
-func (m *Machine) grow(rows []*Topic, to record.TopicConfig, now int64) Verdict {
+// grow returns the verdict on the count of partitions in an update, and adds the new rows with their consumers.
+func (m *Machine) grow(rows []*Topic, to record.TopicConfig, now int64, result *Result) Verdict {
 	s := m.topics
 	first := rows[0]
 	if to.PartitionCount() == first.Config.PartitionCount() {
@@ -172,5 +172,19 @@ func (m *Machine) grow(rows []*Topic, to record.TopicConfig, now int64) Verdict 
 			}
 		}
 	}
-	return m.ensurePartitions(first.Name, to.PartitionCount(), first.Creator, now)
+	// Without its queues, a new partition would lose jobs under keep_unfinished once the first queue to come had finished them.
+	copies, v := s.planCopies(first, to.PartitionCount(), now)
+	if v != Accepted {
+		return v
+	}
+	missing := s.missingRows(first.Name, to.PartitionCount())
+	if v := m.admitConsumers(copies, missing, first.Creator); v != Accepted {
+		return v
+	}
+	m.createRows(missing, first.Creator, now)
+	s.raiseCount(first.Name, to.PartitionCount())
+	for _, c := range copies {
+		m.createConsumer(c, result)
+	}
+	return Accepted
 }

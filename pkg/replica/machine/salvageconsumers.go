@@ -22,14 +22,37 @@ func (s *Salvage) changeConsumer(c *entry.ConsumerChange) {
 		// The newest records may be lost, and the machine refuses a consumer beyond its topic's end.
 		c.Next = min(c.Next, t.Next)
 	}
-	s.allowRewind(c)
-	before := s.m.Consumer(c.Consumer)
-	s.m.changeConsumer(c, new(Result))
-	if after := s.m.Consumer(c.Consumer); before == nil || after == nil || before.Epoch != after.Epoch {
-		s.lacksEpoch[c.Consumer] = true
+	rows := []string{c.Topic}
+	if c.IsWhole {
+		s.fitStarts(c)
+		rows = s.m.RowNames(c.Topic)
 	}
-	if before != nil {
-		s.retired[retiredEpoch{c.Consumer, before.Epoch >> 32}] = true
+	former := make(map[record.Consumer]*Consumer)
+	for _, row := range rows {
+		part := c.InRow(row)
+		s.allowRewind(part)
+		former[part.Consumer] = s.m.Consumer(part.Consumer)
+	}
+	s.m.changeConsumer(c, new(Result))
+	for name, before := range former {
+		if after := s.m.Consumer(name); before == nil || after == nil || before.Epoch != after.Epoch {
+			s.lacksEpoch[name] = true
+		}
+		if before != nil {
+			s.retired[retiredEpoch{name, before.Epoch >> 32}] = true
+		}
+	}
+}
+
+// fitStarts adds the partitions that a whole change shows to exist, and keeps its offsets within them.
+func (s *Salvage) fitStarts(c *entry.ConsumerChange) {
+	if c.Op == entry.Ensure {
+		s.needTopic(record.RowName(c.Topic, len(c.Starts)))
+	}
+	for i := range c.Starts {
+		if t := s.m.topics.byName(record.RowName(c.Topic, i+1)); t != nil {
+			c.Starts[i].Next = min(c.Starts[i].Next, t.Next)
+		}
 	}
 }
 

@@ -224,7 +224,7 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		// The update would undo another that came first.
 		return Stale
 	case c.Op == entry.Update:
-		return m.updateTopic(c)
+		return m.updateTopic(c, result)
 	case c.Op == entry.Delete:
 		return m.deleteTopic(c, result)
 	}
@@ -269,7 +269,7 @@ func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 }
 
 // updateTopic configures all partitions of a topic, and may add some.
-func (m *Machine) updateTopic(c *entry.TopicChange) Verdict {
+func (m *Machine) updateTopic(c *entry.TopicChange, result *Result) Verdict {
 	s := m.topics
 	rows := s.rowsOf(c.Name)
 	for _, t := range rows {
@@ -277,7 +277,7 @@ func (m *Machine) updateTopic(c *entry.TopicChange) Verdict {
 			return v
 		}
 	}
-	if v := m.grow(rows, rows[0].Config.With(c.Config, c.Fields), c.Time); v != Accepted {
+	if v := m.grow(rows, rows[0].Config.With(c.Config, c.Fields), c.Time, result); v != Accepted {
 		return v
 	}
 	for _, t := range s.rowsOf(c.Name) {

@@ -57,9 +57,22 @@ func targetOf(asked record.Consumer) target {
 	return t
 }
 
-// permitConsumer checks the caller's permission on the topic of a cursor or a queue (see call.Caller.Permit). A node that knows
-// another leader refuses the call here, before it has sent headers or written an audit line.
+// isBare reports whether the request names no partition, and so means all.
+func (t target) isBare() bool { return record.BaseTopic(t.askedTopic) == t.askedTopic }
+
+// permitConsumer is permitWhole for a call that works on one partition.
 func (s *Service) permitConsumer(ctx context.Context, name target, actions ...authz.Action) (call.Caller, error) {
+	by, err := s.permitWhole(ctx, name, actions...)
+	if err != nil {
+		return by, err
+	}
+	by, _ = by.ForPartition(name.askedTopic)
+	return by, by.CheckPartition()
+}
+
+// permitWhole checks the caller's permission on the topic of a cursor or a queue (see call.Caller.Permit). A node that knows
+// another leader refuses the call here, before it has sent headers or written an audit line.
+func (s *Service) permitWhole(ctx context.Context, name target, actions ...authz.Action) (call.Caller, error) {
 	by, err := call.CallerOf(ctx).Permit(name.askedTopic, actions...)
 	if err := cmp.Or(err, name.Check()); err != nil {
 		return by, err
@@ -67,8 +80,7 @@ func (s *Service) permitConsumer(ctx context.Context, name target, actions ...au
 	if v := s.Replica.View(); v.LeaderID != "" && v.LeaderID != s.NodeID {
 		return by, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
 	}
-	by, _ = by.ForPartition(name.askedTopic)
-	return by, by.CheckPartition()
+	return by, nil
 }
 
 // dispatchCaller converts c to a dispatch.Caller, for a call that may create the named cursor or queue.
@@ -82,25 +94,58 @@ type consumerState struct {
 	dispatch.Activity
 	lag        catalog.Lag
 	shownTopic string
+	partitions []consumerState // set in a sum, whose Consumer is that of the first
 }
 
 // stateOf returns c with its current activity and lag. If it returns an error, the lag or the age of the lag is 0.
 func (s *Service) stateOf(c *machine.Consumer, shownTopic string) (consumerState, error) {
 	lag, err := s.Catalog.Lag(c, s.Clock())
-	return consumerState{c, s.Replica.Consumers().Activity(c), lag, shownTopic}, err
+	return consumerState{c, s.Replica.Consumers().Activity(c), lag, shownTopic, nil}, err
+}
+
+// sumOf returns the state of a consumer in several partitions. The errors are those of stateOf.
+func (s *Service) sumOf(all []*machine.Consumer, topic string) (sum consumerState, failure error) {
+	sum = consumerState{Consumer: all[0], shownTopic: topic}
+	for _, c := range all {
+		state, err := s.stateOf(c, topic)
+		if state.lag.Records == 0 { // retention may just have removed the record that gives the age
+			failure = cmp.Or(failure, err)
+		}
+		sum.partitions = append(sum.partitions, state)
+		sum.Owned = sum.Owned || state.Owned
+		sum.InFlight += state.InFlight
+		sum.Waiting += state.Waiting
+		sum.lag.Records += state.lag.Records
+		sum.lag.Gone += state.lag.Gone
+		sum.lag.Age = max(sum.lag.Age, state.lag.Age)
+	}
+	return sum, failure
 }
 
 // changeConsumer commits a change, and returns the consumer unless the change deletes it. details are pairs for
 // the audit line.
 func (s *Service) changeConsumer(ctx context.Context, name target, change dispatch.Change, details ...any) (state consumerState, _ error) {
-	by, err := s.permitConsumer(ctx, name)
+	by, err := s.permitWhole(ctx, name)
 	if err != nil {
 		return state, err
 	}
 	if change.Offset != nil {
 		details = append(details, "offset", uint64(*change.Offset))
 	}
+	if change.Time != nil {
+		details = append(details, "append_time", *change.Time)
+	}
 	by.AuditConsumer(name.Consumer, details...)
+	if name.isBare() {
+		all, err := s.Replica.Consumers().ChangeAll(ctx, dispatchCaller(by, name), name.Consumer, change)
+		if len(all) > 0 {
+			state, _ = s.sumOf(all, name.askedTopic) // the change has taken effect, with or without the lag
+		}
+		if s.Catalog.Partitions(name.Topic) <= 1 {
+			state.partitions = nil
+		}
+		return state, err
+	}
 	c, err := s.Replica.Consumers().Change(ctx, dispatchCaller(by, name), name.Consumer, change)
 	if err == nil && c != nil {
 		state, _ = s.stateOf(c, name.askedTopic) // the change has taken effect, with or without the lag
@@ -115,6 +160,11 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 	name := req.GetName()
 	if err := s.checkListRequest(ctx, by, req); err != nil {
 		return false, err
+	}
+	whole := targetOf(record.Consumer{Topic: req.GetTopic(), Name: name, Queue: queues})
+	if name != "" && whole.isBare() && s.Catalog.Partitions(whole.Topic) > 1 {
+		// Clients describe a consumer by the first result, which must not be that of only one partition (KF10).
+		return false, s.listSum(req, queues, add)
 	}
 	shownName := s.Catalog.ShownName
 	if topic := req.GetTopic(); record.BaseTopic(topic) != topic {
@@ -186,6 +236,33 @@ func (s *Service) candidates(req *logv1.ListConsumersRequest, queues bool) iter.
 	}
 }
 
+// listSum passes the sum of the consumer that req names to the callback, if any partition has it.
+func (s *Service) listSum(req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) error {
+	listed := record.Consumer{Topic: req.GetTopic(), Name: req.GetName()}
+	isOnPage := listed.Compare(record.Consumer{Topic: cmp.Or(req.GetAfterTopic(), listed.Topic), Name: req.GetAfterName()}) > 0
+	search := record.SearchNames(req.GetContains())
+	if !isOnPage || !search.Matches(listed.Topic, listed.Name) {
+		return nil
+	}
+	var all []*machine.Consumer
+	for c := range s.candidates(req, queues) {
+		if c.Name == listed.Name {
+			all = append(all, c)
+		}
+	}
+	if all == nil {
+		return nil
+	}
+	sum, err := s.sumOf(all, listed.Topic)
+	if errors.Is(err, catalog.ErrNotFound) {
+		return apierr.TopicNotFound{Topic: listed.Topic}
+	}
+	if err == nil {
+		add(sum)
+	}
+	return err
+}
+
 // checkListRequest returns nil if this node leads and, if the request has a topic, the caller may see that topic and it
 // exists.
 func (s *Service) checkListRequest(ctx context.Context, by call.Caller, req *logv1.ListConsumersRequest) error {
@@ -200,15 +277,12 @@ func (s *Service) checkListRequest(ctx context.Context, by call.Caller, req *log
 	if err := s.Progress.ConfirmLeader(ctx); err != nil {
 		return err
 	}
-	by, row := by.ForPartition(topic)
-	switch _, err := s.Catalog.Find(row); {
-	case errors.Is(err, catalog.ErrNotFound):
+	row, _ := record.ResolveTopic(topic)
+	_, err := s.Catalog.Find(row)
+	if errors.Is(err, catalog.ErrNotFound) {
 		return apierr.TopicNotFound{Topic: topic}
-	case err != nil || req.GetName() == "":
-		return err
 	}
-	// Clients describe a consumer by the first result, which would be that of only one partition.
-	return by.CheckPartition()
+	return err
 }
 
 // responseOverhead is the usual size of the fields around a record in a response, without the names in its token.

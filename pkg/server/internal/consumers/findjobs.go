@@ -27,7 +27,7 @@ func (s *Service) FindJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 		return nil, err
 	}
 	query := dispatch.JobQuery{Key: req.GetKey(), From: record.Offset(req.GetOffset()), Limit: jobsPerPage(req.GetLimit()), States: states}
-	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
+	return s.readJobs(ctx, s.permitConsumer, queueOf(&req), func() (proto.Message, error) {
 		page, err := s.Replica.Consumers().Find(ctx, queueOf(&req).Consumer, query)
 		if err != nil {
 			return nil, explainFind(req.GetTopic(), err)

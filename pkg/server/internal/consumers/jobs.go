@@ -12,6 +12,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -43,10 +44,10 @@ func (s *Service) Release(ctx context.Context, req *logv1.ReleaseRequest) (*logv
 }
 
 func (s *Service) endLeases(ctx context.Context, name target, a dispatch.Ack) (*logv1.AckResponse, error) {
-	if _, err := s.permitConsumer(ctx, name); err != nil {
+	if _, err := s.permitWhole(ctx, name); err != nil {
 		return nil, err
 	}
-	verdicts, _, err := s.Replica.Consumers().Ack(ctx, name.Consumer, a)
+	verdicts, _, err := s.ack(ctx, name, a)
 	return &logv1.AckResponse{Results: resultsOf(verdicts)}, err
 }
 
@@ -67,7 +68,7 @@ func (s *Service) GetJob(ctx context.Context, in *call.Frame) (*call.Frame, erro
 	if err := in.Decode(&req); err != nil {
 		return nil, err
 	}
-	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
+	return s.readJobs(ctx, s.permitConsumer, queueOf(&req), func() (proto.Message, error) {
 		j, err := s.Replica.Consumers().Job(ctx, queueOf(&req).Consumer, record.Offset(req.GetOffset()))
 		return describeJob(&j), err
 	})
@@ -83,8 +84,16 @@ func (s *Service) ListJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 	if err != nil {
 		return nil, err
 	}
-	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
-		page, more, err := s.Replica.Consumers().Jobs(ctx, queueOf(&req).Consumer, record.Offset(req.GetOffset()), jobsPerPage(req.GetLimit()), states...)
+	name := queueOf(&req)
+	from := record.Offset(req.GetOffset())
+	return s.readJobs(ctx, s.permitWhole, name, func() (_ proto.Message, err error) {
+		var page []dispatch.Job
+		var more bool
+		if name.isBare() {
+			page, more, err = s.Replica.Consumers().JobsOfAll(ctx, name.Consumer, req.FromPartition, from, jobsPerPage(req.GetLimit()), states...)
+		} else {
+			page, more, err = s.Replica.Consumers().Jobs(ctx, name.Consumer, from, jobsPerPage(req.GetLimit()), states...)
+		}
 		return &logv1.ListJobsResponse{Jobs: describeJobs(page), More: more}, err
 	})
 }
@@ -110,9 +119,12 @@ func describeJobs(page []dispatch.Job) (described []*logv1.Job) {
 	return described
 }
 
+// permitFunc is Service.permitWhole or a stricter check.
+type permitFunc func(context.Context, target, ...authz.Action) (call.Caller, error)
+
 // readJobs runs the callback as a read, with the permission and the rate limit of a Receive.
-func (s *Service) readJobs(ctx context.Context, name target, read func() (proto.Message, error)) (*call.Frame, error) {
-	by, err := s.permitConsumer(ctx, name)
+func (s *Service) readJobs(ctx context.Context, permit permitFunc, name target, read func() (proto.Message, error)) (*call.Frame, error) {
+	by, err := permit(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +142,7 @@ func (s *Service) readJobs(ctx context.Context, name target, read func() (proto.
 func describeJob(j *dispatch.Job) *logv1.Job {
 	m := &logv1.Job{
 		Offset: uint64(j.Offset), State: jobStates[j.State], Failures: uint32(j.Failures), ExpiredLeases: uint32(j.Expiries),
-		LastError: strings.ToValidUTF8(j.LastError(), "?"), Priority: uint32(j.Priority),
+		LastError: strings.ToValidUTF8(j.LastError(), "?"), Priority: uint32(j.Priority), Partition: j.Partition,
 	}
 	if j.State != jobs.Blocked {
 		m.Time = j.Time.Time().UnixNano()
@@ -158,23 +170,50 @@ func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest
 	case len(req.GetOffsets()) > 0:
 		return nil, apierr.Invalid{Field: "offsets", Why: "give either offsets or all_dead, not both"}
 	}
-	return s.changeJobs(ctx, name, func() (uint64, error) { return s.Replica.Consumers().RedriveDead(ctx, name.Consumer) }, "all_dead", true)
+	redrive := s.Replica.Consumers().RedriveDead
+	if name.isBare() {
+		redrive = s.Replica.Consumers().RedriveAllDead
+	}
+	return s.changeJobs(ctx, s.permitWhole, name, func() (uint64, error) { return redrive(ctx, name.Consumer) }, "all_dead", true)
 }
 
-// PurgeQueue cancels the unfinished jobs below an offset.
+// PurgeQueue cancels the unfinished jobs before an offset or a time.
 func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) (*logv1.ChangeJobsResponse, error) {
+	name := queueOf(req)
+	d := s.Replica.Consumers()
+	isWhole := name.isBare() && req.Before == nil
 	var details []any
-	if req.Before != nil {
+	switch {
+	case req.Time != nil && !isWhole:
+		return nil, apierr.Invalid{Field: "time", Why: "it needs the bare name of a topic with several partitions, and excludes before"}
+	case req.Time != nil:
+		details = []any{"append_time", req.GetTime()}
+	case req.Before != nil:
 		details = []any{"before", req.GetBefore()}
 	}
-	return s.changeJobs(ctx, queueOf(req), func() (uint64, error) {
-		return s.Replica.Consumers().Purge(ctx, queueOf(req).Consumer, (*record.Offset)(req.Before))
-	}, details...)
+	if isWhole {
+		return s.changeJobs(ctx, s.permitWhole, name, func() (uint64, error) { return d.PurgeAll(ctx, name.Consumer, req.Time) }, details...)
+	}
+	return s.changeJobs(ctx, s.permitOffsets, name, func() (uint64, error) { return d.Purge(ctx, name.Consumer, (*record.Offset)(req.Before)) }, details...)
+}
+
+// permitOffsets is permitConsumer for a change by offsets. A leader that was just elected may have yet to apply a growth, and
+// would then change the jobs that have these offsets in partition 0.
+func (s *Service) permitOffsets(ctx context.Context, name target, actions ...authz.Action) (call.Caller, error) {
+	isCurrent := s.Replica.Consumers().IsLeading()
+	by, err := s.permitConsumer(ctx, name, actions...)
+	if err != nil || isCurrent {
+		return by, err
+	}
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return by, err
+	}
+	return by, by.CheckPartition()
 }
 
 // RewindQueue restarts a queue at an offset.
 func (s *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest) (*logv1.Queue, error) {
-	c, err := s.changeConsumer(ctx, queueOf(req), dispatch.Change{Op: entry.Rewind, Offset: (*record.Offset)(req.Offset)})
+	c, err := s.changeConsumer(ctx, queueOf(req), dispatch.Change{Op: entry.Rewind, Offset: (*record.Offset)(req.Offset), Time: req.Time})
 	if err != nil {
 		return nil, err
 	}
@@ -192,12 +231,12 @@ func (s *Service) changeChosen(ctx context.Context, name target, chosen []uint64
 	for i, offset := range chosen {
 		offsets[i] = record.Offset(offset)
 	}
-	return s.changeJobs(ctx, name, func() (uint64, error) { return change(s.Replica.Consumers(), ctx, name.Consumer, offsets) }, "offsets", chosen)
+	return s.changeJobs(ctx, s.permitOffsets, name, func() (uint64, error) { return change(s.Replica.Consumers(), ctx, name.Consumer, offsets) }, "offsets", chosen)
 }
 
 // changeJobs runs a change if the caller may make it. details are pairs for the audit line.
-func (s *Service) changeJobs(ctx context.Context, name target, change func() (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
-	by, err := s.permitConsumer(ctx, name)
+func (s *Service) changeJobs(ctx context.Context, permit permitFunc, name target, change func() (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
+	by, err := permit(ctx, name)
 	if err != nil {
 		return nil, err
 	}

@@ -46,7 +46,7 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 	}
 	in.LongPoll = req.GetWaitMs() > 0
 	name := queueOf(&req)
-	by, err := s.permitConsumer(ctx, name)
+	by, err := s.permitWhole(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,11 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
 			ask.SizeLimit, _ = strconv.Atoi(limit[0]) // anything else is no limit
 		}
-		got, position, err := s.Replica.Consumers().Receive(ctx, dispatchCaller(by, name), name.Consumer, ask)
+		receive := s.Replica.Consumers().Receive
+		if name.isBare() {
+			receive = s.Replica.Consumers().ReceiveAny
+		}
+		got, position, err := receive(ctx, dispatchCaller(by, name), name.Consumer, ask)
 		if errors.Is(err, dispatch.ErrTooLarge) {
 			err = status.Error(codes.ResourceExhausted, err.Error())
 		}
@@ -80,7 +84,7 @@ func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *
 
 // SetQueue creates a queue or changes its settings.
 func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*logv1.Queue, error) {
-	change := dispatch.Change{Op: entry.Configure, Offset: (*record.Offset)(req.Offset)}
+	change := dispatch.Change{Op: entry.Configure, Offset: (*record.Offset)(req.Offset), Time: req.Time}
 	if req.GetCreate() {
 		change.Op = entry.Ensure
 	}
@@ -92,7 +96,7 @@ func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*lo
 	}
 	if apiconf.HasCron(req.GetSettings()) {
 		// The leader will append records for the caller. Empty values need no permission, since clients send back what they have read.
-		if _, err := s.permitConsumer(ctx, queueOf(req), authz.Produce); err != nil {
+		if _, err := s.permitWhole(ctx, queueOf(req), authz.Produce); err != nil {
 			return nil, err
 		}
 	}
@@ -117,15 +121,30 @@ func (s *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersReques
 }
 
 func (s *Service) describeQueue(c consumerState) *logv1.Queue {
-	n := s.Replica.Consumers().Counts(c.Consumer, c.lag.Records)
+	parts := c.partitions
+	if parts == nil {
+		parts = []consumerState{c}
+	}
+	var n jobs.Counts
+	var dead, skipped uint64
+	for _, part := range parts {
+		for state, count := range s.Replica.Consumers().Counts(part.Consumer, part.lag.Records) {
+			n[state] += count
+		}
+		dead += part.Dead
+		skipped += part.Skipped
+	}
 	q := &logv1.Queue{
 		Topic: c.shownTopic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
-		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
-		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
+		Partitions: uint32(len(c.partitions)), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
+		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: dead, Skipped: skipped + c.lag.Gone,
 		Jobs: &logv1.JobCounts{
 			Ready: n[jobs.Ready], Scheduled: n[jobs.Scheduled], Delayed: n[jobs.Delayed], Leased: n[jobs.Leased], Blocked: n[jobs.Blocked], Dead: n[jobs.Dead],
 		},
-		FirstTrackedLetter: new(uint64(c.FirstLetter)),
+	}
+	if c.partitions == nil {
+		q.FirstOpen = uint64(c.FirstOpen())
+		q.FirstTrackedLetter = new(uint64(c.FirstLetter))
 	}
 	if next, ok := dispatch.NextTick(c.Consumer); ok {
 		q.NextTick = next.UnixNano()
@@ -201,12 +220,19 @@ func (s *Service) handleAck(ctx context.Context, in *call.Frame) (_ *call.Frame,
 	if c.action == dispatch.Done {
 		position = s.Replica.Consumers().Finish(ctx, by.Principal, &c.Finish)
 	} else {
-		c.Verdicts, c.lease, c.Err = s.Replica.Consumers().Ack(ctx, c.Queue, dispatch.Ack{
+		c.Verdicts, c.lease, c.Err = s.ack(ctx, queueOf(&c.req), dispatch.Ack{
 			Receipts: c.Receipts, Action: c.action, Delay: call.Millis(c.req.GetDelayMs()), UseBackoff: c.req.GetDelayMs() == 0, Reason: c.req.GetReason(),
 		})
 	}
 	response, err := c.response(by)
 	return call.Response(response), position, err
+}
+
+func (s *Service) ack(ctx context.Context, name target, a dispatch.Ack) ([]machine.Verdict, time.Duration, error) {
+	if name.isBare() {
+		return s.Replica.Consumers().AckAny(ctx, name.Consumer, a)
+	}
+	return s.Replica.Consumers().Ack(ctx, name.Consumer, a)
 }
 
 // Finish handles the calls of Topics.Ack that a proxy has gathered for one principal.
@@ -271,10 +297,11 @@ func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) erro
 	c.action = action
 	name := queueOf(req)
 	c.Queue = name.Consumer
+	c.IsBare = name.isBare()
 	c.Receipts = req.GetReceipts()
 	c.Worker = req.GetWorker()
 	c.Process = req.GetProcess()
-	by, err := s.permitConsumer(ctx, name)
+	by, err := s.permitWhole(ctx, name)
 	if err != nil || req.GetNextRecords() == 0 {
 		return err
 	}
