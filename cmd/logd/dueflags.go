@@ -32,10 +32,10 @@ func (f *dueFlags) bind(fs *flag.FlagSet) {
 	})
 }
 
-// appendKey is Client.AppendKeys for one part, whose records get the flags' due time or priority.
-func (f *dueFlags) appendKey(ctx context.Context, c *client.Client, requestID string, part *logv1.KeyRecords) ([]uint64, error) {
+// appendKey is Client.AppendKeysWith for one part, whose records get the flags' due time or priority.
+func (f *dueFlags) appendKey(ctx context.Context, c *client.Client, requestID string, part *logv1.KeyRecords) ([]client.Location, error) {
 	if !f.IsSet {
-		return c.AppendKeys(ctx, requestID, part)
+		return c.AppendKeysWith(ctx, requestID, "", part)
 	}
 	if n := len(part.GetRecords()); n > record.MaxParts {
 		return nil, cli.Usagef("-delay and -priority take at most %d values, not %d", record.MaxParts, n)
@@ -50,5 +50,6 @@ func (f *dueFlags) appendKey(ctx context.Context, c *client.Client, requestID st
 	if err != nil {
 		return nil, err
 	}
-	return []uint64{added[len(added)-1].Offset}, nil
+	last := added[len(added)-1]
+	return []client.Location{{Partition: last.Partition, Offset: last.Offset}}, nil
 }

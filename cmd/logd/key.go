@@ -167,7 +167,8 @@ func keyWriteFlags(fs *flag.FlagSet, env cli.Env) *keyWrite {
 }
 
 type keyWriteResult struct {
-	Offset uint64 `json:"offset"`
+	Offset    uint64  `json:"offset"`
+	Partition *uint32 `json:"partition,omitempty"` // for the bare name of a topic with several
 }
 
 func (c *keyWrite) write(ctx context.Context, part func(client.Key) *logv1.KeyRecords) error {
@@ -184,12 +185,13 @@ func (c *keyWrite) write(ctx context.Context, part func(client.Key) *logv1.KeyRe
 		}
 		ctx, cancel := context.WithTimeout(ctx, c.connect.Timeout)
 		defer cancel()
-		offsets, err := c.due.appendKey(ctx, server, c.requestID, part(key))
+		locations, err := c.due.appendKey(ctx, server, c.requestID, part(key))
 		if err != nil {
 			return err
 		}
 		defer c.warnIfNoKeys(ctx, server)
-		return c.format.Answer(c.env.Stdout, keyWriteResult{offsets[0]}, fmt.Sprintf("offset %d\n", offsets[0]))
+		at := locations[0]
+		return c.format.Answer(c.env.Stdout, keyWriteResult{at.Offset, at.Partition}, locationText(at.Offset, at.Partition)+"\n")
 	})
 }
 

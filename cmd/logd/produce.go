@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -25,7 +26,8 @@ func produceCommand() cli.Command {
 		Args:     "[<value>...]",
 		Long: `Appends each value or -file as a record. Without them, it appends each line of standard input,
 in order. The input may have any length, be gzipped, or be UTF-16 with a byte-order mark. A
-record is limited to 1,044,480 bytes. The first record creates its -topic.
+record is limited to 1,044,480 bytes. The first record creates its -topic. If that has several
+partitions, each record goes to the partition of its key, or without a key to any.
 
 -input says what standard input contains:
 
@@ -276,9 +278,17 @@ func showProduceProgress(env cli.Env, p *produce.Streamer) *cli.Progress {
 func resumeAdvice(at client.Acked, skipped uint64) string {
 	text := fmt.Sprintf("Records appended: %d. To resume after them, run the command with -skip %d.", at.Acked, skipped+at.Acked)
 	if at.Sent > at.Acked {
-		text += fmt.Sprintf(" Up to %d more may be in the log after offset %d, and would then be duplicated unless they have ids.", at.Sent-at.Acked, at.Last)
+		text += fmt.Sprintf(" Up to %d more may be in the log after %s, and would then be duplicated unless they have ids.", at.Sent-at.Acked, locationText(at.Last, at.LastPartition))
 	}
 	return text
+}
+
+// locationText names an offset, and its partition unless that is nil.
+func locationText(offset uint64, partition *uint32) string {
+	if partition == nil {
+		return fmt.Sprintf("offset %d", offset)
+	}
+	return fmt.Sprintf("offset %d in partition %d", offset, *partition)
 }
 
 type produceResult struct {
@@ -287,16 +297,23 @@ type produceResult struct {
 	First    *uint64 `json:"first_offset,omitempty"` // absent: nothing was acknowledged
 	Last     *uint64 `json:"last_offset,omitempty"`
 
+	FirstPartition *uint32 `json:"first_partition,omitempty"` // for the bare name of a topic with several
+	LastPartition  *uint32 `json:"last_partition,omitempty"`
+
 	Duplicates uint64 `json:"duplicates,omitempty"` // among the acknowledged
 }
 
 func writeProduceResult(w io.Writer, format cli.Format, at client.Acked, duplicates uint64) error {
 	out := produceResult{Produced: at.Sent, Acked: at.Acked, Duplicates: duplicates}
 	text := fmt.Sprintf("produced %d  acked %d", at.Sent, at.Acked)
+	if at.LastPartition != nil {
+		out.FirstPartition = cmp.Or(at.FirstPartition, new(uint32)) // the topic may have grown meanwhile
+		out.LastPartition = at.LastPartition
+	}
 	if at.Acked > 0 {
 		out.First = &at.First
 		out.Last = &at.Last
-		text += fmt.Sprintf("  first offset %d  last offset %d", at.First, at.Last)
+		text += fmt.Sprintf("  first %s  last %s", locationText(at.First, out.FirstPartition), locationText(at.Last, out.LastPartition))
 	}
 	if duplicates > 0 {
 		text += fmt.Sprintf("  duplicates %d", duplicates)

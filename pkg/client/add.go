@@ -40,6 +40,8 @@ type Added struct {
 	Duplicate bool
 	// Err is why the job has failed. It was not appended, unless the reason is OUTCOME_UNKNOWN.
 	Err error
+	// Partition is as in [Location].
+	Partition *uint32
 }
 
 // Message returns the job as a part of [Client.AddJobs].
@@ -125,7 +127,9 @@ func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*l
 	var firstErr error
 	for i, r := range attempts.Results {
 		isCallersID := requestID != "" || jobs[i].GetRequestId() != ""
-		added = append(added, Added{Offset: r.GetOffset(), Duplicate: r.GetDuplicate() && isCallersID, Err: joberr.Err(r.GetError())})
+		added = append(added, Added{
+			Offset: r.GetOffset(), Partition: r.Partition, Duplicate: r.GetDuplicate() && isCallersID, Err: joberr.Err(r.GetError()),
+		})
 		firstErr = cmp.Or(firstErr, added[i].Err)
 	}
 	return added, firstErr

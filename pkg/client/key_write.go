@@ -78,13 +78,14 @@ func (k Key) DeletePart() *logv1.KeyRecords {
 }
 
 // AppendKeys writes all of the parts or none, and returns the offset of each part's last record. Limits, retries and
-// request ids are those of [Client.ProduceBatch].
+// request ids are those of [Client.ProduceBatch]. [Client.AppendKeysWith] also returns the partitions.
 //
 // CONFLICT means that a condition has failed and that nothing was appended, so the caller can read again and decide anew.
 // If a conflict follows an attempt with an unknown outcome, the cluster may have forgotten the request id. AppendKeys then
 // fails with OUTCOME_UNKNOWN, unless it can read a different record after one that a part expects.
 func (c *Client) AppendKeys(ctx context.Context, requestID string, parts ...*logv1.KeyRecords) ([]uint64, error) {
-	return c.appendKeys(ctx, requestID, &logv1.AppendKeysRequest{Parts: parts})
+	res, err := c.appendKeys(ctx, requestID, &logv1.AppendKeysRequest{Parts: parts})
+	return res.GetOffsets(), err
 }
 
 // AppendKeysDone is like AppendKeys, but atomically also finishes an input record, as [Client.ProduceDone] does. After
@@ -94,10 +95,11 @@ func (c *Client) AppendKeysDone(ctx context.Context, requestID, done string, par
 		// The server would append the output without finishing the input.
 		return nil, errNoDone
 	}
-	return c.appendKeys(ctx, requestID, &logv1.AppendKeysRequest{Parts: parts, Done: done})
+	res, err := c.appendKeys(ctx, requestID, &logv1.AppendKeysRequest{Parts: parts, Done: done})
+	return res.GetOffsets(), err
 }
 
-func (c *Client) appendKeys(ctx context.Context, requestID string, req *logv1.AppendKeysRequest) ([]uint64, error) {
+func (c *Client) appendKeys(ctx context.Context, requestID string, req *logv1.AppendKeysRequest) (*logv1.AppendKeysResponse, error) {
 	res, err := produceOnce(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.AppendKeysResponse, error) {
 		return c.keys.Append(ctx, req, opt)
 	}, func(ctx context.Context, _ apierr.Info) bool {
@@ -107,7 +109,7 @@ func (c *Client) appendKeys(ctx context.Context, requestID string, req *logv1.Ap
 	if err == nil && len(res.GetOffsets()) != len(req.GetParts()) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(req.GetParts()))
 	}
-	return res.GetOffsets(), err
+	return res, err
 }
 
 // isOvertaken reports whether another writer's record follows the one that a part expects. If so, no attempt has

@@ -66,8 +66,11 @@ func (t *Topic) PartAt(offset uint64, records ...*logv1.Record) *logv1.TopicReco
 // ProduceBatch appends all of the parts or none, and returns the offset of each part's first record.
 // A batch has at most 64 parts and 1 MiB. Retries and errors are those of ProduceOnce. If requestID
 // is empty, ProduceBatch takes a random one.
+//
+// A part's offsets are consecutive, unless it has the bare name of a topic with several partitions. [Client.ProduceWith]
+// returns the partition and offset of each record.
 func (c *Client) ProduceBatch(ctx context.Context, requestID string, parts ...*logv1.TopicRecords) ([]uint64, error) {
-	return c.produceBatch(ctx, requestID, "", parts)
+	return c.produceBatch(ctx, ProduceOptions{RequestID: requestID}, parts)
 }
 
 // ProduceDone is like ProduceBatch, but atomically also finishes an input record, so that the output of each input is
@@ -79,26 +82,29 @@ func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts 
 		// The server would take the call for a plain batch, and append the output without finishing the input.
 		return nil, errNoDone
 	}
-	return c.produceBatch(ctx, requestID, done, parts)
+	return c.produceBatch(ctx, ProduceOptions{RequestID: requestID, Done: done}, parts)
 }
 
 var errNoDone = apierr.Invalid{Field: "done", Why: "it is empty"}
 
-func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts []*logv1.TopicRecords) ([]uint64, error) {
-	return c.produceParts(ctx, requestID, parts, func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
-		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done}, opt)
-	})
+func (c *Client) produceBatch(ctx context.Context, opt ProduceOptions, parts []*logv1.TopicRecords) ([]uint64, error) {
+	res, err := c.produceParts(ctx, opt, parts)
+	return res.GetOffsets(), err
 }
 
-// produceParts is produceOnce for a call that appends the parts.
-func (c *Client) produceParts(ctx context.Context, requestID string, parts []*logv1.TopicRecords,
-	produce func(context.Context, grpc.CallOption) (*logv1.ProduceBatchResponse, error),
-) ([]uint64, error) {
-	res, err := produceOnce(ctx, cmp.Or(requestID, rand.Text()), produce, c.offsetTakenCheck(parts...))
+// produceParts is produceOnce for a call that appends or schedules the parts.
+func (c *Client) produceParts(ctx context.Context, opt ProduceOptions, parts []*logv1.TopicRecords) (*logv1.ProduceBatchResponse, error) {
+	produce := func(ctx context.Context, call grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
+		if opt.Due != nil {
+			return c.jobs.Schedule(ctx, opt.Due.scheduleRequest(opt.Done, parts), call)
+		}
+		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: opt.Done}, call)
+	}
+	res, err := produceOnce(ctx, cmp.Or(opt.RequestID, rand.Text()), produce, c.offsetTakenCheck(parts...))
 	if err == nil && len(res.GetOffsets()) != len(parts) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
 	}
-	return res.GetOffsets(), err
+	return res, err
 }
 
 // produceOnce retries a produce with a request id until it succeeds, fails permanently, or ctx ends. For a conditional

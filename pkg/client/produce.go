@@ -19,6 +19,8 @@ type Acked struct {
 	Acked uint64 // the number of records acknowledged; they are the first ones sent, and are in the log
 	First uint64 // the offset of the first acknowledged record; meaningless while Acked is 0
 	Last  uint64 // the offset of the last acknowledged record; meaningless while Acked is 0
+
+	FirstPartition, LastPartition *uint32 // of those two records, as in [Location]
 }
 
 // ErrProducerClosed is returned by Send after Close.
@@ -67,7 +69,7 @@ func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 func (p *Producer) receive() {
 	defer close(p.done)
 	for {
-		offset, err := p.stream.Recv()
+		at, err := p.stream.RecvLocation()
 		p.mu.Lock()
 		switch {
 		case errors.Is(err, io.EOF) && p.progress.Acked < p.progress.Sent:
@@ -83,10 +85,12 @@ func (p *Producer) receive() {
 			p.err = err
 		default:
 			if p.progress.Acked == 0 {
-				p.progress.First = offset
+				p.progress.First = at.Offset
+				p.progress.FirstPartition = at.Partition
 			}
 			p.progress.Acked++
-			p.progress.Last = offset
+			p.progress.Last = at.Offset
+			p.progress.LastPartition = at.Partition
 		}
 		p.mu.Unlock()
 		if err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc"
-
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -26,6 +24,7 @@ func At(t time.Time) Due {
 
 // Schedule appends a record that queues deliver when it is due. Cursors and plain readers see it at once. The returned
 // offset names the job, as in [Queue.Cancel]. Retries and errors are those of [Client.ProduceOnce], with a random request id.
+// In a topic with several partitions, use [Topic.Add] to learn the job's partition too.
 func (t *Topic) Schedule(ctx context.Context, due Due, rec *logv1.Record) (uint64, error) {
 	offsets, err := t.client.Schedule(ctx, "", "", due, t.Part(rec))
 	if err != nil {
@@ -37,11 +36,13 @@ func (t *Topic) Schedule(ctx context.Context, due Due, rec *logv1.Record) (uint6
 // Schedule is [Client.ProduceBatch] for records that queues deliver when they are due. Unless done is empty, it also
 // finishes that input, as [Client.ProduceDone] does. A server without scheduled jobs appends nothing, and returns Unimplemented.
 func (c *Client) Schedule(ctx context.Context, requestID, done string, due Due, parts ...*logv1.TopicRecords) ([]uint64, error) {
-	req := &logv1.ScheduleRequest{Parts: parts, Done: done, Due: &logv1.ScheduleRequest_DelayMs{DelayMs: longMillis(due.delay)}}
-	if due.at != 0 {
-		req.Due = &logv1.ScheduleRequest_At{At: due.at}
+	return c.produceBatch(ctx, ProduceOptions{RequestID: requestID, Done: done, Due: &due}, parts)
+}
+
+func (d Due) scheduleRequest(done string, parts []*logv1.TopicRecords) *logv1.ScheduleRequest {
+	req := &logv1.ScheduleRequest{Parts: parts, Done: done, Due: &logv1.ScheduleRequest_DelayMs{DelayMs: longMillis(d.delay)}}
+	if d.at != 0 {
+		req.Due = &logv1.ScheduleRequest_At{At: d.at}
 	}
-	return c.produceParts(ctx, requestID, parts, func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
-		return c.jobs.Schedule(ctx, req, opt)
-	})
+	return req
 }

@@ -42,7 +42,13 @@ func (s *ProduceStream) CloseSend() error { return s.stream.CloseSend() }
 
 // Recv waits for the next acknowledgement and returns its offset, or io.EOF at the end of the stream.
 func (s *ProduceStream) Recv() (uint64, error) {
+	at, err := s.RecvLocation()
+	return at.Offset, err
+}
+
+// RecvLocation is like Recv, but also returns the record's partition.
+func (s *ProduceStream) RecvLocation() (Location, error) {
 	var res logv1.ProduceResponse
 	err := s.stream.RecvMsg(&res)
-	return res.GetOffset(), err
+	return Location{res.Partition, res.GetOffset()}, err
 }

@@ -70,6 +70,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	} else if err := r.addWriters(&b); err != nil {
 		return nil, err
 	}
+	b.Spread(r.topics)
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)

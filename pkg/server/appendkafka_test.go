@@ -165,13 +165,6 @@ func TestANativeWriteNeedsAPartitionThatExists(t *testing.T) {
 	require.NoError(t, r.real.UpdateTopic(r.ctx, "orders", record.TopicConfig{Partitions: 2}, record.SetsPartitions))
 	require.True(t, call(r.alice.Produce(once, recordTo("orders", "a"))).ok(t).Duplicate, "a refusal would make the client append it again")
 
-	partitioned := apierr.Partitioned{Topic: "orders", Partitions: 2}
-	require.Equal(t, partitioned, call(r.alice.ProduceBatch(r.ctx, batchOf([]string{"orders:1", "x"}, []string{"orders", "x"}))).refusal(t))
-	stream := call(r.alice.ProduceStream(r.ctx)).ok(t)
-	require.NoError(t, stream.Send(recordTo("orders", "x")))
-	_ = stream.Send(recordTo("orders:1", "x")) // the stream may have ended
-	require.Equal(t, partitioned, call(stream.Recv()).refusal(t))
-
 	require.EqualValues(t, 1, call(r.alice.Produce(r.ctx, recordTo("orders:0", "b"))).ok(t).Offset)
 	require.Equal(t, []uint64{2, 0}, call(r.alice.ProduceBatch(r.ctx, batchOf([]string{"orders:0", "c"}, []string{"orders:1", "d"}))).ok(t).Offsets)
 	for _, name := range []string{"orders:2", "orders:1.dead", "orders2:0", "orders2:1"} {

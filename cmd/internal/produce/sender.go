@@ -102,21 +102,31 @@ func (s *sender) call(ctx context.Context, lines []recordjson.Line) (client.Acke
 		part.Records = append(part.Records, line.Record)
 	}
 	n := uint64(len(lines))
-	offsets, err := s.producePart(ctx, part, lines[0].Due)
+	locations, err := s.client.ProduceWith(ctx, client.ProduceOptions{Due: dueOf(lines[0].Due)}, part)
 	if err != nil {
 		return client.Acked{Sent: n}, err
 	}
-	return client.Acked{Sent: n, Acked: n, First: offsets[0], Last: offsets[0] + n - 1}, nil
+	return sum(client.Acked{Sent: n}, acknowledged(locations[0]...)), nil
 }
 
-func (s *sender) producePart(ctx context.Context, part *logv1.TopicRecords, due recordjson.Due) ([]uint64, error) {
+func dueOf(due recordjson.Due) *client.Due {
 	switch {
 	case due.At != 0:
-		return s.client.Schedule(ctx, "", "", client.At(time.Unix(0, due.At)), part)
+		return new(client.At(time.Unix(0, due.At)))
 	case due.IsSet:
-		return s.client.Schedule(ctx, "", "", client.After(due.Delay), part)
+		return new(client.After(due.Delay))
 	}
-	return s.client.ProduceBatch(ctx, "", part)
+	return nil
+}
+
+// acknowledged returns what the records at the locations add to a progress that counts them as sent.
+func acknowledged(locations ...client.Location) client.Acked {
+	first, last := locations[0], locations[len(locations)-1]
+	return client.Acked{
+		Acked: uint64(len(locations)),
+		First: first.Offset, FirstPartition: first.Partition,
+		Last: last.Offset, LastPartition: last.Partition,
+	}
 }
 
 // add counts as acknowledged only the lines before the first failure, so that -skip resumes there.
@@ -135,7 +145,7 @@ func (s *sender) add(ctx context.Context, lines []recordjson.Line) (client.Acked
 		if job.Duplicate {
 			s.duplicates.Add(1)
 		}
-		at = sum(at, client.Acked{Acked: 1, First: job.Offset, Last: job.Offset})
+		at = sum(at, acknowledged(client.Location{Partition: job.Partition, Offset: job.Offset}))
 	}
 	return at, err
 }

@@ -28,7 +28,7 @@ func (s stream) Send(ctx context.Context, line recordjson.Line) error {
 // Before a tombstone it closes its producer, and opens another for the next record.
 type Streamer struct {
 	open      func(forJobs bool) (producer, error)
-	deleteKey func(tombstone *logv1.Record) (offset uint64, _ error)
+	deleteKey func(tombstone *logv1.Record) ([]client.Location, error)
 	sender    sender
 	takesJobs bool // current is a Batcher
 
@@ -51,19 +51,15 @@ func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t T
 		}
 		return NewBatcher(ctx, window, s.sender.appendAll), nil
 	}
-	s.deleteKey = func(tombstone *logv1.Record) (uint64, error) {
+	s.deleteKey = func(tombstone *logv1.Record) ([]client.Location, error) {
 		if t.Topic == "" || t.Due.IsSet {
-			return 0, errTombstone
+			return nil, errTombstone
 		}
 		ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 		defer cancel()
 		part := topic.Key(string(tombstone.GetKey())).DeletePart()
 		part.Timestamp = tombstone.GetTimestamp()
-		offsets, err := c.AppendKeys(ctx, "", part)
-		if err != nil {
-			return 0, err
-		}
-		return offsets[0], nil
+		return c.AppendKeysWith(ctx, "", "", part)
 	}
 	return s, s.reopen(ctx, t.Due.IsSet)
 }
@@ -93,10 +89,10 @@ func (s *Streamer) sendTombstone(ctx context.Context, tombstone *logv1.Record) e
 	if err := s.Close(ctx); err != nil {
 		return err
 	}
-	offset, err := s.deleteKey(tombstone)
-	one := client.Acked{Sent: 1, First: offset, Last: offset}
+	locations, err := s.deleteKey(tombstone)
+	one := client.Acked{Sent: 1}
 	if err == nil {
-		one.Acked = 1
+		one = sum(one, acknowledged(locations...))
 	}
 	return s.set(nil, sum(s.before, one), err)
 }
@@ -126,9 +122,11 @@ func (s *Streamer) set(current producer, before client.Acked, err error) error {
 func sum(a, b client.Acked) client.Acked {
 	if a.Acked == 0 {
 		a.First = b.First
+		a.FirstPartition = b.FirstPartition
 	}
 	if b.Acked > 0 {
 		a.Last = b.Last
+		a.LastPartition = b.LastPartition
 	}
 	a.Sent += b.Sent
 	a.Acked += b.Acked

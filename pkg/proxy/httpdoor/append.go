@@ -14,16 +14,19 @@ const linesType = "application/x-ndjson"
 
 // appendResult is the response to an append.
 type appendResult struct {
-	Topic  string         `json:"topic"`
-	Offset record.Offset  `json:"offset"` // the offset of the first record
-	Count  int            `json:"count,omitempty"`
-	Last   *record.Offset `json:"last_offset,omitempty"`
+	Topic         string         `json:"topic"`
+	Partition     *uint32        `json:"partition,omitempty"` // set for the bare name of a topic with several
+	Offset        record.Offset  `json:"offset"`              // the offset of the first record
+	Count         int            `json:"count,omitempty"`
+	LastPartition *uint32        `json:"last_partition,omitempty"`
+	Last          *record.Offset `json:"last_offset,omitempty"`
 	jobOutcomes
 }
 
 // jobOutcomes is the part of a response that only a body with jobs gets.
 type jobOutcomes struct {
-	Offsets    []*record.Offset `json:"offsets,omitempty"` // nil for a record that is not known to be appended
+	Offsets    []*record.Offset `json:"offsets,omitempty"`    // nil for a record that is not known to be appended
+	Partitions []uint32         `json:"partitions,omitempty"` // of those offsets
 	Duplicates *int             `json:"duplicates,omitempty"`
 }
 
@@ -31,6 +34,7 @@ type jobOutcomes struct {
 type appended struct {
 	offset      record.Offset
 	isDuplicate bool
+	partition   *uint32 // set for the bare name of a topic with several
 }
 
 // reportDuplicate tells the client if its request ids were known, so that nothing new was appended.
@@ -81,5 +85,5 @@ func (h recordHandler) append(ctx context.Context, x *exchange) error {
 		return err
 	}
 	x.reportDuplicate(r.isDuplicate)
-	return x.respond(http.StatusOK, appendResult{Topic: x.topic, Offset: r.offset})
+	return x.respond(http.StatusOK, appendResult{Topic: x.topic, Partition: r.partition, Offset: r.offset})
 }

@@ -154,25 +154,25 @@ func (a *bulkAppend) appendBatch(ctx context.Context, b batch) error {
 	if b.jobs != nil {
 		return a.addJobs(ctx, b.newJobs(a.x.topic, expected))
 	}
-	var first appended
+	var outcomes []appended
 	err := a.x.backend.step(ctx, func() (err error) {
 		if b.tombstones != 0 {
 			written, err := appendKeys(ctx, a.x, b.keyParts(a.x.topic), a.done)
-			if err == nil {
-				first = appended{record.Offset(written[0].Offset), written[0].isDuplicate}
+			for _, w := range written {
+				outcomes = append(outcomes, appended{record.Offset(w.Offset), w.isDuplicate, w.Partition})
 			}
 			return err
 		}
 		part := &logv1.TopicRecords{Topic: a.x.topic, ExpectedOffset: expected}
 		part.ProtoReflect().SetUnknown(b.records) // Marshal writes unknown fields unchanged
-		first, err = a.x.backend.producePart(ctx, part, a.done, b.due)
+		outcomes, err = a.x.backend.producePart(ctx, part, b.count, a.done, b.due)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	for i := range record.Offset(b.count) {
-		a.note(appended{first.offset + i, first.isDuplicate})
+	for _, r := range outcomes {
+		a.note(r)
 	}
 	return nil
 }
@@ -190,7 +190,7 @@ func (a *bulkAppend) addJobs(ctx context.Context, jobs []*logv1.NewJob) error {
 	var failure error
 	for i, r := range attempts.Results {
 		if r.GetError() == nil {
-			a.note(appended{record.Offset(r.GetOffset()), r.GetDuplicate()})
+			a.note(appended{record.Offset(r.GetOffset()), r.GetDuplicate(), r.Partition})
 			continue
 		}
 		a.decided++
@@ -210,11 +210,15 @@ func (a *bulkAppend) note(r appended) {
 	result := &a.result
 	if result.Last == nil {
 		result.Offset = r.offset
+		result.Partition = r.partition
 		result.Last = new(record.Offset)
 	}
 	*result.Last = r.offset
 	if result.Offsets != nil {
 		result.Offsets[a.decided] = new(r.offset)
+	}
+	if r.partition != nil {
+		a.notePartition(r.partition)
 	}
 	if r.isDuplicate {
 		a.duplicates++
@@ -223,4 +227,17 @@ func (a *bulkAppend) note(r appended) {
 		result.Count++
 	}
 	a.decided++
+}
+
+// notePartition adds the next record's partition. If the topic has grown during the request, the earlier records are in partition 0.
+func (a *bulkAppend) notePartition(partition *uint32) {
+	result := &a.result
+	if result.LastPartition == nil {
+		result.Partition = cmp.Or(result.Partition, new(uint32))
+		result.Partitions = make([]uint32, len(result.Offsets))
+	}
+	result.LastPartition = partition
+	if result.Offsets != nil {
+		result.Partitions[a.decided] = *partition
+	}
 }

@@ -18,6 +18,10 @@ type (
 	bookEnvelope struct {
 		Record *bookRecord `json:"record"`
 	}
+	bookProduced struct {
+		Offset    uint64  `json:"offset"`
+		Partition *uint32 `json:"partition,omitempty"`
+	}
 	bookOffset struct {
 		Offset uint64 `json:"offset"`
 	}
@@ -48,7 +52,7 @@ func (bookHandler) produce(ctx context.Context, x *exchange) error {
 		return err
 	}
 	x.reportDuplicate(r.isDuplicate)
-	return x.respond(http.StatusOK, bookOffset{uint64(r.offset)})
+	return x.respond(http.StatusOK, bookProduced{uint64(r.offset), r.partition})
 }
 
 func (bookHandler) consume(ctx context.Context, x *exchange) error {

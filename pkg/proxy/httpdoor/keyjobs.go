@@ -46,11 +46,14 @@ func (b *backend) addKeyJobs(ctx context.Context, parts []keyPart, done string) 
 		return nil, err
 	}
 	resp := new(logv1.AppendKeysResponse)
-	for _, i := range lastJobs {
+	for part, i := range lastJobs {
 		r := added.GetResults()[i]
 		resp.Offsets = append(resp.Offsets, r.GetOffset())
 		resp.TopicIds = append(resp.TopicIds, r.GetTopicId())
 		resp.Duplicate = r.GetDuplicate()
+		if r.Partition != nil { // the caller asks only for the last record's
+			resp.Placements = append(resp.Placements, &logv1.Placement{Part: uint32(part), Partition: r.GetPartition(), Offset: r.GetOffset(), Records: []uint32{0}})
+		}
 	}
 	return resp, nil
 }

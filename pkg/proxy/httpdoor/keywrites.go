@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/rpc/placement"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -18,9 +19,10 @@ import (
 
 // writtenJSON describes the last record of a write to a key.
 type writtenJSON struct {
-	Topic  string `json:"topic"`
-	Offset uint64 `json:"offset"`
-	ETag   string `json:"etag,omitempty"` // a deleted key has none
+	Topic     string  `json:"topic"`
+	Partition *uint32 `json:"partition,omitempty"` // set for the bare name of a topic with several
+	Offset    uint64  `json:"offset"`
+	ETag      string  `json:"etag,omitempty"` // a deleted key has none
 
 	isDuplicate bool
 }
@@ -126,6 +128,7 @@ func appendKeys(ctx context.Context, x *exchange, parts []keyPart, done string) 
 	}
 	for i, part := range parts {
 		w := writtenJSON{Topic: part.GetTopic(), Offset: resp.GetOffsets()[i], isDuplicate: resp.GetDuplicate()}
+		w.Partition, _ = placement.Last(resp.GetPlacements(), i)
 		if id := resp.GetTopicIds()[i]; id != 0 && !part.GetDelete() {
 			w.ETag = x.backend.tagOf(id, w.Offset).String()
 		}

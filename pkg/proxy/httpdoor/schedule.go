@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/rpc/placement"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -55,8 +56,8 @@ func scheduleRequest(parts []*logv1.TopicRecords, done string, due recordjson.Du
 	return req
 }
 
-// producePart appends or schedules records without a priority, and returns the outcome of the first.
-func (b *backend) producePart(ctx context.Context, part *logv1.TopicRecords, done string, due recordjson.Due) (appended, error) {
+// producePart appends or schedules count records without a priority, and returns their outcomes.
+func (b *backend) producePart(ctx context.Context, part *logv1.TopicRecords, count int, done string, due recordjson.Due) ([]appended, error) {
 	parts := []*logv1.TopicRecords{part}
 	method := logv1.Topics_ProduceBatch_FullMethodName
 	req := proto.Message(&logv1.ProduceBatchRequest{Parts: parts, Done: done})
@@ -66,9 +67,21 @@ func (b *backend) producePart(ctx context.Context, part *logv1.TopicRecords, don
 	}
 	var resp logv1.ProduceBatchResponse
 	if err := b.call(ctx, method, req, &resp); err != nil {
-		return appended{}, err
+		return nil, err
 	}
-	return appended{record.Offset(resp.GetOffsets()[0]), resp.GetDuplicate()}, nil
+	locations, err := placement.Locations(resp.GetPlacements(), 0, count)
+	if err != nil {
+		return nil, err
+	}
+	outcomes := make([]appended, count)
+	for i := range outcomes {
+		outcomes[i] = appended{offset: record.Offset(resp.GetOffsets()[0]) + record.Offset(i), isDuplicate: resp.GetDuplicate()}
+		if locations != nil {
+			outcomes[i].offset = locations[i].Offset
+			outcomes[i].partition = &locations[i].Partition
+		}
+	}
+	return outcomes, nil
 }
 
 // produceOne appends one record. An empty topic stands for the listener's.
@@ -82,11 +95,15 @@ func (b *backend) produceOne(ctx context.Context, req *logv1.TopicProduceRequest
 			return appended{}, err
 		}
 		r := resp.GetResults()[0]
-		return appended{record.Offset(r.GetOffset()), r.GetDuplicate()}, nil
+		return appended{record.Offset(r.GetOffset()), r.GetDuplicate(), r.Partition}, nil
 	}
 	if due.IsSet {
 		part := &logv1.TopicRecords{Topic: topic, Records: []*logv1.Record{req.GetRecord()}, ExpectedOffset: req.ExpectedOffset}
-		return b.producePart(ctx, part, req.GetDone(), due)
+		outcomes, err := b.producePart(ctx, part, 1, req.GetDone(), due)
+		if err != nil {
+			return appended{}, err
+		}
+		return outcomes[0], nil
 	}
 	method := logv1.Topics_Produce_FullMethodName
 	message := proto.Message(req)
@@ -96,5 +113,5 @@ func (b *backend) produceOne(ctx context.Context, req *logv1.TopicProduceRequest
 	}
 	var resp logv1.ProduceResponse
 	err := b.call(ctx, method, message, &resp)
-	return appended{record.Offset(resp.GetOffset()), resp.GetDuplicate()}, err
+	return appended{record.Offset(resp.GetOffset()), resp.GetDuplicate(), resp.Partition}, err
 }

@@ -49,6 +49,7 @@ type appendStream struct {
 // open starts a stream to the given node. It never blocks.
 func (a *appender) open(up route.Upstream) *appendStream {
 	ctx, cancel := context.WithCancelCause(a.svc.relay.ForCluster(relay.ForPrincipal(context.Background(), a.principal)))
+	ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataLocations, "true")
 	s := &appendStream{a: a, up: up, ctx: ctx, cancel: cancel, began: a.svc.now(), done: make(chan struct{})}
 	a.mu.Lock()
 	a.acks = 0

@@ -186,5 +186,12 @@ func (b *batch) restoreOp(o *op) {
 
 // isAcknowledgedBy returns whether r is about this batch.
 func (b *batch) isAcknowledgedBy(r *nodev1.AppendResponse) bool {
-	return b.sent && r.GetFirstSequence() == b.first && r.GetCount() == b.count && len(r.GetParts()) == len(b.parts)
+	isSameBatch := r.GetFirstSequence() == b.first && r.GetCount() == b.count
+	return b.sent && isSameBatch && slices.EqualFunc(b.parts, r.GetParts(), fitsResult)
+}
+
+// fitsResult returns whether r has a location for each record of p, or for none.
+func fitsResult(p part, r *nodev1.PartResult) bool {
+	n := len(r.GetOffsets())
+	return len(r.GetPartitions()) == n && (n == 0 || n == int(p.Count))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/placement"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -21,9 +22,13 @@ func (svc *Service) AppendKeys(ctx context.Context, req *relay.ReceivedMessage, 
 		return nil, relay.WithPushback(ctx, err)
 	}
 	defer svc.ops.put(o)
-	resp := &logv1.AppendKeysResponse{TopicIds: o.topicIDs, Duplicate: o.isKnownByID}
+	resp := &logv1.AppendKeysResponse{TopicIds: o.topicIDs, Duplicate: o.isKnownByID, Placements: o.placements}
 	for i, first := range o.offsets {
-		resp.Offsets = append(resp.Offsets, uint64(first)+uint64(o.group[i].Count)-1)
+		partition, last := placement.Last(o.placements, i)
+		if partition == nil {
+			last = uint64(first) + uint64(o.group[i].Count) - 1
+		}
+		resp.Offsets = append(resp.Offsets, last)
 	}
 	return resp, nil
 }
@@ -35,7 +40,7 @@ func (svc *Service) DeleteKey(ctx context.Context, req *relay.ReceivedMessage, s
 		return nil, relay.WithPushback(ctx, err)
 	}
 	defer svc.ops.put(o)
-	return &logv1.DeleteKeyResponse{Offset: uint64(o.offset), Duplicate: o.isKnownByID}, nil
+	return &logv1.DeleteKeyResponse{Offset: uint64(o.offset), Partition: placement.FirstPartition(o.locations), Duplicate: o.isKnownByID}, nil
 }
 
 // writeKeys returns the appended op of a request. While the leader cannot check a condition, it queues the request again.

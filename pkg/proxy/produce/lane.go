@@ -31,8 +31,9 @@ type lane struct {
 type outcome struct {
 	offset    record.Offset
 	position  record.Position
-	size      int  // the bytes that it counted against the lane's bound
-	duplicate bool // it was in the log before it was sent
+	size      int               // the bytes that it counted against the lane's bound
+	duplicate bool              // it was in the log before it was sent
+	locations []record.Location // as in op
 }
 
 func newLane() *lane {

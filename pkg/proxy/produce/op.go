@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -55,9 +56,12 @@ type op struct {
 	kafkaIndex int                   // of that outcome
 	memory     membudget.Reservation // covers buf, which has a Kafka batch's records until its outcome
 
-	offset      record.Offset
-	offsets     []record.Offset // the offsets of the parts of group
-	topicIDs    []uint64        // the ids of their topics
+	offset   record.Offset
+	offsets  []record.Offset // the offsets of the parts of group
+	topicIDs []uint64        // the ids of their topics
+	// For the bare name of a topic with several partitions, the first record has a location, and a part of group has placements.
+	locations   []record.Location
+	placements  []*logv1.Placement
 	position    record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
 	duplicate   bool            // its batch, or any part of that, was in the log already
 	isKnownByID bool            // an earlier call with its request id has appended it

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/placement"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -80,12 +81,8 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 		i := o.location.part
 		o.position = record.Position(r.GetPosition())
 		if errs == nil || errs[i] == nil {
-			for _, p := range r.GetParts()[i:][:len(o.group)] {
-				o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
-				o.topicIDs = append(o.topicIDs, p.GetTopicId())
-			}
-			o.isKnownByID = r.GetParts()[i].GetDuplicate()
-			res.add(o, record.Offset(r.GetParts()[i].GetOffset())+record.Offset(o.location.recordsBefore), r.GetDuplicate(), nil)
+			offset := o.noteResults(r.GetParts()[i:])
+			res.add(o, offset, r.GetDuplicate(), nil)
 			continue
 		}
 		err := errs[i]
@@ -112,6 +109,32 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 		o.position = 0
 		a.queue.pushFront(o)
 	}
+}
+
+// noteResults notes where the records of o are, and returns the offset of the first. parts begins with o's first part.
+func (o *op) noteResults(parts []*nodev1.PartResult) record.Offset {
+	first := parts[0]
+	o.isKnownByID = first.GetDuplicate()
+	for i, p := range parts[:len(o.group)] {
+		o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
+		o.topicIDs = append(o.topicIDs, p.GetTopicId())
+		o.placements = placement.Append(o.placements, i, locationsOf(p, 0, len(p.GetOffsets())))
+	}
+	before := int(o.location.recordsBefore)
+	if len(first.GetOffsets()) == 0 {
+		return record.Offset(first.GetOffset()) + record.Offset(before)
+	}
+	o.locations = locationsOf(first, before, 1)
+	return o.locations[0].Offset
+}
+
+// locationsOf returns the locations of n records of a part, beginning with the one at index from.
+func locationsOf(p *nodev1.PartResult, from, n int) []record.Location {
+	locations := make([]record.Location, n)
+	for i := range locations {
+		locations[i] = record.Location{Partition: p.GetPartitions()[from+i], Offset: record.Offset(p.GetOffsets()[from+i])}
+	}
+	return locations
 }
 
 // noteProgress notes that the leader has responded. mu is held.

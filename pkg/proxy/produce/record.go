@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/rpc/placement"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -76,8 +77,10 @@ func responseOf(o *op) *response {
 	r := new(response)
 	if o.group != nil {
 		r.encoded = record.AppendProduceBatchResponse(r.bytes[:0], o.offsets)
+		r.encoded = placement.AppendEncoded(r.encoded, o.placements)
 	} else {
 		r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
+		r.encoded = record.AppendProducedPartition(r.encoded, o.locations)
 	}
 	r.encoded = record.AppendDuplicate(r.encoded, o.isKnownByID)
 	return r

@@ -213,11 +213,14 @@ func (svc *Service) respond(ss grpc.ServerStream, l *lane, s *session.Session, c
 
 // sendOutcomes sends outcomes to a stream's client.
 func sendOutcomes(ss grpc.ServerStream, s *session.Session, outcomes []outcome) error {
+	const maxResponse = record.MaxProduceResponse + record.MaxProducedPartition
 	var b burst.Builder
 	for i, o := range outcomes {
 		s.Appended(o.position, o.duplicate) // before the client can receive the outcome
-		b.Add(record.MaxProduceResponse, func(to []byte) []byte { return record.AppendProduceResponse(to, o.offset) })
-		if i == len(outcomes)-1 || !b.HasRoomFor(record.MaxProduceResponse) {
+		b.Add(maxResponse, func(to []byte) []byte {
+			return record.AppendProducedPartition(record.AppendProduceResponse(to, o.offset), o.locations)
+		})
+		if i == len(outcomes)-1 || !b.HasRoomFor(maxResponse) {
 			if err := b.Flush(ss.Context(), ss.SendMsg); err != nil {
 				return err
 			}

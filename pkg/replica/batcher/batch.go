@@ -28,6 +28,9 @@ type Batch struct {
 	// Legacy selects the layout from before topics (entry.CheckLegacy), in which the batch is refused as a whole. It cannot
 	// be derived from the parts: a resent batch is only recognized in the layout of its first attempt.
 	Legacy bool
+	// ReadsLocations says that the writer learns PartResult.Locations. Otherwise it would take a part's offsets to be
+	// consecutive, so it cannot use the bare name of a topic with several partitions.
+	ReadsLocations bool
 	// Marks are cursor commits and queue acknowledgements. A batch with marks has nothing else, and may use the disk's
 	// reserve.
 	Marks []record.Mark
@@ -48,6 +51,8 @@ type Batch struct {
 	refusals  []error  // by part; nil until Refuse
 	principal uint64   // the hash of Principal
 	digests   []uint32 // by part; nil without a request id
+	sorted    [][]byte // by part: the records of a spread part as its entry has them; nil: no part needs sorting
+	nonce     uint64   // chooses the partition for records without keys, if no retry can be recognized
 }
 
 // Refuse refuses the group of n parts that begins at the given index. The group stays in the batch without its records,
@@ -78,7 +83,7 @@ func (b *Batch) Refusal(i int) error {
 func (b *Batch) stored() entry.Batch {
 	return entry.Batch{
 		Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
-		Timestamp: b.Timestamp, Parts: b.Parts, Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks, Offsets: b.Offsets,
+		Timestamp: b.Timestamp, Parts: b.storedParts(), Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks, Offsets: b.Offsets,
 		Principal: b.principal, Digests: b.digests,
 	}
 }
@@ -110,9 +115,10 @@ type Result struct {
 
 // PartResult says where a part is in its topic, or why it is not.
 type PartResult struct {
-	Offset    record.Offset
-	Duplicate bool // the batch's sequence or the part's request id was already known
-	Resent    bool // the sequence was known: an earlier attempt of this same batch appended the part
+	Offset    record.Offset     // of its first record
+	Locations []record.Location // of each record, for the bare name of a topic with several partitions
+	Duplicate bool              // the batch's sequence or the part's request id was already known
+	Resent    bool              // the sequence was known: an earlier attempt of this same batch appended the part
 	// Err is the same for a whole group: a *TopicError, *ReusedError, *PartialRetryError, *dispatch.RefusedError,
 	// *KeyConflictError, *LookupError, *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
 	// A Kafka client's group may also get a *GapError or a *FencedError.

@@ -195,25 +195,31 @@ func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, reques
 }
 
 // locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
-// A part stays Repeated if retention, packing or corruption has removed its record from the index.
+// A part stays Repeated if retention, packing or corruption has removed its record from the index. spread.go locates spread parts.
 func (b *Batcher) locate(outcomes []machine.Outcome) {
 	for _, o := range outcomes {
 		for i, p := range o.Parts {
-			if p.Verdict != machine.Repeated {
+			if p.Verdict != machine.Repeated || p.Spread != nil {
 				continue
 			}
-			if a, err := b.cfg.Log.BatchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
-				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset), Resent: true}
+			if offset, ok := b.loggedOffset(p.Position); ok {
+				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: offset, Resent: true}
 			}
 		}
 	}
+}
+
+// loggedOffset returns the offset of the batch that begins at a position, if the index has it.
+func (b *Batcher) loggedOffset(at record.Position) (_ record.Offset, ok bool) {
+	a, err := b.cfg.Log.BatchAt(uint64(at))
+	return record.Offset(a.Link.Offset), err == nil && a.FirstOffset == uint64(at)
 }
 
 // locatePacked is locate for the parts that have left the log. Packs are sorted by topic, so it needs the proposal's parts.
 func (b *Batcher) locatePacked(pr *proposal, outcomes []machine.Outcome) {
 	for merged := range pr.merges {
 		for i, p := range outcomes[0].Parts {
-			if p.Verdict != machine.Repeated {
+			if p.Verdict != machine.Repeated || p.Spread != nil {
 				continue
 			}
 			topic := record.DefaultTopic

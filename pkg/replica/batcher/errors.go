@@ -110,6 +110,8 @@ func (e *TopicError) Why() string {
 		return "it was deleted within the last hour; recreate it with logd topic create"
 	case machine.NotCreated:
 		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
+	case machine.OtherPartitions:
+		return "it has just been deleted or created with other partitions; retry"
 	case machine.InUse:
 		return "a queue sends its dead letters there; delete the queue first, which loses its jobs"
 	case machine.TooMany:

@@ -104,9 +104,16 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 	for from, group := range record.Groups(parts) {
 		to := from + len(group)
 		var err error
-		for _, o := range outcomes[from:to] {
+		for i := from; i < to; i++ {
+			o := outcomes[i]
+			if o.Spread != nil {
+				results[i] = p.spreadResult(from, i, o, base)
+				err = cmp.Or(err, results[i].Err)
+				continue
+			}
 			switch o.Verdict {
 			case machine.Accepted, machine.Duplicate:
+				results[i] = PartResult{Offset: o.Offset + base, Duplicate: o.Verdict == machine.Duplicate, Resent: o.Resent}
 			case machine.Repeated:
 				// The part was appended, but this node cannot look up its offset. After a refusal the client would append it
 				// again.
@@ -130,11 +137,8 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 					&TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Part: o.Cause, Expected: parts[o.Cause].Expected, Next: o.Offset})
 			}
 		}
-		for i := from; i < to; i++ {
-			results[i].Err = err
-			if err == nil {
-				results[i] = PartResult{Offset: outcomes[i].Offset + base, Duplicate: outcomes[i].Verdict == machine.Duplicate, Resent: outcomes[i].Resent}
-			}
+		for i := from; i < to && err != nil; i++ {
+			results[i] = PartResult{Err: err}
 		}
 	}
 	return results

@@ -73,7 +73,8 @@ func (b *Batch) isPlain() bool {
 	needsOwnVerdict := hasRequestID(*p) || p.Refused || p.Done != nil
 	mayConflict := p.Conditional || p.NeedsKeys()
 	hasOwnFields := p.Due != 0 || p.IsExempt || p.Kafka != nil
-	return !needsOwnVerdict && !mayConflict && !hasOwnFields
+	isUnspread := p.Spread == record.Spread{} // merged records would no longer be sorted
+	return isUnspread && !needsOwnVerdict && !mayConflict && !hasOwnFields
 }
 
 // encode builds the entry with one allocation. It copies the records, since Raft takes an entry as one slice.
@@ -145,6 +146,7 @@ func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
 		for _, p := range merged {
 			p.decide(outcomes[0], base, next)
 			base += record.Offset(p.batch.Count)
+			p.batch.sorted = nil
 			if !slices.ContainsFunc(p.batch.Parts, hasRequestID) {
 				p.batch.Parts = nil // no comparison needs the records, and a slow client may hold p for long
 			}

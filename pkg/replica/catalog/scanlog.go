@@ -173,8 +173,11 @@ func (r *logReader) noteDones(b *entry.Batch) {
 		if r.dones == nil {
 			r.dones = make(map[uint32]string)
 		}
-		for _, pos := range b.PartPos[from:][:len(parts)] {
-			r.dones[pos] = string(row.Append(nil, &g, (*storedGroup).fields))
+		stored := string(row.Append(nil, &g, (*storedGroup).fields))
+		for i := range parts {
+			for at := range parts[i].Pieces {
+				r.dones[b.PartPos[from+i]+at] = stored
+			}
 		}
 	}
 }

@@ -149,7 +149,7 @@ func (h *Batch) Extension() (_ Extension, topic string) {
 		case p.Refused:
 		case p.Kafka != nil:
 			return kafkaExtension, p.Topic
-		case p.NamesPartition:
+		case p.NamesPartition, p.Spread != record.Spread{}:
 			return partitionsExtension, p.Topic
 		case NameExtension(p.Topic) != "", p.Done != nil && consumerNameExtension(p.Done.Consumer) != "":
 			return nameExtension, p.Topic

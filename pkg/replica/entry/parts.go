@@ -30,7 +30,7 @@ const (
 
 	partFixedBytes    = 1 + 1 + 4 + 4
 	maxConditionBytes = 1 + 2*2 + 6*11
-	maxExtrasBytes    = 1 + 5*2 + 3*11 + 4 + 6
+	maxExtrasBytes    = 1 + 5*2 + 3*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
 )
 
 func conditionFields(k *record.KeyCondition, c *row.Codec) {
@@ -50,6 +50,7 @@ type partExtras struct {
 	span                uint64 // of its done
 	namesPartition      bool
 	isKafka             bool
+	spread              record.Spread
 
 	// The rest is zero unless a Kafka producer is idempotent.
 	producer       uint64 // its id plus 1
@@ -64,7 +65,7 @@ func extrasOf(p *record.Part) partExtras {
 		// The cluster's format may be the very reason for the refusal.
 		return partExtras{}
 	}
-	x := partExtras{hasWriter: p.HasWriter, isExempt: p.IsExempt, namesPartition: p.NamesPartition, isKafka: p.Kafka != nil}
+	x := partExtras{hasWriter: p.HasWriter, isExempt: p.IsExempt, namesPartition: p.NamesPartition, isKafka: p.Kafka != nil, spread: p.Spread}
 	if p.Done != nil {
 		x.span = p.Done.Span
 	}
@@ -89,6 +90,9 @@ func (x *partExtras) fields(c *row.Codec) {
 	row.Int(c, 8, &x.sequence)
 	c.Bool(9, &x.hasPredecessor)
 	row.Int(c, 10, &x.principal)
+	row.Int(c, 11, &x.spread.Partitions)
+	row.Int(c, 12, &x.spread.Keyless)
+	c.Bool(13, &x.spread.IsDeclined)
 }
 
 func (x *partExtras) append(dst []byte) []byte {
@@ -112,6 +116,7 @@ func (f *Fields) extras(p *record.Part) error {
 	p.HasWriter = x.hasWriter
 	p.IsExempt = x.isExempt
 	p.NamesPartition = x.namesPartition
+	p.Spread = x.spread
 	if x.isKafka {
 		p.Kafka = &record.KafkaBatch{
 			ProducerID: int64(x.producer - 1), Epoch: int16(x.epoch), Sequence: int32(x.sequence),
@@ -240,6 +245,8 @@ func CheckParts(parts []record.Part, count uint32) error {
 			return invalid("part %d has a done, and is joined or the done is malformed", i)
 		case p.If != nil && !hasValidCondition(p):
 			return invalid("part %d has a condition that is malformed or lacks a key", i)
+		case p.IsSpread() && !p.Refused && !hasValidSpread(p):
+			return invalid("part %d cannot be spread over %d partitions", i, p.Spread.Partitions)
 		case p.Due < 0:
 			return invalid("part %d is due before 1970", i)
 		case p.Kafka != nil && p.Joined, first.Kafka != nil && !p.Refused && !fitsKafkaGroup(p, first):
@@ -265,6 +272,12 @@ func fitsKafkaGroup(p, first *record.Part) bool {
 	hasCondition := p.Conditional || p.If != nil
 	hasOptions := p.Key != record.Key{} || p.Done != nil || p.Due != 0
 	return p.Topic == first.Topic && !hasCondition && !hasOptions
+}
+
+func hasValidSpread(p *record.Part) bool {
+	s := p.Spread
+	isInRange := s.Keyless < s.Partitions && s.Partitions <= record.MaxPartitions
+	return isInRange && !p.HasPartitionName() && !p.NeedsOnePartition()
 }
 
 func hasValidCondition(p *record.Part) bool {

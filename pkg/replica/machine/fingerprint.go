@@ -41,6 +41,9 @@ func (m *Machine) Fingerprint() uint64 {
 			if r.parts > 0 {
 				h = mix(mix(h, uint64(r.parts)), r.skipped)
 			}
+			for _, partitions := range r.spreads {
+				h = mix(h, uint64(partitions))
+			}
 		}
 	}
 	const parts = 16

@@ -102,3 +102,41 @@ func (m *Machine) decodeHead(c *entry.Fields, hasTopics bool) error {
 	}
 	return identity.CheckCluster(m.Cluster)
 }
+
+// spreadRows returns a row for each remembered batch with spread parts. In the head, they could exceed table.MaxRow.
+//
+//	spreads  producer id 16B | index in its window u8 | for each part: partitions u32
+func (t *producers) spreadRows() (rows [][]byte) {
+	for e := t.order.Front(); e != nil; e = e.Next() {
+		p := e.Value.(*producer)
+		for i, r := range p.window[:p.kept] {
+			if r.spreads == nil {
+				continue
+			}
+			b := append(slices.Clone(p.id[:]), byte(i))
+			for _, partitions := range r.spreads {
+				b = binary.LittleEndian.AppendUint32(b, uint32(partitions))
+			}
+			rows = append(rows, b)
+		}
+	}
+	return rows
+}
+
+// restoreSpreads reads a row of spreadRows.
+func (t *producers) restoreSpreads(b []byte) error {
+	f := entry.Fields{Rest: b}
+	p := t.byID[f.ID()]
+	i := int(f.U8())
+	if p == nil || i >= p.kept {
+		return errors.New("spreads of an unknown batch")
+	}
+	r := &p.window[i]
+	for part := range int(r.parts) {
+		r.noteSpread(part, uint16(f.U32()))
+	}
+	if !f.IsDone() {
+		return errors.New("spreads of other parts")
+	}
+	return nil
+}

@@ -214,6 +214,7 @@ func TestARedriveNeedsNoPartitionInItsName(t *testing.T) {
 		require.Equal(t, Accepted, d.write(0, partFor(tc.cursor.Topic)))
 		require.Equal(t, Accepted, d.apply(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Ensure, Progress: entry.Progress{Consumer: tc.cursor}})).Change)
 		p := partFor("a")
+		p.Spread.IsDeclined = true
 		p.Done = &record.Mark{Consumer: tc.cursor, Epoch: d.topics.consumers.Get(tc.cursor).Epoch, Offset: 1}
 		require.Equal(t, tc.want, d.write(0, p), tc.cursor)
 	}

@@ -3,7 +3,6 @@ package machine
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"strings"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -19,6 +18,7 @@ type PartOutcome struct {
 	Resent   bool            // the batcher has turned Repeated into Duplicate; the machine never sets it
 	Verified bool            // Duplicate, KeyReused: the records at Offset have the same digest, so the leader need not compare them
 	Cause    int             // for a refusal: the index, in the batch, of the part that caused it
+	Spread   *SpreadOutcome  // Accepted, Duplicate, Repeated: set for the bare name of a topic with several partitions
 }
 
 // decideParts returns the verdict on a batch in the entry at index, and carries it out.
@@ -50,6 +50,12 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 				continue
 			}
 			p := &b.Parts[i]
+			if p.IsSpread() {
+				r.noteSpread(i, p.Spread.Partitions)
+				m.rememberSpread(b, from, i, m.Next, o.Parts[i].Spread.Offsets)
+				m.acceptPieces(b, i, index, result)
+				continue
+			}
 			t := m.topics.byName(p.Topic)
 			if t == nil {
 				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
@@ -74,11 +80,14 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 
 // accept appends part i of a batch in the entry at index to t, which is nil until topics are enabled.
 func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, result *Result) {
-	p := &b.Parts[i]
-	a := commitlog.Applied{
-		FirstOffset: uint64(m.Next), Count: p.Count, Index: index,
-		Pos: b.PartPos[i], Len: uint32(len(p.Records)), Timestamp: b.Timestamp,
-	}
+	m.acceptAt(t, &b.Parts[i], commitlog.Applied{Index: index, Pos: b.PartPos[i], Timestamp: b.Timestamp}, result)
+}
+
+// acceptAt appends p to t. a has the entry, the byte offset and the time of its records.
+func (m *Machine) acceptAt(t *Topic, p *record.Part, a commitlog.Applied, result *Result) {
+	a.FirstOffset = uint64(m.Next)
+	a.Count = p.Count
+	a.Len = uint32(len(p.Records))
 	if t != nil {
 		t = m.topics.byID.Edit(t.ID)
 		m.noteKeys(t, p)
@@ -100,7 +109,7 @@ func (m *Machine) judgeRepeat(b *entry.Batch, first rememberedBatch, out []PartO
 		for i := from; i < to; i++ {
 			switch {
 			case first.skipped&(1<<i) == 0:
-				out[i] = PartOutcome{Verdict: Repeated, Position: at}
+				out[i] = PartOutcome{Verdict: Repeated, Position: at, Spread: m.repeatedSpread(first, i, &b.Parts[i], done)}
 				at += record.Position(b.Parts[i].Count)
 			case out[i].Verdict == Accepted, out[i].Verdict == Duplicate && done != nil && m.judgeMark(done) == Accepted:
 				// The part would pass now, but a resent batch appends nothing. Success would acknowledge what has not
@@ -156,35 +165,51 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 			return
 		}
 	}
+	if o := m.judgeAppend(b, group, out); o.Verdict != Accepted {
+		refuse(o.Verdict, o.Cause, o.Offset)
+		return
+	}
+	if done := group[0].Done; done != nil && done.Span > 0 && done.IsPartlyDone(m.topics.consumers.Get(done.Consumer).Next) {
+		// Another instance has appended the outputs of the batch's first records, and this group would repeat them. After
+		// AlreadyDone, the client would skip the rest. A conflict comes first, since clients already handle it.
+		refuse(Moved, 0, 0)
+	}
+}
+
+// judgeRows returns the refusal of a group that has no spread parts, with its Cause within the group. If there is none, it
+// fills in the offsets.
+func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutcome) PartOutcome {
 	s := m.topics
 	var created usage // the topics that the group creates
 	var jobRows int
+	earlier := map[string]record.Offset{} // the records of the parts so far, by topic
 	for i := range group {
 		p := &group[i]
-		var next record.Offset
-		for _, earlier := range group[:i] {
-			if earlier.Topic == p.Topic {
-				next += record.Offset(earlier.Count)
-			}
+		next := earlier[p.Topic]
+		isLast := i == len(group)-1
+		if !isLast {
+			earlier[p.Topic] += record.Offset(p.Count)
 		}
 		v := s.checkWritable(p.Topic)
 		t := s.byName(p.Topic)
 		if v == Accepted && !b.IsHole() {
 			v = t.judgeAppendOnly(p)
 		}
+		isBare := t.hasSeveralPartitionsFor(p, group[0].Done) && !b.IsHole()
 		switch {
 		case v != Accepted:
 		case b.IsHole() && !t.canSkip(p.Count) && !t.HasKeys():
 			v = Conflict
-		case t != nil && t.Config.Partitions > 1 && !meansOnePartition(p, group[0].Done) && !b.IsHole():
-			// The writer does not know of the partitions, and would put all keys into the first.
+		case isBare && (p.NeedsOnePartition() || p.Spread.IsDeclined):
 			v = Partitioned
 			next = record.Offset(t.Config.Partitions)
+		case isBare && !s.takesSpread(t, 1):
+			v = OtherPartitions
 		case t != nil && t.refusesGroup(group[0].Done):
 			v = TopicFull
 		case t != nil:
 			next += t.Next
-		case namesPartition(p):
+		case p.HasPartitionName():
 			// A topic gets all its partitions with one entry. A write would create one that the others do not count.
 			v = NotFound
 		case p.NeedsKeys():
@@ -205,39 +230,24 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 		if v == Accepted && p.NeedsKeys() {
 			if v, end := m.judgeKey(t, p); v != Accepted {
-				refuse(v, i, end)
-				return
+				return PartOutcome{Verdict: v, Cause: i, Offset: end}
 			}
 		}
 		jobRows += s.scheduledRows(p)
-		if v == Accepted && jobRows > 0 && !s.canSchedule(group[:i+1], jobRows) {
+		// A check after each of a thousand pieces would take quadratic time, and the last one covers them all.
+		checksQuota := jobRows > 0 && (i < record.MaxParts || isLast)
+		if v == Accepted && checksQuota && !s.canSchedule(group[:i+1], jobRows) {
 			v = TooManyJobs
 		}
 		if v != Accepted {
-			refuse(v, i, next)
-			return
+			return PartOutcome{Verdict: v, Cause: i, Offset: next}
 		}
 		out[i] = PartOutcome{Offset: next}
+		if isBare {
+			out[i].Spread = inFirstPartition(next)
+		}
 	}
-	if done := group[0].Done; done != nil && done.Span > 0 && done.IsPartlyDone(s.consumers.Get(done.Consumer).Next) {
-		// Another instance has appended the outputs of the batch's first records, and this group would repeat them. After
-		// AlreadyDone, the client would skip the rest. A conflict comes first, since clients already handle it.
-		refuse(Moved, 0, 0)
-	}
-}
-
-func namesPartition(p *record.Part) bool { return p.NamesPartition || strings.Contains(p.Topic, ":") }
-
-// meansOnePartition reports whether a part is for the row p.Topic, rather than for a topic of that name as a whole. done
-// is that of its group, or nil. A periodic job and a redriven letter belong to the partition of their queue.
-func meansOnePartition(p *record.Part, done *record.Mark) bool {
-	switch {
-	case namesPartition(p):
-		return true
-	case done == nil:
-		return false
-	}
-	return done.Action == record.Tick || done.IsRedrive() && done.Topic == p.Topic+record.DeadSuffix
+	return PartOutcome{}
 }
 
 // FindDuplicates returns an outcome for each part of the group b.Parts[from:to]: that of FindKey, if the machine knows the
@@ -259,7 +269,7 @@ func (m *Machine) markDuplicates(b *entry.Batch, from int, out []PartOutcome) (k
 	}
 	for i := 0; i < len(group) && out[last].Verdict != OtherRecords; i++ {
 		if t := m.topics.byName(group[i].Topic); t != nil {
-			if o, ok := m.FindKey(requestIDIn(t, group, i), b.Digest(from+i)); ok {
+			if o, ok := m.findPart(t, group, i, b.Digest(from+i)); ok {
 				out[i] = o
 				known++
 				last = i

@@ -29,6 +29,14 @@ type rememberedBatch struct {
 	skipped uint64 // a bit for each part that took no positions
 	count   uint32
 	parts   uint8
+	spreads []uint16 // by part: the count of partitions by which it was spread, or 0; nil: none was
+}
+
+func (r *rememberedBatch) noteSpread(part int, partitions uint16) {
+	if r.spreads == nil {
+		r.spreads = make([]uint16, r.parts)
+	}
+	r.spreads[part] = partitions
 }
 
 // producer is the state of one producer id. It changes only with the entries of the log, so every node

@@ -101,10 +101,7 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 		}
 		for from, group := range record.Groups(b.Parts) {
 			for i := from; i < from+len(group) && failed == nil; i++ {
-				if len(accepted) > 0 && accepted[0].Pos == b.PartPos[i] {
-					failed = s.applyPart(b, from, i, &accepted[0])
-					accepted = accepted[1:]
-				}
+				accepted, failed = s.applyPart(b, from, i, accepted)
 			}
 		}
 	})
@@ -114,10 +111,30 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 	return cmp.Or(failed, err)
 }
 
-// applyPart carries out the accepted part i, whose group begins at the part from.
-func (s *Salvage) applyPart(b *entry.Batch, from, i int, a *commitlog.Applied) error {
+// applyPart carries out those pieces of part i that lead accepted, and returns the rest of that. The part's group begins at from.
+func (s *Salvage) applyPart(b *entry.Batch, from, i int, accepted []commitlog.Applied) ([]commitlog.Applied, error) {
+	position := s.m.Next
+	var offsets []record.Offset
+	for at, piece := range b.Parts[i].Pieces {
+		if len(accepted) == 0 || accepted[0].Pos != b.PartPos[i]+at {
+			// A part that has lost pieces keeps no request id, so that a retry appends its records.
+			return accepted, nil
+		}
+		if err := s.applyPiece(b, from, i, &piece, &accepted[0]); err != nil {
+			return nil, err
+		}
+		offsets = append(offsets, record.Offset(accepted[0].Link.Offset))
+		accepted = accepted[1:]
+	}
+	if b.Parts[i].IsSpread() {
+		s.m.rememberSpread(b, from, i, position, offsets)
+	}
+	return accepted, nil
+}
+
+// applyPiece carries out p, an accepted piece of part i.
+func (s *Salvage) applyPiece(b *entry.Batch, from, i int, p *record.Part, a *commitlog.Applied) error {
 	m := s.m
-	p := &b.Parts[i]
 	s.names[a.Link.Topic] = p.Topic
 	t, err := s.append(a, p)
 	if t == nil {
@@ -127,7 +144,7 @@ func (s *Salvage) applyPart(b *entry.Batch, from, i int, a *commitlog.Applied) e
 	if !b.Copied && !b.IsHole() && !p.IsExempt {
 		s.inferAppendOnly(t, p.HasWriter, first)
 	}
-	if b.Parts[from].Key != (record.Key{}) {
+	if b.Parts[from].Key != (record.Key{}) && !b.Parts[i].IsSpread() {
 		id := requestIDIn(t, b.Parts[from:], i-from)
 		if _, isKnown := m.FindKey(id, 0); !isKnown { // a lost tick may have let it expire
 			m.rememberID(id, first, b, i)

@@ -19,6 +19,7 @@ const (
 	sectionHead    = 1 // one row: fingerprint u64 | head (head.go)
 	sectionSummary = 2 // one row: topics.fields
 	sectionLinks   = 3 // Link.fields, oldest first
+	sectionSpreads = 4 // from format 4 on: producers.spreadRows
 )
 
 var (
@@ -43,6 +44,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		smallSection(sectionHead, m.appendHead(entry.AppendU64(nil, m.Fingerprint()))),
 		smallSection(sectionSummary, row.Append(nil, m.topics, (*topics).fields)),
 		smallSection(sectionLinks, m.topics.linkRows()...),
+		smallSection(sectionSpreads, m.producers.spreadRows()...),
 	}}
 	for _, t := range m.sections() {
 		s.sections = append(s.sections, table.Section{Number: t.number, Rows: t.rows.Snapshot()})
@@ -122,6 +124,8 @@ func readTables(r io.Reader, format int) (*Machine, error) {
 			return row.ErrMalformed
 		case number == sectionSummary && isFirst:
 			return row.Read(b, m.topics, (*topics).fields)
+		case number == sectionSpreads:
+			return m.producers.restoreSpreads(b)
 		case number == sectionLinks:
 			var l Link
 			if err := row.Read(b, &l, (*Link).fields); err != nil {

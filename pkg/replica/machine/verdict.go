@@ -60,7 +60,8 @@ const (
 	AppendOnly  // the change or the part could delete records of an append-only topic
 	LacksWriter // the leader has prepared the part before its topic became append-only
 
-	Partitioned      // the part has the bare name of a topic with several partitions
+	Partitioned      // the part needs one partition, but has the bare name of a topic with several
+	OtherPartitions  // the leader has prepared the part for an earlier topic of its name, or for none
 	CannotGrow       // the topic cannot get that many partitions
 	OnePartitionOnly // the queue's settings exclude several partitions
 	NullKey          // a Kafka record without a key is for a topic that keeps the newest of each
@@ -88,7 +89,7 @@ var verdictNames = [...]string{
 	TooManyErasures: "too many erasures", TopicFull: "full",
 	NoKeys: "has no keys", KeyConflict: "key conflict", LookupOutdated: "lookup outdated", CompactsJobs: "compaction would delete jobs",
 	AppendOnly: "append-only", LacksWriter: "lacks its writer",
-	Partitioned: "partitioned", CannotGrow: "cannot grow", OnePartitionOnly: "needs one partition",
+	Partitioned: "partitioned", OtherPartitions: "other partitions", CannotGrow: "cannot grow", OnePartitionOnly: "needs one partition",
 	NullKey: "null key", KeysChanged: "keys changed",
 	UnknownMember: "unknown member", OldGeneration: "old generation", InstanceFenced: "instance fenced",
 	Rebalancing: "rebalancing", GroupNotEmpty: "group not empty", GroupsFull: "groups full",

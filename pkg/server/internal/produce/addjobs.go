@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/rpc/joberr"
+	"github.com/logd-io/logd/internal/rpc/placement"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -42,7 +43,9 @@ func (s *Service) jobResult(by call.Caller, topic string, p replica.PartResult) 
 	if p.Err != nil {
 		return &logv1.AddJobResult{Error: joberr.Message(s.Errors.StatusFor(by, logv1.Jobs_Add_FullMethodName, p.Err))}
 	}
-	return &logv1.AddJobResult{Offset: uint64(p.Offset), Duplicate: p.IsKnownByID(), TopicId: s.topicIDAt(topic, p.Offset)}
+	return &logv1.AddJobResult{
+		Offset: uint64(p.Offset), Partition: placement.FirstPartition(p.Locations), Duplicate: p.IsKnownByID(), TopicId: s.topicIDOf(topic, p),
+	}
 }
 
 // commitJobs appends the parts of a request with size bytes, each with its options. If the jobs have request ids, their

@@ -39,6 +39,7 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 	by := call.CallerOf(stream.Context())
 	principalHash := by.PrincipalHash()
 	sentAt := sentAtOf(stream.Context())
+	readsLocations := len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataLocations)) > 0
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes))); err != nil {
 		return err
 	}
@@ -47,6 +48,7 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 			w, err := s.parseAppend(by, in, isKafka)
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
+			w.batch.ReadsLocations = readsLocations
 			w.batch.SentAt = sentAt
 			sentAt = nil // it describes only the stream's first batch
 			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
@@ -124,12 +126,26 @@ func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]
 			}
 			part = appendBytesField(nil, 2, encoded)
 		} else {
-			part = appendVarintField(part, 3, s.topicIDAt(b.parts[i].Topic, p.Offset))
+			part = appendVarintField(part, 3, s.topicIDOf(b.parts[i].Topic, p))
 			part = appendVarintField(part, 4, protowire.EncodeBool(p.IsKnownByID()))
+			part = appendLocations(part, p.Locations)
 		}
 		out = appendBytesField(out, 6, part)
 	}
 	return out, nil
+}
+
+// appendLocations adds the fields partitions and offsets to a node.v1.PartResult.
+func appendLocations(part []byte, locations []record.Location) []byte {
+	if locations == nil {
+		return part
+	}
+	var partitions, offsets []byte
+	for _, at := range locations {
+		partitions = protowire.AppendVarint(partitions, uint64(at.Partition))
+		offsets = protowire.AppendVarint(offsets, uint64(at.Offset))
+	}
+	return appendBytesField(appendBytesField(part, 5, partitions), 6, offsets)
 }
 
 // appendVarintField appends a varint field, unless it is 0.

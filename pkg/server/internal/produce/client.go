@@ -7,7 +7,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/rpc/placement"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -49,13 +51,13 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 		Expected: r.Expected, Conditional: r.Conditional, Done: r.Done,
 	}
 	b.Legacy = false
+	b.ReadsLocations = true
 	b.Principal = by.Principal
 	b.Creator = by.Creator(b.Parts...)
-	// A condition, a done token, a bare name or the creation of a topic may be refused at the commit. With later records in
+	// A condition, a done token or the creation of a topic may be refused at the commit. With later records in
 	// flight, a stream could then report only an unknown outcome.
-	t, findErr := s.Catalog.Find(topic)
-	lacksPartition := t.Config.Partitions > 1 && !namesPartition
-	w.exclusive = !plain || findErr != nil || lacksPartition
+	_, findErr := s.Catalog.Find(topic)
+	w.exclusive = !plain || findErr != nil
 	return w, nil //nolint:nilerr // the write creates a missing topic
 }
 
@@ -85,9 +87,13 @@ func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame
 		if err != nil {
 			return nil, err
 		}
-		out := record.AppendProduceResponse(nil, r.FirstOffset)
+		out := appendProduceResponse(nil, r)
 		return call.Response(record.AppendDuplicate(out, r.Parts[0].IsKnownByID())), nil
 	}
+}
+
+func appendProduceResponse(out []byte, r replica.Result) []byte {
+	return record.AppendProducedPartition(record.AppendProduceResponse(out, r.FirstOffset), r.Parts[0].Locations)
 }
 
 // ProduceBatch handles Topics.ProduceBatch.
@@ -101,10 +107,12 @@ func (s *Service) ProduceBatch(ctx context.Context, req *call.Frame) (*call.Fram
 
 func batchResponse(r replica.Result) *call.Frame {
 	offsets := make([]record.Offset, len(r.Parts))
+	var placements []*logv1.Placement
 	for i, p := range r.Parts {
 		offsets[i] = p.Offset
+		placements = placement.Append(placements, i, p.Locations)
 	}
-	out := record.AppendProduceBatchResponse(nil, offsets)
+	out := placement.AppendEncoded(record.AppendProduceBatchResponse(nil, offsets), placements)
 	return call.Response(record.AppendDuplicate(out, r.Parts[0].IsKnownByID()))
 }
 
@@ -170,7 +178,7 @@ func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) err
 			},
 			submit: func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
 			ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
-				return record.AppendProduceResponse(out, r.FirstOffset), r.Parts[0].Err
+				return appendProduceResponse(out, r), r.Parts[0].Err
 			},
 		}).run(s.Streams, stream)
 	}

@@ -5,8 +5,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/rpc/placement"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
@@ -24,8 +26,13 @@ func (s *Service) AppendKeys(ctx context.Context, req *call.Frame) (*call.Frame,
 	}
 	resp := logv1.AppendKeysResponse{Duplicate: r.Parts[0].IsKnownByID()}
 	for i, p := range r.Parts {
-		resp.Offsets = append(resp.Offsets, uint64(p.Offset)+uint64(parts[i].Count)-1)
-		resp.TopicIds = append(resp.TopicIds, s.topicIDAt(parts[i].Topic, p.Offset))
+		last := p.Offset + record.Offset(parts[i].Count) - 1
+		if p.Locations != nil {
+			last = p.Locations[len(p.Locations)-1].Offset
+		}
+		resp.Offsets = append(resp.Offsets, uint64(last))
+		resp.TopicIds = append(resp.TopicIds, s.topicIDOf(parts[i].Topic, p))
+		resp.Placements = placement.Append(resp.Placements, i, p.Locations)
 	}
 	out, err := proto.Marshal(&resp)
 	return call.Response(out), err
@@ -53,9 +60,13 @@ func (s *Service) storeKeyChange(p *record.Part) error {
 	return record.CheckKey(key)
 }
 
-// topicIDAt returns the id of a topic that has just got a record at the offset, or 0 if it is gone.
-func (s *Service) topicIDAt(topic string, offset record.Offset) uint64 {
-	if t, err := s.Catalog.Find(topic); err == nil && offset < t.Next {
+// topicIDOf returns the id of the topic or partition that has just got a part's last record, or 0 if it is gone.
+func (s *Service) topicIDOf(topic string, p replica.PartResult) uint64 {
+	at := record.Location{Offset: p.Offset}
+	if p.Locations != nil {
+		at = p.Locations[len(p.Locations)-1]
+	}
+	if t, err := s.Catalog.Find(record.RowName(topic, int(at.Partition))); err == nil && at.Offset < t.Next {
 		return t.ID
 	}
 	return 0

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+func TestCommandsNameThePartitionsThatTheyWrite(t *testing.T) {
+	_, user, _ := oneNode(t)
+	user.ok("topic create -partitions 9 -keys history views")
+	ann, bob := record.PartitionOfKey([]byte("ann"), 9), record.PartitionOfKey([]byte("bob"), 9)
+	require.NotEqual(t, ann, bob)
+	for offset, flags := range []string{"", " -delay 1h", " -priority 1"} {
+		require.Contains(t, user.ok("produce -topic views -key-separator : ann:1 bob:2"+flags),
+			fmt.Sprintf("first offset %d in partition %d  last offset %[1]d in partition %[3]d", offset, ann, bob))
+	}
+	require.Contains(t, user.ok("key put -topic views ann v"), fmt.Sprint("offset 3 in partition ", ann))
+	require.JSONEq(t, fmt.Sprintf(`{"offset":3,"partition":%d}`, bob), user.ok("key delete -topic views -format json bob"))
+	for _, command := range []string{"produce -expected-offset 0 v", "key put -if-absent cy v"} {
+		require.Contains(t, user.exitsWith(1, command+" -topic views").stderr, "like views:0")
+	}
+	user.ok("bench produce -topic views -n 20")
+	user.ok("bench produce -topic views -n 20 -stream")
+}
