@@ -26,6 +26,17 @@ const shortHold = `produce { hold_timeout = "2s" }`
 
 // KF1 to KF6 hold for Kafka's producers and a cooperative group under the faults of TestChaos.
 func TestChaosOverKafka(t *testing.T) {
+	chaosOverKafka(t, kgo.Balancers(kgo.CooperativeStickyBalancer()))
+}
+
+func TestChaosOverKafkaWithTheConsumerProtocol(t *testing.T) {
+	if os.Getenv("LOGD_CHAOS") == "" {
+		t.Skip("a crashed member keeps its partitions for 45 seconds; see make chaos")
+	}
+	chaosOverKafka(t, kgo.ServerSideBalancer())
+}
+
+func chaosOverKafka(t *testing.T, protocol kgo.Opt) {
 	t.Parallel()
 	w, injectFaults := planChaos(t, shortHold)
 	address := func(proxy int) string { return net.JoinHostPort(w.Host(101+proxy), "9092") }
@@ -33,7 +44,7 @@ func TestChaosOverKafka(t *testing.T) {
 		p.Args = append(p.Args, "-kafka", address(i))
 	}
 	w.up()
-	k := w.startKafkaLoad(kgo.CooperativeStickyBalancer(), func(ctx context.Context, proxy int) (net.Conn, error) {
+	k := w.startKafkaLoad(protocol, func(ctx context.Context, proxy int) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address(proxy))
 	})
 	// A short run may draw neither of these faults.
@@ -44,12 +55,12 @@ func TestChaosOverKafka(t *testing.T) {
 	k.finish()
 }
 
-func (w *world) startKafkaLoad(balancer kgo.GroupBalancer, dial kafkaDialer) *kafkaLoad {
+func (w *world) startKafkaLoad(protocol kgo.Opt, dial kafkaDialer) *kafkaLoad {
 	require.NoError(w.t, w.askAny(w.ctx, "admin", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := logv1.NewTopicsClient(conn).CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: kafkaTopic, Partitions: kafkaPartitions})
 		return ignoreReason(apierr.ReasonTopicExists, err)
 	}))
-	k := &kafkaLoad{w: w, dial: dial, balancer: balancer, recorder: kafka.NewRecorder(kafkaPartitions)}
+	k := &kafkaLoad{w: w, dial: dial, protocol: protocol, recorder: kafka.NewRecorder(kafkaPartitions)}
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(w.ctx)
 	producing, stopProducers := context.WithCancel(ctx)
@@ -64,7 +75,7 @@ func (w *world) startKafkaLoad(balancer kgo.GroupBalancer, dial kafkaDialer) *ka
 		wg.Go(func() { k.consume(ctx, ctx, "member", proxy) })
 		wg.Go(func() { k.probe(ctx, "reader", proxy, k.read) })
 	}
-	wg.Go(func() { k.visit(ctx) })
+	wg.Go(func() { k.visit(producing) }) // crashed visitors could otherwise hold a partition for good
 	wg.Go(func() { k.probe(ctx, "zombie", eitherProxy, k.commitAsZombie) })
 	k.more()
 	return k
@@ -127,7 +138,7 @@ func (k *kafkaLoad) finish() {
 	report := kafka.Check(h)
 	t.Logf("records %v, %d joins, calls by code %v", drained, len(h.Joins), report.Calls)
 	assert.NoError(t, report.Err())
-	for _, api := range []string{"Produce", "Fetch", "ListOffsets", "Metadata", "SyncGroup", "OffsetCommit", "OffsetFetch"} {
+	for _, api := range []string{"Produce", "Fetch", "ListOffsets", "Metadata", h.AssigningAPI(), "OffsetCommit", "OffsetFetch"} {
 		assert.Positive(t, report.Calls[api][0], "the history has no successful %s", api)
 	}
 	if t.Failed() || os.Getenv("LOGD_HISTORY") != "" {

@@ -33,7 +33,7 @@ type kafkaDialer func(ctx context.Context, proxy int) (net.Conn, error)
 type kafkaLoad struct {
 	w                   *world
 	dial                kafkaDialer
-	balancer            kgo.GroupBalancer
+	protocol            kgo.Opt // of the group
 	recorder            *kafka.Recorder
 	stopProducers, stop func()
 
@@ -123,7 +123,7 @@ func (k *kafkaLoad) unique() string { return fmt.Sprint("#", k.serial.Add(1)) }
 // consume is a member that commits what it has processed. It leaves the group when stay ends, and crashes when ctx ends.
 func (k *kafkaLoad) consume(ctx, stay context.Context, name string, proxy int) {
 	opts := []kgo.Opt{
-		kgo.ConsumerGroup(kafkaGroup), kgo.ConsumeTopics(kafkaTopic), kgo.Balancers(k.balancer), kgo.DisableAutoCommit(),
+		kgo.ConsumerGroup(kafkaGroup), kgo.ConsumeTopics(kafkaTopic), k.protocol, kgo.DisableAutoCommit(),
 		kgo.SessionTimeout(6 * time.Second), kgo.RebalanceTimeout(6 * time.Second), kgo.HeartbeatInterval(300 * time.Millisecond),
 		kgo.FetchMaxWait(time.Second),
 	}
@@ -205,7 +205,7 @@ func (k *kafkaLoad) commitAsZombie(ctx context.Context, broker *kgo.Broker, part
 		return
 	}
 	// A success counts too, so that the run gets to the check, which explains it.
-	if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err == nil || errors.Is(err, kerr.IllegalGeneration) {
+	if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err == nil || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.StaleMemberEpoch) {
 		k.zombieCommits.Add(1)
 	}
 }
@@ -233,7 +233,9 @@ func (k *kafkaLoad) read(ctx context.Context, broker *kgo.Broker, partition int3
 		&kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
 			Topic: kafkaTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, Timestamp: -1, CurrentLeaderEpoch: -1}},
 		}}},
-		&kmsg.OffsetFetchRequest{Group: kafkaGroup, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: kafkaTopic, Partitions: []int32{partition}}}},
+		&kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{{
+			Group: kafkaGroup, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: kafkaTopic, Partitions: []int32{partition}}},
+		}}},
 		&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(kafkaTopic)}}},
 	}
 	_, _ = broker.Request(ctx, requests[rand.IntN(len(requests))]) // the recorder sees the result

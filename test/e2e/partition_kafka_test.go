@@ -33,7 +33,7 @@ func TestChaosOverKafkaInASplitNetwork(t *testing.T) {
 		p.Args = append(p.Args, "-kafka", sidecar)
 	}
 	w.up()
-	k := w.startKafkaLoad(kgo.RangeBalancer(), func(ctx context.Context, proxy int) (net.Conn, error) {
+	k := w.startKafkaLoad(kgo.Balancers(kgo.RangeBalancer()), func(ctx context.Context, proxy int) (net.Conn, error) {
 		return h.dialFrom(ctx, proxy1+proxy, sidecar)
 	})
 	const leader, follower1, follower2 = 0, 1, 2

@@ -96,6 +96,7 @@ func (d *differ) run(calls int) {
 		{3, d.describeConfigs}, {1, d.alterConfigs}, {3, d.incrementalAlterConfigs}, {1, d.describeBroker},
 		{10, d.inGroup(d.join)}, {8, d.inGroup(d.sync)}, {4, d.inGroup(d.heartbeat)}, {5, d.inGroup(d.leave)}, {9, d.inGroup(d.commit)},
 		{6, d.offsetFetch}, {2, d.offsetDelete}, {2, d.deleteGroups}, {2, d.listGroups}, {1, d.findCoordinator},
+		{0, d.consumerGroup}, // once, since Kafka takes a second for each assignment
 	} {
 		step.run()
 		all = append(all, slices.Repeat([]func(){step.run}, step.weight)...)
@@ -162,8 +163,11 @@ type diffCall struct {
 // begin sends a request. The notes say what is special about it, so that a rule can accept a difference only there.
 func (d *differ) begin(req kmsg.Request, notes ...string) diffCall {
 	d.sent[req.Key()] = true
-	title := fmt.Sprintf("%s v%d (%s)", kmsg.NameForKey(req.Key()), req.GetVersion(), strings.Join(notes, "; "))
-	return diffCall{req, title, d.kafka.send(req), d.logd.send(req)}
+	return diffCall{req, d.title(req, notes...), d.kafka.send(req), d.logd.send(req)}
+}
+
+func (d *differ) title(req kmsg.Request, notes ...string) string {
+	return fmt.Sprintf("%s v%d (%s)", kmsg.NameForKey(req.Key()), req.GetVersion(), strings.Join(notes, "; "))
 }
 
 // finish compares the responses, and returns Kafka's.

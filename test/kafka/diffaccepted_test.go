@@ -25,7 +25,7 @@ var diffAccepted = []diffRule{
 	accept("Produce has no log start offset, which clients need only after UNKNOWN_PRODUCER_ID",
 		`^Produce .*/LogStartOffset kafka=\d+ logd=-1$`),
 	accept("logd's permissions are not Kafka's operations",
-		`^(Metadata|DescribeCluster) .*AuthorizedOperations kafka=\d+ logd=-2147483648$`, `^DescribeGroups .*/AuthorizedOperations kafka=\d+ logd=328$`),
+		`^(Metadata|DescribeCluster) .*AuthorizedOperations kafka=\d+ logd=-2147483648$`, `^(DescribeGroups|ConsumerGroupDescribe) .*/AuthorizedOperations kafka=\d+ logd=328$`),
 	accept("a client that needs no token may still use SASL",
 		`^SASLHandshake .*/(ErrorCode kafka=34 logd=0$|SupportedMechanisms )`),
 	accept("sizes count uncompressed records",
@@ -74,6 +74,14 @@ var diffAccepted = []diffRule{
 		`^CreateTopics .*/Value kafka="(FALSE|delete, compact| 3000000000000 |\+2000000000|\.50)" `, `^CreateTopics .*/Value kafka="1" logd="1.0"$`),
 	accept("a topic that is no longer compacted keeps the history of its keys, which a growth would split",
 		`\(formerly compacted\) \S+ kafka=0 logd=44$`),
+	accept("each side counts its own epochs, and has its own intervals between heartbeats",
+		`^ConsumerGroup.*(Epoch|IntervalMillis) kafka=[1-9]\d* logd=[1-9]\d*$`),
+	accept("each heartbeat returns the assignment, since the proxy may have repeated it; descriptions compare the content",
+		`^ConsumerGroupHeartbeat .*/Assignment .* logd=&`),
+	accept("the member of a deleted group joins again, whereas GROUP_ID_NOT_FOUND would stop its client",
+		`\(unknown group\) /ErrorCode kafka=69 logd=25$`, `^OffsetCommit v9 \(Dead\) \S+ kafka=69 logd=22$`),
+	accept("OffsetFetch ignores a member's epoch, which a concurrent heartbeat may raise",
+		`^OffsetFetch v9 \(later epoch\) \S+ kafka=(113|absent) `),
 
 	// After these the states would differ, so the steps avoid them.
 	accept("an unknown producer's batch cannot overtake a refused one of its connection (KF3)"),
@@ -82,6 +90,7 @@ var diffAccepted = []diffRule{
 	accept("OffsetDelete protects the members' current subscriptions, not those of the last rebalance"),
 	accept("Kafka chooses a group's next leader, and the winner of a tied vote, by the order of a hash table"),
 	accept("each side has its own moments for retention, compaction and expiry; logd has no active segment that it spares"),
+	accept("only an empty group changes its type, whereas Kafka mixes members of both protocols"),
 	accept("any replication factor is accepted, since every node has every partition"),
 	accept("logd has no transactions, no LogAppendTime, no empty cleanup.policy, and no group with an empty id"),
 }

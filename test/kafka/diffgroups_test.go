@@ -260,6 +260,13 @@ func (d *differ) offsetFetch() {
 			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: name, Partitions: d.somePartitions(name)})
 		}
 	}
+	for _, name := range slices.Compact([]string{req.Group, d.groupName()}) {
+		group := kmsg.OffsetFetchRequestGroup{Group: name, MemberEpoch: -1}
+		for _, t := range req.Topics {
+			group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
+		}
+		req.Groups = append(req.Groups, group)
+	}
 	d.call(req)
 }
 

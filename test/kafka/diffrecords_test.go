@@ -227,7 +227,7 @@ func (d *differ) listOffsets() {
 		topic := kmsg.ListOffsetsRequestTopic{Topic: name}
 		for _, index := range d.somePartitions(name) {
 			within := d.firstTime + d.Int64N(diffTimeSpan)
-			at := mostly(d, oneOf(d, latest, earliest, maxTimestamp, within, within, within), -4, 0, math.MaxInt64)
+			at := mostly(d, oneOf(d, latest, earliest, maxTimestamp, within, within, within), -4, -5, -6, 0, math.MaxInt64)
 			if at == maxTimestamp && req.Version >= 7 && d.partition(name, index).start > 0 {
 				notes = []string{"max-timestamp after a trim"}
 			}

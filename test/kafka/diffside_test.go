@@ -101,14 +101,14 @@ func (r *diffReply) wait() kmsg.Response {
 	return resp
 }
 
-// diffStranger is a member id that no side has given out.
+// diffStranger is a member id that no side has given out. The ids that clients choose begin with it.
 const diffStranger = "stranger"
 
 // diffByID, beside a topic's name in Metadata, stands for that topic's last id.
 var diffByID = [16]byte{1}
 
 func (s *diffSide) aliasOf(id string) string {
-	if id == "" || id == diffStranger {
+	if id == "" || strings.HasPrefix(id, diffStranger) {
 		return id
 	}
 	if !slices.Contains(s.members, id) {
@@ -172,6 +172,8 @@ func diffFlatten(prefix string, req kmsg.Request, resp kmsg.Response) diffFields
 		})
 	case *kmsg.ListGroupsResponse:
 		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !strings.HasPrefix(g.Group, prefix) })
+	case *kmsg.ConsumerGroupDescribeResponse:
+		diffSortConsumers(resp)
 	case *kmsg.FetchResponse:
 		diffDecodeBatches(req.(*kmsg.FetchRequest), resp)
 	}
@@ -209,6 +211,10 @@ func (f diffFields) addStruct(path string, message reflect.Value) {
 	f[path] = "present"
 	for field, v := range message.Fields() {
 		at := path + "/" + field.Name
+		if v.Type() == reflect.TypeFor[kmsg.Assignment]() {
+			f.addStruct(at, v)
+			continue
+		}
 		if !diffIsList(v) {
 			f[at] = diffValue(v.Interface())
 			continue

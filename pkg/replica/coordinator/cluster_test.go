@@ -61,7 +61,7 @@ func inCluster(t *testing.T, test func(*testing.T, *cluster)) {
 		defer log.Close()
 		c := &cluster{t: t, topics: catalog.New(log), m: machine.New(), changed: make(chan struct{})}
 		c.Coordinator = New(func() error { return errElsewhere }, hclog.NewNullLogger(), nil)
-		c.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 9, PerMinute: 9, Cursors: 9, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 9, Queues: 9}, Jobs: 9}))
+		c.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 2000, PerMinute: 2000, Cursors: 2000, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 9, Queues: 9}, Jobs: 9}))
 		c.topics.Load(c.m)
 		var running sync.WaitGroup
 		running.Go(func() { c.Run(t.Context(), c) })
@@ -127,7 +127,7 @@ func (c *cluster) Change(term uint64, change entry.GroupChange) (verdict machine
 		verdict = machine.GroupsFull
 	case !f.isLost:
 		verdict = c.apply(entry.ChangeGroup(change))
-		assert.Contains(c.t, []machine.Verdict{machine.Accepted, machine.Stale}, verdict)
+		assert.Contains(c.t, []machine.Verdict{machine.Accepted, machine.Stale, machine.GroupNotEmpty}, verdict)
 	}
 	if f.err != nil {
 		return 0, f.err

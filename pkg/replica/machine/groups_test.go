@@ -321,3 +321,31 @@ func BenchmarkAnIdleGroupCommits1000Partitions(b *testing.B) {
 		d.apply(data)
 	}
 }
+
+// KF6.
+func TestAConsumerCommitsInAnOlderEpochOnlyForWhatItHasHeldSince(t *testing.T) {
+	d := newGrouping(t)
+	change := func(c entry.GroupChange) {
+		c.Name = "g"
+		c.Version = d.group().Version
+		c.GroupHead = entry.GroupHead{Type: entry.ConsumerGroup, State: entry.GroupReconciling, Generation: 9}
+		d.is(Accepted, entry.ChangeGroup(c))
+	}
+	x := entry.Member{ID: "x", Rack: "r", Subscription: entry.Subscription{Topics: "a b", Pattern: "c.*", Assignor: "range"}}
+	b := entry.Partitions{{Topic: d.topics.byName("b").ID}}
+	x.Ownership = entry.Ownership{Epoch: 5, PreviousEpoch: 4, Assigned: b, Target: b, Revoking: entry.Partitions{{Topic: d.topics.byName("a").ID, Since: 3}}}
+	change(joining(x))
+	require.Equal(t, []entry.Member{x}, d.Members("g"))
+	for epoch, want := range map[int64]Verdict{-1: Stale, 2: Stale, 3: Accepted, 5: Accepted, 9: Stale} {
+		d.is(want, d.commitBy("x", epoch, 1))
+	}
+
+	x.Ownership = entry.Ownership{Epoch: 9}
+	change(entry.GroupChange{Assign: []entry.Assignment{{Member: "x", Ownership: x.Ownership}}})
+	require.Equal(t, []entry.Member{x}, d.Members("g"))
+	d.is(Stale, d.commitBy("x", 5, 2))
+	d.is(Accepted, d.commitBy("x", 9, 2))
+	x.IsAway = true
+	change(joining(x))
+	d.is(Stale, d.commitBy("x", 9, 3))
+}

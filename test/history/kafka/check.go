@@ -62,8 +62,8 @@ func Check(h *History) *Report {
 		ends := knownEnds(p)
 		r.checkEnds(p, batches, ends)
 		r.checkFetches(p, ends)
-		r.checkOwners(p)
-		r.checkCommits(p, h.Joins)
+		r.checkOwners(h, p)
+		r.checkCommits(p, h.fenceOf(p))
 		r.checkProcessed(p)
 	}
 	return r

@@ -106,18 +106,30 @@ func TestEachViolationBreaksOnlyItsRule(t *testing.T) {
 		"a refused commit":          {Refused, reading(250, zombieCommit)},
 		"a commit from the future":  {Refused, reading(100, secondCommit)},
 		"two owners":                {OneOwner, func(p *Partition) { p.Owners[1].Member = "y" }},
+		"a former owner":            {OneOwner, func(p *Partition) { p.Owners[1].Call = at(250, 0) }},
 		"an acknowledged zombie":    {Generation, func(p *Partition) { p.Commits[4].Call = at(250, 0) }},
 		"a delayed commit wins":     {Generation, reading(250, lateCommit)},
 		"an unprocessed record":     {Skipped, func(p *Partition) { p.Processed = p.Processed[1:] }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := correctHistory()
-			c.plant(&h.Partitions[0])
-			report := Check(h)
-			require.Equal(t, []Rule{c.rule}, slices.Collect(maps.Keys(report.Count)), "%v", report.Err())
-			require.ErrorContains(t, report.Err(), string(c.rule))
+			for _, hasEpochs := range []bool{false, true} {
+				h := correctHistory()
+				h.HasEpochs = hasEpochs
+				c.plant(&h.Partitions[0])
+				report := Check(h)
+				require.Equal(t, []Rule{c.rule}, slices.Collect(maps.Keys(report.Count)), "%v", report.Err())
+				require.ErrorContains(t, report.Err(), string(c.rule))
+			}
 		})
 	}
+}
+
+func TestAnOlderEpochCommitsWhileThePartitionKeepsItsOwner(t *testing.T) {
+	h := correctHistory()
+	h.HasEpochs = true
+	h.Partitions[0].Owners[2].Member = "x"
+	h.Partitions[0].Commits[4].Call = at(250, 0)
+	require.NoError(t, Check(h).Err())
 }
 
 func TestMetadataMustFindTheTopic(t *testing.T) {

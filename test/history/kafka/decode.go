@@ -23,6 +23,8 @@ func (h *History) add(c Call, req kmsg.Request, resp kmsg.Response) error {
 		h.addCommitReads(c, resp)
 	case *kmsg.SyncGroupResponse:
 		return h.addOwner(c, req.(*kmsg.SyncGroupRequest), resp)
+	case *kmsg.ConsumerGroupHeartbeatResponse:
+		h.addConsumer(c, resp)
 	case *kmsg.JoinGroupResponse:
 		if resp.ErrorCode == 0 && resp.MemberID != "" {
 			h.Joins = append(h.Joins, Membership{c.with(0), resp.MemberID, resp.Generation})
@@ -101,9 +103,26 @@ func (h *History) addCommit(c Call, req *kmsg.OffsetCommitRequest, resp *kmsg.Of
 }
 
 func (h *History) addCommitReads(c Call, resp *kmsg.OffsetFetchResponse) {
-	for _, got := range only(resp.Topics).Partitions {
+	results := only(resp.Topics).Partitions
+	group := only(resp.Groups) // from version 8
+	for _, got := range only(group.Topics).Partitions {
+		results = append(results, kmsg.OffsetFetchResponseTopicPartition(got))
+	}
+	for _, got := range results {
+		code := cmp.Or(resp.ErrorCode, group.ErrorCode, got.ErrorCode)
 		p := &h.Partitions[got.Partition]
-		p.CommitReads = append(p.CommitReads, OffsetRead{c.with(cmp.Or(resp.ErrorCode, got.ErrorCode)), Position{got.Offset, text(got.Metadata)}})
+		p.CommitReads = append(p.CommitReads, OffsetRead{c.with(code), Position{got.Offset, text(got.Metadata)}})
+	}
+}
+
+func (h *History) addConsumer(c Call, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+	h.HasEpochs = true
+	if resp.ErrorCode != 0 || resp.Assignment == nil {
+		return
+	}
+	for _, partition := range only(resp.Assignment.Topics).Partitions {
+		p := &h.Partitions[partition]
+		p.Owners = append(p.Owners, Membership{c.with(0), text(resp.MemberID), resp.MemberEpoch})
 	}
 }
 
@@ -137,7 +156,7 @@ func (c Call) with(code int16) Call {
 	return c
 }
 
-// only returns the one topic of a message, or an empty topic.
+// only returns the one topic or group of a message, or an empty one.
 func only[Topic any](topics []Topic) (none Topic) {
 	if len(topics) == 0 {
 		return none

@@ -20,6 +20,15 @@ type History struct {
 	Partitions []Partition
 	Lookups    []Call       // the results of Metadata for the topic
 	Joins      []Membership // the successful calls of JoinGroup
+	HasEpochs  bool         // the members use group.protocol=consumer, so each has its own generation
+}
+
+// AssigningAPI returns the name of the request by which members get their partitions.
+func (h *History) AssigningAPI() string {
+	if h.HasEpochs {
+		return "ConsumerGroupHeartbeat"
+	}
+	return "SyncGroup"
 }
 
 // Partition has the parts of calls that concern one partition.
@@ -33,7 +42,7 @@ type Partition struct {
 	Ends        []OffsetRead // ListOffsets for the latest offset
 	Commits     []Commit
 	CommitReads []OffsetRead // OffsetFetch
-	Owners      []Membership // the calls of SyncGroup that returned this partition
+	Owners      []Membership // the calls of AssigningAPI that returned this partition
 }
 
 // Call starts before its request is written, and ends after its response is read.
