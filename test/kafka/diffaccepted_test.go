@@ -91,6 +91,7 @@ var diffAccepted = []diffRule{
 	accept("Kafka chooses a group's next leader, and the winner of a tied vote, by the order of a hash table"),
 	accept("each side has its own moments for retention, compaction and expiry; logd has no active segment that it spares"),
 	accept("only an empty group changes its type, whereas Kafka mixes members of both protocols"),
+	accept("a static member may repeat its first heartbeat, and leave for a restart without naming its instance"),
 	accept("any replication factor is accepted, since every node has every partition"),
 	accept("logd has no transactions, no LogAppendTime, no empty cleanup.policy, and no group with an empty id"),
 }

@@ -73,9 +73,11 @@ func (g *diffConsumers) newcomer() *consumerBeat {
 	return first
 }
 
-// add sends the first heartbeat twice, as after a lost response.
+// add sends a dynamic member's first heartbeat twice, as after a lost response.
 func (g *diffConsumers) add(first *consumerBeat) {
-	g.call(first)
+	if first.InstanceID == nil {
+		g.call(first)
+	}
 	g.members[first.MemberID] = &diffConsumer{first, map[*diffSide]*consumerBeat{g.kafka: first, g.logd: first}}
 	g.converge()
 }
@@ -91,11 +93,25 @@ func (g *diffConsumers) converge() {
 				}
 				m.next[side] = nextBeat(m.next[side], got)
 			}
-			state := side.ask(&kmsg.ConsumerGroupDescribeRequest{Groups: []string{g.group}}).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].State
-			return state == "Stable" || state == "Empty"
+			return g.isSettled(side.ask(&kmsg.ConsumerGroupDescribeRequest{Groups: []string{g.group}}).(*kmsg.ConsumerGroupDescribeResponse).Groups[0])
 		})
 	}
 	g.describe()
+}
+
+// isSettled also looks at the topics, since Kafka's coordinator learns of a new one late.
+func (g *diffConsumers) isSettled(described kmsg.ConsumerGroupDescribeResponseGroup) bool {
+	var subscribed, assigned []string
+	for _, m := range described.Members {
+		subscribed = append(subscribed, m.SubscribedTopics...)
+		for _, t := range m.Assignment.TopicPartitions {
+			assigned = append(assigned, t.Topic)
+		}
+	}
+	isAwaited := func(topic string) bool {
+		return slices.Contains(subscribed, topic) && !slices.Contains(assigned, topic)
+	}
+	return described.State == "Empty" || described.State == "Stable" && !slices.ContainsFunc(g.topics, isAwaited)
 }
 
 func (g *diffConsumers) describe() {
@@ -144,7 +160,6 @@ var diffBeatMistakes = map[string]func(*consumerBeat){
 	"no mistake":       func(*consumerBeat) {},
 	"later epoch":      func(b *consumerBeat) { b.MemberEpoch++ },
 	"invalid epoch":    func(b *consumerBeat) { b.MemberEpoch = -3 },
-	"dynamic but away": func(b *consumerBeat) { b.MemberEpoch = -2 },
 	"incomplete join":  func(b *consumerBeat) { b.MemberEpoch = 0 },
 	"no id":            func(b *consumerBeat) { b.MemberID = "" },
 	"unknown id":       func(b *consumerBeat) { b.MemberID = diffStranger },

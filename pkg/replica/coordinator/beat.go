@@ -105,8 +105,8 @@ func (b *Beat) check() error {
 		return kafkaerr.New(kerr.InvalidRequest, "the heartbeat needs a member id")
 	case longest > maxNameBytes:
 		return kafkaerr.New(kerr.InvalidRequest, "the name of the member, the instance, the client or the rack has %d bytes, and the limit is %d", longest, maxNameBytes)
-	case b.Epoch < AwayEpoch, b.Epoch == AwayEpoch && b.InstanceID == "":
-		return kafkaerr.New(kerr.InvalidRequest, "the epoch is %d, and must be at least -1, or -2 with an instance id", b.Epoch)
+	case b.Epoch < AwayEpoch:
+		return kafkaerr.New(kerr.InvalidRequest, "the epoch is %d, and must be at least -2", b.Epoch)
 	case b.Epoch == JoinEpoch && !canJoin:
 		return kafkaerr.New(kerr.InvalidRequest, "a first heartbeat needs a rebalance timeout, topics or a pattern, and an empty list of partitions")
 	case b.Assignor != nil && assignors[*b.Assignor] == nil:
@@ -232,6 +232,8 @@ func (g *group) depart(b *Beat, w waiter[Assigned]) error {
 		return err
 	case b.Epoch == LeaveEpoch:
 		g.dismiss(m, "has left")
+	case m.InstanceID == "": // the stored one counts, since franz-go sends none here
+		return kafkaerr.New(kerr.InvalidRequest, "only a member with an instance id can leave with the epoch -2; use -1")
 	default:
 		m = g.touch(m.ID)
 		m.Ownership = entry.Ownership{Epoch: m.Epoch, IsAway: true, Target: m.Target}

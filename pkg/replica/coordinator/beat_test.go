@@ -222,7 +222,7 @@ func TestARefusedHeartbeatChangesNothing(t *testing.T) {
 			{kerr.InvalidRequest, func(b *Beat) { b.ID = "" }},
 			{kerr.InvalidRequest, func(b *Beat) { b.Topics = nil }},
 			{kerr.InvalidRequest, func(b *Beat) { b.Owned = &a.owned }},
-			{kerr.InvalidRequest, func(b *Beat) { b.Epoch = AwayEpoch }},
+			{kerr.InvalidRequest, func(b *Beat) { *b = Beat{MemberName: a.settings.MemberName, Epoch: AwayEpoch} }},
 			{kerr.InvalidRequest, func(b *Beat) { b.Rack = new(strings.Repeat("r", 256)) }},
 			{kerr.InvalidRequest, func(b *Beat) { b.MemberName = MemberName{"a", "pod"} }},
 			{kerr.UnknownMemberID, func(b *Beat) { b.Epoch = 2 }},
