@@ -38,9 +38,12 @@ With -cursor, it begins at that cursor's offset, and commits the records that it
 so the next run resumes after them. Delivery is at-least-once. A record in a pipe is committed
 when the reader takes it; if the reader exits early, a warning gives the offsets at risk.
 
+The command reads all partitions, with no order between them. -from, -until and -order apply to
+each. An offset needs one partition, like -topic orders:1. -offsets prints partition:offset.
+
 -template takes a Go template with these fields, and the functions json, base64 and hex:
 
-  {{.Offset}} {{.Key}} {{.Value}}
+  {{.Partition}} {{.Offset}} {{.Key}} {{.Value}}
   {{.Time}}             RFC 3339 in UTC; also {{.Time.UnixMilli}}
   {{.Headers}}          all headers, as a=1,b=2
   {{.Header "name"}}    one header's value
@@ -88,9 +91,9 @@ consume -linearizable -from 4711`,
 				}
 				printed := cli.ShowOutputCounter(env, "consuming", "records")
 				defer printed.Stop()
-				line := func(r *logv1.Record) ([]byte, error) {
+				line := func(partition *uint32, r *logv1.Record) ([]byte, error) {
 					printed.Add(1)
-					return style.Line(r)
+					return style.InPartition(partition).Line(r)
 				}
 				if !hasCursor {
 					if mayBeCopy := style.JSON && *topic != "" && o.From == (syntax.Start{}); mayBeCopy {
@@ -216,7 +219,7 @@ func warnOfPinnedJobs(ctx context.Context, env cli.Env, connect *cli.Connect, to
 	}
 }
 
-func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic string, o consume.Options, line func(*logv1.Record) ([]byte, error)) error {
+func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic string, o consume.Options, line func(*uint32, *logv1.Record) ([]byte, error)) error {
 	c, err := connect.DialWithCallTimeout()
 	if err != nil {
 		return err
@@ -226,8 +229,9 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 	}
 	out := newLineWriter(env.Stdout)
-	err = consume.Range(ctx, cli.Topic(c, topic).WithTimes(), o, func(r *logv1.Record) error {
-		text, err := line(r)
+	o.Connect = connect
+	err = consume.RangePartitions(ctx, cli.Topic(c, topic).WithTimes(), o, func(partition *uint32, r *logv1.Record) error {
+		text, err := line(partition, r)
 		if err != nil {
 			return err
 		}

@@ -20,6 +20,10 @@ func checkConsumer(c record.Consumer) error {
 		return cli.Usagef("give the %s's topic with -topic", c.Kind())
 	}
 	if err := c.Check(); err != nil {
+		escaped := record.Consumer{Topic: c.Topic, Name: record.GroupCursor(c.Name)}
+		if !c.Queue && escaped.Check() == nil {
+			err = fmt.Errorf("%w; the cursor of the Kafka group %q is called %s", err, c.Name, escaped.Name)
+		}
 		return &cli.UsageError{Err: err}
 	}
 	return nil

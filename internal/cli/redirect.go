@@ -17,6 +17,7 @@ import (
 type LeaderClient struct {
 	*client.Client
 	connect *Connect
+	opts    []grpc.DialOption
 
 	mu      sync.Mutex
 	leader  *client.Client                 // nil: none is known; guarded by mu
@@ -28,9 +29,9 @@ type LeaderClient struct {
 type destination struct{ id, address string }
 
 // DialLeader is Dial for a LeaderClient.
-func (c *Connect) DialLeader() (_ *LeaderClient, err error) {
-	l := &LeaderClient{connect: c, leaders: map[destination]*client.Client{}}
-	l.Client, err = c.dial(grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open))
+func (c *Connect) DialLeader(opts ...grpc.DialOption) (_ *LeaderClient, err error) {
+	l := &LeaderClient{connect: c, opts: opts, leaders: map[destination]*client.Client{}}
+	l.Client, err = c.dial(append(opts, grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open))...)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +92,7 @@ func (l *LeaderClient) updateTarget(err error) error {
 	l.leader = l.leaders[next]
 	// leaders is nil after Close, when nothing would close a new connection.
 	if l.leader == nil && next.address != "" && l.leaders != nil {
-		if c, err := l.connect.At(next.id, next.address).Dial(); err == nil { // otherwise the caller keeps getting NOT_LEADER
+		if c, err := l.connect.At(next.id, next.address).dial(l.opts...); err == nil { // otherwise the caller keeps getting NOT_LEADER
 			l.leader = c
 			l.leaders[next] = c
 		}

@@ -51,10 +51,18 @@ func (s *Scan) Memory() int {
 // If retention overtakes a scan that runs oldest first, Read returns OFFSET_OUT_OF_RANGE rather than leave a gap.
 // Newest first, the range ends at the oldest record that still exists.
 func (s *Scan) Read(ctx context.Context, page Page, each func(response []byte) error) error {
-	page = Page{cmp.Or(page.Records, math.MaxUint64), cmp.Or(page.ScanBytes, math.MaxInt64)}
+	return s.read(ctx, page.budget(), each)
+}
+
+// budget returns the limits to count down, in which zero means that the page is full.
+func (p *Page) budget() *Page {
+	return &Page{cmp.Or(p.Records, math.MaxUint64), cmp.Or(p.ScanBytes, math.MaxInt64)}
+}
+
+func (s *Scan) read(ctx context.Context, page *Page, each func([]byte) error) error {
 	// A window that overflows uses up the page and delivers nothing. If Read ended there, a client would never advance.
 	for before := s.rest; s.rest.Len() > 0 && (!page.isFull() || s.rest == before); {
-		if err := s.step(ctx, &page, each); errors.Is(err, ErrStop) {
+		if err := s.step(ctx, page, each); errors.Is(err, ErrStop) {
 			break
 		} else if err != nil {
 			return err

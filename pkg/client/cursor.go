@@ -13,10 +13,13 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Cursor is a bookmark in a topic, which the cluster keeps for a program that handles one record after
 // the other. It needs a proxy or the leader, and is safe for concurrent use.
+//
+// On the bare name of a topic with several partitions, it reads them in turn, and each response names its partition.
 type Cursor struct {
 	client      *Client
 	topic, name string
@@ -133,7 +136,8 @@ func (c *Cursor) hasReason(err error, reason apierr.Reason) bool {
 		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !c.hasReason(err, reason) })
 	}
 	info, _ := apierr.From(err)
-	isOwnTopic := topiclist.IsSameRow(cmp.Or(info.Metadata[apierr.KeyTopic], c.topic), c.topic)
+	topic := cmp.Or(info.Metadata[apierr.KeyTopic], c.topic)
+	isOwnTopic := topiclist.IsSameRow(topic, c.topic) || record.BaseTopic(topic) == c.topic
 	return info.Reason == reason && isOwnTopic && cmp.Or(info.Metadata[apierr.KeyName], c.name) == c.name
 }
 
@@ -166,6 +170,8 @@ type FollowOptions struct {
 // Follow is like Each, but it reads a stream, which is faster, and commits nothing. The caller passes a
 // Done to Commit from time to time, and fn may return Commit's error. After a broken connection, Follow
 // resumes after the last record that it passed to fn.
+//
+// It fails with PARTITIONED on the bare name of several partitions, since such a commit would cover only one. Use EachBatch there.
 func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err

@@ -3,10 +3,14 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
+	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Batch is one or more records of a cursor, in order.
@@ -14,6 +18,8 @@ type Batch struct {
 	Records []*logv1.Record
 	Done    string // the token that finishes all of them
 	Skipped uint64 // how many unread records before or between them retention has deleted
+	// Partition is that of all records, if the cursor has the bare name of a topic with several.
+	Partition uint32
 }
 
 // EachBatch is like Each, but calls fn with all records that have arrived, up to limit. It never waits to fill a batch, and
@@ -22,6 +28,9 @@ type Batch struct {
 //
 // Overlapping batches could both be appended, so EachBatch owns the cursor as with [FollowOptions.Exclusive]. Further
 // callers wait as standbys. All consumers of the cursor must be exclusive.
+//
+// Several partitions each have their own stream and owner, so further callers may get some of them. fn still gets one batch
+// at a time. Beyond 500 partitions, EachBatch fails with PARTITIONED: use Each, or several clients.
 func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err
@@ -29,14 +38,73 @@ func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error)
 	if limit < 1 {
 		return apierr.Invalid{Field: "limit", Why: "must be at least 1"}
 	}
+	var fnErr error
+	err := c.eachBatch(ctx, limit, func(_ context.Context, b Batch) error {
+		fnErr = fn(b)
+		return fnErr
+	})
+	refusal, isPartitioned := scan.AsPartitioned(err)
+	if !isPartitioned || apierr.ReasonOf(fnErr) == apierr.ReasonPartitioned {
+		return err
+	}
+	return c.eachBatchOfPartitions(ctx, refusal.Partitions, limit, fn)
+}
+
+// maxBatchPartitions leaves half of a connection's calls to commits and outputs, which would otherwise wait forever.
+const maxBatchPartitions = 500
+
+func (c *Cursor) eachBatchOfPartitions(ctx context.Context, count uint32, limit int, fn func(Batch) error) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	checkCount := func(count uint32) {
+		if count > maxBatchPartitions {
+			stop(fmt.Errorf("EachBatch reads at most %d partitions: %w", maxBatchPartitions, apierr.Partitioned{Topic: c.topic, Partitions: count}))
+		}
+	}
+	checkCount(count)
+	probe := func(ctx context.Context) error {
+		_, err := c.client.Topic(c.topic).Offsets(ctx)
+		refusal, _ := scan.AsPartitioned(err)
+		checkCount(refusal.Partitions)
+		return err
+	}
+	var turn sync.Mutex
+	return scan.FollowPartitions(ctx, count, probe, func(ctx context.Context, partition uint32) error {
+		one := *c
+		one.topic = record.PartitionName(c.topic, int(partition))
+		return one.eachBatch(ctx, limit, func(streamCtx context.Context, b Batch) error {
+			turn.Lock()
+			defer turn.Unlock()
+			if streamCtx.Err() != nil {
+				return errStreamEnded
+			}
+			b.Partition = partition
+			err := fn(b)
+			if err != nil && !one.isMoved(err) && !one.hasReason(err, apierr.ReasonAlreadyDone) {
+				stop(err) // before another partition gets its turn
+			}
+			return err
+		})
+	})
+}
+
+// errStreamEnded drops a batch whose stream has ended while it waited for its turn. A standby may have its records.
+var errStreamEnded = errors.New("the stream has ended")
+
+// eachBatch is EachBatch for one partition. fn also gets the context of the batch's stream.
+func (c *Cursor) eachBatch(ctx context.Context, limit int, fn func(context.Context, Batch) error) error {
 	backoff := newBackoff()
 	hadResponse := false
 	for {
 		var failed error // the error of fn or of its commit
-		err := c.streamBatches(ctx, limit, func(b Batch) error {
+		err := c.streamBatches(ctx, limit, func(streamCtx context.Context, b Batch) error {
 			hadResponse = true
 			backoff.Reset()
-			failed = fn(b)
+			err := fn(streamCtx, b)
+			if errors.Is(err, errStreamEnded) {
+				return context.Cause(streamCtx)
+			}
+			failed = err
 			if failed == nil || c.hasReason(failed, apierr.ReasonAlreadyDone) {
 				// The batch is handled. If the end of ctx stopped its commit, it would come again.
 				ctx, cancel := withGrace(ctx, finalCallTimeout)
@@ -61,7 +129,7 @@ func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error)
 }
 
 // streamBatches calls fn with the batches of one exclusive stream, which begins after the last commit.
-func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(Batch) error) error {
+func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(context.Context, Batch) error) error {
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -87,7 +155,7 @@ func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(Batch) er
 		isReady := len(b.Records) == limit || len(b.Records) > 0 && len(arrived) == 0
 		// After the stream has ended, a standby may own the cursor and get the same records.
 		if isReady && ctx.Err() == nil {
-			if err := fn(b); err != nil {
+			if err := fn(ctx, b); err != nil {
 				return err
 			}
 			b = Batch{}

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Bound is one end of a Range. The zero value leaves that end open.
@@ -65,24 +66,65 @@ type Range struct {
 // a new topic of the same name, but fails with TOPIC_NOT_FOUND.
 //
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
+//
+// Scan reads several partitions one after the other, in either order from partition 0 on. From and Until apply to each, and
+// fail with PARTITIONED if they are offsets. Limit applies to all together.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
+	return t.ScanPartitions(ctx, r, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
+}
+
+// ScanPartitions is like Scan, but also passes each record's partition. That is nil unless t has the bare name of a topic with several.
+func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *uint32, rec *logv1.Record) error) error {
 	q := scan.Query{TopicID: t.id, From: r.From.at, Until: r.Until.asEnd(), Newest: r.NewestFirst, Filter: scan.Filter{
 		TimeFrom: r.TimeFrom, TimeUntil: r.TimeUntil, Key: r.Key, Header: r.Header, Text: r.Text,
 	}}
-	s, err := scan.Open(ctx, scanSource{t}, q)
-	if err != nil {
-		return err
-	}
+	page := scan.Page{Records: r.Limit} // what remains
 	var res logv1.ConsumeResponse
-	return s.Read(ctx, scan.Page{Records: r.Limit}, func(response []byte) error {
+	var fnErr error
+	deliver := func(partition *uint32, response []byte) error {
 		if err := proto.Unmarshal(response, &res); err != nil {
 			return err
 		}
 		if res.GetRecord() == nil {
 			return errNoRecord
 		}
-		return fn(res.GetRecord())
-	})
+		if page.Records > 0 {
+			page.Records--
+		}
+		fnErr = fn(partition, res.GetRecord())
+		return fnErr
+	}
+	s, err := scan.Open(ctx, scanSource{t}, q)
+	if err == nil {
+		err = s.Read(ctx, page, func(response []byte) error { return deliver(nil, response) })
+	}
+	refusal, isPartitioned := scan.AsPartitioned(err)
+	if !isPartitioned || fnErr != nil || q.HasOffsets() {
+		return err
+	}
+	walk := scan.Walk{Topic: refusal.Topic, Query: q, SourceOf: t.sourceOf}
+	if s != nil { // the topic has grown during the scan
+		walk.At.Rest = new(s.Rest())
+	}
+	return walk.Read(ctx, page, func(partition uint32, response []byte) error { return deliver(&partition, response) })
+}
+
+// sourceOf returns the source for one of t's partitions, or for their bare name.
+func (t *Topic) sourceOf(name string) scan.Source {
+	source := scanSource{t.client.Topic(name)}
+	source.topic.withTimes = t.withTimes
+	if record.BaseTopic(name) == name {
+		return bareSource{source}
+	}
+	return source
+}
+
+// bareSource counts partitions without a leader, so that a scan works without one.
+type bareSource struct{ scanSource }
+
+func (s bareSource) Probe(ctx context.Context, topicID, offset uint64) error {
+	_, err := s.topic.WithID(topicID).Read(ctx, offset)
+	return err
 }
 
 // scanSource is a Topic as a scan.Source and a scan.Index.

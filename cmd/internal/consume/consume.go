@@ -6,11 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -27,6 +25,8 @@ type Options struct {
 	Follow       bool   // wait for new records at the end of the topic
 	Limit        uint64 // the most records to show; 0: no limit
 	Linearizable bool   // read only the record at the offset From
+	// Connect opens the connections for following several partitions. Without it, that fails with PARTITIONED.
+	Connect *cli.Connect
 }
 
 // IsReversed returns whether a range ends before it begins, whatever the topic contains.
@@ -43,13 +43,18 @@ func (o Options) IsReversed() bool {
 
 // Range calls show for each record that o selects.
 func Range(ctx context.Context, topic *client.Topic, o Options, show func(*logv1.Record) error) error {
+	return RangePartitions(ctx, topic, o, func(_ *uint32, r *logv1.Record) error { return show(r) })
+}
+
+// RangePartitions is like Range, but also passes each record's partition if the topic has several. Calls of show never overlap.
+func RangePartitions(ctx context.Context, topic *client.Topic, o Options, show func(*uint32, *logv1.Record) error) error {
 	switch {
 	case o.Linearizable:
 		r, err := topic.ReadLinearizable(ctx, o.From.Offset)
 		if err != nil {
 			return err
 		}
-		return show(r)
+		return show(nil, r)
 	case o.Follow:
 		return explainRange(follow(ctx, topic, o, show))
 	}
@@ -58,7 +63,7 @@ func Range(ctx context.Context, topic *client.Topic, o Options, show func(*logv1
 		TimeFrom: o.Filter.TimeFrom, TimeUntil: o.Filter.TimeUntil, Key: o.Filter.Key, Header: o.Filter.Header, Text: o.Filter.Text,
 	}
 	r.From, r.Until = o.Bounds()
-	return explainRange(topic.Scan(ctx, r, show))
+	return explainRange(topic.ScanPartitions(ctx, r, show))
 }
 
 // Bounds returns From and Until for the client.
@@ -83,47 +88,6 @@ func explainRange(err error) error {
 	info, _ := apierr.From(err)
 	if outside, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok {
 		return fmt.Errorf("offset %d is outside the log, which has [%d, %d)", outside.Offset, outside.Lowest, outside.Next)
-	}
-	return err
-}
-
-func follow(ctx context.Context, topic *client.Topic, o Options, show func(*logv1.Record) error) error {
-	topic, err := topic.Pin(ctx) // so that the offsets below are never used on a recreated topic of the same name
-	if err != nil {
-		return err
-	}
-	log, err := topic.Offsets(ctx)
-	if err != nil {
-		return err
-	}
-	from, err := resolve(ctx, topic, o.From, log)
-	if err != nil {
-		return err
-	}
-	if o.From.Exact && from < log.Lowest {
-		return apierr.OutOfRange{Offset: from, Lowest: log.Lowest, Next: log.Next}
-	}
-	until := uint64(math.MaxUint64)
-	shown := uint64(0)
-	if o.Until != nil {
-		until = o.Until.Offset
-	}
-	matcher := o.Filter.Matcher()
-	err = topic.FollowRange(ctx, from, until, func(r *logv1.Record) error {
-		if matcher != nil {
-			if encoded, err := proto.Marshal(r); err != nil || !matcher.MatchRecord(encoded) {
-				return err
-			}
-		}
-		shown++
-		if shown == o.Limit {
-			err := show(r)
-			return cmp.Or(err, errEnd)
-		}
-		return show(r)
-	})
-	if errors.Is(err, errEnd) {
-		return nil
 	}
 	return err
 }

@@ -6,13 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -26,26 +31,28 @@ type CursorOptions struct {
 	Ownership client.FollowOptions
 	Limit     uint64    // the most records to write; 0: no limit
 	Out       io.Writer // a file is synced before each commit
-	Line      func(*logv1.Record) ([]byte, error)
+	Line      func(partition *uint32, r *logv1.Record) ([]byte, error)
 	Warnf     func(format string, args ...any)
 }
 
 // commitInterval is the time between two commits of a cursor.
 const commitInterval = 200 * time.Millisecond
 
-// cursorPrinter is one run of Cursor. One goroutine writes each record of a stream to Out without buffering.
+// cursorPrinter is one run of Cursor. One goroutine for each stream writes its records to Out without buffering.
 // Another goroutine periodically commits the cursor up to the last delivered record.
 type cursorPrinter struct {
 	CursorOptions
 	connect *cli.Connect
 
-	cursor     *client.Cursor
-	stopOffset uint64 // the offset at which to stop
-	out        *output
-	committed  string // the token of the last commit
-	isMoved    bool   // the last commit failed with CURSOR_MOVED
+	cursor        *client.Cursor // without Follow, that of the partition being printed
+	stopOffset    uint64         // the offset at which to stop
+	out           *output
+	committed     spans // as of the last commit
+	isMoved       bool  // the last commit failed with CURSOR_MOVED
+	isBroken      bool  // the pipe has no reader
+	isPartitioned bool
 
-	refused atomic.Pointer[string] // the token of such a commit, until the stream has noticed it
+	refused sync.Map // by partition, the token of a commit that got CURSOR_MOVED, until the stream has noticed it
 
 	writeMu   sync.Mutex
 	printed   uint64 // guarded by writeMu
@@ -54,7 +61,7 @@ type cursorPrinter struct {
 
 // Cursor writes the records from a cursor's offset on, and commits those that it has delivered. Delivery is at-least-once.
 func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
-	p := &cursorPrinter{CursorOptions: o, connect: connect}
+	p := newCursorPrinter(connect, o)
 	if hasWork, err := p.findStopOffset(ctx); err != nil || !hasWork {
 		return err
 	}
@@ -66,7 +73,15 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 	p.cursor = leader.Topic(p.Consumer.Topic).WithTimes().Cursor(p.Consumer.Name)
 	// SIGPIPE would end the process before it has committed what the reader took.
 	cli.SurviveClosedPipes()
-	return p.stream(ctx)
+	err = p.streamOne(ctx, nil)
+	if refusal, ok := scan.AsPartitioned(err); ok {
+		return p.streamPartitions(ctx, leader.Client, refusal.Partitions)
+	}
+	return err
+}
+
+func newCursorPrinter(connect *cli.Connect, o CursorOptions) *cursorPrinter {
+	return &cursorPrinter{CursorOptions: o, connect: connect, out: &output{w: o.Out, stream: cli.OutputStream(o.Out), delivered: spans{}}}
 }
 
 // findStopOffset sets p.stopOffset, and returns whether there may be records to print. It creates the cursor if it is missing.
@@ -89,10 +104,17 @@ func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err e
 	return hasWork, err
 }
 
-// stream prints and commits records. The stream stays open until the last commit is durable, so that the
+// readFunc prints the stream of a cursor until ctx ends. partition is nil unless the command reads several.
+type readFunc func(ctx context.Context, cursor *client.Cursor, owner client.FollowOptions, partition *uint32) error
+
+// streamOne prints and commits the records of p.cursor.
+func (p *cursorPrinter) streamOne(ctx context.Context, partition *uint32) error {
+	return p.stream(ctx, func(ctx context.Context, read readFunc) error { return read(ctx, p.cursor, p.Ownership, partition) })
+}
+
+// stream prints and commits the records of the streams that open reads. They stay open until the last commit is durable, so that the
 // next owner of an exclusive cursor gets no redelivery.
-func (p *cursorPrinter) stream(ctx context.Context) error {
-	p.out = &output{w: p.Out, stream: cli.OutputStream(p.Out)}
+func (p *cursorPrinter) stream(ctx context.Context, open func(context.Context, readFunc) error) error {
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	// An interrupt ends only the printing. The last commit still needs the stream's context.
@@ -100,10 +122,11 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 	defer release()
 	printCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	reader.Go(func() {
-		stop(p.cursor.Follow(streamCtx, p.Ownership, func(res *logv1.ConsumeResponse) error {
-			if p.isFenced(res.GetDone()) {
-				return apierr.CursorMoved{Topic: p.Consumer.Topic, Cursor: p.Consumer.Name} // Follow opens a new stream
+	read := func(streamCtx context.Context, cursor *client.Cursor, owner client.FollowOptions, partition *uint32) error {
+		return cursor.Follow(streamCtx, owner, func(res *logv1.ConsumeResponse) error {
+			res.Partition = partition
+			if p.isFenced(res) {
+				return apierr.CursorMoved{Topic: p.topicOf(res.GetPartition()), Cursor: p.Consumer.Name} // Follow opens a new stream
 			}
 			if err := p.print(printCtx, res); err != nil {
 				stop(err)
@@ -111,27 +134,29 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 				<-streamCtx.Done()
 			}
 			return nil
-		}))
-	})
+		})
+	}
+	reader.Go(func() { stop(open(streamCtx, read)) })
 	stop(p.commitLoop(printCtx))
 	cause := context.Cause(printCtx)
-	isBroken := errors.Is(cause, syscall.EPIPE)
-	err := p.commitLast(streamCtx, isBroken)
-	if ctx.Err() == nil && !errors.Is(cause, errEnd) && !isBroken {
+	p.isBroken = errors.Is(cause, syscall.EPIPE)
+	isFailure := !errors.Is(cause, errEnd) && !p.isBroken
+	err := p.commitLast(streamCtx)
+	if ctx.Err() == nil && isFailure {
 		return cmp.Or(err, cause)
 	}
 	return err
 }
 
-// isFenced reports, once, that a commit for the stream of this token was refused. The stream's own error comes only after
+// isFenced reports, once, that a commit for the stream of this response was refused. The stream's own error comes only after
 // the records in its buffers, which a new owner is printing too.
-func (p *cursorPrinter) isFenced(done string) bool {
-	refused := p.refused.Swap(nil)
-	if refused == nil {
+func (p *cursorPrinter) isFenced(res *logv1.ConsumeResponse) bool {
+	refused, ok := p.refused.LoadAndDelete(res.GetPartition())
+	if !ok {
 		return false
 	}
-	old, oldErr := record.ParseToken("done", *refused)
-	current, err := record.ParseToken("done", done)
+	old, oldErr := record.ParseToken("done", refused.(string))
+	current, err := record.ParseToken("done", res.GetDone())
 	return oldErr == nil && err == nil && record.IsSameConsumer(old.Epoch, current.Epoch)
 }
 
@@ -144,26 +169,26 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	defer p.writeMu.Unlock()
 	offset := res.GetRecord().GetOffset()
 	// ctx is checked under writeMu, so no line can follow the last commit.
-	if ctx.Err() != nil || offset >= p.stopOffset {
+	if ctx.Err() != nil || offset >= p.stopOffset || p.isAtLimit() {
 		return errEnd
 	}
 	if res.GetSkipped() > 0 {
-		p.Warnf("retention has deleted %d unread records before offset %d", res.GetSkipped(), offset)
+		p.Warnf("retention has deleted %d unread records before offset %d%s", res.GetSkipped(), offset, p.ofPartition(res.GetPartition()))
 	}
-	text, err := p.Line(res.GetRecord())
+	text, err := p.Line(res.Partition, res.GetRecord())
 	if err != nil {
 		return err
 	}
 	p.printed++
-	if p.printed != p.Limit && offset+1 != p.stopOffset {
-		return p.out.write(text, offset, res.GetDone())
+	if !p.isAtLimit() && offset+1 != p.stopOffset {
+		return p.out.write(text, res.GetPartition(), offset, res.GetDone())
 	}
 	// The last line goes into an empty pipe. A reader with a buffer comes back for it only after it has processed the
 	// other lines, so its death is noticed even if the whole output fits into that buffer.
 	if err := p.awaitReader(ctx); err != nil {
 		return err
 	}
-	if err := p.out.write(text, offset, res.GetDone()); err != nil {
+	if err := p.out.write(text, res.GetPartition(), offset, res.GetDone()); err != nil {
 		return err
 	}
 	if err := p.awaitReader(ctx); err != nil {
@@ -171,6 +196,8 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	}
 	return errEnd
 }
+
+func (p *cursorPrinter) isAtLimit() bool { return p.Limit > 0 && p.printed >= p.Limit }
 
 // awaitReader waits until the reader of a pipe has taken all lines. It gives up on a stalled reader, which may be
 // waiting for this process to exit. The caller holds writeMu.
@@ -201,9 +228,9 @@ func (p *cursorPrinter) commitLoop(ctx context.Context) (err error) {
 			// On a quiet topic no write would notice that the reader has gone.
 			err = syscall.EPIPE
 		case p.Follow:
-			err = p.commit(ctx, delivered.done) // waits for the server as long as the stream does
-		case delivered.done != p.committed:
-			err = p.commitWithTimeout(ctx, delivered.done)
+			err = p.commit(ctx, delivered) // waits for the server as long as the stream does
+		case !maps.Equal(delivered, p.committed):
+			err = p.commitWithTimeout(ctx, delivered)
 		default:
 			err = p.checkEnd(ctx)
 		}
@@ -223,11 +250,11 @@ func (p *cursorPrinter) checkEnd(ctx context.Context) error {
 }
 
 // commitLast commits twice: first the lines that are already delivered, and then the rest. The first commit is needed
-// because a full pipe may block a write until the user kills the process. isBroken says that the pipe has no reader.
-func (p *cursorPrinter) commitLast(ctx context.Context, isBroken bool) error {
+// because a full pipe may block a write until the user kills the process.
+func (p *cursorPrinter) commitLast(ctx context.Context) error {
 	delivered, _ := p.out.progress()
-	if err := p.commitWithTimeout(ctx, delivered.done); err != nil {
-		if isBroken {
+	if err := p.commitWithTimeout(ctx, delivered); err != nil {
+		if p.isBroken {
 			p.reportBrokenPipe(delivered)
 		}
 		return err
@@ -238,61 +265,86 @@ func (p *cursorPrinter) commitLast(ctx context.Context, isBroken bool) error {
 	waitCtx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
 	defer cancel()
 	if err := p.awaitReader(waitCtx); errors.Is(err, syscall.EPIPE) {
-		isBroken = true
+		p.isBroken = true
 	}
 	delivered, waiting := p.out.progress()
 	switch {
-	case isBroken:
+	case p.isBroken:
 		p.reportBrokenPipe(delivered)
-	case waiting.done != "":
-		p.Warnf("offsets %d to %d are still in the pipe after %v (-timeout), and are committed unread. If the reader fails, rewind the cursor:\n%s",
-			waiting.first, waiting.last, p.connect.Timeout, p.rewindCommand(waiting.first))
-		delivered = waiting
+	default:
+		for _, partition := range slices.Sorted(maps.Keys(waiting)) {
+			s := waiting[partition]
+			p.Warnf("offsets %d to %d%s are still in the pipe after %v (-timeout), and are committed unread. If the reader fails, rewind the cursor:\n%s",
+				s.first, s.last, p.ofPartition(partition), p.connect.Timeout, p.rewindCommand(partition, s.first))
+		}
+		delivered = p.out.assumeDelivered()
 	}
-	return p.commitWithTimeout(ctx, delivered.done)
+	return p.commitWithTimeout(ctx, delivered)
 }
 
-func (p *cursorPrinter) reportBrokenPipe(delivered span) {
-	if delivered.done == "" {
+func (p *cursorPrinter) reportBrokenPipe(delivered spans) {
+	if len(delivered) == 0 {
 		p.Warnf("broken pipe: the reader exited before it took a record, so the cursor has not moved")
-		return
 	}
-	p.Warnf("broken pipe: the reader took offsets %d to %d and exited, and may not have processed them all. The next run resumes at offset %d.\n"+
-		"Rewind the cursor to the first unprocessed record. This redelivers all of them:\n%s",
-		delivered.first, delivered.last, delivered.last+1, p.rewindCommand(delivered.first))
+	for _, partition := range slices.Sorted(maps.Keys(delivered)) {
+		s := delivered[partition]
+		p.Warnf("broken pipe: the reader took offsets %d to %d%s and exited, and may not have processed them all. The next run resumes at offset %d.\n"+
+			"Rewind the cursor to the first unprocessed record. This redelivers all of them:\n%s",
+			s.first, s.last, p.ofPartition(partition), s.last+1, p.rewindCommand(partition, s.first))
+	}
 }
 
-func (p *cursorPrinter) rewindCommand(offset uint64) string {
-	return fmt.Sprintf("    logd cursor rewind -topic %s -to %d %s", p.Consumer.Topic, offset, cli.NameArg(p.Consumer.Name))
+func (p *cursorPrinter) rewindCommand(partition uint32, offset uint64) string {
+	return fmt.Sprintf("    logd cursor rewind -topic %s -to %d %s", p.topicOf(partition), offset, cli.NameArg(p.Consumer.Name))
 }
 
-func (p *cursorPrinter) commitWithTimeout(ctx context.Context, done string) error {
+func (p *cursorPrinter) commitWithTimeout(ctx context.Context, delivered spans) error {
 	ctx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
 	defer cancel()
-	return p.commit(ctx, done)
+	return p.commit(ctx, delivered)
 }
 
-// commit advances the cursor past the record with the token done.
-func (p *cursorPrinter) commit(ctx context.Context, done string) error {
-	if done == p.committed {
+// commit advances the cursor past the delivered records.
+func (p *cursorPrinter) commit(ctx context.Context, delivered spans) error {
+	if maps.Equal(delivered, p.committed) {
 		return nil
 	}
 	// Sync first. Otherwise a power loss could take lines from the file that the cursor has passed.
 	err := p.out.sync()
+	isMoved := false
 	if err == nil {
-		err = p.cursor.Commit(ctx, done)
+		isMoved, err = p.commitEach(ctx, delivered)
 	}
-	isMoved := apierr.ReasonOf(err) == apierr.ReasonCursorMoved
-	if err != nil && !isMoved {
+	if err != nil {
 		return fmt.Errorf("the last records may be redelivered, since their commit failed: %w", err)
-	}
-	if isMoved {
-		p.refused.Store(&done)
 	}
 	if isMoved && !p.isMoved {
 		p.Warnf("the last records are not committed: %s was rewound, deleted or taken over", p.Consumer)
 	}
-	p.committed = done
+	p.committed = delivered
 	p.isMoved = isMoved
 	return nil
+}
+
+// commitEach commits the partitions that have advanced. The calls overlap, so that they share Raft entries.
+func (p *cursorPrinter) commitEach(ctx context.Context, delivered spans) (isMoved bool, _ error) {
+	var anyMoved atomic.Bool
+	var calls errgroup.Group
+	calls.SetLimit(streamsPerConnection)
+	for partition, s := range delivered {
+		if s.done == p.committed[partition].done {
+			continue
+		}
+		calls.Go(func() error {
+			err := p.cursor.Commit(ctx, s.done)
+			if apierr.ReasonOf(err) != apierr.ReasonCursorMoved {
+				return err
+			}
+			p.refused.Store(partition, s.done)
+			anyMoved.Store(true)
+			return nil
+		})
+	}
+	err := calls.Wait()
+	return anyMoved.Load(), err
 }

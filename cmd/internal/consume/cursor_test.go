@@ -23,12 +23,13 @@ func TestACursorEndsWhenARewindLeavesNothingToPrint(t *testing.T) {
 	topic := c.Topic("t")
 	_, err = topic.Produce(t.Context(), &logv1.Record{Value: []byte("a")})
 	require.NoError(t, err)
-	p := cursorPrinter{CursorOptions: CursorOptions{Consumer: record.Consumer{Topic: "t", Name: "c"}}, connect: connect, cursor: topic.Cursor("c")}
+	p := newCursorPrinter(connect, CursorOptions{Consumer: record.Consumer{Topic: "t", Name: "c"}})
+	p.cursor = topic.Cursor("c")
 	hasWork, err := p.findStopOffset(t.Context())
 	require.NoError(t, err)
 	require.True(t, hasWork)
 
 	_, _, err = Rewind(t.Context(), topic, "c", syntax.Start{FromEnd: true})
 	require.NoError(t, err)
-	require.NoError(t, p.stream(t.Context()))
+	require.NoError(t, p.streamOne(t.Context(), nil))
 }

@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"io"
+	"maps"
 	"os"
 	"sync"
 	"syscall"
@@ -22,33 +23,39 @@ type output struct {
 	mu        sync.Mutex // guards the fields below; not held during a write, which may block
 	size      int64      // the bytes written
 	pending   []line     // written, but not known to be delivered
-	delivered span
+	delivered spans
 }
 
 // line is a record that has been written.
 type line struct {
-	offset uint64
-	done   string // its commit token
-	end    int64  // output.size after the line
+	partition uint32
+	offset    uint64
+	done      string // its commit token
+	end       int64  // output.size after the line
 }
 
-// span is a sequence of records. It is empty if done is.
+// span is a sequence of records of one partition. It is empty if done is.
 type span struct {
 	first, last uint64
 	done        string // the commit token of the last record
 }
 
-func (s *span) add(l line) {
+// spans has a span for each partition with records.
+type spans map[uint32]span
+
+func (all spans) add(l line) {
+	s := all[l.partition]
 	if s.done == "" || l.offset < s.first { // a rewind leads to lower offsets
 		s.first = l.offset
 	}
 	s.last, s.done = l.offset, l.done
+	all[l.partition] = s
 }
 
 // trimEvery is the number of lines after which write drops the delivered ones, so that a slow commit costs no memory.
 const trimEvery = 4096
 
-func (o *output) write(text []byte, offset uint64, done string) error {
+func (o *output) write(text []byte, partition uint32, offset uint64, done string) error {
 	n, err := o.w.Write(text)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -58,7 +65,7 @@ func (o *output) write(text []byte, offset uint64, done string) error {
 		removePartialLine(o.w, n)
 		return err
 	}
-	o.pending = append(o.pending, line{offset, done, o.size})
+	o.pending = append(o.pending, line{partition, offset, done, o.size})
 	if len(o.pending)%trimEvery == 0 {
 		o.trim()
 	}
@@ -76,15 +83,34 @@ func (o *output) trim() {
 }
 
 // progress returns the records that are delivered, and those that wait in the pipe.
-func (o *output) progress() (delivered, waiting span) {
+func (o *output) progress() (delivered, waiting spans) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.trim()
-	if len(o.pending) > 0 {
-		waiting.add(o.pending[0])
-		waiting.add(o.pending[len(o.pending)-1])
+	waiting = spans{}
+	for _, l := range o.pending {
+		waiting.add(l)
 	}
-	return o.delivered, waiting
+	return maps.Clone(o.delivered), waiting
+}
+
+// assumeDelivered counts the lines in the pipe as delivered, and returns all delivered records.
+func (o *output) assumeDelivered() spans {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, l := range o.pending {
+		o.delivered.add(l)
+	}
+	o.pending = nil
+	return maps.Clone(o.delivered)
+}
+
+// countWaiting returns how many lines wait in the pipe.
+func (o *output) countWaiting() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.trim()
+	return len(o.pending)
 }
 
 // drainInterval is the time between two looks at a pipe. No event says that a pipe has become empty.
@@ -93,13 +119,13 @@ const drainInterval = 5 * time.Millisecond
 // drain waits until all lines are delivered. It returns EPIPE if the reader closes the pipe first, and
 // context.DeadlineExceeded if the reader takes no line for the time of patience.
 func (o *output) drain(ctx context.Context, patience time.Duration) error {
-	var before span
+	var before int
 	var since time.Time
 	for {
 		// Look at Closed first. Otherwise a reader that takes the rest and exits in between would count as failed.
 		closed := o.stream.Pipe().Closed
-		switch _, waiting := o.progress(); {
-		case waiting.done == "":
+		switch waiting := o.countWaiting(); {
+		case waiting == 0:
 			return nil
 		case closed:
 			return syscall.EPIPE

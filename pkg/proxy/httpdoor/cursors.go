@@ -22,10 +22,12 @@ type cursorJSON struct {
 	Lag   uint64        `json:"lag"`
 	LagMs uint64        `json:"lag_ms"`
 	Owned bool          `json:"owned"`
+	// Partitions is set if the lag is a sum over several. Next is then 0.
+	Partitions uint32 `json:"partitions,omitempty"`
 }
 
 func cursorToJSON(c *logv1.Cursor) cursorJSON {
-	return cursorJSON{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned()}
+	return cursorJSON{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned(), c.GetPartitions()}
 }
 
 // cursorHandler reads through cursors, and manages them.
@@ -52,6 +54,11 @@ func (h cursorHandler) next(ctx context.Context, x *exchange) error {
 	var resp logv1.ConsumeResponse
 	if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
+	}
+	if resp.Partition != nil {
+		x.topic = record.PartitionName(x.topic, int(resp.GetPartition())) // the rest of a batch comes from there
+		form = form.inPartition(resp.Partition)
+		x.w.Header().Set("Logd-Partition", fmt.Sprint(resp.GetPartition()))
 	}
 	if x.isValueWanted() {
 		x.w.Header().Set("Logd-Done", resp.GetDone())

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/url"
 	"strconv"
 	"sync"
 	"time"
@@ -28,6 +29,18 @@ func (h recordHandler) list(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
+	if x.params.Has("page") {
+		return h.listPartitions(ctx, x, sel)
+	}
+	err = h.listOne(ctx, x, sel)
+	if _, isPartitioned := scan.AsPartitioned(err); isPartitioned && !sel.HasOffsets() {
+		return h.listPartitions(ctx, x, sel)
+	}
+	return err
+}
+
+// listOne lists a topic with one partition, or one partition of several.
+func (h recordHandler) listOne(ctx context.Context, x *exchange, sel selection) error {
 	s, err := scan.Open(ctx, topicSource{x}, sel.Query)
 	if err != nil {
 		return err
@@ -129,17 +142,27 @@ func (recordHandler) setListHeaders(x *exchange, sel selection, rest scan.Span) 
 		return
 	}
 	// All bounds become absolute, so that the range does not move between pages.
-	query := maps.Clone(x.params.Values)
+	query := sel.withFixedTimes(x.params.Values)
 	query.Set("from", first)
 	query.Set("until", strconv.FormatUint(rest.Next, 10))
 	query.Set("topic_id", id)
 	if rest.Clean != nil {
 		query.Set("clean_offset", clean)
 	}
-	for name, t := range map[string]time.Time{"time_from": sel.Filter.TimeFrom, "time_until": sel.Filter.TimeUntil} {
+	x.setNextLink(query)
+}
+
+// withFixedTimes returns a copy of sel's query in which ages have become times.
+func (sel *selection) withFixedTimes(query url.Values) url.Values {
+	times := map[string]time.Time{"from": sel.From.Time, "time_from": sel.Filter.TimeFrom, "time_until": sel.Filter.TimeUntil}
+	if sel.Until != nil {
+		times["until"] = sel.Until.Time
+	}
+	query = maps.Clone(query)
+	for name, t := range times {
 		if !t.IsZero() {
 			query.Set(name, t.Format(time.RFC3339Nano))
 		}
 	}
-	x.setNextLink(query)
+	return query
 }

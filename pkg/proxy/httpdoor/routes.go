@@ -52,7 +52,7 @@ func routes() []route {
 	return []route{
 		{"POST", topic + "/records", "expected_offset done split key_field time_field id_field due_field", "Append a record, or JSON lines", asAppend(records.append)},
 		{"GET", topic + "/records/{offset}", get, "Read one value", records.get},
-		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset values preview with_times", "List records, or follow them live", records.list},
+		{"GET", topic + "/records", "from until order time_from time_until key header text n topic_id clean_offset page values preview with_times", "List records, or follow them live", records.list},
 		{"GET", topic + "/keys/{key}", get, "Read a key's newest value", keys.get},
 		{"PUT", topic + "/keys/{key}", "done", "Append a value to a key", asAppend(keys.put)},
 		{"DELETE", topic + "/keys/{key}", "done", "Delete a key", asAppend(keys.delete)},

@@ -98,6 +98,9 @@ func (recordHandler) tail(ctx context.Context, x *exchange) error {
 	if sel.Until != nil || sel.Newest {
 		return apierr.Invalid{Why: "until and order=newest apply only to lists: omit them, or omit Accept: " + eventsType}
 	}
+	if x.params.Has("page") {
+		return apierr.Invalid{Field: "page", Why: "applies only to lists: omit Accept: " + eventsType}
+	}
 	t := &liveTail{x: x, source: topicSource{x}, sel: sel, matcher: sel.Filter.Matcher(), began: time.Now(), pinned: sel.TopicID != 0}
 	if id := x.r.Header.Get("Last-Event-ID"); id != "" {
 		if err := t.resume(id); err != nil {

@@ -1,0 +1,101 @@
+package consume
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/scan"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// streamPartitions prints and commits the records of all partitions, with a stream for each.
+func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Client, count uint32) error {
+	p.isPartitioned = true
+	if p.printed > 0 { // the topic has grown under the command, which takes over only once
+		p.Ownership.TakeOver = false
+	}
+	switch {
+	case p.isFinished(ctx):
+		return nil
+	case !p.Follow:
+		return p.drainPartitions(ctx, leader)
+	}
+	conns := pool[*cli.LeaderClient]{dial: p.connect.DialLeader}
+	defer conns.close()
+	return p.stream(ctx, func(ctx context.Context, read readFunc) error {
+		return scan.FollowPartitions(ctx, count, countProbe(leader.Topic(p.Consumer.Topic)), func(ctx context.Context, partition uint32) error {
+			conn, err := conns.get(partition)
+			if err != nil {
+				return err
+			}
+			owner := p.Ownership
+			owner.TakeOver = owner.TakeOver && partition < count
+			return read(ctx, conn.Topic(p.topicOf(partition)).WithTimes().Cursor(p.Consumer.Name), owner, &partition)
+		})
+	})
+}
+
+// drainPartitions prints one partition after the other.
+func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Client) error {
+	lagging, err := p.laggingCursors(ctx, leader)
+	if err != nil {
+		return err
+	}
+	for _, c := range lagging {
+		topic := leader.Topic(c.GetTopic())
+		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
+			described, err := topic.Describe(ctx)
+			p.stopOffset = described.GetNext()
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		p.cursor = topic.WithTimes().Cursor(c.GetName())
+		_, partition, _ := record.SplitPartition(c.GetTopic())
+		if err := p.streamOne(ctx, new(uint32(partition))); err != nil || p.isFinished(ctx) {
+			return err
+		}
+	}
+	return nil
+}
+
+// laggingCursors returns the cursors of the partitions with unread records. The oldest record comes first, so that runs with a
+// limit starve no partition.
+func (p *cursorPrinter) laggingCursors(ctx context.Context, leader *client.Client) (all []*logv1.Cursor, _ error) {
+	err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
+		_, err := p.cursor.Next(ctx, "", 0) // creates the missing ones
+		if err == nil {
+			all, err = leader.Cursors(ctx, p.Consumer.Topic)
+		}
+		return err
+	})
+	all = slices.DeleteFunc(all, func(c *logv1.Cursor) bool { return c.GetName() != p.Consumer.Name || c.GetLag() == 0 })
+	slices.SortStableFunc(all, func(a, b *logv1.Cursor) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
+	return all, err
+}
+
+// isFinished reports, between two calls of stream, whether nothing more is to be printed.
+func (p *cursorPrinter) isFinished(ctx context.Context) bool {
+	return ctx.Err() != nil || p.isBroken || p.isAtLimit()
+}
+
+// topicOf returns the name to which a partition's offsets belong.
+func (p *cursorPrinter) topicOf(partition uint32) string {
+	if !p.isPartitioned {
+		return p.Consumer.Topic
+	}
+	return record.PartitionName(p.Consumer.Topic, int(partition))
+}
+
+// ofPartition returns the words that follow an offset in a warning.
+func (p *cursorPrinter) ofPartition(partition uint32) string {
+	if !p.isPartitioned {
+		return ""
+	}
+	return " of " + p.topicOf(partition)
+}

@@ -1,0 +1,56 @@
+package consume
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/pkg/client"
+)
+
+const (
+	// streamsPerConnection is below the limits of servers and reverse proxies. A stream beyond those would wait unnoticed.
+	streamsPerConnection = 64
+	// streamWindow is what a partition buffers for a slow output. By itself, gRPC would raise it to 16 MiB.
+	streamWindow = 128 << 10
+)
+
+// pool has the connections for the streams of a topic's partitions.
+type pool[C io.Closer] struct {
+	dial func(...grpc.DialOption) (C, error)
+
+	mu    sync.Mutex
+	conns []C // guarded by mu
+}
+
+// get returns the connection for a partition.
+func (p *pool[C]) get(partition uint32) (C, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	index := int(partition / streamsPerConnection)
+	for len(p.conns) <= index {
+		conn, err := p.dial(grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(streamsPerConnection*streamWindow))
+		if err != nil {
+			return conn, err
+		}
+		p.conns = append(p.conns, conn)
+	}
+	return p.conns[index], nil
+}
+
+// close is called after the last get.
+func (p *pool[C]) close() {
+	for _, conn := range p.conns {
+		_ = conn.Close() // it has only read
+	}
+}
+
+// countProbe returns the probe for scan.FollowPartitions.
+func countProbe(topic *client.Topic) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := topic.Offsets(ctx)
+		return err
+	}
+}
