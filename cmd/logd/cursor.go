@@ -5,12 +5,15 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func cursorListCommand() cli.Command {
@@ -65,12 +68,19 @@ cursor rewind -topic orders -to 4711 billing`,
 
 func rewind(ctx context.Context, c *consumerCall, at syntax.Start) error {
 	var before, after *logv1.Cursor
-	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
-		before, after, err = consume.Rewind(ctx, t, c.Name, at)
+	var former []*logv1.Cursor
+	err := c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		former, err = cursorsOfPartitions(ctx, leader, c.Consumer)
+		if err == nil {
+			before, after, err = consume.Rewind(ctx, leader.Topic(c.Topic), c.Name, at)
+		}
 		return err
 	})
 	if err != nil {
 		return err
+	}
+	if after.GetPartitions() > 0 {
+		return reportRewindOfAll(c, former, after)
 	}
 	out := rewindResult{cursorJSON: newCursorJSON(after)}
 	text := "Created cursor " + c.title() + " at offset"
@@ -79,6 +89,35 @@ func rewind(ctx context.Context, c *consumerCall, at syntax.Start) error {
 		text = fmt.Sprintf("Moved cursor %s from offset %d to", c.title(), before.GetNext())
 	}
 	return c.format.Answer(c.env.Stdout, out, fmt.Sprintf("==> %s %d; its lag is %d\n", text, out.Next, out.Lag))
+}
+
+// cursorsOfPartitions returns the cursor of each partition, or nil unless name stands for several.
+func cursorsOfPartitions(ctx context.Context, leader *client.Client, name record.Consumer) ([]*logv1.Cursor, error) {
+	sum, err := leader.Topic(name.Topic).Cursor(name.Name).Describe(ctx)
+	if apierr.ReasonOf(err) == apierr.ReasonCursorNotFound {
+		return nil, nil
+	}
+	if err != nil || sum.GetPartitions() == 0 {
+		return nil, err
+	}
+	all, err := leader.Cursors(ctx, name.Topic)
+	return slices.DeleteFunc(all, func(c *logv1.Cursor) bool { return c.GetName() != name.Name }), err
+}
+
+func reportRewindOfAll(c *consumerCall, former []*logv1.Cursor, after *logv1.Cursor) error {
+	out := rewindResult{cursorJSON: newCursorJSON(after), FormerOffsets: map[string]uint64{}}
+	verb := "Created"
+	if len(former) > 0 {
+		verb = "Moved"
+		out.Former = new(uint64)
+	}
+	text := fmt.Appendf(nil, "==> %s cursor %s in %d partitions; its lag is %d\n", verb, c.title(), out.Partitions, out.Lag)
+	for _, p := range former {
+		*out.Former += p.GetNext()
+		out.FormerOffsets[p.GetTopic()] = p.GetNext()
+		text = fmt.Appendf(text, "    %s was at offset %d\n", p.GetTopic(), p.GetNext())
+	}
+	return c.format.Answer(c.env.Stdout, out, string(text))
 }
 
 func cursorDeleteCommand() cli.Command {
@@ -99,16 +138,18 @@ type (
 		consumerJSON
 		Next uint64 `json:"next_offset"`
 		lagJSON
-		Owned bool `json:"owned"`
+		Owned      bool   `json:"owned"`
+		Partitions uint32 `json:"partitions,omitempty"` // if set, the offsets and the lag are sums
 	}
 	rewindResult struct {
 		cursorJSON
-		Former *uint64 `json:"former_offset"` // null: the cursor is new
+		Former        *uint64           `json:"former_offset"`            // null: the cursor is new
+		FormerOffsets map[string]uint64 `json:"former_offsets,omitempty"` // by partition
 	}
 )
 
 func newCursorJSON(c *logv1.Cursor) cursorJSON {
-	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs()), c.GetOwned()}
+	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs()), c.GetOwned(), c.GetPartitions()}
 }
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {

@@ -38,8 +38,8 @@ func TestPartitionsInCommands(t *testing.T) {
 		head := s.exitsWith(0, "audit digest -topic grown", digests).stdout
 		s.ok("topic set -partitions 2 grown")
 		for _, command := range []string{
-			"produce b", "consume", "consume -record-key k", "consume -f -from 0 -n 1", "consume -cursor eu:20billing", "key put k v", "key get k", "key history k",
-			"key list", "cursor rewind -to latest eu:20billing",
+			"produce b", "consume -f -from 0 -n 1", "key put k v", "key get k", "key history k",
+			"key list", "cursor rewind -to 0 eu:20billing",
 			"audit digest " + digests, "audit verify " + digests + " -head " + head, "erase -offset 0",
 		} {
 			require.Contains(t, s.exitsWith(1, command+" -topic grown").stderr, "like grown:0", command)
@@ -47,7 +47,7 @@ func TestPartitionsInCommands(t *testing.T) {
 		}
 		require.Contains(t, s.exitsWith(1, "topic trim -before 1 grown").stderr, "like grown:0")
 		s.ok("topic trim -before 1 grown:0")
-		for _, path := range []string{"", "/records", "/records/1", "/keys/k", "/queues/q/jobs/0", "/locate?at=latest"} {
+		for _, path := range []string{"", "/records/1", "/keys/k", "/queues/q/jobs/0", "/locate?at=latest"} {
 			require.Contains(t, callTopicRoute(t, c, http.MethodGet, "grown"+path), "PARTITIONED", path)
 			require.NotContains(t, callTopicRoute(t, c, http.MethodGet, "grown:0"+path), `"reason"`, path)
 		}

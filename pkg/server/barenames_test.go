@@ -31,7 +31,7 @@ var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Job
 	Node/Fetch Node/FetchStream Node/Offsets Groups/List`)
 
 // coversAllPartitions are the methods that take a bare name too, each with its variant of requestVariants.
-var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor"cursor":"c",
+var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor"cursor":"c", Topics/Consume"cursor":"c", Topics/Commit"cursor":"c","done":"DONE",
 
 	Topics/Receive Topics/Ack Topics/AckStream Topics/SetQueue Topics/ListQueues Topics/DeleteQueue
 	Jobs/Retry Jobs/Release Jobs/List Jobs/Purge Jobs/Rewind`)
@@ -148,8 +148,9 @@ func TestGrowingEndsTheWaitingCallsOnTheBareName(t *testing.T) {
 	require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 4 }, testTimeout, time.Millisecond)
 
 	call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", Partitions: new(uint32(3))})).ok(t)
-	require.Eventually(t, func() bool { return len(ended) == 1 }, testTimeout, time.Millisecond)
-	for i, err := range []error{<-ended, call(hold.Recv()).err, call(tail.Recv()).err, call(cursor.Recv()).err} {
+	r.fill("orders:2", "new")
+	require.NoError(t, <-ended, "a cursor's call goes on in all partitions")
+	for i, err := range []error{call(hold.Recv()).err, call(tail.Recv()).err, call(cursor.Recv()).err} {
 		require.Equal(t, apierr.Partitioned{Topic: "orders", Partitions: 3}, reasonOf(t, err), "call %d", i)
 	}
 	r.fill("orders:0", "a")

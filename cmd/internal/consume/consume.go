@@ -107,9 +107,6 @@ func Rewind(ctx context.Context, topic *client.Topic, name string, to syntax.Sta
 	if err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
 		return nil, nil, err
 	}
-	offset, err := ResolveAtLeader(ctx, topic, to)
-	if err == nil {
-		after, err = cursor.Rewind(ctx, offset)
-	}
+	after, err = cursor.RewindTo(ctx, bound(to))
 	return before, after, err
 }

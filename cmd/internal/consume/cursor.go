@@ -242,7 +242,7 @@ func (p *cursorPrinter) commitLoop(ctx context.Context) (err error) {
 func (p *cursorPrinter) checkEnd(ctx context.Context) error {
 	return p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
 		c, err := p.cursor.Describe(ctx)
-		if err == nil && (c.GetLag() == 0 || c.GetNext() >= p.stopOffset) {
+		if err == nil && c.GetPartitions() == 0 && (c.GetLag() == 0 || c.GetNext() >= p.stopOffset) { // a sum is no offset
 			return errEnd
 		}
 		return err

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/rpc/jobrange"
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -22,7 +23,7 @@ type cursorJSON struct {
 	Lag   uint64        `json:"lag"`
 	LagMs uint64        `json:"lag_ms"`
 	Owned bool          `json:"owned"`
-	// Partitions is set if the lag is a sum over several. Next is then 0.
+	// Partitions is set if Next and Lag are the sums of several.
 	Partitions uint32 `json:"partitions,omitempty"`
 }
 
@@ -160,15 +161,18 @@ func (cursorHandler) commit(ctx context.Context, x *exchange) error {
 
 func (cursorHandler) rewind(ctx context.Context, x *exchange) error {
 	to := x.params.start("to", "")
+	req := &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}
 	if !to.Exact {
 		s, err := topicSource{x}.locate(ctx, scan.Query{From: to})
-		if err != nil {
+		if jobrange.NeedsTime(err, to) {
+			req.Time = new(jobrange.UnixNano(to))
+		} else if err != nil {
 			return err
 		}
-		to.Offset = s.First
+		req.Offset = s.First
 	}
 	var resp logv1.Cursor
-	if err := x.backend.call(ctx, logv1.Topics_RewindCursor_FullMethodName, &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}, &resp); err != nil {
+	if err := x.backend.call(ctx, logv1.Topics_RewindCursor_FullMethodName, req, &resp); err != nil {
 		return err
 	}
 	return x.respond(http.StatusOK, cursorToJSON(&resp))

@@ -23,9 +23,10 @@ const commitDelay = 100 * time.Millisecond
 // cursor is the leader's in-memory state of a cursor.
 type cursor struct {
 	reader
-	owner      *Hold     // the exclusive stream; nil: none
-	epoch      uint64    // the epoch of the owner; 0 while it takes over
-	releasedAt time.Time // when the last owner left
+	owner      *Hold      // the exclusive stream; nil: none
+	epoch      uint64     // the epoch of the owner; 0 while it takes over
+	releasedAt time.Time  // when the last owner left
+	turn       cursorTurn // only in partition 0
 }
 
 // Step is the response of Next.
@@ -63,20 +64,7 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 		t.commitSoon(at)
 	}
 	for {
-		r, err := pack.Await(ctx, pack.MaxWait, func() (r catalog.ConsumerView, err error) {
-			memory := membudget.From(ctx).Reserve(membudget.Responses)
-			defer memory.Release()
-			if err := memory.WaitBriefly(ctx, readBytes); err != nil {
-				return r, err
-			}
-			// The cursor may have been rewound or taken over during the wait. Its offset then no longer belongs to this
-			// reader.
-			r, err = t.lookupInEpoch(name, at.Epoch)
-			if err != nil {
-				return r, err
-			}
-			return r, t.step(r, &s)
-		})
+		r, err := t.awaitStep(ctx, at, &s)
 		if err != nil || s.Found || !time.Now().Before(deadline) {
 			if s.Done.Offset == at.Offset {
 				// A caller that has not advanced gets its own token back, also that of a batch.
@@ -97,6 +85,24 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 	}
 }
 
+// awaitStep is step for the cursor and the epoch of at. It waits for memory and for the bucket.
+func (t *term) awaitStep(ctx context.Context, at record.Mark, s *Step) (catalog.ConsumerView, error) {
+	return pack.Await(ctx, pack.MaxWait, func() (r catalog.ConsumerView, err error) {
+		memory := membudget.From(ctx).Reserve(membudget.Responses)
+		defer memory.Release()
+		if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+			return r, err
+		}
+		// The cursor may have been rewound or taken over during the wait. Its offset then no longer belongs to this
+		// reader.
+		r, err = t.lookupInEpoch(at.Consumer, at.Epoch)
+		if err != nil {
+			return r, err
+		}
+		return r, t.step(r, s)
+	})
+}
+
 // resume parses and validates the done token, and returns its mark without the record check. If the token is empty, it
 // returns a mark at the cursor's committed offset, and creates the cursor if need be.
 func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, done string) (record.Mark, error) {
@@ -105,7 +111,7 @@ func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, 
 		if err != nil {
 			return record.Mark{}, err
 		}
-		return record.Mark{Consumer: name, Epoch: r.Consumer.Epoch, Offset: r.Consumer.Next}, nil
+		return markAtCommit(r.Consumer), nil
 	}
 	at, err := name.ParseToken("done", done)
 	if err != nil {

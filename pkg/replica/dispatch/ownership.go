@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -56,7 +57,8 @@ func (d *Dispatcher) TakeOver(ctx context.Context, caller Caller, name record.Co
 // openStream returns a Hold, which is exclusive if s is not nil.
 func (d *Dispatcher) openStream(ctx context.Context, caller Caller, name record.Consumer, done string, s *standby) (*Hold, error) {
 	t, err := d.confirmLeadership(ctx, name)
-	if err != nil {
+	// A new leader may only now have applied a growth, which ends ctx. The refused stream must not take partition 0 over.
+	if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 		return nil, err
 	}
 	h := &Hold{term: t, lost: make(chan struct{})}

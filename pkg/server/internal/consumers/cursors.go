@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -30,42 +31,81 @@ func cursorOf(req cursorRequest) target {
 	return targetOf(record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()})
 }
 
-// permitCursorRead is permitConsumer for a read from a cursor. Any such read may create, move or take over the
-// cursor, so it needs the permission to commit.
-func (s *Service) permitCursorRead(ctx context.Context, name target) (call.Caller, error) {
-	return s.permitConsumer(ctx, name, authz.Read, authz.Commit)
-}
-
 // ConsumeCursor handles a Topics.Consume with a cursor.
 func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequest) (*call.Frame, error) {
 	if err := record.CheckCursorFields(req, false); err != nil {
 		return nil, err
 	}
 	name := cursorOf(req)
-	by, err := s.permitCursorRead(ctx, name)
+	// Any read may create or move the cursor, so it needs the permission to commit.
+	by, err := s.permitWhole(ctx, name, authz.Read, authz.Commit)
 	if err != nil {
 		return nil, err
 	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
-		step, err := s.Replica.Consumers().Next(ctx, dispatchCaller(by, name), name.Consumer, req.GetDone(), wait)
+		step, isWhole, err := s.nextStep(ctx, by, req, wait)
+		_, partition, _ := record.SplitPartition(step.Done.Topic)
 		if missed, ok := errors.AsType[*dispatch.MissedError](err); ok {
-			return pollResult{}, apierr.TombstonesMissed{Topic: name.askedTopic, Offset: uint64(missed.Offset)}
+			topic := name.askedTopic
+			if isWhole {
+				topic = record.PartitionName(topic, partition)
+			}
+			return pollResult{}, apierr.TombstonesMissed{Topic: topic, Offset: uint64(missed.Offset)}
+		}
+		if err != nil {
+			return pollResult{}, err
 		}
 		if record.IsTombstone(step.Record) && by.Identity.Role == tlsconf.RoleProxy && !req.GetWithHoles() {
 			// An older proxy's client would take the tombstone for an empty value.
-			return pollResult{}, read.RefuseOldReader(name.Topic, step.Done.Offset-1)
-		}
-		if !step.Found {
-			return pollResult{record.AppendDone(nil, &step.Done, step.Skipped), 0, step.Position}, err
+			return pollResult{}, read.RefuseOldReader(step.Done.Topic, step.Done.Offset-1)
 		}
 		step.Times.IsWanted = req.GetWithTimes()
-		return pollResult{cursorResponse(&step), len(step.Record), step.Position}, err
+		response := cursorResponse(&step)
+		if isWhole && (step.Found || step.Skipped > 0) {
+			response, err = proto.MarshalOptions{}.MarshalAppend(response, &logv1.ConsumeResponse{Partition: new(uint32(partition))})
+		}
+		return pollResult{response, len(step.Record), step.Position}, err
 	})
 }
 
-// cursorResponse returns a ConsumeResponse with a record and its done token. The token's offset is one past the
+// nextStep returns a cursor's next record, and whether it was chosen among several partitions.
+func (s *Service) nextStep(ctx context.Context, by call.Caller, req *logv1.TopicConsumeRequest, wait time.Duration) (_ dispatch.Step, isWhole bool, _ error) {
+	name := cursorOf(req)
+	caller := dispatchCaller(by, name)
+	inOne, _ := by.ForPartition(name.askedTopic)
+	if inOne.CheckPartition() == nil && name.cursorOfToken(req.GetDone()) == name.Consumer {
+		deadline := time.Now().Add(wait)
+		untilGrown := ctx
+		if wait > 0 {
+			var release context.CancelFunc
+			untilGrown, release = inOne.UntilPartitioned(ctx)
+			defer release()
+		}
+		step, err := s.Replica.Consumers().Next(untilGrown, caller, name.Consumer, req.GetDone(), wait)
+		// The topic may have grown during the wait, or a new leader may only now have applied its growth.
+		if inOne.CheckPartition() == nil {
+			return step, false, err
+		}
+		wait = max(0, time.Until(deadline))
+	}
+	step, err := s.Replica.Consumers().NextOfAll(ctx, caller, name.Consumer, req.GetDone(), wait)
+	return step, true, err
+}
+
+// cursorOfToken returns the cursor to which a done token must belong. A bare name accepts that of any partition.
+func (t target) cursorOfToken(done string) record.Consumer {
+	if t.isBare() {
+		return dispatch.CursorOfToken(t.Consumer, done)
+	}
+	return t.Consumer
+}
+
+// cursorResponse returns a ConsumeResponse with any record and its done token. The token's offset is one past the
 // record's.
 func cursorResponse(step *dispatch.Step) []byte {
+	if !step.Found {
+		return record.AppendDone(nil, &step.Done, step.Skipped)
+	}
 	offset := step.Done.Offset - 1
 	b := make([]byte, 0, step.Times.ConsumeResponseSize(len(step.Record), offset)+len(step.Done.Topic)+len(step.Done.Name)+responseOverhead)
 	b = record.AppendDone(step.Times.AppendConsumeResponse(b, step.Record, offset), &step.Done, step.Skipped)
@@ -78,15 +118,19 @@ func cursorResponse(step *dispatch.Step) []byte {
 // Commit moves a cursor forward, and returns when that is durable.
 func (s *Service) Commit(ctx context.Context, req *logv1.CommitRequest) (*logv1.CommitResponse, error) {
 	name := cursorOf(req)
-	if _, err := s.permitConsumer(ctx, name); err != nil {
+	if _, err := s.permitWhole(ctx, name); err != nil {
 		return nil, err
 	}
-	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, name.Consumer, req.GetDone())
+	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, name.cursorOfToken(req.GetDone()), req.GetDone())
 }
 
-// RewindCursor puts a cursor at an offset.
+// RewindCursor puts a cursor at an offset, or in all partitions at a time.
 func (s *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest) (*logv1.Cursor, error) {
-	c, err := s.changeConsumer(ctx, cursorOf(req), dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(req.GetOffset()))})
+	change := dispatch.Change{Op: entry.Rewind, Time: req.Time}
+	if req.Time == nil {
+		change.Offset = new(record.Offset(req.GetOffset()))
+	}
+	c, err := s.changeConsumer(ctx, cursorOf(req), change)
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +151,16 @@ func (s *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersReque
 }
 
 func (c consumerState) asCursor() *logv1.Cursor {
+	next := c.Next
+	if len(c.partitions) > 0 {
+		next = 0
+	}
+	for _, p := range c.partitions {
+		next += p.Next
+	}
 	return &logv1.Cursor{
-		Topic: c.shownTopic, Name: c.Name, Next: uint64(c.Next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
+		Topic: c.shownTopic, Name: c.Name, Next: uint64(next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
+		Partitions: uint32(len(c.partitions)),
 	}
 }
 
@@ -139,7 +191,7 @@ func (s *Service) acquire(ctx context.Context, by call.Caller, req ownershipRequ
 // ownership ends, the callback's context is cancelled and the cursor is released at once, even if the callback is
 // stuck in a send.
 func (s *Service) withOwnership(stream grpc.ServerStream, req ownershipRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
-	by, err := s.permitCursorRead(stream.Context(), cursorOf(req))
+	by, err := s.permitConsumer(stream.Context(), cursorOf(req), authz.Read, authz.Commit)
 	if err != nil {
 		return err
 	}
