@@ -204,6 +204,8 @@ func topicRefusal(e *replica.TopicError) error {
 		return apierr.Conflict{Topic: e.Topic, Expected: uint64(e.Expected), Next: uint64(e.Next)}
 	case machine.NotFound, machine.Deleted, machine.NotCreated:
 		return apierr.TopicNotFound{Topic: e.Topic, Why: e.Why()}
+	case machine.OtherPartitions:
+		return apierr.NotSent{Why: e.Error()}
 	case machine.Exists:
 		return apierr.TopicExists{Topic: e.Topic}
 	case machine.InUse:
