@@ -37,7 +37,7 @@ type Mark struct {
 	Verdict string
 }
 
-// Batch is a batch in an entry. It appears once for each part, with the part's count and first sequence number.
+// Batch is a batch in an entry. It appears once for each piece of each part, with the piece's count and first sequence number.
 type Batch struct {
 	entry.Batch
 	Key         record.Key    // the part's request id
@@ -49,6 +49,8 @@ type Batch struct {
 	Part     *record.Part    // never nil
 	TopicID  uint64          // set only if the batch was accepted
 	Position record.Position // set only if the batch was accepted
+
+	part, piece int // the index of the part in its batch, and of the piece in its part
 }
 
 // Verdicts of a Batch.
@@ -180,16 +182,21 @@ func (e *Entry) add(h *entry.Batch) {
 	// The decoder reuses both slices.
 	b.Parts = slices.Clone(h.Parts)
 	b.PartPos = nil
-	for i, p := range b.Parts {
-		b.Part = &b.Parts[i]
-		b.Topic = p.Topic
-		b.Count = p.Count
-		b.Key = p.Key
-		b.Records = p.Records
-		e.Batches = append(e.Batches, b)
-		b.FirstSeq += uint64(p.Count)
-		if p.Done != nil {
-			e.Marks = append(e.Marks, Mark{*p.Done, VerdictUnknown})
+	for i := range b.Parts {
+		b.part = i
+		b.piece = 0
+		for _, p := range b.Parts[i].Pieces {
+			b.Part = &p
+			b.Topic = p.Topic
+			b.Count = p.Count
+			b.Key = p.Key
+			b.Records = p.Records
+			e.Batches = append(e.Batches, b)
+			b.FirstSeq += uint64(p.Count)
+			b.piece++
+			if p.Done != nil {
+				e.Marks = append(e.Marks, Mark{*p.Done, VerdictUnknown})
+			}
 		}
 	}
 }
@@ -218,12 +225,15 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 		if outcome.Marks != nil {
 			continue
 		}
-		n := len(batches[0].Parts)
+		n := 1
+		for n < len(batches) && batches[n].part+batches[n].piece > 0 {
+			n++
+		}
 		for i := range n {
 			b := &batches[i]
 			out := machine.PartOutcome{Verdict: outcome.Verdict}
 			if outcome.Parts != nil {
-				out = outcome.Parts[i]
+				out = outcome.Parts[b.part]
 			}
 			b.Verdict = out.Verdict.String()
 			if b.Part.Done != nil {
@@ -232,6 +242,9 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 			}
 			if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {
 				b.FirstOffset = out.Offset
+				if out.Spread != nil && b.piece < len(out.Spread.Offsets) {
+					b.FirstOffset = out.Spread.Offsets[b.piece]
+				}
 			}
 			if out.Verdict == machine.Accepted {
 				b.TopicID = cmp.Or(accepted[0].Link.Topic, record.DefaultTopicID)

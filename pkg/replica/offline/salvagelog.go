@@ -191,10 +191,12 @@ func (p *logPass) apply(f *commitlog.Frame, data []byte, indexed []commitlog.App
 	// Beyond the end of the index, nothing shows which parts were accepted. Appending them could bring in refused records
 	// (V2).
 	return indexed, entry.Batches(data, func(b *entry.Batch) {
-		for i, part := range b.Parts {
-			if !part.Refused && (indexed == nil || b.PartPos[i] > indexed[len(indexed)-1].Pos) {
-				p.unproven[part.Topic] += uint64(part.Count)
-				p.unprovenFrom = cmp.Or(p.unprovenFrom, f.Index)
+		for i := range b.Parts {
+			for at, part := range b.Parts[i].Pieces {
+				if !part.Refused && (indexed == nil || b.PartPos[i]+at > indexed[len(indexed)-1].Pos) {
+					p.unproven[part.Topic] += uint64(part.Count)
+					p.unprovenFrom = cmp.Or(p.unprovenFrom, f.Index)
+				}
 			}
 		}
 	})
