@@ -60,7 +60,7 @@ func checkDebezium(a *appTest) {
 	a.requireRowsByKey(db, len(table))
 
 	a.manage("set", productsTopic, "-compaction-lag", "0") // the lag has kept every change for the comparison
-	a.compact(productsTopic, len(table))
+	a.compact(productsTopic).requireHistories(table.compacted(), rowAfter)
 	a.requireRowsByKey(db, len(table))
 }
 
@@ -123,6 +123,19 @@ func (h productHistories) rename(id int) (name string) {
 	name = fmt.Sprint("thé ", len(h[key]))
 	h[key] = append(h[key], fmt.Sprintf(`{"id":%d,"name":%q}`, id, name))
 	return name
+}
+
+// compacted returns each key's newest value and its tombstones, which stay for tombstone_age even if they are replaced.
+func (h productHistories) compacted() productHistories {
+	kept := productHistories{}
+	for key, values := range h {
+		for i, value := range values {
+			if value == "" || i == len(values)-1 {
+				kept[key] = append(kept[key], value)
+			}
+		}
+	}
+	return kept
 }
 
 // connectCluster is distributed Connect with one connector.

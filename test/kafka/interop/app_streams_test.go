@@ -37,7 +37,7 @@ func checkStreams(a *appTest) {
 		a.awaitCount("Streams trims its repartition topic", a.inputs, func() int { return a.trimmed("-views-repartition") })
 		a.stop(streams, syscall.SIGTERM)
 		out.requireHistories(want, func(count []byte) string { return string(count) })
-		a.compact("-views-changelog", pages*windows)
+		require.Equal(a.t, pages*windows, a.compact("-views-changelog").count())
 	}
 }
 

@@ -197,11 +197,11 @@ func (a *appTest) manage(command, suffix string, flags ...string) {
 	run(a.t, "", filepath.Join(*bin, "logd"), args...)
 }
 
-// compact compacts a topic, and requires that one record remains for each of its keys.
-func (a *appTest) compact(suffix string, keys int) {
+// compact compacts a topic, and returns what remains.
+func (a *appTest) compact(suffix string) *appTopic {
 	a.t.Helper()
 	a.manage("compact", suffix)
-	require.Equal(a.t, keys, a.follow(suffix).count(), "the records in %s after its compaction", suffix)
+	return a.follow(suffix)
 }
 
 // appTopic follows a topic over HTTP, so that no fault of the listener's reads can hide one of its writes.
