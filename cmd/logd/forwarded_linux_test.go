@@ -60,6 +60,8 @@ var forwardedSteps = []forwardedStep{
 	{command: "consume", args: "-topic t -linearizable -from 3", want: "^d\n$"},
 	{command: "consume", args: "-topic t -n 2", want: "^a\nb\n$"},
 	{command: "cursor list", want: `t +c `},
+	{command: "group list", want: "^GROUP"},
+	{command: "group describe", args: "c", code: 1, want: "does not exist"},
 	{command: "cursor rewind", args: "-topic t -to earliest c"},
 	{command: "cursor delete", args: "-topic t c"},
 	{command: "queue create", args: "-topic t q"},

@@ -389,6 +389,15 @@ groups:
           summary: Retention has deleted records of {{ $labels.job }} that a cursor or queue had not finished.
           description: That happened in the last hour. The consumer continues with the oldest remaining record, and never processes the deleted ones.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerovertaken
+      - alert: LogdGroupKeepsRebalancing
+        expr: (max by (cluster, namespace, job, group) (changes(logd_kafka_group_generation[10m])) > 0 or min by (cluster, namespace, job, group) (logd_kafka_group_rebalancing) > 0) and on (cluster, namespace, job, group) logd_kafka_group_members
+        for: 45m
+        labels:
+          severity: warning
+        annotations:
+          summary: The Kafka group {{ $labels.group }} keeps rebalancing.
+          description: Its members pause at each rebalance, and may process records twice. The leader's log names the member and the cause.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgroupkeepsrebalancing
       - alert: LogdJobsLost
         expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_lost_job_timestamp_seconds > 0) < 1800
         labels:

@@ -48,6 +48,8 @@ func Explain(err error) error {
 		text = "the server's version cannot schedule, list or change jobs: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "Unimplemented" && strings.Contains(message, "log.v1.Keys"):
 		text = "the server's version cannot read or write by key: upgrade the nodes, then the proxies (" + message + ")"
+	case code == "Unimplemented" && strings.Contains(message, "log.v1.Groups"):
+		text = "the server's version has no Kafka groups: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "DeadlineExceeded":
 		text = "no response in time: " + message
 	case code == "Unauthenticated" && strings.Contains(message, "plaintext"):

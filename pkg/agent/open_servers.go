@@ -43,6 +43,7 @@ func (a *Agent) openMonitor() error {
 	if err := errors.Join(
 		register(monitor.PeerMetrics(a.id, a.replica, a.autopilot.State)), register(monitor.TopicMetrics(a.topics)), register(monitor.ConsumerMetrics(consumers)),
 		register(monitor.QuotaMetrics(a.replica.Topics())), register(monitor.PackMetrics(a.replica)), register(monitor.BucketMetrics(a.replica, a.bucket.PointInterval)),
+		register(monitor.GroupMetrics(consumers)),
 	); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}

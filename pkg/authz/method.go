@@ -106,6 +106,9 @@ var rules = map[string]rule{
 	"/log.v1.Keys/Append":    {userRoles, produces, true, anyTopic},
 	"/log.v1.Keys/Delete":    {userRoles, produces, true, anyTopic},
 
+	"/log.v1.Groups/List":     {userRoles, anyOrGroup, true, anyTopic},
+	"/log.v1.Groups/Describe": {userRoles, usesGroups, true, anyTopic},
+
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKeys":         {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKafka":        {internalRoles, produces, true, anyTopic},

@@ -159,7 +159,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, p.Status().Ready)
 	require.Equal(t, []string{"no node has been found"}, p.Status().Reasons)
-	services := []string{"", "log.v1.Log", "log.v1.Topics", "log.v1.Jobs", "log.v1.Keys", "leader"}
+	services := []string{"", "log.v1.Log", "log.v1.Topics", "log.v1.Jobs", "log.v1.Keys", "log.v1.Groups", "leader"}
 	for _, service := range services {
 		h, err := p.Health().Check(t.Context(), &healthv1.HealthCheckRequest{Service: service})
 		require.NoError(t, err, service)

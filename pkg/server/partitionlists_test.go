@@ -30,9 +30,9 @@ func TestListsShowSumsOrEachPartition(t *testing.T) {
 	for _, limit := range []uint32{1, 2, 0} {
 		for want, req := range map[string]*logv1.ListTopicsRequest{
 			"~ ~.dead ~2 ~2.dead ~X": {},
-			"~2 ~2.dead ~:0 ~:0.dead ~:1 ~:10 ~:10.dead ~:2 ~:2.dead ~:3 ~:4 ~:5 ~:6 ~:7 ~:8 ~:9 ~X": {EachPartition: true},
+			"~2 ~2.dead ~:0 ~:0.dead ~:1 ~:2 ~:2.dead ~:3 ~:4 ~:5 ~:6 ~:7 ~:8 ~:9 ~:10 ~:10.dead ~X": {EachPartition: true},
 
-			"~2.dead ~:0.dead ~:10.dead ~:2.dead": {EachPartition: true, Contains: "DEAD"},
+			"~2.dead ~:0.dead ~:2.dead ~:10.dead": {EachPartition: true, Contains: "DEAD"},
 			"~:0 ~:0.dead":                        {Prefix: "orders:0"},
 			"~:1 ~:10 ~:10.dead":                  {Prefix: "orders:1"},
 			"~X:0":                                {Prefix: "ordersX:0"},
@@ -60,7 +60,7 @@ func TestListsShowSumsOrEachPartition(t *testing.T) {
 func TestAListOfQueuesCoversAllPartitions(t *testing.T) {
 	r := startPartitioned(t)
 	for topic, want := range map[string]string{
-		"": "orders:0 orders2 orders:10 orders:2", "orders": "orders:0 orders:10 orders:2",
+		"": "orders:0 orders2 orders:2 orders:10", "orders": "orders:0 orders:2 orders:10",
 		"orders:0": "orders:0", "orders:1": "", "orders2:0": "orders2:0", "orders.dead": "",
 	} {
 		req := &logv1.ListConsumersRequest{Topic: topic, Limit: 1}

@@ -47,6 +47,7 @@ var allowedRoles = map[string]string{
 	"/log.v1.Jobs/Get": "client proxy admin", "/log.v1.Jobs/List": "client proxy admin", "/log.v1.Jobs/Cancel": "client proxy admin",
 	"/log.v1.Jobs/Redrive": "client proxy admin", "/log.v1.Jobs/Purge": "client proxy admin", "/log.v1.Jobs/Rewind": "client proxy admin",
 	"/log.v1.Jobs/GetOffsets": "client proxy admin", "/log.v1.Jobs/Add": "client proxy admin", "/log.v1.Jobs/Find": "client proxy admin",
+	"/log.v1.Groups/List": "client proxy admin", "/log.v1.Groups/Describe": "client proxy admin",
 	"/log.v1.Jobs/Move": "client proxy admin", "/log.v1.Keys/GetMany": "client proxy admin", "/log.v1.Keys/ReadRange": "client proxy admin",
 	"/node.v1.Node/FetchKeys": "proxy admin", "/node.v1.Node/FetchKeyRange": "proxy admin",
 	"/node.v1.Node/Append": "proxy admin", "/node.v1.Node/Fetch": "proxy admin",
@@ -86,7 +87,7 @@ var allowedRoles = map[string]string{
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
 	all := map[string]bool{} // by full method name: whether it is a streaming method
-	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc, nodev1.Kafka_ServiceDesc} {
+	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, logv1.Groups_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc, nodev1.Kafka_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/commits"
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
 	"github.com/logd-io/logd/pkg/server/internal/groups"
+	"github.com/logd-io/logd/pkg/server/internal/groupview"
 	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
@@ -53,6 +54,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	committing := &commits.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Errors: errs,
 	}
+	viewing := &groupview.Service{Catalog: catalog, Progress: tracker, Clock: now}
 	state := &cluster.Status{
 		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Streams: streams, Authz: cfg.Authz, Draining: draining, OffsetsInterval: cfg.OffsetsInterval,
@@ -118,6 +120,9 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Keys_ReadRange_FullMethodName: raw(reads.ReadKeyRange),
 		logv1.Keys_Append_FullMethodName:    raw(writes.AppendKeys),
 		logv1.Keys_Delete_FullMethodName:    raw(writes.DeleteKey),
+
+		logv1.Groups_List_FullMethodName:     unary(viewing.List),
+		logv1.Groups_Describe_FullMethodName: unary(viewing.Describe),
 
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
 		nodev1.Node_AppendKeys_FullMethodName:         rawStream(writes.Append),

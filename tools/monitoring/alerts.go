@@ -251,6 +251,14 @@ func nodeAlerts() []Rule {
 			`max by (`+by+`) (max_over_time((logd_consumers_skipped_records - min_over_time(logd_consumers_skipped_records[10m]))[1h:1m])) > 0`,
 			"Retention has deleted records of {{ $labels.job }} that a cursor or queue had not finished.",
 			"That happened in the last hour. The consumer continues with the oldest remaining record, and never processes the deleted ones."),
+		// A rolling restart rebalances more often than a crash loop does, so only the duration tells them apart. The window
+		// spans the five minutes of max.poll.interval.ms and of Kubernetes' backoff. The last term leaves out an empty group.
+		alert(warning, "LogdGroupKeepsRebalancing", "45m",
+			`(max by (`+by+`, group) (changes(logd_kafka_group_generation[10m])) > 0`+
+				` or min by (`+by+`, group) (logd_kafka_group_rebalancing) > 0)`+
+				` and on (`+by+`, group) logd_kafka_group_members`,
+			"The Kafka group {{ $labels.group }} keeps rebalancing.",
+			"Its members pause at each rebalance, and may process records twice. The leader's log names the member and the cause."),
 		alert(critical, "LogdJobsLost", "",
 			`time() - max by (`+by+`, topic, consumer) (logd_consumer_last_lost_job_timestamp_seconds > 0) < 1800`,
 			"The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has lost jobs.",

@@ -72,6 +72,12 @@ var mayBeEmpty = map[string]string{
 	"logd_mirror_ready":                                "this test has no mirror",
 	"logd_mirror_stopped_topics":                       "this test has no mirror",
 
+	"logd_kafka_group_lag_records":                   "this test has no Kafka client",
+	"logd_kafka_group_members":                       "this test has no Kafka client",
+	"logd_kafka_group_generation":                    "this test has no Kafka client",
+	"logd_kafka_group_rebalancing":                   "this test has no Kafka client",
+	"logproxy_kafka_request_duration_seconds_bucket": "this test has no Kafka client",
+
 	`logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}`: "no stream fails in this test, and a code has no series until it occurs",
 }
 

@@ -702,6 +702,47 @@ tests:
           - {labels: '{topic="orders",consumer="billing"}', value: 1}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 32m, exp_samples: []}
 
+  - name: LogdGroupKeepsRebalancing, every six minutes while a node dies
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x80'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x80'}
+      - {series: 'logd_kafka_group_generation{cluster="c",job="logd",instance="n1",group="billing"}', values: '1x5 2x5 3x5 4x5 5x5 6x5 7x5 8x5 9x5 10x30'}
+      - {series: 'logd_kafka_group_members{cluster="c",job="logd",instance="n1",group="billing"}', values: '3x80'}
+      - {series: 'logd_kafka_group_generation{cluster="c",job="logd",instance="n2",group="billing"}', values: '1x5 2x5 stale'}
+      - {series: 'logd_kafka_group_generation{cluster="c",job="logd",instance="n1",group="calm"}', values: '7x80'}
+      - {series: 'logd_kafka_group_members{cluster="c",job="logd",instance="n1",group="calm"}', values: '3x80'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 49m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 53m, exp_samples: [{labels: '{alertname="LogdGroupKeepsRebalancing"}', value: 1}]}
+      - {expr: 'count by (group) (ALERTS{alertstate="firing"})', eval_time: 53m, exp_samples: [{labels: '{group="billing"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 66m, exp_samples: []}
+
+  - name: LogdGroupKeepsRebalancing, stuck in one rebalance
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x80'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x80'}
+      - {series: 'logd_kafka_group_generation{cluster="c",job="logd",instance="n1",group="billing"}', values: '4x80'}
+      - {series: 'logd_kafka_group_members{cluster="c",job="logd",instance="n1",group="billing"}', values: '3x80'}
+      - {series: 'logd_kafka_group_rebalancing{cluster="c",job="logd",instance="n1",group="billing"}', values: '1x80'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 44m, exp_samples: []}
+      - {expr: 'count by (group) (ALERTS{alertstate="firing"})', eval_time: 46m, exp_samples: [{labels: '{group="billing"}', value: 1}]}
+
+  - name: LogdGroupKeepsRebalancing, not for a rolling restart of 30 members or a periodic job
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x80'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x80'}
+      - {series: 'logd_kafka_group_generation{cluster="c",job="logd",instance="n1",group="billing"}', values: '1+2x30 61x50'}
+      - {series: 'logd_kafka_group_members{cluster="c",job="logd",instance="n1",group="billing"}', values: '30x80'}
+      - {series: 'logd_kafka_group_rebalancing{cluster="c",job="logd",instance="n1",group="billing"}', values: '1x30 0x50'}
+      - {series: 'logd_kafka_group_generation{cluster="c",job="logd",instance="n1",group="job"}', values: '1 stale _x3 3 stale _x3 5 stale _x3 7 stale _x3 9 stale _x3 11 stale _x3 13 stale _x3 15 stale _x3 17 stale _x3 19 stale _x3 21 stale _x3 23 stale _x3'}
+      - {series: 'logd_kafka_group_members{cluster="c",job="logd",instance="n1",group="job"}', values: '1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3 1 stale _x3'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[80m])', eval_time: 80m, exp_samples: []}
+
   - name: LogdJobsLost
     interval: 1m
     input_series:

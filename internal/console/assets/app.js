@@ -4,6 +4,7 @@ import {call, get, session, setToken} from './api.js';
 import {consumersView, cursorView, cursorsView, queuesView} from './consumers.js';
 import {h, patch} from './dom.js';
 import {field, form, submit} from './forms.js';
+import {groupView, groupsView} from './groups.js';
 import {jobView} from './jobs.js';
 import {poll, refresh, refreshMs, state} from './live.js';
 import {namePattern} from './names.js';
@@ -14,7 +15,7 @@ import {queueView} from './queue.js';
 import {recordView} from './record.js';
 import {historyView, recordsView} from './records.js';
 import {createView, settingsView} from './settings.js';
-import {topicsView} from './topics.js';
+import {partitionsView, topicsView} from './topics.js';
 
 const patterns = {':topic': `(?<topic>${namePattern})`, ':name': `(?<name>${namePattern})`, ':offset': '(?<offset>\\d+)'};
 
@@ -32,6 +33,9 @@ const routes = [
   ['(topics/:topic/)?queues', queuesView, 'Queues'],
   ['topics/:topic/queues/:name', queueView, 'Queues'],
   ['topics/:topic/queues/:name/jobs/:offset', jobView, 'Queues'],
+  ['(topics/:topic/)?groups', groupsView, 'Groups'],
+  ['groups/:name', groupView, 'Groups'],
+  ['topics/:topic/partitions', partitionsView, 'Topics'],
   ['nodes', nodesView, 'Nodes'],
   ['.*', () => [heading('Not found'), state('The console has no page at this address', link('See all topics', 'topics'))]],
 ].map(([path, build, section]) => ({pattern: new RegExp(`^${path.replace(/:\w+/g, (name) => patterns[name])}$`), build, section}));

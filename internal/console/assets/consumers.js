@@ -1,14 +1,16 @@
 // The lists of cursors and queues, and one cursor.
 
-import {call, get, list, locate} from './api.js';
+import {call, get, list, locate, offsetIn} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number} from './format.js';
-import {ask, pointField, searchBox} from './forms.js';
+import {ask, field, pointField, searchBox} from './forms.js';
+import {groupsOfTopic} from './groups.js';
 import {live, state} from './live.js';
+import {baseOf} from './names.js';
 import {badge, button, danger, go, heading, link, pageSize, pager, table, tiles, topicCrumbs} from './parts.js';
 import {preview, recordTable} from './record.js';
 import {chart, observe, sparkline} from './series.js';
-import {topicHeading} from './topics.js';
+import {partitionSelect, topicHeading} from './topics.js';
 
 const pathOf = (kind, {topic, name}) => `topics/${topic}/${kind}/${name}`;
 
@@ -49,7 +51,7 @@ const consumerList = (kind, view) => live(view.signal, async () => {
   const keyOf = (row) => row.topic === topic ? row.name : `${row.topic}/${row.name}`;
   if (rows.length === 0) return [q || after ? state(`No ${kind} match`) : state(`No ${kind}`, purpose), pager(view, false)];
   return [table(`${title}s`, rows, keyOf, [
-    [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
+    [title, (c) => [link(c.name, pathOf(kind, {...c, topic: topic ?? baseOf(c.topic)})), badgesOf(c)], 'title'],
     rows.some((row) => row.topic !== topic) && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
     ['Lag', (c) => number(lagOf(c)), 'number steady'],
     ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
@@ -67,8 +69,31 @@ export const queuesView = listView('queues', 'Queues');
 
 export const consumersView = (view) => [
   topicHeading(view, 'consumers'),
+  groupsOfTopic(view),
   Object.entries(kinds).map(([kind, {title}]) => [h('h2', `${title}s`), consumerList(kind, {...view, path: `topics/${view.topic}/${kind}`, query: {}})]),
 ];
+
+// partitionSwitch leads from a consumer of all partitions to that of one, and back.
+export function partitionSwitch({topic, path}, {partitions}) {
+  if (topic === baseOf(topic)) return partitionSelect({name: topic, partitions}, path);
+  return link('All partitions', path.replace(/^topics\/[^/]+/, `topics/${baseOf(topic)}`));
+}
+
+// askToRewindAll is askToRewind for all partitions, where no offset can stand for the point.
+export function askToRewindAll({topic, name, path}, {partitions}, ...text) {
+  const confirm = ({point}) => {
+    if (offsetIn(point) !== null) throw new Error(`Each partition of ${topic} has its own offsets. Give a time, or choose a partition first.`);
+    ask({
+      title: `Move ${name} to ${point} in all ${partitions} partitions?`, text, action: 'Rewind',
+      async send() {
+        await call('POST', `${path}/rewind`, {to: point});
+        return `Moved ${name} to ${point}.`;
+      },
+    });
+  };
+  const hint = 'earliest, latest, or when a record was appended: 2024-03-01 09:00 UTC, or an age like 2h.';
+  ask({title: `Rewind ${name}`, fields: field('Continue at', 'point', {required: true, hint}), action: 'Next', kind: 'primary', send: confirm});
+}
 
 // askToRewind asks for a point, then shows what explain says about it, and sends exactly the offset that it has shown.
 export function askToRewind({topic, name, path}, explain, find = locate) {
@@ -105,13 +130,18 @@ export function cursorView(view) {
   const {topic, name, path, signal} = view;
   return [heading(name, [link('Cursors', 'cursors'), link(topic, `topics/${topic}`)]), live(signal, async () => {
     const cursor = await get(path, {}, signal), next = cursor.next_offset;
-    const unread = cursor.lag > 0 && await list(`topics/${topic}/records`, {from: next, n: 5, preview}, signal).catch(() => null); // optional
+    const {partitions} = cursor, progress = partitions ? `Its progress in all ${partitions} partitions` : `Its progress, offset ${next},`;
+    const rewind = () => partitions
+      ? askToRewindAll(view, cursor, 'Its readers will skip the unread records before that point, and get all later ones, even if they have read them.')
+      : askToRewind(view, explainRewind);
+    const unread = !partitions && cursor.lag > 0 && await list(`topics/${topic}/records`, {from: next, n: 5, preview}, signal).catch(() => null); // optional
     return [
-      tiles([...lagTiles(path, cursor), ['Next offset', link(next, `topics/${topic}`, {order: 'oldest', from: next})]]),
+      tiles([...lagTiles(path, cursor), !partitions && ['Next offset', link(next, `topics/${topic}`, {order: 'oldest', from: next})]]),
       cursor.owned && h('p.note', 'An exclusive reader owns this cursor.'),
       h('div.row',
-        button('Rewind…', () => askToRewind(view, explainRewind)),
-        danger('Delete…', () => askToDelete(view, 'cursor', `Its progress, offset ${next}, is lost. The records stay.`, 'A reader that still uses the cursor creates it again, and may read all records again.'))),
+        partitionSwitch(view, cursor),
+        button('Rewind…', rewind),
+        danger('Delete…', () => askToDelete(view, 'cursor', `${progress} is lost. The records stay.`, 'A reader that still uses the cursor creates it again, and may read all records again.'))),
       unread?.records?.length > 0 && [h('h2', 'Next records'), recordTable(topic, unread.records)],
     ];
   })];

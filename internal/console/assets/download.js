@@ -9,9 +9,9 @@ import {ask, field} from './forms.js';
 
 /**
  * @typedef {string | {base64: string}} Bytes
- * @typedef {{offset: number, time: string, append_time?: string, key?: Bytes, value?: Bytes, headers?: object,
+ * @typedef {{partition?: number, offset: number, time: string, append_time?: string, key?: Bytes, value?: Bytes, headers?: object,
  *   tombstone?: true, due?: string, priority?: number}} LogRecord
- * @typedef {{offset: number, state: string, time?: string, priority?: number, failures: number, last_error?: string,
+ * @typedef {{partition?: number, offset: number, state: string, time?: string, priority?: number, failures: number, last_error?: string,
  *   record?: LogRecord}} Job
  * @typedef {Record<string, string | number | Uint8Array | undefined>} Params
  */
@@ -88,8 +88,9 @@ const contentColumns = {
 };
 
 /**
- * askToDownloadRecords offers the records that a page shows, or all that match filter. topic has the offsets and the id.
- * @param {{name: string, id: number, next_offset: number}} topic
+ * askToDownloadRecords offers the records that a page shows, or all that match filter. topic has the offsets and the id,
+ * unless it stands for several partitions.
+ * @param {{name: string, id?: number, next_offset?: number}} topic
  * @param {Params} filter
  * @param {LogRecord[]} shown
  * @param {AbortSignal} signal
@@ -98,25 +99,26 @@ export function askToDownloadRecords(topic, filter, shown, signal) {
   const offsets = shown.map(({offset}) => offset);
   /** @type {Record<string, Params | null | undefined>} */
   const ranges = {page: {from: Math.min(...offsets), until: Math.max(...offsets) + 1}, all: {until: topic.next_offset}};
-  const isFiltered = Object.values(filter).some(Boolean);
+  const all = Object.values(filter).some(Boolean) ? 'All matches' : 'All records';
   askToDownload({
     name: topic.name, noun: 'record', command: 'logd consume', signal,
     text: `The file has whole records, oldest first, and at most ${size(maxBytes)}.`,
-    scopes: [
-      ['all', `All ${isFiltered ? 'matches' : 'records'} up to offset ${topic.next_offset - 1}`],
+    scopes: topic.next_offset === undefined ? [['all', `${all}, partition by partition`]] : [
+      ['all', `${all} up to offset ${topic.next_offset - 1}`],
       ['page', `This page: ${count(shown.length, 'record')}`],
     ],
     /** @returns {AsyncIterable<{record: LogRecord, line: string}[]>} */
     async *pages(scope, {signal, budget}) {
       for (let rest = ranges[scope]; rest;) {
         // The filter comes after rest, whose text cannot hold a binary key.
-        const page = await list(`topics/${topic.name}/records`, {...rest, ...filter, topic_id: topic.id, n: 5000, with_times: true}, signal, budget);
+        const page = await list(`topics/${topic.name}/records`, {topic_id: topic.id, ...rest, ...filter, n: 5000, with_times: true}, signal, budget);
         yield page.records.map((record, i) => ({record, line: page.lines[i]}));
         rest = page.rest;
       }
     },
     lineOf: ({line}) => line + '\n',
     columns: {
+      ...topic.next_offset === undefined && {partition: ({record}) => record.partition},
       offset: ({record}) => record.offset,
       time: ({record}) => record.time,
       append_time: ({record}) => record.append_time,
@@ -132,8 +134,9 @@ export function askToDownloadRecords(topic, filter, shown, signal) {
  * askToDownloadJobs offers the jobs of a queue that match filter.
  * @param {{topic: string, name: string, path: string, signal: AbortSignal}} queue
  * @param {Params} filter
+ * @param {boolean} hasPartitions
  */
-export function askToDownloadJobs({topic, name, path, signal}, filter) {
+export function askToDownloadJobs({topic, name, path, signal}, filter, hasPartitions) {
   askToDownload({
     name: `${topic}-${name}-${filter.state ?? 'jobs'}`, noun: 'job', command: 'logd queue jobs', signal,
     text: `The file has the jobs of all pages, and at most ${size(maxBytes)}. JSON lines have their records, unless retention has deleted them. CSV also has states and errors.`,
@@ -142,12 +145,13 @@ export function askToDownloadJobs({topic, name, path, signal}, filter) {
     async *pages(_, options) {
       let page;
       do {
-        page = await call('GET', `${path}/jobs`, {...filter, after: page?.jobs.at(-1).offset, n: 500}, options);
+        page = await call('GET', `${path}/jobs`, {...filter, after: page?.jobs.at(-1).offset, after_partition: page?.jobs.at(-1).partition, n: 500}, options);
         yield page.jobs;
       } while (page.more);
     },
     lineOf: ({record, state, time, priority}) => record && JSON.stringify({...record, due: state === 'scheduled' ? time : undefined, priority}) + '\n',
     columns: {
+      ...hasPartitions && {partition: (job) => job.partition},
       offset: (job) => job.offset,
       state: (job) => job.state,
       state_time: (job) => job.time,

@@ -6,8 +6,9 @@ import {askToDownloadJobs} from './download.js';
 import {count, date, excerpt, headersOf, parseKey, relative, visible} from './format.js';
 import {act, ask, field, form, keyField, submit} from './forms.js';
 import {live, state} from './live.js';
+import {partitionName, rowKey} from './names.js';
 import {badge, button, danger, facts, go, heading, href, link, linkButton, pageSize, pager, table} from './parts.js';
-import {fullTime, keyLink, preview, recordDetails, valueCell} from './record.js';
+import {fullTime, keyLink, partitionColumn, preview, recordDetails, valueCell} from './record.js';
 
 // time names what a job's time means in that state.
 export const states = {
@@ -51,27 +52,32 @@ function keyActions(path, key) {
 export const jobSearch = ({path, query}) => h('div.tools.narrow', form('form.row', ({key}) => go(path, {state: query.state, key}),
   keyField(query.key), submit('Find jobs', null), query.key && linkButton('Clear', href(path, {state: query.state}))));
 
-// actions returns the buttons for some jobs of the queue at path. Each affects only the jobs in its states.
-function actions(path, jobs, onchange) {
-  const offsetsIn = (...wanted) => jobs.filter((job) => wanted.includes(job.state)).map((job) => job.offset);
-  const change = async (route, offsets, report, due) => {
-    const {count: changed} = await call('POST', `${path}/${route}`, {offsets, due});
-    onchange?.(offsets);
-    return `${report} ${count(changed, 'job')}.${changed < offsets.length ? ` ${offsets.length - changed} had changed meanwhile.` : ''}`;
+const queueIn = ({topic, name}, partition) => `topics/${partitionName(topic, partition)}/queues/${name}`;
+
+// actions returns the buttons for some jobs of a queue. Each affects only the jobs in its states.
+function actions(queue, jobs, onchange) {
+  const jobsIn = (...wanted) => jobs.filter((job) => wanted.includes(job.state));
+  const change = async (route, chosen, report, due) => {
+    let changed = 0;
+    for (const [path, some] of Map.groupBy(chosen, (job) => queueIn(queue, job.partition))) {
+      changed += (await call('POST', `${path}/${route}`, {offsets: some.map((job) => job.offset), due})).count;
+      onchange?.(some);
+    }
+    return `${report} ${count(changed, 'job')}.${changed < chosen.length ? ` ${chosen.length - changed} had changed meanwhile.` : ''}`;
   };
-  const run = (text, offsets, report) => button(text, act(() => change('redrive', offsets, report)), {disabled: offsets.length === 0});
-  const open = jobs.filter((job) => job.state !== 'finished').map((job) => job.offset);
-  const movable = jobs.filter(isMovable).map((job) => job.offset);
+  const run = (text, chosen, report) => button(text, act(() => change('redrive', chosen, report)), {disabled: chosen.length === 0});
+  const open = jobs.filter((job) => job.state !== 'finished');
+  const movable = jobs.filter(isMovable);
   return [
-    run('Redrive', offsetsIn('dead'), 'Redrove'),
-    run('Run now', offsetsIn('scheduled', 'delayed'), 'Released'),
-    button('Move…', () => askToMove(`Move ${count(movable.length, 'job')}`, `This sets a new due time for ${movable.length > 1 ? 'jobs' : 'job'} ${movable.join(', ')}.`,
+    run('Redrive', jobsIn('dead'), 'Redrove'),
+    run('Run now', jobsIn('scheduled', 'delayed'), 'Released'),
+    button('Move…', () => askToMove(`Move ${count(movable.length, 'job')}`, `This sets a new due time for ${movable.length > 1 ? 'jobs' : 'job'} ${movable.map(rowKey).join(', ')}.`,
       ({due}) => change('move', movable, 'Moved', due)), {disabled: movable.length === 0}),
     button('Cancel…', () => ask({
       title: `Cancel ${count(open.length, 'job')}?`, action: `Cancel ${count(open.length, 'job')}`,
       text: [
-        `${open.length > 1 ? 'Jobs' : 'Job'} ${open.join(', ')} will not run, unless you rewind the queue. Records and dead letters stay.`,
-        offsetsIn('leased').length > 0 && 'A worker that has already begun a job may still complete it.',
+        `${open.length > 1 ? 'Jobs' : 'Job'} ${open.map(rowKey).join(', ')} will not run, unless you rewind the queue. Records and dead letters stay.`,
+        jobsIn('leased').length > 0 && 'A worker that has already begun a job may still complete it.',
       ],
       send: () => change('cancel', open, 'Cancelled'),
     }), {class: 'danger', disabled: open.length === 0}),
@@ -82,19 +88,20 @@ function actions(path, jobs, onchange) {
 export function jobList(view) {
   const {topic, path, query, signal} = view, selected = new Set();
   const filter = {state: query.state, key: parseKey(query.key)};
-  const checkBox = (label, jobs) => h('input', {type: 'checkbox', 'aria-label': label, checked: jobs.every(({offset}) => selected.has(offset)), onclick({target}) {
-    for (const {offset} of jobs) selected[target.checked ? 'add' : 'delete'](offset);
+  const checkBox = (label, jobs) => h('input', {type: 'checkbox', 'aria-label': label, checked: jobs.every((job) => selected.has(rowKey(job))), onclick({target}) {
+    for (const job of jobs) selected[target.checked ? 'add' : 'delete'](rowKey(job));
     region.redraw();
   }});
   const draw = ({jobs, more}) => {
     if (jobs.length === 0) return [state(`No ${query.after ? 'more ' : ''}${query.state ?? 'unfinished or dead'} jobs${query.key ? ' have this key' : ''}`), pager(view, false)];
-    const chosen = jobs.filter(({offset}) => selected.has(offset));
+    const chosen = jobs.filter((job) => selected.has(rowKey(job)));
     return [
       h('div.heading',
-        h('div.row', h('label.row', checkBox('Select all', jobs), `${chosen.length} selected`), actions(path, chosen, (offsets) => offsets.forEach((offset) => selected.delete(offset)))),
-        h('div.row', query.key && keyActions(path, query.key), button('Download…', () => askToDownloadJobs(view, filter)))),
-      table('Jobs', jobs, (job) => job.offset, [
-        ['Job', (job) => [checkBox(`Select job ${job.offset}`, [job]), link(job.offset, `${path}/jobs/${job.offset}`)]],
+        h('div.row', h('label.row', checkBox('Select all', jobs), `${chosen.length} selected`), actions(view, chosen, (changed) => changed.forEach((job) => selected.delete(rowKey(job))))),
+        h('div.row', query.key && keyActions(path, query.key), button('Download…', () => askToDownloadJobs(view, filter, 'partition' in jobs[0])))),
+      table('Jobs', jobs, rowKey, [
+        ['Job', (job) => [checkBox(`Select job ${rowKey(job)}`, [job]), link(job.offset, `${queueIn(view, job.partition)}/jobs/${job.offset}`)]],
+        partitionColumn(jobs, (partition) => queueIn(view, partition)),
         ['State', stateBadge],
         ['Failures', (job) => job.failures, 'number'],
         ['When', (job) => job.time && [`${states[job.state].time} ${relative(job.time)}`, h('div.note', date(job.time))]],
@@ -104,10 +111,11 @@ export function jobList(view) {
           job.last_error && h('div.line.error', excerpt(job.last_error)),
         ], 'wide'],
       ]),
-      pager(view, more && jobs.at(-1).offset),
+      pager(view, more && rowKey(jobs.at(-1))),
     ];
   };
-  const region = live(signal, () => get(`${path}/jobs`, {...filter, after: query.after, n: pageSize, preview}, signal), {draw});
+  const [after, afterPartition] = query.after?.split(':').reverse() ?? [];
+  const region = live(signal, () => get(`${path}/jobs`, {...filter, after, after_partition: afterPartition, n: pageSize, preview}, signal), {draw});
   return region;
 }
 
@@ -136,7 +144,7 @@ export function jobView({topic, name, offset, path, signal}) {
       job.time && [time, fullTime(job.time)],
       error && ['Last error', h('span.data.error', excerpt(error))],
       job.dead_letter !== undefined && ['Dead letter', link(`${topic}.dead, offset ${job.dead_letter}`, `topics/${topic}.dead/records/${job.dead_letter}`)],
-    ]), h('div.row', actions(queuePath, [job]))];
+    ]), h('div.row', actions({topic, name}, [job]))];
   };
   return [heading(`Job ${offset}`, [link('Queues', 'queues'), link(topic, `topics/${topic}`), link(name, queuePath)]), live(signal, load), details];
 }

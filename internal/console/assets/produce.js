@@ -4,6 +4,7 @@ import {call} from './api.js';
 import {h} from './dom.js';
 import {parseKey, size} from './format.js';
 import {announce, field, form, submit} from './forms.js';
+import {partitionName} from './names.js';
 import {go} from './parts.js';
 import {topicHeading} from './topics.js';
 
@@ -33,11 +34,11 @@ export function produceView(view) {
     if (!file && !value && !key && !headers) throw new Error('The record is empty. Give a value, a key or a header.');
     const body = JSON.stringify({key: key ? inBase64(parseKey(key)) : undefined, headers: parseHeaders(headers), value: file ? await readFile(file) : value});
     if (body !== last.body) last = {body, id: 'console-' + crypto.getRandomValues(new Uint32Array(4)).join('-')};
-    const {offset} = await call('POST', `topics/${topic}/records`, {}, {
+    const {offset, partition} = await call('POST', `topics/${topic}/records`, {}, {
       body, headers: {'Content-Type': 'application/x-ndjson', 'Idempotency-Key': last.id, ...delay && {'Logd-Delay': delay}, ...priority && {'Logd-Priority': priority}},
     });
-    announce(`Appended to ${topic} at offset ${offset}.`);
-    if (!signal.aborted) go(`topics/${topic}/records/${offset}`);
+    announce(`Appended to ${partitionName(topic, partition)} at offset ${offset}.`);
+    if (!signal.aborted) go(`topics/${partitionName(topic, partition)}/records/${offset}`);
   };
   return [topicHeading(view, 'produce'), form('form.stack.card', send,
     field('Value', 'value', {rows: 8, 'data-exact': true}),

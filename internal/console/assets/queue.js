@@ -1,7 +1,7 @@
 // One queue, and the changes to all of it.
 
 import {call, get, locateJobs} from './api.js';
-import {askToDelete, askToRewind, lagTiles} from './consumers.js';
+import {askToDelete, askToRewind, askToRewindAll, lagTiles, partitionSwitch} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
 import {act, ask, field} from './forms.js';
@@ -18,15 +18,19 @@ export function queueView(view) {
       await call('PATCH', path, {paused: !paused});
       return paused ? `Resumed ${name}.` : `Paused ${name}.`;
     });
+    const rewind = () => queue.partitions
+      ? askToRewindAll(view, queue, 'Workers will run all jobs from there on, including the finished ones. Unfinished jobs before that point will never run.', forgets(queue))
+      : askToRewind(view, explainRewind, locateQueue);
     return [
       tiles([...lagTiles(path, queue), ['Idle workers', number(queue.waiting)]]),
       paceOf(queue),
       h('div.row',
+        partitionSwitch(view, queue),
         button(paused ? 'Resume' : 'Pause', setPaused, {class: paused && 'primary'}),
         button('Settings…', () => askForSettings(view, queue)),
         button('Redrive all dead…', () => askToRedrive(view, jobs.dead), {disabled: !jobs?.dead}),
-        button('Rewind…', () => askToRewind(view, explainRewind, locateQueue)),
-        danger('Purge…', act(() => askToPurge(view))),
+        button('Rewind…', rewind),
+        danger('Purge…', act(() => askToPurge(view, queue))),
         danger('Delete…', () => askToDelete(view, 'queue',
           `It forgets its settings, ${count(queue.lag, 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
           'A worker that still uses the queue creates it again, and then runs all jobs of the topic again.'))),
@@ -55,11 +59,13 @@ async function locateQueue(topic, point) {
   return {...to, readable};
 }
 
+const forgets = (queue) => `The queue forgets all attempts, ${count(queue.in_flight, 'lease')} and ${count(queue.jobs?.dead ?? 0, 'dead job')}.`;
+
 const explainRewind = ({offset, readable, next_offset: next}, queue) => [
   offset < readable && `The queue keeps its pinned jobs at offsets ${offset} to ${readable - 1}.`,
   `Workers will run the ${count(Math.max(next - Math.max(offset, readable), 0), 'job')} ${offset < readable ? 'after those' : 'from there on'}, including the finished ones.`,
   offset > queue.first_open_offset && `Unfinished jobs at offsets ${queue.first_open_offset} to ${offset - 1} will never run.`,
-  `The queue forgets all attempts, ${count(queue.in_flight, 'lease')} and ${count(queue.jobs?.dead ?? 0, 'dead job')}.`,
+  forgets(queue),
 ];
 
 function askToRedrive({name, path}, dead) {
@@ -69,14 +75,32 @@ function askToRedrive({name, path}, dead) {
   });
 }
 
-async function askToPurge({topic, name, path}) {
-  const {next_offset: before} = await get(`topics/${topic}`); // first, so that the counts cover all that the purge does
+// endsOf returns the name and the next offset of each partition that a purge must cover.
+async function endsOf({topic, name}, {partitions}) {
+  if (!partitions) return [await get(`topics/${topic}`)];
+  const ends = [];
+  let after;
+  do {
+    const {queues, more} = await get(`topics/${topic}/queues`, {after});
+    for (const q of queues.filter((q) => q.name === name && q.lag > 0)) ends.push(await get(`topics/${q.topic}`));
+    after = more && `${queues.at(-1).topic}/${queues.at(-1).name}`;
+  } while (after);
+  return ends;
+}
+
+async function askToPurge(view, queue) {
+  const {name, path} = view;
+  const ends = await endsOf(view, queue); // first, so that the counts cover all that the purge does
   const {lag, jobs = {}} = await get(path);
   const byState = Object.entries(jobs).filter(([state, n]) => n > 0 && state !== 'dead').map(([state, n]) => `${number(n)} ${state}`);
   ask({
     title: `Purge the queue ${name}?`, action: `Purge ${count(lag, 'job')}`,
     text: [`This cancels all unfinished jobs: ${byState.join(', ') || number(lag)}. They will not run.`, 'Dead jobs, jobs that arrive from now on, and the records stay.'],
-    send: async () => `Cancelled ${count((await call('POST', `${path}/purge`, {before})).count, 'job')}.`,
+    async send() {
+      let cancelled = 0;
+      for (const end of ends) cancelled += (await call('POST', `topics/${end.name}/queues/${name}/purge`, {before: end.next_offset})).count;
+      return `Cancelled ${count(cancelled, 'job')}.`;
+    },
   });
 }
 

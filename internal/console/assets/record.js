@@ -5,6 +5,7 @@ import {h, patch} from './dom.js';
 import {saveFile} from './download.js';
 import {bytesOf, date, dateIn, excerpt, headersOf, hexDump, indentJSON, isBinary, isJSON, isText, keyText, relative, shortKey, size, visible} from './format.js';
 import {live, state} from './live.js';
+import {partitionName, rowKey} from './names.js';
 import {badge, button, facts, heading, href, link, linkButton, table, topicCrumbs} from './parts.js';
 
 export const preview = 500; // bytes of a value in a table
@@ -47,8 +48,12 @@ function timeCell({time, append_time: appended}) {
   return [date(time), differs && h('div.note', `appended ${date(appended)}`)];
 }
 
-export const recordTable = (topic, records, {hasKeys = records.some(({key}) => key), search} = {}) => table('Records', records, (r) => r.offset, [
-  ['Offset', (r) => link(r.offset, `topics/${topic}/records/${r.offset}`), 'number'],
+export const partitionColumn = (rows, pathOf) =>
+  rows.some((row) => 'partition' in row) && ['Partition', ({partition}) => link(partition, pathOf(partition)), 'number'];
+
+export const recordTable = (topic, records, {hasKeys = records.some(({key}) => key), search} = {}) => table('Records', records, rowKey, [
+  partitionColumn(records, (partition) => `topics/${partitionName(topic, partition)}`),
+  ['Offset', (r) => link(r.offset, `topics/${partitionName(topic, r.partition)}/records/${r.offset}`), 'number'],
   ['Time', timeCell],
   hasKeys && ['Key', (r) => keyLink(topic, r.key), 'key'],
   ['Value', (r) => valueCell(r, {search}), 'wide'],

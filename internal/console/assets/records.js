@@ -9,6 +9,7 @@ import {askToDownloadRecords} from './download.js';
 import {count, keyText, number, parseKey, visible} from './format.js';
 import {field, form, keyField, submit} from './forms.js';
 import {live, poll, problem, refreshMs, state, whileWaiting} from './live.js';
+import {followPartitions, PartitionScan} from './partitions.js';
 import {badge, button, facts, go, heading, href, link, linkButton, pageSize, topicCrumbs} from './parts.js';
 import {preview, recordTable} from './record.js';
 import {topicHeading} from './topics.js';
@@ -29,7 +30,7 @@ export function recordsView(view) {
         field('Header', 'header', {value: filter.header, placeholder: 'name or name=value'}),
         submit('Search'), isFiltered && linkButton('Clear', href(path, {follow: query.follow}))),
       form('form.row', jump, field('Offset or time', 'point', {required: true, value: query.time, placeholder: '120, 2h, 2024-03-01 09:00', title: 'A time is UTC unless it ends like +01:00.'}), submit('Jump', null))),
-    (query.follow ? follow : browse)({...view, filter, isFiltered}),
+    read({...view, filter, isFiltered}),
   ];
 }
 
@@ -47,8 +48,25 @@ export function historyView(view) {
   const key = keyOfLink(view.query);
   return [heading('Key history', topicCrumbs(view.topic)), key ? [
     facts([['Key', h('span.data', visible(key))]]),
-    (view.query.follow ? follow : browse)({...view, filter: {key}, isFiltered: true, isHistory: true}),
+    read({...view, filter: {key}, isFiltered: true, isHistory: true}),
   ] : state('This address names no key')];
+}
+
+// read shows one partition's records until the API says that the topic has several. Asking for the count would need a leader.
+function read(view) {
+  const {topic, query, isFiltered} = view, region = h('div.stack'), single = new AbortController();
+  const offsets = (signal) => get(`topics/${topic}`, {}, signal).catch((error) => {
+    const needsOne = query.from || query.until || query.follow && isFiltered;
+    if (error.reason === 'PARTITIONED' && !needsOne) {
+      const partitions = Number(error.metadata.partitions);
+      single.abort();
+      region.replaceChildren(query.follow ? followPartitions(view, partitions) : browse(view, new PartitionScan(view, partitions)));
+    }
+    throw error;
+  });
+  const one = {...view, offsets, signal: AbortSignal.any([view.signal, single.signal])};
+  region.append(query.follow ? follow(one) : browse(one, new Scan(one)));
+  return region;
 }
 
 const paramsOf = (filter) => ({...filter, key: parseKey(filter.key)});
@@ -61,8 +79,9 @@ class Scan {
   records = [];
   topic = null; // its offsets, once known
 
-  constructor({query, filter}) {
-    Object.assign(this, {query, filter, wanted: query.time ? 1 : pageSize});
+  constructor(view) {
+    const {query, filter} = view;
+    Object.assign(this, {view, query, filter, wanted: query.time ? 1 : pageSize});
     this.isUpwards = Boolean(query.from || query.time || query.order === 'oldest' && !query.until);
   }
 
@@ -92,18 +111,23 @@ class Scan {
   covered() {
     return this.isUpwards ? [this.first, this.from] : [this.until, this.end];
   }
+
+  page(control) {
+    return page(this.view, this, control);
+  }
 }
 
-function browse(view) {
-  const {topic, path, query, filter, signal} = view;
-  const scan = new Scan(view), notice = h('div', h('p.state.loading', {role: 'status'}, 'Loading…')), content = h('div.stack');
+function browse(view, scan) {
+  const {path, query, filter, signal} = view;
+  const notice = h('div', h('p.state.loading', {role: 'status'}, 'Loading…')), content = h('div.stack');
   let running = null; // aborts the requests
 
   function show() {
-    if (scan.isDone && query.time && scan.records.length > 0) {
+    const hasFoundTime = scan.isDone && query.time && scan.records.length > 0;
+    if (hasFoundTime && !scan.partitions) {
       location.replace(href(path, {...filter, order: 'oldest', from: scan.records[0].offset}));
     } else if (scan.topic) {
-      patch(content, page(view, scan, !scan.isDone && (running ? button('Stop', stop) : button('Continue', start))));
+      patch(content, scan.page(!scan.isDone && (running ? button('Stop', stop) : button('Continue', start))));
     }
   }
 
@@ -119,7 +143,7 @@ function browse(view) {
     let requests = 0;
     poll(either, refreshMs, async () => {
       try {
-        if (!scan.topic) scan.begin(await whileWaiting(notice, () => get(`topics/${topic}`, {}, either)));
+        if (!scan.topic) scan.begin(await whileWaiting(notice, () => view.offsets(either)));
         for (; !scan.isDone && requests < requestsPerSearch; requests++) {
           if (view.isFiltered || query.time) {
             patch(notice);
@@ -139,7 +163,7 @@ function browse(view) {
   }
 
   start();
-  return [notice, content];
+  return h('div.stack', notice, content);
 }
 
 // page shows a scan. control is the button of one that is not done.
@@ -173,10 +197,10 @@ function page({topic, path, query, filter, isFiltered, isHistory, signal}, scan,
 }
 
 // follow asks for the newest records twice a second. Unlike a stream, that costs the same at any rate.
-function follow({topic, path, filter, isFiltered, signal}) {
+function follow({topic, path, filter, isFiltered, offsets, signal}) {
   let records = [], seen = {}, unsearched = 0;
   const load = async () => {
-    const now = await get(`topics/${topic}`, {}, signal);
+    const now = await offsets(signal);
     if (now.id !== seen.id) [records, seen, unsearched] = [[], {}, 0];
     if (now.next_offset > (seen.next_offset ?? -1)) {
       const range = {from: seen.next_offset, until: now.next_offset, topic_id: now.id};

@@ -153,7 +153,7 @@ async function save({topic, path}, values, changes) {
   const text = [
     changes.keys && !t.keys && 'Keys cannot be switched off again, and the cluster’s retention no longer applies to a topic with keys.',
     t.append_only && 'retain_age' in changes && 'While the topic is append-only, you cannot go back to a shorter period.',
-    changes.partitions > 1 && `Partitions cannot be removed. Kafka’s clients will send a key to another one than before, and other clients must name one, like ${topic}:0.`,
+    changes.partitions > 1 && `Partitions cannot be removed. A key may go to another one than before, and calls with offsets must name one, like ${topic}:0.`,
     ...losses,
     losses.some(Boolean) && `Deleted records do not come back${consumersOf(t) && ', even if a consumer has yet to read them'}.`,
   ];

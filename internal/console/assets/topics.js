@@ -5,7 +5,7 @@ import {h, patch} from './dom.js';
 import {count, date, exactDuration, number, relative, size} from './format.js';
 import {searchBox} from './forms.js';
 import {live, poll, refreshMs, state} from './live.js';
-import {baseOf, isName, isSum, partitionNames} from './names.js';
+import {baseOf, isName, isSum, partitionName, partitionNames} from './names.js';
 import {badge, go, heading, href, link, pageSize, pager, table, tabs} from './parts.js';
 import {observe, rate} from './series.js';
 
@@ -30,7 +30,7 @@ const appendOnlyOf = ({append_only: isAppendOnly, append_only_from: from}) => is
 const partitionsOf = ({partitions}) => partitions && badge(count(partitions, 'partition'));
 
 // partitionSelect leads to the same tab of another partition. It drops the query, whose offsets belong to this one.
-function partitionSelect({name, partitions}, path) {
+export function partitionSelect({name, partitions}, path) {
   const onchange = ({target}) => go(path.replace(/^topics\/[^/]+/, `topics/${target.value}`));
   const option = (value, text) => h('option', {value, selected: value === name}, text);
   return partitions && h('select', {id: 'partition', 'aria-label': 'Partition', onchange},
@@ -49,6 +49,13 @@ function openOnEnter({key, target}) {
   if (key === 'Enter' && isName(name)) get(`topics/${name}`).then(open, ({reason}) => reason === 'PARTITIONED' && open());
 }
 
+const usageColumns = [
+  ['Records', (t) => (t.keys === 'newest' && recordsOf(t) ? '≤ ' : '') + number(recordsOf(t)), 'number'],
+  ['Size', (t) => size(t.bytes), 'number'],
+  ['Rate', rateOf, 'number steady'],
+  ['Last write', (t) => t.last_write ? h('span', {title: date(t.last_write)}, relative(t.last_write)) : 'never', 'steady'],
+];
+
 export function topicsView(view) {
   const load = async () => {
     const {q, after} = view.query;
@@ -58,10 +65,7 @@ export function topicsView(view) {
     }
     return [table('Topics', topics, (t) => t.name, [
       ['Topic', (t) => [link(t.name, `topics/${t.name}`), ' ', keysOf(t), ' ', appendOnlyOf(t), partitionsOf(t)], 'title'],
-      ['Records', (t) => (t.keys === 'newest' && recordsOf(t) ? '≤ ' : '') + number(recordsOf(t)), 'number'],
-      ['Size', (t) => size(t.bytes), 'number'],
-      ['Rate', rateOf, 'number steady'],
-      ['Last write', (t) => t.last_write ? h('span', {title: date(t.last_write)}, relative(t.last_write)) : 'never', 'steady'],
+      ...usageColumns,
       ['Retention', retentionOf],
       ['Consumers', (t) => consumersOf(t) && link(consumersOf(t), `topics/${t.name}/consumers`)],
     ]), pager(view, more && topics.at(-1).name)];
@@ -72,11 +76,35 @@ export function topicsView(view) {
   ];
 }
 
+export function partitionsView(view) {
+  const base = baseOf(view.topic), prefix = partitionName(base, 0).replace(/:.*/, ':');
+  const load = async () => {
+    const {topics, more} = await get('topics', {prefix, after: view.query.after, n: 2 * pageSize}, view.signal);
+    const rows = topics.filter(({name}) => baseOf(name) === base); // the prefix also finds dead letters
+    return [table('Partitions', topics.length > 0 ? rows : [await describeTopic(base, view.signal)], (t) => t.name, [
+      ['Partition', (t) => link(t.name, `topics/${t.name}`), 'title'],
+      ['Lowest offset', (t) => t.lowest_offset, 'number'],
+      ['Next offset', (t) => t.next_offset, 'number'],
+      ...usageColumns,
+    ]), pager(view, more && topics.at(-1).name)];
+  };
+  return [topicHeading(view, 'partitions'), live(view.signal, load)];
+}
+
 export function topicHeading({topic, path: viewPath, signal}, tab) {
-  const summary = h('p.summary'), choice = h('div');
+  const path = `topics/${topic}`;
+  const tabsOf = ({partitions}) => tabs('Topic', tab, [
+    ['records', 'Records', href(path)],
+    ['consumers', 'Consumers', href(`${path}/consumers`)],
+    ['produce', 'Produce', href(`${path}/produce`)],
+    ['settings', 'Settings', href(`${path}/settings`)],
+    partitions && ['partitions', 'By partition', href(`${path}/partitions`)], // last, since it arrives after the others
+  ].filter(Boolean));
+  const summary = h('p.summary'), choice = h('div'), bar = h('div', tabsOf({}));
   poll(signal, refreshMs, async () => {
     try {
       const t = await describeTopic(topic, signal);
+      patch(bar, tabsOf(t));
       patch(choice, partitionSelect(t, viewPath));
       patch(summary, keysOf(t), appendOnlyOf(t), [offsetsOf(t), size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
     } catch (error) {
@@ -84,11 +112,5 @@ export function topicHeading({topic, path: viewPath, signal}, tab) {
       return error.status !== 403;
     }
   });
-  const path = `topics/${topic}`;
-  return [h('div', heading(topic, [link('Topics', 'topics')], choice), summary), tabs('Topic', tab, [
-    ['records', 'Records', href(path)],
-    ['consumers', 'Consumers', href(`${path}/consumers`)],
-    ['produce', 'Produce', href(`${path}/produce`)],
-    ['settings', 'Settings', href(`${path}/settings`)],
-  ])];
+  return [h('div', heading(topic, [link('Topics', 'topics')], choice), summary), bar];
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // ConsumersShown is how many cursors and queues the page shows.
@@ -53,7 +55,7 @@ func (t *Topics) listConsumers(ctx context.Context) rows {
 	}
 	slices.SortStableFunc(all, func(a, b Consumer) int { // by whole seconds, so that healthy rows keep their order
 		return cmp.Or(cmp.Compare(b.Age/time.Second, a.Age/time.Second), cmp.Compare(b.Skipped, a.Skipped), cmp.Compare(b.Dead, a.Dead),
-			cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
+			record.CompareTopics(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
 	})
 	for _, c := range all[:min(len(all), ConsumersShown)] {
 		r.rows = append(r.rows, c.row())

@@ -16,6 +16,7 @@ func (f *Forwarder) Register(r grpc.ServiceRegistrar) {
 	r.RegisterService(f.topicsService(), f)
 	r.RegisterService(f.jobsService(), f)
 	r.RegisterService(f.keysService(), f)
+	r.RegisterService(f.groupsService(), f)
 }
 
 func (f *Forwarder) logService() *grpc.ServiceDesc {
@@ -95,6 +96,16 @@ func (f *Forwarder) keysService() *grpc.ServiceDesc {
 		unary(logv1.Keys_ReadRange_FullMethodName, f.Reads.ReadKeyRange),
 		unary(logv1.Keys_Append_FullMethodName, f.Produces.AppendKeys),
 		unary(logv1.Keys_Delete_FullMethodName, f.Produces.DeleteKey),
+	}
+	return &desc
+}
+
+func (f *Forwarder) groupsService() *grpc.ServiceDesc {
+	desc := logv1.Groups_ServiceDesc
+	desc.HandlerType = (*any)(nil)
+	desc.Methods = []grpc.MethodDesc{
+		unary(logv1.Groups_List_FullMethodName, f.Topics.ListGroups),
+		unary(logv1.Groups_Describe_FullMethodName, f.Topics.DescribeGroup),
 	}
 	return &desc
 }

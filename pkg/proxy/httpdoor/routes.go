@@ -46,6 +46,7 @@ func routes() []route {
 		cursors  cursorHandler
 		queues   queueHandler
 		jobs     jobHandler
+		groups   groupHandler
 		book     bookHandler
 		info     infoHandler
 	)
@@ -97,6 +98,8 @@ func routes() []route {
 		{"POST", queue + "/redrive", "offsets all_dead", "Run dead, scheduled or delayed jobs now", withBody(jobs.redrive)},
 		{"POST", queue + "/purge", "before", "Cancel all unfinished jobs", withBody(jobs.purge)},
 		{"POST", queue + "/rewind", "to", "Restart a queue at an offset", withBody(jobs.rewind)},
+		{"GET", "/v1/groups", "topic contains after n", "List Kafka's groups", groups.list},
+		{"GET", "/v1/groups/{name}", "after n", "Describe a Kafka group", groups.describe},
 		{"GET", "/v1/health", "", "Tell whether this proxy can write and read", info.health},
 		{"POST", "/", "", "Append a record in base64", book.produce},
 		{"GET", "/", "", "Show the routes; with a body, read a record in base64", info.root},

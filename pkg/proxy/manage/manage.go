@@ -1,4 +1,4 @@
-// Package manage lists, creates, sets and deletes topics for a proxy's clients. Only the leader
+// Package manage lists, creates, sets and deletes topics for a proxy's clients, and describes Kafka's groups. Only the leader
 // handles these calls, so the package holds them while there is none, and retries them at the next.
 //
 // After an attempt with an unknown outcome, some changes are retried. A creation succeeds if it then finds the topic

@@ -27,7 +27,7 @@ type namedConsumer struct {
 type consumerTree = btree.BTreeG[namedConsumer]
 
 func newConsumerTree() *consumerTree {
-	return btree.NewG(degree, func(a, b namedConsumer) bool { return a.name.Compare(b.name) < 0 })
+	return btree.NewG(degree, func(a, b namedConsumer) bool { return a.name.CompareListed(b.name) < 0 })
 }
 
 // ShowConsumers copies the named consumers from m, which makes their state visible to readers. The caller calls it
@@ -157,6 +157,9 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	isUsed := s.state.Committed.IsLast && c.groups.rows[name.Name].MemberCount > 0
 	return ConsumerView{t, s.state, quota, c.summary.Format, isUsed, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
+
+// IsCommit reports whether a Kafka group has created the cursor, or has moved it last.
+func IsCommit(c *machine.Consumer) bool { return c.Committed.IsCreator || c.Committed.IsLast }
 
 // Lag is how far a consumer is behind its topic.
 type Lag struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -133,14 +134,14 @@ func (c *Catalog) dateDefault(list []Topic) []Topic {
 	return list
 }
 
-// Consumers returns a consistent snapshot of all cursors and queues, sorted. They are immutable.
+// Consumers returns a consistent snapshot of all cursors and queues, sorted by CompareListed. They are immutable.
 func (c *Catalog) Consumers() []*machine.Consumer {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return copyConsumers(c.consumers, record.Consumer{}, math.MaxInt)
 }
 
-// ConsumersFrom yields, in order, the consumers of from's kind, beginning at that name. They are immutable.
+// ConsumersFrom yields, in the order of CompareListed, the consumers of from's kind, beginning at that name. They are immutable.
 func (c *Catalog) ConsumersFrom(from record.Consumer) iter.Seq[*machine.Consumer] {
 	tree := c.consumers
 	if from.Queue {
@@ -213,6 +214,8 @@ func (c *Catalog) Moment(ctx context.Context) (Moment, error) {
 		m.Consumers[i] = k.Frozen()
 	}
 	c.mu.Unlock()
+	// Backups and mirrors expect the consumers in the order of the topics.
+	slices.SortFunc(m.Consumers, func(a, b *machine.Consumer) int { return a.Compare(b.Consumer) })
 	m.Topics = c.dateDefault(topics)
 	return m, err
 }

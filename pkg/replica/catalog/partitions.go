@@ -88,9 +88,38 @@ func (c *Catalog) ShownName(row string) string {
 	return row
 }
 
-// ShownNames yields, in order, the ShownName of each row, if it has the prefix and follows the name after. A prefix like orders:0
-// is yielded itself, so that it also finds a topic with one partition. Some names may have no row.
+// ShownNames yields, in the order of record.CompareTopics, the ShownName of each row, if it has the prefix and follows the name after.
+// A prefix like orders:0 is yielded itself, so that it also finds a topic with one partition. Some names may have no row.
 func (c *Catalog) ShownNames(prefix, after string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		var siblings []string // the order of bytes differs only among names that are equal through their colon
+		flush := func() bool {
+			slices.SortFunc(siblings, record.CompareTopics)
+			for _, name := range siblings {
+				if record.CompareTopics(name, after) > 0 && !yield(name) {
+					return false
+				}
+			}
+			siblings = siblings[:0]
+			return true
+		}
+		for name := range c.shownNamesByBytes(prefix, throughColon(after)) {
+			if len(siblings) > 0 && throughColon(name) != throughColon(siblings[0]) && !flush() {
+				return
+			}
+			siblings = append(siblings, name)
+		}
+		flush()
+	}
+}
+
+// throughColon drops what follows the colon of a name.
+func throughColon(name string) string {
+	_, rest, _ := strings.Cut(name, ":")
+	return name[:len(name)-len(rest)]
+}
+
+func (c *Catalog) shownNamesByBytes(prefix, after string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		last := after
 		offer := func(name string) bool {

@@ -22,6 +22,7 @@ func saveFiles(t *testing.T, p person) {
 	downloadAHistory(t, d)
 	downloadForASpreadsheet(t, d)
 	downloadJobs(t, d)
+	downloadAllPartitions(t, d)
 }
 
 // downloader is a person whose browser saves files in dir.

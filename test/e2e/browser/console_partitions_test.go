@@ -1,12 +1,21 @@
 package browser_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// partitioned is the response from which the console learns that a topic has several partitions.
+const partitioned = "409 (Conflict)"
 
 func choosePartitions(t *testing.T, p person) {
 	p.goTo("new-topic")
 	p.fill("Name", "-views")
 	p.fill("Partitions", "3")
 	p.click("Create")
+	p.sees("The topic has no records", "all 3 partitions")
+	p.enter("Offset or time", "0")
 	p.sees("Choose a partition", "has 3 partitions")
 	p.call(t, "POST", "topics/-views:2/records", `{"null_value":true,"empty_key":true,"headers":{"trace":{"null_value":true}}}`)
 	p.click("-views:2")
@@ -29,5 +38,85 @@ func choosePartitions(t *testing.T, p person) {
 		return p.field(t, "topics?prefix=-views", "topics").([]any)[0].(map[string]any)["partitions"]
 	}
 	p.confirm(func() { p.click("Save") }, count, "Change settings", "Partitions cannot be removed")
-	p.forgive("409 (Conflict)") // PARTITIONED, at which the console offers the choice
+	p.forgive(partitioned)
+}
+
+// KF10. In these tables, seesRows gets the partitions.
+func readAllPartitions(t *testing.T, p person) {
+	p.call(t, "PUT", "topics/clicks?partitions=12&keys=history")
+	p.call(t, "POST", "topics/clicks:10/records", `{"key":"ann","value":"older"}`)
+	p.call(t, "POST", "topics/clicks:2/records", `{"key":"ann","value":"newer"}`)
+	p.goTo("topics/clicks")
+	p.seesRows(2, 10)
+	p.click("Follow live")
+	p.waitFor("Stop following")
+	p.produce(t, "clicks:7", 1)
+	p.seesRows(7, 2, 10)
+	p.click("ann")
+	p.sees("Key history", "2 found in all 12 partitions")
+	p.click("0")
+	p.sees("Record 0", "clicks:2", "newer")
+
+	p.produce(t, "clicks:0", 49)
+	p.goTo("topics/clicks")
+	p.enter("Offset or time", "1h")
+	p.sees("50 found", "newer")
+	p.click("Next →")
+	p.seesRows(7, 10)
+	p.enter("Text", "older")
+	p.seesRows(10)
+	p.click("By partition")
+	p.until("numeric order", `/clicks:0 0 49 .*clicks:9 .*clicks:10 0 1 /.test(person.text())`)
+
+	p.call(t, "POST", "topics/clicks/cursors/report/rewind?to=earliest")
+	p.click("Consumers", "report")
+	p.sees("Lag 52")
+	lag := func() any { return p.field(t, "topics/clicks/cursors/report", "lag") }
+	p.confirm(func() {
+		p.click("Rewind…")
+		p.enter("Continue at", "latest")
+	}, lag, "Rewind", "in all 12 partitions")
+	require.Zero(t, lag())
+
+	p.goTo("topics/clicks/produce")
+	p.fill("Value", "by hand")
+	p.click("Produce")
+	p.sees("Appended to clicks:", "Show in list", "by hand")
+	p.forgive(partitioned)
+}
+
+func fixJobsOfAllPartitions(t *testing.T, p person) {
+	const queue = "topics/letters/queues/print"
+	p.call(t, "PUT", "topics/letters?partitions=3")
+	p.call(t, "PUT", queue)
+	for _, partition := range []string{"letters:0", "letters:1", "letters:2"} {
+		p.produce(t, partition, 18)
+		p.failJob(t, "topics/"+partition+"/queues/print", "no paper")
+	}
+	p.goTo(queue + "?state=dead")
+	p.click("Select job 0:0", "Select job 2:0", "Redrive")
+	p.sees("Redrove 2 jobs", "Dead 1")
+	require.Equal(t, "dead", p.field(t, "topics/letters:1/queues/print/jobs/0", "state"))
+	p.click("All", "Next →")
+	p.seesRows(14, 15, 16, 17)
+	p.click("Pause")
+	p.waitFor("Resume")
+
+	p.click("Purge…")
+	p.waitFor("Purge 53 jobs")
+	p.produce(t, "letters:1", 1)
+	p.click("Purge 53 jobs")
+	p.sees("Cancelled 53 jobs")
+	require.EqualValues(t, 1, p.field(t, queue, "lag"), "the job that the dialog has not counted")
+}
+
+func downloadAllPartitions(t *testing.T, d downloader) {
+	d.call(t, "PUT", "topics/scans?partitions=3")
+	d.produce(t, "scans:0", 5000)
+	d.produce(t, "scans:2", 1)
+	d.goTo("topics/scans")
+	rows := parseCSV(t, d.download("All records, partition by partition", "CSV", "scans.csv"), ',')
+	require.Len(t, rows, 5002)
+	require.Equal(t, [][]string{{"partition", "offset"}, {"0", "0"}, {"2", "0"}}, [][]string{rows[0][:2], rows[1][:2], rows[5001][:2]})
+	d.forgive(partitioned)
 }

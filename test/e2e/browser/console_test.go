@@ -37,7 +37,7 @@ func startShop(t *testing.T) (*devcluster.Cluster, *client.Client) {
 	defer cancel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "policy.csv"), []byte(shopPolicy), 0o600))
-	c, err := devcluster.Start(devcluster.Options{Dir: dir, Nodes: 1, AnyPort: true})
+	c, err := devcluster.Start(devcluster.Options{Dir: dir, Nodes: 1, AnyPort: true, Kafka: []string{"127.0.0.1:0"}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	require.NoError(t, c.Ready(ctx))
@@ -78,6 +78,9 @@ func TestSystemConsole(t *testing.T) {
 		"rewind a cursor":   rewindACursor,
 		"manage a topic":    manageATopic,
 		"choose partitions": choosePartitions,
+		"read partitions":   readAllPartitions,
+		"partitioned jobs":  fixJobsOfAllPartitions,
+		"watch a group":     func(t *testing.T, p person) { watchAGroup(t, p, c.Kafka()[0]) },
 		"shorten a period":  shortenAPeriod,
 		"keep pinned jobs":  keepPinnedJobs,
 		"markup stays text": markupStaysText,

@@ -38,6 +38,7 @@ const (
 type ConsumerCatalog interface {
 	Consumers() []*machine.Consumer
 	ConsumersFrom(record.Consumer) iter.Seq[*machine.Consumer]
+	GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
 	Find(topic string) (catalog.Topic, error)
 	ShownName(row string) string
 	Lowest(catalog.Topic) (record.Offset, error)
@@ -70,6 +71,7 @@ type survey struct {
 	maxLag          uint64 // the highest lag in records
 	lost            uint64 // the skipped records of the queues
 	oldest, named   []*surveyedConsumer
+	groups          groupSurvey
 }
 
 // Surveyor measures the consumers for scrapes and for the page, and does nothing in between. It reads the index
@@ -152,6 +154,7 @@ func (s *Surveyor) measure(now time.Time) *survey {
 		}
 		v.add(&c.consumerStats)
 	}
+	v.groups = s.surveyGroups(all)
 	return v
 }
 
@@ -204,7 +207,7 @@ func (s *Surveyor) measureAges(consumers []*surveyedConsumer, now time.Time) {
 func (s *Surveyor) oldestOf(consumers []*surveyedConsumer, now time.Time) []*surveyedConsumer {
 	s.measureAges(consumers, now)
 	slices.SortFunc(consumers, func(a, b *surveyedConsumer) int {
-		return cmp.Or(cmp.Compare(b.Age, a.Age), a.Compare(b.Consumer.Consumer))
+		return cmp.Or(cmp.Compare(b.Age, a.Age), a.CompareListed(b.Consumer.Consumer))
 	})
 	return firstOf(consumers, maxOldest)
 }

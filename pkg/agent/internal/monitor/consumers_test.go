@@ -21,6 +21,7 @@ import (
 // fakeCatalog gives each topic the offsets [100, 1000), with one record per second.
 type fakeCatalog struct {
 	all     []*machine.Consumer
+	groups  []catalog.KafkaGroup
 	reads   int           // counts the reads of the index
 	deleted record.Offset // raises the lowest offset
 }
@@ -30,6 +31,8 @@ func (e *fakeCatalog) Consumers() []*machine.Consumer { return e.all }
 func (e *fakeCatalog) ConsumersFrom(from record.Consumer) iter.Seq[*machine.Consumer] {
 	return slices.Values(slices.DeleteFunc(slices.Clone(e.all), func(c *machine.Consumer) bool { return c.Queue != from.Queue }))
 }
+
+func (e *fakeCatalog) GroupsFrom(string) iter.Seq[catalog.KafkaGroup] { return slices.Values(e.groups) }
 
 func (e *fakeCatalog) ShownName(row string) string { return row }
 

@@ -51,6 +51,7 @@ func (c *conn) readHeader() (*request, error) {
 		return nil, fmt.Errorf("a frame of %d bytes exceeds the limit of %d before authentication: %w", size, frameBytesAnonymous, errNeedsSASL)
 	}
 	r := &request{Server: c.server, conn: c, principal: c.principal, clientID: c.lastClientID, body: io.LimitedReader{R: c, N: size}}
+	r.usage = beginUsage(4 + size)
 	if c.sasl == saslAwaitsBareToken {
 		r.api = c.server.apiOf(kmsg.SASLAuthenticate)
 		r.isBare = true
@@ -239,6 +240,7 @@ func (r *request) write(resp response) error {
 	}
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4+len(rest)))
 	r.memory.Set(cap(frame) + cap(rest))
+	r.usage.responseBytes = len(frame) + len(rest)
 
 	c := r.conn
 	c.writes.reset()

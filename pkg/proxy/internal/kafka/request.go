@@ -46,6 +46,7 @@ type request struct {
 	decoded     membudget.Reservation // the frame, and the message from it
 	leave       func()                // nil: the request does not count as a call
 	firstCode   *kerr.Error
+	usage       usage
 }
 
 // begin reads the request's body, and returns the rest of its work.

@@ -207,7 +207,7 @@ func (s *Service) candidates(req *logv1.ListConsumersRequest, queues bool) iter.
 	afterRow, _ := record.ResolveTopic(req.GetAfterTopic())
 	pageStart := record.Consumer{Topic: cmp.Or(afterRow, row), Name: req.GetAfterName() + "\x00", Queue: queues}
 	from := func(row, name string) iter.Seq[*machine.Consumer] {
-		if first := (record.Consumer{Topic: row, Name: name, Queue: queues}); first.Compare(pageStart) > 0 {
+		if first := (record.Consumer{Topic: row, Name: name, Queue: queues}); first.CompareListed(pageStart) > 0 {
 			return s.Catalog.ConsumersFrom(first)
 		}
 		return s.Catalog.ConsumersFrom(pageStart)

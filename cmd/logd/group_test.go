@@ -1,0 +1,48 @@
+package main
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+)
+
+func TestGroupCommands(t *testing.T) {
+	t.Parallel()
+	c := clustertest.Start(t, func(o *devcluster.Options) {
+		o.Nodes = 1
+		o.Kafka = []string{"127.0.0.1:0"}
+	})
+	user := shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}
+	user.ok("topic create -partitions 11 orders")
+	user.ok("produce -topic orders:10 a b c")
+	member, err := kgo.NewClient(kgo.SeedBrokers(c.Kafka()...), kgo.ConsumerGroup("shop/billing"), kgo.ConsumeTopics("orders"),
+		kgo.ClientID("my app\x1b"), kgo.DisableAutoCommit())
+	require.NoError(t, err)
+	defer member.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	require.NoError(t, member.CommitRecords(ctx, member.PollRecords(ctx, 1).Records()...))
+
+	for _, s := range []shell{user, adminShell(t, c, c.Nodes()[0])} {
+		require.Regexp(t, `LAG\nshop:2fbilling +classic +Stable +1 +2\n$`, s.ok("group list -topic orders"))
+		text := s.ok("group describe shop/billing")
+		require.Regexp(t, `"my app\\x1b" +\S+ +2 +orders:0-10\n`, text)
+		require.Regexp(t, `\norders +9 +- +0 +- +- .*\norders +10 +1 +3 +2 `, text)
+		require.NotContains(t, text, "\x1b")
+	}
+	require.Regexp(t, `(?s)"id": "shop/billing".*"committed_offset": null.*"committed_offset": 1`, user.ok("group describe -format json shop:2fbilling"))
+	require.Equal(t, "[]\n", user.ok("group list -topic default -format json"))
+	require.Contains(t, user.exitsWith(1, "group describe other").stderr, `"other" does not exist`)
+	user.exitsWith(2, "group describe")
+}
+
+func TestAssignmentText(t *testing.T) {
+	m := groupMemberJSON{PartitionCount: 9, Assignments: []groupAssignmentJSON{{"a", []uint32{0, 1, 2, 7, 9, 10}}, {"b", []uint32{1}}}}
+	require.Equal(t, "a:0-2,7,9-10 b:1 and 2 more", m.assignmentText())
+}

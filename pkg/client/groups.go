@@ -1,0 +1,45 @@
+package client
+
+import (
+	"context"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Groups returns the Kafka groups that read a topic, with their lag in it, sorted by name. An empty topic means all groups
+// on which the caller has the permission consume.group.
+func (c *Client) Groups(ctx context.Context, topic string) (all []*logv1.Group, _ error) {
+	req := &logv1.ListGroupsRequest{Topic: topic}
+	for {
+		page, err := logv1.NewGroupsClient(c.conn).List(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.GetGroups()...)
+		if !page.GetMore() || len(page.GetGroups()) == 0 {
+			return all, nil
+		}
+		req.After = all[len(all)-1].GetName()
+	}
+}
+
+// DescribeGroup returns the Kafka group with a name or an id, its members and all its partitions, or fails with
+// GROUP_NOT_FOUND. Each 1,000 partitions take a call, so they may be of different moments.
+func (c *Client) DescribeGroup(ctx context.Context, group string) (*logv1.DescribeGroupResponse, error) {
+	req := &logv1.DescribeGroupRequest{Group: group}
+	var all []*logv1.GroupPartition
+	for {
+		page, err := logv1.NewGroupsClient(c.conn).Describe(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.GetPartitions()...)
+		if !page.GetMore() || len(page.GetPartitions()) == 0 {
+			page.Partitions = all
+			return page, nil
+		}
+		last := all[len(all)-1]
+		req.After = record.PartitionName(last.GetTopic(), int(last.GetPartition()))
+	}
+}

@@ -1,0 +1,18 @@
+package manage
+
+import (
+	"context"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+)
+
+// ListGroups returns the leader's list of Kafka's groups.
+func (svc *Service) ListGroups(ctx context.Context, req *logv1.ListGroupsRequest, servedBy *string) (*logv1.ListGroupsResponse, error) {
+	return leader.Invoke[logv1.ListGroupsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Groups_List_FullMethodName, req)
+}
+
+// DescribeGroup returns the leader's description of a Kafka group.
+func (svc *Service) DescribeGroup(ctx context.Context, req *logv1.DescribeGroupRequest, servedBy *string) (*logv1.DescribeGroupResponse, error) {
+	return leader.Invoke[logv1.DescribeGroupResponse](ctx, svc.call(leader.Read, servedBy), logv1.Groups_Describe_FullMethodName, req)
+}

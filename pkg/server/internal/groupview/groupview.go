@@ -1,0 +1,153 @@
+// Package groupview serves log.v1.Groups: Kafka's groups with their members and their lag, as operators see them.
+package groupview
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+)
+
+// Service handles the calls, on the leader.
+type Service struct {
+	Catalog  *catalog.Catalog
+	Progress *progress.Tracker
+	Clock    func() time.Time
+}
+
+// List returns a page of the groups that the caller may use.
+func (s *Service) List(ctx context.Context, req *logv1.ListGroupsRequest) (*logv1.ListGroupsResponse, error) {
+	by := call.CallerOf(ctx)
+	topic := req.GetTopic()
+	if topic != "" {
+		if err := record.CheckTopic(topic); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+	topics := newScope(s.Catalog, by, topic)
+	search := record.SearchNames(req.GetContains())
+	resp := new(logv1.ListGroupsResponse)
+	for g := range s.Catalog.GroupsFrom(req.GetAfter() + "\x00") {
+		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
+			return nil, err
+		}
+		id := record.GroupOfCursor(g.Name)
+		if !search.Matches(id, g.Name) || !by.CanUseGroup(id) {
+			continue
+		}
+		cursors := s.Catalog.CursorsNamed(g.Name)
+		if !isKafkas(g, cursors) {
+			continue
+		}
+		read := topics.committed(cursors)
+		if topic != "" && len(read) == 0 && !topics.hasAssignment(g) {
+			continue
+		}
+		if len(resp.Groups) == pageSize(req.GetLimit()) {
+			resp.More = true
+			break
+		}
+		resp.Groups = append(resp.Groups, summarize(g, read))
+	}
+	return resp, nil
+}
+
+// Describe returns a group with its members and a page of its partitions.
+func (s *Service) Describe(ctx context.Context, req *logv1.DescribeGroupRequest) (*logv1.DescribeGroupResponse, error) {
+	if after := req.GetAfter(); after != "" && record.CheckTopic(after) != nil {
+		return nil, apierr.Invalid{Field: "after", Why: "give the last partition of the previous page, like orders:2"}
+	}
+	name := req.GetGroup()
+	if record.CheckCursor(name) != nil {
+		name = record.GroupCursor(name)
+	}
+	if record.CheckCursor(name) != nil {
+		return nil, apierr.Invalid{Field: "group", Why: "give the name or the id of a group, with 1 to 255 bytes"}
+	}
+	by := call.CallerOf(ctx)
+	if _, _, err := by.PermitGroup([]byte(record.GroupOfCursor(name))); err != nil {
+		return nil, err
+	}
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+	g, exists, err := s.Catalog.Group(name)
+	if err != nil {
+		return nil, err
+	}
+	cursors := s.Catalog.CursorsNamed(name)
+	if !exists || !isKafkas(g, cursors) {
+		return nil, apierr.GroupNotFound{Group: req.GetGroup()}
+	}
+	topics := newScope(s.Catalog, by, "")
+	read := topics.committed(cursors)
+	resp := &logv1.DescribeGroupResponse{Group: summarize(g, read)}
+	resp.Members = topics.addMembers(read, g)
+	resp.Partitions, resp.More = s.page(read, req)
+	return resp, nil
+}
+
+// page describes the requested partitions, and reports whether more follow. Only these cost a read, for their ages.
+func (s *Service) page(read readings, req *logv1.DescribeGroupRequest) (page []*logv1.GroupPartition, more bool) {
+	after := partitionOf(req.GetAfter())
+	now := s.Clock()
+	for _, p := range sortedKeys(read) {
+		if p.compare(after) <= 0 {
+			continue
+		}
+		if len(page) == pageSize(req.GetLimit()) {
+			return page, true
+		}
+		r := read[p]
+		described := &logv1.GroupPartition{Topic: p.topic, Partition: uint32(p.number), Next: uint64(r.next), Lag: r.lag, MemberId: r.memberID}
+		if r.cursor != nil {
+			described.Committed = new(uint64(r.cursor.Next))
+			lag, _ := s.Catalog.Lag(r.cursor, now) // no age if retention has just removed the record
+			described.LagMs = uint64(lag.Age.Milliseconds())
+		}
+		page = append(page, described)
+	}
+	return page, false
+}
+
+func pageSize(limit uint32) int { return int(min(cmp.Or(limit, call.MaxListed), call.MaxListed)) }
+
+// isKafkas tells a group from native cursors. A restored or mirrored group may have only its cursors.
+func isKafkas(g catalog.KafkaGroup, cursors []*machine.Consumer) bool {
+	return g.HasRow || slices.ContainsFunc(cursors, catalog.IsCommit)
+}
+
+func summarize(g catalog.KafkaGroup, read readings) *logv1.Group {
+	summary := &logv1.Group{
+		Name: g.Name, Id: asText(record.GroupOfCursor(g.Name)), Type: g.Type.String(), State: g.State.String(),
+		ProtocolType: asText(g.ProtocolType), Assignor: asText(g.Protocol), Generation: g.Generation, MemberCount: uint32(len(g.Members)),
+	}
+	for _, r := range read {
+		summary.Lag += r.lag
+	}
+	return summary
+}
+
+const maxTextBytes = 255
+
+// asText makes a client's bytes fit a string of protobuf. It keeps both ends, since members' ids differ at the end.
+func asText(raw string) string {
+	text := strings.ToValidUTF8(raw, "\uFFFD")
+	if len(text) <= maxTextBytes {
+		return text
+	}
+	const kept = (maxTextBytes - len("…")) / 2
+	return strings.ToValidUTF8(text[:kept]+"…"+text[len(text)-kept:], "")
+}
