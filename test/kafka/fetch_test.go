@@ -153,12 +153,19 @@ func fetchEveryPartition(t *testing.T, c *cluster, conn *rawConn) {
 	req.SessionID, req.SessionEpoch = 7, 1
 	require.EqualValues(t, 70, ask[*kmsg.FetchResponse](conn, req).ErrorCode)
 
-	for version := int16(1); version <= 7; version++ {
+	for version := int16(1); version <= 11; version++ {
 		require.Equal(t, [3]int64{0, 2, -1}, fetchOffsetAt(conn, version, "each", -2))
 		require.Equal(t, [3]int64{0, 5, -1}, fetchOffsetAt(conn, version, "each", -1))
 		require.Equal(t, [3]int64{3, -1, -1}, fetchOffsetAt(conn, version, "missing", -1))
 	}
 	require.Equal(t, [3]int64{35, -1, -1}, fetchOffsetAt(conn, 6, "each", -3))
+	for _, role := range []struct {
+		since             int16
+		timestamp, offset int64
+	}{{8, -4, 2}, {9, -5, -1}, {11, -6, -1}} {
+		require.Equal(t, [3]int64{0, role.offset, -1}, fetchOffsetAt(conn, role.since, "each", role.timestamp))
+		require.Equal(t, [3]int64{35, -1, -1}, fetchOffsetAt(conn, role.since-1, "each", role.timestamp))
+	}
 	require.Equal(t, [3]int64{42, -1, -1}, fetchOffsetAt(conn, 7, "each", -1, -2))
 }
 
