@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,7 +12,7 @@ import (
 )
 
 func TestCommandsNameThePartitionsThatTheyWrite(t *testing.T) {
-	_, user, _ := oneNode(t)
+	c, user, _ := oneNode(t)
 	user.ok("topic create -partitions 9 -keys history views")
 	ann, bob := record.PartitionOfKey([]byte("ann"), 9), record.PartitionOfKey([]byte("bob"), 9)
 	require.NotEqual(t, ann, bob)
@@ -25,4 +27,12 @@ func TestCommandsNameThePartitionsThatTheyWrite(t *testing.T) {
 	}
 	user.ok("bench produce -topic views -n 20")
 	user.ok("bench produce -topic views -n 20 -stream")
+
+	target, m, _ := openMirrorOf(t, c)
+	ctx, stop := context.WithCancel(t.Context())
+	var following sync.WaitGroup
+	defer following.Wait()
+	defer stop()
+	following.Go(func() { _ = m.Follow(ctx) })
+	adminShell(t, target, target.Nodes()[0]).waitOutput(fmt.Sprint("consume -topic views:", ann), "1\n1\n1\nv")
 }

@@ -281,11 +281,11 @@ func testBareHTTP(t *testing.T, c *cluster) {
 
 	const lines = "Content-Type: application/x-ndjson"
 	for _, middle := range []string{strings.Repeat(`{"key":"b","value":""}`+"\n", 1500), `{"key":"b","tombstone":true}` + "\n"} {
-		got := send(http.MethodPost, topic+"/records", `{"key":"a","value":"first"}`+"\n"+middle+`{"key":"c","value":"last"}`, lines)
+		got := send(http.MethodPost, topic+"/records", `{"key":"a","value":"first"}`+"\n"+middle+`{"key":"k","value":"last"}`, lines)
 		require.Equal(t, "first", valueAt(got.Partition, got.Offset))
 		require.Equal(t, "last", valueAt(got.LastPartition, got.LastOffset))
 	}
-	got := send(http.MethodPost, topic+"/records", `{"id":"x","key":"a","value":"x"}`+"\n"+`{"id":"y","key":"c","value":"y"}`, lines)
+	got := send(http.MethodPost, topic+"/records", `{"id":"x","key":"a","value":"x"}`+"\n"+`{"id":"y","key":"k","value":"y"}`, lines)
 	require.Equal(t, "xy", valueAt(&got.Partitions[0], got.Offsets[0])+valueAt(&got.Partitions[1], got.Offsets[1]))
 
 	got = send(http.MethodPost, topic+"/records", `[{"specversion":"1.0","id":"e","source":"s","type":"t","data":"event"}]`, "Content-Type: application/cloudevents-batch+json")

@@ -117,6 +117,9 @@ func (b *Batcher) Run() {
 // Submit queues a batch that has passed Check. It does not wait for Raft, but may read the log for a known request id.
 // After an error it has queued nothing. The cluster must have format 3: in an older one, digests stop the state machine.
 func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
+	if err := batch.checkPieces(); err != nil {
+		return nil, err
+	}
 	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now()}
 	// Lookups and digests come before the locks, since reading key files or hashing records would stall all producers.
 	if slices.ContainsFunc(batch.Parts, hasCondition) {

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -82,6 +83,31 @@ func (b *Batch) storedParts() []record.Part {
 		}
 	}
 	return parts
+}
+
+// A mirror copies a batch with one request of at most 4 MiB, in which each piece has its topic's name and pieceOverhead.
+const (
+	pieceOverhead = 64
+	maxPieceBytes = 3 << 19
+)
+
+// checkPieces refuses a batch with more pieces than a mirror could copy. A proxy then resends its requests one by one.
+func (b *Batch) checkPieces() error {
+	if b.sorted == nil || b.Count <= maxPieceBytes/(pieceOverhead+record.MaxStoredName) {
+		return nil
+	}
+	var pieces, size int
+	for _, p := range b.storedParts() {
+		for _, piece := range p.Pieces {
+			pieces++
+			size += pieceOverhead + len(piece.Topic)
+		}
+	}
+	if size > maxPieceBytes {
+		return &record.InvalidError{Field: "parts", Why: fmt.Sprintf(
+			"their partitions add up to %d, and with these names the limit is %d; use one part for each topic, or split the batch", pieces, maxPieceBytes/(size/pieces+1))}
+	}
+	return nil
 }
 
 // spreadResult returns the result of part i, which is in the log. Its group begins at from, and base is as for decide.
