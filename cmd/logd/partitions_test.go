@@ -37,8 +37,9 @@ func TestPartitionsInCommands(t *testing.T) {
 		s.ok("consume -topic grown:0 -cursor eu:20billing")
 		head := s.exitsWith(0, "audit digest -topic grown", digests).stdout
 		s.ok("topic set -partitions 2 grown")
+		s.ok("key put k v -topic grown:0")
 		for _, command := range []string{
-			"produce b", "consume -f -from 0 -n 1", "key put k v", "key get k", "key history k",
+			"produce -expected-offset 2 b", "consume -f -from 0 -n 1", "key get k", "key history k",
 			"key list", "cursor rewind -to 0 eu:20billing",
 			"audit digest " + digests, "audit verify " + digests + " -head " + head, "erase -offset 0",
 		} {
