@@ -44,6 +44,7 @@ func (d *differ) consumerGroup() {
 	for _, id := range slices.Sorted(maps.Keys(g.members)) {
 		g.remove(g.members[id])
 	}
+	d.call(&kmsg.DeleteGroupsRequest{Groups: []string{g.group}})
 	d.call(&kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: diffTimeout, TopicNames: g.topics})
 	g.awaitTopics(false)
 }
