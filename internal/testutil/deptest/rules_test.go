@@ -87,6 +87,7 @@ var importTable = deptest.May{
 	{Package: "internal/rpc/apiconf", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "internal/rpc/aclrule", Imports: []string{"pkg/record"}},
 	{Package: "internal/rpc/kafkaerr", Imports: []string{"pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/rpc/placement", Imports: []string{"pkg/api/...", "pkg/record"}},
 	{Package: "internal/rpc/joberr", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/rpc/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
