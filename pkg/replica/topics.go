@@ -84,6 +84,10 @@ func CheckGrowth(topics *catalog.Catalog, t *machine.Topic, to record.TopicConfi
 			}
 		}
 	}
+	lastLetters := record.RowName(t.Name, to.PartitionCount()-1) + record.DeadSuffix
+	if len(lastLetters) > record.MaxStoredName && len(topics.QueuesOf(t.Name)) > 0 {
+		why = fmt.Sprintf("the name of its queues' dead letters would have %d bytes, and the limit is %d", len(lastLetters), record.MaxStoredName)
+	}
 	if why != "" {
 		return &record.InvalidError{Field: "partitions", Why: fmt.Sprintf(
 			"topic %q cannot go from %d to %d: %s; create another topic with that many", t.Name, count, to.PartitionCount(), why)}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -147,6 +148,33 @@ func TestWorkRunsTheSameOffsetOfSeveralPartitionsAtOnce(t *testing.T) {
 	q, err := mail.Describe(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, q.Lag)
+}
+
+func TestAQueueOfPartitionsIsFinishedByAnOutput(t *testing.T) {
+	c := start(t, oneNode)
+	ctx := t.Context()
+	c.createTopic("orders", 3)
+	c.produceJobs("a", 3, 1)
+	mail := c.log.Topic("orders").Queue("mail")
+	_, err := mail.Ensure(ctx, &logv1.QueueSettings{MaxInFlight: new(uint32(1))})
+	require.NoError(t, err)
+	for partition := range uint32(3) {
+		got, err := mail.Receive(ctx, client.ReceiveOptions{})
+		require.NoError(t, err)
+		require.Equal(t, &partition, got[0].Partition)
+		_, err = c.log.ProduceDone(ctx, "", got[0].Receipt, c.log.Topic("sent").Part(&logv1.Record{}))
+		require.NoError(t, err)
+	}
+}
+
+func TestAQueueStopsAGrowthThatLeavesItsLettersNoName(t *testing.T) {
+	c := start(t, oneNode)
+	name := strings.Repeat("x", 249)
+	c.createTopic(name, 1)
+	_, err := c.log.Topic(name).Queue("mail").Ensure(t.Context(), nil)
+	require.NoError(t, err)
+	_, err = c.log.Topic(name).Set(t.Context(), client.TopicSettings{Partitions: new(uint32(2))})
+	require.ErrorContains(t, err, "256 bytes, and the limit is 255")
 }
 
 func TestAQueueTakesTimesWithAndWithoutPartitions(t *testing.T) {

@@ -113,7 +113,10 @@ func (w *wholeQueue) refresh(rc *receiver) (*pick, error) {
 		case view.Consumer == nil:
 			return nil, errLacksQueue
 		}
-		t.peek(view.Consumer, func(r *round) { w.note(part, r) })
+		// After an error the version stays, or the partition would count as idle until its next change.
+		if _, err := t.propose(view.Consumer.Consumer, view.Consumer.Epoch, func(r *round) { w.note(part, r) }); err != nil {
+			return nil, err
+		}
 	}
 	w.version = news.Version
 	first.Changed = nil
