@@ -130,11 +130,6 @@ func withCount(err error, changed uint64) error {
 // RedriveChosen runs the dead jobs at the offsets again, and returns their number. The offsets must ascend, and there
 // must be at least one.
 func (q Queue) RedriveChosen(ctx context.Context, offsets []uint64) (uint64, error) {
-	if offsets[0] == 0 { // a list from there on would cover all partitions, while each has its own offsets
-		if err := q.checkSingle(ctx); err != nil {
-			return 0, err
-		}
-	}
 	// RunNow takes other jobs too, so without this filter a wrong offset would run a scheduled job early.
 	var dead []uint64
 	for j, err := range q.Jobs(ctx, "", client.JobFilter{State: logv1.JobState_JOB_STATE_DEAD, From: offsets[0]}) {
@@ -145,6 +140,11 @@ func (q Queue) RedriveChosen(ctx context.Context, offsets []uint64) (uint64, err
 			dead = append(dead, j.GetOffset())
 		} else if i == len(offsets) {
 			break
+		}
+	}
+	if offsets[0] == 0 { // such a list covers all partitions, while each has its own offsets
+		if err := q.checkSingle(ctx); err != nil {
+			return 0, err
 		}
 	}
 	return q.RunNow(ctx, dead)
