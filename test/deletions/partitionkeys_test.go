@@ -93,6 +93,23 @@ func (m *model) mayHide(t *topic, tombstone *item) bool {
 	})
 }
 
+// deleteWholeKey follows: it "appends a tombstone to the key's own partition, and to each other one that has the key".
+func (w *world) deleteWholeKey(t *topic, key string) {
+	var res *logv1.DeleteKeyResponse
+	w.call("delete key", key+" of all "+t.base(), func(ctx context.Context, cl *client.Client) (err error) {
+		res, err = logv1.NewKeysClient(cl.Conn()).Delete(ctx, &logv1.DeleteKeyRequest{Topic: t.base(), Key: []byte(key)})
+		return err
+	}, func() {
+		w.checkUnprotected(t)
+		for _, p := range w.partitionsOf(t.base()) {
+			if isOwn := p.number() == int32(res.GetPartition()); isOwn || len(p.history(key)) > 0 {
+				w.appendTombstone(p, key)
+				w.countIf("tombstone for another partition", !isOwn)
+			}
+		}
+	})
+}
+
 // checkEachKey makes as many checks as it takes to read all keys.
 func (w *world) checkEachKey() {
 	for range keys {
@@ -117,7 +134,8 @@ func movedKeys(w *world, t *topic, detour func() bool) {
 	if detour() {
 		return
 	}
-	w.deleteKey(t, keys[0])
+	w.deleteWholeKey(t, keys[0])
+	w.deleteWholeKey(t, keys[2])
 	w.pack(t)
 	w.sleep(5 * time.Second)
 	w.countIf("gone after hiding a record", !added.records[0].isReadable())

@@ -53,3 +53,14 @@ func (w *world) checkPartitions(t *topic) {
 		w.violation("wrong partitions", "%s has %v, and the first of %d partitions has %v", t.name, t.config, len(all), all[0].config)
 	}
 }
+
+// addPartition gives a new partition each queue that all others have, with the settings of partition 0.
+func (m *model) addPartition(name string, id uint64, first *topic) {
+	others := m.partitionsOf(first.name)
+	m.addTopic(name, id, first.config)
+	for _, q := range first.queues {
+		if !slices.ContainsFunc(others, func(t *topic) bool { return t.queues[q.name] == nil }) {
+			m.topics[name].queues[q.name] = &queue{name: q.name, config: q.config, jobs: map[uint64]*job{}}
+		}
+	}
+}

@@ -24,7 +24,8 @@ var steps = []step{
 	{5, func(w *world, t *topic) {
 		w.add(t, newJob(t, pick(w, keys...), pick[uint32](w, 1, 5, 9), 0), newJob(t, pick(w, keys...), 0, pick(w, 0, 5*time.Second, 50*time.Second)))
 	}},
-	{3, func(w *world, t *topic) { w.deleteKey(t, pick(w, keys...)) }},
+	{2, func(w *world, t *topic) { w.deleteKey(t, pick(w, keys...)) }},
+	{1, func(w *world, t *topic) { w.deleteWholeKey(t, pick(w, keys...)) }},
 	{10, func(w *world, _ *topic) { w.sleep(pick[time.Duration](w, 1, 2, 4, 12, 30) * time.Second) }},
 
 	{10, func(w *world, t *topic) { w.setTopic(t, w.draw(topicChoices, 3)) }},

@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // K4
@@ -87,4 +88,46 @@ func TestAScanForAKeyContinuesAcrossPartitions(t *testing.T) {
 	found, err := c.log.Topic("plain").Key("k").Find(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, found.GetPartition())
+}
+
+// KF10
+func TestADeletionReachesEachPartitionThatHasTheKeyOnce(t *testing.T) {
+	c := start(t, oneNode)
+	ctx := t.Context()
+	const count, holders = 100, 70 // more than a batch has parts
+	c.createTopic("users", count, "cleanup.policy=compact")
+	whole := c.log.Topic("users").Key("ann")
+	in := func(n int) client.Key { // 0 is the key's own partition
+		return c.log.Topic(fmt.Sprint("users:", (record.PartitionOfKey([]byte("ann"), count)+n)%count)).Key("ann")
+	}
+	write := func(id string, parts ...*logv1.KeyRecords) {
+		_, err := c.log.AppendKeys(ctx, id, parts...)
+		require.NoError(t, err)
+	}
+	requireValue := func(want string) {
+		r, err := whole.Get(ctx)
+		require.NoError(t, err)
+		require.Equal(t, want, string(r.Value))
+	}
+	for n := range holders {
+		write("", in(n+1).Part(&logv1.Record{Value: []byte("old")}))
+	}
+	_, err := c.log.AppendKeys(ctx, "", whole.DeletePart(), c.log.Topic("users:0").Key("bob").IfExists().DeletePart())
+	require.Equal(t, apierr.ReasonConflict, apierr.ReasonOf(err))
+	requireValue("old")
+
+	write("deletion", whole.DeletePart())
+	for n := range count {
+		_, err := in(n).Get(ctx)
+		require.Equal(t, apierr.ReasonKeyNotFound, apierr.ReasonOf(err))
+	}
+	sum, err := c.log.Topic("users").Describe(ctx)
+	require.NoError(t, err)
+	require.EqualValues(t, 2*holders+1, sum.Next)
+
+	write("", in(1).Part(&logv1.Record{Value: []byte("after the deletion")}))
+	write("deletion", whole.DeletePart())
+	requireValue("after the deletion")
+	write("", whole.DeletePart(), whole.Part(&logv1.Record{Value: []byte("in its batch")}))
+	requireValue("in its batch")
 }

@@ -54,6 +54,8 @@ func testKeysInPartitions(w fixture) {
 	s.do("DELETE", topic+":1/keys/k", "", "If-Match: "+newer).expect(200)
 	s.get(topic+"/keys/k").expect(404, "KEY_NOT_FOUND")
 	s.get(topic+":2/keys/k").expect(200, "older")
+	s.do("DELETE", topic+"/keys/k", "").expect(200)
+	s.get(topic + ":2/keys/k").expect(404)
 }
 
 func testKeyConditions(w fixture) {

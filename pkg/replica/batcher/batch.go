@@ -31,6 +31,8 @@ type Batch struct {
 	// ReadsLocations says that the writer learns PartResult.Locations. Otherwise it would take a part's offsets to be
 	// consecutive, so it cannot use the bare name of a topic with several partitions.
 	ReadsLocations bool
+	// Echoes are added by the leader, after Spread.
+	Echoes []entry.Echo
 	// Marks are cursor commits and queue acknowledgements. A batch with marks has nothing else, and may use the disk's
 	// reserve.
 	Marks []record.Mark
@@ -84,7 +86,7 @@ func (b *Batch) stored() entry.Batch {
 	return entry.Batch{
 		Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
 		Timestamp: b.Timestamp, Parts: b.storedParts(), Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks, Offsets: b.Offsets,
-		Principal: b.principal, Digests: b.digests,
+		Principal: b.principal, Digests: b.digests, Echoes: b.Echoes,
 	}
 }
 
@@ -162,7 +164,7 @@ func (b *Batch) Check() error {
 
 // RecordBytes returns the size of all records that the batch brings into the log.
 func (b *Batch) RecordBytes() int {
-	size := 0
+	size := entry.EchoesSize(b.Echoes)
 	for i := range b.Parts {
 		if !b.Parts[i].Refused {
 			size += len(b.Parts[i].Records)

@@ -160,6 +160,25 @@ func (c *Catalog) ReadNewestOfAll(id uint64, keys [][]byte, maxBytes int) (KeyPa
 	return c.readNewest(c.wholeKeysOf, id, keys, maxBytes)
 }
 
+// PartitionsWithKey returns the partitions in which a key exists. Its errors are those of ReadKey.
+func (c *Catalog) PartitionsWithKey(base string, key []byte) (numbers []int, _ error) {
+	first, err := c.Find(base)
+	if err != nil {
+		return nil, err
+	}
+	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+		rows, err := k.newestOfEach(key)
+		numbers = nil
+		for i := range rows {
+			if !rows[i].IsTombstone {
+				numbers = append(numbers, k.whole.numberOf(&rows[i]))
+			}
+		}
+		return err
+	})
+	return numbers, err
+}
+
 // DoubtfulBefore returns the offset below which a record of t may not be the newest of its key in the whole topic. A copy needs
 // it, since it cannot see what the floors have deleted.
 func (c *Catalog) DoubtfulBefore(t Topic) (record.Offset, error) {

@@ -128,6 +128,7 @@ type Batch struct {
 	Creator uint64   // identifies the principal, for the limits on creating topics; 0: an administrator
 	Legacy  bool     // it has the layout from before topics; see CheckLegacy
 	Copied  bool     // a mirror has copied its one part
+	Echoes  []Echo
 
 	// From format 3 on, a batch with request ids may have a digest of each part's records, and with them the principal
 	// against which its request ids count.
@@ -149,7 +150,7 @@ func (h *Batch) Size() int {
 	case h.Legacy:
 		return h.digestsSize() + legacySize(&h.Parts[0])
 	}
-	return batchFixedBytes + h.digestsSize() + partsSize(h.Parts)
+	return batchFixedBytes + h.digestsSize() + partsSize(h.Parts) + EchoesSize(h.Echoes)
 }
 
 // appendHeader appends the header of h for a body of n bytes.

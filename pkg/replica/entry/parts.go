@@ -10,7 +10,7 @@ import (
 
 // A batch with flagParts has no request id, and this body:
 //
-//	parts  creator u64 | part...
+//	parts  creator u64 | part... | from format 4 on: echo...
 //	part   flags u8 | name length u8 | topic name | count u32
 //	       | request id 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
 //	       | due time i64, if flags&32 | length u8 and the message of conditionFields, if flags&64
@@ -208,6 +208,7 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 		}
 		dst = append(le.AppendUint32(dst, uint32(size)), p.Records...)
 	}
+	dst = appendEchoes(dst, h.Echoes)
 	le.PutUint32(dst[begin-4:], uint32(len(dst)-begin+extra))
 	return dst
 }
@@ -288,7 +289,7 @@ func hasValidCondition(p *record.Part) bool {
 func (h *Batch) decodeParts(body []byte) error {
 	f := Fields{Rest: body}
 	h.Creator = f.U64()
-	for len(f.Rest) > 0 && !f.Short && len(h.Parts) < record.MaxParts {
+	for len(f.Rest) > 0 && !f.Short && !f.isAtEcho() && len(h.Parts) < record.MaxParts {
 		flags := f.U8()
 		p := record.Part{
 			Topic: f.Name(), Count: f.U32(),
@@ -322,6 +323,7 @@ func (h *Batch) decodeParts(body []byte) error {
 		p.Records = f.Take(int(size))
 		h.Parts = append(h.Parts, p)
 	}
+	h.decodeEchoes(&f)
 	fitsCopy := len(h.Parts) == 1 && h.Parts[0].Conditional && !h.Parts[0].Refused
 	if !f.IsDone() || h.Copied && !fitsCopy {
 		return fmt.Errorf("%w: parts at %d", ErrMalformed, h.Pos)

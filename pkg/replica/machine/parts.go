@@ -73,6 +73,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			m.accept(t, b, i, index, result)
 		}
 	}
+	m.acceptEchoes(b, o.Parts, index, result)
 	// The sequence advances even if every group was refused. Otherwise the producer's next batch would be a gap (I31).
 	m.producers.append(b, r, m.Next)
 	return o

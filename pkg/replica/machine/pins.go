@@ -213,7 +213,7 @@ func (t *Topic) refusesGroup(done *record.Mark) bool {
 	if done == nil || !done.Queue {
 		return t.IsFull
 	}
-	helpsDrain := done.Topic == t.Name || done.Action != record.Done
+	helpsDrain := record.BaseTopic(done.Topic) == record.BaseTopic(t.Name) || done.Action != record.Done
 	return t.IsFull && !helpsDrain
 }
 

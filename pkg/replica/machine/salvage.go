@@ -104,6 +104,9 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 				accepted, failed = s.applyPart(b, from, i, accepted)
 			}
 		}
+		if failed == nil {
+			accepted, failed = s.applyEchoes(b, accepted)
+		}
 	})
 	if err == nil && len(accepted) > 0 {
 		err = fmt.Errorf("the offset index has position %d in it, but the entry has no such batch", accepted[0].FirstOffset)

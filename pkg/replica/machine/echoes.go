@@ -1,0 +1,41 @@
+package machine
+
+import (
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+func partOfEcho(b *entry.Batch, e *entry.Echo) *record.Part {
+	return &record.Part{Topic: record.RowName(b.Parts[e.Part].Topic, int(e.Partition)), Count: 1, Records: e.Records}
+}
+
+// acceptEchoes follows the parts of a batch in the entry at index.
+func (m *Machine) acceptEchoes(b *entry.Batch, outcomes []PartOutcome, index uint64, result *Result) {
+	for _, e := range b.Echoes {
+		if outcomes[e.Part].Verdict != Accepted {
+			// The echo of a retried deletion would delete a value that was written after the first attempt.
+			continue
+		}
+		p := partOfEcho(b, &e)
+		if t := m.topics.byName(p.Topic); t.HasKeys() {
+			m.acceptAt(t, p, commitlog.Applied{Index: index, Pos: e.Pos, Timestamp: b.Timestamp}, result)
+		}
+	}
+}
+
+// applyEchoes carries out those echoes of a batch that lead accepted, and returns the rest of that.
+func (s *Salvage) applyEchoes(b *entry.Batch, accepted []commitlog.Applied) ([]commitlog.Applied, error) {
+	for _, e := range b.Echoes {
+		if len(accepted) == 0 || accepted[0].Pos != e.Pos {
+			continue
+		}
+		p := partOfEcho(b, &e)
+		s.names[accepted[0].Link.Topic] = p.Topic
+		if _, err := s.append(&accepted[0], p); err != nil {
+			return nil, err
+		}
+		accepted = accepted[1:]
+	}
+	return accepted, nil
+}
