@@ -17,7 +17,7 @@ func TestKeyCommandsCoverAllPartitions(t *testing.T) {
 		for _, s := range []shell{user, admin} {
 			require.Equal(t, "1:0\tnew\n", s.ok("key get -offsets -topic t ann"))
 			require.Equal(t, list, s.ok("key list -topic t"))
-			require.JSONEq(t, `{"key":"ann","offset":0,"partition":1}`, s.ok("key list -format json -prefix a -topic t"))
+			require.JSONEq(t, `{"key":{"text":"ann"},"offset":0,"partition":1}`, s.ok("key list -format json -prefix a -topic t"))
 			s.exitsWith(4, "key get -topic t nobody")
 			require.Contains(t, s.exitsWith(1, "key history -topic t ann").stderr, "t:0")
 		}
