@@ -2,10 +2,13 @@ package apierr
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // CursorMoved refuses a `done` token that was issued before the cursor was rewound, deleted or taken over, or whose
@@ -19,7 +22,26 @@ func (e CursorMoved) Error() string {
 
 // GRPCStatus returns e as a gRPC status.
 func (e CursorMoved) GRPCStatus() *status.Status {
-	return build(codes.FailedPrecondition, ReasonCursorMoved, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Cursor})
+	return build(codes.FailedPrecondition, ReasonCursorMoved, e.Error(), tokenMetadata(e.Topic, e.Cursor))
+}
+
+// tokenMetadata names the consumer of a refused token. The partition has its own key, because a reader of a bare name
+// recognizes its errors by that name, and may know nothing of partitions.
+func tokenMetadata(topic, name string) map[string]string {
+	base, partition, isPartition := record.SplitPartition(topic)
+	md := map[string]string{KeyTopic: base, KeyName: name}
+	if isPartition {
+		md[KeyPartition] = strconv.Itoa(partition)
+	}
+	return md
+}
+
+// Topic returns the topic that the error concerns, or "". A partition has a name like orders:1.
+func (i Info) Topic() string {
+	if partition, err := strconv.Atoi(i.Metadata[KeyPartition]); err == nil {
+		return record.PartitionName(i.Metadata[KeyTopic], partition)
+	}
+	return i.Metadata[KeyTopic]
 }
 
 // CursorNotFound says that the topic has no such cursor.
@@ -68,7 +90,7 @@ func (e AlreadyDone) Error() string {
 
 // GRPCStatus returns e as a gRPC status.
 func (e AlreadyDone) GRPCStatus() *status.Status {
-	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name})
+	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), tokenMetadata(e.Topic, e.Name))
 }
 
 // ConsumerLimit refuses to create or enlarge the cursor or queue Name. Limit is as in TopicLimit, or LimitJobs.
@@ -92,7 +114,7 @@ func (e ConsumerLimit) GRPCStatus() *status.Status {
 
 // consumerErr returns the typed value of an error about a cursor, a group or a queue, or nil for any other.
 func (i Info) consumerErr() error {
-	topic := i.Metadata[KeyTopic]
+	topic := i.Topic()
 	name := i.Metadata[KeyName]
 	switch i.Reason {
 	case ReasonCursorMoved:

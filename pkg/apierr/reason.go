@@ -72,6 +72,7 @@ const (
 	KeyTopic        = "topic"          // name of a topic
 	KeyTopicID      = "topic_id"       // its id
 	KeyPartitions   = "partitions"     // how many partitions it has
+	KeyPartition    = "partition"      // with CURSOR_MOVED and ALREADY_DONE: the token's partition; absent means 0
 	KeyMissing      = "missing"        // "topic" if the topic does not exist
 	KeyName         = "name"           // the name of a cursor or a queue
 	KeyRecordKey    = "key"            // the beginning of a record's key, in base64

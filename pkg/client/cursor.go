@@ -136,7 +136,7 @@ func (c *Cursor) hasReason(err error, reason apierr.Reason) bool {
 		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !c.hasReason(err, reason) })
 	}
 	info, _ := apierr.From(err)
-	topic := cmp.Or(info.Metadata[apierr.KeyTopic], c.topic)
+	topic := cmp.Or(info.Topic(), c.topic)
 	isOwnTopic := topiclist.IsSameRow(topic, c.topic) || record.BaseTopic(topic) == c.topic
 	return info.Reason == reason && isOwnTopic && cmp.Or(info.Metadata[apierr.KeyName], c.name) == c.name
 }
