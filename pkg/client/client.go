@@ -27,6 +27,8 @@ type Client struct {
 	topics logv1.TopicsClient
 	jobs   logv1.JobsClient
 	keys   logv1.KeysClient
+
+	redial func(more ...grpc.DialOption) (*Client, error) // repeats the call of Dial
 }
 
 // Target converts an address to a target for grpc.NewClient. The address is host:port, or a unix socket
@@ -72,7 +74,12 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	return &Client{conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn), keys: logv1.NewKeysClient(conn)}, nil
+	return &Client{
+		conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn), keys: logv1.NewKeysClient(conn),
+		redial: func(more ...grpc.DialOption) (*Client, error) {
+			return Dial(address, conf, slices.Concat(opts, more)...)
+		},
+	}, nil
 }
 
 // reconnectBackoff returns gRPC's default backoff for reconnecting, with the longest pause cut to a second.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 
 	"github.com/logd-io/logd/internal/scan"
@@ -30,7 +31,8 @@ type Batch struct {
 // callers wait as standbys. All consumers of the cursor must be exclusive.
 //
 // Several partitions each have their own stream and owner, so further callers may get some of them. fn still gets one batch
-// at a time. Beyond 500 partitions, EachBatch fails with PARTITIONED: use Each, or several clients.
+// at a time. The streams share a second connection. Together they read 64 MiB ahead, and each another 128 KiB and two records.
+// Beyond 500 partitions, EachBatch fails with PARTITIONED: use Each, or several clients.
 func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err
@@ -39,7 +41,7 @@ func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error)
 		return apierr.Invalid{Field: "limit", Why: "must be at least 1"}
 	}
 	var fnErr error
-	err := c.eachBatch(ctx, limit, func(_ context.Context, b Batch) error {
+	err := c.eachBatch(ctx, limit, nil, func(_ context.Context, b Batch) error {
 		fnErr = fn(b)
 		return fnErr
 	})
@@ -68,13 +70,20 @@ func (c *Cursor) eachBatchOfPartitions(ctx context.Context, count uint32, limit 
 		checkCount(refusal.Partitions)
 		return err
 	}
-	var turn sync.Mutex
+	second, release, err := c.client.dialForPartitions(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var ahead readAhead
+	turn := make(chan struct{}, 1) // serves the partitions in the order of their arrival
 	return scan.FollowPartitions(ctx, count, probe, func(ctx context.Context, partition uint32) error {
 		one := *c
+		one.client = second
 		one.topic = record.PartitionName(c.topic, int(partition))
-		return one.eachBatch(ctx, limit, func(streamCtx context.Context, b Batch) error {
-			turn.Lock()
-			defer turn.Unlock()
+		return one.eachBatch(ctx, limit, &ahead, func(streamCtx context.Context, b Batch) error {
+			turn <- struct{}{}
+			defer func() { <-turn }()
 			if streamCtx.Err() != nil {
 				return errStreamEnded
 			}
@@ -91,13 +100,13 @@ func (c *Cursor) eachBatchOfPartitions(ctx context.Context, count uint32, limit 
 // errStreamEnded drops a batch whose stream has ended while it waited for its turn. A standby may have its records.
 var errStreamEnded = errors.New("the stream has ended")
 
-// eachBatch is EachBatch for one partition. fn also gets the context of the batch's stream.
-func (c *Cursor) eachBatch(ctx context.Context, limit int, fn func(context.Context, Batch) error) error {
+// eachBatch is EachBatch for one partition. fn also gets the context of the batch's stream. ahead is nil for the only partition.
+func (c *Cursor) eachBatch(ctx context.Context, limit int, ahead *readAhead, fn func(context.Context, Batch) error) error {
 	backoff := newBackoff()
 	hadResponse := false
 	for {
 		var failed error // the error of fn or of its commit
-		err := c.streamBatches(ctx, limit, func(streamCtx context.Context, b Batch) error {
+		err := c.streamBatches(ctx, limit, ahead, func(streamCtx context.Context, b Batch) error {
 			hadResponse = true
 			backoff.Reset()
 			err := fn(streamCtx, b)
@@ -129,7 +138,9 @@ func (c *Cursor) eachBatch(ctx context.Context, limit int, fn func(context.Conte
 }
 
 // streamBatches calls fn with the batches of one exclusive stream, which begins after the last commit.
-func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(context.Context, Batch) error) error {
+func (c *Cursor) streamBatches(ctx context.Context, limit int, ahead *readAhead, fn func(context.Context, Batch) error) error {
+	held := heldRecords{all: ahead}
+	defer held.release(math.MaxInt)
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -138,6 +149,9 @@ func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(context.C
 	reader.Go(func() {
 		defer close(arrived)
 		cancel(c.stream(ctx, "", FollowOptions{Exclusive: true}, func(res *logv1.ConsumeResponse) error {
+			if err := held.add(ctx, res.GetRecord()); err != nil {
+				return err
+			}
 			select {
 			case arrived <- res:
 			case <-ctx.Done():
@@ -158,6 +172,7 @@ func (c *Cursor) streamBatches(ctx context.Context, limit int, fn func(context.C
 			if err := fn(ctx, b); err != nil {
 				return err
 			}
+			held.release(len(b.Records))
 			b = Batch{}
 		}
 	}

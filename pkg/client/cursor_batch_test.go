@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 
@@ -40,5 +41,47 @@ func TestEachBatchDropsWhatItHasReadAheadWhenTheCursorMoves(t *testing.T) {
 		require.Equal(s, "x", (<-batches).Done)
 		results <- errUnavailable // of another server, so it is not retried
 		require.Equal(s, errUnavailable, <-s.ended)
+	})
+}
+
+func TestEachBatchBoundsWhatAllPartitionsReadAhead(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		const partitions, recordsInBudget = 8, 64
+		proceed := make(chan struct{})
+		handled := 0
+		go func() {
+			s.ended <- s.client.Topic("t").Cursor("c").EachBatch(s.ctx, 100, func(b client.Batch) error {
+				<-proceed
+				handled += len(b.Records)
+				return nil
+			})
+		}()
+		s.respond(apierr.Partitioned{Topic: "t", Partitions: partitions})
+		large := &logv1.ConsumeResponse{Record: &logv1.Record{Value: make([]byte, 1<<20-1000)}, Done: "d"}
+		sent := 0
+		// serve responds until the client is idle.
+		serve := func() {
+			for {
+				synctest.Wait()
+				select {
+				case c := <-s.calls:
+					if _, isCommit := c.req.(*logv1.CommitRequest); isCommit {
+						c.response <- &logv1.CommitResponse{}
+					} else if sent < 2*recordsInBudget {
+						sent++
+						c.response <- large
+					}
+				default:
+					return
+				}
+			}
+		}
+		serve()
+		require.Equal(s, recordsInBudget+partitions, sent)
+		close(proceed)
+		serve()
+		s.stop()
+		require.ErrorIs(s, <-s.ended, context.Canceled)
+		require.Equal(s, 2*recordsInBudget, handled)
 	})
 }
