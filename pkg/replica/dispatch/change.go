@@ -30,6 +30,11 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 	if err != nil {
 		return nil, err
 	}
+	if c.Op == entry.Remove {
+		if err := t.checkRemoval(ctx, name); err != nil {
+			return nil, err
+		}
+	}
 	return t.changeOne(ctx, caller, name, c)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -86,6 +87,22 @@ func (d *Dispatcher) ChangeAll(ctx context.Context, caller Caller, name record.C
 		searches = t.searchBacklog(ctx, consumer, searches)
 	}
 	return all, nil
+}
+
+// checkRemoval refuses to delete a consumer from one of several partitions that all have it (Q11).
+func (t *term) checkRemoval(ctx context.Context, row record.Consumer) error {
+	name := row
+	name.Topic = record.BaseTopic(row.Topic)
+	if _, err := t.lookup(row); err != nil || t.topics.Partitions(name.Topic) <= 1 {
+		return err
+	}
+	views, err := t.lookupAll(ctx, name)
+	if err != nil || len(consumersIn(views)) < len(views) {
+		return err
+	}
+	return &record.InvalidError{Field: "topic", Why: fmt.Sprintf(
+		"all %d partitions have %s, so its consumers would create it again in this one, and repeat its records; "+
+			"delete it from all with the topic name %q, or rewind it in this partition", len(views), name, name.Topic)}
 }
 
 // changeRows commits a whole change, given the result of lookupAll.

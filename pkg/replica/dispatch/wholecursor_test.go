@@ -178,3 +178,15 @@ func TestANewLeaderDoesNotTakeABareNameForPartitionZero(t *testing.T) {
 		})
 	}
 }
+
+// Q11
+func TestAWholeRewindCoversPartitionsWithoutTheCursor(t *testing.T) {
+	withAllReader(t, func(t *testing.T, r *allReader) {
+		r.growTo(2)
+		r.add(1, 1)
+		require.NoError(t, r.change(billing, dispatch.Change{Op: entry.Ensure}))
+		_, err := r.d.ChangeAll(r.ctx, alice, billing, dispatch.Change{Op: entry.Rewind, Time: new(int64(math.MaxInt64))})
+		require.NoError(t, err)
+		require.Empty(t, r.read())
+	})
+}

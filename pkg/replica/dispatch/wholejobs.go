@@ -1,7 +1,9 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -9,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -88,13 +91,22 @@ func (d *Dispatcher) RedriveAllDead(ctx context.Context, name record.Consumer) (
 
 // PurgeAll is Purge for each partition of a bare topic. It cancels the jobs that exist when it begins, or those that were appended
 // before a time. Only several partitions take a time.
-func (d *Dispatcher) PurgeAll(ctx context.Context, name record.Consumer, before *int64) (uint64, error) {
+func (d *Dispatcher) PurgeAll(ctx context.Context, caller Caller, name record.Consumer, before *int64) (uint64, error) {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return 0, err
 	}
 	if before != nil && d.topics.Partitions(name.Topic) == 1 {
 		return 0, errTimeNeedsPartitions
+	}
+	views, err := t.lookupAll(ctx, name)
+	if existing := len(consumersIn(views)); 0 < existing && existing < len(views) {
+		// The next worker would otherwise create the missing queues at the lowest offset, and run their backlog.
+		create := Change{Op: entry.Ensure, Time: cmp.Or(before, new(int64(math.MaxInt64))), isWhole: true}
+		err = t.changeRows(ctx, caller, name, create, views)
+	}
+	if err != nil {
+		return 0, err
 	}
 	return t.changeJobsOfAll(ctx, name, func(view *catalog.ConsumerView) (_ uint64, err error) {
 		end := view.Topic.Next

@@ -318,13 +318,13 @@ func TestAWholeChangeCoversAllPartitionsOrNone(t *testing.T) {
 		require.NoError(t, l.changeAll(dispatch.Change{Op: entry.Rewind, Time: &noon}))
 		l.take(anyJob, "1/0", "2/2", "")
 		require.NoError(t, l.changeAll(dispatch.Change{Op: entry.Rewind}))
-		require.Equal(t, 3, l.count(l.d.PurgeAll(l.ctx, mail, &noon)))
+		require.Equal(t, 3, l.count(l.d.PurgeAll(l.ctx, alice, mail, &noon)))
 		l.setAll(record.SetsPaused, record.QueueConfig{Paused: true})
 		l.take(anyJob, "")
 		l.setAll(record.SetsPaused, record.QueueConfig{})
 		l.report(dispatch.GiveUp, l.take(anyJob, "1/0", "2/2", "")...)
 		require.Equal(t, 2, l.count(l.d.RedriveAllDead(l.ctx, mail)))
-		require.Equal(t, 2, l.count(l.d.PurgeAll(l.ctx, mail, nil)))
+		require.Equal(t, 2, l.count(l.d.PurgeAll(l.ctx, alice, mail, nil)))
 	})
 }
 
@@ -368,9 +368,67 @@ func TestAWholeQueueLeavesNoPartitionOut(t *testing.T) {
 		require.Equal(t, "1/0", <-letters)
 
 		l.d.AllowImplicitQueues(true)
-		require.NoError(t, l.change(mailIn(1), dispatch.Change{Op: entry.Remove}))
+		require.NoError(t, l.changeAll(dispatch.Change{Op: entry.Remove}))
+		require.NoError(t, l.change(mailIn(0), dispatch.Change{Op: entry.Ensure}))
 		l.take(anyJob, "1/0")
 	})
+}
+
+// Q11
+func TestAWholeConsumerCannotLoseOnePartition(t *testing.T) {
+	withWholeQueue(t, 2, func(t *testing.T, l wholeLeader) {
+		create, remove := dispatch.Change{Op: entry.Ensure}, dispatch.Change{Op: entry.Remove}
+		for _, name := range []record.Consumer{mail, billing} {
+			require.NoError(t, l.change(name, create))
+			require.NoError(t, l.change(name, remove), "only one partition has it")
+			_, err := l.d.ChangeAll(l.ctx, alice, name, create)
+			require.NoError(t, err)
+			for partition := range 2 {
+				name.Topic = record.RowName("orders", partition)
+				require.ErrorContains(t, l.change(name, remove), `delete it from all with the topic name "orders"`)
+			}
+		}
+		l.requireRefused(machine.NotFound, l.change(mailIn(2), remove))
+		require.Len(t, l.topics.Consumers(), 4)
+	})
+}
+
+// Q11
+func TestAWholeRewindOrPurgeCoversPartitionsWithoutTheQueue(t *testing.T) {
+	purge := func(l wholeLeader, before *int64) error {
+		_, err := l.d.PurgeAll(l.ctx, alice, mail, before)
+		return err
+	}
+	for _, c := range []struct {
+		skip func(l wholeLeader, noon *int64) error
+		left string
+	}{
+		{func(l wholeLeader, noon *int64) error {
+			return l.changeAll(dispatch.Change{Op: entry.Rewind, Time: noon})
+		}, "2/2"},
+		{purge, "2/2"},
+		{func(l wholeLeader, _ *int64) error { return purge(l, nil) }, ""},
+	} {
+		withWholeQueue(t, 3, func(t *testing.T, l wholeLeader) {
+			l.d.AllowImplicitQueues(false)
+			l.addTo(0, 1, 2)
+			l.addDue(2, record.DueAt(time.Now().Add(2*time.Hour)))
+			advance(time.Hour)
+			noon := new(time.Now().UnixNano())
+			l.addTo(2)
+			l.requireRefused(machine.NoConsumer, c.skip(l, noon))
+			require.NoError(t, l.change(mailIn(1), dispatch.Change{Op: entry.Ensure, Fields: record.SetsMaxAttempts, QueueConfig: record.QueueConfig{MaxAttempts: 1}}))
+			l.allow(9, 2)
+			l.requireRefused(machine.QueueShareFull, c.skip(l, noon))
+			require.Zero(t, l.state(mailIn(1)).Next)
+			l.allow(9, 3)
+			require.NoError(t, c.skip(l, noon))
+			require.EqualValues(t, 1, l.state(mailIn(2)).MaxAttempts)
+			require.Equal(t, 3, l.topics.Partitions("orders.dead"))
+			advance(2 * time.Hour)
+			l.take(anyJob, c.left, "")
+		})
+	}
 }
 
 func TestAWholeQueueListsItsJobsInPages(t *testing.T) {

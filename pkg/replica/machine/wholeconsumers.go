@@ -13,12 +13,17 @@ func (m *Machine) changeWhole(change *entry.ConsumerChange, result *Result) Verd
 	s := m.topics
 	rows := s.rowsOf(change.Topic)
 	var existing, missing []*entry.ConsumerChange
+	rewindsQueue := change.Queue && change.Op == entry.Rewind
 	for _, t := range rows {
 		part := change.InRow(t.Name)
 		c := s.consumers.Get(part.Consumer)
 		switch {
 		case part.Next > t.Next:
 			return NotDelivered
+		case c == nil && rewindsQueue:
+			// The next worker would otherwise create this queue at the lowest offset, and run the jobs that the rewind skips.
+			part.Op = entry.Ensure
+			missing = append(missing, part)
 		case c == nil && !mayCreate(part):
 		case c == nil:
 			missing = append(missing, part)
@@ -29,8 +34,14 @@ func (m *Machine) changeWhole(change *entry.ConsumerChange, result *Result) Verd
 			existing = append(existing, part)
 		}
 	}
-	if existing == nil && (missing == nil || change.MustExist) {
+	mustExist := change.MustExist || rewindsQueue
+	if existing == nil && (missing == nil || mustExist) {
 		return NoConsumer
+	}
+	isUsed := func(c *entry.ConsumerChange) bool { return s.isUsedByGroup(s.consumers.Get(c.Consumer)) }
+	if missing != nil && slices.ContainsFunc(existing, isUsed) {
+		// The group's members would take the new cursors for their own commits.
+		return GroupNotEmpty
 	}
 	if existing != nil {
 		for _, part := range missing {
@@ -39,7 +50,7 @@ func (m *Machine) changeWhole(change *entry.ConsumerChange, result *Result) Verd
 	}
 	all := slices.Concat(existing, missing)
 	needsOne := func(c *entry.ConsumerChange) bool { return settingForOnePartition(c.QueueConfig) != "" }
-	configures := change.Op == entry.Ensure || change.Op == entry.Configure
+	configures := change.Op == entry.Ensure || change.Op == entry.Configure || missing != nil
 	if len(rows) > 1 && configures && slices.ContainsFunc(all, needsOne) {
 		return OnePartitionOnly
 	}

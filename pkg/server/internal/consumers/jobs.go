@@ -174,7 +174,7 @@ func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest
 	if name.isBare() {
 		redrive = s.Replica.Consumers().RedriveAllDead
 	}
-	return s.changeJobs(ctx, s.permitWhole, name, func() (uint64, error) { return redrive(ctx, name.Consumer) }, "all_dead", true)
+	return s.changeJobs(ctx, s.permitWhole, name, func(dispatch.Caller) (uint64, error) { return redrive(ctx, name.Consumer) }, "all_dead", true)
 }
 
 // PurgeQueue cancels the unfinished jobs before an offset or a time.
@@ -192,9 +192,11 @@ func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) 
 		details = []any{"before", req.GetBefore()}
 	}
 	if isWhole {
-		return s.changeJobs(ctx, s.permitWhole, name, func() (uint64, error) { return d.PurgeAll(ctx, name.Consumer, req.Time) }, details...)
+		return s.changeJobs(ctx, s.permitWhole, name, func(by dispatch.Caller) (uint64, error) { return d.PurgeAll(ctx, by, name.Consumer, req.Time) }, details...)
 	}
-	return s.changeJobs(ctx, s.permitOffsets, name, func() (uint64, error) { return d.Purge(ctx, name.Consumer, (*record.Offset)(req.Before)) }, details...)
+	return s.changeJobs(ctx, s.permitOffsets, name, func(dispatch.Caller) (uint64, error) {
+		return d.Purge(ctx, name.Consumer, (*record.Offset)(req.Before))
+	}, details...)
 }
 
 // permitOffsets is permitConsumer for a change by offsets. A leader that was just elected may have yet to apply a growth, and
@@ -231,16 +233,18 @@ func (s *Service) changeChosen(ctx context.Context, name target, chosen []uint64
 	for i, offset := range chosen {
 		offsets[i] = record.Offset(offset)
 	}
-	return s.changeJobs(ctx, s.permitOffsets, name, func() (uint64, error) { return change(s.Replica.Consumers(), ctx, name.Consumer, offsets) }, "offsets", chosen)
+	return s.changeJobs(ctx, s.permitOffsets, name, func(dispatch.Caller) (uint64, error) {
+		return change(s.Replica.Consumers(), ctx, name.Consumer, offsets)
+	}, "offsets", chosen)
 }
 
 // changeJobs runs a change if the caller may make it. details are pairs for the audit line.
-func (s *Service) changeJobs(ctx context.Context, permit permitFunc, name target, change func() (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
+func (s *Service) changeJobs(ctx context.Context, permit permitFunc, name target, change func(dispatch.Caller) (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
 	by, err := permit(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	by.AuditConsumer(name.Consumer, details...)
-	count, err := change()
+	count, err := change(dispatchCaller(by, name))
 	return &logv1.ChangeJobsResponse{Count: count}, err
 }
