@@ -108,6 +108,12 @@ func TestOperatorsSeeGroups(t *testing.T) {
 			require.Contains(t, get(t, http.StatusOK, path), `"assignments":[],"opaque_assignment":true}],"partitions":[]`)
 		}
 	})
+	t.Run("an id that reads like a name", func(t *testing.T) {
+		lead("app:8080", "consumer", nil)
+		for _, path := range []string{"/app:8080", "/app:3a8080"} {
+			require.Regexp(t, `"id":"app:8080".*"host":"127.0.0.1"`, get(t, http.StatusOK, path))
+		}
+	})
 	t.Run("refusals", func(t *testing.T) {
 		require.Contains(t, get(t, http.StatusNotFound, "/native"), "GROUP_NOT_FOUND")
 		for _, path := range []string{"/" + strings.Repeat("x", 256), shop + "?after=a/b", "?topic=a/b", "/%ff"} {

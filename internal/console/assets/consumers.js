@@ -1,6 +1,6 @@
 // The lists of cursors and queues, and one cursor.
 
-import {call, get, list, locate, offsetIn} from './api.js';
+import {call, describeTopic, get, list, locate, offsetIn} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number} from './format.js';
 import {ask, field, pointField, searchBox} from './forms.js';
@@ -51,7 +51,7 @@ const consumerList = (kind, view) => live(view.signal, async () => {
   const keyOf = (row) => row.topic === topic ? row.name : `${row.topic}/${row.name}`;
   if (rows.length === 0) return [q || after ? state(`No ${kind} match`) : state(`No ${kind}`, purpose), pager(view, false)];
   return [table(`${title}s`, rows, keyOf, [
-    [title, (c) => [link(c.name, pathOf(kind, {...c, topic: topic ?? baseOf(c.topic)})), badgesOf(c)], 'title'],
+    [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
     rows.some((row) => row.topic !== topic) && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
     ['Lag', (c) => number(lagOf(c)), 'number steady'],
     ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
@@ -73,6 +73,16 @@ export const consumersView = (view) => [
   Object.entries(kinds).map(([kind, {title}]) => [h('h2', `${title}s`), consumerList(kind, {...view, path: `topics/${view.topic}/${kind}`, query: {}})]),
 ];
 
+// describeConsumer returns the cursor or queue of a view. Under a bare name, the API counts the partitions that have it.
+// That becomes presentIn, and partitions is the topic's count.
+export async function describeConsumer({topic, path, signal}) {
+  const consumer = await get(path, {}, signal);
+  if (!consumer.partitions) return consumer;
+  return {...consumer, presentIn: consumer.partitions, partitions: (await describeTopic(topic, signal)).partitions};
+}
+
+export const scopeOf = ({topic}, {partitions}) => partitions && `This applies in all ${partitions} partitions of ${topic}.`;
+
 // partitionSwitch leads from a consumer of all partitions to that of one, and back.
 export function partitionSwitch({topic, path}, {partitions}) {
   if (topic === baseOf(topic)) return partitionSelect({name: topic, partitions}, path);
@@ -80,7 +90,8 @@ export function partitionSwitch({topic, path}, {partitions}) {
 }
 
 // askToRewindAll is askToRewind for all partitions, where no offset can stand for the point.
-export function askToRewindAll({topic, name, path}, {partitions}, ...text) {
+export function askToRewindAll({topic, name, path}, {partitions, presentIn}, ...text) {
+  if (presentIn < partitions) text.push(`So far, ${name} exists in only ${count(presentIn, 'partition')}. This may create it in the others.`);
   const confirm = ({point}) => {
     if (offsetIn(point) !== null) throw new Error(`Each partition of ${topic} has its own offsets. Give a time, or choose a partition first.`);
     ask({
@@ -129,7 +140,7 @@ const explainRewind = ({offset}, {next_offset: next, topic}) => [
 export function cursorView(view) {
   const {topic, name, path, signal} = view;
   return [heading(name, [link('Cursors', 'cursors'), link(topic, `topics/${topic}`)]), live(signal, async () => {
-    const cursor = await get(path, {}, signal), next = cursor.next_offset;
+    const cursor = await describeConsumer(view), next = cursor.next_offset;
     const {partitions} = cursor, progress = partitions ? `Its progress in all ${partitions} partitions` : `Its progress, offset ${next},`;
     const rewind = () => partitions
       ? askToRewindAll(view, cursor, 'Its readers will skip the unread records before that point, and get all later ones, even if they have read them.')

@@ -76,14 +76,23 @@ const partitionTable = ({name, partitions}) => table('Partitions', partitions, n
   ['Member', (p) => p.member_id ? memberId(p.member_id) : '–', 'wrap'],
 ]);
 
+// idOf undoes the escapes of a group's name, unless the id is not UTF-8.
+function idOf(name) {
+  try {
+    return visible(decodeURIComponent(name.replaceAll(':', '%')));
+  } catch {
+    return name;
+  }
+}
+
 export function groupView(view) {
   const {name, path, query, signal} = view;
-  return [heading(name, [link('Groups', 'groups')]), live(signal, async () => {
+  return [heading(idOf(name), [link('Groups', 'groups')]), live(signal, async () => {
     const group = await get(path, {after: query.after, n: pageSize}, signal), {members, partitions} = group;
     return [
       tiles([['Lag', number(group.lag)], ['Trend', chart(observe(`${path}/`, group.lag))], ['Members', number(group.member_count)]]),
       facts([
-        group.id !== name && ['Group id', h('span.data', visible(group.id))],
+        group.id !== name && ['Cursor name', h('span.data', name)],
         ['State', [stateOf(group), ` in generation ${group.generation}`]],
         ['Type', [group.type, group.assignor && `, with the assignor ${visible(group.assignor)}`]],
       ]),

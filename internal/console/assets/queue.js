@@ -1,7 +1,7 @@
 // One queue, and the changes to all of it.
 
 import {call, get, locateJobs} from './api.js';
-import {askToDelete, askToRewind, askToRewindAll, lagTiles, partitionSwitch} from './consumers.js';
+import {askToDelete, askToRewind, askToRewindAll, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
 import {act, ask, field} from './forms.js';
@@ -13,7 +13,7 @@ import {fullTime} from './record.js';
 export function queueView(view) {
   const {topic, name, path, query, signal} = view;
   const load = async () => {
-    const queue = await get(path, {}, signal), {paused, jobs} = queue;
+    const queue = await describeConsumer(view), {paused, jobs} = queue;
     const setPaused = act(async () => {
       await call('PATCH', path, {paused: !paused});
       return paused ? `Resumed ${name}.` : `Paused ${name}.`;
@@ -28,10 +28,10 @@ export function queueView(view) {
         partitionSwitch(view, queue),
         button(paused ? 'Resume' : 'Pause', setPaused, {class: paused && 'primary'}),
         button('Settings…', () => askForSettings(view, queue)),
-        button('Redrive all dead…', () => askToRedrive(view, jobs.dead), {disabled: !jobs?.dead}),
+        button('Redrive all dead…', () => askToRedrive(view, queue), {disabled: !jobs?.dead}),
         button('Rewind…', rewind),
         danger('Purge…', act(() => askToPurge(view, queue))),
-        danger('Delete…', () => askToDelete(view, 'queue',
+        danger('Delete…', () => askToDelete(view, 'queue', scopeOf(view, queue),
           `It forgets its settings, ${count(queue.lag, 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
           'A worker that still uses the queue creates it again, and then runs all jobs of the topic again.'))),
       paused && h('p.state.warn', 'The queue is paused. It delivers no jobs, and still accepts acks.'),
@@ -68,9 +68,10 @@ const explainRewind = ({offset, readable, next_offset: next}, queue) => [
   forgets(queue),
 ];
 
-function askToRedrive({name, path}, dead) {
+function askToRedrive(view, queue) {
+  const {name, path} = view, {dead} = queue.jobs;
   ask({
-    title: `Redrive all dead jobs of ${name}?`, text: [`${count(dead, 'job')} will run again, with all attempts.`], action: 'Redrive all', kind: 'primary',
+    title: `Redrive all dead jobs of ${name}?`, text: [scopeOf(view, queue), `${count(dead, 'job')} will run again, with all attempts.`], action: 'Redrive all', kind: 'primary',
     send: async () => `Redrove ${count((await call('POST', `${path}/redrive`, {all_dead: true})).count, 'job')}.`,
   });
 }
@@ -95,7 +96,7 @@ async function askToPurge(view, queue) {
   const byState = Object.entries(jobs).filter(([state, n]) => n > 0 && state !== 'dead').map(([state, n]) => `${number(n)} ${state}`);
   ask({
     title: `Purge the queue ${name}?`, action: `Purge ${count(lag, 'job')}`,
-    text: [`This cancels all unfinished jobs: ${byState.join(', ') || number(lag)}. They will not run.`, 'Dead jobs, jobs that arrive from now on, and the records stay.'],
+    text: [scopeOf(view, queue), `This cancels all unfinished jobs: ${byState.join(', ') || number(lag)}. They will not run.`, 'Dead jobs, jobs that arrive from now on, and the records stay.'],
     async send() {
       let cancelled = 0;
       for (const end of ends) cancelled += (await call('POST', `topics/${end.name}/queues/${name}/purge`, {before: end.next_offset})).count;
@@ -104,9 +105,10 @@ async function askToPurge(view, queue) {
   });
 }
 
-function askForSettings({name, path}, queue) {
+function askForSettings(view, queue) {
+  const {name, path} = view;
   ask({
-    title: `Settings of ${name}`, action: 'Save', kind: 'primary',
+    title: `Settings of ${name}`, text: [scopeOf(view, queue)], action: 'Save', kind: 'primary',
     fields: h('div.columns',
       field('Lease', 'lease', {value: exactDuration(queue.lease_ms), required: true, hint: 'A worker’s time for a job.'}),
       field('Attempts', 'max_attempts', {value: queue.max_attempts, required: true, hint: 'After these, a job is dead.'}),

@@ -68,14 +68,14 @@ func readAllPartitions(t *testing.T, p person) {
 	p.click("By partition")
 	p.until("numeric order", `/clicks:0 0 49 .*clicks:9 .*clicks:10 0 1 /.test(person.text())`)
 
-	p.call(t, "POST", "topics/clicks/cursors/report/rewind?to=earliest")
-	p.click("Consumers", "report")
-	p.sees("Lag 52")
+	p.call(t, "POST", "topics/clicks:0/cursors/report/rewind?to=earliest")
+	p.click("Consumers", "report", "All partitions")
+	p.sees("Lag 49", "All 12 partitions")
 	lag := func() any { return p.field(t, "topics/clicks/cursors/report", "lag") }
 	p.confirm(func() {
 		p.click("Rewind…")
 		p.enter("Continue at", "latest")
-	}, lag, "Rewind", "in all 12 partitions")
+	}, lag, "Rewind", "in all 12 partitions", "exists in only 1 partition")
 	require.Zero(t, lag())
 
 	p.goTo("topics/clicks/produce")
@@ -102,6 +102,11 @@ func fixJobsOfAllPartitions(t *testing.T, p person) {
 	p.click("Pause")
 	p.waitFor("Resume")
 
+	for _, action := range []string{"Redrive all dead…", "Purge…", "Delete…"} {
+		p.click(action)
+		p.sees("in all 3 partitions of letters")
+		p.click("Back")
+	}
 	p.click("Purge…")
 	p.waitFor("Purge 53 jobs")
 	p.produce(t, "letters:1", 1)

@@ -69,27 +69,10 @@ func (s *Service) Describe(ctx context.Context, req *logv1.DescribeGroupRequest)
 	if after := req.GetAfter(); after != "" && record.CheckTopic(after) != nil {
 		return nil, apierr.Invalid{Field: "after", Why: "give the last partition of the previous page, like orders:2"}
 	}
-	name := req.GetGroup()
-	if record.CheckCursor(name) != nil {
-		name = record.GroupCursor(name)
-	}
-	if record.CheckCursor(name) != nil {
-		return nil, apierr.Invalid{Field: "group", Why: "give the name or the id of a group, with 1 to 255 bytes"}
-	}
 	by := call.CallerOf(ctx)
-	if _, _, err := by.PermitGroup([]byte(record.GroupOfCursor(name))); err != nil {
-		return nil, err
-	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil {
-		return nil, err
-	}
-	g, exists, err := s.Catalog.Group(name)
+	g, cursors, err := s.find(ctx, by, req.GetGroup())
 	if err != nil {
 		return nil, err
-	}
-	cursors := s.Catalog.CursorsNamed(name)
-	if !exists || !isKafkas(g, cursors) {
-		return nil, apierr.GroupNotFound{Group: req.GetGroup()}
 	}
 	topics := newScope(s.Catalog, by, "")
 	read := topics.committed(cursors)
@@ -97,6 +80,34 @@ func (s *Service) Describe(ctx context.Context, req *logv1.DescribeGroupRequest)
 	resp.Members = topics.addMembers(read, g)
 	resp.Partitions, resp.More = s.page(read, req)
 	return resp, nil
+}
+
+// find returns the group with a name, or else with that id. An id like app:8080 is also a well-formed name.
+func (s *Service) find(ctx context.Context, by call.Caller, given string) (none catalog.KafkaGroup, _ []*machine.Consumer, _ error) {
+	names := slices.DeleteFunc([]string{given, record.GroupCursor(given)}, func(name string) bool { return record.CheckCursor(name) != nil })
+	if len(names) == 0 {
+		return none, nil, apierr.Invalid{Field: "group", Why: "give the name or the id of a group, with 1 to 255 bytes"}
+	}
+	// The permissions come first, so that the error does not reveal whether a group exists.
+	permitted := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !by.CanUseGroup(record.GroupOfCursor(name)) })
+	if len(permitted) == 0 {
+		if _, _, err := by.PermitGroup([]byte(record.GroupOfCursor(names[0]))); err != nil {
+			return none, nil, err
+		}
+	}
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return none, nil, err
+	}
+	for _, name := range permitted {
+		g, exists, err := s.Catalog.Group(name)
+		if err != nil {
+			return none, nil, err
+		}
+		if cursors := s.Catalog.CursorsNamed(name); exists && isKafkas(g, cursors) {
+			return g, cursors, nil
+		}
+	}
+	return none, nil, apierr.GroupNotFound{Group: given}
 }
 
 // page describes the requested partitions, and reports whether more follow. Only these cost a read, for their ages.

@@ -2,6 +2,7 @@ package groupview
 
 import (
 	"slices"
+	"strings"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -16,7 +17,7 @@ func (s *scope) addMembers(read readings, g catalog.KafkaGroup) (members []*logv
 	for _, m := range g.Members {
 		partitions, isOpaque := s.assigned(g, &m)
 		described := &logv1.GroupMember{
-			Id: asText(m.ID), InstanceId: asText(m.InstanceID), ClientId: asText(m.ClientID), Host: asText(m.ClientHost),
+			Id: asText(m.ID), InstanceId: asText(m.InstanceID), ClientId: asText(m.ClientID), Host: asText(strings.TrimPrefix(m.ClientHost, "/")),
 			PartitionCount: uint32(len(partitions)), Assignments: byTopic(partitions, maxAssignments/len(g.Members)), OpaqueAssignment: isOpaque,
 		}
 		for _, p := range partitions {
