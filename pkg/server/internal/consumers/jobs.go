@@ -180,7 +180,6 @@ func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest
 // PurgeQueue cancels the unfinished jobs before an offset or a time.
 func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) (*logv1.ChangeJobsResponse, error) {
 	name := queueOf(req)
-	d := s.Replica.Consumers()
 	isWhole := name.isBare() && req.Before == nil
 	var details []any
 	switch {
@@ -192,23 +191,26 @@ func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) 
 		details = []any{"before", req.GetBefore()}
 	}
 	if isWhole {
-		return s.changeJobs(ctx, s.permitWhole, name, func(by dispatch.Caller) (uint64, error) { return d.PurgeAll(ctx, by, name.Consumer, req.Time) }, details...)
+		return s.changeJobs(ctx, s.permitWhole, name, func(by dispatch.Caller) (uint64, error) {
+			return s.Replica.Consumers().PurgeAll(ctx, by, name.Consumer, req.Time)
+		}, details...)
 	}
 	return s.changeJobs(ctx, s.permitOffsets, name, func(dispatch.Caller) (uint64, error) {
-		return d.Purge(ctx, name.Consumer, (*record.Offset)(req.Before))
+		return s.Replica.Consumers().Purge(ctx, name.Consumer, (*record.Offset)(req.Before))
 	}, details...)
 }
 
 // permitOffsets is permitConsumer for a change by offsets. A leader that was just elected may have yet to apply a growth, and
 // would then change the jobs that have these offsets in partition 0.
 func (s *Service) permitOffsets(ctx context.Context, name target, actions ...authz.Action) (call.Caller, error) {
-	isCurrent := s.Replica.Consumers().IsLeading()
 	by, err := s.permitConsumer(ctx, name, actions...)
-	if err != nil || isCurrent {
+	if err != nil {
 		return by, err
 	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil {
-		return by, err
+	if !s.Replica.Consumers().IsLeading() {
+		if err := s.Progress.ConfirmLeader(ctx); err != nil {
+			return by, err
+		}
 	}
 	return by, by.CheckPartition()
 }
