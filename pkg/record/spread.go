@@ -24,7 +24,7 @@ type Spread struct {
 // partitionOf decides offsets on every node, so its results must never change.
 func (s Spread) partitionOf(rec []byte) int {
 	key := KeyField(rec)
-	if len(key) == 0 {
+	if len(key) == 0 && nullsOf(rec).HasNullKey { // Java hashes an empty key
 		return int(s.Keyless)
 	}
 	return PartitionOfKey(key, int(s.Partitions))

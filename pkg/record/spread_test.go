@@ -21,7 +21,9 @@ func TestSortedRecordsMakeOnePieceForEachPartition(t *testing.T) {
 			key := fmt.Append(nil, 100+rng.IntN(20))[:rng.IntN(4)]
 			rec := protowire.AppendBytes([]byte{0x0a, 1, byte(i), 0x2a}, key)
 			row := record.RowName("t", record.PartitionOfKey(key, count))
-			if len(key) == 0 {
+			if i%2 == 0 {
+				rec = append(protowire.AppendTag(rec, record.FieldEmptyKey, protowire.VarintType), 1)
+			} else if len(key) == 0 {
 				row = record.RowName("t", int(p.Spread.Keyless))
 			}
 			want[row] = record.AppendToBatch(want[row], rec)
