@@ -88,16 +88,20 @@ func (b *batch) assign(o *op, shared bool) bool {
 }
 
 // sharedPart returns the index of the part that takes another plain record of topic, or -1. Only
-// the topic's last part does, so that its records stay in order.
+// the topic's last part does, so that its records stay in order (X13). A bare name overlaps with each of its partitions.
 func (b *batch) sharedPart(topic string) int {
-	i := len(b.parts) - 1
-	for i >= 0 && b.parts[i].Topic != topic {
-		i--
+	base := record.BaseTopic(topic)
+	for i := len(b.parts) - 1; i >= 0; i-- {
+		switch p := &b.parts[i]; {
+		case p.Topic == topic && p.shared:
+			return i
+		case p.Topic == topic, p.Topic == base:
+			return -1
+		case len(p.Topic) > len(topic) && record.BaseTopic(p.Topic) == topic:
+			return -1
+		}
 	}
-	if i < 0 || !b.parts[i].shared {
-		return -1
-	}
-	return i
+	return -1
 }
 
 // message returns the encoded batch for one send. The message holds its own buffer reference, so it can outlive the

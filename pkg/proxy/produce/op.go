@@ -34,6 +34,7 @@ type op struct {
 	state     opState
 	abandoned bool       // no handler waits any more; the goroutine that ends the op recycles it
 	alone     bool       // gets a batch of its own, since a batch that contained it was refused as invalid
+	unshared  bool       // gets a part of its own, since its shared part was refused for a full partition
 	buf       mem.Buffer // holds rec; nil once rec was copied into a batch
 	rec       []byte     // the encoded Record; nil when buf is nil
 	requestID record.Key // the hash of the principal and its request id; zero: none
@@ -128,7 +129,7 @@ func (o *op) appenderKind() appenderKind {
 // canShare returns whether o may be in one part with other ops. The leader judges a part as a whole, so o must have no
 // reason of its own to be refused.
 func (o *op) canShare() bool {
-	return o.requestID == record.Key{} && !o.hasCondition() && o.group == nil
+	return o.requestID == record.Key{} && !o.hasCondition() && o.group == nil && !o.unshared
 }
 
 // hasCondition returns whether the leader appends the record only at an expected offset, or only if its input (o.input)

@@ -86,16 +86,25 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 			continue
 		}
 		err := errs[i]
-		if b.parts[i].shared && b.parts[i].Count > 1 && isAboutOneRecord(err) {
+		isShared := b.parts[i].shared && b.parts[i].Count > 1
+		canRetry := o.lane == nil && !o.abandoned // later records of a stream may be appended already
+		if isShared && canRetry && mayBeAboutOnePartition(&b.parts[i].Part, err) {
+			b.restoreOp(o)
+			o.unshared = true
+			retry = append(retry, o)
+			continue
+		}
+		if isShared && isAboutOneRecord(err) {
 			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's
 			// record may have caused the refusal.
 			b.restoreOp(o)
 			switch {
 			case a.isTooLarge(o.rec):
 				err = tooLarge(len(o.rec), a.maxRecord)
-			case o.lane != nil || o.abandoned: // later records of a stream may be appended already
+			case !canRetry:
 				err = apierr.NotSent{}
 			default:
+				o.alone = true
 				retry = append(retry, o)
 				continue
 			}
@@ -105,10 +114,16 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 	// Each op goes to the head of its queue, so the newest goes first to keep the order (X13).
 	for _, o := range slices.Backward(retry) {
 		o.state = opWaiting
-		o.alone = true
 		o.position = 0
 		a.queue.pushFront(o)
 	}
+}
+
+// mayBeAboutOnePartition returns whether p may have records for other partitions than a full one that has caused err.
+func mayBeAboutOnePartition(p *record.Part, err error) bool {
+	overloaded, ok := errors.AsType[apierr.Overloaded](err)
+	isFull := ok && overloaded.Limit == "retain_size"
+	return isFull && p.Topic != record.DefaultTopic && !p.HasPartitionName()
 }
 
 // noteResults notes where the records of o are, and returns the offset of the first. parts begins with o's first part.

@@ -443,7 +443,11 @@ func TestEveryClientOfASharedPartLearnsWhyItsTopicIsRefused(t *testing.T) {
 				require.Equal(t, refusal, call.wait())
 				_, err := stream.end()
 				require.Equal(t, refusal, relay.Refusal(err))
-				require.Equal(t, []int{1}, parts())
+				want := []int{1}
+				if topic == "t" && apierr.ReasonOf(refusal) == apierr.ReasonOverloaded {
+					want = []int{1, 1} // the call may be for another partition
+				}
+				require.Equal(t, want, parts())
 			})
 		}
 	}
