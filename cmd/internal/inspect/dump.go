@@ -220,7 +220,7 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	if b.Key != [16]byte{} {
 		s.Key = hex.EncodeToString(b.Key[:])
 	}
-	if b.Verdict == offline.VerdictAccepted || b.Verdict == "duplicate" {
+	if b.HasOffset() {
 		s.Offset = &b.FirstOffset
 	}
 	if b.Verdict == offline.VerdictAccepted {

@@ -56,6 +56,7 @@ type Topics interface {
 	Refresh(l *catalog.Lookup, topic string) error
 	CheckErased(e *catalog.ErasureCheck, found record.KeyLookup) error
 	PackedOffset(topic string, position record.Position) (record.Offset, bool)
+	PieceOffset(topic string, at record.Position, count record.Offset) (record.Offset, bool)
 	Read(t catalog.Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error)
 }
 
@@ -117,10 +118,11 @@ func (b *Batcher) Run() {
 // Submit queues a batch that has passed Check. It does not wait for Raft, but may read the log for a known request id.
 // After an error it has queued nothing. The cluster must have format 3: in an older one, digests stop the state machine.
 func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
-	if err := batch.checkPieces(); err != nil {
+	pieceBytes, err := batch.pieceBytes()
+	if err != nil {
 		return nil, err
 	}
-	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now()}
+	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now(), pieceBytes: pieceBytes}
 	// Lookups and digests come before the locks, since reading key files or hashing records would stall all producers.
 	if slices.ContainsFunc(batch.Parts, hasCondition) {
 		p.lookUp()

@@ -29,6 +29,9 @@ type PendingBatch struct {
 	err       error
 	outcomes  []machine.PartOutcome // the verdicts behind res.Parts
 	onePart   [1]PartResult         // saves most batches an allocation for res.Parts
+
+	pieceBytes int             // see Batch.pieceBytes
+	unlocated  []unlocatedPart // verify completes their results
 }
 
 // Done is closed when the batch is decided.
@@ -44,11 +47,12 @@ func (p *PendingBatch) Result() (Result, error) {
 	return p.res, p.err
 }
 
-// verify compares duplicates with their originals. It may read the log, so it runs on the caller's goroutine.
+// verify locates duplicates and compares them with their originals. It may read the log, so it runs on the caller's goroutine.
 func (p *PendingBatch) verify() {
 	if p.err != nil {
 		return
 	}
+	p.locateSpread()
 	for at, group := range record.Groups(p.batch.Parts) {
 		err := p.batcher.checkDuplicate(p, at, group)
 		if p.batch.Legacy {
@@ -107,7 +111,7 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 		for i := from; i < to; i++ {
 			o := outcomes[i]
 			if o.Spread != nil {
-				results[i] = p.spreadResult(from, i, o, base)
+				results[i] = p.spreadResult(from, to, i, o, base)
 				err = cmp.Or(err, results[i].Err)
 				continue
 			}

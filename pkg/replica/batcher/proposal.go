@@ -16,6 +16,7 @@ import (
 type proposal struct {
 	waiting       []*PendingBatch
 	size          int64         // the sum of their sizes
+	pieceBytes    int           // the sum of theirs
 	term          uint64        // the term in which its batches were checked; 0: none needs a check
 	done          chan struct{} // closed when all have their outcomes
 	hasConditions bool          // it must lead its round
@@ -25,6 +26,10 @@ type proposal struct {
 }
 
 func (pr *proposal) canTake(p *PendingBatch) bool {
+	if pr.pieceBytes+p.pieceBytes > maxPieceBytes {
+		// A mirror cannot tell the batches of an entry apart if they have the same timestamp.
+		return false
+	}
 	// dropStale compares one term for the whole entry, so batches that were checked in different terms must not share one.
 	return pr.size+p.size <= entry.FullBytes && (p.term == 0 || pr.term == 0 || p.term == pr.term)
 }
@@ -33,6 +38,7 @@ func (pr *proposal) add(p *PendingBatch) {
 	p.done = pr.done
 	pr.waiting = append(pr.waiting, p)
 	pr.size += p.size
+	pr.pieceBytes += p.pieceBytes
 	pr.term = max(pr.term, p.term)
 	pr.hasConditions = pr.hasConditions || p.lookups != nil
 	pr.isLarge = pr.isLarge || p.isLarge

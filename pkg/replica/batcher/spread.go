@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -91,66 +92,128 @@ const (
 	maxPieceBytes = 3 << 19
 )
 
-// checkPieces refuses a batch with more pieces than a mirror could copy. A proxy then resends its requests one by one.
-func (b *Batch) checkPieces() error {
-	if b.sorted == nil || b.Count <= maxPieceBytes/(pieceOverhead+record.MaxStoredName) {
-		return nil
-	}
+// pieceBytes returns at least what pieces and echoes add to a mirror's request. It refuses a batch with more than a
+// mirror could copy. A proxy then resends its requests one by one.
+func (b *Batch) pieceBytes() (int, error) {
 	var pieces, size int
-	for _, p := range b.storedParts() {
-		for _, piece := range p.Pieces {
-			pieces++
-			size += pieceOverhead + len(piece.Topic)
+	for i := range b.Parts {
+		if p := &b.Parts[i]; p.IsSpread() && !p.Refused {
+			n := b.maxPieces(p)
+			pieces += n
+			size += n * bytesPerPiece(p)
 		}
 	}
+	for _, e := range b.Echoes {
+		pieces++
+		size += bytesPerPiece(&b.Parts[e.Part]) + len(e.Records)
+	}
 	if size > maxPieceBytes {
-		return &record.InvalidError{Field: "parts", Why: fmt.Sprintf(
+		return 0, &record.InvalidError{Field: "parts", Why: fmt.Sprintf(
 			"their partitions add up to %d, and with these names the limit is %d; use one part for each topic, or split the batch", pieces, maxPieceBytes/(size/pieces+1))}
 	}
-	return nil
+	return size, nil
 }
 
-// spreadResult returns the result of part i, which is in the log. Its group begins at from, and base is as for decide.
-func (p *PendingBatch) spreadResult(from, i int, o machine.PartOutcome, base record.Offset) PartResult {
+func bytesPerPiece(p *record.Part) int { return pieceOverhead + len(p.Topic) + len(":999") }
+
+// maxPieces returns a bound on the pieces of p. It hashes the keys only in a batch that could exceed the limit.
+func (b *Batch) maxPieces(p *record.Part) int {
+	const safePieces = maxPieceBytes / 2 / (pieceOverhead + record.MaxStoredName)
+	bound := min(int(p.Count), int(p.Spread.Partitions))
+	if b.Count <= safePieces || len(b.Parts) == 1 {
+		return bound
+	}
+	reached := make(map[int]bool, bound)
+	for partition := range p.Spread.Assign(p.Records) {
+		reached[partition] = true
+	}
+	return len(reached)
+}
+
+// piece is the records that a part has for one partition.
+type piece struct {
+	partition uint32
+	count     record.Offset
+}
+
+// unlocatedPart is a retried part of which the machine knows only the position.
+type unlocatedPart struct {
+	index    int // in its batch
+	from, to int // its group
+	topic    string
+	position record.Position
+	pieces   []piece
+}
+
+// spreadResult returns the result of part i, which is in the log. Its group is [from, to), and base is as for decide.
+func (p *PendingBatch) spreadResult(from, to, i int, o machine.PartOutcome, base record.Offset) PartResult {
 	// If the locations cannot be told, a refusal would make the client append the records again.
 	unknown := PartResult{Err: ErrOutcomeUnknown}
 	part := &p.batch.Parts[i]
 	if part.Refused || o.Spread.Partitions > 1 && !p.batch.ReadsLocations {
 		return unknown
 	}
-	locations := make([]record.Location, 0, part.Count) // at first with offsets within the pieces
+	r := PartResult{Locations: make([]record.Location, 0, part.Count), Duplicate: o.Verdict != machine.Accepted, Resent: o.Verdict == machine.Repeated}
 	counts := make(map[int]record.Offset)
 	for partition := range p.batch.spreadOf(from, o.Spread.Partitions).Assign(part.Records) {
-		locations = append(locations, record.Location{Partition: uint32(partition), Offset: counts[partition]})
+		r.Locations = append(r.Locations, record.Location{Partition: uint32(partition), Offset: base + counts[partition]})
 		counts[partition]++
 	}
-	partitions := slices.Sorted(maps.Keys(counts))
-	offsets := o.Spread.Offsets
-	if o.Verdict == machine.Repeated {
-		offsets = p.batcher.locatePieces(part.Topic, o.Position, partitions, counts)
+	pieces := make([]piece, 0, len(counts))
+	for _, partition := range slices.Sorted(maps.Keys(counts)) {
+		pieces = append(pieces, piece{uint32(partition), counts[partition]})
 	}
-	if len(offsets) != len(partitions) {
+	switch len(o.Spread.Offsets) {
+	case 0:
+		// Reading a pack for each piece here would delay the responses of all writers.
+		p.unlocated = append(p.unlocated, unlocatedPart{index: i, from: from, to: to, topic: part.Topic, position: o.Position, pieces: pieces})
+	case len(pieces):
+		addOffsets(&r, pieces, o.Spread.Offsets)
+	default:
 		return unknown
 	}
-	for n := range locations {
-		piece, _ := slices.BinarySearch(partitions, int(locations[n].Partition))
-		locations[n].Offset += offsets[piece] + base
-	}
-	return PartResult{Offset: locations[0].Offset, Locations: locations, Duplicate: o.Verdict != machine.Accepted, Resent: o.Verdict == machine.Repeated}
+	return r
 }
 
-// locatePieces returns the offsets of the pieces of a part that begins at a position, or nil if one of them is gone.
-func (b *Batcher) locatePieces(topic string, at record.Position, partitions []int, counts map[int]record.Offset) (offsets []record.Offset) {
-	for _, partition := range partitions {
-		offset, ok := b.loggedOffset(at)
-		if !ok {
-			offset, ok = b.cfg.Topics.PackedOffset(record.RowName(topic, partition), at)
-		}
-		if !ok {
-			return nil
-		}
-		offsets = append(offsets, offset)
-		at += record.Position(counts[partition])
+// addOffsets completes the locations, which so far count from the start of their pieces.
+func addOffsets(p *PartResult, pieces []piece, offsets []record.Offset) {
+	byPartition := func(x piece, partition uint32) int { return cmp.Compare(x.partition, partition) }
+	for i := range p.Locations {
+		n, _ := slices.BinarySearchFunc(pieces, p.Locations[i].Partition, byPartition)
+		p.Locations[i].Offset += offsets[n]
 	}
-	return offsets
+	p.Offset = p.Locations[0].Offset
+}
+
+// locateSpread completes the results of the unlocated parts.
+func (p *PendingBatch) locateSpread() {
+	for _, u := range p.unlocated {
+		r := &p.res.Parts[u.index]
+		if r.Err != nil {
+			continue
+		}
+		if offsets, ok := p.batcher.locatePieces(u.topic, u.position, u.pieces); ok {
+			addOffsets(r, u.pieces, offsets)
+			continue
+		}
+		for i := u.from; i < u.to; i++ {
+			p.res.Parts[i] = PartResult{Err: ErrOutcomeUnknown}
+		}
+	}
+}
+
+// locatePieces returns the offsets of the pieces of a part that begins at a position. It goes on after a failure, so that one
+// attempt asks the bucket for all that the next one needs.
+func (b *Batcher) locatePieces(topic string, at record.Position, pieces []piece) (offsets []record.Offset, ok bool) {
+	for _, x := range pieces {
+		offset, isFound := b.loggedOffset(at)
+		if !isFound {
+			offset, isFound = b.cfg.Topics.PieceOffset(record.RowName(topic, int(x.partition)), at, x.count)
+		}
+		if isFound {
+			offsets = append(offsets, offset)
+		}
+		at += record.Position(x.count)
+	}
+	return offsets, len(offsets) == len(pieces)
 }

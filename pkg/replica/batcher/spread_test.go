@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 func TestABatchHasNoMorePiecesThanAMirrorCanCopy(t *testing.T) {
@@ -23,6 +24,14 @@ func TestABatchHasNoMorePiecesThanAMirrorCanCopy(t *testing.T) {
 		}
 		return b
 	}
-	require.NoError(t, withParts(4).checkPieces())
-	require.ErrorContains(t, newRig(t).refusal(*withParts(6)), "use one part for each topic")
+	r := newRig(t)
+	r.submit(*withParts(4))
+	r.submit(*withParts(1))
+	r.submit(*withParts(1))
+	require.Len(t, r.queue[0].waiting, 1, "the limit holds for an entry too")
+	require.Len(t, r.queue[1].waiting, 2)
+	require.ErrorContains(t, r.refusal(*withParts(6)), "use one part for each topic")
+	withEchoes := withParts(4)
+	withEchoes.Echoes = slices.Repeat([]entry.Echo{{Records: make([]byte, 100)}}, record.MaxPartitions)
+	require.ErrorContains(t, r.refusal(*withEchoes), "split the batch")
 }

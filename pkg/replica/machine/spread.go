@@ -15,7 +15,7 @@ import (
 // SpreadOutcome says how the attempt that appended a part has divided it.
 type SpreadOutcome struct {
 	Partitions uint16          // the count by which it went; 1: all records are in partition 0
-	Offsets    []record.Offset // of each piece, unless the part is Repeated
+	Offsets    []record.Offset // of each piece; nil: the leader finds them by PartOutcome.Position
 }
 
 func inFirstPartition(offset record.Offset) *SpreadOutcome {
@@ -101,14 +101,21 @@ func (m *Machine) repeatedSpread(first rememberedBatch, i int, p *record.Part, d
 	return nil
 }
 
-// The request id of a spread part takes several rows. In place of an offset, the first has a tag: the part's position, and the
-// count in the low 16 bits. A row for each piece follows, whose id includes the tag. The oldest rows are forgotten first, so a
-// known tag has all its pieces, and a later use of the id never finds those of an earlier one.
+// The request id of a spread part takes one row, or the deduplication window would shrink with the count of partitions.
+// In place of an offset, the row has these bits:
+//
+//	the offset of its only piece, or else its position 53 | is a position 1 | count of partitions 10
+const (
+	spreadHasPosition = 1 << 10
+	spreadCountMask   = spreadHasPosition - 1
+	spreadShift       = 11
+	maxSpreadOffset   = 1<<(64-spreadShift) - 1
+)
 
-// spreadID returns the id of the row for a piece, or with the tag 0 that of the first row. id comes from requestIDIn.
-func spreadID(id record.Key, tag record.Offset, piece int) record.Key {
+// spreadID keeps such a row apart from those with plain offsets. id comes from requestIDIn.
+func spreadID(id record.Key) record.Key {
 	le := binary.LittleEndian
-	le.PutUint64(id[8:], le.Uint64(id[8:])^mix(mix(1, uint64(tag)), uint64(piece)))
+	le.PutUint64(id[8:], le.Uint64(id[8:])^mix(1, 0))
 	return id
 }
 
@@ -120,11 +127,11 @@ func (m *Machine) rememberSpread(b *entry.Batch, from, i int, at record.Position
 		return
 	}
 	id := requestIDIn(t, b.Parts[from:], i-from)
-	tag := record.Offset(at)<<16 | record.Offset(p.Spread.Partitions)
-	m.rememberID(spreadID(id, 0, 0), tag, b, i)
-	for piece, offset := range offsets {
-		m.rememberID(spreadID(id, tag, piece), offset, b, i)
+	where := record.Offset(at)<<spreadShift | spreadHasPosition
+	if len(offsets) == 1 && offsets[0] <= maxSpreadOffset {
+		where = offsets[0] << spreadShift
 	}
+	m.rememberID(spreadID(id), where|record.Offset(p.Spread.Partitions), b, i)
 }
 
 // findPart is FindKey for group[i], a part for t, however many partitions t had at the first attempt.
@@ -143,19 +150,18 @@ func (m *Machine) findPart(t *Topic, group []record.Part, i int, digest uint32) 
 }
 
 func (m *Machine) findSpread(id record.Key, digest uint32) (_ PartOutcome, known bool) {
-	o, known := m.FindKey(spreadID(id, 0, 0), digest)
+	o, known := m.FindKey(spreadID(id), digest)
 	if !known {
 		return o, false
 	}
-	tag := o.Offset
-	o.Offset = 0
-	o.Spread = &SpreadOutcome{Partitions: uint16(tag)}
-	for {
-		piece, exists := m.FindKey(spreadID(id, tag, len(o.Spread.Offsets)), 0)
-		if !exists {
-			return o, true
-		}
-		o.Spread.Offsets = append(o.Spread.Offsets, piece.Offset)
-		o.Offset = o.Spread.Offsets[0]
+	stored := o.Offset
+	o.Spread = &SpreadOutcome{Partitions: uint16(stored & spreadCountMask)}
+	if stored&spreadHasPosition != 0 {
+		o.Offset = 0
+		o.Position = record.Position(stored >> spreadShift)
+	} else {
+		o.Offset = stored >> spreadShift
+		o.Spread.Offsets = []record.Offset{o.Offset}
 	}
+	return o, true
 }

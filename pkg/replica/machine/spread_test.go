@@ -40,8 +40,9 @@ func TestACheckpointKeepsHowAPartWasSpread(t *testing.T) {
 	d.Machine = restored
 
 	require.Equal(t, PartOutcome{Verdict: Repeated, Position: 26, Spread: &SpreadOutcome{Partitions: 2}}, d.spread(proxy, 1, 3))
-	first.Verdict = Duplicate
-	require.Equal(t, first, d.spread(entry.Batch{}, 1, 3))
+	require.Equal(t, PartOutcome{Verdict: Duplicate, Position: 26, Spread: &SpreadOutcome{Partitions: 2}}, d.spread(entry.Batch{}, 1, 3))
+	require.Len(t, d.recent.ring, 1, "a request id takes one row")
+	require.LessOrEqual(t, record.MaxPartitions, spreadCountMask)
 	require.EqualValues(t, 52, d.Next)
 
 	row := d.producers.spreadRows()[0]
