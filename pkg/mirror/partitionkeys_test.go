@@ -13,8 +13,9 @@ import (
 func TestNoDeletedKeyComesBackInACopy(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.setKeys("k", client.KeysNewest)
-	a.grow("k", 2)
-	a.put("k:1", "trimmed")
+	a.grow("k", 3)
+	a.put("k:2", "early")
+	a.put("k:1", "-early trimmed")
 	a.put("k:0", "-trimmed up")
 	a.put("k:1", "up down deleted")
 	a.put("k:0", "down -deleted")
@@ -24,6 +25,7 @@ func TestNoDeletedKeyComesBackInACopy(t *testing.T) {
 	b.restart()
 
 	b.requireDeleted("k", "deleted")
+	b.requireDeleted("k", "early")
 	require.EqualValues(t, 1, *must(b.Topic("k").Key("up").Find(ctx)).Partition)
 	require.EqualValues(t, 0, *must(b.Topic("k").Key("down").Find(ctx)).Partition)
 	_, err := b.Topic("k").Key("trimmed").Get(ctx)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -17,49 +18,63 @@ const (
 )
 
 // addEchoes extends each deletion by a bare name to the other partitions that have its key, or refuses its group.
-func (r *Replica) addEchoes(b *Batch) {
+func (r *Replica) addEchoes(b *Batch) error {
+	if !slices.ContainsFunc(b.Parts, isSpreadDeletion) {
+		return nil
+	}
+	if !r.View().IsLeader {
+		return ErrDraining // it has yet to apply its log, which may have the key in further partitions
+	}
 	for from, group := range record.Groups(b.Parts) {
-		before := b.Echoes
-		for i := range group {
-			if err := r.addEchoesOf(b, from+i); err != nil {
-				b.Echoes = before
-				b.Refuse(from, len(group), err)
-				break
+		echoes, err := r.echoesOf(b.Parts, from, from+len(group))
+		if err == nil && checkEchoes(append(b.Echoes, echoes...)) != nil {
+			// The other groups may be from other clients, so a retry can succeed.
+			err = &LookupError{Topic: group[0].Topic}
+		}
+		if err != nil {
+			b.Refuse(from, len(group), err)
+			continue
+		}
+		b.Echoes = append(b.Echoes, echoes...)
+	}
+	return nil
+}
+
+// isSpreadDeletion relies on a client's deletion being a part of its own.
+func isSpreadDeletion(p record.Part) bool {
+	return p.IsSpread() && p.Count == 1 && record.TombstoneEnd(p.Records) > 0
+}
+
+// echoesOf returns the echoes of the group parts[from:to].
+func (r *Replica) echoesOf(parts []record.Part, from, to int) (echoes []entry.Echo, _ error) {
+	for i := from; i < to; i++ {
+		p := &parts[i]
+		key := p.FirstKey()
+		// Echoes come last in their batch, where they would delete the later write too.
+		if !isSpreadDeletion(*p) || writesKey(parts[i+1:], p.Topic, key) {
+			continue
+		}
+		count := int(p.Spread.Partitions)
+		holders, err := r.topics.PartitionsWithKey(p.Topic, key, record.PartitionOfKey(key, count))
+		if errors.Is(err, catalog.ErrNoKeys) {
+			continue // the state machine refuses the deletion
+		}
+		if err != nil {
+			return nil, &LookupError{Topic: p.Topic, Cause: err}
+		}
+		for _, partition := range holders {
+			if partition < count { // the part's verdict covers no later partition
+				echoes = append(echoes, entry.Echo{Part: uint8(i), Partition: uint32(partition), Records: p.Records})
 			}
 		}
 	}
+	return echoes, checkEchoes(echoes)
 }
 
-func (r *Replica) addEchoesOf(b *Batch, i int) error {
-	p := &b.Parts[i]
-	if !p.IsSpread() || p.Count > 1 { // a deletion is a part of its own
-		return nil
-	}
-	rec, _, _ := record.Cut(p.Records)
-	key := record.KeyField(rec)
-	// Echoes come last in their batch, where they would delete the later write too.
-	if !record.IsTombstone(rec) || writesKey(b.Parts[i+1:], p.Topic, key) {
-		return nil
-	}
-	if !r.View().IsLeader { // it has yet to apply its log
-		return &LookupError{Topic: p.Topic}
-	}
-	holders, err := r.topics.PartitionsWithKey(p.Topic, key)
-	if errors.Is(err, catalog.ErrNoKeys) {
-		return nil // the state machine refuses the deletion
-	}
-	if err != nil {
-		return &LookupError{Topic: p.Topic, Cause: err}
-	}
-	own := record.PartitionOfKey(key, int(p.Spread.Partitions))
-	for _, partition := range holders {
-		if partition != own {
-			b.Echoes = append(b.Echoes, entry.Echo{Part: uint8(i), Partition: uint32(partition), Records: p.Records})
-		}
-	}
-	if size := entry.EchoesSize(b.Echoes); len(b.Echoes) > maxEchoes || size > maxEchoBytes {
+func checkEchoes(echoes []entry.Echo) error {
+	if size := entry.EchoesSize(echoes); len(echoes) > maxEchoes || size > maxEchoBytes {
 		return &record.InvalidError{Field: "key", Why: fmt.Sprintf("other partitions need %d tombstones with %d bytes, and a batch may have %d with %d; "+
-			"delete fewer keys at a time, or name each partition", len(b.Echoes), size, maxEchoes, maxEchoBytes)}
+			"delete fewer keys at a time, or name each partition", len(echoes), size, maxEchoes, maxEchoBytes)}
 	}
 	return nil
 }

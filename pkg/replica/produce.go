@@ -71,7 +71,9 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 		return nil, err
 	}
 	b.Spread(r.topics)
-	r.addEchoes(&b)
+	if err := r.addEchoes(&b); err != nil {
+		return nil, err
+	}
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)

@@ -34,7 +34,9 @@ var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Job
 var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor"cursor":"c", Topics/Consume"cursor":"c", Topics/Commit"cursor":"c","done":"DONE",
 
 	Topics/Receive Topics/Ack Topics/AckStream Topics/SetQueue Topics/ListQueues Topics/DeleteQueue
-	Jobs/Retry Jobs/Release Jobs/List Jobs/Purge Jobs/Rewind`)
+	Jobs/Retry Jobs/Release Jobs/List Jobs/Purge Jobs/Rewind
+
+	Keys/Get Keys/GetMany Node/FetchKey Node/FetchKeys`)
 
 // requestVariants has the fields that a method needs beyond the common ones, for each of its ways to work.
 var requestVariants = map[string][]string{

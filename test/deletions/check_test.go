@@ -171,11 +171,9 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			w.countGone(t, r)
 			r.goneAt = time.Now()
 			r.wentInFormat3 = !w.hasFormat4
-			r.wentWithoutKeys = !t.hadKeys
 		}
 	}
 	t.lowest = s.Lowest
-	t.hadKeys = t.config.Keys != record.NoKeys
 }
 
 func (w *world) checkContent(t *topic, r *item, got *logv1.Record) {

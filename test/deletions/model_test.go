@@ -51,7 +51,6 @@ type topic struct {
 
 	given          pairs  // by Kafka's clients; immutable, and only in partition 0
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
-	hadKeys        bool   // at the last check
 	appendOnlyFrom uint64
 	requests       []*logv1.NewJob // those of the last Jobs.Add
 }
@@ -83,8 +82,7 @@ type item struct {
 	isFromCluster bool    // it is a tick or a dead letter
 	wentInFormat3 bool
 
-	step            int // orders the records of different partitions; 0 until the next check
-	wentWithoutKeys bool
+	step int // orders the records of different partitions; 0 until the next check
 }
 
 type queue struct {

@@ -46,7 +46,7 @@ func (w *world) checkWholeKey(first *topic, s *seenTopic) {
 	mayRefuse := false
 	for _, t := range w.partitionsOf(first.name) {
 		for _, r := range t.withKey(s.key) {
-			if !r.wentWithoutKeys && (latest == nil || r.step >= latest.step) {
+			if latest == nil || r.step >= latest.step {
 				latest, holder = r, t
 			}
 			mayRefuse = mayRefuse || w.mayBeDoubtful(t, r)

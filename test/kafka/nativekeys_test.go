@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"hash/fnv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -88,6 +89,14 @@ func TestAScanForAKeyContinuesAcrossPartitions(t *testing.T) {
 	found, err := c.log.Topic("plain").Key("k").Find(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, found.GetPartition())
+
+	// A trim from before the topic has keys counts too (K4).
+	_, err = c.log.Topic("plain:1").Trim(ctx, 1)
+	require.NoError(t, err)
+	_, err = c.log.Topic("plain").Set(ctx, client.TopicSettings{Keys: new(client.KeysNewest)})
+	require.NoError(t, err)
+	_, err = c.log.Topic("plain").Key("k").Get(ctx)
+	require.ErrorContains(t, err, "may be outdated")
 }
 
 // KF10
@@ -130,4 +139,9 @@ func TestADeletionReachesEachPartitionThatHasTheKeyOnce(t *testing.T) {
 	requireValue("after the deletion")
 	write("", whole.DeletePart(), whole.Part(&logv1.Record{Value: []byte("in its batch")}))
 	requireValue("in its batch")
+
+	long := strings.Repeat("k", 128<<10)
+	write("", c.log.Topic("users:0").Key(long).Part(&logv1.Record{}), c.log.Topic("users:1").Key(long).Part(&logv1.Record{}))
+	_, err = c.log.Topic("users").Key(long).Delete(ctx, "")
+	require.ErrorContains(t, err, "name each partition")
 }

@@ -99,13 +99,13 @@ func (k *topicKeys) holderOf(r *pack.KeyRow) *topicKeys {
 
 func (w *wholeKeys) numberOf(r *pack.KeyRow) int { return w.numbers[w.indexByID[r.Topic]] }
 
-// newestOfEach returns a key's newest row in each partition that has one.
-func (k *topicKeys) newestOfEach(key []byte) (rows []pack.KeyRow, _ error) {
+// newestOfEach returns a key's newest row in each partition that has one. skipped is a partition's number, or -1.
+func (k *topicKeys) newestOfEach(key []byte, skipped int) (rows []pack.KeyRow, _ error) {
 	hash := record.HashKey(key)
 	homes := machine.HomesOf(key, k.Config.PartitionCount())
 	for i, number := range k.whole.numbers {
 		p := k.partition(i)
-		if homes.Excludes(&p.Topic.Topic, number) {
+		if number == skipped || homes.Excludes(&p.Topic.Topic, number) {
 			continue
 		}
 		r, ok, err := p.last(hash, p.runs(), false)
@@ -121,7 +121,7 @@ func (k *topicKeys) newestOfEach(key []byte) (rows []pack.KeyRow, _ error) {
 
 // newestOfAll returns the row of a key's latest append. Positions decide, since clocks can be equal or wrong.
 func (k *topicKeys) newestOfAll(key []byte) (_ pack.KeyRow, ok bool, _ error) {
-	rows, err := k.newestOfEach(key)
+	rows, err := k.newestOfEach(key, -1)
 	var newest, value *pack.KeyRow
 	for i := range rows {
 		r := &rows[i]
@@ -135,9 +135,10 @@ func (k *topicKeys) newestOfAll(key []byte) (_ pack.KeyRow, ok bool, _ error) {
 	if value == nil {
 		return pack.KeyRow{}, false, err
 	}
+	holder := &k.holderOf(newest).Keys.Partition
+	mayBeOutdated := newest.Position < k.whole.doubtEnd || newest.Offset < holder.DoubtfulBefore
 	// After a tombstone, the key is absent whatever a floor has deleted.
-	mayBeOutdated := !newest.IsTombstone && newest.Position < k.whole.doubtEnd
-	if mayBeOutdated || newest.Offset < k.holderOf(newest).Keys.Partition.DoubtfulBefore {
+	if mayBeOutdated && !newest.IsTombstone || newest.Offset < holder.LateBefore {
 		return pack.KeyRow{}, false, &DoubtfulKeyError{key, k.whole.numberOf(value)}
 	}
 	return *newest, true, nil
@@ -160,14 +161,14 @@ func (c *Catalog) ReadNewestOfAll(id uint64, keys [][]byte, maxBytes int) (KeyPa
 	return c.readNewest(c.wholeKeysOf, id, keys, maxBytes)
 }
 
-// PartitionsWithKey returns the partitions in which a key exists. Its errors are those of ReadKey.
-func (c *Catalog) PartitionsWithKey(base string, key []byte) (numbers []int, _ error) {
+// PartitionsWithKey returns the partitions besides own in which a key exists. Its errors are those of ReadKey.
+func (c *Catalog) PartitionsWithKey(base string, key []byte, own int) (numbers []int, _ error) {
 	first, err := c.Find(base)
 	if err != nil {
 		return nil, err
 	}
 	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
-		rows, err := k.newestOfEach(key)
+		rows, err := k.newestOfEach(key, own)
 		numbers = nil
 		for i := range rows {
 			if !rows[i].IsTombstone {
@@ -199,7 +200,8 @@ func (c *Catalog) DoubtfulBefore(t Topic) (record.Offset, error) {
 func (c *Catalog) Siblings(id uint64) (s pack.Siblings) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	s.End = machine.OverlapOf(c.stagedPartitions(id)).End
+	overlap := machine.OverlapOf(c.stagedPartitions(id))
+	s.End = max(overlap.End, overlap.EchoEnd)
 	if s.End == 0 {
 		return s
 	}
@@ -209,4 +211,14 @@ func (c *Catalog) Siblings(id uint64) (s pack.Siblings) {
 		}
 	}
 	return s
+}
+
+// CompactionSum returns a number that rises when compaction advances in any partition of the topic that has one with that id.
+func (c *Catalog) CompactionSum(id uint64) (sum uint64) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for t := range c.stagedPartitions(id) {
+		sum += uint64(t.Keys.Clean + t.Keys.Through)
+	}
+	return sum
 }

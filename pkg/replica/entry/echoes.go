@@ -1,6 +1,10 @@
 package entry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/logd-io/logd/pkg/record"
+)
 
 // Echo is the copy of a spread part's tombstone for another partition that has its key. Echoes follow all parts of their
 // batch and are not in its count, so a resent batch may have other ones:
@@ -17,6 +21,11 @@ const (
 	echoTag        = 0xff // no part has these flags, since a refused one has no mark
 	echoFixedBytes = 1 + 1 + 4 + 4
 )
+
+// PartOf returns an echo of h as a part for its partition.
+func (h *Batch) PartOf(e *Echo) *record.Part {
+	return &record.Part{Topic: record.RowName(h.Parts[e.Part].Topic, int(e.Partition)), Count: 1, Records: e.Records}
+}
 
 // EchoesSize returns the bytes that echoes take in an entry.
 func EchoesSize(echoes []Echo) (size int) {

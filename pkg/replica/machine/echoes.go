@@ -2,13 +2,8 @@ package machine
 
 import (
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
-
-func partOfEcho(b *entry.Batch, e *entry.Echo) *record.Part {
-	return &record.Part{Topic: record.RowName(b.Parts[e.Part].Topic, int(e.Partition)), Count: 1, Records: e.Records}
-}
 
 // acceptEchoes follows the parts of a batch in the entry at index.
 func (m *Machine) acceptEchoes(b *entry.Batch, outcomes []PartOutcome, index uint64, result *Result) {
@@ -17,9 +12,14 @@ func (m *Machine) acceptEchoes(b *entry.Batch, outcomes []PartOutcome, index uin
 			// The echo of a retried deletion would delete a value that was written after the first attempt.
 			continue
 		}
-		p := partOfEcho(b, &e)
+		p := b.PartOf(&e)
 		if t := m.topics.byName(p.Topic); t.HasKeys() {
+			strays := t.strays()
 			m.acceptAt(t, p, commitlog.Applied{Index: index, Pos: e.Pos, Timestamp: b.Timestamp}, result)
+			// An echo hides no more than its part does. As a stray, it would make every earlier value doubtful after a cut.
+			keys := &m.topics.byID.Edit(t.ID).Keys.Partition
+			keys.strays = strays
+			keys.echoEnd = m.Next
 		}
 	}
 }
@@ -30,7 +30,7 @@ func (s *Salvage) applyEchoes(b *entry.Batch, accepted []commitlog.Applied) ([]c
 		if len(accepted) == 0 || accepted[0].Pos != e.Pos {
 			continue
 		}
-		p := partOfEcho(b, &e)
+		p := b.PartOf(&e)
 		s.names[accepted[0].Link.Topic] = p.Topic
 		if _, err := s.append(&accepted[0], p); err != nil {
 			return nil, err

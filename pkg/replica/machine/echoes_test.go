@@ -29,7 +29,8 @@ func TestAnEchoIsAppendedOnceAndSalvaged(t *testing.T) {
 	accepted := d.apply(echoEntry()).Accepted
 	require.Len(t, accepted, 2)
 	require.NoError(t, NewSalvage(salvaged, entry.Limits{}, map[uint64]string{}).Apply(d.Applied, 1, echoEntry(), accepted))
-	require.Equal(t, d.topics.rowsOf("k"), salvaged.topics.rowsOf("k"))
+	require.Equal(t, d.Next, salvaged.Next)
+	require.Equal(t, Overlap{EchoEnd: d.Next}, OverlapOf(slices.Values(d.topics.rowsOf("k"))))
 	require.Empty(t, d.apply(echoEntry()).Accepted)
 }
 
@@ -63,7 +64,7 @@ func FuzzEchoes(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		_ = entry.Batches(data, func(b *entry.Batch) { // a refusal is fine
 			for _, e := range b.Echoes {
-				require.Equal(t, partOfEcho(b, &e).Records, data[e.Pos:][:len(e.Records)])
+				require.Equal(t, b.PartOf(&e).Records, data[e.Pos:][:len(e.Records)])
 			}
 		})
 	})

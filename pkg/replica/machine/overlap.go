@@ -32,16 +32,19 @@ func saramaPartition(key []byte, count int) int {
 // strayEnds has, for each partitioner, the position after the newest record that it would have put into another partition.
 type strayEnds [len(partitioners)]record.Position
 
-// PartitionKeys is zero unless a topic has keys and several partitions.
+// PartitionKeys is zero unless a topic has several partitions. Without keys it notes only cuts, since keys may come later.
 type PartitionKeys struct {
 	count     uint32 // of partitions, for which strays holds
 	strays    strayEnds
 	cutEnd    record.Position // the floor has deleted no record from here on
+	echoEnd   record.Position // after the newest echo
 	copyIndex uint64          // in partition 0 of a copy: the highest index in the source of any partition's records
 
 	// DoubtfulBefore is the offset below which this cluster cannot tell whether a record is the newest of its key, because of
 	// what happened before or while it was copied.
 	DoubtfulBefore record.Offset
+	// LateBefore is the offset below which a record may have been copied after newer ones of other partitions.
+	LateBefore record.Offset
 }
 
 func (p *PartitionKeys) fields(c *row.Codec) {
@@ -49,8 +52,10 @@ func (p *PartitionKeys) fields(c *row.Codec) {
 	row.Int(c, 2, &p.cutEnd)
 	row.Int(c, 3, &p.copyIndex)
 	row.Int(c, 4, &p.DoubtfulBefore)
+	row.Int(c, 5, &p.LateBefore)
+	row.Int(c, 6, &p.echoEnd)
 	for i := range p.strays {
-		row.Int(c, protowire.Number(5+i), &p.strays[i])
+		row.Int(c, protowire.Number(7+i), &p.strays[i])
 	}
 }
 
@@ -91,14 +96,14 @@ func (t *Topic) noteStrays(records []byte, end record.Position) {
 
 // noteCut precedes a rise of the floor. The floor alone would not do, since it also rises with a partition's first record.
 func (t *Topic) noteCut(floor record.Position) {
-	if end := min(floor, t.PositionAfter); t.HasPartitionedKeys() && end > t.Floor {
+	if end := min(floor, t.PositionAfter); t.Config.IsPartitioned() && end > t.Floor {
 		t.Keys.Partition.cutEnd = end
 	}
 }
 
 // noteSkip precedes a jump of t's offsets at a position. The skipped records may have had any key.
 func (t *Topic) noteSkip(at record.Position) {
-	if !t.HasPartitionedKeys() {
+	if !t.Config.IsPartitioned() {
 		return
 	}
 	p := &t.Keys.Partition
@@ -124,7 +129,9 @@ func (s *topics) noteCopyOrder(b *entry.Batch) {
 	if b.SourceIndex() >= first.Keys.Partition.copyIndex {
 		s.byID.Edit(first.ID).Keys.Partition.copyIndex = b.SourceIndex()
 	} else if OverlapOf(slices.Values(s.rowsOf(first.Name))).End > 0 {
-		s.byID.Edit(t.ID).Keys.doubtBefore(t.Next)
+		k := &s.byID.Edit(t.ID).Keys
+		k.doubtBefore(t.Next)
+		k.Partition.LateBefore = t.Next
 	}
 }
 
@@ -143,7 +150,7 @@ func HomesOf(key []byte, count int) Homes {
 	return h
 }
 
-// Excludes reports whether t, the partition with that number, certainly has no readable record of the key.
+// Excludes reports whether t, the partition with that number, certainly has no readable record of the key, apart from echoes.
 func (h *Homes) Excludes(t *Topic, number int) bool {
 	for i, end := range t.strays() {
 		if h.count == t.Config.PartitionCount() && end <= t.Floor && h.partitions[i] != number {
@@ -155,10 +162,12 @@ func (h *Homes) Excludes(t *Topic, number int) bool {
 
 // Overlap sums up the partitions of a topic with keys.
 type Overlap struct {
-	// End is the position from which one partitioner fits all records, so that each key has a single partition.
+	// End is the position from which one partitioner fits all records but echoes, so that each key has a single partition.
 	End record.Position
 	// DoubtEnd is the position below which another partition's floor may have deleted a newer record of a key.
 	DoubtEnd record.Position
+	// EchoEnd is the position after the newest echo.
+	EchoEnd record.Position
 }
 
 // OverlapOf takes all partitions of a topic.
@@ -170,6 +179,7 @@ func OverlapOf(partitions iter.Seq[*Topic]) (o Overlap) {
 			all[i] = max(all[i], end)
 		}
 		cutEnd = max(cutEnd, t.Keys.Partition.cutEnd)
+		o.EchoEnd = max(o.EchoEnd, t.Keys.Partition.echoEnd)
 	}
 	o.End = slices.Min(all[:])
 	o.DoubtEnd = min(o.End, cutEnd)

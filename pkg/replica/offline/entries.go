@@ -199,6 +199,16 @@ func (e *Entry) add(h *entry.Batch) {
 			}
 		}
 	}
+	for _, echo := range h.Echoes {
+		b.part = int(echo.Part)
+		b.piece = record.MaxPartitions // it follows all pieces
+		b.Part = h.PartOf(&echo)
+		b.Topic = b.Part.Topic
+		b.Count = 1
+		b.Key = record.Key{}
+		b.Records = echo.Records
+		e.Batches = append(e.Batches, b)
+	}
 }
 
 // decide applies the entry to the state machine and fills in its verdicts.
@@ -249,6 +259,9 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 			if out.Verdict == machine.Accepted {
 				b.TopicID = cmp.Or(accepted[0].Link.Topic, record.DefaultTopicID)
 				b.Position = record.Position(accepted[0].FirstOffset)
+				if out.Spread != nil { // an echo has no outcome of its own
+					b.FirstOffset = record.Offset(accepted[0].Link.Offset)
+				}
 				accepted = accepted[1:]
 			}
 		}

@@ -199,6 +199,12 @@ func (p *logPass) apply(f *commitlog.Frame, data []byte, indexed []commitlog.App
 				}
 			}
 		}
+		for _, e := range b.Echoes {
+			if indexed == nil || e.Pos > indexed[len(indexed)-1].Pos {
+				p.unproven[b.PartOf(&e).Topic]++
+				p.unprovenFrom = cmp.Or(p.unprovenFrom, f.Index)
+			}
+		}
 	})
 }
 

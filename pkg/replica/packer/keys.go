@@ -42,6 +42,7 @@ type keyWork struct {
 	pass         pass
 	paused       *pass                // continues after the pass of a purge; nil: the current pass is an ordinary one
 	stuck        map[uint64]time.Time // when the topics that have skipped a run may try again
+	rests        map[uint64]rest      // by topic
 	failure      *string              // why the last of them did; nil: there is none
 }
 
@@ -65,6 +66,7 @@ type passTopic struct {
 	through, horizon record.Offset
 	skipsTo          record.Position // the end of the last run that it has skipped; then it does not become clean
 	isHiding         bool            // see pack.Removal.Hiding
+	progress         uint64          // leader.progressOf when a pass was planned that may remove all tombstones; otherwise 0
 }
 
 // survey finds the runs to index, and the topics of the next pass.
@@ -131,7 +133,7 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	now := l.Guarded.Read().Stamp // as in endPass, or a pass could find its own time in the future
 	since := func(unixNano int64) time.Duration { return now.Sub(time.Unix(0, unixNano)) }
 	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), lag: t.Config.CompactionLag, horizon: k.Horizon}
-	isAged := l.hasAgedTombstones(t, outdated)
+	isAged := l.hasAgedTombstones(t, outdated) && !l.isResting(v, t)
 	mayHaveReplaced := p.mode == record.KeysNewest && (t.Next > k.Clean || k.PassedAt == 0)
 	// A copy inherits its clean offset and horizon, so before its first pass they say nothing of its own tombstones.
 	mayHaveDeleted := k.TombstoneEnd > k.Clean || k.PassedAt == 0 && k.TombstoneEnd > 0
@@ -168,6 +170,9 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	}
 	if isAged {
 		p.horizon = k.Aging
+	}
+	if isAged && k.TombstoneEnd <= p.horizon {
+		p.progress = l.progressOf(v, t)
 	}
 	p.through = max(end, k.Through)
 	// end must describe the runs of v, and must not take the clean offset back.
@@ -320,6 +325,7 @@ func (w *keyWork) skipAfter(run *manifest.Run, err error) bool {
 
 // forgetPass makes way for the next one.
 func (w *keyWork) forgetPass() {
+	w.noteRests()
 	for _, t := range w.pass.topics {
 		delete(w.stuck, t.id)
 		if t.skipsTo > 0 {

@@ -1,7 +1,9 @@
 package packer
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -25,6 +27,36 @@ func (p *pass) noteHiding(ids []uint64) {
 	for i := range p.topics {
 		if slices.Contains(ids, p.topics[i].id) {
 			p.topics[i].isHiding = true
+		}
+	}
+}
+
+// rest spares a topic further passes while its only tombstones hide records, and nothing has removed any of those.
+type rest struct {
+	progress uint64
+	until    time.Time
+}
+
+// progressOf returns a number that rises when a pass or a purge may have removed a record of any partition of t.
+func (l *leader) progressOf(v *catalog.View, t *catalog.Topic) uint64 {
+	return v.Purged + l.Catalog.CompactionSum(t.ID)
+}
+
+func (l *leader) isResting(v *catalog.View, t *catalog.Topic) bool {
+	r := l.keys.rests[t.ID]
+	return time.Now().Before(r.until) && r.progress == l.progressOf(v, t)
+}
+
+// noteRests follows the end of a pass.
+func (w *keyWork) noteRests() {
+	if w.rests == nil {
+		w.rests = make(map[uint64]rest)
+	}
+	now := time.Now()
+	maps.DeleteFunc(w.rests, func(_ uint64, r rest) bool { return now.After(r.until) })
+	for _, t := range w.pass.topics {
+		if t.isHiding && t.skipsTo == 0 {
+			w.rests[t.id] = rest{t.progress, now.Add(passInterval)}
 		}
 	}
 }
