@@ -80,7 +80,7 @@ func (w *world) checkTopics(seen map[string]*seenTopic) {
 			continue
 		}
 		if first := w.topics[record.BaseTopic(name)]; first != nil {
-			w.addPartition(name, s.Id, first) // checkPartitions judges it
+			w.addPartition(name, s, first) // checkPartitions judges it
 			continue
 		}
 		isDeclared := w.anyAccepts(w.leaders, func(file *config.Node) bool {

@@ -54,10 +54,20 @@ func (w *world) checkPartitions(t *topic) {
 	}
 }
 
-// addPartition gives a new partition each queue that all others have, with the settings of partition 0.
-func (m *model) addPartition(name string, id uint64, first *topic) {
+// addPartition gives a new partition each queue and native cursor that all others have, with the settings of partition 0.
+func (m *model) addPartition(name string, s *seenTopic, first *topic) {
 	others := m.partitionsOf(first.name)
-	m.addTopic(name, id, first.config)
+	m.addTopic(name, s.Id, first.config)
+	for consumer := range first.cursors {
+		_, isCopied := s.cursors[consumer]
+		lacksIt := func(t *topic) bool {
+			c := t.cursors[consumer]
+			return c == nil || c.isFromGroup || c.isMovedByGroup && (!c.mayHaveMoved || !isCopied)
+		}
+		if !slices.ContainsFunc(others, lacksIt) {
+			m.topics[name].cursors[consumer] = &cursor{keys: map[string]*item{}}
+		}
+	}
 	for _, q := range first.queues {
 		if !slices.ContainsFunc(others, func(t *topic) bool { return t.queues[q.name] == nil }) {
 			m.topics[name].queues[q.name] = &queue{name: q.name, config: q.config, jobs: map[uint64]*job{}}
