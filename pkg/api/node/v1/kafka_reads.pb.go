@@ -579,6 +579,7 @@ type ListOffsetsRequest_Partition struct {
 	Topic     uint32 `protobuf:"varint,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Partition int32  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// In Unix milliseconds. -1: the next offset; -2: the lowest; -3: the record with the highest timestamp.
+	// -4 is like -2. -5 and -6 ask for tiered records, and find none.
 	Timestamp int64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	// From the last response, if that was unfinished.
 	Search        *OffsetSearch `protobuf:"bytes,4,opt,name=search,proto3" json:"search,omitempty"`

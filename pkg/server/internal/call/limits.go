@@ -73,9 +73,12 @@ func (e Errors) explainFull(topic string) string {
 	const remedy = "raise the size with logd topic set -retain-size"
 	var largest *machine.Consumer
 	var most uint64
-	for _, q := range e.Catalog.QueuesOf(topic) {
-		if _, n := q.Unfinished(0, t.Next); largest == nil || n > most {
-			largest, most = q, n
+	rows, _ := e.Catalog.Select(topic) // a write to a bare name can fail in any partition
+	for _, row := range rows {
+		for _, q := range e.Catalog.QueuesOf(row.Name) {
+			if _, n := q.Unfinished(0, row.Next); largest == nil || n > most {
+				largest, most = q, n
+			}
 		}
 	}
 	if largest == nil {
