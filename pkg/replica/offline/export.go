@@ -92,11 +92,16 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 	if err := x.findFirst(from); err != nil {
 		return err
 	}
+	doubtful, err := x.findDoubtful()
+	if err != nil {
+		return err
+	}
 	includeFirstHoles(x.topics)
 	for _, t := range x.topics {
 		saved := export.Topic{
 			Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID,
 			Clean: t.Keys.Clean, Horizon: t.Keys.Horizon, AppendOnlyFrom: t.AppendOnlyFrom, KafkaSettings: t.KafkaSettings,
+			DoubtfulBefore: max(doubtful[t.ID], t.Keys.Partition.DoubtfulBefore),
 		}
 		if t.HasPins() {
 			saved.First = min(t.Pins.From, t.Next)

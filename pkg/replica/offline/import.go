@@ -192,8 +192,9 @@ func (i *importer) restoreHorizons() error {
 	}
 	var cleans, horizons []manifest.Compacted
 	for _, t := range i.x.Header.Topics {
-		if made, _ := i.m.Topic(t.Name); t.Clean > 0 {
+		if made, _ := i.m.Topic(t.Name); t.Clean > 0 || t.DoubtfulBefore > 0 {
 			c := manifest.Compacted{Topic: made.ID, Mode: t.Config.Keys, Compaction: manifest.Compaction{Clean: min(t.Clean, t.Next)}}
+			c.DoubtfulBefore = min(t.DoubtfulBefore, t.Next)
 			cleans = append(cleans, c)
 			c.Horizon = min(t.Horizon, c.Clean)
 			horizons = append(horizons, c)
