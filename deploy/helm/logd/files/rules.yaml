@@ -520,6 +520,18 @@ groups:
       - min_over_time(logd_consumers_skipped_records[10m]))[1h:1m])) > 0
     labels:
       severity: warning
+  - alert: LogdGroupKeepsRebalancing
+    annotations:
+      description: Its members pause at each rebalance, and may process records twice.
+        The leader's log names the member and the cause.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgroupkeepsrebalancing
+      summary: The Kafka group {{ $labels.group }} keeps rebalancing.
+    expr: (max by (cluster, namespace, job, group) (changes(logd_kafka_group_generation[10m]))
+      > 0 or min by (cluster, namespace, job, group) (logd_kafka_group_rebalancing)
+      > 0) and on (cluster, namespace, job, group) logd_kafka_group_members
+    for: 45m
+    labels:
+      severity: warning
   - alert: LogdJobsLost
     annotations:
       description: Retention deleted unfinished jobs in the last 30 minutes. These
