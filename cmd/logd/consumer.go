@@ -139,6 +139,14 @@ type lagJSON struct {
 
 func newLagJSON(records, ms uint64) lagJSON { return lagJSON{records, float64(ms) / 1000} }
 
+// lagText returns the lag with its first offset, or with the number of partitions if it is a sum.
+func (l lagJSON) lagText(first uint64, partitions uint32) string {
+	if partitions > 0 {
+		return fmt.Sprintf("%d, in %d of the topic's partitions", l.Lag, partitions)
+	}
+	return fmt.Sprintf("%d, from offset %d on", l.Lag, first)
+}
+
 // oldest returns the age of the oldest record in whole seconds.
 func (l lagJSON) oldest() string {
 	if l.Lag == 0 {

@@ -23,7 +23,8 @@ func cursorListCommand() cli.Command {
 		Long: `Lists the cursors of the topics on which you have a permission. -address is a proxy or any node.
 
 NEXT is the offset of the first record that is not committed. LAG counts those records, and
-OLDEST is the age of the first. OWNED says whether an exclusive stream reads.`,
+OLDEST is the age of the first. OWNED says whether an exclusive stream reads. Each partition has
+a row; 'logd cursor describe' shows the total.`,
 		Examples: `cursor list
 cursor list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -39,6 +40,38 @@ cursor list -topic orders -format json`,
 			}
 		},
 	}
+}
+
+func cursorDescribeCommand() cli.Command {
+	return cli.Command{
+		Name:     "cursor describe",
+		Synopsis: "Show a cursor's lag in all partitions together",
+		Args:     "<cursor>",
+		Long: `Shows the figures of 'logd cursor list' for one cursor. The lag is the sum over the partitions
+that have the cursor, unless -topic names one. -address is a proxy or any node.`,
+		Examples: `cursor describe -topic orders billing`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			return consumerAction(fs, env, cursorKind, describeCursor)
+		},
+	}
+}
+
+func describeCursor(ctx context.Context, c *consumerCall) error {
+	return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
+		found, err := t.Cursor(c.Name).Describe(ctx)
+		if err != nil {
+			return err
+		}
+		s := newCursorJSON(found)
+		if *c.format == cli.JSON {
+			return cli.WriteJSON(c.env.Stdout, s)
+		}
+		return cli.WriteFacts(c.env.Stdout, "Cursor "+c.title(), []cli.Fact{
+			{Name: "Lag", Value: s.lagText(s.Next, s.Partitions)},
+			{Name: "Oldest", Value: s.oldest()},
+			{Name: "Owned", Value: fmt.Sprint(s.Owned)},
+		})
+	})
 }
 
 func cursorRewindCommand() cli.Command {

@@ -60,6 +60,7 @@ var forwardedSteps = []forwardedStep{
 	{command: "consume", args: "-topic t -linearizable -from 3", want: "^d\n$"},
 	{command: "consume", args: "-topic t -n 2", want: "^a\nb\n$"},
 	{command: "cursor list", want: `t +c `},
+	{command: "cursor describe", args: "-topic t c", want: "from offset 2"},
 	{command: "group list", want: "^GROUP"},
 	{command: "group describe", args: "c", code: 1, want: "does not exist"},
 	{command: "cursor rewind", args: "-topic t -to earliest c"},

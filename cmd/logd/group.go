@@ -3,10 +3,13 @@ package main
 import (
 	"context"
 	"flag"
+	"fmt"
 
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func groupListCommand() cli.Command {
@@ -66,6 +69,9 @@ group describe -format json shop/billing`,
 					found, err = leader.DescribeGroup(ctx, args[0])
 					return err
 				})
+				if apierr.ReasonOf(err) == apierr.ReasonGroupNotFound {
+					return pointToCursor(ctx, connect, args[0], err)
+				}
 				if err != nil {
 					return err
 				}
@@ -76,4 +82,17 @@ group describe -format json shop/billing`,
 			}
 		},
 	}
+}
+
+// pointToCursor adds a hint to notFound if a native cursor has the group's name. Kafka's tools list such a cursor as a group.
+func pointToCursor(ctx context.Context, connect *cli.Connect, group string, notFound error) error {
+	cursors, _ := connect.Cursors(ctx, "") // notFound is right without the hint
+	escaped := record.GroupCursor(group)
+	for _, c := range cursors {
+		if c.GetName() == group || c.GetName() == escaped {
+			return fmt.Errorf("%w, but a native cursor has that name: see 'logd cursor describe -topic %s %s'",
+				notFound, record.BaseTopic(c.GetTopic()), c.GetName())
+		}
+	}
+	return notFound
 }

@@ -42,6 +42,22 @@ func TestGroupCommands(t *testing.T) {
 	user.exitsWith(2, "group describe")
 }
 
+func TestDescribingANativeCursor(t *testing.T) {
+	_, user, admin := oneNode(t)
+	user.fillPartitions("t")
+	user.ok("cursor rewind -topic t -to earliest audit")
+	user.ok("cursor rewind -topic t:0 -to 1 audit")
+	for _, s := range []shell{user, admin} {
+		require.Contains(t, s.exitsWith(1, "group describe audit").stderr,
+			`"audit" does not exist, but a native cursor has that name: see 'logd cursor describe -topic t audit'`)
+		require.Contains(t, s.ok("cursor describe -topic t audit"), "Lag: 4, in 4 of")
+	}
+	require.Contains(t, user.ok("cursor describe -topic t:0 audit"), "Lag: 2, from offset 1 on")
+	require.Regexp(t, `(?s)"lag_records": 4,.*"partitions": 4`, user.ok("cursor describe -topic t -format json audit"))
+	user.exitsWith(1, "cursor describe -topic t other")
+	require.NotContains(t, user.exitsWith(1, "group describe other").stderr, "cursor")
+}
+
 func TestAssignmentText(t *testing.T) {
 	m := groupMemberJSON{PartitionCount: 9, Assignments: []groupAssignmentJSON{{"a", []uint32{0, 1, 2, 7, 9, 10}}, {"b", []uint32{1}}}}
 	require.Equal(t, "a:0-2,7,9-10 b:1 and 2 more", m.assignmentText())

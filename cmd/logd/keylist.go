@@ -9,10 +9,12 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func keyListCommand() cli.Command {
@@ -23,7 +25,10 @@ func keyListCommand() cli.Command {
 downloads the whole topic, also with -prefix, and keeps the matching keys in memory.
 
 Control characters and bytes that are not text are escaped. With -format json, each line has the
-exact key, and the offset and any partition of its newest record.`,
+exact key, and the offset and any partition of its newest record.
+
+A key is doubtful if another partition may have lost its newest record, as after a trim. Such
+keys go to standard error, with the partitions that have a value, and the exit code is 1.`,
 		Examples: `key list -topic prices
 key list -topic accounts -prefix customer- -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -41,17 +46,20 @@ key list -topic accounts -prefix customer- -format json`,
 						return err
 					}
 				}
-				newest, err := c.list(ctx, start)
+				keys, err := c.list(ctx, start)
 				if err != nil {
 					return err
 				}
-				return printKeyList(env.Stdout, *format, newest)
+				if err := printKeyList(env.Stdout, *format, keys.Newest); err != nil {
+					return err
+				}
+				return c.reportDoubtful(*format, keys.Doubtful)
 			}
 		},
 	}
 }
 
-func (c *keyCall) list(ctx context.Context, prefix []byte) (map[string]consume.KeyLocation, error) {
+func (c *keyCall) list(ctx context.Context, prefix []byte) (*consume.KeyList, error) {
 	server, err := c.connect.DialWithCallTimeout()
 	if err != nil {
 		return nil, err
@@ -76,7 +84,7 @@ func printKeyList(w io.Writer, format cli.Format, newest map[string]consume.KeyL
 	objects := json.NewEncoder(out)
 	for _, key := range slices.Sorted(maps.Keys(newest)) {
 		if format == cli.JSON {
-			err = objects.Encode(listedKey{consume.NewRecordJSON(&logv1.Record{Key: []byte(key)}).Key, newest[key].Offset, newest[key].Partition})
+			err = objects.Encode(listedKey{exactKey(key), newest[key].Offset, newest[key].Partition})
 		} else {
 			_, err = fmt.Fprintln(out, consume.Escape(key))
 		}
@@ -85,4 +93,41 @@ func printKeyList(w io.Writer, format cli.Format, newest map[string]consume.KeyL
 		}
 	}
 	return out.Flush()
+}
+
+func exactKey(key string) *consume.BytesJSON {
+	return consume.NewRecordJSON(&logv1.Record{Key: []byte(key)}).Key
+}
+
+type doubtfulKey struct {
+	Key        *consume.BytesJSON `json:"key"`
+	Partitions []uint32           `json:"partitions"`
+}
+
+// reportDoubtful prints a line for each doubtful key, and returns an error if there is any.
+func (c *keyCall) reportDoubtful(format cli.Format, partitionsByKey map[string][]uint32) (err error) {
+	if len(partitionsByKey) == 0 {
+		return nil
+	}
+	for _, key := range slices.Sorted(maps.Keys(partitionsByKey)) {
+		if format == cli.JSON {
+			err = json.NewEncoder(c.env.Stderr).Encode(doubtfulKey{exactKey(key), partitionsByKey[key]})
+		} else {
+			_, err = fmt.Fprintf(c.env.Stderr, "doubtful\t%s\t%s\n", joinPartitionNames(*c.topic, partitionsByKey[key]), consume.Escape(key))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("the list omits %d of the keys as doubtful: another partition has lost later records to a trim or a size limit, "+
+		"or was mirrored out of order. Read each key in its partition, then write or delete it again. "+
+		"If a key has several partitions, 'logd key get -topic %s' names the one with the latest value", len(partitionsByKey), *c.topic)
+}
+
+func joinPartitionNames(topic string, partitions []uint32) string {
+	names := make([]string, len(partitions))
+	for i, number := range partitions {
+		names[i] = record.PartitionName(topic, int(number))
+	}
+	return strings.Join(names, ",")
 }

@@ -32,3 +32,29 @@ func TestKeyCommandsCoverAllPartitions(t *testing.T) {
 	require.Equal(t, "eve\n", user.ok("key list -topic t:2"))
 	require.Empty(t, user.ok("key list -topic t:1"))
 }
+
+func TestKeyListNamesEveryDoubtfulKey(t *testing.T) {
+	_, user, admin := oneNode(t)
+	user.ok("topic create -keys newest -partitions 3 t")
+	for _, line := range []string{"t:0 ann a", "t:0 bob b", "t:1 bob b", "t:1 cy c", "t:2 ann lost", "t:0 dan d", "t:1 eve e"} {
+		user.ok("key put -topic " + line)
+	}
+	user.ok("topic set -partitions 4 t")
+	admin.ok("topic trim -before 0 t:2")
+	require.Regexp(t, `(?s)doubtful.*permanently deletes`, admin.runOnTerminal(1, "topic trim -before 1 t:2", "no\n"))
+	require.Contains(t, admin.exitsWith(0, "topic trim -before 1 t:2").stderr, "'logd key list -topic t'")
+
+	for _, s := range []shell{user, admin} {
+		got := s.exitsWith(1, "key list -topic t")
+		require.Equal(t, "dan\neve\n", got.stdout)
+		require.Regexp(t, "^doubtful\tt:0\tann\ndoubtful\tt:0,t:1\tbob\ndoubtful\tt:1\tcy\n.*omits 3 ", got.stderr)
+	}
+	require.Contains(t, user.exitsWith(1, "key list -format json -topic t").stderr, `{"key":{"text":"bob"},"partitions":[0,1]}`)
+	require.Contains(t, user.exitsWith(1, "key get -topic t bob").stderr, "in t:1")
+	require.Equal(t, "dan\n", user.ok("key list -prefix d -topic t"))
+
+	user.ok("key delete -topic t ann")
+	user.ok("key put -topic t bob b")
+	user.ok("key put -topic t:1 cy c")
+	require.Equal(t, "bob\ncy\ndan\neve\n", user.ok("key list -topic t"))
+}

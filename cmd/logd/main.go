@@ -64,6 +64,7 @@ func commands(build telemetry.Build) []cli.Command {
 			auditVerifyCommand(),
 			cli.Command{Name: "cursor", Synopsis: "List, rewind and delete cursors"},
 			cursorListCommand(),
+			cursorDescribeCommand(),
 			cursorRewindCommand(),
 			cursorDeleteCommand(),
 			cli.Command{Name: "group", Synopsis: "List and describe Kafka's groups"},

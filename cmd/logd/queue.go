@@ -31,7 +31,10 @@ func queueListCommand() cli.Command {
 LAG counts the unfinished records, and OLDEST is the age of the first. IN FLIGHT counts those
 with workers, WAITING the idle workers, and DEAD all dead letters so far, also redriven ones.
 LOST counts the jobs that retention has deleted before they were finished. The other columns
-count the jobs in the states that 'logd queue jobs -h' explains.`,
+count the jobs in the states that 'logd queue jobs -h' explains.
+
+Each partition has a row, and a worker that waits for all of them counts in each. 'logd queue
+describe' shows the totals.`,
 		Examples: `queue list
 queue list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -358,12 +361,8 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 			{Name: "Dead Age", Value: cli.AgeText(s.DeadAge)},
 		}
 	}
-	lag := fmt.Sprintf("%d, from offset %d on", s.Lag, s.FirstOpen)
-	if s.Partitions > 0 {
-		lag = fmt.Sprintf("%d, in %d of the topic's partitions", s.Lag, s.Partitions)
-	}
 	return cli.WriteFacts(w, title, slices.Concat([]cli.Fact{
-		{Name: "Lag", Value: lag},
+		{Name: "Lag", Value: s.lagText(s.FirstOpen, s.Partitions)},
 		{Name: "Oldest", Value: s.oldest()},
 	}, counts, []cli.Fact{
 		{Name: "In Flight", Value: fmt.Sprintf("%d of at most %d", s.InFlight, s.MaxInFlight)},

@@ -57,3 +57,15 @@ func TestQueueCommandsCoverAllPartitions(t *testing.T) {
 	s.ok("queue delete -topic orders q")
 	require.NotContains(t, s.ok("queue list -topic orders"), " q ")
 }
+
+func TestAnIdleWorkerCountsInEachOfItsPartitions(t *testing.T) {
+	_, s, _ := oneNode(t)
+	s.ok("topic create -partitions 3 t")
+	s.ok("queue create -topic t q")
+	ofAll := s.prepare("work -topic t -queue q cat").start()
+	ofOne := s.prepare("work -topic t:2 -queue q cat").start()
+	s.waitOutput("queue list", `t:0 +q +0 +- +0 +1 .*\nt:1 +q +0 +- +0 +1 .*\nt:2 +q +0 +- +0 +2 `)
+	s.waitOutput("queue describe -topic t q", "Waiting Workers: 2\n")
+	ofAll.interrupt().waitExit(0)
+	ofOne.interrupt().waitExit(0)
+}

@@ -107,7 +107,7 @@ cluster's, deletes records now or scheduled jobs before they are due, and counts
 -keys works at any time: the leader indexes the existing records. With newest, compaction then
 permanently deletes all but the newest record of each key.
 
--partitions adds empty partitions, permanently, so the command asks first. Reads and writes must
+-partitions adds empty partitions, permanently, so the command asks first. Calls by offset must
 then name one, like orders:0. All have the same settings, and a size applies to each.
 
 With -append-only, the topic refuses deletions, trims, a size, -keys newest, and a first or

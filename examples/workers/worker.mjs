@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
 /**
- * @typedef {{offset: number, value: string | {base64: string}}} LogRecord
+ * @typedef {{partition?: number, offset: number, value: string | {base64: string}}} LogRecord
  * @typedef {{record: LogRecord, receipt: string, lease_ms: number}} Delivery
  * @typedef {{receive: {deliveries: Delivery[]}, ack: {results: string[], lease_ms: number}}} Responses
  */
@@ -99,7 +99,8 @@ async function keepLease(delivery, finished, cancel) {
  */
 async function runJob(delivery) {
   if (stopping.signal.aborted) return { action: "release" };
-  const { offset, value } = delivery.record;
+  const { partition, offset, value } = delivery.record;
+  const name = partition === undefined ? `job ${offset}` : `job ${offset} of partition ${partition}`;
   const finished = new AbortController();
   const cancel = new AbortController();
   running.add(cancel);
@@ -109,10 +110,10 @@ async function runJob(delivery) {
     return { action: "done" };
   } catch (error) {
     if (cancel.signal.aborted) {
-      console.error(`job ${offset} was interrupted`);
+      console.error(`${name} was interrupted`);
       return { action: "release" };
     }
-    console.error(`job ${offset} has failed`, error);
+    console.error(`${name} has failed`, error);
     return { action: error instanceof GiveUp ? "give_up" : "retry", reason: String(error).slice(0, 1000) };
   } finally {
     finished.abort();

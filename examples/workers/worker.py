@@ -98,9 +98,9 @@ class Worker:
             return {"action": "done"}
         except Exception as e:
             if cancelled.is_set():
-                log.warning("job %d was interrupted", delivery["record"]["offset"])
+                log.warning("%s was interrupted", job_name(delivery["record"]))
                 return {"action": "release"}
-            log.exception("job %d has failed", delivery["record"]["offset"])
+            log.exception("%s has failed", job_name(delivery["record"]))
             return {"action": "give_up" if isinstance(e, GiveUp) else "retry", "reason": repr(e)[:1000]}
         finally:
             finished.set()
@@ -141,6 +141,11 @@ class Worker:
             cancelled.set()
         join_all(loops, 5)
         return 1 if self.has_failed or any(loop.is_alive() for loop in loops) else 0
+
+
+def job_name(record: dict[str, Any]) -> str:
+    name = f"job {record['offset']}"
+    return f"{name} of partition {record['partition']}" if "partition" in record else name
 
 
 def join_all(threads: list[Thread], seconds: float) -> None:

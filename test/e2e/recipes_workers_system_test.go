@@ -25,6 +25,7 @@ func TestSystemRecipeWorkers(t *testing.T) {
 			w.checkShutdown()
 			w.checkCancelAndRelease()
 			w.checkRefusal()
+			w.checkPartitionInLog()
 		})
 	}
 }
@@ -91,4 +92,14 @@ func (w workerRecipe) checkRefusal() {
 	require.NoError(w, err)
 	require.Equal(w, 1, code)
 	require.Positive(w, w.countInLog(worker, "INVALID"))
+}
+
+func (w workerRecipe) checkPartitionInLog() {
+	w.run("logd queue cancel -topic mail -yes send 9")
+	w.run("logd topic set -partitions 2 mail")
+	w.run("logd produce -topic mail:0 broken")
+	w.run("logd produce -topic mail:1 broken")
+	worker := w.start(w.worker.Name)
+	w.awaitLog(worker, "job 10 of partition 0 has failed", 1)
+	w.awaitLog(worker, "job 0 of partition 1 has failed", 1)
 }

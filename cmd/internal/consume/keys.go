@@ -6,6 +6,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -19,18 +20,31 @@ type KeyLocation struct {
 	Partition *uint32 // nil unless the list covers several
 }
 
+// KeyList is the result of ListKeys.
+type KeyList struct {
+	Newest map[string]KeyLocation
+	// Doubtful has the keys whose newest record may be lost, with the partitions that still have a value.
+	Doubtful map[string][]uint32
+
+	shared map[string][]uint32 // the partitions with a value, besides the last one that the scan has found
+}
+
 // ListKeys reads a whole topic, and returns each existing key that has the prefix. It calls onRecord for each record that it reads.
-func ListKeys(ctx context.Context, c *client.Client, name string, prefix []byte, onRecord func()) (map[string]KeyLocation, error) {
-	all, err := listPartitionKeys(ctx, c.Topic(name), prefix, onRecord)
+func ListKeys(ctx context.Context, c *client.Client, name string, prefix []byte, onRecord func()) (*KeyList, error) {
+	newest, err := listPartitionKeys(ctx, c.Topic(name), prefix, onRecord)
 	if apierr.ReasonOf(err) != apierr.ReasonPartitioned {
-		return all, err
+		return &KeyList{Newest: newest}, err
 	}
+	refusal := err
 	partitions, err := c.Topic(name).Partitions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all = map[string]KeyLocation{}
-	shared := map[string]bool{}
+	hasIndex := partitions[0].GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED
+	if hasIndex && strings.HasSuffix(name, record.DeadSuffix) {
+		return nil, refusal // a node refuses every lookup by this name, so all keys would seem doubtful
+	}
+	l := &KeyList{Newest: map[string]KeyLocation{}, Doubtful: map[string][]uint32{}, shared: map[string][]uint32{}}
 	for _, p := range partitions {
 		own, err := listPartitionKeys(ctx, c.Topic(p.GetName()).WithID(p.GetId()), prefix, onRecord)
 		if err != nil {
@@ -39,53 +53,69 @@ func ListKeys(ctx context.Context, c *client.Client, name string, prefix []byte,
 		_, number, _ := record.SplitPartition(p.GetName())
 		partition := new(uint32(number))
 		for key, at := range own {
-			if _, isKnown := all[key]; isKnown {
-				shared[key] = true
+			if other, isKnown := l.Newest[key]; isKnown {
+				l.shared[key] = append(l.shared[key], *other.Partition)
 			}
-			all[key] = KeyLocation{at.Offset, partition}
+			l.Newest[key] = KeyLocation{at.Offset, partition}
 		}
 	}
 	// Only a node knows the order between partitions, and what they may have lost.
 	whole := c.Topic(name).WithID(partitions[0].GetId())
-	if partitions[0].GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED {
-		return all, lookUpKeys(ctx, whole, all)
+	if hasIndex {
+		return l, l.lookUp(ctx, whole)
 	}
-	for key := range shared {
+	for key := range l.shared {
 		found, err := whole.Key(key).Find(ctx)
 		if err != nil && apierr.ReasonOf(err) != apierr.ReasonKeyNotFound {
 			return nil, err
 		}
-		relocateKey(all, key, found)
+		l.relocate(key, found)
 	}
-	return all, nil
+	return l, nil
 }
 
-// lookUpKeys corrects a list by the topic's index.
-func lookUpKeys(ctx context.Context, topic *client.Topic, all map[string]KeyLocation) error {
-	const keysPerCall = 1000
-	// Neighbours share their batches, which the node then reads once.
+// lookUp corrects the list by the topic's index.
+func (l *KeyList) lookUp(ctx context.Context, topic *client.Topic) error {
+	const maxKeysPerCall = 1000
+	all := l.Newest
+	// Neighbours share their batches, which the node then reads once. The doubtful keys of a partition are neighbours too.
 	keys := slices.SortedFunc(maps.Keys(all), func(a, b string) int {
 		return cmp.Or(cmp.Compare(*all[a].Partition, *all[b].Partition), cmp.Compare(all[a].Offset, all[b].Offset))
 	})
+	count := maxKeysPerCall
 	for len(keys) > 0 {
-		results, _, err := topic.Keys(keys[:min(len(keys), keysPerCall)]...).Find(ctx)
-		if err != nil {
+		count = min(count, len(keys), maxKeysPerCall)
+		results, _, err := topic.Keys(keys[:count]...).Find(ctx)
+		switch {
+		case err == nil:
+			for i, found := range results {
+				l.relocate(keys[i], found)
+			}
+			keys = keys[len(results):]
+			count *= 2
+		case apierr.ReasonOf(err) != apierr.ReasonPartitioned:
 			return err
+		case count > 1:
+			count /= 2 // one doubtful key fails the whole call
+		default:
+			l.doubt(keys[0])
+			keys = keys[1:]
 		}
-		for i, found := range results {
-			relocateKey(all, keys[i], found)
-		}
-		keys = keys[len(results):]
 	}
 	return nil
 }
 
-func relocateKey(all map[string]KeyLocation, key string, found *logv1.KeyResult) {
+func (l *KeyList) doubt(key string) {
+	l.Doubtful[key] = append(slices.Clone(l.shared[key]), *l.Newest[key].Partition)
+	delete(l.Newest, key)
+}
+
+func (l *KeyList) relocate(key string, found *logv1.KeyResult) {
 	if found.GetRecord() == nil {
-		delete(all, key)
+		delete(l.Newest, key)
 		return
 	}
-	all[key] = KeyLocation{found.GetRecord().GetOffset(), found.Partition}
+	l.Newest[key] = KeyLocation{found.GetRecord().GetOffset(), found.Partition}
 }
 
 // listPartitionKeys is ListKeys for one partition.

@@ -16,13 +16,13 @@ func LossWarnings(t *logv1.Topic, s client.TopicSettings) []string {
 	return slices.Concat(appendOnlyWarnings(t, s), ageWarnings(t, s), sizeWarnings(t, s), otherLossWarnings(t, s), growthWarnings(t, s))
 }
 
-// growthWarnings warns of a change that deletes nothing, but cannot be undone and stops clients.
+// growthWarnings warns of a change that deletes nothing, but cannot be undone and can stop clients.
 func growthWarnings(t *logv1.Topic, s client.TopicSettings) []string {
 	if s.Partitions == nil || *s.Partitions <= max(t.GetPartitions(), 1) {
 		return nil
 	}
-	return []string{fmt.Sprintf("Topic %s will have %d partitions, and can never have fewer. Kafka's clients will send a key to another partition than before. "+
-		"Other clients must name a partition, like %[1]s:0.", t.GetName(), *s.Partitions)}
+	return []string{fmt.Sprintf("Topic %s will have %d partitions, and can never have fewer. A key may then go to another partition than before. "+
+		"Calls with an offset or a condition must name a partition, like %[1]s:0.", t.GetName(), *s.Partitions)}
 }
 
 // sizeWarnings describes what a size deletes at once.

@@ -17,7 +17,13 @@ import (
 type Activity struct {
 	Owned             bool // an exclusive stream owns the cursor
 	InFlight, Waiting int  // leases of the queue that have not expired; calls that wait for a record
+	// SharedWaiting counts the calls that wait for any partition. Partition 0 has them in Waiting instead, so that a sum of
+	// Waiting has each call once.
+	SharedWaiting int
 }
+
+// IdleWorkers returns the number of waiting calls that would take a job of this partition.
+func (a Activity) IdleWorkers() int { return a.Waiting + a.SharedWaiting }
 
 // Activity returns the current figures. They are zero on a node that does not lead.
 func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
@@ -25,15 +31,21 @@ func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
 	if t == nil {
 		return a
 	}
+	bare := c.Consumer
+	bare.Topic = record.BaseTopic(c.Topic)
 	t.mu.Lock()
 	cur := t.cursors.byName[c.Consumer]
 	q := t.queues.byName[c.Consumer]
-	whole := t.wholeQueues.byName[c.Consumer]
+	whole := t.wholeQueues.byName[bare]
 	a.Owned = cur != nil && cur.owner != nil
 	t.mu.Unlock()
-	if whole != nil { // the calls that wait for any partition count in the first, so that sums have each once
+	if whole != nil {
 		whole.mu.Lock()
-		a.Waiting = whole.waiting
+		if bare == c.Consumer {
+			a.Waiting = whole.waiting
+		} else {
+			a.SharedWaiting = whole.waiting
+		}
 		whole.mu.Unlock()
 	}
 	if q != nil || c.Jobs != nil && c.Jobs.Summary().Counts[jobs.Leased] > 0 {

@@ -260,7 +260,7 @@ func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error
 	for _, c := range union(v.oldest, v.named) {
 		shown = append(shown, adminpage.Consumer{
 			Topic: s.Catalog.ShownName(c.Topic), Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
-			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
+			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.IdleWorkers(),
 			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},
 		})
 	}

@@ -205,7 +205,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 			gauge(ch, m.lastLoss, float64(max(c.lastLoss.Unix(), 0)), labels...)
 			jobGauges(ch, m.jobs, c.jobs, labels...)
 			gauge(ch, m.inFlight, float64(c.InFlight), labels...)
-			gauge(ch, m.waiting, float64(c.Waiting), labels...)
+			gauge(ch, m.waiting, float64(c.IdleWorkers()), labels...)
 		}
 	}
 }

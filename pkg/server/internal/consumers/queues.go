@@ -137,7 +137,7 @@ func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	q := &logv1.Queue{
 		Topic: c.shownTopic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
 		Partitions: uint32(len(c.partitions)), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
-		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: dead, Skipped: skipped + c.lag.Gone,
+		InFlight: uint32(c.InFlight), Waiting: uint32(c.IdleWorkers()), Dead: dead, Skipped: skipped + c.lag.Gone,
 		Jobs: &logv1.JobCounts{
 			Ready: n[jobs.Ready], Scheduled: n[jobs.Scheduled], Delayed: n[jobs.Delayed], Leased: n[jobs.Leased], Blocked: n[jobs.Blocked], Dead: n[jobs.Dead],
 		},
