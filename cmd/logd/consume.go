@@ -38,8 +38,9 @@ With -cursor, it begins at that cursor's offset, and commits the records that it
 so the next run resumes after them. Delivery is at-least-once. A record in a pipe is committed
 when the reader takes it; if the reader exits early, a warning gives the offsets at risk.
 
-The command reads all partitions, with no order between them. -from, -until and -order apply to
-each. An offset needs one partition, like -topic orders:1. -offsets prints partition:offset.
+The command reads all partitions. In a topic with keys, it keeps each key's order between them,
+except with -follow or -exclusive. -from, -until and -order apply to each partition.
+An offset needs one partition, like -topic orders:1. -offsets prints partition:offset.
 
 -template takes a Go template with these fields, and the functions json, base64 and hex:
 
@@ -202,12 +203,9 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 	}
 }
 
-// describeTimeout bounds what a warning adds to a read, which works without a leader.
-const describeTimeout = 2 * time.Second
-
 // warnOfPinnedJobs leaves all errors to the read that follows.
 func warnOfPinnedJobs(ctx context.Context, env cli.Env, connect *cli.Connect, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consume.DescribeTimeout)
 	defer cancel()
 	var t *logv1.Topic
 	err := connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
@@ -230,6 +228,7 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 	}
 	out := newLineWriter(env.Stdout)
 	o.Connect = connect
+	o.Warnf = warnf(env)
 	err = consume.RangePartitions(ctx, cli.Topic(c, topic).WithTimes(), o, func(partition *uint32, r *logv1.Record) error {
 		text, err := line(partition, r)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -24,6 +25,12 @@ func IsMissingLetterRow(topic string, partition uint32, err error) bool {
 	return partition > 0 && strings.HasSuffix(topic, record.DeadSuffix) && apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
 }
 
+// IsInKeyOrder reports whether a cursor's Consume has returned a record whose key may be in several partitions. The next record
+// must then come from Consume too. Every cluster with partitions has batch tokens, and withholds them only for that reason.
+func IsInKeyOrder(res *logv1.ConsumeResponse) bool {
+	return res.GetRecord() != nil && res.Partition != nil && !res.GetBatchTokens()
+}
+
 // HasOffsets reports whether q makes sense for only one partition.
 func (q *Query) HasOffsets() bool {
 	return q.From.Exact || q.Clean != nil || q.Until != nil && q.Until.Exact
@@ -34,9 +41,11 @@ type Walk struct {
 	Topic string // the bare name
 	Query Query  // without offsets; its TopicID is that of partition 0, which Read sets
 	At    Bookmark
-	// SourceOf returns the Source for a name. The Walk uses only the last one. Probe on the bare name needs no leader.
+	// SourceOf returns the Source for a name. Read uses only the last one. Probe on the bare name needs no leader.
 	SourceOf func(name string) Source
 	Count    uint32 // of partitions; Read sets it
+
+	hasKeys bool // known in the callback of the first record
 }
 
 // IsFinished reports whether Read has passed the last partition.
@@ -99,7 +108,10 @@ func (w *Walk) readPartition(ctx context.Context, left *Page, each func(uint32, 
 	}
 	// A full page still passes empty partitions, so that it does not announce a page without records.
 	if !left.isFull() {
-		err = s.read(ctx, left, func(response []byte) error { return each(partition, response) })
+		err = s.read(ctx, left, func(response []byte) error {
+			w.hasKeys = s.hasKeys
+			return each(partition, response)
+		})
 		w.At.Rest = new(s.rest)
 	}
 	return s.rest.Len() > 0, err

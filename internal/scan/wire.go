@@ -19,6 +19,7 @@ const (
 	recordKey       protowire.Number = 5
 	recordHeaders   protowire.Number = 6
 	recordTimestamp protowire.Number = 7
+	recordAppended  protowire.Number = 2046
 	headerName      protowire.Number = 1
 	headerValue     protowire.Number = 2
 )

@@ -20,6 +20,7 @@ import (
 // the other. It needs a proxy or the leader, and is safe for concurrent use.
 //
 // On the bare name of a topic with several partitions, it reads them in turn, and each response names its partition.
+// If the topic has keys, Next and Each deliver each key's records in append order, also from different partitions.
 type Cursor struct {
 	client      *Client
 	topic, name string

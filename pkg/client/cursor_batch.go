@@ -33,6 +33,8 @@ type Batch struct {
 // Several partitions each have their own stream and owner, so further callers may get some of them. fn still gets one batch
 // at a time. The streams share a second connection. Together they read 64 MiB ahead, and each another 128 KiB and two records.
 // Beyond 500 partitions, EachBatch fails with PARTITIONED: use Each, or several clients.
+//
+// There is no order between partitions, and a key can be in several. So use Each to keep a copy of such a topic's keys.
 func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err

@@ -68,7 +68,8 @@ type Range struct {
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
 //
 // Scan reads several partitions one after the other, in either order from partition 0 on. From and Until apply to each, and
-// fail with PARTITIONED if they are offsets. Limit applies to all together.
+// fail with PARTITIONED if they are offsets. Limit applies to all together. If the topic has keys, Scan instead merges the
+// partitions by append time, and buffers up to 64 MiB plus one record for each.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
 	return t.ScanPartitions(ctx, r, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
 }
@@ -88,6 +89,11 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 		if res.GetRecord() == nil {
 			return errNoRecord
 		}
+		if partition != nil && !t.withTimes { // only the merge has asked for these
+			res.Record.AppendTime = 0
+			res.Record.Due = 0
+			res.Record.Priority = 0
+		}
 		if page.Records > 0 {
 			page.Records--
 		}
@@ -106,13 +112,12 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 	if s != nil { // the topic has grown during the scan
 		walk.At.Rest = new(s.Rest())
 	}
-	return walk.Read(ctx, page, func(partition uint32, response []byte) error { return deliver(&partition, response) })
+	return walk.ReadAll(ctx, page.Records, func(partition uint32, response []byte) error { return deliver(&partition, response) })
 }
 
 // sourceOf returns the source for one of t's partitions, or for their bare name.
 func (t *Topic) sourceOf(name string) scan.Source {
-	source := scanSource{t.client.Topic(name)}
-	source.topic.withTimes = t.withTimes
+	source := scanSource{t.client.Topic(name).WithTimes()}
 	if record.BaseTopic(name) == name {
 		return bareSource{source}
 	}

@@ -27,6 +27,7 @@ type Options struct {
 	Linearizable bool   // read only the record at the offset From
 	// Connect opens the connections for following several partitions. Without it, that fails with PARTITIONED.
 	Connect *cli.Connect
+	Warnf   func(format string, args ...any) // needed with Connect
 }
 
 // IsReversed returns whether a range ends before it begins, whatever the topic contains.

@@ -18,10 +18,16 @@ func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Cli
 	if p.printed > 0 { // the topic has grown under the command, which takes over only once
 		p.Ownership.TakeOver = false
 	}
-	switch {
-	case p.isFinished(ctx):
+	if p.isFinished(ctx) {
 		return nil
-	case !p.Follow:
+	}
+	if p.Follow || p.Ownership.Exclusive {
+		warnOfKeyOrder(ctx, p.connect, p.Consumer.Topic, p.Warnf)
+	}
+	if isFinished, err := p.printInKeyOrder(ctx, leader); err != nil || isFinished {
+		return err
+	}
+	if !p.Follow {
 		return p.drainPartitions(ctx, leader)
 	}
 	conns := pool[*cli.LeaderClient]{dial: p.connect.DialLeader}
@@ -47,14 +53,20 @@ func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Clie
 	}
 	for _, c := range lagging {
 		topic := leader.Topic(c.GetTopic())
-		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
-			described, err := topic.Describe(ctx)
-			p.stopOffset = described.GetNext()
+		var described *logv1.Topic
+		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+			described, err = topic.Describe(ctx)
 			return err
 		})
 		if err != nil {
 			return err
 		}
+		if hasKeys(described) { // the partition may have got another one's key since the run began
+			if isFinished, err := p.printInKeyOrder(ctx, leader); err != nil || isFinished {
+				return err
+			}
+		}
+		p.stopOffset = described.GetNext()
 		p.cursor = topic.WithTimes().Cursor(c.GetName())
 		_, partition, _ := record.SplitPartition(c.GetTopic())
 		if err := p.streamOne(ctx, new(uint32(partition))); err != nil || p.isFinished(ctx) {

@@ -99,6 +99,7 @@ func (f *follower) deliver(partition *uint32, r *logv1.Record) error {
 
 // readPartitions follows all partitions. If the topic has grown under the reader, first is its progress in partition 0.
 func (f *follower) readPartitions(ctx context.Context, bare *client.Topic, all apierr.Partitioned, first *tail) error {
+	warnOfKeyOrder(ctx, f.Connect, all.Topic, f.Warnf)
 	conns := pool[*client.Client]{dial: f.Connect.DialWithCallTimeout}
 	defer conns.close()
 	return scan.FollowPartitions(ctx, all.Partitions, countProbe(bare), func(ctx context.Context, partition uint32) error {

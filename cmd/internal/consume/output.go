@@ -113,7 +113,7 @@ func (o *output) countWaiting() int {
 	return len(o.pending)
 }
 
-// drainInterval is the time between two looks at a pipe. No event says that a pipe has become empty.
+// drainInterval is the longest time between two looks at a pipe. No event says that a pipe has become empty.
 const drainInterval = 5 * time.Millisecond
 
 // drain waits until all lines are delivered. It returns EPIPE if the reader closes the pipe first, and
@@ -121,7 +121,7 @@ const drainInterval = 5 * time.Millisecond
 func (o *output) drain(ctx context.Context, patience time.Duration) error {
 	var before int
 	var since time.Time
-	for {
+	for pause := drainInterval / 64; ; pause = min(2*pause, drainInterval) {
 		// Look at Closed first. Otherwise a reader that takes the rest and exits in between would count as failed.
 		closed := o.stream.Pipe().Closed
 		switch waiting := o.countWaiting(); {
@@ -135,7 +135,7 @@ func (o *output) drain(ctx context.Context, patience time.Duration) error {
 		case time.Since(since) > patience:
 			return context.DeadlineExceeded
 		}
-		if wait.Sleep(ctx, drainInterval) != nil {
+		if wait.Sleep(ctx, pause) != nil {
 			return ctx.Err()
 		}
 	}

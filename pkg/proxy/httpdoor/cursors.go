@@ -86,7 +86,7 @@ func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.
 		if err := page.add(ctx, first.GetRecord()); err != nil {
 			return err
 		}
-		if n > 1 {
+		if n > 1 && !scan.IsInKeyOrder(first) {
 			done, _ = h.extendBatch(ctx, x, &page, first, n-1) // a shorter batch is valid, and the next call meets an error that lasts
 			done = batchToken(first, done)
 		}
@@ -125,6 +125,14 @@ func (cursorHandler) extendBatch(ctx context.Context, x *exchange, page *recordP
 	// At the end of the topic, the stream would wait and delay the record that the page has.
 	if err != nil || topic.GetNext() <= next {
 		return first.GetDone(), err
+	}
+	if first.Partition != nil {
+		// A record that was appended since the first call may have to wait for an older one of its key in another partition.
+		repeated := &logv1.TopicConsumeRequest{Topic: record.BaseTopic(x.topic), Cursor: x.name(), Done: x.params.Get("done")}
+		var again logv1.ConsumeResponse
+		if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, repeated, &again); err != nil || scan.IsInKeyOrder(&again) {
+			return done, err
+		}
 	}
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: done, WithHoles: true, WithTimes: true}
 	rest := scan.Span{First: next, Next: topic.GetNext()}

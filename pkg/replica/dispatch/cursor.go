@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
@@ -27,6 +28,7 @@ type cursor struct {
 	epoch      uint64     // the epoch of the owner; 0 while it takes over
 	releasedAt time.Time  // when the last owner left
 	turn       cursorTurn // only in partition 0
+	head       atomic.Pointer[cursorHead]
 }
 
 // Step is the response of Next.
@@ -37,8 +39,11 @@ type Step struct {
 	Done     record.Mark  // for the next call, with its record check
 	Skipped  uint64       // records that retention deleted before they were read
 	Position record.Position
-	// BatchTokens says that the cluster accepts the done token of a batch; see record.Mark.Span.
+	// BatchTokens says that the cluster accepts the done token of a batch; see record.Mark.Span. It is false if the next
+	// record may have to come from another partition (D9).
 	BatchTokens bool
+
+	recordPosition record.Position
 }
 
 // Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
@@ -174,6 +179,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		s.Done.Offset = rec.next
 		if !rec.isHole {
 			s.Found = true
+			s.recordPosition = rec.position
 			s.Record = bytes.Clone(rec.data)
 			s.Done.Epoch = tokenEpoch(&r, rec.appended)
 			s.Times = record.Times{Appended: rec.appended, Due: rec.due}

@@ -46,6 +46,7 @@ type pageVersion struct {
 
 // stored is a record or a hole in a page.
 type stored struct {
+	position record.Position
 	data     []byte        // shared
 	due      record.Millis // 0: it was not scheduled
 	appended int64         // Unix nanoseconds
@@ -125,7 +126,7 @@ func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*
 				return nil, err
 			}
 			if due, data := record.CutDue(rec); at >= p.first {
-				p.records = append(p.records, stored{data: data, due: due, appended: b.Timestamp, next: at + 1})
+				p.records = append(p.records, stored{data: data, due: due, appended: b.Timestamp, position: b.PositionOf(at), next: at + 1})
 			}
 		}
 	}

@@ -141,7 +141,7 @@ func (c *cursorCall) visitInTurn(ctx context.Context, partitions []int) error {
 		if isOver || partition != current.partition {
 			c.setTurn(cursorTurn{partition, from, c.result.Done.Offset - 1 + turnOffsets})
 		}
-		return nil
+		return c.keepKeyOrder(ctx)
 	}
 	return nil
 }
