@@ -121,6 +121,7 @@ func TestRolesPerMethod(t *testing.T) {
 			} else {
 				err = cc.Invoke(ctx, method, &nodev1.StatsRequest{}, &nodev1.StatsResponse{})
 			}
+			require.NoError(t, ctx.Err(), "%s by %s gets no response", method, role)
 			if allowed {
 				require.NotEqual(t, codes.PermissionDenied, status.Code(err), "%s by %s: %v", method, role, err)
 			} else {

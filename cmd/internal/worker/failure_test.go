@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -35,7 +36,7 @@ func TestOnlyTheRecordsOwnFailureCostsAnAttempt(t *testing.T) {
 			w := &worker{Options: Options{GiveUpCodes: []int{65, 137}, Warnf: t.Logf}}
 			ctx, cancel := context.WithTimeout(t.Context(), c.stop)
 			defer cancel()
-			got := w.judge(ctx, nil, failure)
+			got := w.judge(ctx, new(logv1.Delivery), failure)
 			require.Error(t, got)
 			for _, verdict := range []error{client.ErrRelease, client.ErrGiveUp} {
 				require.Equal(t, errors.Is(c.want, verdict), errors.Is(got, verdict), "%+v: %v", c, got)

@@ -47,7 +47,7 @@ var importTable = deptest.May{
 	{Package: "pkg/agent/...", Imports: []string{
 		"pkg/agent/...", "config", "pkg/replica/bucket/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/autopilot", "pkg/bootstrap", "pkg/certwatch", "pkg/commitlog",
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",
-		"pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/jobs", "pkg/replica/machine", "pkg/replica/packer", "pkg/replica/retention", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
+		"pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/jobs", "pkg/replica/machine", "pkg/replica/packer", "pkg/replica/retention", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
 	}},
 	{Package: "pkg/registrar", Imports: []string{"config", "pkg/discovery/zk"}},
 
