@@ -38,14 +38,15 @@ type smallDiskWorld struct {
 // fill grows an unrelated file on a node's disk until only the given number of bytes is free.
 func (d *smallDiskWorld) fill(n *harness.Node, leave int64) {
 	d.t.Helper()
-	var st syscall.Statfs_t
-	require.NoError(d.t, syscall.Statfs(n.DataDir, &st))
 	f, err := os.OpenFile(d.fillerPath(n), os.O_CREATE|os.O_RDWR, 0o600)
 	require.NoError(d.t, err)
-	info, err := f.Stat()
-	require.NoError(d.t, err)
-	size := info.Size() + int64(st.Bavail)*st.Bsize - leave
-	require.NoError(d.t, syscall.Fallocate(int(f.Fd()), 0, 0, size))
+	d.until(n.Name+"'s disk is filled", func() error { // the node may take some of the space first
+		var st syscall.Statfs_t
+		require.NoError(d.t, syscall.Statfs(n.DataDir, &st))
+		info, err := f.Stat()
+		require.NoError(d.t, err)
+		return syscall.Fallocate(int(f.Fd()), 0, 0, info.Size()+int64(st.Bavail)*st.Bsize-leave)
+	})
 	require.NoError(d.t, f.Close())
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -110,7 +111,16 @@ func TestSystemHTTP(t *testing.T) {
 	runAsUser("a generated client", "openapi", func(u httpUser) {
 		u.run("curl", "-sSfO", baseURL+"/openapi.json")
 		u.run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", "client.go", "openapi.json")
-		dev := clustertest.Start(u.T, func(o *devcluster.Options) { o.Nodes, o.Heartbeat, o.Logger = 1, 0, nil }) // it grants manage
+		dev := clustertest.Start(u.T, func(o *devcluster.Options) { // it grants manage
+			o.Nodes, o.Heartbeat, o.Logger = 1, 0, nil
+			o.Kafka = []string{"127.0.0.1:0"}
+		})
+		u.run("curl", "-sSf", "-d", "paid", dev.Proxy()+"/v1/topics/payments/records")
+		member, err := kgo.NewClient(kgo.SeedBrokers(dev.Kafka()...), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("payments"))
+		require.NoError(u, err)
+		defer member.Close()
+		require.NoError(u, member.PollFetches(u.w.ctx).Err())
+		require.NoError(u, member.CommitUncommittedOffsets(u.w.ctx))
 		u.run("go", "run", "-buildvcs=false", ".", "http://"+dev.Proxy())
 	})
 }

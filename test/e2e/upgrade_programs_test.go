@@ -55,10 +55,21 @@ func (w *world) restart(n *harness.Node, programs string) {
 	w.startWith(n, programs)
 }
 
-// requireExitWith starts a node with the program in that folder, which must fail.
+// requireExitWith starts a node with the program in that folder, which must fail at the first entry of a newer format.
+// If the leader's log has moved on, it gets no entries. It must then refuse the leader's checkpoint, and is killed.
 func (w *world) requireExitWith(n *harness.Node, programs string) {
 	w.t.Helper()
 	w.bootWith(programs, n)
+	w.until(n.Name+" refuses the newer format", func() error {
+		if n.IsRunning() && !strings.Contains(n.Tail(50), "malformed checkpoint state: version") {
+			return errors.New("it is running")
+		}
+		return nil
+	})
+	if n.IsRunning() {
+		require.NoError(w.t, n.Kill())
+		return
+	}
 	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
 	code, err := n.Wait(ctx)

@@ -20,6 +20,7 @@ type client struct {
 	hasNoTimestamps    bool // its producer always sends the present time
 	hasNoTopicCreation bool // by default, it does not ask for it
 	hasNoTransactions  bool
+	hasNoAcks          bool // and it sends over any connection of a pool, so a held batch can be overtaken
 }
 
 // allCodecs is indexed by Kafka's number of the codec.
@@ -38,7 +39,7 @@ var allClients = []client{
 	{name: "kafka-python-2", command: python("python-old", "kafka_python.py"), cannotSend: isRefusedByKafkaPython, hasNoTransactions: true},
 	{name: "kafkajs", command: []string{"node", tools + "node/driver.mjs"}, isQuick: true, codecs: []string{"none", "gzip"}, cannotSend: hasNullHeader},
 	{name: "sarama", command: golang("sarama"), isQuick: true},
-	{name: "kafka-go", command: golang("kafka-go"), readsEmptyAsNull: true, hasNoTopicCreation: true, hasNoTransactions: true},
+	{name: "kafka-go", command: golang("kafka-go"), hasNoAcks: true, readsEmptyAsNull: true, hasNoTopicCreation: true, hasNoTransactions: true},
 }
 
 func java(folder string) []string { return append([]string{"java"}, jvmArgs(folder, "Driver")...) }

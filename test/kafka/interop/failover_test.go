@@ -1,9 +1,13 @@
 package interop_test
 
 import (
+	"cmp"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/kafka/interop/line"
 )
 
 // Each client gets its own kills, so that they hit it while it works.
@@ -36,6 +40,12 @@ func (w *world) checkProducerSurvives(t *testing.T, c client) {
 		}
 	}
 	producer.finish()
+	if c.hasNoAcks {
+		stored := w.list(t, len(sent))
+		slices.SortFunc(stored, func(a, b line.Record) int { return cmp.Compare(a.Time, b.Time) })
+		requireLines(t, lines(placed(sent, 0, 0)), lines(placed(stored, 0, 0)), "HTTP")
+		return
+	}
 	w.requireStored(t, c, sent)
 }
 

@@ -112,6 +112,9 @@ func call(c *ClientWithResponses) {
 	equal(*must(c.EraseRecordsWithResponse(ctx, topic, &EraseRecordsParams{Key: new("k")})).JSON200.Count, 1)
 	must(c.CompactTopicWithResponse(ctx, topic, nil))
 
+	equal(must(c.ListGroupsWithResponse(ctx, nil)).JSON200.Groups[0].Name, "billing")
+	must(c.GetGroupWithResponse(ctx, "billing", nil))
+
 	must(c.BookProduceWithResponse(ctx, nil, BookEnvelope{Record: BookRecord{Value: []byte("hi")}}))
 	equal(must(c.GetHealthWithResponse(ctx)).JSON200.Write.Ok, true)
 	must(c.GetRootWithResponse(ctx))
