@@ -238,7 +238,7 @@ func TestAWholeQueueSharesMaxInFlight(t *testing.T) {
 func TestAWholeQueueRunsEachJobOnceAmongManyWorkers(t *testing.T) {
 	withWholeQueue(t, 7, func(t *testing.T, l wholeLeader) {
 		l.setAll(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 5})
-		d := dispatch.New(slowRaft{l.leader}, l.topics)
+		d := dispatch.New(slowRaft(l), l.topics)
 		d.Lead(l.term)
 		defer d.Lead(0)
 		var running, finished atomic.Int32

@@ -58,7 +58,7 @@ func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
 	// flight, a stream could then report only an unknown outcome.
 	_, findErr := s.Catalog.Find(topic)
 	w.exclusive = !plain || findErr != nil
-	return w, nil //nolint:nilerr // the write creates a missing topic
+	return w, nil // the write creates a missing topic
 }
 
 // groupParser returns the parser of a request that is one group of parts.
