@@ -28,7 +28,18 @@ type Client struct {
 	jobs   logv1.JobsClient
 	keys   logv1.KeysClient
 
-	redial func(more ...grpc.DialOption) (*Client, error) // repeats the call of Dial
+	dialed *dialArguments // a pointer keeps Client comparable
+}
+
+type dialArguments struct {
+	address string
+	conf    *tls.Config
+	opts    []grpc.DialOption
+}
+
+// redial repeats the call of Dial.
+func (c *Client) redial(more ...grpc.DialOption) (*Client, error) {
+	return Dial(c.dialed.address, c.dialed.conf, slices.Concat(c.dialed.opts, more)...)
 }
 
 // Target converts an address to a target for grpc.NewClient. The address is host:port, or a unix socket
@@ -76,9 +87,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	}
 	return &Client{
 		conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn), keys: logv1.NewKeysClient(conn),
-		redial: func(more ...grpc.DialOption) (*Client, error) {
-			return Dial(address, conf, slices.Concat(opts, more)...)
-		},
+		dialed: &dialArguments{address, conf, opts},
 	}, nil
 }
 
