@@ -231,6 +231,7 @@ func BenchmarkRebalance(b *testing.B) {
 			others[j] = newWireMember(b, c.broker, leader.req.Group, 9)
 			others[j].beginJoin()
 		}
+		leader.awaitMembers(200) // a later join would begin another rebalance
 		leader.lead(make([]byte, 100))
 		for _, m := range others {
 			m.endJoin()
