@@ -363,10 +363,11 @@ type ConsumeRequest struct {
 	// Consume only: the response reflects every record that the cluster acknowledged to any
 	// client before the call. It costs a round trip to the leader.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
-	// These three are as in TopicConsumeRequest.
+	// These four are as in TopicConsumeRequest.
 	CleanOffset   *uint64 `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
 	WithHoles     bool    `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
 	WithTimes     bool    `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	WithBatches   bool    `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +437,13 @@ func (x *ConsumeRequest) GetWithTimes() bool {
 	return false
 }
 
+func (x *ConsumeRequest) GetWithBatches() bool {
+	if x != nil {
+		return x.WithBatches
+	}
+	return false
+}
+
 type ConsumeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
@@ -450,9 +458,16 @@ type ConsumeResponse struct {
 	// offset, where the stream continues.
 	HoleEnd uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
 	// Only from Consume with a cursor, for proxies: the cluster accepts the done token of a batch.
+	// A record with partition but without this field signals key order: its key may be in several
+	// partitions, so the next record must come from Consume too.
 	BatchTokens bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
-	Partition     *uint32 `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Partition *uint32 `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// Only after with_batches, in place of record: one or more records, in order. skipped and
+	// clean_offset belong to the first of them.
+	Records []*Record `protobuf:"bytes,9,rep,name=records,proto3" json:"records,omitempty"`
+	// Only with records and a cursor, in place of done: the token of each record.
+	DoneTokens    []string `protobuf:"bytes,10,rep,name=done_tokens,json=doneTokens,proto3" json:"done_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -534,6 +549,20 @@ func (x *ConsumeResponse) GetPartition() uint32 {
 		return *x.Partition
 	}
 	return 0
+}
+
+func (x *ConsumeResponse) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ConsumeResponse) GetDoneTokens() []string {
+	if x != nil {
+		return x.DoneTokens
+	}
+	return nil
 }
 
 type GetServersRequest struct {
@@ -891,7 +920,7 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12!\n" +
 	"\tpartition\x18\x03 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xc3\x01\n" +
+	"_partition\"\xe6\x01\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12&\n" +
@@ -899,8 +928,9 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\r \x01(\bR\twithTimesB\x0f\n" +
-	"\r_clean_offset\"\x95\x02\n" +
+	"with_times\x18\r \x01(\bR\twithTimes\x12!\n" +
+	"\fwith_batches\x18\x0e \x01(\bR\vwithBatchesB\x0f\n" +
+	"\r_clean_offset\"\xe0\x02\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
@@ -908,7 +938,11 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\fclean_offset\x18\x05 \x01(\x04H\x00R\vcleanOffset\x88\x01\x01\x12\x19\n" +
 	"\bhole_end\x18\x06 \x01(\x04R\aholeEnd\x12!\n" +
 	"\fbatch_tokens\x18\a \x01(\bR\vbatchTokens\x12!\n" +
-	"\tpartition\x18\b \x01(\rH\x01R\tpartition\x88\x01\x01B\x0f\n" +
+	"\tpartition\x18\b \x01(\rH\x01R\tpartition\x88\x01\x01\x12(\n" +
+	"\arecords\x18\t \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x1f\n" +
+	"\vdone_tokens\x18\n" +
+	" \x03(\tR\n" +
+	"doneTokensB\x0f\n" +
 	"\r_clean_offsetB\f\n" +
 	"\n" +
 	"_partitionJ\x04\b\x01\x10\x02\"\x13\n" +
@@ -974,24 +1008,25 @@ var file_log_v1_log_proto_depIdxs = []int32{
 	1,  // 0: log.v1.Record.headers:type_name -> log.v1.Header
 	0,  // 1: log.v1.ProduceRequest.record:type_name -> log.v1.Record
 	0,  // 2: log.v1.ConsumeResponse.record:type_name -> log.v1.Record
-	8,  // 3: log.v1.GetServersResponse.servers:type_name -> log.v1.Server
-	2,  // 4: log.v1.Log.Produce:input_type -> log.v1.ProduceRequest
-	4,  // 5: log.v1.Log.Consume:input_type -> log.v1.ConsumeRequest
-	4,  // 6: log.v1.Log.ConsumeStream:input_type -> log.v1.ConsumeRequest
-	2,  // 7: log.v1.Log.ProduceStream:input_type -> log.v1.ProduceRequest
-	6,  // 8: log.v1.Log.GetServers:input_type -> log.v1.GetServersRequest
-	9,  // 9: log.v1.Log.GetOffsets:input_type -> log.v1.GetOffsetsRequest
-	3,  // 10: log.v1.Log.Produce:output_type -> log.v1.ProduceResponse
-	5,  // 11: log.v1.Log.Consume:output_type -> log.v1.ConsumeResponse
-	5,  // 12: log.v1.Log.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	3,  // 13: log.v1.Log.ProduceStream:output_type -> log.v1.ProduceResponse
-	7,  // 14: log.v1.Log.GetServers:output_type -> log.v1.GetServersResponse
-	10, // 15: log.v1.Log.GetOffsets:output_type -> log.v1.GetOffsetsResponse
-	10, // [10:16] is the sub-list for method output_type
-	4,  // [4:10] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	0,  // 3: log.v1.ConsumeResponse.records:type_name -> log.v1.Record
+	8,  // 4: log.v1.GetServersResponse.servers:type_name -> log.v1.Server
+	2,  // 5: log.v1.Log.Produce:input_type -> log.v1.ProduceRequest
+	4,  // 6: log.v1.Log.Consume:input_type -> log.v1.ConsumeRequest
+	4,  // 7: log.v1.Log.ConsumeStream:input_type -> log.v1.ConsumeRequest
+	2,  // 8: log.v1.Log.ProduceStream:input_type -> log.v1.ProduceRequest
+	6,  // 9: log.v1.Log.GetServers:input_type -> log.v1.GetServersRequest
+	9,  // 10: log.v1.Log.GetOffsets:input_type -> log.v1.GetOffsetsRequest
+	3,  // 11: log.v1.Log.Produce:output_type -> log.v1.ProduceResponse
+	5,  // 12: log.v1.Log.Consume:output_type -> log.v1.ConsumeResponse
+	5,  // 13: log.v1.Log.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	3,  // 14: log.v1.Log.ProduceStream:output_type -> log.v1.ProduceResponse
+	7,  // 15: log.v1.Log.GetServers:output_type -> log.v1.GetServersResponse
+	10, // 16: log.v1.Log.GetOffsets:output_type -> log.v1.GetOffsetsResponse
+	11, // [11:17] is the sub-list for method output_type
+	5,  // [5:11] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_log_proto_init() }

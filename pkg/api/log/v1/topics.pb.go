@@ -374,7 +374,11 @@ type TopicConsumeRequest struct {
 	// and no record. A reader that stops at an offset needs this, since a topic can end in a hole.
 	WithHoles bool `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
 	// Set append_time, due and priority in each record.
-	WithTimes     bool `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	WithTimes bool `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	// ConsumeStream only: put many records into each response, in its field records. That is several
+	// times as fast for small records. The server never waits to fill a response. A server that does
+	// not know this field sets record instead, so read both.
+	WithBatches   bool `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -496,6 +500,13 @@ func (x *TopicConsumeRequest) GetWithHoles() bool {
 func (x *TopicConsumeRequest) GetWithTimes() bool {
 	if x != nil {
 		return x.WithTimes
+	}
+	return false
+}
+
+func (x *TopicConsumeRequest) GetWithBatches() bool {
+	if x != nil {
+		return x.WithBatches
 	}
 	return false
 }
@@ -2062,7 +2073,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x121\n" +
 	"\n" +
 	"placements\x18\x03 \x03(\v2\x11.log.v1.PlacementR\n" +
-	"placements\"\xa6\x03\n" +
+	"placements\"\xc9\x03\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -2079,7 +2090,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
 	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\r \x01(\bR\twithTimesB\x0f\n" +
+	"with_times\x18\r \x01(\bR\twithTimes\x12!\n" +
+	"\fwith_batches\x18\x0e \x01(\bR\vwithBatchesB\x0f\n" +
 	"\r_clean_offset\"M\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
