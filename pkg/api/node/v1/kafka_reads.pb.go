@@ -163,7 +163,9 @@ type FetchPartitionsResponse struct {
 	// If not 0, the response has no records for lack of capacity, and the first needs at most so much.
 	NeededCapacity uint32 `protobuf:"varint,6,opt,name=needed_capacity,json=neededCapacity,proto3" json:"needed_capacity,omitempty"`
 	// The index of the partition that should go first next time, if a limit other than the client's has cut the response.
-	NextFirst     *uint32 `protobuf:"varint,7,opt,name=next_first,json=nextFirst,proto3,oneof" json:"next_first,omitempty"`
+	NextFirst *uint32 `protobuf:"varint,7,opt,name=next_first,json=nextFirst,proto3,oneof" json:"next_first,omitempty"`
+	// A count that rises with each erasure, and each creation or deletion of a topic. The node takes it before it reads.
+	Changes       uint64 `protobuf:"varint,8,opt,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,6 +245,13 @@ func (x *FetchPartitionsResponse) GetNeededCapacity() uint32 {
 func (x *FetchPartitionsResponse) GetNextFirst() uint32 {
 	if x != nil && x.NextFirst != nil {
 		return *x.NextFirst
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse) GetChanges() uint64 {
+	if x != nil {
+		return x.Changes
 	}
 	return 0
 }
@@ -510,7 +519,9 @@ type FetchPartitionsResponse_Partition struct {
 	// It may be too low.
 	Lowest uint64 `protobuf:"varint,3,opt,name=lowest,proto3" json:"lowest,omitempty"`
 	// How many bytes of records belong to this partition.
-	Size          uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// The offset for which a client asks after these records, if there are any.
+	AfterRecords  uint64 `protobuf:"varint,5,opt,name=after_records,json=afterRecords,proto3" json:"after_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -569,6 +580,13 @@ func (x *FetchPartitionsResponse_Partition) GetLowest() uint64 {
 func (x *FetchPartitionsResponse_Partition) GetSize() uint32 {
 	if x != nil {
 		return x.Size
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse_Partition) GetAfterRecords() uint64 {
+	if x != nil {
+		return x.AfterRecords
 	}
 	return 0
 }
@@ -720,7 +738,7 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x1b\n" +
-	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"\xa5\x03\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"\xe5\x03\n" +
 	"\x17FetchPartitionsResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\fR\arecords\x12J\n" +
 	"\n" +
@@ -731,12 +749,14 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\bhas_more\x18\x05 \x01(\bR\ahasMore\x12'\n" +
 	"\x0fneeded_capacity\x18\x06 \x01(\rR\x0eneededCapacity\x12\"\n" +
 	"\n" +
-	"next_first\x18\a \x01(\rH\x00R\tnextFirst\x88\x01\x01\x1av\n" +
+	"next_first\x18\a \x01(\rH\x00R\tnextFirst\x88\x01\x01\x12\x18\n" +
+	"\achanges\x18\b \x01(\x04R\achanges\x1a\x9b\x01\n" +
 	"\tPartition\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x16\n" +
 	"\x06lowest\x18\x03 \x01(\x04R\x06lowest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\rR\x04sizeB\r\n" +
+	"\x04size\x18\x04 \x01(\rR\x04size\x12#\n" +
+	"\rafter_records\x18\x05 \x01(\x04R\fafterRecordsB\r\n" +
 	"\v_next_first\"\xab\x01\n" +
 	"\fOffsetSearch\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1c\n" +
