@@ -26,6 +26,9 @@ var Pool pool
 
 type pool struct {
 	sizes [maxBits - minBits + 1]sync.Pool // each pool holds *[]byte of one capacity
+
+	// OnPut lets tests overwrite each buffer that comes back, so that a late use shows. Set it before the first Put.
+	OnPut func([]byte)
 }
 
 // Get returns a buffer of n bytes with arbitrary content. The caller fills it before the first
@@ -54,6 +57,9 @@ func Capacity(n int) int {
 
 // Put takes back a buffer that Get returned. The caller must not use it any more.
 func (p *pool) Put(b *[]byte) {
+	if p.OnPut != nil {
+		p.OnPut(*b)
+	}
 	size := uint(cap(*b))
 	i := bits.Len(size) - 1 - minBits
 	// Get and the memory budget rely on each pool having a single capacity.
