@@ -115,6 +115,7 @@ var rules = map[string]rule{
 	"/node.v1.Node/FetchKeys":          {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/FetchKeyRange":      {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/FetchKey":           {internalRoles, reads, true, anyTopic},
+	"/node.v1.Node/GatherKeys":         {internalRoles, reads, true, anyTopic},
 	"/node.v1.Node/Fetch":              {internalRoles, reads, true, defaultTopic},
 	"/node.v1.Node/FetchStream":        {internalRoles, reads, true, defaultTopic},
 	"/node.v1.Node/FetchTopic":         {internalRoles, reads, true, anyTopic},

@@ -49,7 +49,7 @@ var allowedRoles = map[string]string{
 	"/log.v1.Jobs/GetOffsets": "client proxy admin", "/log.v1.Jobs/Add": "client proxy admin", "/log.v1.Jobs/Find": "client proxy admin",
 	"/log.v1.Groups/List": "client proxy admin", "/log.v1.Groups/Describe": "client proxy admin",
 	"/log.v1.Jobs/Move": "client proxy admin", "/log.v1.Keys/GetMany": "client proxy admin", "/log.v1.Keys/ReadRange": "client proxy admin",
-	"/node.v1.Node/FetchKeys": "proxy admin", "/node.v1.Node/FetchKeyRange": "proxy admin",
+	"/node.v1.Node/FetchKeys": "proxy admin", "/node.v1.Node/FetchKeyRange": "proxy admin", "/node.v1.Node/GatherKeys": "proxy admin",
 	"/node.v1.Node/Append": "proxy admin", "/node.v1.Node/Fetch": "proxy admin",
 	"/node.v1.Node/FetchStream": "proxy admin", "/node.v1.Node/Offsets": "proxy admin",
 	"/node.v1.Node/FetchTopic": "proxy admin", "/node.v1.Node/FetchTopicStream": "proxy admin",

@@ -130,6 +130,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Node_FetchKey_FullMethodName:           unary(reads.FetchKey),
 		nodev1.Node_FetchKeys_FullMethodName:          unary(reads.FetchKeys),
 		nodev1.Node_FetchKeyRange_FullMethodName:      unary(reads.FetchKeyRange),
+		nodev1.Node_GatherKeys_FullMethodName:         rawStream(reads.GatherKeys(errs)),
 		nodev1.Node_EnableTopics_FullMethodName:       unary(writes.EnableTopics),
 		nodev1.Node_Fetch_FullMethodName:              raw(reads.Fetch(false)),
 		nodev1.Node_FetchTopic_FullMethodName:         raw(reads.Fetch(true)),

@@ -543,6 +543,229 @@ func (x *FetchKeyResponse) GetPosition() uint64 {
 	return 0
 }
 
+type GatherKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 64.
+	Reads         []*GatheredRead `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GatherKeysRequest) Reset() {
+	*x = GatherKeysRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GatherKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GatherKeysRequest) ProtoMessage() {}
+
+func (x *GatherKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GatherKeysRequest.ProtoReflect.Descriptor instead.
+func (*GatherKeysRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GatherKeysRequest) GetReads() []*GatheredRead {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+type GatheredRead struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Fetch *FetchKeyRequest       `protobuf:"bytes,1,opt,name=fetch,proto3" json:"fetch,omitempty"`
+	// 0: only the call's deadline applies.
+	TimeoutMs uint32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// The largest response for which the caller has memory. 0: any.
+	MaxBytes      uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GatheredRead) Reset() {
+	*x = GatheredRead{}
+	mi := &file_node_v1_node_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GatheredRead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GatheredRead) ProtoMessage() {}
+
+func (x *GatheredRead) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GatheredRead.ProtoReflect.Descriptor instead.
+func (*GatheredRead) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GatheredRead) GetFetch() *FetchKeyRequest {
+	if x != nil {
+		return x.Fetch
+	}
+	return nil
+}
+
+func (x *GatheredRead) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *GatheredRead) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type GatherKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*GatheredResult      `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GatherKeysResponse) Reset() {
+	*x = GatherKeysResponse{}
+	mi := &file_node_v1_node_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GatherKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GatherKeysResponse) ProtoMessage() {}
+
+func (x *GatherKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GatherKeysResponse.ProtoReflect.Descriptor instead.
+func (*GatherKeysResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *GatherKeysResponse) GetResults() []*GatheredResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// GatheredResult has an index and one of the other fields.
+type GatheredResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the read in the request.
+	Index   uint32            `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Fetched *FetchKeyResponse `protobuf:"bytes,2,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	// The encoded google.rpc.Status with which FetchKey would have failed.
+	Error []byte `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// The response exceeds max_bytes.
+	TooLarge      bool `protobuf:"varint,4,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GatheredResult) Reset() {
+	*x = GatheredResult{}
+	mi := &file_node_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GatheredResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GatheredResult) ProtoMessage() {}
+
+func (x *GatheredResult) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GatheredResult.ProtoReflect.Descriptor instead.
+func (*GatheredResult) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GatheredResult) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *GatheredResult) GetFetched() *FetchKeyResponse {
+	if x != nil {
+		return x.Fetched
+	}
+	return nil
+}
+
+func (x *GatheredResult) GetError() []byte {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *GatheredResult) GetTooLarge() bool {
+	if x != nil {
+		return x.TooLarge
+	}
+	return false
+}
+
 type EnableTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topics that the caller is about to write. If the leader would refuse that write, it
@@ -554,7 +777,7 @@ type EnableTopicsRequest struct {
 
 func (x *EnableTopicsRequest) Reset() {
 	*x = EnableTopicsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +789,7 @@ func (x *EnableTopicsRequest) String() string {
 func (*EnableTopicsRequest) ProtoMessage() {}
 
 func (x *EnableTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +802,7 @@ func (x *EnableTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableTopicsRequest.ProtoReflect.Descriptor instead.
 func (*EnableTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EnableTopicsRequest) GetTopics() []string {
@@ -597,7 +820,7 @@ type EnableTopicsResponse struct {
 
 func (x *EnableTopicsResponse) Reset() {
 	*x = EnableTopicsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +832,7 @@ func (x *EnableTopicsResponse) String() string {
 func (*EnableTopicsResponse) ProtoMessage() {}
 
 func (x *EnableTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +845,7 @@ func (x *EnableTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableTopicsResponse.ProtoReflect.Descriptor instead.
 func (*EnableTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 type FinishRequest struct {
@@ -635,7 +858,7 @@ type FinishRequest struct {
 
 func (x *FinishRequest) Reset() {
 	*x = FinishRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +870,7 @@ func (x *FinishRequest) String() string {
 func (*FinishRequest) ProtoMessage() {}
 
 func (x *FinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +883,7 @@ func (x *FinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRequest.ProtoReflect.Descriptor instead.
 func (*FinishRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FinishRequest) GetAcks() [][]byte {
@@ -682,7 +905,7 @@ type FinishResponse struct {
 
 func (x *FinishResponse) Reset() {
 	*x = FinishResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +917,7 @@ func (x *FinishResponse) String() string {
 func (*FinishResponse) ProtoMessage() {}
 
 func (x *FinishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +930,7 @@ func (x *FinishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishResponse.ProtoReflect.Descriptor instead.
 func (*FinishResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FinishResponse) GetAnswers() []*FinishAnswer {
@@ -736,7 +959,7 @@ type FinishAnswer struct {
 
 func (x *FinishAnswer) Reset() {
 	*x = FinishAnswer{}
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +971,7 @@ func (x *FinishAnswer) String() string {
 func (*FinishAnswer) ProtoMessage() {}
 
 func (x *FinishAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +984,7 @@ func (x *FinishAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAnswer.ProtoReflect.Descriptor instead.
 func (*FinishAnswer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FinishAnswer) GetResponse() []byte {
@@ -793,7 +1016,7 @@ type HoldCursorRequest struct {
 
 func (x *HoldCursorRequest) Reset() {
 	*x = HoldCursorRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +1028,7 @@ func (x *HoldCursorRequest) String() string {
 func (*HoldCursorRequest) ProtoMessage() {}
 
 func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +1041,7 @@ func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldCursorRequest.ProtoReflect.Descriptor instead.
 func (*HoldCursorRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HoldCursorRequest) GetTopic() string {
@@ -882,7 +1105,7 @@ type HoldCursorResponse struct {
 
 func (x *HoldCursorResponse) Reset() {
 	*x = HoldCursorResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1117,7 @@ func (x *HoldCursorResponse) String() string {
 func (*HoldCursorResponse) ProtoMessage() {}
 
 func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1130,7 @@ func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldCursorResponse.ProtoReflect.Descriptor instead.
 func (*HoldCursorResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HoldCursorResponse) GetTopicId() uint64 {
@@ -977,7 +1200,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1212,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1225,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AppendResponse) GetFirstSequence() uint64 {
@@ -1078,7 +1301,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1313,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1326,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FetchRequest) GetOffset() uint64 {
@@ -1203,7 +1426,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1438,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1451,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FetchResponse) GetBatches() []*Batch {
@@ -1297,7 +1520,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1532,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1545,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Batch) GetFirstOffset() uint64 {
@@ -1377,7 +1600,7 @@ type PlanBackupRequest struct {
 
 func (x *PlanBackupRequest) Reset() {
 	*x = PlanBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1612,7 @@ func (x *PlanBackupRequest) String() string {
 func (*PlanBackupRequest) ProtoMessage() {}
 
 func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1625,7 @@ func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBackupRequest.ProtoReflect.Descriptor instead.
 func (*PlanBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PlanBackupRequest) GetTopic() string {
@@ -1454,7 +1677,7 @@ type BackupPlan struct {
 
 func (x *BackupPlan) Reset() {
 	*x = BackupPlan{}
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1689,7 @@ func (x *BackupPlan) String() string {
 func (*BackupPlan) ProtoMessage() {}
 
 func (x *BackupPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1702,7 @@ func (x *BackupPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPlan.ProtoReflect.Descriptor instead.
 func (*BackupPlan) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BackupPlan) GetClusterId() string {
@@ -1569,7 +1792,7 @@ type BackupTopic struct {
 
 func (x *BackupTopic) Reset() {
 	*x = BackupTopic{}
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1804,7 @@ func (x *BackupTopic) String() string {
 func (*BackupTopic) ProtoMessage() {}
 
 func (x *BackupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1817,7 @@ func (x *BackupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupTopic.ProtoReflect.Descriptor instead.
 func (*BackupTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackupTopic) GetName() string {
@@ -1741,7 +1964,7 @@ type FetchBackupRequest struct {
 
 func (x *FetchBackupRequest) Reset() {
 	*x = FetchBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1976,7 @@ func (x *FetchBackupRequest) String() string {
 func (*FetchBackupRequest) ProtoMessage() {}
 
 func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1989,7 @@ func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupRequest.ProtoReflect.Descriptor instead.
 func (*FetchBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FetchBackupRequest) GetPlan() *BackupPlan {
@@ -1797,7 +2020,7 @@ type FetchBackupResponse struct {
 
 func (x *FetchBackupResponse) Reset() {
 	*x = FetchBackupResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +2032,7 @@ func (x *FetchBackupResponse) String() string {
 func (*FetchBackupResponse) ProtoMessage() {}
 
 func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +2045,7 @@ func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupResponse.ProtoReflect.Descriptor instead.
 func (*FetchBackupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FetchBackupResponse) GetBatches() []*BackupBatch {
@@ -1860,7 +2083,7 @@ type BackupBatch struct {
 
 func (x *BackupBatch) Reset() {
 	*x = BackupBatch{}
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +2095,7 @@ func (x *BackupBatch) String() string {
 func (*BackupBatch) ProtoMessage() {}
 
 func (x *BackupBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +2108,7 @@ func (x *BackupBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBatch.ProtoReflect.Descriptor instead.
 func (*BackupBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BackupBatch) GetTopic() string {
@@ -1935,7 +2158,7 @@ type OffsetsRequest struct {
 
 func (x *OffsetsRequest) Reset() {
 	*x = OffsetsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2170,7 @@ func (x *OffsetsRequest) String() string {
 func (*OffsetsRequest) ProtoMessage() {}
 
 func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2183,7 @@ func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsRequest.ProtoReflect.Descriptor instead.
 func (*OffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OffsetsRequest) GetTime() int64 {
@@ -1998,7 +2221,7 @@ type OffsetsResponse struct {
 
 func (x *OffsetsResponse) Reset() {
 	*x = OffsetsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2233,7 @@ func (x *OffsetsResponse) String() string {
 func (*OffsetsResponse) ProtoMessage() {}
 
 func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2246,7 @@ func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsResponse.ProtoReflect.Descriptor instead.
 func (*OffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OffsetsResponse) GetLowest() uint64 {
@@ -2078,7 +2301,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2313,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2326,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatMs() uint32 {
@@ -2168,7 +2391,7 @@ type ClusterView struct {
 
 func (x *ClusterView) Reset() {
 	*x = ClusterView{}
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2403,7 @@ func (x *ClusterView) String() string {
 func (*ClusterView) ProtoMessage() {}
 
 func (x *ClusterView) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2416,7 @@ func (x *ClusterView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterView.ProtoReflect.Descriptor instead.
 func (*ClusterView) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClusterView) GetClusterId() string {
@@ -2313,7 +2536,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2548,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2561,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Peer) GetId() string {
@@ -2374,7 +2597,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2386,7 +2609,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2399,7 +2622,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JoinRequest) GetId() string {
@@ -2432,7 +2655,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2667,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2680,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -2479,7 +2702,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2714,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2727,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -2536,7 +2759,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2771,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2784,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 type UpgradeRequest struct {
@@ -2574,7 +2797,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2809,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2822,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UpgradeRequest) GetDryRun() bool {
@@ -2621,7 +2844,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2856,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2869,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpgradeResponse) GetPreviousFormat() uint32 {
@@ -2671,7 +2894,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2906,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2919,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 type StatsResponse struct {
@@ -2755,7 +2978,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2990,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +3003,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StatsResponse) GetNodeId() string {
@@ -3025,7 +3248,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3260,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3273,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Retention) GetAgeNanos() int64 {
@@ -3142,7 +3365,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3377,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3390,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Hold) GetTerm() uint64 {
@@ -3212,7 +3435,7 @@ type Autopilot struct {
 
 func (x *Autopilot) Reset() {
 	*x = Autopilot{}
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3224,7 +3447,7 @@ func (x *Autopilot) String() string {
 func (*Autopilot) ProtoMessage() {}
 
 func (x *Autopilot) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3237,7 +3460,7 @@ func (x *Autopilot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autopilot.ProtoReflect.Descriptor instead.
 func (*Autopilot) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Autopilot) GetHealthy() bool {
@@ -3287,7 +3510,7 @@ type ServerHealth struct {
 
 func (x *ServerHealth) Reset() {
 	*x = ServerHealth{}
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3299,7 +3522,7 @@ func (x *ServerHealth) String() string {
 func (*ServerHealth) ProtoMessage() {}
 
 func (x *ServerHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3312,7 +3535,7 @@ func (x *ServerHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerHealth.ProtoReflect.Descriptor instead.
 func (*ServerHealth) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ServerHealth) GetId() string {
@@ -3403,7 +3626,7 @@ type FetchEntriesRequest struct {
 
 func (x *FetchEntriesRequest) Reset() {
 	*x = FetchEntriesRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3415,7 +3638,7 @@ func (x *FetchEntriesRequest) String() string {
 func (*FetchEntriesRequest) ProtoMessage() {}
 
 func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3428,7 +3651,7 @@ func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*FetchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FetchEntriesRequest) GetFirst() uint64 {
@@ -3460,7 +3683,7 @@ type FetchEntriesResponse struct {
 
 func (x *FetchEntriesResponse) Reset() {
 	*x = FetchEntriesResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3695,7 @@ func (x *FetchEntriesResponse) String() string {
 func (*FetchEntriesResponse) ProtoMessage() {}
 
 func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3708,7 @@ func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*FetchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FetchEntriesResponse) GetEntries() []*Entry {
@@ -3533,7 +3756,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3768,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3781,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -3612,7 +3835,7 @@ type FetchCheckpointRequest struct {
 
 func (x *FetchCheckpointRequest) Reset() {
 	*x = FetchCheckpointRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3847,7 @@ func (x *FetchCheckpointRequest) String() string {
 func (*FetchCheckpointRequest) ProtoMessage() {}
 
 func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3860,7 @@ func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FetchCheckpointRequest) GetMaxIndex() uint64 {
@@ -3664,7 +3887,7 @@ type FetchCheckpointResponse struct {
 
 func (x *FetchCheckpointResponse) Reset() {
 	*x = FetchCheckpointResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3676,7 +3899,7 @@ func (x *FetchCheckpointResponse) String() string {
 func (*FetchCheckpointResponse) ProtoMessage() {}
 
 func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3689,7 +3912,7 @@ func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FetchCheckpointResponse) GetIndex() uint64 {
@@ -3749,7 +3972,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3761,7 +3984,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +3997,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 type ReadIndexResponse struct {
@@ -3790,7 +4013,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3802,7 +4025,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3815,7 +4038,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReadIndexResponse) GetTerm() uint64 {
@@ -3850,7 +4073,7 @@ type CompareHashRequest struct {
 
 func (x *CompareHashRequest) Reset() {
 	*x = CompareHashRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +4085,7 @@ func (x *CompareHashRequest) String() string {
 func (*CompareHashRequest) ProtoMessage() {}
 
 func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +4098,7 @@ func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashRequest.ProtoReflect.Descriptor instead.
 func (*CompareHashRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CompareHashRequest) GetIndex() uint64 {
@@ -3903,7 +4126,7 @@ type CompareHashResponse struct {
 
 func (x *CompareHashResponse) Reset() {
 	*x = CompareHashResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +4138,7 @@ func (x *CompareHashResponse) String() string {
 func (*CompareHashResponse) ProtoMessage() {}
 
 func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4151,7 @@ func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashResponse.ProtoReflect.Descriptor instead.
 func (*CompareHashResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CompareHashResponse) GetKnown() bool {
@@ -3958,7 +4181,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4193,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4206,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TransferLeadershipRequest) GetTargetId() string {
@@ -4009,7 +4232,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4244,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4257,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -4055,7 +4278,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4290,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4303,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -4105,7 +4328,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4340,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4353,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 type ForceVoteRequest struct {
@@ -4141,7 +4364,7 @@ type ForceVoteRequest struct {
 
 func (x *ForceVoteRequest) Reset() {
 	*x = ForceVoteRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[53]
+	mi := &file_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4153,7 +4376,7 @@ func (x *ForceVoteRequest) String() string {
 func (*ForceVoteRequest) ProtoMessage() {}
 
 func (x *ForceVoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[53]
+	mi := &file_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4166,7 +4389,7 @@ func (x *ForceVoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceVoteRequest.ProtoReflect.Descriptor instead.
 func (*ForceVoteRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 type ForceVoteResponse struct {
@@ -4182,7 +4405,7 @@ type ForceVoteResponse struct {
 
 func (x *ForceVoteResponse) Reset() {
 	*x = ForceVoteResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[54]
+	mi := &file_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4194,7 +4417,7 @@ func (x *ForceVoteResponse) String() string {
 func (*ForceVoteResponse) ProtoMessage() {}
 
 func (x *ForceVoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[54]
+	mi := &file_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4207,7 +4430,7 @@ func (x *ForceVoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceVoteResponse.ProtoReflect.Descriptor instead.
 func (*ForceVoteResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ForceVoteResponse) GetNodeId() string {
@@ -4239,7 +4462,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[55]
+	mi := &file_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4474,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[55]
+	mi := &file_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4487,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 type InstallKeyRequest struct {
@@ -4277,7 +4500,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[56]
+	mi := &file_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4512,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[56]
+	mi := &file_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4525,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -4323,7 +4546,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[57]
+	mi := &file_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4335,7 +4558,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[57]
+	mi := &file_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4348,7 +4571,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -4376,7 +4599,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[58]
+	mi := &file_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4611,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[58]
+	mi := &file_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4624,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -4433,7 +4656,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[59]
+	mi := &file_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4445,7 +4668,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[59]
+	mi := &file_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4458,7 +4681,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -4503,7 +4726,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[60]
+	mi := &file_node_v1_node_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4515,7 +4738,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[60]
+	mi := &file_node_v1_node_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4528,7 +4751,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GossipKey) GetId() string {
@@ -4564,7 +4787,7 @@ type TunnelRequest struct {
 
 func (x *TunnelRequest) Reset() {
 	*x = TunnelRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[61]
+	mi := &file_node_v1_node_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4576,7 +4799,7 @@ func (x *TunnelRequest) String() string {
 func (*TunnelRequest) ProtoMessage() {}
 
 func (x *TunnelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[61]
+	mi := &file_node_v1_node_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4589,7 +4812,7 @@ func (x *TunnelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelRequest.ProtoReflect.Descriptor instead.
 func (*TunnelRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TunnelRequest) GetNodeId() string {
@@ -4616,7 +4839,7 @@ type TunnelResponse struct {
 
 func (x *TunnelResponse) Reset() {
 	*x = TunnelResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[62]
+	mi := &file_node_v1_node_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4851,7 @@ func (x *TunnelResponse) String() string {
 func (*TunnelResponse) ProtoMessage() {}
 
 func (x *TunnelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[62]
+	mi := &file_node_v1_node_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4864,7 @@ func (x *TunnelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelResponse.ProtoReflect.Descriptor instead.
 func (*TunnelResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{62}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TunnelResponse) GetData() []byte {
@@ -4706,7 +4929,21 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fmin_position\x18\x03 \x01(\x04R\vminPosition\"J\n" +
 	"\x10FetchKeyResponse\x12\x1a\n" +
 	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"-\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"@\n" +
+	"\x11GatherKeysRequest\x12+\n" +
+	"\x05reads\x18\x01 \x03(\v2\x15.node.v1.GatheredReadR\x05reads\"z\n" +
+	"\fGatheredRead\x12.\n" +
+	"\x05fetch\x18\x01 \x01(\v2\x18.node.v1.FetchKeyRequestR\x05fetch\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12\x1b\n" +
+	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\"G\n" +
+	"\x12GatherKeysResponse\x121\n" +
+	"\aresults\x18\x01 \x03(\v2\x17.node.v1.GatheredResultR\aresults\"\x8e\x01\n" +
+	"\x0eGatheredResult\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x123\n" +
+	"\afetched\x18\x02 \x01(\v2\x19.node.v1.FetchKeyResponseR\afetched\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\fR\x05error\x12\x1b\n" +
+	"\ttoo_large\x18\x04 \x01(\bR\btooLarge\"-\n" +
 	"\x13EnableTopicsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"\x16\n" +
 	"\x14EnableTopicsResponse\"#\n" +
@@ -5063,7 +5300,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"$\n" +
 	"\x0eTunnelResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data2\x95\x14\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data2\xe0\x14\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12C\n" +
 	"\n" +
@@ -5071,7 +5308,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vAppendKafka\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12A\n" +
 	"\bFetchKey\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12B\n" +
 	"\tFetchKeys\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12F\n" +
-	"\rFetchKeyRange\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x128\n" +
+	"\rFetchKeyRange\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12I\n" +
+	"\n" +
+	"GatherKeys\x12\x1a.node.v1.GatherKeysRequest\x1a\x1b.node.v1.GatherKeysResponse\"\x000\x01\x128\n" +
 	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
 	"\vFetchStream\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x000\x01\x12>\n" +
 	"\aOffsets\x12\x17.node.v1.OffsetsRequest\x1a\x18.node.v1.OffsetsResponse\"\x00\x12=\n" +
@@ -5121,7 +5360,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -5129,177 +5368,187 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*PartResult)(nil),                 // 3: node.v1.PartResult
 	(*FetchKeyRequest)(nil),            // 4: node.v1.FetchKeyRequest
 	(*FetchKeyResponse)(nil),           // 5: node.v1.FetchKeyResponse
-	(*EnableTopicsRequest)(nil),        // 6: node.v1.EnableTopicsRequest
-	(*EnableTopicsResponse)(nil),       // 7: node.v1.EnableTopicsResponse
-	(*FinishRequest)(nil),              // 8: node.v1.FinishRequest
-	(*FinishResponse)(nil),             // 9: node.v1.FinishResponse
-	(*FinishAnswer)(nil),               // 10: node.v1.FinishAnswer
-	(*HoldCursorRequest)(nil),          // 11: node.v1.HoldCursorRequest
-	(*HoldCursorResponse)(nil),         // 12: node.v1.HoldCursorResponse
-	(*AppendResponse)(nil),             // 13: node.v1.AppendResponse
-	(*FetchRequest)(nil),               // 14: node.v1.FetchRequest
-	(*FetchResponse)(nil),              // 15: node.v1.FetchResponse
-	(*Batch)(nil),                      // 16: node.v1.Batch
-	(*PlanBackupRequest)(nil),          // 17: node.v1.PlanBackupRequest
-	(*BackupPlan)(nil),                 // 18: node.v1.BackupPlan
-	(*BackupTopic)(nil),                // 19: node.v1.BackupTopic
-	(*FetchBackupRequest)(nil),         // 20: node.v1.FetchBackupRequest
-	(*FetchBackupResponse)(nil),        // 21: node.v1.FetchBackupResponse
-	(*BackupBatch)(nil),                // 22: node.v1.BackupBatch
-	(*OffsetsRequest)(nil),             // 23: node.v1.OffsetsRequest
-	(*OffsetsResponse)(nil),            // 24: node.v1.OffsetsResponse
-	(*WatchClusterRequest)(nil),        // 25: node.v1.WatchClusterRequest
-	(*ClusterView)(nil),                // 26: node.v1.ClusterView
-	(*Peer)(nil),                       // 27: node.v1.Peer
-	(*JoinRequest)(nil),                // 28: node.v1.JoinRequest
-	(*JoinResponse)(nil),               // 29: node.v1.JoinResponse
-	(*PromiseRequest)(nil),             // 30: node.v1.PromiseRequest
-	(*PromiseResponse)(nil),            // 31: node.v1.PromiseResponse
-	(*UpgradeRequest)(nil),             // 32: node.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 33: node.v1.UpgradeResponse
-	(*StatsRequest)(nil),               // 34: node.v1.StatsRequest
-	(*StatsResponse)(nil),              // 35: node.v1.StatsResponse
-	(*Retention)(nil),                  // 36: node.v1.Retention
-	(*Hold)(nil),                       // 37: node.v1.Hold
-	(*Autopilot)(nil),                  // 38: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 39: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 40: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 41: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 42: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 43: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 44: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 45: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 46: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 47: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 48: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 49: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 50: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 51: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 52: node.v1.RemovePeerResponse
-	(*ForceVoteRequest)(nil),           // 53: node.v1.ForceVoteRequest
-	(*ForceVoteResponse)(nil),          // 54: node.v1.ForceVoteResponse
-	(*ListKeysRequest)(nil),            // 55: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 56: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 57: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 58: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 59: node.v1.Keyring
-	(*GossipKey)(nil),                  // 60: node.v1.GossipKey
-	(*TunnelRequest)(nil),              // 61: node.v1.TunnelRequest
-	(*TunnelResponse)(nil),             // 62: node.v1.TunnelResponse
-	nil,                                // 63: node.v1.Retention.TopicAgeNanosEntry
-	nil,                                // 64: node.v1.Retention.TopicBytesEntry
-	nil,                                // 65: node.v1.Retention.TopicKeepsUnfinishedEntry
-	nil,                                // 66: node.v1.Retention.TopicKeysEntry
-	nil,                                // 67: node.v1.Retention.TopicTombstoneNanosEntry
-	nil,                                // 68: node.v1.Retention.TopicAppendOnlyEntry
-	nil,                                // 69: node.v1.Retention.TopicCompactionLagNanosEntry
-	nil,                                // 70: node.v1.Retention.TopicPartitionsEntry
+	(*GatherKeysRequest)(nil),          // 6: node.v1.GatherKeysRequest
+	(*GatheredRead)(nil),               // 7: node.v1.GatheredRead
+	(*GatherKeysResponse)(nil),         // 8: node.v1.GatherKeysResponse
+	(*GatheredResult)(nil),             // 9: node.v1.GatheredResult
+	(*EnableTopicsRequest)(nil),        // 10: node.v1.EnableTopicsRequest
+	(*EnableTopicsResponse)(nil),       // 11: node.v1.EnableTopicsResponse
+	(*FinishRequest)(nil),              // 12: node.v1.FinishRequest
+	(*FinishResponse)(nil),             // 13: node.v1.FinishResponse
+	(*FinishAnswer)(nil),               // 14: node.v1.FinishAnswer
+	(*HoldCursorRequest)(nil),          // 15: node.v1.HoldCursorRequest
+	(*HoldCursorResponse)(nil),         // 16: node.v1.HoldCursorResponse
+	(*AppendResponse)(nil),             // 17: node.v1.AppendResponse
+	(*FetchRequest)(nil),               // 18: node.v1.FetchRequest
+	(*FetchResponse)(nil),              // 19: node.v1.FetchResponse
+	(*Batch)(nil),                      // 20: node.v1.Batch
+	(*PlanBackupRequest)(nil),          // 21: node.v1.PlanBackupRequest
+	(*BackupPlan)(nil),                 // 22: node.v1.BackupPlan
+	(*BackupTopic)(nil),                // 23: node.v1.BackupTopic
+	(*FetchBackupRequest)(nil),         // 24: node.v1.FetchBackupRequest
+	(*FetchBackupResponse)(nil),        // 25: node.v1.FetchBackupResponse
+	(*BackupBatch)(nil),                // 26: node.v1.BackupBatch
+	(*OffsetsRequest)(nil),             // 27: node.v1.OffsetsRequest
+	(*OffsetsResponse)(nil),            // 28: node.v1.OffsetsResponse
+	(*WatchClusterRequest)(nil),        // 29: node.v1.WatchClusterRequest
+	(*ClusterView)(nil),                // 30: node.v1.ClusterView
+	(*Peer)(nil),                       // 31: node.v1.Peer
+	(*JoinRequest)(nil),                // 32: node.v1.JoinRequest
+	(*JoinResponse)(nil),               // 33: node.v1.JoinResponse
+	(*PromiseRequest)(nil),             // 34: node.v1.PromiseRequest
+	(*PromiseResponse)(nil),            // 35: node.v1.PromiseResponse
+	(*UpgradeRequest)(nil),             // 36: node.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 37: node.v1.UpgradeResponse
+	(*StatsRequest)(nil),               // 38: node.v1.StatsRequest
+	(*StatsResponse)(nil),              // 39: node.v1.StatsResponse
+	(*Retention)(nil),                  // 40: node.v1.Retention
+	(*Hold)(nil),                       // 41: node.v1.Hold
+	(*Autopilot)(nil),                  // 42: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 43: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 44: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 45: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 46: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 47: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 48: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 49: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 50: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 51: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 52: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 53: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 54: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 55: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 56: node.v1.RemovePeerResponse
+	(*ForceVoteRequest)(nil),           // 57: node.v1.ForceVoteRequest
+	(*ForceVoteResponse)(nil),          // 58: node.v1.ForceVoteResponse
+	(*ListKeysRequest)(nil),            // 59: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 60: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 61: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 62: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 63: node.v1.Keyring
+	(*GossipKey)(nil),                  // 64: node.v1.GossipKey
+	(*TunnelRequest)(nil),              // 65: node.v1.TunnelRequest
+	(*TunnelResponse)(nil),             // 66: node.v1.TunnelResponse
+	nil,                                // 67: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 68: node.v1.Retention.TopicBytesEntry
+	nil,                                // 69: node.v1.Retention.TopicKeepsUnfinishedEntry
+	nil,                                // 70: node.v1.Retention.TopicKeysEntry
+	nil,                                // 71: node.v1.Retention.TopicTombstoneNanosEntry
+	nil,                                // 72: node.v1.Retention.TopicAppendOnlyEntry
+	nil,                                // 73: node.v1.Retention.TopicCompactionLagNanosEntry
+	nil,                                // 74: node.v1.Retention.TopicPartitionsEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
 	2,  // 1: node.v1.Part.kafka:type_name -> node.v1.KafkaBatch
-	10, // 2: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
-	3,  // 3: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
-	16, // 4: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
-	19, // 5: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
-	19, // 6: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
-	18, // 7: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	22, // 8: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	27, // 9: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	27, // 10: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	38, // 11: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	37, // 12: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	36, // 13: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	63, // 14: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	64, // 15: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
-	65, // 16: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
-	66, // 17: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
-	67, // 18: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
-	68, // 19: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
-	69, // 20: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
-	70, // 21: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
-	39, // 22: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	42, // 23: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	60, // 24: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 25: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 26: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	0,  // 27: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
-	4,  // 28: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	4,  // 29: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	4,  // 30: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	14, // 31: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	14, // 32: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	23, // 33: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	14, // 34: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	14, // 35: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	23, // 36: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	6,  // 37: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	11, // 38: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	8,  // 39: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	17, // 40: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	20, // 41: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	17, // 42: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	20, // 43: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	25, // 44: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	28, // 45: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	30, // 46: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	34, // 47: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	40, // 48: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	43, // 49: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	43, // 50: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	45, // 51: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	47, // 52: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	49, // 53: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	51, // 54: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	53, // 55: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	32, // 56: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	55, // 57: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	56, // 58: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	57, // 59: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	58, // 60: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	61, // 61: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	13, // 62: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	13, // 63: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	13, // 64: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
-	5,  // 65: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	5,  // 66: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	5,  // 67: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	15, // 68: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	15, // 69: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	24, // 70: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	15, // 71: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	15, // 72: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	24, // 73: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	7,  // 74: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	12, // 75: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	9,  // 76: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	18, // 77: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	21, // 78: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	18, // 79: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	21, // 80: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	26, // 81: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	29, // 82: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	31, // 83: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	35, // 84: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	41, // 85: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	44, // 86: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	44, // 87: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	46, // 88: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	48, // 89: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	50, // 90: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	52, // 91: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	54, // 92: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	33, // 93: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	59, // 94: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	59, // 95: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	59, // 96: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	59, // 97: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	62, // 98: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	62, // [62:99] is the sub-list for method output_type
-	25, // [25:62] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	7,  // 2: node.v1.GatherKeysRequest.reads:type_name -> node.v1.GatheredRead
+	4,  // 3: node.v1.GatheredRead.fetch:type_name -> node.v1.FetchKeyRequest
+	9,  // 4: node.v1.GatherKeysResponse.results:type_name -> node.v1.GatheredResult
+	5,  // 5: node.v1.GatheredResult.fetched:type_name -> node.v1.FetchKeyResponse
+	14, // 6: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
+	3,  // 7: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
+	20, // 8: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
+	23, // 9: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
+	23, // 10: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
+	22, // 11: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	26, // 12: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	31, // 13: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	31, // 14: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	42, // 15: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	41, // 16: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	40, // 17: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
+	67, // 18: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	68, // 19: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	69, // 20: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	70, // 21: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
+	71, // 22: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
+	72, // 23: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
+	73, // 24: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
+	74, // 25: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
+	43, // 26: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	46, // 27: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	64, // 28: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 29: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 30: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	0,  // 31: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	4,  // 32: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	4,  // 33: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	4,  // 34: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	6,  // 35: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
+	18, // 36: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	18, // 37: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	27, // 38: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	18, // 39: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	18, // 40: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	27, // 41: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	10, // 42: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	15, // 43: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	12, // 44: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	21, // 45: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	24, // 46: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	21, // 47: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	24, // 48: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	29, // 49: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	32, // 50: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	34, // 51: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	38, // 52: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	44, // 53: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	47, // 54: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	47, // 55: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	49, // 56: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	51, // 57: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	53, // 58: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	55, // 59: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	57, // 60: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	36, // 61: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	59, // 62: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	60, // 63: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	61, // 64: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	62, // 65: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	65, // 66: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	17, // 67: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	17, // 68: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	17, // 69: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	5,  // 70: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	5,  // 71: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	5,  // 72: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	8,  // 73: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
+	19, // 74: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	19, // 75: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	28, // 76: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	19, // 77: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	19, // 78: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	28, // 79: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	11, // 80: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	16, // 81: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	13, // 82: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	22, // 83: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	25, // 84: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	22, // 85: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	25, // 86: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	30, // 87: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	33, // 88: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	35, // 89: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	39, // 90: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	45, // 91: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	48, // 92: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	48, // 93: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	50, // 94: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	52, // 95: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	54, // 96: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	56, // 97: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	58, // 98: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	37, // 99: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	63, // 100: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	63, // 101: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	63, // 102: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	63, // 103: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	66, // 104: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	67, // [67:105] is the sub-list for method output_type
+	29, // [29:67] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5308,17 +5557,17 @@ func file_node_v1_node_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[16].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[23].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[24].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[19].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[20].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[27].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   71,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,7 @@ const (
 	Node_FetchKey_FullMethodName           = "/node.v1.Node/FetchKey"
 	Node_FetchKeys_FullMethodName          = "/node.v1.Node/FetchKeys"
 	Node_FetchKeyRange_FullMethodName      = "/node.v1.Node/FetchKeyRange"
+	Node_GatherKeys_FullMethodName         = "/node.v1.Node/GatherKeys"
 	Node_Fetch_FullMethodName              = "/node.v1.Node/Fetch"
 	Node_FetchStream_FullMethodName        = "/node.v1.Node/FetchStream"
 	Node_Offsets_FullMethodName            = "/node.v1.Node/Offsets"
@@ -85,6 +86,8 @@ type NodeClient interface {
 	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
 	FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
 	FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
+	// GatherKeys is several independent calls of FetchKey for one principal. Each read gets one result, as soon as it ends.
+	GatherKeys(ctx context.Context, in *GatherKeysRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GatherKeysResponse], error)
 	// Fetch reads batches once, waiting a bounded time for the requested position.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// FetchStream reads batches from an offset on, waits at the end of the log,
@@ -251,6 +254,25 @@ func (c *nodeClient) FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opt
 	return out, nil
 }
 
+func (c *nodeClient) GatherKeys(ctx context.Context, in *GatherKeysRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GatherKeysResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_GatherKeys_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GatherKeysRequest, GatherKeysResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_GatherKeysClient = grpc.ServerStreamingClient[GatherKeysResponse]
+
 func (c *nodeClient) Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FetchResponse)
@@ -263,7 +285,7 @@ func (c *nodeClient) Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_FetchStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_FetchStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -302,7 +324,7 @@ func (c *nodeClient) FetchTopic(ctx context.Context, in *FetchRequest, opts ...g
 
 func (c *nodeClient) FetchTopicStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_FetchTopicStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_FetchTopicStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -341,7 +363,7 @@ func (c *nodeClient) EnableTopics(ctx context.Context, in *EnableTopicsRequest, 
 
 func (c *nodeClient) HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_HoldCursor_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_HoldCursor_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -380,7 +402,7 @@ func (c *nodeClient) PlanBackup(ctx context.Context, in *PlanBackupRequest, opts
 
 func (c *nodeClient) FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_FetchBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[7], Node_FetchBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -399,7 +421,7 @@ type Node_FetchBackupClient = grpc.ServerStreamingClient[FetchBackupResponse]
 
 func (c *nodeClient) PlanBackupPages(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupPlan], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[7], Node_PlanBackupPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[8], Node_PlanBackupPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -418,7 +440,7 @@ type Node_PlanBackupPagesClient = grpc.ServerStreamingClient[BackupPlan]
 
 func (c *nodeClient) FetchBackupPages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FetchBackupRequest, FetchBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[8], Node_FetchBackupPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[9], Node_FetchBackupPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -431,7 +453,7 @@ type Node_FetchBackupPagesClient = grpc.BidiStreamingClient[FetchBackupRequest, 
 
 func (c *nodeClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[9], Node_WatchCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[10], Node_WatchCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -480,7 +502,7 @@ func (c *nodeClient) Stats(ctx context.Context, in *StatsRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchEntries(ctx context.Context, in *FetchEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[10], Node_FetchEntries_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[11], Node_FetchEntries_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -509,7 +531,7 @@ func (c *nodeClient) FetchCheckpoint(ctx context.Context, in *FetchCheckpointReq
 
 func (c *nodeClient) StreamCheckpoint(ctx context.Context, in *FetchCheckpointRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchCheckpointResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[11], Node_StreamCheckpoint_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[12], Node_StreamCheckpoint_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -628,7 +650,7 @@ func (c *nodeClient) RemoveKey(ctx context.Context, in *RemoveKeyRequest, opts .
 
 func (c *nodeClient) Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TunnelRequest, TunnelResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[12], Node_Tunnel_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[13], Node_Tunnel_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -659,6 +681,8 @@ type NodeServer interface {
 	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
 	FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
 	FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
+	// GatherKeys is several independent calls of FetchKey for one principal. Each read gets one result, as soon as it ends.
+	GatherKeys(*GatherKeysRequest, grpc.ServerStreamingServer[GatherKeysResponse]) error
 	// Fetch reads batches once, waiting a bounded time for the requested position.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// FetchStream reads batches from an offset on, waits at the end of the log,
@@ -773,6 +797,9 @@ func (UnimplementedNodeServer) FetchKeys(context.Context, *FetchKeyRequest) (*Fe
 }
 func (UnimplementedNodeServer) FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchKeyRange not implemented")
+}
+func (UnimplementedNodeServer) GatherKeys(*GatherKeysRequest, grpc.ServerStreamingServer[GatherKeysResponse]) error {
+	return status.Error(codes.Unimplemented, "method GatherKeys not implemented")
 }
 func (UnimplementedNodeServer) Fetch(context.Context, *FetchRequest) (*FetchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
@@ -962,6 +989,17 @@ func _Node_FetchKeyRange_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Node_GatherKeys_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GatherKeysRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(NodeServer).GatherKeys(m, &grpc.GenericServerStream[GatherKeysRequest, GatherKeysResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_GatherKeysServer = grpc.ServerStreamingServer[GatherKeysResponse]
 
 func _Node_Fetch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FetchRequest)
@@ -1565,6 +1603,11 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Node_AppendKafka_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "GatherKeys",
+			Handler:       _Node_GatherKeys_Handler,
+			ServerStreams: true,
 		},
 		{
 			StreamName:    "FetchStream",

@@ -28,6 +28,14 @@ const (
 // keyParser decodes the request of one method of Keys, and sets k.readPage and k.encode.
 type keyParser func(k *keyCall, in *call.Frame) error
 
+// parserOf returns the parser of Keys.Read if history is true, and otherwise that of Keys.Get.
+func parserOf(history bool) keyParser {
+	if history {
+		return parseRead
+	}
+	return parseGet
+}
+
 func parseGet(k *keyCall, in *call.Frame) error {
 	req := new(logv1.GetKeyRequest)
 	if err := k.decodeForWhole(in, req); err != nil {
@@ -50,7 +58,7 @@ func parseGet(k *keyCall, in *call.Frame) error {
 
 func parseGetMany(k *keyCall, in *call.Frame) error {
 	// Decoded, tiny keys take many times the size of the request.
-	if n := countKeys(in.In); n > keyPageRecords {
+	if n := countFields(in.In, keysField); n > keyPageRecords {
 		return keyCountError(n)
 	}
 	req := new(logv1.GetManyKeysRequest)
@@ -73,14 +81,14 @@ func parseGetMany(k *keyCall, in *call.Frame) error {
 	return nil
 }
 
-// countKeys counts the keys of an encoded GetManyKeysRequest, up to the first malformed field.
-func countKeys(request []byte) (count int) {
+// countFields counts the elements of a repeated field of an encoded request, up to the first malformed field.
+func countFields(request []byte, repeated protowire.Number) (count int) {
 	for {
 		field, _, size := protowire.ConsumeField(request)
 		if size < 0 {
 			return count
 		}
-		if field == keysField {
+		if field == repeated {
 			count++
 		}
 		request = request[size:]

@@ -16,5 +16,5 @@ func TestTooManyKeysAreRefusedUndecoded(t *testing.T) {
 	in := &call.Frame{In: request}
 	require.ErrorContains(t, parseGetMany(new(keyCall), in), "1001 keys")
 	require.NotNil(t, in.In, "Decode drops the bytes")
-	require.Equal(t, 1000, countKeys(request[:len(request)-1]))
+	require.Equal(t, 1000, countFields(request[:len(request)-1], keysField))
 }

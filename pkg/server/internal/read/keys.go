@@ -35,10 +35,7 @@ type keyCall struct {
 // Key returns the handler of Keys.Read if history is true, and otherwise that of Keys.Get.
 func (s *Service) Key(history bool) func(context.Context, *call.Frame) (*call.Frame, error) {
 	return func(ctx context.Context, in *call.Frame) (*call.Frame, error) {
-		if history {
-			return s.keyForClient(ctx, in, parseRead)
-		}
-		return s.keyForClient(ctx, in, parseGet)
+		return s.keyForClient(ctx, in, parserOf(history))
 	}
 }
 
@@ -54,10 +51,7 @@ func (s *Service) ReadKeyRange(ctx context.Context, in *call.Frame) (*call.Frame
 
 // FetchKey handles Node.FetchKey.
 func (s *Service) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	if req.GetHistory() {
-		return s.keyForProxy(ctx, req, parseRead)
-	}
-	return s.keyForProxy(ctx, req, parseGet)
+	return s.keyForProxy(ctx, req, parserOf(req.GetHistory()))
 }
 
 // FetchKeys handles Node.FetchKeys.
@@ -83,13 +77,20 @@ func (s *Service) keyForClient(ctx context.Context, in *call.Frame, parse keyPar
 }
 
 func (s *Service) keyForProxy(ctx context.Context, req *nodev1.FetchKeyRequest, parse keyParser) (*nodev1.FetchKeyResponse, error) {
-	k := &keyCall{readCall: readCall{s: s, by: call.CallerOf(ctx)}}
-	if err := parse(k, &call.Frame{In: req.GetRequest()}); err != nil {
+	k, err := s.parseForProxy(call.CallerOf(ctx), req, parse)
+	if err != nil {
 		return nil, err
 	}
-	k.positions = true
-	k.failsOver = true
-	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, req.GetMinPosition(), progress.DefaultWait) })
+	return k.respondToProxy(ctx, req.GetMinPosition())
+}
+
+func (s *Service) parseForProxy(by call.Caller, req *nodev1.FetchKeyRequest, parse keyParser) (*keyCall, error) {
+	k := &keyCall{readCall: readCall{s: s, by: by, positions: true, failsOver: true}}
+	return k, parse(k, &call.Frame{In: req.GetRequest()})
+}
+
+func (k *keyCall) respondToProxy(ctx context.Context, seen uint64) (*nodev1.FetchKeyResponse, error) {
+	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, seen, progress.DefaultWait) })
 	return &nodev1.FetchKeyResponse{Response: out, Position: uint64(k.seen())}, err
 }
 
