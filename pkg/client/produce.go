@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -23,15 +24,28 @@ type Acked struct {
 	FirstPartition, LastPartition *uint32 // of those two records, as in [Location]
 }
 
+func (a *Acked) add(ack *acknowledgement) {
+	if a.Acked == 0 {
+		first := ack.location(0)
+		a.First = first.Offset
+		a.FirstPartition = first.Partition
+	}
+	last := ack.location(ack.count - 1)
+	a.Last = last.Offset
+	a.LastPartition = last.Partition
+	a.Acked += uint64(ack.count)
+}
+
 // ErrProducerClosed is returned by Send after Close.
 var ErrProducerClosed = errors.New("producer is closed")
 
 // Producer sends records on one stream without waiting for each. Only one goroutine at a time may call
 // Send. Any goroutine may call Progress.
 type Producer struct {
-	stream *ProduceStream
+	writer recordWriter
 	cancel context.CancelFunc
-	window chan struct{} // one token per record in flight; its capacity is the window
+	window uint64
+	freed  chan struct{} // one token: records were acknowledged
 	done   chan struct{} // closed when receiving has ended
 
 	mu       sync.Mutex
@@ -51,15 +65,16 @@ func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 		window = DefaultWindow
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := t.ProduceStream(ctx)
+	writer, err := t.openWriter(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
 	p := &Producer{
-		stream: stream,
+		writer: writer,
 		cancel: cancel,
-		window: make(chan struct{}, window),
+		window: uint64(window),
+		freed:  make(chan struct{}, 1),
 		done:   make(chan struct{}),
 	}
 	go p.receive() // receives acknowledgements until the stream ends; Close waits for it
@@ -69,7 +84,7 @@ func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 func (p *Producer) receive() {
 	defer close(p.done)
 	for {
-		at, err := p.stream.RecvLocation()
+		ack, err := p.writer.receive()
 		p.mu.Lock()
 		switch {
 		case errors.Is(err, io.EOF) && p.progress.Acked < p.progress.Sent:
@@ -81,23 +96,17 @@ func (p *Producer) receive() {
 		case err != nil:
 			p.err = err
 		case p.progress.Acked == p.progress.Sent:
-			err = errors.New("the server acknowledged a record that was not sent")
+			err = errNotSentButAcked
 			p.err = err
 		default:
-			if p.progress.Acked == 0 {
-				p.progress.First = at.Offset
-				p.progress.FirstPartition = at.Partition
-			}
-			p.progress.Acked++
-			p.progress.Last = at.Offset
-			p.progress.LastPartition = at.Partition
+			p.progress.add(ack)
 		}
 		p.mu.Unlock()
 		if err != nil {
 			p.cancel() // ends a Send that is blocked in the stream
 			return
 		}
-		<-p.window
+		wait.Wake(p.freed)
 	}
 }
 
@@ -105,25 +114,44 @@ func (p *Producer) receive() {
 // stream is broken. Progress then shows which records were acknowledged. The record may be reused after
 // Send returns.
 func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
-	select {
-	case p.window <- struct{}{}:
-	case <-p.done:
-		return p.streamError()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	for {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		isAdmitted, err := p.admit()
+		if err != nil {
+			return err
+		}
+		if isAdmitted {
+			break
+		}
+		select {
+		case <-p.freed:
+		case <-p.done:
+		case <-ctx.Done():
+		}
 	}
-	p.mu.Lock()
-	if p.closed {
-		p.mu.Unlock()
-		return ErrProducerClosed
-	}
-	p.progress.Sent++ // before the acknowledgement can arrive
-	p.mu.Unlock()
-	if err := p.stream.Send(record); err != nil {
+	if err := p.writer.send(record); err != nil {
 		<-p.done // receive learns why the stream broke
 		return p.streamError()
 	}
 	return nil
+}
+
+// admit counts a record as sent, before its acknowledgement can arrive. It returns false if the window is full.
+func (p *Producer) admit() (bool, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.err != nil:
+		return false, p.err
+	case p.closed:
+		return false, ErrProducerClosed
+	case p.progress.Sent-p.progress.Acked >= p.window:
+		return false, nil
+	}
+	p.progress.Sent++
+	return true, nil
 }
 
 func (p *Producer) streamError() error {
@@ -150,7 +178,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.closed = true
 	p.mu.Unlock()
 	if first {
-		_ = p.stream.CloseSend() // a broken stream is reported by the receiving side
+		_ = p.writer.closeSend() // a broken stream is reported by the receiving side
 	}
 	defer p.cancel()
 	select {

@@ -6,39 +6,53 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // ProduceStream is the bare stream below a Producer, for a program that needs the offset of each
-// record. One goroutine may send while another receives.
+// record. One goroutine may send while another receives. Records that are sent in quick succession
+// share a message, if the server allows that.
 type ProduceStream struct {
-	topic  *Topic
-	stream grpc.ClientStream
+	writer   recordWriter
+	last     *acknowledgement
+	returned int // how many of the locations in last RecvLocation has returned
+}
+
+// recordWriter is one of the two protocols of a ProduceStream.
+type recordWriter interface {
+	send(*logv1.Record) error
+	closeSend() error
+	receive() (*acknowledgement, error)
+}
+
+// acknowledgement tells where the records of one message are.
+type acknowledgement struct {
+	count  int
+	first  Location
+	placed []record.Location // for each record; nil: they follow the first
+}
+
+func (a *acknowledgement) location(i int) Location {
+	if a.placed != nil {
+		return Location{&a.placed[i].Partition, uint64(a.placed[i].Offset)}
+	}
+	return Location{a.first.Partition, a.first.Offset + uint64(i)}
 }
 
 // ProduceStream opens a stream that lives until ctx ends or Recv returns an error.
-func (t *Topic) ProduceStream(ctx context.Context) (_ *ProduceStream, err error) {
-	s := &ProduceStream{topic: t}
-	if t.named {
-		s.stream, err = t.client.topics.ProduceStream(ctx)
-	} else {
-		s.stream, err = t.client.log.ProduceStream(ctx)
-	}
+func (t *Topic) ProduceStream(ctx context.Context) (*ProduceStream, error) {
+	writer, err := t.openWriter(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s, nil
+	return &ProduceStream{writer: writer, last: new(acknowledgement)}, nil
 }
 
 // Send hands a record to the stream. If it fails, Recv returns the reason.
-func (s *ProduceStream) Send(record *logv1.Record) error {
-	if !s.topic.named {
-		return s.stream.SendMsg(&logv1.ProduceRequest{Record: record})
-	}
-	return s.stream.SendMsg(&logv1.TopicProduceRequest{Topic: s.topic.name, Record: record})
-}
+func (s *ProduceStream) Send(record *logv1.Record) error { return s.writer.send(record) }
 
 // CloseSend tells the server that no more records follow.
-func (s *ProduceStream) CloseSend() error { return s.stream.CloseSend() }
+func (s *ProduceStream) CloseSend() error { return s.writer.closeSend() }
 
 // Recv waits for the next acknowledgement and returns its offset, or io.EOF at the end of the stream.
 func (s *ProduceStream) Recv() (uint64, error) {
@@ -48,7 +62,48 @@ func (s *ProduceStream) Recv() (uint64, error) {
 
 // RecvLocation is like Recv, but also returns the record's partition.
 func (s *ProduceStream) RecvLocation() (Location, error) {
+	if s.returned == s.last.count {
+		next, err := s.writer.receive()
+		if err != nil {
+			return Location{}, err
+		}
+		s.last = next
+		s.returned = 0
+	}
+	at := s.last.location(s.returned)
+	s.returned++
+	return at, nil
+}
+
+// singleWriter sends each record in a message of its own, which every server accepts.
+type singleWriter struct {
+	topic  *Topic
+	stream grpc.ClientStream
+}
+
+func (t *Topic) openSingleWriter(ctx context.Context) (w singleWriter, err error) {
+	w.topic = t
+	if t.named {
+		w.stream, err = t.client.topics.ProduceStream(ctx)
+	} else {
+		w.stream, err = t.client.log.ProduceStream(ctx)
+	}
+	return w, err
+}
+
+func (w singleWriter) send(r *logv1.Record) error {
+	if !w.topic.named {
+		return w.stream.SendMsg(&logv1.ProduceRequest{Record: r})
+	}
+	return w.stream.SendMsg(&logv1.TopicProduceRequest{Topic: w.topic.name, Record: r})
+}
+
+func (w singleWriter) closeSend() error { return w.stream.CloseSend() }
+
+func (w singleWriter) receive() (*acknowledgement, error) {
 	var res logv1.ProduceResponse
-	err := s.stream.RecvMsg(&res)
-	return Location{res.Partition, res.GetOffset()}, err
+	if err := w.stream.RecvMsg(&res); err != nil {
+		return nil, err
+	}
+	return &acknowledgement{count: 1, first: Location{res.Partition, res.GetOffset()}}, nil
 }

@@ -159,7 +159,7 @@ func (e *drainer) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 		e.open.enter()
 		defer e.open.leave()
 		switch info.FullMethod {
-		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
+		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName, logv1.Topics_ProduceBatchStream_FullMethodName:
 			// Package forward ends it after the outcomes. DRAINING from here would deny records that are in flight (X21).
 			return handler(srv, ss)
 		case logv1.Topics_AckStream_FullMethodName:

@@ -11,6 +11,8 @@ const (
 	// MetadataPosition is how far a client has seen the log: <cluster uuid>:<position>. Proxies send it, and
 	// clients may send it back.
 	MetadataPosition = "logd-position"
+	// MetadataLogTopic is the topic that the server's service Log writes. Servers send it in the header of ProduceBatchStream.
+	MetadataLogTopic = "logd-log-topic"
 
 	// MetadataPrincipal is the principal on whose behalf a proxy calls, percent-encoded. Nodes trust this value only
 	// from proxies, so a proxy never forwards what a client sends under this name.

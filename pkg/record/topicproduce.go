@@ -1,6 +1,7 @@
 package record
 
 import (
+	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -79,6 +80,18 @@ func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 // ParseSchedule is ParseProduceBatch for the same fields of a log.v1.ScheduleRequest. It leaves space for Part.Schedule.
 func ParseSchedule(req []byte, limit int) ([]Part, error) {
 	return parseGroup(req, limit, Overhead+DueBytes, (*batchParser).part)
+}
+
+// ParseTopicRecords decodes a log.v1.TopicRecords, with the checks of ParseProduceBatch. It copies the records to the start
+// of buf, for which a capacity of len(req) is enough.
+func ParseTopicRecords(buf, req []byte, limit int) (Part, error) {
+	b := batchParser{limit: limit, overhead: Overhead, records: buf[:0]}
+	p, err := b.part(req)
+	if e, ok := errors.AsType[*InvalidError](err); ok && e.Field == "records[0]" {
+		// A program gets the same field whether or not its client library sends batches.
+		return p, restate(err, "record", e.Why)
+	}
+	return p, err
 }
 
 func parseGroup(req []byte, limit, overhead int, parsePart func(*batchParser, []byte) (Part, error)) ([]Part, error) {

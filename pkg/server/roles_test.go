@@ -29,7 +29,7 @@ var allowedRoles = map[string]string{
 	"/log.v1.Log/Produce": "client proxy admin", "/log.v1.Log/Consume": "client proxy admin",
 	"/log.v1.Log/ConsumeStream": "client proxy admin", "/log.v1.Log/ProduceStream": "client proxy admin",
 	"/log.v1.Log/GetServers": "client proxy admin", "/log.v1.Log/GetOffsets": "client proxy admin",
-	"/log.v1.Topics/Produce": "client proxy admin", "/log.v1.Topics/ProduceBatch": "client proxy admin",
+	"/log.v1.Topics/Produce": "client proxy admin", "/log.v1.Topics/ProduceBatch": "client proxy admin", "/log.v1.Topics/ProduceBatchStream": "client proxy admin",
 	"/log.v1.Topics/ProduceStream": "client proxy admin", "/log.v1.Topics/Consume": "client proxy admin",
 	"/log.v1.Topics/ConsumeStream": "client proxy admin", "/log.v1.Topics/GetOffsets": "client proxy admin",
 	"/log.v1.Topics/ListTopics": "client proxy admin", "/log.v1.Topics/CreateTopic": "client proxy admin",

@@ -16,36 +16,41 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
+// readAhead is how many records may wait for the sender. It saves a switch of goroutines for each.
+const readAhead = 32
+
 // each calls send for each record, until the input ends, send fails or ctx ends.
 func (in Input) each(ctx context.Context, send func(context.Context, Item) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	records := make(chan Item)   // unbuffered: the window limits how far ahead to read
-	ended := make(chan error, 1) // the reader's result
+	records := make(chan Item, readAhead)
+	var readErr error // written before records is closed
 	// Read in a goroutine, so that an interrupt is noticed while waiting for input. It is not
 	// joined, since the read of a terminal cannot be interrupted.
 	go func() {
+		defer close(records)
 		for r, err := range in {
 			if err != nil {
-				ended <- err
+				readErr = err
 				return
 			}
 			select {
 			case records <- r:
 			case <-ctx.Done():
+				readErr = context.Cause(ctx)
 				return
 			}
 		}
-		ended <- nil
 	}()
 	for {
 		select {
-		case r := <-records:
+		case r, ok := <-records:
+			if !ok {
+				return readErr
+			}
 			if err := send(ctx, r); err != nil {
 				return err
 			}
-		case err := <-ended:
-			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

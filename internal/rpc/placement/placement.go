@@ -34,6 +34,12 @@ func AppendEncoded(response []byte, all []*logv1.Placement) []byte {
 	return response
 }
 
+// AppendPartResponse appends the encoded log.v1.ProduceBatchResponse to a request with one part.
+func AppendPartResponse(out []byte, first record.Offset, locations []record.Location) []byte {
+	out = record.AppendProduceBatchResponse(out, []record.Offset{first})
+	return AppendEncoded(out, Append(nil, 0, locations))
+}
+
 // Locations is the inverse of Append, for a part with count records.
 func Locations(all []*logv1.Placement, part, count int) (locations []record.Location, _ error) {
 	found := 0

@@ -61,6 +61,7 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 	}
 	desc.Streams = []grpc.StreamDesc{
 		consumeStream(f.Reads.TopicConsumeStream), bidiStream("ProduceStream", f.Produces.TopicProduceStream), bidiStream("AckStream", f.Consumers.AckStream),
+		bidiStream("ProduceBatchStream", f.Produces.ProduceBatchStream),
 	}
 	return &desc
 }

@@ -107,9 +107,9 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
 		return nil, err
 	}
-	if a.isTooLarge(o.rec) {
+	if err := a.checkSize(o); err != nil {
 		// The leader would refuse the whole part, with the records of other clients.
-		return nil, tooLarge(len(o.rec), a.maxRecord)
+		return nil, err
 	}
 	if o.kafka == nil {
 		if err := a.svc.limit.take(c.held, o.size, o.lane != nil); err != nil {

@@ -65,7 +65,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 	if i >= 0 {
 		p := &b.parts[i]
 		o.location = partLocation{i, p.Count, p.size}
-		p.Count++
+		p.Count += o.count()
 		p.size += o.bytes()
 		return true
 	}
@@ -75,7 +75,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 	}
 	o.location = partLocation{part: len(b.parts)}
 	if o.group == nil {
-		p := record.Part{Topic: o.topic, Count: 1, Expected: o.expected, Conditional: o.conditional, Done: o.input}
+		p := record.Part{Topic: o.topic, Count: o.count(), Expected: o.expected, Conditional: o.conditional, Done: o.input}
 		b.parts = append(b.parts, part{Part: p, size: o.bytes(), shared: shared})
 	}
 	for _, p := range o.group {
@@ -143,8 +143,11 @@ func (b *batch) copyRecords() {
 	}
 	for _, o := range b.ops {
 		parts := b.parts[o.location.part:]
-		if o.group == nil {
-			record.AppendToBatch(out[:parts[0].start+o.location.bytesBefore], o.rec)
+		switch at := parts[0].start + o.location.bytesBefore; {
+		case o.isRun():
+			copy(out[at:], o.rec)
+		case o.group == nil:
+			record.AppendToBatch(out[:at], o.rec)
 		}
 		for i := range o.group {
 			copy(out[parts[i].start:], o.group[i].Records)
@@ -176,9 +179,12 @@ func (b *batch) restoreOp(o *op) {
 	o.buf = b.records[0]
 	data := o.buf.ReadOnlyData()
 	parts := b.parts[o.location.part:]
-	if o.group == nil {
+	switch at := parts[0].start + o.location.bytesBefore; {
+	case o.isRun():
+		o.rec = data[at:][:o.run.bytes]
+	case o.group == nil:
 		var err error
-		o.rec, _, err = record.Cut(data[parts[0].start+o.location.bytesBefore:])
+		o.rec, _, err = record.Cut(data[at:])
 		if err != nil {
 			panic("produce: the proxy built a malformed batch")
 		}

@@ -34,6 +34,7 @@ type outcome struct {
 	size      int               // the bytes that it counted against the lane's bound
 	duplicate bool              // it was in the log before it was sent
 	locations []record.Location // as in op
+	isRun     bool
 }
 
 func newLane() *lane {

@@ -24,7 +24,7 @@ const (
 	opDone                    // offset, duplicate and err are final
 )
 
-// op is one request in progress: a record, a ProduceBatch, or a Kafka batch. Its appender's mu guards every field but
+// op is one request in progress: a record, a run of records from ProduceBatchStream, a ProduceBatch, or a Kafka batch. Its appender's mu guards every field but
 // msg until the state is opDone. From then on the op belongs to the handler that waits for it.
 type op struct {
 	next, prev *op // in client's queue while opWaiting; in results until it is delivered
@@ -36,7 +36,8 @@ type op struct {
 	alone     bool       // gets a batch of its own, since a batch that contained it was refused as invalid
 	unshared  bool       // gets a part of its own, since its shared part was refused for a full partition
 	buf       mem.Buffer // holds rec; nil once rec was copied into a batch
-	rec       []byte     // the encoded Record; nil when buf is nil
+	rec       []byte     // the encoded Record, or a run's records as in a batch; nil when buf is nil
+	run       load       // the number and size of a run's records; zero: the op is no run
 	requestID record.Key // the hash of the principal and its request id; zero: none
 	client    *client    // set from the time it is queued
 	lane      *lane      // nil for a unary produce
@@ -60,7 +61,7 @@ type op struct {
 	offset   record.Offset
 	offsets  []record.Offset // the offsets of the parts of group
 	topicIDs []uint64        // the ids of their topics
-	// For the bare name of a topic with several partitions, the first record has a location, and a part of group has placements.
+	// For the bare name of a topic with several partitions, each record of rec has a location, and a part of group has placements.
 	locations   []record.Location
 	placements  []*logv1.Placement
 	position    record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
@@ -136,16 +137,21 @@ func (o *op) canShare() bool {
 // is not finished yet.
 func (o *op) hasCondition() bool { return o.conditional || o.input != nil }
 
+func (o *op) isRun() bool { return o.run.count > 0 }
+
 // count returns the number of o's records.
 func (o *op) count() (n uint32) {
 	for i := range o.group {
 		n += o.group[i].Count
 	}
-	return max(n, 1)
+	return max(n, uint32(o.run.count), 1)
 }
 
 // bytes returns the size of o's records in a batch.
 func (o *op) bytes() (n int) {
+	if o.isRun() {
+		return len(o.rec)
+	}
 	if o.group == nil {
 		return record.SizeInBatch(len(o.rec))
 	}

@@ -98,9 +98,9 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's
 			// record may have caused the refusal.
 			b.restoreOp(o)
-			switch {
-			case a.isTooLarge(o.rec):
-				err = tooLarge(len(o.rec), a.maxRecord)
+			switch sizeErr := a.checkSize(o); {
+			case sizeErr != nil:
+				err = sizeErr
 			case !canRetry:
 				err = apierr.NotSent{}
 			default:
@@ -139,7 +139,7 @@ func (o *op) noteResults(parts []*nodev1.PartResult) record.Offset {
 	if len(first.GetOffsets()) == 0 {
 		return record.Offset(first.GetOffset()) + record.Offset(before)
 	}
-	o.locations = locationsOf(first, before, 1)
+	o.locations = locationsOf(first, before, max(o.run.count, 1))
 	return o.locations[0].Offset
 }
 

@@ -25,8 +25,8 @@ func recordOf(req []byte, limit int) ([]byte, error) {
 
 // checkRecord returns the refusal of a record that is malformed or has more than limit bytes.
 func checkRecord(rec []byte, limit int) error {
-	if exceeds(rec, limit) {
-		return tooLarge(len(rec), limit)
+	if err := checkRecordSize(rec, limit); err != nil {
+		return err
 	}
 	if err := record.Check(rec); err != nil {
 		return malformed(err)
@@ -43,8 +43,11 @@ func exceeds(rec []byte, limit int) bool {
 	return len(rec) > limit+record.MaxWriterBytes || len(record.WithoutWriter(rec)) > limit
 }
 
-func tooLarge(n, limit int) error {
-	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", n, limit), IsTooLarge: true}
+func checkRecordSize(rec []byte, limit int) error {
+	if !exceeds(rec, limit) {
+		return nil
+	}
+	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", len(rec), limit), IsTooLarge: true}
 }
 
 // malformed converts a parse error from package record to the error for the client.

@@ -1,6 +1,9 @@
 package produce
 
 import (
+	"google.golang.org/grpc/mem"
+
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -41,6 +44,27 @@ func parseTopicProduce(svc *Service, o *op) error {
 	o.expected = r.Expected
 	o.conditional = r.Conditional
 	o.input = r.Done
+	return nil
+}
+
+// locationCost is the memory, in bytes, that the outcome of a run may take for each record.
+const locationCost = 16
+
+// parseRun is the parser of a TopicRecords.
+func parseRun(svc *Service, o *op) error {
+	buf := buffers.Pool.Get(len(o.msg.Bytes()))
+	o.buf = mem.NewBuffer(buf, &buffers.Pool)
+	p, err := record.ParseTopicRecords(*buf, o.msg.Bytes(), svc.cfg.MaxRecordBytes)
+	if err != nil {
+		return recorderr.Refusal("", err)
+	}
+	o.msg.Free() // buf has a copy
+	o.rec = p.Records
+	o.run = load{int(p.Count), int64(len(p.Records))}
+	o.size = len(*buf) + o.run.count*locationCost + opCost
+	o.topic = p.Topic
+	o.expected = p.Expected
+	o.conditional = p.Conditional
 	return nil
 }
 

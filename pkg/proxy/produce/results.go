@@ -86,7 +86,7 @@ func (o *op) finishInLane() {
 			err = fmt.Errorf("%w: this record was refused (%s), but later ones may be appended", apierr.OutcomeUnknown{}, r.err.Error())
 		}
 	}
-	o.lane.finish(outcome{o.offset, o.position, o.size, o.duplicate, o.locations}, o.servedBy, err)
+	o.lane.finish(outcome{o.offset, o.position, o.size, o.duplicate, o.locations, o.isRun()}, o.servedBy, err)
 }
 
 // keep makes the bytes of o continue to count against the bounds, although o has been passed to res.add. They are still

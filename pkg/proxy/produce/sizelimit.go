@@ -40,10 +40,10 @@ func (a *appender) refuseTooLarge(c *client, res *results) {
 	var next *op
 	for o := c.waiting.head; o != nil; o = next {
 		next = o.next
-		if !a.isTooLarge(o.rec) {
+		err := a.checkSize(o)
+		if err == nil {
 			continue
 		}
-		err := tooLarge(len(o.rec), a.maxRecord)
 		if o.lane != nil {
 			a.truncateLane(o, err, res)
 			return
@@ -69,8 +69,23 @@ func (a *appender) truncateLane(first *op, err error, res *results) {
 	first.lane.truncate(dropped, err)
 }
 
-// isTooLarge returns whether the leader is known to refuse a record for its size. mu is held.
-func (a *appender) isTooLarge(rec []byte) bool { return a.maxRecord > 0 && exceeds(rec, a.maxRecord) }
+// checkSize returns an error if the leader is known to refuse a record in o.rec for its size. mu is held.
+func (a *appender) checkSize(o *op) error {
+	switch {
+	case a.maxRecord <= 0:
+		return nil
+	case !o.isRun():
+		return checkRecordSize(o.rec, a.maxRecord)
+	}
+	for rest := o.rec; len(rest) > a.maxRecord; {
+		var rec []byte
+		rec, rest, _ = record.Cut(rest) // the parser has made the run
+		if err := checkRecordSize(rec, a.maxRecord); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // isAboutOneRecord returns whether the leader has refused a part for one of its records, and not for its topic.
 func isAboutOneRecord(err error) bool {

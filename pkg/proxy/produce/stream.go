@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/rpc/burst"
+	"github.com/logd-io/logd/internal/rpc/placement"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -25,6 +26,14 @@ func (svc *Service) ProduceStream(ss grpc.ServerStream) error { return svc.strea
 // TopicProduceStream handles log.v1.Topics/ProduceStream.
 func (svc *Service) TopicProduceStream(ss grpc.ServerStream) error {
 	return svc.stream(ss, parseTopicProduce)
+}
+
+// ProduceBatchStream handles log.v1.Topics/ProduceBatchStream.
+func (svc *Service) ProduceBatchStream(ss grpc.ServerStream) error {
+	if err := ss.SetHeader(metadata.Pairs(record.MetadataLogTopic, svc.relay.Topic)); err != nil {
+		return err
+	}
+	return svc.stream(ss, parseRun)
 }
 
 // stream appends the records that the client streams, in their order, and responds in
@@ -213,18 +222,27 @@ func (svc *Service) respond(ss grpc.ServerStream, l *lane, s *session.Session, c
 
 // sendOutcomes sends outcomes to a stream's client.
 func sendOutcomes(ss grpc.ServerStream, s *session.Session, outcomes []outcome) error {
-	const maxResponse = record.MaxProduceResponse + record.MaxProducedPartition
+	if len(outcomes) == 0 {
+		return nil
+	}
 	var b burst.Builder
-	for i, o := range outcomes {
+	var response []byte
+	for _, o := range outcomes {
 		s.Appended(o.position, o.duplicate) // before the client can receive the outcome
-		b.Add(maxResponse, func(to []byte) []byte {
-			return record.AppendProducedPartition(record.AppendProduceResponse(to, o.offset), o.locations)
-		})
-		if i == len(outcomes)-1 || !b.HasRoomFor(maxResponse) {
+		response = o.appendResponse(response[:0])
+		if !b.HasRoomFor(len(response)) {
 			if err := b.Flush(ss.Context(), ss.SendMsg); err != nil {
 				return err
 			}
 		}
+		b.Add(len(response), func(to []byte) []byte { return append(to, response...) })
 	}
-	return nil
+	return b.Flush(ss.Context(), ss.SendMsg)
+}
+
+func (o outcome) appendResponse(to []byte) []byte {
+	if o.isRun {
+		return placement.AppendPartResponse(to, o.offset, o.locations)
+	}
+	return record.AppendProducedPartition(record.AppendProduceResponse(to, o.offset), o.locations)
 }

@@ -114,18 +114,39 @@ func (c *simClient) call() {
 	c.attempts = append(c.attempts, a)
 }
 
-// stream sends records on one ProduceStream.
+// singleRecords gives a ProduceStream the methods of ProduceBatchStream.
+type singleRecords struct {
+	logv1.Topics_ProduceStreamClient
+}
+
+func (s singleRecords) Send(p *logv1.TopicRecords) error { return s.SendMsg(single(p)) }
+
+func (s singleRecords) Recv() (*logv1.ProduceBatchResponse, error) {
+	resp, err := s.Topics_ProduceStreamClient.Recv()
+	return &logv1.ProduceBatchResponse{Offsets: []uint64{resp.GetOffset()}}, err
+}
+
+func (c *simClient) open(ctx context.Context) (_ logv1.Topics_ProduceBatchStreamClient, maxRecords int, _ error) {
+	if c.id%2 == 0 {
+		s, err := c.ProduceStream(ctx)
+		return singleRecords{s}, 1, err
+	}
+	s, err := c.ProduceBatchStream(ctx)
+	return s, 5, err
+}
+
+// stream sends records on one ProduceStream or ProduceBatchStream.
 func (c *simClient) stream(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	s, err := c.ProduceStream(ctx)
+	s, maxRecords, err := c.open(ctx)
 	if err != nil {
 		return
 	}
 	var sent []*logv1.TopicRecords
 	for range 1 + c.rng.IntN(40) {
-		p := c.part(1, 40)
-		if s.Send(single(p)) != nil {
+		p := c.part(1+c.rng.IntN(maxRecords), 40)
+		if s.Send(p) != nil {
 			break
 		}
 		sent = append(sent, p)
@@ -140,13 +161,15 @@ func (c *simClient) stream(t *testing.T) {
 	for _, p := range sent {
 		a := attempt{parts: []*logv1.TopicRecords{p}, err: errNoResponse}
 		if err == nil {
-			var resp *logv1.ProduceResponse
+			var resp *logv1.ProduceBatchResponse
 			resp, err = s.Recv()
 			if errors.Is(err, io.EOF) {
 				t.Errorf("the stream of client %d ended early", c.id)
 			}
-			a.offsets, a.err = []uint64{resp.GetOffset()}, err
-			c.next[p.Topic] = resp.GetOffset() + 1
+			a.offsets, a.err = resp.GetOffsets(), err
+			if err == nil {
+				c.next[p.Topic] = a.offsets[0] + uint64(len(p.Records))
+			}
 		}
 		a.absent = isDefiniteRefusal(err) // a refusal applies to all later records too
 		c.attempts = append(c.attempts, a)

@@ -42,7 +42,7 @@ func TestProduce(t *testing.T) {
 	require.Equal(t, 1, c.Nodes["a"].Streams)
 }
 
-func TestProduceBatchesWaitingRecords(t *testing.T) {
+func TestProduceBatchStreamWaitingRecords(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	c.Nodes["a"].Freeze()

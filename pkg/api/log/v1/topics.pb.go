@@ -2253,11 +2253,12 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\aKeyMode\x12\x18\n" +
 	"\x14KEY_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KEY_MODE_HISTORY\x10\x01\x12\x13\n" +
-	"\x0fKEY_MODE_NEWEST\x10\x022\x81\f\n" +
+	"\x0fKEY_MODE_NEWEST\x10\x022\xd1\f\n" +
 	"\x06Topics\x12A\n" +
 	"\aProduce\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12K\n" +
 	"\fProduceBatch\x12\x1b.log.v1.ProduceBatchRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x12K\n" +
-	"\rProduceStream\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00(\x010\x01\x12A\n" +
+	"\rProduceStream\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00(\x010\x01\x12N\n" +
+	"\x12ProduceBatchStream\x12\x14.log.v1.TopicRecords\x1a\x1c.log.v1.ProduceBatchResponse\"\x00(\x010\x01\x12A\n" +
 	"\aConsume\x12\x1b.log.v1.TopicConsumeRequest\x1a\x17.log.v1.ConsumeResponse\"\x00\x12I\n" +
 	"\rConsumeStream\x12\x1b.log.v1.TopicConsumeRequest\x1a\x17.log.v1.ConsumeResponse\"\x000\x01\x12I\n" +
 	"\n" +
@@ -2364,51 +2365,53 @@ var file_log_v1_topics_proto_depIdxs = []int32{
 	1,  // 15: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
 	2,  // 16: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
 	1,  // 17: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	5,  // 18: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	5,  // 19: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	6,  // 20: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	10, // 21: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	12, // 22: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	13, // 23: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	15, // 24: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	16, // 25: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	18, // 26: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	21, // 27: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	27, // 28: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	28, // 29: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	29, // 30: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	30, // 31: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	31, // 32: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	32, // 33: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	32, // 34: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	33, // 35: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	29, // 36: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	34, // 37: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	35, // 38: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	4,  // 39: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	35, // 40: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	36, // 41: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	36, // 42: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	7,  // 43: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	11, // 44: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	8,  // 45: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	8,  // 46: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	8,  // 47: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	17, // 48: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	20, // 49: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	22, // 50: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	37, // 51: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	38, // 52: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	39, // 53: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	40, // 54: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	41, // 55: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	42, // 56: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	42, // 57: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	43, // 58: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	44, // 59: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	45, // 60: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	38, // [38:61] is the sub-list for method output_type
-	15, // [15:38] is the sub-list for method input_type
+	3,  // 18: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
+	5,  // 19: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	5,  // 20: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	6,  // 21: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	10, // 22: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	12, // 23: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	13, // 24: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	15, // 25: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	16, // 26: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	18, // 27: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	21, // 28: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	27, // 29: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	28, // 30: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	29, // 31: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	30, // 32: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	31, // 33: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	32, // 34: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	32, // 35: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	33, // 36: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	29, // 37: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	34, // 38: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	35, // 39: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	4,  // 40: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	35, // 41: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	4,  // 42: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
+	36, // 43: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	36, // 44: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	7,  // 45: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	11, // 46: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	8,  // 47: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	8,  // 48: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	8,  // 49: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	17, // 50: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	20, // 51: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	22, // 52: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	37, // 53: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	38, // 54: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	39, // 55: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	40, // 56: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	41, // 57: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	42, // 58: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	42, // 59: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	43, // 60: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	44, // 61: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	45, // 62: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	39, // [39:63] is the sub-list for method output_type
+	15, // [15:39] is the sub-list for method input_type
 	15, // [15:15] is the sub-list for extension type_name
 	15, // [15:15] is the sub-list for extension extendee
 	0,  // [0:15] is the sub-list for field type_name

@@ -27,29 +27,30 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Topics_Produce_FullMethodName       = "/log.v1.Topics/Produce"
-	Topics_ProduceBatch_FullMethodName  = "/log.v1.Topics/ProduceBatch"
-	Topics_ProduceStream_FullMethodName = "/log.v1.Topics/ProduceStream"
-	Topics_Consume_FullMethodName       = "/log.v1.Topics/Consume"
-	Topics_ConsumeStream_FullMethodName = "/log.v1.Topics/ConsumeStream"
-	Topics_GetOffsets_FullMethodName    = "/log.v1.Topics/GetOffsets"
-	Topics_ListTopics_FullMethodName    = "/log.v1.Topics/ListTopics"
-	Topics_CreateTopic_FullMethodName   = "/log.v1.Topics/CreateTopic"
-	Topics_SetTopic_FullMethodName      = "/log.v1.Topics/SetTopic"
-	Topics_TrimTopic_FullMethodName     = "/log.v1.Topics/TrimTopic"
-	Topics_DeleteTopic_FullMethodName   = "/log.v1.Topics/DeleteTopic"
-	Topics_Erase_FullMethodName         = "/log.v1.Topics/Erase"
-	Topics_GetErasure_FullMethodName    = "/log.v1.Topics/GetErasure"
-	Topics_Commit_FullMethodName        = "/log.v1.Topics/Commit"
-	Topics_RewindCursor_FullMethodName  = "/log.v1.Topics/RewindCursor"
-	Topics_ListCursors_FullMethodName   = "/log.v1.Topics/ListCursors"
-	Topics_DeleteCursor_FullMethodName  = "/log.v1.Topics/DeleteCursor"
-	Topics_Receive_FullMethodName       = "/log.v1.Topics/Receive"
-	Topics_Ack_FullMethodName           = "/log.v1.Topics/Ack"
-	Topics_AckStream_FullMethodName     = "/log.v1.Topics/AckStream"
-	Topics_SetQueue_FullMethodName      = "/log.v1.Topics/SetQueue"
-	Topics_ListQueues_FullMethodName    = "/log.v1.Topics/ListQueues"
-	Topics_DeleteQueue_FullMethodName   = "/log.v1.Topics/DeleteQueue"
+	Topics_Produce_FullMethodName            = "/log.v1.Topics/Produce"
+	Topics_ProduceBatch_FullMethodName       = "/log.v1.Topics/ProduceBatch"
+	Topics_ProduceStream_FullMethodName      = "/log.v1.Topics/ProduceStream"
+	Topics_ProduceBatchStream_FullMethodName = "/log.v1.Topics/ProduceBatchStream"
+	Topics_Consume_FullMethodName            = "/log.v1.Topics/Consume"
+	Topics_ConsumeStream_FullMethodName      = "/log.v1.Topics/ConsumeStream"
+	Topics_GetOffsets_FullMethodName         = "/log.v1.Topics/GetOffsets"
+	Topics_ListTopics_FullMethodName         = "/log.v1.Topics/ListTopics"
+	Topics_CreateTopic_FullMethodName        = "/log.v1.Topics/CreateTopic"
+	Topics_SetTopic_FullMethodName           = "/log.v1.Topics/SetTopic"
+	Topics_TrimTopic_FullMethodName          = "/log.v1.Topics/TrimTopic"
+	Topics_DeleteTopic_FullMethodName        = "/log.v1.Topics/DeleteTopic"
+	Topics_Erase_FullMethodName              = "/log.v1.Topics/Erase"
+	Topics_GetErasure_FullMethodName         = "/log.v1.Topics/GetErasure"
+	Topics_Commit_FullMethodName             = "/log.v1.Topics/Commit"
+	Topics_RewindCursor_FullMethodName       = "/log.v1.Topics/RewindCursor"
+	Topics_ListCursors_FullMethodName        = "/log.v1.Topics/ListCursors"
+	Topics_DeleteCursor_FullMethodName       = "/log.v1.Topics/DeleteCursor"
+	Topics_Receive_FullMethodName            = "/log.v1.Topics/Receive"
+	Topics_Ack_FullMethodName                = "/log.v1.Topics/Ack"
+	Topics_AckStream_FullMethodName          = "/log.v1.Topics/AckStream"
+	Topics_SetQueue_FullMethodName           = "/log.v1.Topics/SetQueue"
+	Topics_ListQueues_FullMethodName         = "/log.v1.Topics/ListQueues"
+	Topics_DeleteQueue_FullMethodName        = "/log.v1.Topics/DeleteQueue"
 )
 
 // TopicsClient is the client API for Topics service.
@@ -68,6 +69,11 @@ type TopicsClient interface {
 	// ProduceStream appends records in the order they are sent, and responds in
 	// that order. The first failure ends the stream.
 	ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TopicProduceRequest, ProduceResponse], error)
+	// ProduceBatchStream is ProduceStream with many records in each message, which is several times as
+	// fast. A message is appended whole or not at all, within the limits of ProduceBatchRequest, and
+	// gets one response. The server sends its header at once, with the topic of the service Log in
+	// `logd-log-topic`. An older server returns Unimplemented and appends nothing.
+	ProduceBatchStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TopicRecords, ProduceBatchResponse], error)
 	// Consume reads one record. Outside the topic it returns OUT_OF_RANGE. Reading
 	// never creates a topic: the response is TOPIC_NOT_FOUND. If compaction has removed the
 	// record, it is COMPACTED, with the offset at which to continue.
@@ -169,6 +175,19 @@ func (c *topicsClient) ProduceStream(ctx context.Context, opts ...grpc.CallOptio
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Topics_ProduceStreamClient = grpc.BidiStreamingClient[TopicProduceRequest, ProduceResponse]
 
+func (c *topicsClient) ProduceBatchStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TopicRecords, ProduceBatchResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Topics_ServiceDesc.Streams[1], Topics_ProduceBatchStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TopicRecords, ProduceBatchResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Topics_ProduceBatchStreamClient = grpc.BidiStreamingClient[TopicRecords, ProduceBatchResponse]
+
 func (c *topicsClient) Consume(ctx context.Context, in *TopicConsumeRequest, opts ...grpc.CallOption) (*ConsumeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConsumeResponse)
@@ -181,7 +200,7 @@ func (c *topicsClient) Consume(ctx context.Context, in *TopicConsumeRequest, opt
 
 func (c *topicsClient) ConsumeStream(ctx context.Context, in *TopicConsumeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Topics_ServiceDesc.Streams[1], Topics_ConsumeStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Topics_ServiceDesc.Streams[2], Topics_ConsumeStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -340,7 +359,7 @@ func (c *topicsClient) Ack(ctx context.Context, in *AckRequest, opts ...grpc.Cal
 
 func (c *topicsClient) AckStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AckRequest, AckResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Topics_ServiceDesc.Streams[2], Topics_AckStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Topics_ServiceDesc.Streams[3], Topics_AckStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -397,6 +416,11 @@ type TopicsServer interface {
 	// ProduceStream appends records in the order they are sent, and responds in
 	// that order. The first failure ends the stream.
 	ProduceStream(grpc.BidiStreamingServer[TopicProduceRequest, ProduceResponse]) error
+	// ProduceBatchStream is ProduceStream with many records in each message, which is several times as
+	// fast. A message is appended whole or not at all, within the limits of ProduceBatchRequest, and
+	// gets one response. The server sends its header at once, with the topic of the service Log in
+	// `logd-log-topic`. An older server returns Unimplemented and appends nothing.
+	ProduceBatchStream(grpc.BidiStreamingServer[TopicRecords, ProduceBatchResponse]) error
 	// Consume reads one record. Outside the topic it returns OUT_OF_RANGE. Reading
 	// never creates a topic: the response is TOPIC_NOT_FOUND. If compaction has removed the
 	// record, it is COMPACTED, with the offset at which to continue.
@@ -473,6 +497,9 @@ func (UnimplementedTopicsServer) ProduceBatch(context.Context, *ProduceBatchRequ
 }
 func (UnimplementedTopicsServer) ProduceStream(grpc.BidiStreamingServer[TopicProduceRequest, ProduceResponse]) error {
 	return status.Error(codes.Unimplemented, "method ProduceStream not implemented")
+}
+func (UnimplementedTopicsServer) ProduceBatchStream(grpc.BidiStreamingServer[TopicRecords, ProduceBatchResponse]) error {
+	return status.Error(codes.Unimplemented, "method ProduceBatchStream not implemented")
 }
 func (UnimplementedTopicsServer) Consume(context.Context, *TopicConsumeRequest) (*ConsumeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Consume not implemented")
@@ -597,6 +624,13 @@ func _Topics_ProduceStream_Handler(srv interface{}, stream grpc.ServerStream) er
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Topics_ProduceStreamServer = grpc.BidiStreamingServer[TopicProduceRequest, ProduceResponse]
+
+func _Topics_ProduceBatchStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TopicsServer).ProduceBatchStream(&grpc.GenericServerStream[TopicRecords, ProduceBatchResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Topics_ProduceBatchStreamServer = grpc.BidiStreamingServer[TopicRecords, ProduceBatchResponse]
 
 func _Topics_Consume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TopicConsumeRequest)
@@ -1032,6 +1066,12 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ProduceStream",
 			Handler:       _Topics_ProduceStream_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "ProduceBatchStream",
+			Handler:       _Topics_ProduceBatchStream_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

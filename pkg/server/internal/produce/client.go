@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/rpc/placement"
@@ -161,25 +160,4 @@ func (s *Service) submitAndWait(ctx context.Context, w write, size int) (r repli
 		return r, call.OutcomeError(err)
 	}
 	return r, nil
-}
-
-// ProduceStream returns the handler of Log.ProduceStream or Topics.ProduceStream.
-func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) error {
-	return func(stream grpc.ServerStream) error {
-		// A stream does not deduplicate by request id. Ignoring one would let the client believe that a retry is safe.
-		if err := record.CheckStreamIDs(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)); err != nil {
-			return recorderr.ToAPI(err)
-		}
-		by := call.CallerOf(stream.Context())
-		return newPipeline(produceWindow, produceBytes, pace(by, 0), stages{
-			prepare: func(ctx context.Context, in []byte) (write, error) {
-				s.awaitTopics(ctx)
-				return parse(by, in)
-			},
-			submit: func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
-			ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
-				return appendProduceResponse(out, r), r.Parts[0].Err
-			},
-		}).run(s.Streams, stream)
-	}
 }
