@@ -145,7 +145,7 @@ func TestAProducerSendsBatches(t *testing.T) {
 		})
 	}
 	t.Run("not through a proxy that only passes the method on", func(t *testing.T) {
-		c := dialCounting(t, cluster, tlsconf.RoleProxy)
+		c := dialCounting(t, cluster, "proxy1") // the files of the proxy have its name
 		acked, err := produceNumbers(t, c.Topic("passed"), 100, unchanged)
 		require.NoError(t, err)
 		requireNumbers(t, c.Topic("passed"), 100, acked)

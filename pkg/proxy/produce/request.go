@@ -61,7 +61,7 @@ func parseRun(svc *Service, o *op) error {
 	o.msg.Free() // buf has a copy
 	o.rec = p.Records
 	o.run = load{int(p.Count), int64(len(p.Records))}
-	o.size = len(*buf) + o.run.count*locationCost + opCost
+	o.size = cap(*buf) + o.run.count*locationCost + opCost
 	o.topic = p.Topic
 	o.expected = p.Expected
 	o.conditional = p.Conditional
