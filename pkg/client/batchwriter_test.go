@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/config"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -53,6 +54,9 @@ func dialCounting(t testing.TB, cluster *devcluster.Cluster, role tlsconf.Role) 
 	batches := new(atomic.Int64)
 	c, err := client.Dial(address, conf, grpc.WithStreamInterceptor(
 		func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+			if role == "proxy1" {
+				ctx = metadata.AppendToOutgoingContext(ctx, "logd-original-principal", "app")
+			}
 			s, err := open(ctx, d, c, method, o...)
 			return countingStream{s, batches}, err
 		}))
@@ -148,7 +152,7 @@ func TestAProducerSendsBatches(t *testing.T) {
 		c := dialCounting(t, cluster, "proxy1") // the files of the proxy have its name
 		acked, err := produceNumbers(t, c.Topic("passed"), 100, unchanged)
 		require.NoError(t, err)
-		requireNumbers(t, c.Topic("passed"), 100, acked)
+		requireNumbers(t, clustertest.Dial(t, cluster).Topic("passed"), 100, acked)
 		require.Zero(t, c.batches.Load())
 	})
 }
