@@ -1,7 +1,6 @@
 package record
 
 import (
-	"bytes"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -52,6 +51,9 @@ func CheckBatch(records []byte, count uint32) error {
 
 // Cut splits the first record off the records of a batch.
 func Cut(records []byte) (rec, rest []byte, err error) {
+	if start, end := ShortBytes(records, 0); end > 0 {
+		return records[start:end], records[end:], nil
+	}
 	rec, n := protowire.ConsumeBytes(records)
 	if n < 0 {
 		return nil, nil, fmt.Errorf("stored batch: %w", protowire.ParseError(n))
@@ -98,11 +100,26 @@ func Store(rec []byte, limit int, now int64) ([]byte, error) {
 // as the log stores them: without offset, term and type, and with a timestamp. It always copies them, since records may
 // grow and the caller reuses its buffer. The error wraps an *InvalidError.
 func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, error) {
-	var out []byte // nil while no record needed a change
+	return AppendStoredBatch(make([]byte, 0, StoredBytes(records, count)), records, count, limit, now)
+}
+
+// StoredBytes returns how much memory to provide for the stored form of a batch. Only tiny records need more.
+func StoredBytes(records []byte, count uint32) int {
+	// The size of the input bounds the result, since the count may be wrong.
+	return len(records) + min(int(count)*maxStoreGrowth, len(records)+maxStoreGrowth)
+}
+
+// AppendStoredBatch is like StoreBatch, but appends the records to dst.
+func AppendStoredBatch(dst, records []byte, count uint32, limit int, now int64) ([]byte, error) {
 	rest := records
+	copied := 0 // the records from there on need no change so far, and are copied together
 	for i := range count {
 		at := len(records) - len(rest)
-		rec, n := protowire.ConsumeBytes(rest)
+		start, n := ShortBytes(rest, 0)
+		rec := rest[start:n]
+		if n == 0 {
+			rec, n = protowire.ConsumeBytes(rest)
+		}
 		if n < 0 {
 			return nil, &InvalidError{fmt.Sprintf("records[%d]", i), protowire.ParseError(n).Error()}
 		}
@@ -111,27 +128,19 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 		if err != nil {
 			return nil, restate(err, fmt.Sprintf("records[%d]", i), err.Error())
 		}
-		asIs := f.hasTimestamp && !f.hasReserved
-		switch {
-		case asIs && out == nil:
-		case asIs:
-			out = append(out, records[at:at+n]...)
-		default:
-			if out == nil {
-				// Bound the allocation by the size of the input, since the count may be wrong.
-				grow := min(int(count-i)*maxStoreGrowth, len(records)-at+maxStoreGrowth)
-				out = append(make([]byte, 0, len(records)+grow), records[:at]...)
-			}
-			out = appendStored(out, rec, f, now)
+		if f.hasTimestamp && !f.hasReserved {
+			continue
 		}
+		if copied < at {
+			dst = append(dst, records[copied:at]...)
+		}
+		dst = appendStored(dst, rec, f, now)
+		copied = at + n
 	}
 	if len(rest) > 0 {
 		return nil, &InvalidError{"records", fmt.Sprintf("%d bytes after the last of %d records", len(rest), count)}
 	}
-	if out == nil {
-		return bytes.Clone(records), nil
-	}
-	return out, nil
+	return append(dst, records[copied:]...), nil
 }
 
 // redriveOverhead is the most by which a dead letter has grown when it is sent back to its topic: the timestamp that
@@ -171,7 +180,7 @@ func appendStored(dst, rec []byte, f recordInfo, now int64) []byte {
 		dst = append(dst, rec...)
 	}
 	if !f.hasTimestamp {
-		dst = protowire.AppendTag(dst, fieldTimestamp, protowire.VarintType)
+		dst = append(dst, tagTimestamp)
 		dst = protowire.AppendVarint(dst, uint64(now))
 	}
 	return dst

@@ -52,9 +52,30 @@ type field struct {
 	start, end int // end is negative if the field is refused
 }
 
+// ShortBytes returns the bounds of the bytes whose length is at a byte offset of b. Unlike protowire's functions it is
+// inlined, so loops over records try it first. It returns zeros for what it leaves to protowire: a malformed length, one of
+// more than two bytes, or one in the last byte.
+func ShortBytes(b []byte, at int) (start, end int) {
+	if at+1 >= len(b) {
+		return 0, 0
+	}
+	size := int(b[at])
+	if size >= 0x80 {
+		at++
+		size += int(b[at])<<7 - 0x80
+	}
+	if size >= 1<<14 || at+size >= len(b) {
+		return 0, 0
+	}
+	return at + 1, at + 1 + size
+}
+
 // firstField finds the first field of the message b. It refuses groups, which some decoders
 // limit and others do not.
 func firstField(b []byte) field {
+	if _, end := ShortBytes(b, 1); end > 0 && isShortBytesTag(b[0]) {
+		return field{protowire.Number(b[0] >> 3), protowire.BytesType, 1, end}
+	}
 	num, typ, start := protowire.ConsumeTag(b)
 	if start < 0 {
 		return field{end: start}
@@ -74,6 +95,9 @@ func firstField(b []byte) field {
 	}
 	return field{num, typ, start, start + n}
 }
+
+// isShortBytesTag reports whether a byte is the whole tag of a bytes field.
+func isShortBytesTag(tag byte) bool { return tag >= 1<<3 && tag&0x87 == byte(protowire.BytesType) }
 
 // refusal returns the *StructureError for f, which is refused or does not have the wanted type.
 func (f field) refusal(in Message, want protowire.Type) error {

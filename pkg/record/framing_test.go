@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
@@ -30,6 +31,23 @@ func FuzzRecordFraming(f *testing.F) {
 			require.Equal(t, b, append(bytes.Clone(head), tail...))
 		}
 	})
+}
+
+func TestShortBytesAgreesWithProtowire(t *testing.T) {
+	b := make([]byte, 1<<16)
+	for prefix := range 1 << 16 {
+		binary.LittleEndian.PutUint16(b[1:], uint16(prefix))
+		want, n := protowire.ConsumeBytes(b[1:])
+		for _, size := range []int{n, 1 + n, len(b)} {
+			var bounds [2]int
+			if size > max(n, 2) && n-len(want) <= 2 {
+				bounds = [2]int{1 + n - len(want), 1 + n}
+			}
+			if start, end := record.ShortBytes(b[:size], 1); bounds != [2]int{start, end} {
+				t.Fatalf("%x in %d bytes: got %d and %d, want %d", b[1:3], size, start, end, bounds)
+			}
+		}
+	}
 }
 
 func TestMalformedRecordsAreRefused(t *testing.T) {

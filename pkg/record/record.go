@@ -24,6 +24,13 @@ const (
 	fieldHeaderValue = 2
 )
 
+// The tags of the fields that most records consist of.
+const (
+	tagValue     = fieldValue<<3 | byte(protowire.BytesType)
+	tagKey       = fieldKey<<3 | byte(protowire.BytesType)
+	tagTimestamp = fieldTimestamp<<3 | byte(protowire.VarintType)
+)
+
 // FieldHeaders is the number of the field that holds a record's headers.
 const FieldHeaders = fieldHeaders
 
@@ -46,6 +53,19 @@ type recordInfo struct {
 func inspect(rec []byte) (recordInfo, error) {
 	var info recordInfo
 	for len(rec) > 0 {
+		switch rec[0] { // a shortcut, since every record that a client writes passes here
+		case tagValue, tagKey:
+			if _, end := ShortBytes(rec, 1); end > 0 {
+				rec = rec[end:]
+				continue
+			}
+		case tagTimestamp:
+			if timestamp, n := protowire.ConsumeVarint(rec[1:]); n > 0 {
+				info.hasTimestamp = timestamp != 0
+				rec = rec[1+n:]
+				continue
+			}
+		}
 		f := firstField(rec)
 		want := f.typ
 		switch f.num {
