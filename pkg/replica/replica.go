@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -172,6 +173,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		return ErrClosed
 	}
 	r.running = true
+	r.topics.Packs.KeepOpen(maxOpenPacks())
 	stop := make(chan struct{})
 	var watches sync.WaitGroup
 	watches.Go(func() { r.reserve.Run(stop) })
@@ -207,9 +209,13 @@ func (r *Replica) Run(ctx context.Context) error {
 	r.stopEngine()
 	close(stop)
 	r.waitUnlessHung(watches.Wait)
+	r.waitUnlessHung(func() { r.topics.Packs.KeepOpen(0) })
 	close(r.ended)
 	return err
 }
+
+// maxOpenPacks returns how many packs, indexes and key files stay open. Connections and segments need most descriptors.
+func maxOpenPacks() int { return min(netlimit.FileLimit()/32, 1024) }
 
 func (r *Replica) serve(ctx context.Context) error {
 	for {

@@ -11,9 +11,10 @@ import (
 
 // cache holds decoded frames, up to about cacheBytes.
 type cache[T Batch | Chunk] struct {
-	mu    sync.Mutex
-	items *simplelru.LRU[frameID, cached[T]] // guarded by mu
-	bytes int64                              // guarded by mu
+	mu     sync.Mutex
+	items  *simplelru.LRU[frameID, cached[T]] // guarded by mu
+	bytes  int64                              // guarded by mu
+	clears int                                // guarded by mu
 }
 
 const (
@@ -42,6 +43,7 @@ func (c *cache[T]) get(f manifest.File, at Frame, load func() ([]T, error)) (_ [
 	id := frameID{f.Number, at.At}
 	c.mu.Lock()
 	v, ok := c.items.Get(id)
+	clears := c.clears
 	c.mu.Unlock()
 	if ok {
 		return v.rows, nil
@@ -53,6 +55,9 @@ func (c *cache[T]) get(f manifest.File, at Frame, load func() ([]T, error)) (_ [
 	v.bytes = at.Raw + int64(cap(v.rows)+2)*rowBytes
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.clears != clears { // the frame may have records that were purged meanwhile (S8)
+		return v.rows, nil
+	}
 	// Another reader may have loaded the frame meanwhile. Add alone would replace it without subtracting its size.
 	c.items.Remove(id)
 	c.items.Add(id, v)
@@ -67,4 +72,5 @@ func (c *cache[T]) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.items.Purge()
+	c.clears++
 }

@@ -245,6 +245,7 @@ func (s *Store) Evict(f manifest.File) error {
 	if err := s.fs.Remove(s.Path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	s.handles.drop(idOf(f))
 	// The store forgets the file only after the sync. Otherwise a power loss could bring it back after a purge (S8).
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err

@@ -101,6 +101,7 @@ func (w *newFile) publish() error {
 	if err := s.fs.Rename(s.path(w.temp), s.path(l.name)); err != nil {
 		return err
 	}
+	s.handles.drop(idOf(w.File)) // an open file would still be the replaced copy
 	// Once Has is true, the node confirms the file and may remove its inputs. So the name must survive a power loss (S1).
 	err := s.fs.SyncDir(s.dir)
 	if err != nil {

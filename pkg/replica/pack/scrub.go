@@ -48,6 +48,7 @@ func (s *Store) Scrub(f manifest.File, pace func(bytes int64) error) error {
 // Rescan finds out what other programs have done to the files of runs. It forgets those that are gone. It returns those that
 // were missing or corrupt and are intact now, because a read error has passed or an operator has put a copy in place.
 func (s *Store) Rescan(runs manifest.Runs) (restored []manifest.File, _ error) {
+	s.handles.closeKept() // or reads would never see a copy that has taken the name of an open file
 	names, err := s.fs.List(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -51,7 +52,7 @@ func parseName(name string) (f manifest.File, ok bool) {
 	return f, err == nil && Name(f) == name
 }
 
-// Store is one node's packs. It is safe for concurrent use. It keeps no file open, so a removal frees the space at once.
+// Store is one node's packs. It is safe for concurrent use.
 type Store struct {
 	*shared
 	patience Patience
@@ -65,6 +66,7 @@ type shared struct {
 	fs      vfs.FS
 	dir     string
 	decoder func() (*zstd.Decoder, error)
+	handles *handles
 	blocks  *cache[Chunk]
 	chunks  *cache[Batch]
 	lost    atomic.Pointer[[]manifest.File] // nil: nothing repairs this store
@@ -98,7 +100,7 @@ type localFile struct {
 // Open lists the packs in a data directory. It writes nothing. A node calls Sync before it confirms any of them.
 func Open(fsys vfs.FS, dataDir string) (*Store, error) {
 	s := &Store{shared: &shared{
-		OnFault: func(manifest.File, error) {}, fs: fsys, dir: path.Join(dataDir, Dir),
+		OnFault: func(manifest.File, error) {}, fs: fsys, dir: path.Join(dataDir, Dir), handles: newHandles(),
 		blocks: newCache[Chunk](), chunks: newCache[Batch](), files: make(map[fileID]*localFile), temps: make(map[string]bool),
 		decoder: sync.OnceValues(func() (*zstd.Decoder, error) {
 			return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxFrameBytes))
@@ -187,6 +189,7 @@ func (s *Store) reportCorrupt(f manifest.File, at int64, cause error) error {
 	err := &commitlog.CorruptError{Path: s.path(Name(f)), Place: at, Reason: cause.Error()}
 	if l := s.local(f); l != nil {
 		wasCorrupt := l.isCorrupt.Swap(true)
+		s.handles.drop(idOf(f))
 		if !wasCorrupt {
 			s.OnFault(f, err)
 		}
@@ -197,13 +200,19 @@ func (s *Store) reportCorrupt(f manifest.File, at int64, cause error) error {
 	return err
 }
 
+// open opens a file by its name.
 func (s *Store) open(f manifest.File) (vfs.File, error) {
 	l, err := s.find(f)
 	if err != nil {
 		return nil, err
 	}
 	file, err := s.fs.Open(s.path(l.name))
+	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
+		s.handles.closeKept()
+		file, err = s.fs.Open(s.path(l.name))
+	}
 	if errors.Is(err, fs.ErrNotExist) { // another program may have removed it
+		s.handles.drop(idOf(f))
 		s.mu.Lock()
 		// A fetch may have published a new copy meanwhile, which must stay known.
 		if s.files[idOf(f)] == l {
@@ -232,12 +241,37 @@ func (s *Store) readStored(buf []byte, f manifest.File, at Frame) ([]byte, error
 	return buf, s.readRemote(buf, f, at.At)
 }
 
-func (s *Store) readLocal(buf []byte, f manifest.File, at int64) error {
-	file, err := s.open(f)
+// readLocal fills buf from a file, which it keeps open.
+func (s *Store) readLocal(buf []byte, f manifest.File, at int64) (err error) {
+	h := s.handles.find(idOf(f))
+	if h == nil {
+		h, err = s.openHandle(f)
+		if err != nil {
+			return err
+		}
+		if s.Has(f) { // a corrupt copy is about to be replaced, perhaps by an operator
+			s.handles.keep(h)
+		}
+	}
+	defer s.handles.release(h)
+	return s.readFull(h.file, buf, f, at)
+}
+
+// readByName fills buf from the file that has the name of f now. A kept file stays intact when another program removes or replaces it.
+func (s *Store) readByName(buf []byte, f manifest.File, at int64) error {
+	h, err := s.openHandle(f)
 	if err != nil {
 		return err
 	}
-	defer file.Close()
+	defer s.handles.release(h)
+	return s.readFull(h.file, buf, f, at)
+}
+
+func (s *Store) openHandle(f manifest.File) (*handle, error) {
+	return s.handles.open(idOf(f), func() (vfs.File, error) { return s.open(f) })
+}
+
+func (s *Store) readFull(file vfs.File, buf []byte, f manifest.File, at int64) error {
 	if n, err := file.ReadAt(buf, at); n < len(buf) {
 		return s.reportCorrupt(f, at, cmp.Or(err, io.ErrUnexpectedEOF))
 	}
@@ -306,7 +340,7 @@ func (s *Store) CopyTo(w io.Writer, f manifest.File) error {
 	l := s.local(f)
 	for at := int64(0); at < f.Size; at += int64(len(buf)) {
 		buf = buf[:min(f.Size-at, writeBytes)]
-		if err := s.readLocal(buf, f, at); err != nil {
+		if err := s.readByName(buf, f, at); err != nil {
 			return err
 		}
 		if _, err := io.MultiWriter(sum, w).Write(buf); err != nil {
@@ -325,7 +359,8 @@ func (s *Store) CopyTo(w io.Writer, f manifest.File) error {
 }
 
 // Remove durably removes abandoned temporary files, and those files up to a number that none of the runs name (S4) and that mayGo
-// accepts. It returns how many such files are left. One goroutine at a time may call it.
+// accepts. It returns how many such files are left. A removed or replaced file counts for as long as a read has it open, since the
+// disk keeps its records until then (S8). One goroutine at a time may call Remove.
 func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(manifest.Number) bool) (left int, _ error) {
 	s.mu.Lock()
 	obsolete := maps.Clone(s.files)
@@ -354,12 +389,13 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 		}
 	}
 	if len(doomed) == 0 {
-		return left, nil
+		return left + s.handles.countStale(), nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(doomed)) {
 		if err := s.fs.Remove(s.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return left + len(doomed), err
 		}
+		s.handles.drop(doomed[name])
 	}
 	// Without the sync, a power loss could bring erased records back after the node has confirmed their purge (S8).
 	// After a failure the files stay known, so the next call tries again.
@@ -377,5 +413,5 @@ func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(man
 	if s.remote != nil { // an evicted pack becomes obsolete along with a local index
 		s.forgetObjects(last, named)
 	}
-	return left, nil
+	return left + s.handles.countStale(), nil
 }
