@@ -55,7 +55,7 @@ func dialCounting(t testing.TB, cluster *devcluster.Cluster, role tlsconf.Role) 
 	c, err := client.Dial(address, conf, grpc.WithStreamInterceptor(
 		func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
 			if role == "proxy1" {
-				ctx = metadata.AppendToOutgoingContext(ctx, "logd-original-principal", "app")
+				ctx = metadata.AppendToOutgoingContext(ctx, "logd-original-principal", "client")
 			}
 			s, err := open(ctx, d, c, method, o...)
 			return countingStream{s, batches}, err
