@@ -49,14 +49,12 @@ type Batch struct {
 
 // filter removes what rules no longer retain. One goroutine uses it.
 type filter struct {
-	rules  manifest.Rules
 	ranges []manifest.Range
 	piece  Batch
 }
 
 // each passes the retained pieces of b on, with placeholders for erased records.
-func (f *filter) each(b *Batch, take func(*Batch)) {
-	rule := f.rules(b.Topic)
+func (f *filter) each(b *Batch, rule *manifest.Rule, take func(*Batch)) {
 	rest := b.Records
 	at := b.First
 	if rule.Compacted != nil && b.IsHole() { // a gap serves as well from now on

@@ -19,7 +19,6 @@ type pendingTopic struct {
 	chunks []Chunk
 	frames [][]byte
 	stored int64
-	limit  int
 }
 
 func (p *pendingTopic) memory() int64 {
@@ -35,29 +34,10 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 		return swap, err
 	}
 	defer w.discard()
-	topics := make(map[uint64]*pendingTopic)
-	retained := filter{rules: t.Rules}
-	var memory int64
-	var falls int
-	collect := func(b *Batch) {
-		p := topics[b.Topic]
-		if p == nil {
-			p = &pendingTopic{limit: chunkLimit(t.Rules(b.Topic))}
-			topics[b.Topic] = p
-		} else {
-			memory -= p.memory()
-		}
-		p.add(b)
-		if p.size() >= p.limit {
-			k, frame := w.seal(&p.draft)
-			// The writer reuses the frame's memory for the next chunk.
-			p.chunks = append(p.chunks, k)
-			p.frames = append(p.frames, bytes.Clone(frame))
-			p.stored += k.Stored
-		}
-		memory += p.memory()
-		w.footer.times.add(b, &falls)
-	}
+	f := flusher{writer: w, topics: make(map[uint64]*pendingTopic)}
+	f.full = newPipeline(t, w.compressGroup, f.keep)
+	defer f.full.stop()
+	var retained filter
 	var index uint64
 	for b, err := range batches {
 		if err != nil {
@@ -66,7 +46,7 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 		// A flush ends only between entries, since the log can start only there.
 		if b.Index != index {
 			index = b.Index
-			if memory > 0 && memory >= min(maxBytes, FlushBytes) {
+			if f.hasReached(min(max(maxBytes, 1), FlushBytes)) {
 				swap.To = b.Position
 				break
 			}
@@ -74,19 +54,87 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 				return swap, err
 			}
 		}
-		retained.each(b, collect)
+		f.rule = t.Rules(b.Topic)
+		retained.each(b, &f.rule, f.collect)
 	}
-	for _, id := range slices.Sorted(maps.Keys(topics)) {
-		p := topics[id]
-		for i, k := range p.chunks {
-			w.add(k, p.frames[i], p.stored)
-		}
-		if p.Count > 0 && w.err == nil {
-			k, frame := w.seal(&p.draft)
-			w.add(k, frame, p.stored)
-		}
-		delete(topics, id)
-	}
+	f.full.drain()
+	f.writeTopics()
 	swap.Output, err = w.finishWithKeys(swap.From, swap.To, nil)
 	return swap, err
+}
+
+// flusher sorts batches by topic.
+type flusher struct {
+	*writer
+	topics   map[uint64]*pendingTopic
+	rule     manifest.Rule          // of the current batch
+	full     *pipeline[outputChunk] // compresses the chunks that fill up before the last batch
+	memory   int64                  // of the topics
+	inFlight int64                  // the most that the chunks in full will add to memory
+	falls    int
+}
+
+func (f *flusher) collect(b *Batch) {
+	f.hashed.addBatch(b, &f.rule)
+	f.footer.times.add(b, &f.falls)
+	p := f.topics[b.Topic]
+	if p == nil {
+		p = new(pendingTopic)
+		f.topics[b.Topic] = p
+		f.hasKeys = f.hasKeys || isIndexed(&f.rule)
+	} else {
+		f.memory -= p.memory()
+	}
+	p.add(b)
+	f.memory += p.memory()
+	if p.size() >= chunkLimit(f.rule) {
+		raw := p.seal(f.full)
+		f.inFlight += maxStored(raw) + 2*rowBytes
+	}
+}
+
+// keep stores a full chunk until its topic is written.
+func (f *flusher) keep(k *outputChunk) {
+	p := f.topics[k.Topic]
+	f.inFlight -= maxStored(k.Raw) + 2*rowBytes
+	f.memory -= p.memory()
+	p.chunks = append(p.chunks, k.Chunk)
+	p.frames = append(p.frames, bytes.Clone(k.frame))
+	p.stored += k.Stored
+	f.memory += p.memory()
+}
+
+// hasReached reports whether the collected batches take that much memory once their full chunks are compressed.
+func (f *flusher) hasReached(limit int64) bool {
+	// With an estimate, the end of a flush would depend on the number of cores.
+	if f.memory+f.inFlight >= limit {
+		f.full.drain()
+	}
+	return f.memory >= limit
+}
+
+// writeTopics writes the full chunks of each topic, and then its draft.
+func (f *flusher) writeTopics() {
+	drafts := newPipeline(f.Task, f.compressGroup, func(last *outputChunk) {
+		p := f.topics[last.Topic]
+		for i, k := range p.chunks {
+			f.add(k, p.frames[i], p.stored)
+		}
+		if last.Count > 0 {
+			f.add(last.Chunk, last.frame, p.stored)
+		}
+		delete(f.topics, last.Topic)
+	})
+	defer drafts.stop()
+	for _, id := range slices.Sorted(maps.Keys(f.topics)) {
+		switch p := f.topics[id]; {
+		case f.err != nil:
+			return
+		case p.Count > 0:
+			p.seal(drafts)
+		default:
+			drafts.add(outputChunk{Chunk: Chunk{Span: Span{Topic: id}}}, 0)
+		}
+	}
+	drafts.drain()
 }

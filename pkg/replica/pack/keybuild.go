@@ -35,6 +35,9 @@ func (f *rowFilter) keeps(r *KeyRow, planned uint64) bool {
 	return f.rule.IndexesPinsAt(planned) && f.rule.CountPinned(manifest.Range{From: r.Offset, To: r.Offset + 1}) > 0
 }
 
+// isIndexed reports whether a key file may have rows of the topic.
+func isIndexed(rule *manifest.Rule) bool { return rule.KeysSince > 0 || rule.PinsSince > 0 }
+
 // keySource is a key file, with the Index.Planned of its run. One from format 3 has the rows of only some pinned records. Those
 // count as absent, so that the packs can supply all without repeating any.
 type keySource struct {

@@ -38,11 +38,13 @@ func TestRandomTasksKeepExactlyTheRetainedRecords(t *testing.T) {
 				r.write(topic(), 1+r.random.IntN(5), r.random.IntN(900))
 			}
 			s, err := r.flush(r.random.Int64N(1 << 20))
+			r.verifyBuilt(s)
 			deleteSome() // a follower verifies with a newer state
 			r.commit(s, err)
 			if n := len(r.m.Runs); n > 0 && r.random.IntN(2) == 0 {
 				runs := r.m.Runs[r.random.IntN(n):]
 				s, err := r.Merge(r.task(), runs[:1+r.random.IntN(len(runs))], func(f manifest.File) bool { return f.Counter%3 == 0 })
+				r.verifyBuilt(s)
 				deleteSome()
 				r.commit(s, err)
 			}

@@ -26,6 +26,8 @@ type rig struct {
 	floors map[uint64]record.Position
 	pins   map[uint64]record.Offset // the multiples of this number are pinned
 	files  uint64
+	cores  func() int
+	last   *Task // the newest result of task
 	modes  map[uint64]record.KeyMode
 }
 
@@ -34,7 +36,7 @@ func newRig(t testing.TB, seed uint64) *rig {
 	s, err := Open(disk, "data")
 	require.NoError(t, err)
 	return &rig{
-		Store: s, t: t, disk: disk, random: rand.New(rand.NewPCG(seed, 0)),
+		Store: s, t: t, disk: disk, random: rand.New(rand.NewPCG(seed, 0)), cores: func() int { return 3 },
 		next: map[uint64]record.Offset{}, floors: map[uint64]record.Position{}, pins: map[uint64]record.Offset{}, modes: map[uint64]record.KeyMode{},
 	}
 }
@@ -77,7 +79,8 @@ func (r *rig) number() manifest.Number {
 }
 
 func (r *rig) task() *Task {
-	return &Task{Rules: r.rule, Planned: 1, Pace: func() error { return nil }, NextNumber: r.number, PackBytes: 16 << 10}
+	r.last = &Task{Rules: r.rule, Planned: 1, Pace: func() error { return nil }, Cores: r.cores, NextNumber: r.number, PackBytes: 16 << 10}
+	return r.last
 }
 
 func (r *rig) batches(from, to record.Position) iter.Seq2[*Batch, error] {
@@ -99,6 +102,14 @@ func (r *rig) verify(s *manifest.Swap) error {
 	inputs, _, ok := r.m.Inputs(s)
 	require.True(r.t, ok)
 	return r.Verify(r.task(), inputs, r.batches(s.From, s.To), s.Output)
+}
+
+// verifyBuilt is the leader's check of the last task.
+func (r *rig) verifyBuilt(s manifest.Swap) {
+	s.Last = manifest.Number{Term: 1, Counter: r.files + 1}
+	inputs, _, ok := r.m.Inputs(&s)
+	require.True(r.t, ok)
+	require.NoError(r.t, r.VerifyBuilt(r.last, inputs, s.Output))
 }
 
 func (r *rig) commit(s manifest.Swap, err error) {

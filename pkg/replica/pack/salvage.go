@@ -173,5 +173,9 @@ func (s *Store) Assemble(found []Found) (manifest.Runs, error) {
 
 // Retained returns a function that passes on what the rules retain of a batch, with placeholders for erased records.
 func Retained(rules manifest.Rules) func(b *Batch, take func(*Batch)) {
-	return (&filter{rules: rules}).each
+	var retained filter
+	return func(b *Batch, take func(*Batch)) {
+		rule := rules(b.Topic)
+		retained.each(b, &rule, take)
+	}
 }

@@ -54,9 +54,12 @@ func TestVerifyRefusesAnUnderstatedTimestamp(t *testing.T) {
 		var d draft
 		d.add(&r.log[0])
 		w.footer.times.add(&r.log[0], new(int))
-		k, frame := w.seal(&d)
-		k.MaxTimestamp = stated
-		w.add(k, frame, 0)
+		chunks := newPipeline(w.Task, w.compressGroup, func(k *outputChunk) {
+			k.MaxTimestamp = stated
+			w.add(k.Chunk, k.frame, 0)
+		})
+		d.seal(chunks)
+		chunks.drain()
 		output, err := w.finish(0, 1)
 		require.NoError(t, err)
 		require.Equal(t, want, r.verify(&manifest.Swap{To: 1, Output: output}))

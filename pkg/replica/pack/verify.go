@@ -1,7 +1,7 @@
 package pack
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"iter"
 	"slices"
@@ -16,20 +16,16 @@ import (
 // ErrMismatch reports that a task's output does not have exactly the retained records of this node's inputs.
 var ErrMismatch = errors.New("the new packs differ from this node's records")
 
+// maxKnownChunks limits verifier.known to about 8 MiB.
+const maxKnownChunks = 1 << 17
+
 // Verify compares the output of a task with this node's own inputs: runs, and batches of the log (S2). It removes from both
-// sides what t.Rules no longer retain. Each side is a sum of hashes, so nothing needs sorting.
+// sides what t.Rules no longer retain.
 func (s *Store) Verify(t *Task, inputs manifest.Runs, batches iter.Seq2[*Batch, error], output manifest.Runs) error {
-	v := verifier{Task: t, s: s, retained: filter{rules: t.Rules}, sides: make(map[manifest.File]int)}
-	for f := range slices.Concat(inputs, output).Files {
-		v.sides[f]++
-	}
-	if len(output) > 0 {
-		f, err := s.footer(&output[0])
-		if err != nil {
-			return err
-		}
-		v.times = f.times
-	}
+	v := verifier{Task: t, s: s}
+	var retained filter
+	var rule manifest.Rule
+	add := func(b *Batch) { v.in.addBatch(b, &rule) }
 	for b, err := range batches {
 		if err != nil {
 			return err
@@ -37,128 +33,219 @@ func (s *Store) Verify(t *Task, inputs manifest.Runs, batches iter.Seq2[*Batch, 
 		if err := t.Pace(); err != nil {
 			return err
 		}
-		v.retained.each(b, v.addBatch)
+		rule = t.Rules(b.Topic)
+		retained.each(b, &rule, add)
 	}
-	if err := v.addRuns(inputs, len(output) > 0); err != nil {
-		return err
-	}
-	// The output's hashes must bring the sum back to zero.
-	v.sum = -v.sum
-	v.isOutput = true
-	if err := v.addRuns(output, false); err != nil {
-		return err
-	}
-	if v.sum != 0 || v.isWrong {
-		return ErrMismatch
-	}
-	if len(output) == 0 {
-		return nil
-	}
-	return s.verifyKeys(t, inputs, &output[0])
+	return v.compare(inputs, output)
+}
+
+// VerifyBuilt is Verify for the task that has just built the output. It reads all of that back, but not the inputs that
+// Flush or Merge has hashed.
+func (s *Store) VerifyBuilt(t *Task, inputs, output manifest.Runs) error {
+	v := verifier{Task: t, s: s, in: t.hashed, merged: t.plan}
+	return v.compare(inputs, output)
 }
 
 type verifier struct {
 	*Task
-	s        *Store
-	retained filter
-	sides    map[manifest.File]int // 2: the output reuses the pack
-	times    times                 // of the output
-	sum      uint64
-	isWrong  bool
-	isOutput bool
-	piece    Batch
-	buf      buffers
-	scratch  []byte
+	s       *Store
+	merged  *mergePlan            // in covers the chunks that it repacks; may be nil
+	sides   map[manifest.File]int // 2: the output reuses the pack
+	times   times                 // of the output
+	in, out digest
+	// known has the output's chunks by their first position, so that a frame that a merge has copied is decoded only once.
+	known   map[record.Position]knownChunk
+	hasKeys bool
+	scratch []byte
 }
 
-func (v *verifier) addBatch(b *Batch) {
-	// Retention reads only the index's times. One that is too early would delete the batch before its age.
-	if !v.times.covers(timeStep{b.PositionAfter(), b.Timestamp}) {
-		v.isWrong = true
+type knownChunk struct{ identity, sum uint64 }
+
+func (v *verifier) compare(inputs, output manifest.Runs) error {
+	v.sides = make(map[manifest.File]int)
+	for f := range slices.Concat(inputs, output).Files {
+		v.sides[f]++
+		v.hasKeys = v.hasKeys || f.IsKeys
 	}
-	if b.Count == 1 || b.IsHole() || v.Rules(b.Topic).Keys == record.NoKeys {
-		v.addHash(b)
-		return
+	if len(inputs) > 0 {
+		v.known = make(map[record.Position]knownChunk)
 	}
-	v.piece = *b
-	v.piece.split(1, v.addHash)    // the two sides may have split it differently
-	if v.piece.First != b.Next() { // the hashes of single records do not cover the batch's count
-		v.isWrong = true
+	if len(output) > 0 {
+		if err := v.checkTimes(inputs, &output[0]); err != nil {
+			return err
+		}
 	}
+	outputErr := v.addRuns(output, true)
+	// A corrupt frame of the output may be a copy. Unless the input's is found, nothing repairs it, and each retry fails.
+	inputErr := v.addRuns(inputs, false)
+	if err := cmp.Or(inputErr, outputErr); err != nil {
+		return err
+	}
+	if v.in.sum != v.out.sum || v.in.isWrong || v.out.isWrong {
+		return ErrMismatch
+	}
+	if len(output) == 0 || !v.hasKeys {
+		return nil
+	}
+	return v.s.verifyKeys(v.Task, inputs, &output[0])
 }
 
-// checkCompacted refuses an output that keeps what its swap calls removed.
-func (v *verifier) checkCompacted(s Span) {
-	if v.isOutput && v.Rules(s.Topic).Compacted.Overlaps(s.First, s.Next) {
-		v.isWrong = true
+// checkTimes reads the output's times. The batches of reused packs are not decoded, so only the inputs' times keep them
+// from expiring early.
+func (v *verifier) checkTimes(inputs manifest.Runs, output *manifest.Run) error {
+	f, err := v.s.footer(output)
+	if err != nil {
+		return err
 	}
-}
-
-func (v *verifier) addHash(b *Batch) {
-	h := append(v.scratch[:0], b.Done...)
-	for _, n := range [...]uint64{b.Topic, uint64(b.First), uint64(b.Position), uint64(b.Count), uint64(b.Timestamp), b.Index, b.BytesBefore, xxhash.Sum64(b.Records)} {
-		h = binary.LittleEndian.AppendUint64(h, n)
-	}
-	v.sum += xxhash.Sum64(h)
-	v.scratch = h
-}
-
-func (v *verifier) addRuns(runs manifest.Runs, checkTimes bool) error {
-	for i := range runs {
-		f, err := v.s.footer(&runs[i])
+	v.times = f.times
+	for i := range inputs {
+		f, err := v.s.footer(&inputs[i])
 		if err != nil {
 			return err
 		}
-		// The batches of reused packs are not decoded, so only the inputs' times keep them from expiring early.
-		if checkTimes && slices.ContainsFunc(f.times, func(step timeStep) bool { return !v.times.covers(step) }) {
-			v.isWrong = true
-		}
-		var last Span
-		for k, err := range v.s.walk(&runs[i], bound{}, nil) {
-			if err != nil {
-				return err
-			}
-			if err := v.Pace(); err != nil {
-				return err
-			}
-			if err := v.addChunk(&runs[i], *k); err != nil {
-				return err
-			}
-			// The sum ignores the order, but a search would miss a chunk that is out of order.
-			if !last.precedes(k.Span) {
-				v.isWrong = true
-			}
-			last = k.Span
+		if slices.ContainsFunc(f.times, func(step timeStep) bool { return !v.times.covers(step) }) {
+			v.out.isWrong = true
 		}
 	}
 	return nil
 }
 
-func (v *verifier) addChunk(run *manifest.Run, k Chunk) error {
-	if f := run.Packs[k.Pack]; v.sides[f] > 1 {
+// side adds up the runs of the input, or those of the output. It keeps its first error.
+type side struct {
+	*verifier
+	total    *digest
+	isOutput bool
+	chunks   *pipeline[inputChunk]
+	err      error
+}
+
+func (v *verifier) addRuns(runs manifest.Runs, isOutput bool) error {
+	s := side{verifier: v, total: &v.in, isOutput: isOutput}
+	if isOutput {
+		s.total = &v.out
+	}
+	s.chunks = newPipeline(v.Task, s.hashGroup, s.addHashed)
+	defer s.chunks.stop()
+	for i := range runs {
+		if err := s.addRun(&runs[i]); err != nil {
+			return err
+		}
+	}
+	s.chunks.drain()
+	return s.err
+}
+
+func (v *side) addRun(run *manifest.Run) error {
+	f, err := v.s.footer(run)
+	if err != nil {
+		return err
+	}
+	r := runReader{s: v.s, run: run, blocks: f.blocks}
+	isReused := make([]bool, len(run.Packs))
+	for i, f := range run.Packs {
+		isReused[i] = v.sides[f] > 1
+	}
+	var last Span
+	for v.err == nil {
+		k, err := r.peek()
+		if k == nil {
+			return err
+		}
+		if err := v.Pace(); err != nil {
+			return err
+		}
+		if err := v.addChunk(&r, k, isReused[k.Pack]); err != nil {
+			return err
+		}
+		// The sum ignores the order, but a search would miss a chunk that is out of order.
+		if !last.precedes(k.Span) {
+			v.total.isWrong = true
+		}
+		last = k.Span
+		r.skip()
+	}
+	return v.err
+}
+
+func (v *side) addChunk(r *runReader, k *Chunk, isReused bool) error {
+	rule := v.Rules(k.Topic)
+	v.hasKeys = v.hasKeys || isIndexed(&rule)
+	switch count, _ := k.retained(rule); {
+	case isReused:
+		// The output must not keep what its swap calls removed.
+		if v.isOutput && rule.Compacted.Overlaps(k.First, k.Next) {
+			v.total.isWrong = true
+		}
 		// A reused pack is unchanged, so it is enough that both indexes list the same chunks. Its index in Run.Packs may
 		// differ, so its hash stands for it.
-		v.checkCompacted(k.Span)
-		k.Pack = 0
-		v.scratch = row.Append(append(v.scratch[:0], f.Hash...), &k, (*Chunk).fields)
-		v.sum += xxhash.Sum64(v.scratch)
-		return nil
-	}
-	if count, _ := k.retained(v.Rules(k.Topic)); count == 0 {
-		// Above the floor only compaction empties a chunk, and the output must not keep what its swap calls removed.
-		if v.isOutput && k.End > v.Rules(k.Topic).Floor {
-			v.isWrong = true
+		listed := *k
+		listed.Pack = 0
+		v.scratch = row.Append(append(v.scratch[:0], r.run.Packs[k.Pack].Hash...), &listed, (*Chunk).fields)
+		v.total.sum += xxhash.Sum64(v.scratch)
+	case count == 0:
+		// Above the floor only compaction empties a chunk.
+		if v.isOutput && k.End > rule.Floor {
+			v.total.isWrong = true
 		}
-		return nil
-	}
-	batches, err := v.s.readChunk(&v.buf, run, &k)
-	for i := range batches {
-		// A search by timestamp would skip a chunk whose index understates it.
-		if v.isOutput && k.MaxTimestamp != 0 && maxTimestamp(batches[i].Records, k.Newest) > k.MaxTimestamp {
-			v.isWrong = true
+	case !v.isOutput && v.merged != nil && v.merged.handlingOf(r.run, k, &rule) == repacked:
+		// The merge has subtracted this for each chunk that it hashed. So the sums differ if it has overlooked one.
+		v.total.sum += k.hash()
+	default:
+		frame, err := r.frame(&v.scratch)
+		if err != nil {
+			return err
 		}
-		v.checkCompacted(batches[i].span())
-		v.retained.each(&batches[i], v.addBatch)
+		v.chunks.add(inputChunk{Chunk: k, run: r.run, rule: rule, frame: v.chunks.keep(frame)}, k.Raw)
 	}
-	return err
+	return nil
+}
+
+// hashGroup gives the chunks their digests. It is safe for concurrent use.
+func (v *side) hashGroup(g *group[inputChunk]) {
+	var retained filter
+	for i := range g.items {
+		k := &g.items[i]
+		k.identity = hashOf(k.hash(), xxhash.Sum64(k.frame))
+		// Only the output adds to the map, and it is complete before the input begins.
+		if !v.isOutput {
+			if twin, ok := v.known[k.Position]; ok && twin.identity == k.identity {
+				k.digest.sum = twin.sum
+				continue
+			}
+		}
+		v.s.decode(g, k)
+		for j := range k.batches {
+			b := &k.batches[j]
+			if v.isOutput && !k.mayHave(b) {
+				k.digest.isWrong = true
+			}
+			retained.each(b, &k.rule, func(b *Batch) {
+				// Retention reads only the index's times. One that is too early would delete the batch before its age.
+				if !v.times.covers(timeStep{b.PositionAfter(), b.Timestamp}) {
+					k.digest.isWrong = true
+				}
+				k.digest.addBatch(b, &k.rule)
+			})
+		}
+	}
+}
+
+// mayHave reports whether a batch is allowed in a chunk of the output.
+func (k *inputChunk) mayHave(b *Batch) bool {
+	// A search by timestamp would skip a chunk whose index understates it.
+	isUnderstated := k.MaxTimestamp != 0 && maxTimestamp(b.Records, k.Newest) > k.MaxTimestamp
+	return !isUnderstated && !k.rule.Compacted.Overlaps(b.First, b.Next())
+}
+
+func (v *side) addHashed(k *inputChunk) {
+	if v.err == nil && k.isCorrupt {
+		v.err = v.s.explain(k)
+	}
+	if v.err != nil {
+		return
+	}
+	v.total.add(k.digest)
+	if v.isOutput && v.known != nil && len(v.known) < maxKnownChunks {
+		v.known[k.Position] = knownChunk{k.identity, k.digest.sum}
+	}
 }

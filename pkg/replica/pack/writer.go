@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-
-	"github.com/klauspost/compress/zstd"
+	"sync"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -18,6 +17,8 @@ type Task struct {
 	Planned uint64         // the rules are at least as new as the entry at this index
 	// Pace is called between steps. It may pause the task, or end it with an error.
 	Pace func() error
+	// Cores returns how many cores the next steps may use. nil means one. Only the caller's goroutine calls a task's functions.
+	Cores func() int
 
 	// Verify needs none of the following.
 	NextNumber func() manifest.Number
@@ -27,6 +28,10 @@ type Task struct {
 	KeysAsOf uint64
 	// WithTimestamps gives new chunks a MaxTimestamp. It needs format 4, since older nodes refuse an index with that field.
 	WithTimestamps bool
+
+	// The last Flush or Merge leaves these for VerifyBuilt.
+	hashed digest     // of the records that it has read
+	plan   *mergePlan // nil after a flush
 }
 
 // OwnPackBytes returns the stored size from which a topic gets packs of its own. Merges reuse those, and deleting the topic
@@ -36,9 +41,10 @@ func OwnPackBytes(packBytes int64) int64 { return packBytes / 8 }
 // writer writes a run, whose chunks come in the order of its index. It keeps its first error.
 type writer struct {
 	*Task
-	s       *Store
-	encoder *zstd.Encoder
-	err     error
+	s        *Store
+	encoders *sync.Pool // each core tends to get its own again, whose tables are in its cache
+	hasKeys  bool       // an input has a key file, or a topic needs one
+	err      error
 
 	run         manifest.Run
 	packIndexes map[manifest.Number]uint32 // in run.Packs
@@ -52,28 +58,15 @@ type writer struct {
 }
 
 func (s *Store) newWriter(t *Task) (*writer, error) {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
-		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10), zstd.WithLowerEncoderMem(true))
-	return &writer{Task: t, s: s, encoder: encoder, packIndexes: make(map[manifest.Number]uint32)}, err
-}
-
-// compress returns the frame of w.raw, which is valid until the next call.
-func (w *writer) compress() ([]byte, Frame) {
-	w.stored = w.encoder.EncodeAll(w.raw, w.stored[:0])
-	return w.stored, Frame{Stored: int64(len(w.stored)), Raw: int64(len(w.raw))}
-}
-
-// seal empties a draft into a chunk, as compress does.
-func (w *writer) seal(d *draft) (k Chunk, frame []byte) {
-	k.Span = d.Span
-	if w.WithTimestamps {
-		k.MaxTimestamp = maxTimestamp(d.records, d.Newest)
+	encoder, err := newEncoder()
+	if err != nil {
+		return nil, err
 	}
-	records := len(d.records)
-	w.raw = d.take(w.raw[:0])
-	k.Headers = int64(len(w.raw) - records)
-	frame, k.Frame = w.compress()
-	return k, frame
+	t.hashed = digest{}
+	t.plan = nil
+	w := &writer{Task: t, s: s, encoders: new(sync.Pool), packIndexes: make(map[manifest.Number]uint32)}
+	w.encoders.Put(encoder)
+	return w, nil
 }
 
 // write appends to a file, which it creates from the template if necessary. It returns the byte offset.
@@ -175,7 +168,9 @@ func (w *writer) finish(from, to record.Position) (manifest.Runs, error) {
 
 // finishWithKeys is finish for the output of a task.
 func (w *writer) finishWithKeys(from, to record.Position, inputs manifest.Runs) (manifest.Runs, error) {
-	if runs, err := w.finish(from, to); runs == nil || err != nil || w.IsTrial {
+	runs, err := w.finish(from, to)
+	needsKeys := w.hasKeys && !w.IsTrial
+	if runs == nil || err != nil || !needsKeys {
 		return runs, err
 	}
 	w.addKeys(inputs)

@@ -1,0 +1,51 @@
+package pack
+
+import (
+	"encoding/binary"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// digest stands for some batches. It is a sum of hashes, so their order does not matter.
+type digest struct {
+	sum     uint64
+	isWrong bool // something is inconsistent, whatever the sum is
+}
+
+func (d *digest) add(other digest) {
+	d.sum += other.sum
+	d.isWrong = d.isWrong || other.isWrong
+}
+
+// addBatch adds a batch of which the rule retains all.
+func (d *digest) addBatch(b *Batch, rule *manifest.Rule) {
+	if b.Count == 1 || b.IsHole() || rule.Keys == record.NoKeys {
+		d.addHash(b)
+		return
+	}
+	piece := *b
+	piece.split(1, d.addHash)    // the two sides may have split it differently
+	if piece.First != b.Next() { // the hashes of single records do not cover the batch's count
+		d.isWrong = true
+	}
+}
+
+func (d *digest) addHash(b *Batch) {
+	d.sum += hashOf(b.Topic, uint64(b.First), uint64(b.Position), uint64(b.Count), uint64(b.Timestamp), b.Index, b.BytesBefore,
+		xxhash.Sum64String(b.Done), xxhash.Sum64(b.Records))
+}
+
+func (s *Span) hash() uint64 {
+	return hashOf(s.Topic, uint64(s.First), uint64(s.Next), uint64(s.Position), uint64(s.End), s.Count, uint64(s.Newest), s.BytesBefore)
+}
+
+func hashOf(numbers ...uint64) uint64 {
+	b := make([]byte, 0, 72)
+	for _, n := range numbers {
+		b = binary.LittleEndian.AppendUint64(b, n)
+	}
+	return xxhash.Sum64(b)
+}
