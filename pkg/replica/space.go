@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"context"
 	"time"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/followers"
 	"github.com/logd-io/logd/pkg/replica/packer"
@@ -10,6 +12,39 @@ import (
 
 // diskRetryAfter is the retry hint for a producer that is refused for low disk space.
 const diskRetryAfter = time.Second
+
+// partOverhead is about what a part takes in the log besides its records.
+const partOverhead = 64
+
+// AwaitPacking delays a producer's parts while packing is so far behind that the log would fill the disks. It waits for at
+// most a second, or until ctx ends. Submit never waits, so acknowledgements, commits and the leader's own records are exempt.
+func (r *Replica) AwaitPacking(ctx context.Context, parts []record.Part) {
+	p := r.Packer()
+	if p == nil || !p.IsThrottling() {
+		return
+	}
+	bytes := 0
+	for i := range parts {
+		if !onlyDeletes(parts[i].Records) {
+			bytes += len(parts[i].Records) + partOverhead
+		}
+	}
+	if bytes > 0 {
+		p.Throttle(ctx, bytes)
+	}
+}
+
+// onlyDeletes reports whether each stored record deletes its key: as a tombstone, or with Kafka's null value.
+func onlyDeletes(records []byte) bool {
+	for len(records) > 0 {
+		rec, rest, _ := record.Cut(records)
+		if !record.IsTombstone(rec) && !record.NullsIn(records[:len(records)-len(rest)]).HasDeletion {
+			return false
+		}
+		records = rest
+	}
+	return true
+}
 
 // spaceGate refuses a leader's entries while too few disks are above their reserve (I22).
 type spaceGate struct {

@@ -105,6 +105,8 @@ func (n *node) applyLocked(data []byte) {
 
 func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) { return n.submit(b, true) }
 
+func (n *node) AwaitPacking(context.Context, []record.Part) {}
+
 func (n *node) submit(b replica.Batch, isStored bool) (server.PendingBatch, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

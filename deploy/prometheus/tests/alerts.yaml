@@ -577,6 +577,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdPackingLags"}', value: 1}
 
+  - name: LogdPackingSlowsProducers
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_packs_throttled_seconds_total{cluster="c",job="logd",instance="n1"}', values: '0+1x20 60+40x20'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="LogdPackingSlowsProducers"}', value: 1}
+
   - name: LogdPacksHoldDeleted
     interval: 1m
     input_series:

@@ -58,6 +58,9 @@ func (p *Packer) confirm(ctx context.Context, leader string, req *request) error
 // verifySwap compares the output of a swap with this node's own records. The inputs begin at v.Runs[at].
 func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, inputs manifest.Runs, at int) error {
 	s := &req.swap
+	if req.built != nil {
+		return p.packs.VerifyBuilt(req.built, inputs, s.Output)
+	}
 	t := p.newTask(ctx, v, req.isUrgent)
 	if s.Compacted != nil && inputs != nil {
 		// Each node finds the compacted records itself. A list from the leader would spread the leader's mistakes (S2).
@@ -77,29 +80,19 @@ func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, 
 	return p.packs.Verify(t, inputs, p.Catalog.Unpacked(v.LogFloor(), s.To, t.Rules), s.Output)
 }
 
-const (
-	// While the log grows, a task that is not urgent alternates between these times of work and pause.
-	workSlice  = time.Millisecond
-	pauseSlice = 4 * time.Millisecond
-)
-
 // newTask returns a task that ends with ctx, or when another has changed the manifest of v.
 func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *pack.Task {
 	// The index is read before any rule. Otherwise Planned could cover an erasure that the rules lack, and a purge would
 	// skip the new packs (S8).
 	applied := p.Node.Applied()
-	since := time.Now()
+	pacer := &pacer{applied: p.Node.Applied, seen: applied, since: time.Now(), isUrgent: func() bool {
+		// A pause would delay the flush that shortens the index of keys or the backlog, and thereby produces.
+		_, delaysFlush := p.Catalog.UnpackedKeys()
+		return isUrgent || delaysFlush || p.IsThrottling()
+	}}
 	withTimestamps := p.Catalog.Format() >= entry.FormatExtended
-	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), WithTimestamps: withTimestamps, Pace: func() error {
-		if !isUrgent && time.Since(since) >= workSlice {
-			// A pause would delay the flush that shortens the index of keys, and thereby produces.
-			_, delaysFlush := p.Catalog.UnpackedKeys()
-			if now := p.Node.Applied(); now != applied && !delaysFlush {
-				applied = now
-				wait.SleepUnless(pauseSlice, ctx.Done())
-			}
-			since = time.Now()
-		}
+	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), WithTimestamps: withTimestamps, Cores: pacer.cores, Pace: func() error {
+		pacer.pause(ctx)
 		if p.Catalog.View().Last != v.Last {
 			return errOutdated
 		}

@@ -44,12 +44,12 @@ func (f *flushPolicy) isBurst(bytes uint64, limit time.Duration) bool {
 }
 
 // unpackedStarts returns the first entries of the segments after the first one with unpacked records.
-func (l *leader) unpackedStarts(v *catalog.View) []uint64 {
-	first, err := l.Log.BatchAt(uint64(v.LogFloor()))
+func (p *Packer) unpackedStarts(v *catalog.View) []uint64 {
+	first, err := p.Log.BatchAt(uint64(v.LogFloor()))
 	if err != nil {
 		return nil
 	}
-	return slices.DeleteFunc(l.Log.SegmentStarts(), func(index uint64) bool { return index <= first.Index })
+	return slices.DeleteFunc(p.Log.SegmentStarts(), func(index uint64) bool { return index <= first.Index })
 }
 
 // planFlush returns the next flush, or nil. During a burst of produces, merges wait too.
@@ -60,7 +60,8 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	starts := l.unpackedStarts(v)
 	backlog := int64(len(starts)) * l.SegmentBytes
 	// Packing during a burst would slow produces. But the backlog must not fill the disk meanwhile.
-	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && backlog < disk.Surplus/4
+	hasSpace := backlog < l.commonSurplus(disk)/4
+	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && hasSpace
 	if len(starts) >= flushSegments {
 		to = min(to, record.Position(l.Log.OffsetOfEntry(starts[flushSegments-1])))
 	}
@@ -102,7 +103,8 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 		return nil, isBurst
 	}
 	t.to = min(to, f.dueTo)
-	t.isUrgent = len(starts) >= urgentSegments
+	// Packing must be at its full speed before producers are slowed for it.
+	t.isUrgent = len(starts) >= urgentSegments || len(starts) > flushSegments && !hasSpace
 	return t, false
 }
 

@@ -79,6 +79,7 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 	c := k.Node.Cluster()
 	if !needsFlush {
 		k.asks.Reset()
+		k.askAt = time.Time{} // a purge may need a second flush, which must not wait for a tick
 	} else if c.Leader != "" && !time.Now().Before(k.askAt) {
 		k.askAt = time.Now().Add(k.asks.Next())
 		_, _ = k.call(ctx, c.Leader, &request{op: opFlush}) // the need outlasts a failure

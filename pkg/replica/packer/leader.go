@@ -74,6 +74,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	if !c.IsLeader {
 		l.lastFailure.Store(nil)
 		l.shortage.Store(nil)
+		l.throttle.progress.Store(nil)
 		l.Metrics.unindexed.Set(0)
 		return false
 	}
@@ -158,6 +159,8 @@ func (l *leader) runNextTask(ctx context.Context, v *catalog.View, disk Disk, vo
 		l.lastFailure.Store(l.keys.failure)
 		clear(l.retries)
 	}
+	// No task is due or can run, so producers would wait for nothing (S9).
+	l.throttle.progress.Store(nil)
 	l.noteShortage(least)
 	return false
 }
@@ -168,6 +171,9 @@ func (l *leader) takeTurn(ctx context.Context, v *catalog.View, t *task) {
 	readsBucket := l.readsBucket(t) // afterwards, removed inputs would look evicted
 	err := l.run(ctx, v, t)
 	l.note(ctx, t, err)
+	if t.kind == kindFlush {
+		l.noteFlush(v, began, err)
+	}
 	if err == nil {
 		l.purge.worked += time.Since(began)
 	}
@@ -240,7 +246,8 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 	if l.readsBucket(t) {
 		go l.giveWay(work, end)
 	}
-	s, err := l.build(work, v, t)
+	builder := l.newTask(work, v, t.isUrgent)
+	s, err := l.build(builder, v, t)
 	// If the task fails from here on, its files stay on the disks until another swap passes their numbers (S4).
 	l.needsSwap = l.last != before
 	if err != nil {
@@ -249,7 +256,12 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 	s.Last = l.nextNumber()
 	// The index is read after the build, so members verify with a state that has every deletion that the task has seen
 	// (S2).
-	confirmed, err := l.gather(work, &request{op: opConfirm, swap: s, applied: l.Node.Applied(), isUrgent: t.isUrgent})
+	req := &request{op: opConfirm, swap: s, applied: l.Node.Applied(), isUrgent: t.isUrgent || l.IsThrottling()}
+	// Compaction and restore points build by rules of their own, which the leader checks against its state as a follower does.
+	if t.kind != kindCompact && t.frozen == nil && len(s.Output) > 0 {
+		req.built = builder
+	}
+	confirmed, err := l.gather(work, req)
 	if err != nil {
 		return cmp.Or(context.Cause(work), err)
 	}
@@ -269,10 +281,9 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 	return nil
 }
 
-func (l *leader) build(ctx context.Context, v *catalog.View, t *task) (manifest.Swap, error) {
+func (l *leader) build(work *pack.Task, v *catalog.View, t *task) (manifest.Swap, error) {
 	l.isBuilding.Store(true)
 	defer l.isBuilding.Store(false)
-	work := l.newTask(ctx, v, t.isUrgent)
 	work.NextNumber = l.nextNumber
 	// Indexing a further topic needs space, which could keep a rewrite from freeing a full disk.
 	if len(t.runs) == 1 && t.kind != kindIndex {

@@ -96,6 +96,7 @@ type Packer struct {
 	bucketWork
 	packs     *pack.Store
 	startedAt time.Time
+	throttle  throttle
 
 	plan, tend chan struct{} // capacity 1: wake the leader's loop, and the loop of every node
 	files      chan struct{} // capacity 1: holds a token while a file is fetched, or files are removed
@@ -122,6 +123,7 @@ func New(c Config) *Packer {
 	}
 	p.usage.Store(&Usage{Usage: new(pack.Usage), View: new(catalog.View)})
 	p.loss.Store(new(Loss))
+	p.throttle.flushed = make(chan struct{}, 1)
 	return p
 }
 
@@ -140,6 +142,7 @@ func (p *Packer) Run(ctx context.Context) {
 	k := newKeeper(p)
 	wg.Go(func() { repeat(ctx, p.plan, l.step) })
 	wg.Go(func() { repeat(ctx, p.tend, k.step) })
+	wg.Go(func() { p.runThrottle(ctx) })
 	wg.Go(func() { repeat(ctx, nil, p.rescan) })
 	wg.Go(func() { repeat(ctx, nil, (&reporter{Packer: p}).step) })
 	if p.Bucket.Store != nil {

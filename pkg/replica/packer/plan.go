@@ -37,7 +37,11 @@ func (p *Packer) budget(s Space) int64 {
 
 // tasks yields what is due, and how many bytes each task lacks. Tasks that free space go first.
 func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters []string) iter.Seq2[*task, int64] {
-	space := sync.OnceValue(func() Space { return l.commonSpace(ctx, voters, disk.Space) }) // an idle leader asks nobody
+	space := sync.OnceValue(func() Space { // an idle leader asks nobody
+		common := l.commonSpace(ctx, voters, disk.Space)
+		l.throttle.deficit.Store(disk.Surplus - common.Surplus)
+		return common
+	})
 	return func(yield func(*task, int64) bool) {
 		p := planner{leader: l, view: v, disk: disk, measured: l.Usage(), space: space, yield: yield}
 		p.offerAll(ctx)

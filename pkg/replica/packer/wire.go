@@ -42,6 +42,7 @@ type request struct {
 	applied  uint64 // opConfirm: the leader's rules were no newer than this entry
 	isUrgent bool
 	bad      []manifest.Number // opStatus: the bucket lacks these files, so they are missing unless they are local
+	built    *pack.Task        // opConfirm: it has hashed the inputs. It is not sent, so only the leader itself has it
 }
 
 func (r *request) fields(c *row.Codec) {
@@ -191,6 +192,10 @@ func (p *Packer) Serve(ctx context.Context, conn net.Conn, peer string) error {
 	}
 	if !resp.isOK || req.op != opFetch {
 		return nil
+	}
+	// The output of a running task needs no repair: if the peer finds a wrong hash, it does not confirm the file.
+	if req.file.Compare(p.Catalog.View().Last) > 0 {
+		return p.packs.CopyUnchecked(wire{conn}, req.file)
 	}
 	return p.packs.CopyTo(wire{conn}, req.file)
 }
