@@ -3,6 +3,7 @@ package devcluster_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,6 +53,10 @@ func TestNodesAndProxiesReadHolesAlike(t *testing.T) {
 			for ; n > 0 && err == nil; n-- {
 				var r *logv1.ConsumeResponse
 				r, err = s.Recv()
+				if len(r.GetRecords()) == 1 {
+					r.Record = r.Records[0]
+					r.Done = strings.Join(r.DoneTokens, "")
+				}
 				if r.GetDone() != "" {
 					ok(topics.Commit(ctx, &logv1.CommitRequest{Topic: "k", Cursor: req.Cursor, Done: r.Done}))
 				}
@@ -66,6 +71,14 @@ func TestNodesAndProxiesReadHolesAlike(t *testing.T) {
 			"[0 2 0 0][2 0 0 0][0 5 0 0]": {Topic: "k", WithHoles: true, Cursor: name + "2"},
 		} {
 			got, err := stream(req, len(want)/len("[0 0 0 0]"))
+			require.NoError(t, err, name)
+			require.Equal(t, want, got, name)
+
+			req.WithBatches = true
+			if req.Cursor != "" {
+				req.Cursor += "-batches"
+			}
+			got, err = stream(req, len(want)/len("[0 0 0 0]"))
 			require.NoError(t, err, name)
 			require.Equal(t, want, got, name)
 		}

@@ -19,6 +19,14 @@ import (
 // messages.
 const MaxBytes = 16 << 10
 
+// The limits of a message that several calls of [Builder.Join] make.
+const (
+	// MaxJoinedBytes suits grpc-go's clients, which clear a buffer of 1 MiB for each larger message.
+	MaxJoinedBytes = 32 << 10
+	// MaxJoined limits the calls, since a tiny record takes many times its size once it is decoded or has a done token.
+	MaxJoined = 512
+)
+
 // prefixBytes is the size of what precedes each message in a gRPC stream:
 //
 //	0, for "not compressed" | length u32, big endian | message
@@ -59,6 +67,11 @@ func (m Messages) From(n int) Messages {
 	return Messages{m.data.Slice(at, len(data)), m.count - n}
 }
 
+// First returns the first message without its prefix. The caller frees it.
+func (m Messages) First() mem.Buffer {
+	return m.data.Slice(prefixBytes, endOf(m.data.ReadOnlyData(), 0))
+}
+
 // All yields each message without its prefix. The caller frees each buffer that it gets.
 func (m Messages) All() iter.Seq[mem.Buffer] {
 	return func(yield func(mem.Buffer) bool) {
@@ -82,8 +95,10 @@ func endOf(data []byte, at int) int {
 type Builder struct {
 	Account *membudget.Account // pays for each burst until it is freed; may be nil
 
-	buf   *[]byte // from the pool; nil while count is 0
-	count int
+	buf    *[]byte // from the pool; nil while count is 0
+	count  int
+	last   int // where the prefix of the last message begins
+	joined int // how many calls of Join have made the last message
 }
 
 // Count returns the number of messages that were added since the last Take.
@@ -96,15 +111,41 @@ func (b *Builder) HasRoomFor(size int) bool {
 
 // Add adds one message. The function encode appends the message to its argument, and should append at most size bytes.
 func (b *Builder) Add(size int, encode func([]byte) []byte) {
+	b.begin(max(MaxBytes, prefixBytes+size))
+	b.extend(encode)
+}
+
+// HasRoomToJoin is HasRoomFor for Join.
+func (b *Builder) HasRoomToJoin(size int) bool {
+	return b.count == 0 || b.joined < MaxJoined && len(*b.buf)+prefixBytes+size <= min(cap(*b.buf), MaxJoinedBytes)
+}
+
+// Join is like Add, but consecutive calls make one message.
+func (b *Builder) Join(size int, encode func([]byte) []byte) {
+	if b.joined == 0 {
+		b.begin(max(MaxJoinedBytes, prefixBytes+size))
+	}
+	b.extend(encode)
+	b.joined++
+}
+
+// begin adds an empty message. The first one gets a buffer of the given capacity.
+func (b *Builder) begin(capacity int) {
 	if b.count == 0 {
-		b.buf = buffers.Pool.Get(max(MaxBytes, prefixBytes+size))
+		b.buf = buffers.Pool.Get(capacity)
 		*b.buf = (*b.buf)[:0]
 	}
-	at := len(*b.buf)
-	data := encode(append(*b.buf, 0, 0, 0, 0, 0))
-	binary.BigEndian.PutUint32(data[at+1:], uint32(len(data)-at-prefixBytes))
-	*b.buf = data
+	b.last = len(*b.buf)
+	*b.buf = append(*b.buf, 0, 0, 0, 0, 0)
 	b.count++
+	b.joined = 0
+}
+
+// extend appends to the last message.
+func (b *Builder) extend(encode func([]byte) []byte) {
+	data := encode(*b.buf)
+	binary.BigEndian.PutUint32(data[b.last+1:], uint32(len(data)-b.last-prefixBytes))
+	*b.buf = data
 }
 
 // Take returns the burst, which the caller frees, and leaves b empty.
@@ -113,7 +154,7 @@ func (b *Builder) Take() Messages {
 		return Messages{data: mem.SliceBuffer(nil)}
 	}
 	buf, count := b.buf, b.count
-	b.buf, b.count = nil, 0
+	*b = Builder{Account: b.Account}
 	// The server limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
 	// allocated.
 	if len(*buf) <= cap(*buf)/2 {

@@ -1,43 +1,71 @@
 package consume
 
 import (
+	"sort"
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/internal/limits/membudget"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// chunkOverhead is the memory that a chunk and its slot in a ring take in addition to the messages. It counts towards
-// the rings' size limits.
-const chunkOverhead = 344
+// The memory that a chunk takes in addition to its messages. It counts towards the rings' size limits.
+const (
+	chunkOverhead = 360 // with its slot in a ring
+	batchEndBytes = 16
+)
 
-// chunk has consecutive records, each encoded as the ConsumeResponse that every client of its hub gets, or the one response of a hole.
-// It never changes, so any number of streams can send its messages at the same time.
+// chunk has consecutive records of one fetched message, encoded as the ConsumeResponses that every client of its hub gets, or the one
+// response of a hole. Once it is published it never changes, so any number of streams can send its messages at the same time.
 type chunk struct {
-	first       record.Offset     // the offset of the first record
+	first, next record.Offset     // it has the offsets [first, next)
 	endPosition record.Position   // the position after the last record
-	appended    int64             // the append time of all its records; 0: the node did not send it
-	holeEnd     record.Offset     // 0: it has records
+	batches     []batchEnd        // the stored batches that its records come from; none for a hole
 	state       record.CleanState // of the node's read
 	fetched     time.Time
-	msgs        burst.Messages
-	servedBy    string // the node that the records came from
-	size        int64  // in bytes, with the overhead
+	msgs        burst.Messages // one for each record; one for all in a hub with batches
+	servedBy    string         // the node that the records came from
+	size        int64          // in bytes, with the overhead
 
-	// refs is the reference count: one for the ring, and one for each tail that is sending the chunk. After the last
+	// refs is the reference count of msgs: one for the ring, and one for each tail that is sending the chunk. After the last
 	// release, the memory is reused as soon as the transports have written it.
 	refs atomic.Int32
 }
 
-func (c *chunk) offsetAfter() record.Offset {
-	return max(c.holeEnd, c.first+record.Offset(c.msgs.Count()))
+// batchEnd has the append time of a chunk's records below next.
+type batchEnd struct {
+	next     record.Offset
+	appended int64 // 0: the node did not send it
+}
+
+func (c *chunk) isHole() bool { return len(c.batches) == 0 }
+
+// appendTime returns the append time of one of c's records, or 0 in a hole.
+func (c *chunk) appendTime(offset record.Offset) int64 {
+	if c.isHole() {
+		return 0
+	}
+	return c.batches[sort.Search(len(c.batches), func(i int) bool { return c.batches[i].next > offset })].appended
 }
 
 // from returns the messages that start at the given offset. That of a hole has its last offset. The caller frees them.
 func (c *chunk) from(cursor record.Offset) burst.Messages {
-	return c.msgs.From(c.msgs.Count() - int(c.offsetAfter()-cursor))
+	return c.msgs.From(c.msgs.Count() - int(c.next-cursor))
+}
+
+// batchFrom is from for the records of a hub with batches. It returns their one response.
+func (c *chunk) batchFrom(cursor record.Offset) mem.Buffer {
+	whole := c.msgs.First()
+	defer whole.Free()
+	start := 0
+	for range cursor - c.first {
+		_, _, size := protowire.ConsumeField(whole.ReadOnlyData()[start:])
+		start += size
+	}
+	return whole.Slice(start, whole.Len())
 }
 
 func (c *chunk) retain() { c.refs.Add(1) }
@@ -48,37 +76,64 @@ func (c *chunk) release() {
 	}
 }
 
-// nextChunk encodes a prefix of the given records, whose offsets are [first, offsetAfter). It takes as many as fit into one
-// burst, and at least one. It also returns the remaining records. The caller releases the chunk.
-func nextChunk(account *membudget.Account, records []byte, first, offsetAfter record.Offset, times record.Times) (c *chunk, rest []byte, err error) {
-	b := burst.Builder{Account: account}
-	for at := first; at < offsetAfter; at++ {
-		rec, after, err := record.Cut(records)
+// chunkBuilder encodes the chunks of a fetch.
+type chunkBuilder struct {
+	withTimes, withBatches bool
+
+	open *chunk // nil between chunks
+	msgs burst.Builder
+}
+
+// addRecords adds as many records of b as fit, and at least one to an empty chunk. rest has the records of b from the chunk's
+// end on. It returns those that remain.
+func (cb *chunkBuilder) addRecords(b record.Batch, rest []byte) ([]byte, error) {
+	c := cb.open
+	times := record.Times{IsWanted: cb.withTimes, Appended: b.Timestamp}
+	at := c.next
+	for ; at < b.Next(); at++ {
+		rec, after, err := record.Cut(rest)
 		if err != nil {
-			return nil, nil, record.ErrMalformedFetch
+			return nil, record.ErrMalformedFetch
 		}
-		size := times.ConsumeResponseSize(len(rec), at)
-		if !b.HasRoomFor(size) {
+		if !cb.tryAdd(rec, at, times) {
 			break
 		}
-		b.Add(size, func(to []byte) []byte { return times.AppendConsumeResponse(to, rec, at) })
-		records = after
+		rest = after
 	}
-	return newChunk(first, &b), records, nil
+	if at > c.next {
+		c.next = at
+		c.endPosition = b.PositionOf(at)
+		c.batches = append(c.batches, batchEnd{at, b.Timestamp})
+	}
+	return rest, nil
 }
 
-// holeChunk returns the chunk of the hole [first, end). The caller releases it.
-func holeChunk(account *membudget.Account, first, end record.Offset) *chunk {
-	b := burst.Builder{Account: account}
-	b.Add(record.MaxOffsetField, func(to []byte) []byte { return record.AppendHoleResponse(to, end) })
-	c := newChunk(first, &b)
-	c.holeEnd = end
-	return c
+// tryAdd encodes a record, unless the chunk is full.
+func (cb *chunkBuilder) tryAdd(rec []byte, at record.Offset, times record.Times) bool {
+	switch size := times.ConsumeResponseSize(len(rec), at); {
+	case cb.withBatches && cb.msgs.HasRoomToJoin(size):
+		cb.msgs.Join(size, func(to []byte) []byte { return times.AppendBatchedRecord(to, rec, at) })
+	case !cb.withBatches && cb.msgs.HasRoomFor(size):
+		cb.msgs.Add(size, func(to []byte) []byte { return times.AppendConsumeResponse(to, rec, at) })
+	default:
+		return false
+	}
+	return true
 }
 
-func newChunk(first record.Offset, b *burst.Builder) *chunk {
-	c := &chunk{first: first, msgs: b.Take()}
-	c.size = int64(chunkOverhead + c.msgs.Memory())
+// addHole makes the chunk, which is empty, the rest of the hole b.
+func (cb *chunkBuilder) addHole(b record.Batch) {
+	cb.msgs.Add(record.MaxOffsetField, func(to []byte) []byte { return record.AppendHoleResponse(to, b.Next()) })
+	cb.open.next = b.Next()
+	cb.open.endPosition = b.PositionAfter()
+}
+
+// take ends the chunk. The caller releases it.
+func (cb *chunkBuilder) take() *chunk {
+	c := cb.open
+	cb.open = nil
+	c.msgs = cb.msgs.Take()
+	c.size = int64(chunkOverhead + cap(c.batches)*batchEndBytes + c.msgs.Memory())
 	c.retain()
 	return c
 }

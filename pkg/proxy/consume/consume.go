@@ -30,6 +30,7 @@ type request interface {
 	GetLinearizable() bool
 	GetWithHoles() bool
 	GetWithTimes() bool
+	GetWithBatches() bool
 }
 
 // Consume handles Log.Consume. It sets *servedBy to the id of the node that was asked last.

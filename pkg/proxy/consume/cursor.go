@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/rpc/burst"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -63,15 +64,15 @@ func (t *tail) skipToLowest(err error) bool {
 	return true
 }
 
-// deliverWithDone sends each message with its done token, which the client uses to commit the record. Before each
+// deliverWithDone sends each message of c with its done token, which the client uses to commit the record. Before each
 // message it waits until t's ownership allows delivery.
-func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
+func (t *tail) deliverWithDone(ctx context.Context, c *chunk, msgs burst.Messages) error {
 	for response := range msgs.All() {
 		if err := t.ownership.await(ctx); err != nil {
 			response.Free()
 			return t.clientError(ctx, err)
 		}
-		if err := t.send(burst.Extend(response, t.takeDone())); err != nil {
+		if err := t.send(burst.Extend(response, t.takeDone(c))); err != nil {
 			return err
 		}
 	}
@@ -80,12 +81,33 @@ func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 
 // takeDone returns the encoded fields to append to the next record of a tail with a named cursor: the done token and the number
 // of skipped records. It resets that number.
-func (t *tail) takeDone() mem.Buffer {
-	done := t.ownership.mark(t.cursor + 1)
-	if t.appended != 0 && t.ownership.granted.Load().hasChecks {
-		done.Epoch ^= record.CheckOf(t.appended)
-	}
+func (t *tail) takeDone(c *chunk) mem.Buffer {
+	done := t.markOf(c, t.cursor)
 	fields := record.AppendDone(make([]byte, 0, 64), &done, t.skipped)
 	t.skipped = 0
 	return mem.SliceBuffer(fields)
+}
+
+// takeDoneTokens is takeDone for one response with the records of c from the cursor on.
+func (t *tail) takeDoneTokens(c *chunk) mem.Buffer {
+	const besideNames = 36 // the tag, the length, two numbers and the separators
+	name := t.ownership.name
+	buf := buffers.Pool.Get(int(c.next-t.cursor)*(len(name.Topic)+len(name.Name)+besideNames) + record.MaxOffsetField)
+	fields := (*buf)[:0]
+	for at := t.cursor; at < c.next; at++ {
+		done := t.markOf(c, at)
+		fields = record.AppendBatchedDone(fields, &done, t.skipped)
+		t.skipped = 0
+	}
+	*buf = fields
+	return t.hub.fan.svc.relay.Account(t.hub.key.principal).Share(buf)
+}
+
+// markOf returns the mark that commits an offset of c.
+func (t *tail) markOf(c *chunk, offset record.Offset) record.Mark {
+	done := t.ownership.mark(offset + 1)
+	if appended := c.appendTime(offset); appended != 0 && t.ownership.granted.Load().hasChecks {
+		done.Epoch ^= record.CheckOf(appended)
+	}
+	return done
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -81,6 +82,7 @@ func (g *feed) run(ctx context.Context, offset record.Offset) {
 	defer g.cancel()
 	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Streams)}
 	defer p.memory.Release()
+	p.chunks = chunkBuilder{withTimes: g.hub.key.withTimes, withBatches: g.hub.key.withBatches, msgs: burst.Builder{Account: g.account}}
 	err := p.run(ctx)
 	g.end(err, p.lastMinPosition)
 }
@@ -109,7 +111,7 @@ func (g *feed) canServe(t *tail) bool {
 
 // search returns the index of the chunk with the record at cursor, which is in the ring.
 func (g *feed) search(cursor record.Offset) int {
-	return sort.Search(len(g.ring), func(i int) bool { return g.ring[i].offsetAfter() > cursor })
+	return sort.Search(len(g.ring), func(i int) bool { return g.ring[i].next > cursor })
 }
 
 // isAheadOf returns whether a tail that can read both feeds should read g rather than o.
@@ -171,7 +173,7 @@ func (g *feed) publish(c *chunk) {
 	}
 	g.ring = append(g.ring, c)
 	c.fetched = time.Now()
-	g.next = c.offsetAfter()
+	g.next = c.next
 	g.wanted = false
 	g.bytes += c.size
 	total := g.hub.fan.bytes.Add(c.size)

@@ -33,6 +33,7 @@ type fetch struct {
 	lastMinPosition record.Position // the minimum position in the latest request
 	servedBy        string          // the node that is fetched from
 	home            homeNode
+	chunks          chunkBuilder // its open chunk ends at nextOffset
 
 	memory    membudget.Reservation // for the open stream; memory.go has the rules
 	turnStart time.Time             // when a stream was last opened with a reservation
@@ -165,10 +166,11 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 			if first {
 				up.Answered() // heartbeats alone do not count as a response
 			}
-			err := p.publishBatch(ctx, b, state, first)
+			err := p.addBatch(ctx, b, state, first)
 			first = false
 			return err
 		})
+		p.publishChunk() // no record waits for the next message
 		if err != nil {
 			return err
 		}
@@ -186,48 +188,75 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 	}
 }
 
-// publishBatch publishes the records of b, which must continue at the cursor. The first batch of a
-// stream may begin before the cursor, since nodes send whole batches. Every other batch begins
-// exactly there.
-func (p *fetch) publishBatch(ctx context.Context, b record.Batch, state record.CleanState, first bool) error {
+// addBatch puts the records of b into chunks, and publishes the full ones. b must continue at the cursor. The first batch of a
+// stream may begin before the cursor, since nodes send whole batches. Every other batch begins exactly there.
+func (p *fetch) addBatch(ctx context.Context, b record.Batch, state record.CleanState, first bool) error {
 	if !b.Has(p.nextOffset) || !first && b.First != p.nextOffset {
 		return fmt.Errorf("%w: got a batch [%d, %d)", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, b.First, b.Next())
 	}
-	end := b.Next()
+	if b.IsHole() && state.HasKeys { // in any other topic it is malformed
+		return p.publishHole(ctx, b, state)
+	}
 	rest := b.Records
-	for at := b.First; at < p.nextOffset && !b.IsHole(); at++ {
+	for at := b.First; at < p.nextOffset; at++ {
 		var err error
 		_, rest, err = record.Cut(rest)
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, record.ErrMalformedFetch)
 		}
 	}
-	for p.nextOffset < end {
-		if err := p.awaitReaders(ctx); err != nil {
+	for p.nextOffset < b.Next() {
+		err := p.openChunk(ctx, state)
+		if err != nil {
 			return err
 		}
-		times := record.Times{IsWanted: p.hub.key.withTimes, Appended: b.Timestamp}
-		var c *chunk
-		var err error
-		if b.IsHole() && state.HasKeys { // in any other topic it is malformed
-			c = holeChunk(p.account, p.nextOffset, end)
-			b.Timestamp = 0 // its token has no record to check
-		} else {
-			c, rest, err = nextChunk(p.account, rest, p.nextOffset, end, times)
-		}
+		rest, err = p.chunks.addRecords(b, rest)
 		if err != nil {
+			p.nextOffset = p.chunks.open.first
+			p.chunks.take().release()
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
 		}
-		c.servedBy = p.servedBy
-		c.endPosition = b.PositionOf(c.offsetAfter())
-		c.appended = b.Timestamp
-		c.state = state
-		p.publish(c)
-		p.nextOffset = c.offsetAfter()
-		p.lastMinPosition = c.endPosition // a node has delivered these records, so the position exists
+		p.nextOffset = p.chunks.open.next
+		if p.nextOffset < b.Next() {
+			p.publishChunk()
+		}
 	}
 	if len(rest) != 0 {
 		return fmt.Errorf("%w: %d bytes follow the last record", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, len(rest))
 	}
 	return nil
+}
+
+// publishHole publishes the rest of the hole b, as a chunk of its own.
+func (p *fetch) publishHole(ctx context.Context, b record.Batch, state record.CleanState) error {
+	p.publishChunk()
+	if err := p.openChunk(ctx, state); err != nil {
+		return err
+	}
+	p.chunks.addHole(b)
+	p.nextOffset = b.Next()
+	p.publishChunk()
+	return nil
+}
+
+// openChunk begins a chunk as soon as a reader wants one, unless one is open.
+func (p *fetch) openChunk(ctx context.Context, state record.CleanState) error {
+	if p.chunks.open != nil {
+		return nil
+	}
+	if err := p.awaitReaders(ctx); err != nil {
+		return err
+	}
+	p.chunks.open = &chunk{first: p.nextOffset, next: p.nextOffset, state: state, servedBy: p.servedBy}
+	return nil
+}
+
+// publishChunk publishes the open chunk, if there is one.
+func (p *fetch) publishChunk() {
+	if p.chunks.open == nil {
+		return
+	}
+	c := p.chunks.take()
+	p.lastMinPosition = c.endPosition // a node has delivered these records, so the position exists
+	p.publish(c)
 }

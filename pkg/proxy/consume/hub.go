@@ -17,8 +17,9 @@ type hubKey struct {
 	topic              topic // a named topic includes its id, unless the tails are still waiting to learn it
 	// minClean is the clean offset of named cursors that begin below it. The cluster does not learn what a tail has read, so a record
 	// from before that compaction would leave its reader unprotected (K2).
-	minClean  record.Offset
-	withTimes bool // the streams of a hub share encoded responses
+	minClean record.Offset
+	// The streams of a hub share encoded responses.
+	withTimes, withBatches bool
 }
 
 // fanout lets consume streams at the same offset share one fetch. It has a hub for each key that has streams.
@@ -129,7 +130,7 @@ func (h *hub) tryNext(t *tail) (c *chunk, changed <-chan struct{}, err error) {
 			// The tail sends without mu, while the ring may drop the chunk and its memory be reused.
 			c.retain()
 			isOnlyTail := g.readers == 1 && len(h.feeds) == 1
-			if h.key.topic.isNamed() && isOnlyTail && c.offsetAfter() == g.next {
+			if h.key.topic.isNamed() && isOnlyTail && c.next == g.next {
 				g.clearRing() // no other tail could read the ring, and there may be thousands of topics
 			}
 			return c, nil, nil

@@ -39,7 +39,6 @@ type tail struct {
 
 	ownership *ownership // nil unless the client names a cursor
 	skipped   uint64     // with a named cursor: the unread records that retention dropped just before the next record
-	appended  int64      // as in the chunk that is being delivered
 }
 
 // ConsumeStream handles Log.ConsumeStream.
@@ -88,7 +87,7 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 	t.cursor = record.Offset(req.GetOffset())
 	t.clean = clean
 	t.withHoles = req.GetWithHoles()
-	err = t.run(ctx, svc, hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes()})
+	err = t.run(ctx, svc, hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes(), withBatches: req.GetWithBatches()})
 	hasReachedSent := ok && t.started && t.seenPosition >= sent
 	if named && hasReachedSent {
 		s.Learn(sent) // a delivered record proves that the position exists
@@ -119,9 +118,8 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	t.hub = svc.fanout.enter(key)
 	defer svc.fanout.leave(t.hub)
 	defer t.hub.detach(t)
-	rates, principal := svc.relay.Rates, key.principal
 	for {
-		if _, err := rates.WaitRead(ctx, principal, 0); err != nil {
+		if _, err := svc.relay.Rates.WaitRead(ctx, key.principal, 0); err != nil {
 			return t.clientError(ctx, err)
 		}
 		c, err := t.hub.next(ctx, t)
@@ -138,24 +136,24 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 		}
 		t.noteSource(c)
 		switch {
-		case c.holeEnd == 0:
-		case t.withHoles:
-			t.cursor = c.holeEnd - 1 // its response takes the last step
-		default:
-			t.advance(c.holeEnd)
+		case c.isHole() && t.withHoles:
+			t.cursor = c.next - 1 // its response takes the last step
+			err = t.deliver(ctx, c)
+		case c.isHole():
+			t.advance(c.next)
 			c.release()
-			continue
+		case key.withBatches:
+			err = t.deliverBatch(ctx, c)
+		default:
+			err = t.deliver(ctx, c)
 		}
-		msgs := c.from(t.cursor)
-		rates.ChargeStreamed(principal, msgs.Bytes())
-		c.release()
-		if err := t.deliver(ctx, msgs); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 }
 
-// noteSource notes the node, the position and the append time of c, whose records the client gets next.
+// noteSource notes the node and the position of c, whose records the client gets next.
 func (t *tail) noteSource(c *chunk) {
 	if c.servedBy != t.servedBy {
 		t.servedBy = c.servedBy
@@ -165,14 +163,44 @@ func (t *tail) noteSource(c *chunk) {
 	// read through any connection.
 	t.session.Advance(c.endPosition)
 	t.seenPosition = c.endPosition
-	t.appended = c.appended
 }
 
-// deliver sends msgs, which begin at the cursor, and frees them.
-func (t *tail) deliver(ctx context.Context, msgs burst.Messages) error {
+// charge counts bytes against the client's rate limit.
+func (t *tail) charge(bytes int) {
+	t.hub.fan.svc.relay.Rates.ChargeStreamed(t.hub.key.principal, bytes)
+}
+
+// deliverBatch sends the records of c from the cursor on in one response, and releases c.
+func (t *tail) deliverBatch(ctx context.Context, c *chunk) error {
+	response := c.batchFrom(t.cursor)
+	c.release()
+	t.charge(response.Len())
+	var ownFields mem.Buffer
+	switch {
+	case t.ownership != nil:
+		if err := t.ownership.await(ctx); err != nil {
+			response.Free()
+			return t.clientError(ctx, err)
+		}
+		ownFields = t.takeDoneTokens(c)
+	case t.clean.IsUnsent():
+		ownFields = mem.SliceBuffer(t.clean.AppendUnsent(nil))
+	}
+	if err := t.downstream.SendMsg(burst.Extend(response, ownFields)); err != nil {
+		return err
+	}
+	t.advance(c.next)
+	return nil
+}
+
+// deliver sends a response for each offset of c from the cursor on, and releases c.
+func (t *tail) deliver(ctx context.Context, c *chunk) error {
+	msgs := c.from(t.cursor)
 	defer msgs.Free()
+	c.release()
+	t.charge(msgs.Bytes())
 	if t.ownership != nil {
-		return t.deliverWithDone(ctx, msgs)
+		return t.deliverWithDone(ctx, c, msgs)
 	}
 	if !t.clean.IsUnsent() {
 		return burst.Send(ctx, msgs, t.send)

@@ -31,6 +31,7 @@ func (s *Service) logRead(by call.Caller, req *logv1.ConsumeRequest) readCall {
 	q.clean = record.CleanSince(req.CleanOffset)
 	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
+	q.withBatches = req.GetWithBatches()
 	return q
 }
 
@@ -45,6 +46,7 @@ func (s *Service) topicRead(by call.Caller, req *logv1.TopicConsumeRequest) (rea
 	q.clean = record.CleanSince(req.CleanOffset)
 	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
+	q.withBatches = req.GetWithBatches()
 	return q, err
 }
 
@@ -135,15 +137,21 @@ func (s *Service) SendCursor(ctx context.Context, snd *call.Sender, h *dispatch.
 	q.clean = record.CleanSince(new(uint64(h.Clean)))
 	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
+	q.withBatches = req.GetWithBatches()
 	done := h.At
 	skipped := h.Skipped
+	appendDone := record.AppendDone
 	respond := responder{extra: record.MaxDone, finish: func(to []byte, next record.Offset) []byte {
 		done.Offset = next
-		to = record.AppendDone(to, &done, skipped)
+		to = appendDone(to, &done, skipped)
 		skipped = 0
 		return to
 	}}
 	respond.beginBatch = func(b record.Batch) {
+		appendDone = record.AppendDone
+		if q.withBatches && !b.IsHole() {
+			appendDone = record.AppendBatchedDone
+		}
 		done.Epoch = h.At.Epoch
 		if !b.IsHole() {
 			// After disks were restored, a token without the check would fit another record at this offset.
@@ -221,8 +229,12 @@ func (q *readCall) sendRecords(ctx context.Context, snd *call.Sender, batches []
 		}
 		return context.Cause(ctx)
 	}
+	hasRoom := gathered.HasRoomFor
+	if q.withBatches {
+		hasRoom = gathered.HasRoomToJoin
+	}
 	makeSpace := func(size int) error {
-		if gathered.HasRoomFor(size) {
+		if hasRoom(size) {
 			return nil
 		}
 		return flush()
@@ -250,7 +262,11 @@ func (q *readCall) sendRecords(ctx context.Context, snd *call.Sender, batches []
 			if err := makeSpace(size); err != nil {
 				return err
 			}
-			gathered.Add(size, func(to []byte) []byte { return respond.finish(times.AppendConsumeResponse(to, rec, off), off+1) })
+			if q.withBatches {
+				gathered.Join(size, func(to []byte) []byte { return respond.finish(times.AppendBatchedRecord(to, rec, off), off+1) })
+			} else {
+				gathered.Add(size, func(to []byte) []byte { return respond.finish(times.AppendConsumeResponse(to, rec, off), off+1) })
+			}
 			records = rest
 		}
 	}

@@ -1,4 +1,4 @@
-// Package read serves records by topic and offset: one by one to clients, and in batches to proxies.
+// Package read serves records by topic and offset: as messages to clients, and as stored batches to proxies.
 package read
 
 import (
@@ -61,9 +61,10 @@ type readCall struct {
 	// stays a plain uint64.
 	positions bool
 	// failsOver is true if the caller tries another node after BEHIND, as a proxy does.
-	failsOver bool
-	withHoles bool // the caller wants to hear of holes
-	withTimes bool // the caller wants each record's append time and due time
+	failsOver   bool
+	withHoles   bool // the caller wants to hear of holes
+	withTimes   bool // the caller wants each record's append time and due time
+	withBatches bool // the caller of a stream wants many records in each response
 
 	clean record.CleanOffset // of a client; a proxy tracks those of its own clients
 	topic catalog.Topic      // as of the last lookup
