@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/batched"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -16,7 +17,7 @@ import (
 // Consume calls fn with each record in order, starting at the given offset, and waits for more at the end of the log.
 // It returns when fn fails (with fn's error), when ctx ends, or when the stream breaks. A server that stops breaks the
 // stream with the code Unavailable. A new call with the offset after the last record skips none and repeats none. fn
-// owns the record.
+// owns the record. Up to 16 small records share 7 KiB of memory, so clone a record if you keep only few of many.
 //
 // In a topic with keys, offsets have gaps where compaction has removed records, and fn also gets tombstones. A reader
 // that is too slow for those fails with TOMBSTONES_MISSED. To keep that check across calls, use [Topic.FollowFrom].
@@ -40,21 +41,52 @@ type reading struct {
 
 func (r *reading) isFinished() bool { return r.next >= r.end && r.end != noEnd }
 
-// pass moves past a record or a hole.
-func (r *reading) pass(res *logv1.ConsumeResponse) {
+// deliver moves past the records or the hole of a response, and calls fn with each record of the range.
+func (r *reading) deliver(ctx context.Context, res *logv1.ConsumeResponse, fn func(*logv1.Record) error) error {
+	records := res.GetRecords()
+	switch {
+	case len(records) > 0:
+	case res.GetRecord() != nil: // the server does not know batches
+		records = []*logv1.Record{res.GetRecord()}
+	case res.GetHoleEnd() == 0:
+		return errNoRecord
+	default:
+		r.next = res.GetHoleEnd()
+	}
 	// A topic without keys sends no clean offset. It may get keys later, and 0 is right then.
-	r.next = offsetAfter(res)
 	if r.clean == nil || res.CleanOffset != nil && res.GetCleanOffset() < *r.clean {
 		r.clean = new(res.GetCleanOffset())
 	}
+	for _, rec := range records {
+		if err := contextStatus(ctx); err != nil {
+			return err
+		}
+		r.next = rec.GetOffset() + 1
+		// After a gap of compacted records, the next record may lie beyond the range.
+		if r.next > r.end {
+			return nil
+		}
+		if err := fn(rec); err != nil || r.isFinished() {
+			return err
+		}
+	}
+	return nil
 }
 
-// offsetAfter returns where a stream continues after res, or 0 if that is neither a record nor a hole.
+// offsetAfter returns where a cursor continues after res, or 0 if that is neither a record nor a hole.
 func offsetAfter(res *logv1.ConsumeResponse) uint64 {
 	if res.GetRecord() == nil {
 		return res.GetHoleEnd()
 	}
 	return res.GetRecord().GetOffset() + 1
+}
+
+// contextStatus returns the error of a call whose context has ended, or nil. A stream would first return the records that have arrived.
+func contextStatus(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return status.FromContextError(err).Err()
+	}
+	return nil
 }
 
 // consume reads one stream. It calls onHeader before the first call of fn. onHeader gets the client's position from the
@@ -73,8 +105,8 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 		onHeader(strings.Join(header.Get(record.MetadataPosition), ""))
 	}
 	for !r.isFinished() {
-		if err := ctx.Err(); err != nil { // Recv would first return the records that have arrived
-			return status.FromContextError(err).Err()
+		if err := contextStatus(ctx); err != nil {
+			return err
 		}
 		res, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -83,15 +115,8 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 		if err != nil {
 			return err
 		}
-		if offsetAfter(res) == 0 {
-			return errNoRecord
-		}
-		r.pass(res)
-		// After a gap of compacted records, the next record may lie beyond the range.
-		if res.GetRecord() != nil && r.next <= r.end {
-			if err := fn(res.GetRecord()); err != nil {
-				return err
-			}
+		if err := r.deliver(ctx, res, fn); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -99,9 +124,13 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 
 func (t *Topic) consumeStream(ctx context.Context, from uint64, clean *uint64) (logv1.Log_ConsumeStreamClient, error) {
 	if !t.named {
-		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes})
+		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{
+			Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes, WithBatches: true,
+		}, batched.Codec())
 	}
-	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes})
+	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
+		Topic: t.name, TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes, WithBatches: true,
+	}, batched.Codec())
 }
 
 // ConsumeRange is Consume for the offsets [from, to). It returns after the last of them.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/rpc/topiclist"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -211,23 +212,28 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	}
 }
 
-// stream calls fn with the responses of one stream, and returns why that ended.
+// stream calls fn with a response for each record or hole of one stream, and returns why that ended.
 func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
 		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
-		WithHoles: true, WithTimes: c.withTimes,
-	})
+		WithHoles: true, WithTimes: c.withTimes, WithBatches: true,
+	}, batched.Codec())
+	deliver := func(res *logv1.ConsumeResponse) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return fn(res)
+	}
 	for err == nil {
 		var res *logv1.ConsumeResponse
 		res, err = stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return io.ErrUnexpectedEOF
 		}
-		err = cmp.Or(err, ctx.Err())
 		if err == nil {
-			err = fn(res)
+			err = batched.Each(res, deliver)
 		}
 	}
 	return err

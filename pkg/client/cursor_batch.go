@@ -31,7 +31,7 @@ type Batch struct {
 // callers wait as standbys. All consumers of the cursor must be exclusive.
 //
 // Several partitions each have their own stream and owner, so further callers may get some of them. fn still gets one batch
-// at a time. The streams share a second connection. Together they read 64 MiB ahead, and each another 128 KiB and two records.
+// at a time. The streams share a second connection. Together they read 64 MiB ahead, and each another 128 KiB, a response and a record.
 // Beyond 500 partitions, EachBatch fails with PARTITIONED: use Each, or several clients.
 //
 // There is no order between partitions, and a key can be in several. So use Each to keep a copy of such a topic's keys.

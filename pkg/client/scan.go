@@ -6,10 +6,10 @@ import (
 	"io"
 	"time"
 
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -163,16 +163,19 @@ func (s scanSource) Stream(ctx context.Context, span scan.Span, each func([]byte
 		return err
 	}
 	var encoded emptypb.Empty // it has no fields, so it keeps the whole response as unknown bytes
-	for {
-		if err := ctx.Err(); err != nil { // RecvMsg would first return the records that have arrived
-			return status.FromContextError(err).Err()
+	deliver := func(response []byte) error {
+		if err := contextStatus(ctx); err != nil {
+			return err
 		}
+		return each(response)
+	}
+	for {
 		if err := stream.RecvMsg(&encoded); errors.Is(err, io.EOF) {
 			return io.ErrUnexpectedEOF // a consume stream never ends normally
 		} else if err != nil {
 			return err
 		}
-		if err := each(encoded.ProtoReflect().GetUnknown()); err != nil {
+		if err := batched.EachEncoded(encoded.ProtoReflect().GetUnknown(), deliver); err != nil {
 			return err
 		}
 	}
