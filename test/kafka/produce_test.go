@@ -123,7 +123,7 @@ func TestProduce(t *testing.T) {
 		second := kafkabatch.Request(topic, producedPair(2).From(1, 0, 102))
 		conn.send(kafkabatch.Request(topic, kafkabatch.Zeros(2, record.MaxBytes).From(1, 0, 100)))
 		conn.send(second)
-		requireProduceError(conn, kerr.MessageTooLarge)
+		requireProduceError(conn, kerr.RecordListTooLarge)
 		requireProduceError(conn, kerr.OutOfOrderSequenceNumber)
 		conn.send(kafkabatch.Request(topic, producedPair(0).From(1, 0, 100)))
 		conn.send(second)

@@ -34,12 +34,33 @@ func (l Limits) batchTooLarge() error {
 	return kafkaerr.New(kerr.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes (kafka.max_batch_size), counting about 30 more for each record; send smaller batches", l.Batch)
 }
 
+// recordTooLarge refuses a batch for its record at an index. After MESSAGE_TOO_LARGE, Java splits a batch of several records
+// and retries. That saves the records before a large one. But those behind it may stay with it in every split, and Java
+// would then retry until its delivery timeout.
+func (l Limits) recordTooLarge(h *Header, index int32, size int) error {
+	code := kerr.MessageTooLarge
+	if index == 0 && h.Count() > 1 {
+		code = kerr.RecordListTooLarge
+	}
+	return kafkaerr.New(code, "record %d has %d bytes, the limit is %d; send smaller records", index, size, l.Record)
+}
+
 // Batch is a translated batch.
 type Batch struct {
 	Parts  []record.Part         // one group, still without its topic and producer
 	Buffer mem.Buffer            // the records of all parts, in order
 	Memory membudget.Reservation // covers Buffer
 }
+
+const (
+	// recordGrowth is about how much a record with a key and a header grows in translation.
+	recordGrowth = 12
+	// minRecordBytes is the size of an empty record in Kafka's format.
+	minRecordBytes = 7
+	// maxGuessBytes is the largest buffer that is taken before the records are measured. A wrong guess then leaves no
+	// garbage, since the buffer returns to its pool.
+	maxGuessBytes = 2 << 20
+)
 
 // errNoSpace means that an attempt needs more memory than it had.
 var errNoSpace = errors.New("the buffer is too small")
@@ -52,7 +73,8 @@ type translation struct {
 	memory  membudget.Reservation
 
 	plainBytes  int // the size of the buffer for decompression
-	outputBytes int // the size of the translated records; a guess until they have been measured
+	outputBytes int // the size of the translated records; a guess unless isMeasured is set
+	isMeasured  bool
 }
 
 // Translate checks and translates a batch. It waits for membudget.Expansion, from the account of ctx. The caller frees
@@ -71,20 +93,24 @@ func Translate(ctx context.Context, h *Header, payload []byte, limits Limits) (B
 		t.memory.Release()
 		return Batch{}, err
 	}
-	t.memory.Set(bufferBytes(b.Buffer.Len()))
+	t.memory.Set(bufferBytes(t.outputBytes))
 	b.Memory = t.memory
 	return b, nil
 }
 
 func (t *translation) uncompressed(ctx context.Context) (Batch, error) {
-	size, err := measure(t.header, t.payload, t.limits)
-	if err != nil {
+	if err := t.planOutput(t.payload); err != nil {
 		return Batch{}, err
 	}
-	if err := t.memory.WaitBriefly(ctx, bufferBytes(size)); err != nil {
-		return Batch{}, err
+	for {
+		if err := t.memory.WaitBriefly(ctx, bufferBytes(t.outputBytes)); err != nil {
+			return Batch{}, err
+		}
+		b, err := t.writeOutput(t.payload)
+		if !errors.Is(err, errNoSpace) {
+			return b, err
+		}
 	}
-	return encode(t.header, t.payload, size), nil
 }
 
 // compressed starts again whenever its memory proves too small. Translations that kept a buffer while they waited for
@@ -128,14 +154,47 @@ func (t *translation) attempt() (Batch, error) {
 		// The checksum was right. After CORRUPT_MESSAGE, the client would send the same bytes again.
 		return Batch{}, invalid("the batch cannot be decompressed: %v", err)
 	}
-	t.outputBytes, err = measure(t.header, plain, t.limits)
-	if err != nil {
+	if err := t.planOutput(plain); err != nil {
 		return Batch{}, err
 	}
-	if !t.memory.Try(t.neededBytes()) {
-		return Batch{}, errNoSpace
+	for t.memory.Try(t.neededBytes()) {
+		b, err := t.writeOutput(plain)
+		if !errors.Is(err, errNoSpace) {
+			return b, err
+		}
 	}
-	return encode(t.header, plain, t.outputBytes), nil
+	return Batch{}, errNoSpace
+}
+
+// planOutput sets outputBytes. A guess saves a pass over the records.
+func (t *translation) planOutput(plain []byte) (err error) {
+	if t.isMeasured {
+		return nil
+	}
+	count := min(int(t.header.Count()), len(plain)/minRecordBytes) // the header may claim any number
+	t.outputBytes = len(plain) + count*recordGrowth
+	if t.outputBytes > maxGuessBytes {
+		t.outputBytes, err = encode(nil, t.header, plain, t.limits)
+		t.isMeasured = true
+	}
+	return err
+}
+
+// writeOutput translates into a buffer for outputBytes. If that is too small, it sets the exact size, and returns errNoSpace.
+func (t *translation) writeOutput(plain []byte) (Batch, error) {
+	buf := buffers.Pool.Get(t.outputBytes)
+	size, err := encode((*buf)[:0], t.header, plain, t.limits)
+	if size > cap(*buf) {
+		t.outputBytes = size
+		t.isMeasured = true
+		err = errNoSpace
+	}
+	if err != nil {
+		buffers.Pool.Put(buf)
+		return Batch{}, err
+	}
+	*buf = (*buf)[:size]
+	return Batch{Parts: partsOf(*buf, int(t.header.Count())), Buffer: mem.NewBuffer(buf, &buffers.Pool)}, nil
 }
 
 // bufferBytes returns the memory of a buffer of n bytes. Its minimum also covers the bookkeeping of a small batch.

@@ -171,6 +171,8 @@ func TestRefusals(t *testing.T) {
 		{claiming(math.MaxInt32), kerr.InvalidRecord, "record 2 of"},
 		{kafkabatch.New(kmsg.Record{Headers: []kmsg.Header{{Key: "\xff"}}}).Bytes(), kerr.InvalidRecord, "UTF-8"},
 		{kafkabatch.Zeros(1, small.Record).Bytes(), kerr.MessageTooLarge, "the limit is 65536"},
+		{kafkabatch.Of("a", string(make([]byte, small.Record))).Bytes(), kerr.MessageTooLarge, "record 1 has"},
+		{kafkabatch.Of(string(make([]byte, small.Record)), "a").Bytes(), kerr.RecordListTooLarge, "record 0 has"},
 		{kafkabatch.Zeros(small.Batch/record.Overhead, 0).Bytes(), kerr.MessageTooLarge, "kafka.max_batch_size"},
 	} {
 		_, err := checked(t, tc.raw, small)
@@ -204,6 +206,17 @@ func TestEveryMixOfSizesFitsOneGroup(t *testing.T) {
 			_, err := checked(t, kafkabatch.New(records...).Bytes(), largest)
 			require.NoError(t, err)
 		}
+	}
+}
+
+func TestRecordsThatOutgrowTheGuess(t *testing.T) {
+	const count = 3000
+	want, err := proto.Marshal(&logv1.Record{Value: []byte("v"), Timestamp: 1, Headers: slices.Repeat([]*logv1.Header{{NullValue: true}}, count)})
+	require.NoError(t, err)
+	for _, codec := range kafkabatch.Codecs {
+		got, err := checked(t, kafkabatch.New(kmsg.Record{Value: []byte("v"), Headers: make([]kmsg.Header, count)}).Compressed(codec).Bytes(), small)
+		require.NoError(t, err, codec.Name)
+		require.Equal(t, record.AppendToBatch(nil, want), got.Buffer.ReadOnlyData(), codec.Name)
 	}
 }
 

@@ -37,21 +37,29 @@ func (in *input) uint32(order binary.ByteOrder) uint32 {
 	return 0
 }
 
-func (in *input) varint() int64 {
-	v, n := binary.Varint(in.rest)
-	if n <= 0 {
-		in.fail()
-		return 0
+// varintAt returns the signed varint at a byte offset of b, and the byte offset after it. If it does not fit, next is beyond
+// the end, where every further read fails too. Records are read by byte offsets, since those stay in registers.
+func varintAt(b []byte, at int) (v int64, next int) {
+	var zigzag uint64
+	for shift := uint(0); at < len(b) && shift < 64; shift += 7 {
+		c := b[at]
+		at++
+		zigzag |= uint64(c&0x7f) << shift
+		if c < 0x80 {
+			return int64(zigzag>>1 ^ -(zigzag & 1)), at
+		}
 	}
-	in.rest = in.rest[n:]
-	return v
+	return 0, len(b) + 1
 }
 
-// nullable reads bytes with their length. It returns nil for null, and an empty slice for no bytes.
-func (in *input) nullable() []byte {
-	n := in.varint()
-	if n < 0 {
-		return nil
+// bytesAt is varintAt for bytes with their length. It returns nil for null, and an empty slice for no bytes.
+func bytesAt(b []byte, at int) (_ []byte, next int) {
+	n, at := varintAt(b, at)
+	switch {
+	case n < 0:
+		return nil, at
+	case n > int64(len(b)-at):
+		return nil, len(b) + 1
 	}
-	return in.take(n)
+	return b[at : at+int(n)], at + int(n)
 }

@@ -1,15 +1,14 @@
 package ingest
 
 import (
+	"encoding/binary"
 	"math"
 	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -31,26 +30,33 @@ type kafkaRecord struct {
 	size       int    // as a log.v1.Record
 }
 
-// measure checks the uncompressed records of a batch, and returns the size of their translation.
-func measure(h *Header, plain []byte, limits Limits) (size int, _ error) {
-	in := input{rest: plain}
-	counted := 0
-	var r kafkaRecord
+// encode checks the uncompressed records of a batch, and returns the size of their translation. It writes as much of
+// that as fits into the capacity of dst, which is empty.
+func encode(dst []byte, h *Header, plain []byte, limits Limits) (size int, _ error) {
+	var (
+		r           kafkaRecord
+		body        []byte
+		at, counted int
+	)
 	for i := range h.Count() {
-		if err := r.read(&in, h, i); err != nil {
+		body, at = bytesAt(plain, at)
+		if err := r.read(body, h, i); err != nil {
 			return 0, err
 		}
 		if r.size > limits.Record {
-			return 0, kafkaerr.New(kerr.MessageTooLarge, "record %d has %d bytes, the limit is %d", i, r.size, limits.Record)
+			return 0, limits.recordTooLarge(h, i, r.size)
 		}
 		counted += r.size + record.Overhead
 		if counted > limits.Batch {
 			return 0, limits.batchTooLarge()
 		}
 		size += record.SizeInBatch(r.size)
+		if size <= cap(dst) {
+			dst = r.appendTo(dst)
+		}
 	}
-	if len(in.rest) > 0 {
-		return 0, invalid("%d bytes follow the last of the batch's %d records", len(in.rest), h.Count())
+	if at < len(plain) {
+		return 0, invalid("%d bytes follow the last of the batch's %d records", len(plain)-at, h.Count())
 	}
 	return size, nil
 }
@@ -67,54 +73,57 @@ func recordsPerPart(count, size int) uint32 {
 	return uint32(max(minRecordsPerPart, count/spare+1))
 }
 
-// encode translates records for which measure has returned size.
-func encode(h *Header, plain []byte, size int) Batch {
-	buf := buffers.Pool.Get(size)
-	out := (*buf)[:0]
-	in := input{rest: plain}
-	maxRecords := recordsPerPart(int(h.Count()), size)
-	var (
-		r       kafkaRecord
-		parts   []record.Part
-		start   int // of the last part in out
-		counted int // the size of the last part, with record.Overhead
-	)
-	for i := range h.Count() {
-		_ = r.read(&in, h, i) // measure has checked it
-		if i == 0 || parts[len(parts)-1].Count == maxRecords || counted+r.size+record.Overhead > record.KafkaPartBytes {
-			parts = append(parts, record.Part{Joined: i > 0})
-			start = len(out)
-			counted = 0
-		}
-		counted += r.size + record.Overhead
-		out = r.appendTo(out)
-		last := &parts[len(parts)-1]
-		last.Count++
-		last.Records = out[start:]
+// partsOf divides translated records into the parts of one group.
+func partsOf(records []byte, count int) (parts []record.Part) {
+	maxRecords := recordsPerPart(count, len(records))
+	for count > 0 {
+		p := firstPart(records, count, maxRecords)
+		p.Joined = len(parts) > 0
+		parts = append(parts, p)
+		records = records[len(p.Records):]
+		count -= int(p.Count)
 	}
-	return Batch{Parts: parts, Buffer: mem.NewBuffer(buf, &buffers.Pool)}
+	return parts
 }
 
-// read fills r with the next record of batch, which has the given index.
-func (r *kafkaRecord) read(batch *input, h *Header, index int32) error {
-	in := input{rest: batch.take(batch.varint())}
-	in.take(1) // the attributes have no meaning
-	millis := h.int64(atBaseTimestamp) + in.varint()
-	in.varint() // the offset delta: records are numbered in their order, as in Kafka
-	r.key = in.nullable()
-	r.value = in.nullable()
-	headersLeft := in.varint()
-	r.headers = in.rest
+func firstPart(records []byte, count int, maxRecords uint32) record.Part {
+	if count <= int(maxRecords) && len(records)+count*record.Overhead <= record.KafkaPartBytes {
+		return record.Part{Count: uint32(count), Records: records}
+	}
+	var taken uint32
+	rest := records
+	for counted := 0; len(rest) > 0 && taken < maxRecords; taken++ {
+		rec, after, _ := record.Cut(rest) // encode has written it
+		counted += len(rec) + record.Overhead
+		if taken > 0 && counted > record.KafkaPartBytes {
+			break
+		}
+		rest = after
+	}
+	return record.Part{Count: taken, Records: records[:len(records)-len(rest)]}
+}
+
+// read fills r with the record at an index of its batch. body is what follows the record's length.
+func (r *kafkaRecord) read(body []byte, h *Header, index int32) error {
+	timeDelta, at := varintAt(body, 1) // the attributes before it have no meaning
+	millis := h.int64(atBaseTimestamp) + timeDelta
+	_, at = varintAt(body, at) // the offset delta: records are numbered in their order, as in Kafka
+	r.key, at = bytesAt(body, at)
+	r.value, at = bytesAt(body, at)
+	headersLeft, at := varintAt(body, at)
+	r.headers = body[min(at, len(body)):]
 	r.size = 0
-	for ; headersLeft > 0 && len(in.rest) > 0; headersLeft-- {
-		key := in.nullable()
-		if !in.isCut && (key == nil || !utf8.Valid(key)) {
+	for ; headersLeft > 0 && at < len(body); headersLeft-- {
+		var key, value []byte
+		key, at = bytesAt(body, at)
+		if at <= len(body) && (key == nil || !utf8.Valid(key)) {
 			return invalid("record %d has a header whose name is null or not UTF-8", index)
 		}
-		r.size += 1 + protowire.SizeBytes(sizeOfHeader(key, in.nullable()))
+		value, at = bytesAt(body, at)
+		r.size += 1 + protowire.SizeBytes(sizeOfHeader(key, value))
 	}
 	switch {
-	case in.isCut || headersLeft != 0 || len(in.rest) > 0:
+	case headersLeft != 0 || at != len(body):
 		return invalid("record %d of %d is missing, or its lengths do not add up", index, h.Count())
 	case millis > maxMillis || millis < -maxMillis:
 		return kafkaerr.New(kerr.InvalidTimestamp, "record %d has the timestamp %d, which is outside the years 1678 to 2261; give it in milliseconds", index, millis)
@@ -144,29 +153,30 @@ func nanosOf(millis int64) int64 {
 
 // appendTo appends r as a log.v1.Record with its length.
 func (r *kafkaRecord) appendTo(out []byte) []byte {
-	out = protowire.AppendVarint(out, uint64(r.size))
+	out = binary.AppendUvarint(out, uint64(r.size))
 	out = appendBytes(out, record.FieldValue, r.value)
 	out = appendBytes(out, record.FieldKey, r.key)
-	in := input{rest: r.headers}
-	for len(in.rest) > 0 {
-		key := in.nullable()
-		value := in.nullable()
-		out = protowire.AppendTag(out, record.FieldHeaders, protowire.BytesType)
-		out = protowire.AppendVarint(out, uint64(sizeOfHeader(key, value)))
+	for at := 0; at < len(r.headers); {
+		var key, value []byte
+		key, at = bytesAt(r.headers, at)
+		value, at = bytesAt(r.headers, at)
+		out = append(out, record.FieldHeaders<<3|byte(protowire.BytesType))
+		out = binary.AppendUvarint(out, uint64(sizeOfHeader(key, value)))
 		out = appendBytes(out, record.FieldHeaderKey, key)
 		out = appendBytes(out, record.FieldHeaderValue, value)
 		if value == nil {
-			out = appendNumber(out, record.FieldHeaderNullValue, 1)
+			out = appendFlag(out, record.FieldHeaderNullValue)
 		}
 	}
 	if r.timestamp != 0 {
-		out = appendNumber(out, record.FieldTimestamp, uint64(r.timestamp))
+		out = append(out, record.FieldTimestamp<<3|byte(protowire.VarintType))
+		out = protowire.AppendVarint(out, uint64(r.timestamp))
 	}
 	if r.hasEmptyKey() {
-		out = appendNumber(out, record.FieldEmptyKey, 1)
+		out = appendFlag(out, record.FieldEmptyKey)
 	}
 	if r.value == nil {
-		out = appendNumber(out, record.FieldNullValue, 1)
+		out = appendFlag(out, record.FieldNullValue)
 	}
 	return out
 }
@@ -187,13 +197,15 @@ func sizeOfBytes(b []byte) int {
 	return 1 + protowire.SizeBytes(len(b))
 }
 
-func appendBytes(out []byte, field protowire.Number, b []byte) []byte {
+// appendBytes appends a field whose tag has one byte.
+func appendBytes(out []byte, field byte, b []byte) []byte {
 	if len(b) == 0 {
 		return out
 	}
-	return protowire.AppendBytes(protowire.AppendTag(out, field, protowire.BytesType), b)
+	out = append(out, field<<3|byte(protowire.BytesType))
+	return append(binary.AppendUvarint(out, uint64(len(b))), b...)
 }
 
-func appendNumber(out []byte, field protowire.Number, n uint64) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(out, field, protowire.VarintType), n)
+func appendFlag(out []byte, field protowire.Number) []byte {
+	return append(protowire.AppendTag(out, field, protowire.VarintType), 1)
 }
