@@ -83,17 +83,22 @@ func BenchmarkGroups(b *testing.B) {
 						rounds[conn] = append(rounds[conn], join(conn, fmt.Sprint(i, "-", j))...)
 					}
 				}
+				sendRounds(rounds) // the first one costs more, since it creates the cursors
 				defer testutil.ReportCPU(b)()
 				for b.Loop() {
-					var clients sync.WaitGroup
-					for conn, round := range rounds {
-						clients.Go(func() { sendRound(conn, round) })
-					}
-					clients.Wait()
+					sendRounds(rounds)
 				}
 			})
 		}
 	}
+}
+
+func sendRounds(rounds map[*rawConn][]kmsg.Request) {
+	var clients sync.WaitGroup
+	for conn, round := range rounds {
+		clients.Go(func() { sendRound(conn, round) })
+	}
+	clients.Wait()
 }
 
 func sendRound(conn *rawConn, round []kmsg.Request) {
