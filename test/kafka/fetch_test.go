@@ -130,6 +130,7 @@ func TestFetchAndListOffsets(t *testing.T) {
 	run("min_bytes", fetchMinBytes)
 	run("gaps", fetchGaps)
 	run("a search of several calls", fetchLongSearch)
+	run("changes after reading ahead", fetchAfterReadingAhead)
 	run("a drain", fetchDuringADrain)
 	run("readers that never read", fetchBesideFrozenReaders)
 }
@@ -245,6 +246,35 @@ func fetchLongSearch(t *testing.T, c *cluster, conn *rawConn) {
 	for _, at := range []int64{later.UnixMilli(), -3} {
 		require.Equal(t, [3]int64{0, 18, later.UnixMilli()}, fetchOffsetAt(conn, 7, "long", at))
 	}
+}
+
+// KF11. From the second response on, the proxy reads ahead.
+func fetchAfterReadingAhead(t *testing.T, c *cluster, _ *rawConn) {
+	topic := c.log.Topic("ahead")
+	for range 9 {
+		fetchFill(c, "ahead", 1, 100_000)
+	}
+	thirdAfter := func(change func()) fetchResult {
+		conn := dial(t, c.broker)
+		from := func(offset int64) fetchResult {
+			req := fetchRequest("ahead", offset, 0)
+			req.MaxBytes = 350_000
+			return fetchAsk(conn, req)[0]
+		}
+		require.EqualValues(t, 6, from(from(0).next).next)
+		change()
+		return from(6)
+	}
+	require.Equal(t, fetchResult{0, 3, 9, 9}, thirdAfter(func() {}))
+	require.Equal(t, fetchResult{0, 3, 9, 10}, thirdAfter(func() { fetchFill(c, "ahead", 1, 100_000) }))
+	require.Equal(t, fetchResult{0, 2, 10, 10}, thirdAfter(func() {
+		_, err := topic.Erase(t.Context(), 6, 7)
+		require.NoError(t, err)
+	}))
+	require.Equal(t, fetchResult{code: 1}, thirdAfter(func() {
+		_, err := topic.Trim(t.Context(), 9)
+		require.NoError(t, err)
+	}))
 }
 
 func fetchDuringADrain(t *testing.T, c *cluster, _ *rawConn) {

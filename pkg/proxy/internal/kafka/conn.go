@@ -43,6 +43,7 @@ type conn struct {
 
 	produces  produceState
 	fetches   fetchState
+	ahead     aheadState
 	listBytes atomic.Int64 // the Windows that its Produce requests hold for their lists of partitions
 
 	raw           net.Conn
@@ -115,6 +116,7 @@ func (c *conn) run() {
 	close(c.pending)
 	writer.Wait()
 
+	c.ahead.drop()
 	c.stopRevocation()
 	c.memory.Release()
 	c.logEnd()

@@ -38,7 +38,7 @@ type fetchCall struct {
 	*request
 	asked    *kmsg.FetchRequest
 	node     nodev1.FetchPartitionsRequest
-	rotation int // how many of the client's first partitions the node gets last
+	indexes  []int // for each partition of node, its index among all partitions of asked
 	deadline time.Time
 }
 
@@ -61,6 +61,9 @@ func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, 
 		return f.refuse(r.readFailureCode(ctx, err)), nil
 	}
 	defer got.Free()
+	if f.conn.fetches.backlogAt != "" { // a client that takes only one response needs nothing more
+		f.readAhead(got)
+	}
 	f.remember(got)
 	r.Relay.Rates.ChargeStreamed(r.principal, len(got.GetRecords()))
 	return f.respond(got), nil
@@ -80,6 +83,7 @@ func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
 	f.node.MaxBytes = uint32(max(req.MaxBytes, 0))
 	f.node.Version = int32(r.version)
 	state := &r.conn.fetches
+	rotation := 0 // how many of the client's first partitions the node gets last
 	var all []*nodev1.FetchPartitionsRequest_Partition
 	for i, t := range req.Topics {
 		f.node.Topics = append(f.node.Topics, []byte(t.Topic))
@@ -87,7 +91,7 @@ func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
 		for j := range partitions {
 			p := &t.Partitions[j]
 			if p.Partition == state.firstPartition && t.Topic == state.firstTopic {
-				f.rotation = len(all)
+				rotation = len(all)
 			}
 			partitions[j] = nodev1.FetchPartitionsRequest_Partition{
 				Topic: uint32(i), Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: uint32(max(p.PartitionMaxBytes, 0)),
@@ -95,7 +99,11 @@ func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
 			all = append(all, &partitions[j])
 		}
 	}
-	f.node.Partitions = slices.Concat(all[f.rotation:], all[:f.rotation])
+	f.node.Partitions = slices.Concat(all[rotation:], all[:rotation])
+	f.indexes = make([]int, len(all))
+	for i := range f.indexes {
+		f.indexes[i] = (i + rotation) % len(all)
+	}
 	return f
 }
 
@@ -107,9 +115,13 @@ func (f *fetchCall) poll(ctx context.Context) (*consume.FetchedPartitions, error
 		return nil, err
 	}
 	if !mayRead {
+		f.conn.ahead.drop()
 		return f.ask(ctx, 0, 0) // the client still gets high watermarks and errors
 	}
 	f.servedBy = f.conn.fetches.backlogAt
+	if got, err := f.takeAhead(ctx); got != nil || err != nil {
+		return got, err
+	}
 	capacity := 0 // until records exist
 	if f.servedBy != "" {
 		capacity = f.reserve(ctx, 0)
@@ -157,9 +169,7 @@ func (f *fetchCall) ask(ctx context.Context, capacity int, wait time.Duration) (
 // remember prepares the connection's next request.
 func (f *fetchCall) remember(got *consume.FetchedPartitions) {
 	var state fetchState
-	// Another node may be able to serve a partition that has failed.
-	hasFailure := slices.ContainsFunc(got.GetPartitions(), func(p *nodev1.FetchPartitionsResponse_Partition) bool { return p.GetError() != nil })
-	if got.GetHasMore() && !hasFailure {
+	if hasBacklog(got) {
 		state.backlogAt = f.servedBy
 	}
 	if got.NextFirst != nil {
@@ -168,6 +178,14 @@ func (f *fetchCall) remember(got *consume.FetchedPartitions) {
 		state.firstPartition = p.GetPartition()
 	}
 	f.conn.fetches = state
+}
+
+// hasBacklog reports whether the node of a response should serve the next one too. Another node may be able to serve a
+// partition that has failed.
+func hasBacklog(got *consume.FetchedPartitions) bool { return got.GetHasMore() && !hasFailure(got) }
+
+func hasFailure(got *consume.FetchedPartitions) bool {
+	return slices.ContainsFunc(got.GetPartitions(), func(p *nodev1.FetchPartitionsResponse_Partition) bool { return p.GetError() != nil })
 }
 
 // newResponse returns a response with every requested partition, whose offsets are -1 (KF8). It also returns the
@@ -205,7 +223,7 @@ func (f *fetchCall) respond(got *consume.FetchedPartitions) response {
 		size += len(resp.Topics[i].Topic)
 	}
 	for i, p := range got.GetPartitions() {
-		out := &all[(i+f.rotation)%len(all)]
+		out := &all[f.indexes[i]]
 		if err := kafkaerr.FromProto(p.GetError()); err != nil {
 			out.ErrorCode = f.code(err, f.asked.Topics[f.node.Partitions[i].GetTopic()].Topic)
 			continue

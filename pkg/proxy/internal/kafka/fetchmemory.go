@@ -14,17 +14,22 @@ const (
 // fetchCopies is how often the records are in memory: as the node's message, and as the response.
 const fetchCopies = 2
 
+// wantedBytes returns the capacity for a full response.
+func (f *fetchCall) wantedBytes() int {
+	var allowed uint64
+	for _, p := range f.node.Partitions {
+		allowed += uint64(p.GetMaxBytes())
+	}
+	return int(min(allowed, uint64(f.node.MaxBytes), fetchMaxBytes))
+}
+
 // reserve gets memory for records that exist, and returns for how many bytes of them. That is less than needed if no
 // memory becomes free in time.
 //
 // Responses shrink as memory fills. So hundreds of clients that never read leave enough for the others, and only a large
 // record has to wait.
 func (f *fetchCall) reserve(ctx context.Context, needed int) int {
-	var allowed uint64
-	for _, p := range f.node.Partitions {
-		allowed += uint64(p.GetMaxBytes())
-	}
-	wanted := int(min(allowed, uint64(f.node.MaxBytes), fetchMaxBytes))
+	wanted := f.wantedBytes()
 	least := max(needed, fetchFreeBytes)
 	modest := max(least, min(wanted, fetchModestBytes))
 	for step := fetchMaxBytes; min(step, wanted) > modest; step /= 2 {

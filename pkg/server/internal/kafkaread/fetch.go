@@ -34,6 +34,7 @@ type fetch struct {
 	req        nodev1.FetchPartitionsRequest
 	deadline   time.Time
 	position   record.Position // this node has reached it during the call
+	changes    uint64          // of the catalog, before the last lookup
 	topics     []namedTopic
 	partitions []partition
 }
@@ -108,6 +109,7 @@ func (f *fetch) run(ctx context.Context) (*call.Frame, error) {
 // lookUp updates the partitions. This node may merely be behind, and a client that is told of a missing topic or offset
 // skips or replays records. So that needs a leader's confirmation (KF4).
 func (f *fetch) lookUp(ctx context.Context) error {
+	f.changes = f.Catalog.Changes() // a later count could vouch for records that were erased during the read
 	f.renewGrants()
 	if isAnyMissing, err := f.lookUpLocally(false); err != nil || !isAnyMissing {
 		return err

@@ -121,7 +121,7 @@ func (r *response) isReady() (bool, error) {
 }
 
 func (r *response) encode(isReady bool) (*call.Frame, error) {
-	resp := &nodev1.FetchPartitionsResponse{IsReady: isReady, HasMore: r.hasMore, NextFirst: r.nextFirst}
+	resp := &nodev1.FetchPartitionsResponse{IsReady: isReady, HasMore: r.hasMore, NextFirst: r.nextFirst, Changes: r.changes}
 	records := r.batches.EndBatch()
 	exceedsCapacity := max(len(records), r.firstEnd) > int(r.req.GetCapacity())
 	switch {
@@ -168,8 +168,9 @@ func (r *response) describePartitions(resp *nodev1.FetchPartitionsResponse, with
 			out.Next = uint64(p.topic.Next)
 			out.Lowest = uint64(p.lowest)
 			resp.Position = max(resp.Position, uint64(p.topic.PositionAfter))
-			if withRecords {
+			if withRecords && p.last.size > 0 {
 				out.Size = uint32(p.last.size)
+				out.AfterRecords = uint64(p.last.next)
 			}
 		}
 	}

@@ -51,13 +51,13 @@ func (r *Reader) Next() bool {
 	for r.next < r.end && r.err == nil {
 		r.Record = Record{Offset: r.next}
 		r.next++
-		stored, n := protowire.ConsumeBytes(r.rest)
+		stored, rest, err := record.Cut(r.rest)
 		unixNano, ok := r.parse(stored)
-		if n < 0 || !ok {
+		if err != nil || !ok {
 			r.err = fmt.Errorf("the stored record at offset %d is malformed", r.Offset)
 			break
 		}
-		r.rest = r.rest[n:]
+		r.rest = rest
 		r.Timestamp = millis(cmp.Or(unixNano, r.appended))
 		// A client's record can begin like a placeholder, but it has a timestamp.
 		if unixNano != 0 || !bytes.HasPrefix(stored, record.Placeholder) {
@@ -165,8 +165,20 @@ func nullable(b []byte, isNull bool) []byte {
 	return []byte{}
 }
 
-// firstField returns the first field of a message, whose value is number or data. size is negative if it is malformed.
+// firstField returns the first field of a message that is not empty. Its value is number or data.
+// size is negative if it is malformed.
 func firstField(message []byte) (tag, number uint64, data []byte, size int) {
+	// Nearly all tags have one byte, and most of a translation would otherwise be calls of protowire.
+	switch tag := uint64(message[0]); tag & 0x87 {
+	case uint64(protowire.BytesType):
+		if start, end := record.ShortBytes(message, 1); end > 0 {
+			return tag, 0, message[start:end], end
+		}
+	case uint64(protowire.VarintType):
+		if number, size := protowire.ConsumeVarint(message[1:]); size > 0 {
+			return tag, number, nil, 1 + size
+		}
+	}
 	tag, tagSize := protowire.ConsumeVarint(message)
 	if tagSize < 0 {
 		return 0, 0, nil, tagSize
