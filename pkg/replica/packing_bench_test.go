@@ -50,7 +50,7 @@ func flushAndMerge(b *testing.B, nodes, topics int, flushes, merges *packingCost
 	for i := range runs * batches {
 		batch := replica.Batch{Count: batchRecords, Timestamp: time.Now().UnixNano()}
 		for j := range parts {
-			part := record.Part{Topic: fmt.Sprint("t", (i*parts+j)*7919%topics), Count: uint32(batchRecords / parts)}
+			part := record.Part{Topic: fmt.Sprintf("t%06d", (i*parts+j)%topics), Count: uint32(batchRecords / parts)}
 			for range part.Count {
 				part.Records = record.AppendToBatch(part.Records, orderRecord(random))
 			}
