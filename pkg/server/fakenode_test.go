@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -108,6 +109,10 @@ func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) { return n.s
 func (n *node) AwaitPacking(context.Context, []record.Part) {}
 
 func (n *node) submit(b replica.Batch, isStored bool) (server.PendingBatch, error) {
+	b.Parts = slices.Clone(b.Parts)
+	for i := range b.Parts {
+		b.Parts[i].Records = bytes.Clone(b.Parts[i].Records) // they may be borrowed
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.refuse != nil {
