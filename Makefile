@@ -69,7 +69,7 @@ BEFORE_PACKS  := 32e62148
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
-	bench-bucket bench-proxy bench-cluster bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
+	bench-bucket bench-proxy bench-cluster bench-kafka bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile \
 	test-kafka test-kafka-quick test-kafka-differential test-kafka-franz test-kafka-move test-kafka-memory
 
@@ -284,6 +284,12 @@ bench-cluster: build bench-driver ## measure logd beside NATS JetStream and etcd
 	$(BENCH_BUILD) -o $(BIN)/peers/etcd go.etcd.io/etcd/server/v3
 	$(BENCH_BUILD) -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
 	$(TOOLS)/bench cluster -bin $(BIN) -peers $(BIN)/peers $(BENCH_FLAGS)
+
+# Only a run with Kafka among its -targets needs the jars.
+BENCH_HAS_KAFKA = $(if $(findstring -targets,$(BENCH_FLAGS)),$(findstring kafka,$(BENCH_FLAGS)),yes)
+bench-kafka: $(if $(BENCH_HAS_KAFKA),$(KAFKA_TOOLS)/broker/jars)
+bench-kafka: build bench-driver ## measure logd and its Kafka listener beside Apache Kafka; needs a JDK and Maven (BENCH_FLAGS)
+	$(TOOLS)/bench kafka -bin $(BIN) -jars $(KAFKA_TOOLS)/broker/jars $(BENCH_FLAGS)
 
 bench-commit: bench-driver ## measure durable commits beside those of OLD, on disks of different speed (BENCH_FLAGS)
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \

@@ -129,3 +129,26 @@ func TestOnlyPicksScenarios(t *testing.T) {
 	_, err = parse([]string{"proxy", "-only", "unary,c"})
 	require.ErrorContains(t, err, `"c"`)
 }
+
+func TestTargetsBelongToTheSuite(t *testing.T) {
+	b, err := parse([]string{"kafka", "-targets", "kafka,listener"})
+	require.NoError(t, err)
+	require.Equal(t, []string{listener, kafka}, b.systemNames())
+	_, err = parse([]string{"kafka", "-targets", "nginx"})
+	require.ErrorContains(t, err, `"nginx" is not one of logproxy, listener, kafka-fsync, kafka`)
+}
+
+func TestKeptCleanupsOutlastTheirScenario(t *testing.T) {
+	b := bench{scenarios: []scenario{
+		{"first", func(_ context.Context, b *bench) {
+			b.keep(func() { b.cleanup(func() error { return errors.New("kept") }) })
+		}},
+		{"second", func(context.Context, *bench) { check(io.EOF) }},
+	}}
+	require.EqualError(t, b.run(), "second: EOF\nkept")
+}
+
+func TestRangeFollowsTheFirstFigure(t *testing.T) {
+	r := row{rounds: []figures{{{"rate", 3}, {"noise", 9}, {"ms", 7}}, {{"rate", 1}}, {{"rate", 5}}}}
+	require.Equal(t, figures{{"rate", 3}, {"lowest", 1}, {"highest", 5}, {"ms", 7}}, r.without("noise").withRange().rounds[0])
+}

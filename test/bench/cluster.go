@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -19,11 +21,12 @@ const steadyHeartbeat = time.Second
 
 // The host numbers of other programs in a cluster's network. NATS and etcd take three each.
 const (
-	nginxHost   = 201
-	haproxyHost = 202
-	tunnelHost  = 203
-	natsHost    = 211
-	etcdHost    = 221
+	nginxHost    = 201
+	haproxyHost  = 202
+	tunnelHost   = 203
+	listenerHost = 204
+	natsHost     = 211
+	etcdHost     = 221
 )
 
 // cluster is three nodes and a proxy, with the roles that they had at the start.
@@ -68,25 +71,54 @@ func (c *cluster) writeFile(name string, content []byte) string {
 	return path
 }
 
-type dialer func() (*grpc.ClientConn, error)
+type dialer func() (*client.Client, error)
 
-func (c *cluster) mutualTLS(n *harness.Node) dialer {
-	return func() (*grpc.ClientConn, error) { return c.Dial("client", n) }
+// as connects to a node with the named certificate.
+func (c *cluster) as(cert string, n *harness.Node) dialer {
+	return func() (*client.Client, error) {
+		conf, err := c.TLS(cert, n, tlsconf.ALPNgRPC)
+		if err != nil {
+			return nil, err
+		}
+		return client.Dial(n.RPC, conf)
+	}
 }
+
+func (c *cluster) mutualTLS(n *harness.Node) dialer { return c.as("client", n) }
 
 func plaintext(addr string) dialer {
-	return func() (*grpc.ClientConn, error) { return harness.Naive(addr) }
+	return func() (*client.Client, error) { return client.Dial(addr, nil) }
 }
 
-// connect returns a connection that has had a response, and lasts until the end of the scope.
-func (b *bench) connect(ctx context.Context, dial dialer) *grpc.ClientConn {
-	conn := must(dial())
-	b.cleanup(conn.Close)
-	await(ctx, "a response from "+conn.Target(), func(ctx context.Context) error {
-		_, err := logv1.NewLogClient(conn).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
+// client returns a client that has had a response, and lasts until the end of the scope.
+func (b *bench) client(ctx context.Context, dial dialer) *client.Client {
+	c := must(dial())
+	b.cleanup(c.Close)
+	await(ctx, "a response from "+c.Conn().Target(), func(ctx context.Context) error {
+		_, err := logv1.NewLogClient(c.Conn()).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 		return err
 	})
-	return conn
+	return c
+}
+
+// connect returns the connection of a new client.
+func (b *bench) connect(ctx context.Context, dial dialer) *grpc.ClientConn {
+	return b.client(ctx, dial).Conn()
+}
+
+// delayPacking keeps a topic's records in the log until packAll, so that no packing runs during another system's turn.
+// A leader does not pack what retention will delete within an hour.
+func (c *cluster) delayPacking(ctx context.Context, topic string) {
+	admin := must(c.as("admin", c.leader)())
+	defer admin.Close()
+	must(admin.Topic(topic).Ensure(ctx, client.TopicSettings{RetainAge: new(time.Hour)}))
+}
+
+// upUnpacked starts a cluster that does not pack its default topic.
+func (b *bench) upUnpacked(ctx context.Context) *cluster {
+	c := b.up(ctx, harness.Options{})
+	c.delayPacking(ctx, "default")
+	return c
 }
 
 // await calls try until it succeeds. Each try has a deadline, because a system without a leader may not respond at all.

@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -53,7 +54,7 @@ func (b *bench) jetStream(ctx context.Context, c *cluster) target {
 			return err
 		})
 		b.cleanup(func() error { nc.Close(); return nil })
-		return must(jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(1024),
+		return must(jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(client.DefaultWindow),
 			jetstream.WithPublishAsyncErrHandler(func(jetstream.JetStream, *nats.Msg, error) { failed.Add(1) })))
 	}
 	name := createStream(ctx, connect(hosts[0]))

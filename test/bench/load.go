@@ -26,9 +26,13 @@ const (
 	jetStream = "jetstream"
 	etcd      = "etcd"
 	old       = "old"
+
+	listener   = "listener" // logproxy's Kafka listener
+	kafkaFsync = "kafka-fsync"
+	kafka      = "kafka"
 )
 
-// selectable lists the values of -targets.
+// selectable lists the usual values of -targets.
 var selectable = []string{direct, logproxy, nginx, haproxy, jetStream, etcd}
 
 // The usual sizes of records, in bytes.
@@ -47,7 +51,7 @@ type target struct {
 	write func(ctx context.Context, client int, record []byte) (offset uint64, err error)
 	// get returns a record that a client has written. Without get, the offsets of write are ignored.
 	get func(ctx context.Context, client int, offset uint64) ([]byte, error)
-	// stream writes while more returns true, with at most 1,024 records in flight.
+	// stream writes while more returns true, with at most client.DefaultWindow records in flight.
 	stream func(ctx context.Context, size int, more func(sent int) bool) (acked int, err error)
 	// read passes records to more in order, until that returns false.
 	read func(ctx context.Context, from uint64, more func(record []byte) bool) error
@@ -56,6 +60,8 @@ type target struct {
 	// keys prepares the log for reads and writes by key.
 	keys func(context.Context) keyStore
 }
+
+const clientsCPU, serversCPU = "CPU: clients", "all servers"
 
 // cpu returns the CPU time that the target's processes and the clients have used, in µs.
 func (t target) cpu() figures {
@@ -70,11 +76,22 @@ func (t target) cpu() figures {
 	nodes := sum(t.nodes...)
 	proxy := sum(t.proxy)
 	clients := float64(must(harness.CPU(os.Getpid())).Microseconds())
-	used := figures{{"CPU: clients", clients}, {"all servers", nodes + proxy}, {"leader", sum(t.nodes[0])}}
+	used := figures{{clientsCPU, clients}, {serversCPU, nodes + proxy}, {"leader", sum(t.nodes[0])}}
 	if t.proxy != nil {
 		used = append(used, figures{{"proxy", proxy}}...)
 	}
 	return used
+}
+
+// charge adds the CPU time per record to the result of work.
+func (t target) charge(work func() result) result {
+	before := t.cpu()
+	r := work()
+	for i, f := range t.cpu() {
+		f.value = (f.value - before[i].value) / float64(r.records)
+		r.extra = append(r.extra, f)
+	}
+	return r
 }
 
 // result is the work that a load has completed.
@@ -85,6 +102,11 @@ type result struct {
 	extra     figures
 	written   int         // records that the load has added to the log
 	last      []lastWrite // by client
+}
+
+// bulkResult is the result of n records of one size, with their rate in bytes.
+func bulkResult(n, size int, elapsed time.Duration) result {
+	return result{records: n, elapsed: elapsed, written: n, extra: figures{{"MiB/s", mib(int64(n*size)) / elapsed.Seconds()}}}
 }
 
 // lastWrite is a client's newest acknowledged record.
@@ -113,13 +135,7 @@ type load func(ctx context.Context, t target, d time.Duration) result
 // the acknowledged records. That check is not charged to the target.
 func (l load) run(ctx context.Context, t target, d time.Duration) result {
 	start := must(t.next(ctx))
-	before := t.cpu()
-	r := l(ctx, t, d)
-	after := t.cpu()
-	for i, f := range after {
-		f.value = (f.value - before[i].value) / float64(r.records)
-		r.extra = append(r.extra, f)
-	}
+	r := t.charge(func() result { return l(ctx, t, d) })
 	if grown := must(t.next(ctx)) - start; grown != uint64(r.written) {
 		check(fmt.Errorf("%d records were acknowledged, and the log grew by %d", r.written, grown))
 	}
@@ -230,26 +246,38 @@ func (b *bench) unary(ctx context.Context, targets []target, inFlight []int, siz
 
 func (b *bench) produceStream(ctx context.Context, targets []target, sizes ...int) {
 	for _, size := range flagOr(b.size, sizes...) {
-		b.compare(ctx, fmt.Sprintf("one ProduceStream, %d B", size), targets, streaming(size))
+		b.compare(ctx, fmt.Sprintf("one Producer, %d B", size), targets, streaming(size))
 	}
+}
+
+// during lets a stream continue for d. It seldom reads the clock, which would slow down a fast stream.
+func during(d time.Duration) func(sent int) bool {
+	begun := time.Now()
+	return func(sent int) bool { return sent%64 != 1 || time.Since(begun) < d }
+}
+
+// upTo lets a stream write n records.
+func upTo(n int) func(sent int) bool {
+	return func(sent int) bool { return sent < n }
 }
 
 // streaming is the load of one stream of produces.
 func streaming(size int) load {
 	return func(ctx context.Context, t target, d time.Duration) result {
 		begun := time.Now()
-		acked := must(t.stream(ctx, size, func(int) bool { return time.Since(begun) < d }))
+		acked := must(t.stream(ctx, size, during(d)))
 		return result{records: acked, elapsed: time.Since(begun), written: acked}
 	}
 }
 
 func (b *bench) consumeStream(ctx context.Context, targets []target, sizes ...int) {
 	for _, size := range flagOr(b.size, sizes...) {
-		n := 1 + int(float64(min(600_000, 256_000_000/size))*b.time.Seconds()) // about as many as a reader manages
+		n := 1 + int(float64(min(600_000, 256_000_000/size))*b.time.Seconds()) // a fast reader reads them several times
 		fill(ctx, n, size, targets...)
-		b.compare(ctx, fmt.Sprintf("one ConsumeStream, %d B", size), targets, func(ctx context.Context, t target, _ time.Duration) result {
+		b.compare(ctx, fmt.Sprintf("one reader, %d B", size), targets, func(ctx context.Context, t target, d time.Duration) result {
 			from := must(t.next(ctx)) - uint64(n)
-			return result{records: n, elapsed: timed(func() { check(t.readCount(ctx, from, n)) })}
+			passes := must(closedLoop(ctx, 1, d, func(ctx context.Context, _ int) error { return t.readCount(ctx, from, n) }))
+			return result{records: passes.records * n, elapsed: passes.elapsed}
 		})
 	}
 }
@@ -266,7 +294,7 @@ func fill(ctx context.Context, n, size int, targets ...target) {
 	}
 	for i, t := range targets {
 		if must(t.next(ctx)) == before[i] {
-			must(t.stream(ctx, size, func(sent int) bool { return sent < n }))
+			must(t.stream(ctx, size, upTo(n)))
 		}
 	}
 }

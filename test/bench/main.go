@@ -4,6 +4,7 @@
 //
 // A suite is the list of scenarios of one make target. A scenario starts clusters (cluster.go), reaches them as targets
 // (logd.go, jetstream.go, etcd.go), and puts load on the targets (load.go, queue.go) in interleaved rounds (table.go).
+// The comparison with Kafka needs new topics for each measurement, so it runs workloads (workload.go) on systems (system.go).
 //
 // A scenario is written like a test: check and must end it at the first error, and its cleanups then stop what it has
 // started. Code that runs on other goroutines returns its errors.
@@ -32,6 +33,7 @@ type suite struct {
 	name, about string
 	rounds      int           // the default of -rounds
 	time        time.Duration // the default of -time
+	targets     []string      // the values of -targets; nil: selectable
 	scenarios   []scenario
 	extras      []scenario // run only when -only names them
 }
@@ -41,7 +43,7 @@ type scenario struct {
 	run  func(context.Context, *bench)
 }
 
-var suites = []suite{operationsSuite, proxySuite, clusterSuite, commitSuite, topicsSuite, packsSuite, bucketSuite, keysSuite, mirrorSuite, logSuite}
+var suites = []suite{operationsSuite, proxySuite, clusterSuite, kafkaSuite, commitSuite, topicsSuite, packsSuite, bucketSuite, keysSuite, mirrorSuite, logSuite}
 
 // bench holds the flags' values, and the cleanups of the running scenario.
 type bench struct {
@@ -54,8 +56,13 @@ type bench struct {
 	scale                            float64
 	targets                          []string
 	unaryAcks                        bool
+	window                           int
+	warm                             time.Duration
+	jars, jvm, brokerSettings        string
 
 	cleanups []func() error
+	kept     []func() error // the cleanups that follow the last scenario
+	brokers  *brokers       // nil until a scenario needs them
 }
 
 func main() {
@@ -91,10 +98,13 @@ func (s suite) parse(args []string) (*bench, error) {
 	for _, sc := range all {
 		names = append(names, sc.name)
 	}
+	if s.targets == nil {
+		s.targets = selectable
+	}
 	b := new(bench)
 	f := flag.NewFlagSet("bench "+s.name, flag.ExitOnError)
 	only := f.String("only", strings.Join(names[:len(s.scenarios)], ","), "scenarios to run, of "+strings.Join(names, ", "))
-	targets := f.String("targets", strings.Join(selectable, ","), "proxy, cluster, keys: what to measure; direct is always measured")
+	targets := f.String("targets", strings.Join(s.targets, ","), "proxy, cluster, keys, kafka: what to measure; the first three always measure direct")
 	f.IntVar(&b.rounds, "rounds", s.rounds, "how often each figure is measured")
 	f.DurationVar(&b.time, "time", s.time, "how long a timed measurement takes")
 	f.Float64Var(&b.scale, "scale", 1, "factor for fixed amounts of data, topics and receivers; 0.01 gives a quick trial")
@@ -112,19 +122,24 @@ func (s suite) parse(args []string) (*bench, error) {
 	f.IntVar(&b.records, "records", 400_000, "memory of a node: how many records of each size are written")
 	f.Int64Var(&b.big, "big", 10<<30, "open: bytes of the large log, at most half of the free space")
 	f.BoolVar(&b.unaryAcks, "unary-acks", false, "queue-rate: workers call Ack instead of AckStream")
+	f.IntVar(&b.window, "window", 16384, "kafka, bulk of commit: records in flight in a stream with a large window")
+	f.DurationVar(&b.warm, "warm", 150*time.Second, "kafka: how long the brokers warm up, times -scale")
+	f.StringVar(&b.jars, "jars", "bin/tools/_kafka/broker/jars", "kafka: folder with Kafka's jars")
+	f.StringVar(&b.jvm, "jvm", defaultJVM, "kafka: options of the brokers' JVMs")
+	f.StringVar(&b.brokerSettings, "broker-settings", "", "kafka: more settings of the brokers, as \"a=1 b=2\"")
 	_ = f.Parse(args) // exits on an error
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
-	case min(b.rounds, b.conns, b.kills, b.records) < 1 || b.calls < 0 || b.time <= 0 || b.scale <= 0:
-		return nil, errors.New("-rounds, -conns, -kills, -records, -calls, -time and -scale must be positive")
+	case min(b.rounds, b.conns, b.kills, b.records, b.window) < 1 || b.calls < 0 || b.time <= 0 || b.scale <= 0:
+		return nil, errors.New("-rounds, -conns, -kills, -records, -window, -calls, -time and -scale must be positive")
 	case b.size != 0 && b.size < 8:
 		return nil, errors.New("-size must be at least 8")
 	}
 	b.targets = strings.Split(*targets, ",")
 	for _, name := range b.targets {
-		if !slices.Contains(selectable, name) {
-			return nil, fmt.Errorf("-targets: %q is not one of %s", name, strings.Join(selectable, ", "))
+		if !slices.Contains(s.targets, name) {
+			return nil, fmt.Errorf("-targets: %q is not one of %s", name, strings.Join(s.targets, ", "))
 		}
 	}
 	for name := range strings.SplitSeq(*only, ",") {
@@ -138,9 +153,10 @@ func (s suite) parse(args []string) (*bench, error) {
 }
 
 // run runs the scenarios in turn, until one fails or a signal arrives.
-func (b *bench) run() error {
+func (b *bench) run() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	defer func() { err = errors.Join(err, cleanUp(b.kept)) }()
 	fmt.Printf("%s %s/%s, %d CPUs; medians of %d rounds; CPU time is in µs a record\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), b.rounds)
 	for _, s := range b.scenarios {
 		fmt.Printf("\n## %s\n", s.name)
@@ -183,9 +199,7 @@ func (b *bench) scope(name string, f func()) (err error) {
 	outer := b.cleanups
 	b.cleanups = nil
 	defer func() {
-		for _, cleanup := range slices.Backward(b.cleanups) {
-			err = errors.Join(err, cleanup())
-		}
+		err = cleanUp(b.cleanups)
 		b.cleanups = outer
 		switch p := recover().(type) {
 		case nil:
@@ -200,6 +214,24 @@ func (b *bench) scope(name string, f func()) (err error) {
 	}()
 	f()
 	return nil
+}
+
+func cleanUp(cleanups []func() error) (err error) {
+	for _, cleanup := range slices.Backward(cleanups) {
+		err = errors.Join(err, cleanup())
+	}
+	return err
+}
+
+// keep runs f, and puts off the cleanups that f adds until the last scenario has ended.
+func (b *bench) keep(f func()) {
+	outer := b.cleanups
+	b.cleanups = b.kept
+	defer func() {
+		b.kept = b.cleanups
+		b.cleanups = outer
+	}()
+	f()
 }
 
 // cleanup has f called at the end of the scope.

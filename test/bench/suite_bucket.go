@@ -80,7 +80,7 @@ func produceWithBucket(ctx context.Context, b *bench) {
 		printTable(title, b.interleave(ctx, []contender{of(withBucket, 4<<20, localOnly), of(localOnly, 0)})...)
 	}
 	compare("64 in flight, 400 B", calls(64, orderBytes))
-	compare("one ProduceStream of JSON", streaming(orderBytes))
+	compare("one Producer of JSON", streaming(orderBytes))
 }
 
 // history starts a cluster, writes JSON as space does, and waits for packing and uploads. Its figures leave out the end of
@@ -98,7 +98,7 @@ func (b *bench) history(ctx context.Context, size, segmentBytes, localBytes int)
 	}))
 	packed := float64(size) - unpacked()
 	return c, figures{
-		{"CPU s/GiB", target{nodes: c.nodes()}.cpu().get("all servers") / 1e6 / float64(size) * (1 << 30)},
+		{"CPU s/GiB", target{nodes: c.nodes()}.cpu().get(serversCPU) / 1e6 / float64(size) * (1 << 30)},
 		{"requests/GiB", sumOf(ctx, bucketRequests, c.Nodes...) / packed * (1 << 30)},
 		{"PUTs/GiB", sumOf(ctx, bucketRequests+`{op="put"`, c.Nodes...) / packed * (1 << 30)},
 		{"uploaded ÷ JSON", sumOf(ctx, uploadedBytes, c.Nodes...) / packed},
@@ -127,7 +127,7 @@ func readEvicted(ctx context.Context, b *bench) {
 		}
 		printTable(title, b.interleave(ctx, []contender{of(withBucket, evicted, localOnly), of(localOnly, local)})...)
 	}
-	compare("one ConsumeStream", b.readInOrder)
+	compare("one reader", b.readInOrder)
 	compare("a cold record", b.readColdRecord)
 }
 
@@ -140,13 +140,13 @@ func requestsOf(ctx context.Context, n *harness.Node, f func()) (time.Duration, 
 }
 
 func (b *bench) readInOrder(ctx context.Context, c *cluster, n *harness.Node) figures {
-	conn := harness.InTopic(b.connect(ctx, c.mutualTLS(n)), "busy")
-	count := must(harness.NextOffset(ctx, conn)) / 2
+	reader := b.client(ctx, c.mutualTLS(n))
+	count := must(harness.NextOffset(ctx, harness.InTopic(reader.Conn(), "busy"))) / 2
 	size := int64(0)
 	took, requests := requestsOf(ctx, n, func() {
-		check(harness.Tail(ctx, conn, 0, func(rec *logv1.Record) bool {
+		check(reader.Topic("busy").ConsumeRange(ctx, 0, count, func(rec *logv1.Record) error {
 			size += int64(len(rec.GetValue()))
-			return rec.GetOffset()+1 < count
+			return nil
 		}))
 	})
 	return figures{{"records/s", float64(count) / took.Seconds()}, {"MiB/s", mib(size) / took.Seconds()}, {"requests/GiB", requests / float64(size) * (1 << 30)}}

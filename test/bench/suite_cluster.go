@@ -14,8 +14,12 @@ var clusterSuite = suite{
 		{"unary", func(ctx context.Context, b *bench) {
 			b.unary(ctx, b.beside(ctx, jetStream, etcd), []int{1, 64, 256}, small, large)
 		}},
-		{"produce-stream", func(ctx context.Context, b *bench) { b.produceStream(ctx, b.beside(ctx, jetStream), small, large) }},
-		{"consume-stream", func(ctx context.Context, b *bench) { b.consumeStream(ctx, b.beside(ctx, jetStream), small, large) }},
+		{"produce-stream", func(ctx context.Context, b *bench) {
+			b.produceStream(ctx, b.besideCluster(ctx, b.upUnpacked(ctx), jetStream), small, large)
+		}},
+		{"consume-stream", func(ctx context.Context, b *bench) {
+			b.consumeStream(ctx, b.besideCluster(ctx, b.upUnpacked(ctx), jetStream), small, large)
+		}},
 		{"tail", func(ctx context.Context, b *bench) { b.tail(ctx, b.beside(ctx, jetStream), producePause) }},
 		{"queue-rate", func(ctx context.Context, b *bench) { b.queueRate(ctx, b.beside(ctx, jetStream)) }},
 		{"queue-delay", func(ctx context.Context, b *bench) { b.queueDelay(ctx, b.beside(ctx, jetStream)) }},

@@ -6,16 +6,18 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 )
 
 var commitSuite = suite{
 	name: "commit", about: "durable produces on slow disks, with programs from slowdisk.sh", rounds: 5, time: 500 * time.Millisecond,
-	scenarios: []scenario{slowDisk(0), slowDisk(time.Millisecond), slowDisk(4 * time.Millisecond)},
+	scenarios: []scenario{slowDisk(0), slowDisk(time.Millisecond), slowDisk(4 * time.Millisecond), {"bulk", bulkOnSlowDisk}},
 }
 
 // slowDisk measures produces while each sync takes longer by the delay.
@@ -65,4 +67,45 @@ func (b *bench) lowerBound(ctx context.Context, leader target, dir string, delay
 		oneSync := syncs.figures().get(p50)
 		return figures{{p50, oneSync + 2*empty.figures().get(p50)}, {"sync ms", oneSync}}
 	}}
+}
+
+// bulkOnSlowDisk measures how many bytes pass one proxy while each sync takes 10 ms longer.
+func bulkOnSlowDisk(ctx context.Context, b *bench) {
+	check(os.Setenv("SLOW_SYNC", "10ms"))
+	v := newValues(cmp.Or(b.size, large))
+	for _, p := range []struct{ producers, window int }{{1, client.DefaultWindow}, {1, b.window}, {cmp.Or(b.calls, 8), client.DefaultWindow}} {
+		// Each measurement has a new cluster, which frees the memory of its files.
+		of := func(name, bin string, versus ...string) contender {
+			return contender{name, versus, func(d time.Duration) figures {
+				c := b.up(ctx, harness.Options{Dir: b.memoryDir, Bin: bin})
+				t := b.logd(ctx, c, c.proxied().withConns(1), name)
+				l := b.producers(ctx, c, p.producers, p.window, v)
+				l.run(ctx, t, d/2) // lets the flow-control windows grow
+				return l.run(ctx, t, 2*d).figures()
+			}}
+		}
+		contenders := []contender{of(logproxy, b.bin, "old logproxy")}
+		if b.old != "" {
+			contenders = append(contenders, of("old logproxy", b.old))
+		}
+		printTable(fmt.Sprintf("sync+10ms, %d B, producers: %d, window: %d", v.size, p.producers, p.window), b.takeTurns(ctx, contenders)...)
+	}
+}
+
+// producers is the load of n streams to the proxy, each on its own connection.
+func (b *bench) producers(ctx context.Context, c *cluster, n, window int, v values) load {
+	clients := make([]*client.Client, n)
+	for i := range clients {
+		clients[i] = b.client(ctx, plaintext(c.proxy.Addr))
+	}
+	return func(ctx context.Context, _ target, d time.Duration) result {
+		var total atomic.Int64
+		begun := time.Now()
+		check(parallel(ctx, n, func(ctx context.Context, i int) error {
+			acked, err := produceWhile(ctx, clients[i].Log(), window, v.at, during(d))
+			total.Add(int64(acked))
+			return err
+		}))
+		return bulkResult(int(total.Load()), v.size, time.Since(begun))
+	}
 }

@@ -9,7 +9,6 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -30,9 +29,7 @@ type site struct {
 
 func (b *bench) site(ctx context.Context) site {
 	c := b.up(ctx, harness.Options{Heartbeat: 2 * steadyHeartbeat})
-	admin := must(client.Dial(c.leader.RPC, must(c.TLS("admin", c.leader, tlsconf.ALPNgRPC))))
-	b.cleanup(admin.Close)
-	return site{c, admin}
+	return site{c, b.client(ctx, c.as("admin", c.leader))}
 }
 
 // mirror starts a mirror of the pattern, and returns it with the time until the given record has arrived.
@@ -57,7 +54,7 @@ func (b *bench) mirrorRate(ctx context.Context, n, size int) {
 	printTable("records/s", b.repeat(ctx, fmt.Sprint(size, " B"), func() figures {
 		round++
 		topic := fmt.Sprint("round", round)
-		must(harness.Produce(ctx, harness.InTopic(source, topic), size, func(sent int) bool { return sent < n }))
+		must(harness.Produce(ctx, harness.InTopic(source, topic), size, upTo(n)))
 		streamed := rate(func() int {
 			p := must(to.admin.Topic(topic+".streamed").Producer(ctx, 4096))
 			err := from.admin.Topic(topic).ConsumeRange(ctx, 0, uint64(n), func(r *logv1.Record) error { return p.Send(ctx, r) })

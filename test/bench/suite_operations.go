@@ -154,9 +154,13 @@ func growAndShrink(ctx context.Context, c *cluster, stepDone func()) {
 func printUsage(ctx context.Context, title string, processes []*harness.Process, d time.Duration, names ...string) {
 	var rows []row
 	for i, u := range must(harness.MeasureUsage(ctx, processes, d)) {
-		rows = append(rows, once(names[i], figures{{"% of a CPU", u.CPU}, {"resident MiB", mib(u.Memory)}, {"anonymous MiB", mib(u.OwnMemory)}}))
+		rows = append(rows, once(names[i], usageFigures(u)))
 	}
 	printTable(title, rows...)
+}
+
+func usageFigures(u harness.Usage) figures {
+	return figures{{"% of a CPU", u.CPU}, {"resident MiB", mib(u.Memory)}, {"anonymous MiB", mib(u.OwnMemory)}}
 }
 
 func idleCost(ctx context.Context, b *bench) {
@@ -225,7 +229,7 @@ func (b *bench) joinGossip(ctx context.Context, c *cluster, n int) {
 // catchUp compares the speed of a follower that is 1 GiB behind with that of sequential writes to its disk.
 func catchUp(ctx context.Context, b *bench) {
 	const size = 4 << 10
-	c := b.up(ctx, harness.Options{})
+	c := b.upUnpacked(ctx)
 	t := b.logd(ctx, c, c.proxied(), logproxy)
 	follower := c.followers[0]
 	n := b.scaled(1 << 30 / size)
@@ -279,7 +283,7 @@ func nodeMemory(ctx context.Context, b *bench) {
 	for _, size := range []int{small, large, 64 << 10} {
 		n := b.scaled(min(b.records, 1<<30/size) / streams)
 		check(parallel(ctx, streams, func(ctx context.Context, _ int) error {
-			_, err := t.stream(ctx, size, func(sent int) bool { return sent < n })
+			_, err := t.stream(ctx, size, upTo(n))
 			return err
 		}))
 	}

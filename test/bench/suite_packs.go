@@ -15,9 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -97,7 +96,7 @@ func (b *bench) spaceOf(ctx context.Context, bin string) (result figures) {
 	}))
 	n := c.followers[0]
 	add("peak MiB", mib(peak))
-	add("CPU s/GiB", target{nodes: c.nodes()}.cpu().get("all servers")/1e6/b.scale)
+	add("CPU s/GiB", target{nodes: c.nodes()}.cpu().get(serversCPU)/1e6/b.scale)
 	add("disk ÷ JSON", float64(sizeBelow(n.DataDir))/size)
 	check(n.Stop(ctx))
 	step("restart", func() { check(errors.Join(n.Start(), c.NodeReady(ctx, n))) })
@@ -111,7 +110,7 @@ func (b *bench) spaceOf(ctx context.Context, bin string) (result figures) {
 }
 
 func (b *bench) writeOrders(ctx context.Context, c *cluster, size int64) {
-	client := logv1.NewTopicsClient(b.connect(ctx, func() (*grpc.ClientConn, error) { return c.Dial("admin", c.leader) }))
+	client := logv1.NewTopicsClient(b.connect(ctx, c.as("admin", c.leader)))
 	events := orders()
 	var written, count atomic.Int64
 	part := func(topic string, n int) *logv1.TopicRecords {
@@ -139,7 +138,7 @@ func (b *bench) writeOrders(ctx context.Context, c *cluster, size int64) {
 // awaitMerges returns how many bytes of packs the leader has built, once all nodes are idle.
 func (c *cluster) awaitMerges(ctx context.Context) float64 {
 	for last, used := -1e6, 0.0; used-last > 3e5 && ctx.Err() == nil; harness.Sleep(ctx, 2*time.Second) {
-		last, used = used, target{nodes: c.nodes()}.cpu().get("all servers")
+		last, used = used, target{nodes: c.nodes()}.cpu().get(serversCPU)
 	}
 	return must(harness.Metrics(ctx, c.leader.Admin))["logd_packs_written_bytes_total"]
 }
@@ -186,10 +185,10 @@ func (b *bench) besideOld(ctx context.Context, title, config string, l load) {
 // withOrders returns a target whose streams write JSON.
 func (b *bench) withOrders(ctx context.Context, c *cluster, name string, versus ...string) target {
 	t := b.logd(ctx, c, c.proxied(), name, versus...)
-	conn := b.connect(ctx, plaintext(c.proxy.Addr))
+	topic := b.client(ctx, plaintext(c.proxy.Addr)).Log()
 	events := orders()
 	t.stream = func(ctx context.Context, _ int, more func(int) bool) (int, error) {
-		return harness.ProduceValues(ctx, conn, events, more)
+		return produceWhile(ctx, topic, client.DefaultWindow, func(i int) []byte { return events[i%len(events)] }, more)
 	}
 	return t
 }
@@ -202,14 +201,14 @@ func unaryWhilePacking(ctx context.Context, b *bench) {
 }
 
 func burst(ctx context.Context, b *bench) {
-	b.besideOld(ctx, "one ProduceStream of JSON", "", streaming(orderBytes))
+	b.besideOld(ctx, "one Producer of JSON", "", streaming(orderBytes))
 }
 
 // sustained charges a stream for packing all its records, as when it lasts too long for the leader to delay that.
 func sustained(ctx context.Context, b *bench) {
 	c := b.up(ctx, harness.Options{})
 	targets := []target{b.withOrders(ctx, c, withPacks, jetStream), b.jetStream(ctx, c)}
-	b.compare(ctx, "one ProduceStream of JSON, until it is packed", targets, func(ctx context.Context, t target, d time.Duration) result {
+	b.compare(ctx, "one Producer of JSON, until it is packed", targets, func(ctx context.Context, t target, d time.Duration) result {
 		r := streaming(orderBytes)(ctx, t, d)
 		if t.name == withPacks {
 			r.elapsed += timed(func() { check(c.packAll(ctx)) })

@@ -102,7 +102,7 @@ func (c *cluster) checkMutualTLS(ctx context.Context) {
 
 // proxyReads lets all targets read from one follower. It kills the other, so that logproxy has no choice.
 func proxyReads(ctx context.Context, b *bench) {
-	c := b.up(ctx, harness.Options{})
+	c := b.upUnpacked(ctx)
 	follower := c.followers[0]
 	targets := append(b.proxiesTo(ctx, c, follower), b.logd(ctx, c, b.startTunnel(c, follower), tunnel, direct))
 	check(c.followers[1].Kill())
@@ -114,7 +114,7 @@ func proxyReads(ctx context.Context, b *bench) {
 }
 
 func readCalls(ctx context.Context, n *harness.Node) (sum float64) {
-	reads := regexp.MustCompile(`^grpc_server_started_total\{.*grpc_method="(ConsumeStream|Fetch|FetchStream)"`)
+	reads := regexp.MustCompile(`^grpc_server_started_total\{.*grpc_method="(Consume\w+|Fetch(Topic)?(Stream)?)"`)
 	for series, value := range must(harness.Metrics(ctx, n.Admin)) {
 		if reads.MatchString(series) {
 			sum += value

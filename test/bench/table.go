@@ -16,7 +16,9 @@ import (
 const warmUp = time.Second
 
 // figures are the results of one measurement. Their names head the columns of a table.
-type figures []struct {
+type figures []figure
+
+type figure struct {
 	name  string
 	value float64
 }
@@ -62,6 +64,28 @@ func (r row) dividedBy(other row) row {
 	return ratios
 }
 
+func (r row) without(columns ...string) row {
+	rest := row{name: r.name}
+	for _, fs := range r.rounds {
+		rest.rounds = append(rest.rounds, slices.DeleteFunc(slices.Clone(fs), func(f figure) bool { return slices.Contains(columns, f.name) }))
+	}
+	return rest
+}
+
+// withRange adds the lowest and the highest value of the first figure.
+func (r row) withRange() row {
+	var firsts []float64
+	for _, fs := range r.rounds {
+		firsts = append(firsts, fs[0].value)
+	}
+	bounds := figures{{"lowest", slices.Min(firsts)}, {"highest", slices.Max(firsts)}}
+	ranged := row{name: r.name}
+	for _, fs := range r.rounds {
+		ranged.rounds = append(ranged.rounds, slices.Concat(fs[:1], bounds, fs[1:]))
+	}
+	return ranged
+}
+
 // percentile sorts the values, and returns the higher one where two qualify.
 func percentile[T cmp.Ordered](values []T, p int) T {
 	slices.Sort(values)
@@ -91,13 +115,20 @@ func (b *bench) repeat(ctx context.Context, name string, f func() figures) row {
 	return r
 }
 
-// interleave measures each contender once per round, because on a shared machine only neighbouring measurements are
-// comparable. Each round begins with the next contender. It returns a row for each, and then the rows of their ratios.
+// interleave warms up each contender, and then lets them take turns.
 func (b *bench) interleave(ctx context.Context, contenders []contender) []row {
+	for _, c := range contenders {
+		b.measure(ctx, c.name, func() figures { return c.measure(min(b.time, warmUp)) })
+	}
+	return b.takeTurns(ctx, contenders)
+}
+
+// takeTurns measures each contender once per round, because on a shared machine only neighbouring measurements are
+// comparable. Each round begins with the next contender. It returns a row for each, and then the rows of their ratios.
+func (b *bench) takeTurns(ctx context.Context, contenders []contender) []row {
 	rows := make([]row, len(contenders))
 	for i, c := range contenders {
 		rows[i].name = c.name
-		b.measure(ctx, c.name, func() figures { return c.measure(min(b.time, warmUp)) })
 	}
 	for round := range b.rounds {
 		for turn := range rows {
