@@ -86,7 +86,7 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 	if r.linearizable {
 		svc.metrics.linearReads.Inc()
 	}
-	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), how, &nodev1.FetchKeyRequest{Request: encoded, History: how.isPage, MinPosition: uint64(position)})
+	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), principal, how, &nodev1.FetchKeyRequest{Request: encoded, History: how.isPage, MinPosition: uint64(position)})
 	if err != nil {
 		return nil, s.Explain(err)
 	}
@@ -104,7 +104,7 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 }
 
 // fetchKey returns the response of the first node that can give one.
-func (r *reader) fetchKey(ctx context.Context, how keyFetch, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+func (r *reader) fetchKey(ctx context.Context, principal string, how keyFetch, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
 	got := new(nodev1.FetchKeyResponse)
 	size := readBytes
 	if how.isPage {
@@ -112,8 +112,12 @@ func (r *reader) fetchKey(ctx context.Context, how keyFetch, req *nodev1.FetchKe
 	}
 	var indexing error
 	err := r.svc.relay.FetchWithin(ctx, size, false, func(limit grpc.CallOption) error {
-		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) error {
-			err := up.Conn().Invoke(ctx, how.method, req, got, grpc.StaticMethod(), limit)
+		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+			if how.method == nodev1.Node_FetchKey_FullMethodName {
+				got, err = r.svc.keys.fetch(ctx, up, principal, req, limit)
+			} else {
+				err = up.Conn().Invoke(ctx, how.method, req, got, grpc.StaticMethod(), limit)
+			}
 			if apierr.ReasonOf(err) == apierr.ReasonNotRead && !how.isStrict {
 				indexing = relay.Refusal(err)
 				err = apierr.Behind{} // which is retried

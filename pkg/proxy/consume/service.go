@@ -32,6 +32,7 @@ type Service struct {
 	metrics  *metrics
 	retries  *relay.Budget
 	fanout   *fanout
+	keys     *keyGatherer
 	pacer    pacer
 	learning atomic.Bool // learnShared is asking
 }
@@ -50,7 +51,7 @@ func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
 	if cfg.ShareBytes <= 0 {
 		cfg.ShareBytes = DefaultShareBytes
 	}
-	svc := &Service{cfg: cfg, relay: r, sessions: sessions, retries: relay.NewBudget()}
+	svc := &Service{cfg: cfg, relay: r, sessions: sessions, retries: relay.NewBudget(), keys: newKeyGatherer(r)}
 	svc.pacer.watches = make(map[string]*watch)
 	svc.fanout = newFanout(svc)
 	svc.metrics = newMetrics(r.Registerer, svc.fanout)
