@@ -116,7 +116,7 @@ func (c *Catalog) keysAt(t *Topic) (k topicKeys, err error) {
 
 type keyBuffers struct {
 	file   pack.KeyReader
-	memory []byte // for a batch of the log
+	memory []byte // for a batch of the log, or a chunk
 }
 
 var keyBufferPool = sync.Pool{New: func() any { return new(keyBuffers) }}
@@ -354,14 +354,14 @@ func (k *topicKeys) appendRows(rows []pack.KeyRow, id pack.KeyID, from record.Of
 	return rows
 }
 
-func (k *topicKeys) readPacked(r *pack.KeyRow) ([]record.Batch, error) {
-	return k.c.packsOf(&k.Topic).Read(k.view.Runs.Between(r.Position, r.Position+1), k.ID, r.Offset, 0)
+func (k *topicKeys) readPacked(r *pack.KeyRow, buffer func(int) []byte) ([]record.Batch, error) {
+	return k.c.packsOf(&k.Topic).ReadInto(k.view.Runs.Between(r.Position, r.Position+1), k.ID, r.Offset, 0, buffer)
 }
 
 // request asks the bucket for the records of the first rows.
 func (k *topicKeys) request(rows []pack.KeyRow) {
 	for i := range rows[:min(len(rows), parallelReads)] {
-		_, _ = k.holderOf(&rows[i]).readPacked(&rows[i]) // load reports it
+		_, _ = k.holderOf(&rows[i]).readPacked(&rows[i], nil) // load reports it
 	}
 }
 
@@ -369,10 +369,10 @@ func (k *topicKeys) request(rows []pack.KeyRow) {
 func (k *topicKeys) load(r *pack.KeyRow, rest *record.Batch, key []byte) (_ record.Batch, err error) {
 	if !rest.Has(r.Offset) {
 		var batches []record.Batch
+		k.memory = k.memory[:0]
 		if r.Position < k.view.Packed {
-			batches, err = k.readPacked(r)
+			batches, err = k.readPacked(r, growing(&k.memory))
 		} else {
-			k.memory = k.memory[:0]
 			batches, err = k.c.readLog(k.view, &k.Topic, r.Offset, 0, growing(&k.memory))
 		}
 		if err != nil || len(batches) == 0 {

@@ -25,7 +25,7 @@ func (t *Topic) chain(v *View) commitlog.Chain {
 // *commitlog.OutOfRangeError are offsets of the topic, not positions. Erased records come as placeholders, and
 // compacted ones as holes.
 func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
-	return c.read(&t, offset, maxBytes, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, buffer) })
+	return c.read(&t, offset, maxBytes, buffer, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, buffer) })
 }
 
 // Locate returns the position of the record of t at offset, and when it was appended, in unix ns. In a hole both are made up. That
@@ -51,7 +51,7 @@ func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd 
 // locate returns the batch at an offset. It reads no records from the log.
 func (c *Catalog) locate(t *Topic, offset record.Offset) (_ record.Batch, isHole bool, _ error) {
 	var a commitlog.Applied
-	batches, err := c.read(t, offset, 0, func(v *View) (_ []record.Batch, err error) {
+	batches, err := c.read(t, offset, 0, nil, func(v *View) (_ []record.Batch, err error) {
 		if record.Position(offset) < t.split {
 			a, err = c.log.BatchAt(uint64(offset))
 		} else {
@@ -83,7 +83,7 @@ func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 }
 
 // read looks for an offset in the log, and then in the packs.
-func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
+func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
 	if offset >= t.Next || offset < t.Pins.From {
 		return nil, c.OutOfRange(*t, offset)
 	}
@@ -93,7 +93,7 @@ func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, fromLog fun
 			batches, err = fromLog(v)
 		}
 		if !isInLog || isOutOfRange(err) {
-			batches, err = c.readPacks(v, t, offset, maxBytes)
+			batches, err = c.readPacks(v, t, offset, maxBytes, buffer)
 		}
 		// Files keep an erased value until the purge.
 		for i := 0; i < len(batches) && len(v.Erasures) > 0; i++ {
@@ -139,13 +139,13 @@ func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int,
 }
 
 // readPacks reads an offset that the log lacks. It is out of range only if it lies below the topic's floor (S3).
-func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int) ([]record.Batch, error) {
-	read := c.packsOf(t).Read
+func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	read := c.packsOf(t).ReadInto
 	isSparse := c.KeysOf(t.ID).Through > 0
 	if isSparse {
 		read = c.packsOf(t).ReadSparse
 	}
-	batches, err := read(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset, maxBytes)
+	batches, err := read(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset, maxBytes, buffer)
 	if isSparse && batches == nil && err == nil {
 		batches, err = c.lastHole(v, t, offset)
 	}

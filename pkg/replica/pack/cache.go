@@ -14,6 +14,7 @@ type cache[T Batch | Chunk] struct {
 	mu     sync.Mutex
 	items  *simplelru.LRU[frameID, cached[T]] // guarded by mu
 	bytes  int64                              // guarded by mu
+	noted  *simplelru.LRU[frameID, struct{}]  // see noteRead; guarded by mu
 	clears int                                // guarded by mu
 }
 
@@ -35,7 +36,20 @@ type cached[T Batch | Chunk] struct {
 func newCache[T Batch | Chunk]() *cache[T] {
 	c := new(cache[T])
 	c.items, _ = simplelru.NewLRU(math.MaxInt, func(_ frameID, v cached[T]) { c.bytes -= v.bytes }) // only a size of 0 fails
+	c.noted, _ = simplelru.NewLRU[frameID, struct{}](cacheBytes/chunkBytes, nil)
 	return c
+}
+
+// noteRead notes a read that can do without the cache. It reports whether the frame is cached, or was noted a short while ago.
+func (c *cache[T]) noteRead(f manifest.File, at Frame) (isPopular bool) {
+	id := frameID{f.Number, at.At}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.items.Contains(id) || c.noted.Contains(id) {
+		return true
+	}
+	c.noted.Add(id, struct{}{})
+	return false
 }
 
 // get returns the rows of a frame. It calls load without the lock.

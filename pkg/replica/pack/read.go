@@ -49,22 +49,27 @@ func (s *Store) findRun(runs manifest.Runs, topic uint64, offset record.Offset) 
 // Read returns consecutive batches of a topic, beginning with the one that contains offset: at least that one, and more
 // while they fit in maxBytes. It returns none if the runs lack the offset.
 func (s *Store) Read(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int) ([]record.Batch, error) {
+	return s.ReadInto(runs, topic, offset, maxBytes, nil)
+}
+
+// ReadInto is Read, but may put records into memory from buffer, unless that is nil.
+func (s *Store) ReadInto(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
 	run, _, err := s.findRun(runs, topic, offset)
 	if run == nil {
 		return nil, err
 	}
-	return s.readRun(run, topic, offset, maxBytes, false)
+	return s.readRun(run, topic, offset, maxBytes, buffer, false)
 }
 
-// ReadSparse is Read for a compacted topic. It returns holes for missing offsets, and nothing if the runs have no later record.
-func (s *Store) ReadSparse(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int) ([]record.Batch, error) {
+// ReadSparse is ReadInto for a compacted topic. It returns holes for missing offsets, and nothing if the runs have no later record.
+func (s *Store) ReadSparse(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
 	run, after, err := s.findRun(runs, topic, offset)
 	run = cmp.Or(run, after)
 	// An unreadable run may have the offset. A hole would make the reader skip its records.
 	if run == nil || err != nil {
 		return nil, err
 	}
-	return s.readRun(run, topic, offset, maxBytes, true)
+	return s.readRun(run, topic, offset, maxBytes, buffer, true)
 }
 
 // holeBytes is what a hole counts towards the size of a read: about the headers of itself and of the batch that it cuts off.
@@ -75,12 +80,14 @@ func Hole(from, to record.Offset, position record.Position, timestamp int64) rec
 	return record.Batch{First: from, Position: position - record.Position(to-from), Count: uint32(min(to-from, math.MaxUint32)), Timestamp: timestamp}
 }
 
-func (s *Store) readRun(run *manifest.Run, topic uint64, offset record.Offset, maxBytes int, isSparse bool) (out []record.Batch, _ error) {
+func (s *Store) readRun(run *manifest.Run, topic uint64, offset record.Offset, maxBytes int, buffer func(int) []byte, isSparse bool) (out []record.Batch, _ error) {
+	chunks := s.newChunkReader(run, maxBytes, buffer)
+	defer chunks.close()
 	for k, err := range s.walk(run, bound{topic: topic, offset: offset}, nil) {
 		var batches []Batch
 		fits := err == nil && (out == nil || k.Raw <= int64(maxBytes))
 		if fits && k.Topic == topic {
-			batches, err = s.cachedChunk(run, k)
+			batches, err = chunks.read(k, maxBytes)
 		}
 		// The batches before an unreadable chunk are still returned. The next read then gets the error.
 		if out == nil && err != nil {

@@ -278,6 +278,9 @@ func (s *Store) readFull(file vfs.File, buf []byte, f manifest.File, at int64) e
 	return nil
 }
 
+// decoderSlack is the spare capacity that lets the decoder copy in whole words.
+const decoderSlack = 16
+
 // buffers is the memory of one decoded frame.
 type buffers struct {
 	stored, raw []byte
@@ -294,8 +297,7 @@ func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(ra
 	if err != nil {
 		return err
 	}
-	const slack = 16 // lets the decoder copy in whole words
-	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+slack))
+	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+decoderSlack))
 	if err == nil && int64(len(buf.raw)) != at.Raw {
 		err = errMalformed
 	}
