@@ -97,6 +97,12 @@ func (c *packedCluster) harm(n *devcluster.Node, change func(path string) error)
 	require.NoError(c.t, change(paths[0]))
 }
 
+// removePack is harm for a running node, which reads its open file until it notices the removal.
+func (c *packedCluster) removePack(n *devcluster.Node) {
+	c.harm(n, os.Remove)
+	c.awaitPage(n.Agent().AdminAddr(), "/api/status", `"missing_files": 1`)
+}
+
 func truncate(path string) error { return os.Truncate(path, 10) }
 
 func (c *packedCluster) followers() (nodes []*devcluster.Node) {
@@ -133,7 +139,7 @@ func TestADirectReadWaitsForItsPack(t *testing.T) {
 	t.Parallel()
 	c := startPacked(t, 3)
 	n := c.followers()[0]
-	c.harm(n, os.Remove)
+	c.removePack(n)
 	c.disks[n.Name].refusesPacks.Store(false)
 	require.NoError(t, c.readAt(n))
 }
@@ -143,7 +149,7 @@ func TestReadersCrossPacksWhileNodesLackThem(t *testing.T) {
 	c, ctx := startPacked(t, 3), t.Context()
 	harmed := c.followers()
 	c.harm(harmed[0], truncate)
-	c.harm(harmed[1], os.Remove)
+	c.removePack(harmed[1])
 	for _, n := range harmed {
 		require.Equal(t, apierr.ReasonBehind, apierr.ReasonOf(c.readAt(n)), "a direct client retries")
 	}
@@ -223,7 +229,7 @@ func TestARemovalWaitsForPacksUnlessItIsForced(t *testing.T) {
 	t.Parallel()
 	c := startPacked(t, 3)
 	nodes := c.followers()
-	c.harm(nodes[0], os.Remove)
+	c.removePack(nodes[0])
 	require.Error(t, c.readAt(nodes[0]))
 	admin, req := nodev1.NewNodeClient(dialNode(t, c.Cluster, leader(t, c.Cluster), tlsconf.RoleAdmin)), &nodev1.RemovePeerRequest{Id: nodes[1].Agent().ID()}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)

@@ -192,6 +192,8 @@ func TestATopicGetsKeysLateAndSurvivesTheLossOfEveryKeyFile(t *testing.T) {
 			for _, run := range n.r.Topics().View().Runs {
 				require.NoError(t, n.fs.Remove(n.r.Topics().Packs.Path(run.Keys)))
 			}
+			_, err = n.r.Topics().Packs.Rescan(n.r.Topics().View().Runs) // it closes the removed files
+			require.NoError(t, err)
 		}
 		_, err = c.appendGroup(keyedPart("k", "1", "v", &record.KeyCondition{Expect: record.ExpectAbsent}))
 		require.ErrorAs(t, err, new(*replica.LookupError))
