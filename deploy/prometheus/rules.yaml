@@ -264,6 +264,15 @@ groups:
           summary: Packing is {{ $value | humanizeDuration }} behind at {{ $labels.instance }}.
           description: The backlog does not shrink. Clients notice nothing yet. Unpacked records take their full size on disk.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackinglags
+      - alert: LogdPackingSlowsProducers
+        expr: rate(logd_packs_throttled_seconds_total[5m]) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} slows producers, because packing is behind.'
+          description: Unpacked records would otherwise fill the disks. Each batch waits up to a second.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackingslowsproducers
       - alert: LogdPacksHoldDeleted
         expr: logd_packs_reclaimable_bytes > 2^30 and logd_packs_reclaimable_bytes > 0.6 * logd_packs_bytes
         for: 1h
