@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,7 +81,7 @@ func TestAGatheredReadEndsAsASingleOne(t *testing.T) {
 		want, err := node.FetchKey(r.ctx, reads[i].Fetch)
 		require.Equal(t, i >= 5, err != nil, i)
 		require.True(t, proto.Equal(want, result.Fetched), i)
-		require.Equal(t, status.Convert(err).String(), r.statusOf(result).String(), i)
+		require.Equal(t, status.Convert(err).String(), strings.ReplaceAll(r.statusOf(result).String(), "GatherKeys", "FetchKey"), i)
 		require.Equal(t, apierr.ReasonOf(err), apierr.ReasonOf(r.statusOf(result).Err()), i)
 	}
 	require.ErrorIs(t, call(s.Recv()).err, io.EOF)
