@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// coldBytes is the size limit of the cache. The cache may exceed it to hold coldEntries entries.
-	coldBytes = 16 << 20
+	// coldBytes is the size limit of the cache.
+	coldBytes = coldEntries * (outlineBytes + coldOverhead)
 	// coldEntries is how many entries Raft reads for one AppendEntries: 64, and the one before them. Raft holds
 	// them during its call anyway, and a cache for fewer would drop each just before its next use.
 	coldEntries = 65
@@ -54,7 +54,7 @@ func (c *coldCache) put(e commitlog.Entry) {
 	c.byIndex[e.Index] = e
 	c.order = append(c.order, e.Index)
 	c.bytes += int64(len(e.Data)) + coldOverhead
-	for c.bytes > coldBytes && len(c.order) > coldEntries {
+	for c.bytes > coldBytes {
 		old := c.byIndex[c.order[0]]
 		delete(c.byIndex, old.Index)
 		c.order = c.order[1:]

@@ -15,7 +15,7 @@ import (
 // For each request Raft reads 64 entries and the one before them, but the request carries only 4 MiB of entries. The
 // cache keeps the rest for the next requests, within its memory limit.
 func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
-	for _, size := range []int{100 << 10, 350 << 10, 1 << 20} {
+	for _, size := range []int{100 << 10, outlineBytes} {
 		testutil.Bubble(t, func(t *testing.T) {
 			const last = 500
 			var c coldCache
@@ -29,7 +29,7 @@ func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
 					c.mu.Lock()
 					held := int(c.bytes)
 					c.mu.Unlock()
-					require.LessOrEqual(t, held, max(coldBytes, coldEntries*(size+coldOverhead)))
+					require.LessOrEqual(t, held, coldBytes)
 				}
 			}
 			require.Equal(t, last+1, reads)

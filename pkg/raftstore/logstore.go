@@ -37,7 +37,10 @@ func (s *Store) LastIndex() (uint64, error) {
 // GetLog reads an entry. For the entry just before the log's first one, only the index and term are known, so GetLog
 // returns a no-op with them. A leader needs that entry to begin replication there. Outside [first-1, last], the error
 // is exactly raft.ErrLogNotFound, since Raft compares with ==.
-func (s *Store) GetLog(index uint64, out *raft.Log) error {
+func (s *Store) GetLog(index uint64, out *raft.Log) error { return s.getLog(index, out, largeBytes) }
+
+// getLog is GetLog, but caches an entry from the disk only if it has at most keepBytes.
+func (s *Store) getLog(index uint64, out *raft.Log, keepBytes int) error {
 	s.enter()
 	defer s.leave()
 	if index == 0 {
@@ -46,7 +49,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	if s.fillStartEntry(index, out) {
 		return nil
 	}
-	e, err := s.entry(index)
+	e, err := s.entry(index, keepBytes)
 	switch {
 	case errors.Is(err, commitlog.ErrNotFound):
 		// The log's start may have moved to this index since the check above.
@@ -80,7 +83,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 }
 
 // entry returns an entry from memory if it is cached, otherwise from disk.
-func (s *Store) entry(index uint64) (commitlog.Entry, error) {
+func (s *Store) entry(index uint64, keepBytes int) (commitlog.Entry, error) {
 	if e, ok := s.log.Cached(index); ok {
 		return e, nil
 	}
@@ -98,7 +101,7 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 		s.afterRead()
 	}
 	if err == nil && applied {
-		s.keep(e)
+		s.keep(e, keepBytes)
 	}
 	return e, err
 }
