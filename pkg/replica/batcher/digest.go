@@ -45,28 +45,38 @@ func hasSameRecords(a, b []byte) bool { return hashRecords(a, true) == hashRecor
 // hashRecords hashes the values, keys and headers of a batch. The encoding, the order of headers, timestamps and unknown
 // fields make no difference: they may change between two tries of one client.
 func hashRecords(records []byte, ignoresWriter bool) (h uint64) {
-	const value, key, header, headerKey, headerValue = 1, 5, 6, 1, 2 // the fields of log.v1.Record and log.v1.Header
+	const valueField, keyField, headerField = 1, 5, 6 // of log.v1.Record
 	for len(records) > 0 {
-		var rec message
+		var rec, key, value message
 		rec, records, _ = record.Cut(records) // an error leaves no rest
 		var headers uint64
 		if record.IsTombstone(rec) { // it differs from an empty value
 			headers = 1
 		}
 		for number, m := range rec.fields {
-			if number != header {
-				continue
+			switch number {
+			case valueField:
+				value = m
+			case keyField:
+				key = m
+			case headerField:
+				// A sum ignores the order, which changes between the tries of a client that keeps headers in a map.
+				headers += hashHeader(m, ignoresWriter)
 			}
-			name := m.field(headerKey)
-			if ignoresWriter && record.IsWriterHeader(string(name)) {
-				continue
-			}
-			// A sum ignores the order, which changes between the tries of a client that keeps headers in a map.
-			headers += combine(xxhash.Sum64(name), m.hashField(headerValue))
 		}
-		h = combine(h, rec.hashField(key), rec.hashField(value), headers)
+		h = combine(h, xxhash.Sum64(key), xxhash.Sum64(value), headers)
 	}
 	return h
+}
+
+// hashHeader returns the hash of a log.v1.Header, or 0 if it is ignored.
+func hashHeader(m message, ignoresWriter bool) uint64 {
+	const keyField, valueField = 1, 2
+	name := m.field(keyField)
+	if ignoresWriter && record.IsWriterHeader(string(name)) {
+		return 0
+	}
+	return combine(xxhash.Sum64(name), xxhash.Sum64(m.field(valueField)))
 }
 
 func combine(hashes ...uint64) uint64 {
@@ -75,8 +85,6 @@ func combine(hashes ...uint64) uint64 {
 
 // message is an encoded protobuf message.
 type message []byte
-
-func (m message) hashField(number protowire.Number) uint64 { return xxhash.Sum64(m.field(number)) }
 
 // field returns a singular field. In protobuf, its last occurrence counts.
 func (m message) field(number protowire.Number) (last []byte) {
@@ -91,15 +99,19 @@ func (m message) field(number protowire.Number) (last []byte) {
 // fields yields the length-delimited fields.
 func (m message) fields(yield func(protowire.Number, message) bool) {
 	for {
-		number, typ, n := protowire.ConsumeField(m)
+		number, typ, n := protowire.ConsumeTag(m)
 		if n < 0 {
 			return
 		}
+		m = m[n:]
+		var value []byte
 		if typ == protowire.BytesType {
-			_, _, tag := protowire.ConsumeTag(m)
-			if value, _ := protowire.ConsumeBytes(m[tag:]); !yield(number, value) {
-				return
-			}
+			value, n = protowire.ConsumeBytes(m)
+		} else {
+			n = protowire.ConsumeFieldValue(number, typ, m)
+		}
+		if n < 0 || typ == protowire.BytesType && !yield(number, value) {
+			return
 		}
 		m = m[n:]
 	}

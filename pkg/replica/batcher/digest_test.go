@@ -2,6 +2,7 @@ package batcher
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -64,4 +65,12 @@ func TestRetriesCrossTheSwitch(t *testing.T) {
 	require.Equal(t, &ReusedError{}, r.refusal(legacyWithID("two")))
 	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "a"))))
 	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "a")).Parts[0].Err)
+}
+
+func BenchmarkDigest(b *testing.B) {
+	batch, err := record.StoreBatch(records(slices.Repeat([]string{field(1, string(make([]byte, 100)))}, 1000)...), 1000, record.MaxBytes, time.Now().UnixNano())
+	require.NoError(b, err)
+	for b.Loop() {
+		hashRecords(batch, false)
+	}
 }
