@@ -128,6 +128,7 @@ func (e *engine) startRaft() (err error) {
 	e.batch = batcher.New(batcher.Config{
 		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.term, Log: log,
 		State: e.fsm, Topics: e.topics, MaxBytes: e.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: e.metrics.batches,
+		RoundTime: roundTime(e.cfg.Heartbeat),
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && e.probe != nil && e.probe.State != nil {

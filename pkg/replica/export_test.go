@@ -33,7 +33,7 @@ func (r *Replica) SetCommitTimeout(d time.Duration) { r.probe = &probe.Probe{Com
 
 // SpendLastRecords uses up the bytes of records that a node still accepts once its disk is critical.
 func (r *Replica) SpendLastRecords() error {
-	data := make([]byte, 2*batcher.MaxEntriesInFlight*entry.MaxBatchBytes)
+	data := make([]byte, 2*batcher.MaxRoundBytes)
 	return r.reserve.Admit([]*raft.Log{{Index: math.MaxUint64, Type: raft.LogCommand, Data: data}})
 }
 

@@ -9,9 +9,13 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
+
+// BorrowBytes is the size from which Batch.IsBorrowed pays.
+const BorrowBytes = batcher.BorrowBytes
 
 // Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
 // After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError, *GrowthError,
@@ -77,6 +81,24 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)
+}
+
+// roundTime returns how long a large round may take (I39). A follower responds to no heartbeat while it stores one, and
+// its request times out after two seconds.
+func roundTime(heartbeat time.Duration) time.Duration { return min(heartbeat/2, time.Second/2) }
+
+// IsBacklogged reports whether writers that can wait should submit little. More batches would only delay or crowd out
+// other writers, and all that is queued is still written once the disk is low.
+func (r *Replica) IsBacklogged() bool {
+	e := r.engine.Load()
+	if e == nil {
+		return false
+	}
+	limit := min(2*batcher.MaxRoundBytes, r.cfg.MaxInFlightBytes/4)
+	if _, reserve, _ := r.reserve.State(); reserve > 0 {
+		limit = min(limit, int64(reserve/8))
+	}
+	return e.batch.Load() >= limit
 }
 
 // WaitPosition waits until every record below the position can be read on this node. The error is a *BehindError if

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -22,7 +23,10 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-func TestMain(m *testing.M) { testutil.VerifyMain(m) }
+func TestMain(m *testing.M) {
+	buffers.Pool.OnPut = func(b []byte) { clear(b) }
+	testutil.VerifyMain(m)
+}
 
 const (
 	selfID  = "n1.00000001"

@@ -25,6 +25,9 @@ type Batch struct {
 	// Parts hold the records. Count is the sum of their counts. Each group of parts is appended or refused by itself.
 	// The caller must not change them after Submit.
 	Parts []record.Part
+	// IsBorrowed says that the caller reuses the memory of the records once Submit has returned (I40). Such a batch usually gets
+	// an entry of its own, so it should have at least BorrowBytes.
+	IsBorrowed bool
 	// Legacy selects the layout from before topics (entry.CheckLegacy), in which the batch is refused as a whole. It cannot
 	// be derived from the parts: a resent batch is only recognized in the layout of its first attempt.
 	Legacy bool

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/limits/ramp"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -26,8 +27,16 @@ import (
 // entries in flight have been synced and replicated.
 const retryAfter = 50 * time.Millisecond
 
-// MaxEntriesInFlight is the most entries in a round.
-const MaxEntriesInFlight = 4
+const (
+	// MaxEntriesInFlight is the most entries in a round. Raft stores up to 64 with one sync.
+	MaxEntriesInFlight = 32
+	// MaxRoundBytes bounds a round, unless it is one large entry. It is also the size of a request to a follower.
+	MaxRoundBytes = 4 << 20
+	// minRoundBytes bounds a round until rounds have proved quick. Four full batches fit with their timestamps.
+	minRoundBytes = 5 * entry.FullBytes
+	// roundOverhead is more than a request adds to the batches of a round. A second request would cost a second sync.
+	roundOverhead = MaxEntriesInFlight * 256
+)
 
 // Config connects a Batcher with one instance of Raft.
 type Config struct {
@@ -39,6 +48,7 @@ type Config struct {
 	State      State
 	Topics     Topics
 	MaxBytes   int64           // limit on the total size of the batches that wait or are in flight
+	RoundTime  time.Duration   // rounds grow beyond minRoundBytes only while they take less
 	Done       chan struct{}   // closed when Raft is gone; ends its open futures
 	Stop       <-chan struct{} // closed after Done
 	Metrics    *Metrics
@@ -72,7 +82,7 @@ type ApplyResult struct {
 //
 // Raft's main loop notices a commit only between two writes to its log. Proposing an entry while another is in flight
 // would therefore delay the other's response by a disk sync, and leave its producers idle. So the batcher proposes in
-// rounds: when nothing is in flight, it proposes up to MaxEntriesInFlight entries together, which Raft usually stores
+// rounds: when nothing is in flight, it proposes entries of up to MaxRoundBytes together, which Raft usually stores
 // with one sync. Unless an entry is full, a round first waits until the producers that just got responses have had time
 // to send again. Otherwise they would split into two groups that wait for each other's commits (see finishEntry).
 type Batcher struct {
@@ -88,6 +98,8 @@ type Batcher struct {
 	bytes           int64       // the size of batches waiting or in flight; guarded by mu
 	entriesInFlight int         // entries in flight; guarded by mu
 	roundBatches    int         // the batches of the newest round; guarded by mu
+	roundBytes      int         // their size; guarded by mu
+	fullRound       ramp.Size   // bounds a round of several entries; guarded by mu
 	lastProposed    time.Time   // when that round was proposed; guarded by mu
 	gather          gatherState // guarded by mu
 	closed          bool        // guarded by mu; once true nothing is queued
@@ -105,6 +117,7 @@ func New(cfg Config) *Batcher {
 	return &Batcher{
 		cfg: cfg, work: make(chan struct{}, 1),
 		inFlight:  inFlight{producers: make(map[[16]byte]int), requests: make(map[scopedID]*request)},
+		fullRound: ramp.Size{Min: minRoundBytes, Max: MaxRoundBytes - roundOverhead, Target: cfg.RoundTime},
 		proposals: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
@@ -123,12 +136,21 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 		return nil, err
 	}
 	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now(), pieceBytes: pieceBytes}
-	// Lookups and digests come before the locks, since reading key files or hashing records would stall all producers.
+	// Lookups, digests and copies come before the locks, where they would stall all producers.
 	if slices.ContainsFunc(batch.Parts, hasCondition) {
 		p.lookUp()
 	}
-	if slices.ContainsFunc(batch.Parts, hasRequestID) {
+	hasRequestIDs := slices.ContainsFunc(batch.Parts, hasRequestID)
+	if hasRequestIDs {
 		p.batch.AddDigests()
+	}
+	if batch.IsBorrowed {
+		// This comes before checkRequests, which keeps the parts.
+		if err := p.copyRecords(); err != nil {
+			return nil, err
+		}
+	}
+	if hasRequestIDs {
 		b.requestMu.Lock()
 		defer b.requestMu.Unlock()
 		if err := b.checkRequests(p); err != nil {
@@ -192,7 +214,7 @@ func (b *Batcher) enqueue(p *PendingBatch) {
 }
 
 // hasFullEntry reports whether the first entry of the queue, which is not empty, takes no more batches. mu is held.
-func (b *Batcher) hasFullEntry() bool { return len(b.queue) > 1 || b.queue[0].size >= entry.FullBytes }
+func (b *Batcher) hasFullEntry() bool { return len(b.queue) > 1 || b.queue[0].isFull() }
 
 // gatherState says how long the next round waits for more batches while nothing is in flight.
 type gatherState struct {
@@ -237,6 +259,7 @@ func (b *Batcher) finishEntry() {
 	if b.entriesInFlight > 0 {
 		return
 	}
+	b.fullRound.Observe(b.roundBytes, time.Since(b.lastProposed))
 	g := &b.gather
 	batches := b.roundBatches
 	switch {
@@ -419,16 +442,9 @@ func (b *Batcher) takeRound() (round []*proposal) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.roundBatches = 0
-	for len(b.queue) > 0 && len(round) < MaxEntriesInFlight {
+	b.roundBytes = 0
+	for len(b.queue) > 0 && b.canJoin(round, b.queue[0]) {
 		pr := b.queue[0]
-		if len(round) > 0 && pr.hasConditions {
-			// Its lookups would miss the records of the round's earlier entries (K1).
-			break
-		}
-		if len(round) > 0 && (pr.isLarge || round[0].isLarge) {
-			// The disk's reserve covers only one large entry in flight (I22).
-			break
-		}
 		b.queue = slices.Delete(b.queue, 0, 1)
 		b.queued -= len(pr.waiting)
 		b.dropStale(pr)
@@ -438,6 +454,7 @@ func (b *Batcher) takeRound() (round []*proposal) {
 		}
 		round = append(round, pr)
 		b.roundBatches += len(pr.waiting)
+		b.roundBytes += int(pr.size)
 	}
 	b.entriesInFlight = len(round)
 	b.lastProposed = time.Now()
@@ -445,4 +462,19 @@ func (b *Batcher) takeRound() (round []*proposal) {
 		b.gather = gatherState{skipsLeft: gatherSkips}
 	}
 	return round
+}
+
+// canJoin reports whether the round that is being taken has space for pr. mu is held.
+func (b *Batcher) canJoin(round []*proposal, pr *proposal) bool {
+	switch {
+	case len(round) == 0:
+		return true
+	case pr.hasConditions:
+		// Its lookups would miss the records of the round's earlier entries (K1).
+		return false
+	case pr.isLarge || round[0].isLarge:
+		// The disk's reserve covers only one large entry in flight (I22).
+		return false
+	}
+	return len(round) < MaxEntriesInFlight && b.roundBytes+int(pr.size) <= b.fullRound.Limit()
 }

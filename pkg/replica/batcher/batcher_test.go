@@ -156,7 +156,7 @@ func TestEntriesAreProposedInRounds(t *testing.T) {
 	const latency = 4 * time.Millisecond
 	withBatcher(t, latency, func(t *testing.T, b *Batcher, _ *slowCommit) {
 		full := string(make([]byte, entry.FullBytes))
-		values := append(slices.Repeat([]string{full}, 1+MaxEntriesInFlight+2), "small")
+		values := append(slices.Repeat([]string{full}, 1+4+2), "small")
 		rounds := make([]int, len(values))
 		var all sync.WaitGroup
 		for i, value := range values {
@@ -168,6 +168,30 @@ func TestEntriesAreProposedInRounds(t *testing.T) {
 		require.Equal(t, []int{1, 2, 2, 2, 2, 3, 3, 3}, rounds)
 		require.Equal(t, 3*latency, time.Since(began), "a round with a full entry waits for no more batches")
 	})
+}
+
+// I39
+func TestRoundsGrowOnlyWhileTheyAreQuick(t *testing.T) {
+	for _, tc := range []struct {
+		latency             time.Duration
+		batchBytes, entries int
+	}{
+		{10 * time.Millisecond, 250 << 10, 16},
+		{10 * time.Millisecond, 1000 << 10, 4},
+		{10 * time.Millisecond, entry.MaxBatchBytes - 100, 3}, // a fourth would need another request
+		{200 * time.Millisecond, entry.FullBytes, 4},
+	} {
+		withBatcher(t, tc.latency, func(t *testing.T, b *Batcher, s *slowCommit) {
+			b.fullRound.Target = 150 * time.Millisecond
+			batch := withRecords(Batch{Count: 1}, records(string(make([]byte, tc.batchBytes))))
+			for range 3 * MaxRoundBytes / tc.batchBytes {
+				_, err := b.Submit(batch)
+				require.NoError(t, err)
+			}
+			require.NoError(t, b.WaitDrained(t.Context()))
+			require.Equal(t, tc.entries, s.maxInFlight, "%+v", tc)
+		})
+	}
 }
 
 // After a round of five batches in two entries, the next round waits for five batches, or until an entry is full.

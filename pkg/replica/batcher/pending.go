@@ -30,6 +30,7 @@ type PendingBatch struct {
 	outcomes  []machine.PartOutcome // the verdicts behind res.Parts
 	onePart   [1]PartResult         // saves most batches an allocation for res.Parts
 
+	payload    []byte          // its own entry, from copyRecords until it is queued
 	pieceBytes int             // see Batch.pieceBytes
 	unlocated  []unlocatedPart // verify completes their results
 }

@@ -21,11 +21,19 @@ type proposal struct {
 	done          chan struct{} // closed when all have their outcomes
 	hasConditions bool          // it must lead its round
 	isLarge       bool          // it has its round to itself
+	payload       []byte        // set if Submit has encoded its only batch
 	future        raft.ApplyFuture
 	taken         bool // Raft accepted the proposal, as far as the batcher can tell
 }
 
+// isFull reports whether the entry takes no more batches.
+func (pr *proposal) isFull() bool { return pr.size >= entry.FullBytes || pr.payload != nil }
+
 func (pr *proposal) canTake(p *PendingBatch) bool {
+	if pr.payload != nil || p.payload != nil {
+		// The entry is encoded already, and would lack the other batches.
+		return false
+	}
 	if pr.pieceBytes+p.pieceBytes > maxPieceBytes {
 		// A mirror cannot tell the batches of an entry apart if they have the same timestamp.
 		return false
@@ -36,6 +44,8 @@ func (pr *proposal) canTake(p *PendingBatch) bool {
 
 func (pr *proposal) add(p *PendingBatch) {
 	p.done = pr.done
+	pr.payload = p.payload
+	p.payload = nil // a slow client may hold p for long
 	pr.waiting = append(pr.waiting, p)
 	pr.size += p.size
 	pr.pieceBytes += p.pieceBytes
@@ -85,6 +95,9 @@ func (b *Batch) isPlain() bool {
 
 // encode builds the entry with one allocation. It copies the records, since Raft takes an entry as one slice.
 func (pr *proposal) encode() []byte {
+	if pr.payload != nil {
+		return pr.payload
+	}
 	batches := 0
 	for range pr.merges {
 		batches++

@@ -15,7 +15,6 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -27,8 +26,6 @@ const (
 	checksPerReserve = 16
 	// typicalReserve is the usual default reserve; see defaultReserve.
 	typicalReserve = 256 << 20
-	// roundBytes is the size of a round of entries without a large Kafka batch.
-	roundBytes = batcher.MaxEntriesInFlight * entry.MaxBatchBytes
 	// minKafkaBytes admits the default batches of Kafka's clients on any disk.
 	minKafkaBytes = 2 << 20
 )
@@ -249,7 +246,7 @@ func (d *Disk) MaxKafkaBytes() int {
 // the entries that follow them in the log.
 func (d *Disk) lastRecordBytes() int64 {
 	const heads = record.MaxParts << 10 // what an entry has besides its records
-	return 2 * int64(max(roundBytes, d.MaxKafkaBytes()+heads))
+	return 2 * int64(max(batcher.MaxRoundBytes, d.MaxKafkaBytes()+heads))
 }
 
 // Admit refuses entries with records while the disk is critical (see Disk), once it has accepted lastRecordBytes.

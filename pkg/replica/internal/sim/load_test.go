@@ -114,12 +114,25 @@ func (p *simProxy) submit(n *simNode, b *openBatch) (*replica.PendingBatch, erro
 	if b.batch.Parts != nil {
 		batch := b.batch
 		batch.Parts = slices.Clone(batch.Parts) // a refusal empties them
+		if batch.FirstSeq%2 == 0 {
+			return submitBorrowed(n, batch)
+		}
 		return n.r.Submit(batch)
 	}
 	legacy := b.batch
 	legacy.Legacy = true
 	legacy.Parts = []record.Part{{Topic: record.DefaultTopic, Count: legacy.Count, Records: framed(b.msgs...), Key: b.key}}
 	return n.r.Submit(legacy)
+}
+
+// submitBorrowed overwrites the records after Submit, as the next user of a pooled buffer would (I40).
+func submitBorrowed(n *simNode, b replica.Batch) (*replica.PendingBatch, error) {
+	b.IsBorrowed = true
+	for i := range b.Parts {
+		b.Parts[i].Records = slices.Clone(b.Parts[i].Records)
+		defer clear(b.Parts[i].Records)
+	}
+	return n.r.Submit(b)
 }
 
 // send submits the open batches that are not in flight. It reports false when the node takes no more.

@@ -22,7 +22,7 @@ import (
 
 const (
 	// appendWindow and appendBytes limit the unacknowledged batches of an Append stream. A proxy sends at
-	// most five, each of 256 KiB or of one record. A larger Kafka batch is in flight alone.
+	// most five, each of up to 1 MiB. A larger Kafka batch is in flight alone.
 	appendWindow = 16
 	appendBytes  = 8 << 20
 	// maxAppendDelay is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
@@ -58,8 +58,9 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 			}
 			return w, err
 		},
-		submit: s.submitAppend,
-		ack:    s.appendResponse,
+		submit:       s.submitAppend,
+		ack:          s.appendResponse,
+		isBacklogged: s.Replica.IsBacklogged,
 	}).run(s.Streams, stream)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
@@ -27,7 +28,8 @@ type PendingBatch interface {
 
 // write is a batch that is ready for the replica.
 type write struct {
-	batch replica.Batch
+	batch   replica.Batch
+	scratch scratch
 	// exclusive is true if the state machine may well refuse the batch. A ProduceStream then has nothing else in
 	// flight, so that it appends no record after a refusal.
 	exclusive   bool
@@ -66,6 +68,8 @@ type stages struct {
 	submit func(w write) (submission, error)
 	// ack appends the encoded acknowledgement of a batch to out.
 	ack func(out []byte, b submission, r replica.Result) ([]byte, error)
+	// isBacklogged reports whether the stream may have only backloggedBytes in flight. It may be nil.
+	isBacklogged func() bool
 }
 
 // pipeline is an ordered stream of batches: one goroutine receives and submits
@@ -151,13 +155,32 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			// The whole budget is free only once all earlier batches are acknowledged, and no later one fits beside it.
 			cost = p.maxBytes
 		}
-		if err := p.byteBudget.Acquire(ctx, cost); err != nil {
+		if err := p.acquire(ctx, cost); err != nil {
 			return
 		}
 		if !p.trySubmit(w, cost) {
 			return
 		}
 	}
+}
+
+// backloggedBytes is what a stream may have in flight while the leader has a backlog. With their full windows, a few
+// streams would fill log.max_in_flight, and all writers would be refused.
+const backloggedBytes = 5 * entry.FullBytes
+
+// acquire waits until the stream may have cost more bytes in flight. It waits only for the stream's own batches.
+func (p *pipeline) acquire(ctx context.Context, cost int64) error {
+	var withheld int64
+	if p.isBacklogged != nil && p.isBacklogged() {
+		withheld = max(0, p.maxBytes-max(cost, backloggedBytes))
+	}
+	if err := p.byteBudget.Acquire(ctx, cost+withheld); err != nil {
+		return err
+	}
+	if withheld > 0 {
+		p.byteBudget.Release(withheld)
+	}
+	return nil
 }
 
 // trySubmit submits and queues under one lock, so that nothing is submitted after the end of the stream. It

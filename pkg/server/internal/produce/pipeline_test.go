@@ -1,10 +1,12 @@
 package produce
 
 import (
+	"context"
 	"io"
 	"math"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -98,4 +100,26 @@ func TestNothingIsSubmittedAfterAStreamEnds(t *testing.T) {
 	for range 3 {
 		require.False(t, p.trySubmit(write{}, 0))
 	}
+}
+
+func TestABacklogNarrowsTheWindow(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const batch = 1 << 20
+		isBacklogged := false
+		p := newPipeline(appendWindow, appendBytes, nil, stages{isBacklogged: func() bool { return isBacklogged }})
+		isAdmitted := func(cost int64) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return p.acquire(ctx, cost) == nil
+		}
+		for range 5 {
+			require.True(t, isAdmitted(batch))
+		}
+		isBacklogged = true
+		p.byteBudget.Release(4 * batch)
+		require.False(t, isAdmitted(batch))
+		require.True(t, isAdmitted(backloggedBytes-batch))
+		p.byteBudget.Release(backloggedBytes)
+		require.True(t, isAdmitted(appendBytes), "a stream with nothing in flight never waits")
+	})
 }

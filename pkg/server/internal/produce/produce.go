@@ -24,6 +24,7 @@ import (
 type Replica interface {
 	// Submit queues batches in the order of the calls, and deduplicates them. It does not wait for Raft.
 	Submit(b replica.Batch) (PendingBatch, error)
+	IsBacklogged() bool
 	View() replica.View
 }
 
@@ -48,8 +49,9 @@ func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
 	if w.batch.IsKafka() {
 		bytesLeft = record.MaxKafkaBatch
 	}
+	w.scratch = newScratch(parts)
 	for at, group := range record.Groups(parts) {
-		if err := s.storeGroup(by, group, w.batch.Timestamp, bytesLeft); err != nil {
+		if err := s.storeGroup(by, group, w.scratch, w.batch.Timestamp, bytesLeft); err != nil {
 			// A proxy's batch has the groups of many calls. Refusing the whole batch would fail all of them.
 			w.batch.Refuse(at, len(group), err)
 		}
@@ -65,7 +67,7 @@ func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
 
 // storeGroup converts the records of a group to their stored form, or returns why the group is refused. bytesLeft
 // is the free space in the batch.
-func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, bytesLeft int) error {
+func (s *Service) storeGroup(by call.Caller, group []record.Part, to scratch, now int64, bytesLeft int) error {
 	if group[0].Kafka != nil {
 		if err := checkKafkaGroup(group, bytesLeft); err != nil {
 			return err
@@ -77,7 +79,7 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, byt
 		if _, err := by.Permit(p.Topic); err != nil {
 			return err
 		}
-		stored, err := record.StoreBatch(p.Records, p.Count, s.MaxRecordBytes, now)
+		stored, err := to.store(p, s.MaxRecordBytes, now)
 		if err != nil {
 			return recorderr.Refusal("", err)
 		}
@@ -127,11 +129,13 @@ func (s *Service) awaitTopics(ctx context.Context) {
 	}
 }
 
-// submit hands a write to the replica, and does not wait for Raft. t may be nil.
+// submit hands a write to the replica, and does not wait for Raft. Its records are gone afterwards. t may be nil.
 func (s *Service) submit(w write, t *batchTrace) (submission, error) {
 	b := &w.batch
 	t.attach(b)
+	b.IsBorrowed = w.scratch.isPooled()
 	p, err := s.Replica.Submit(*b)
+	w.scratch.release(b.Parts)
 	if err != nil {
 		t.end(err)
 	}
