@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/logd-io/logd/internal/limits/ramp"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -47,6 +48,7 @@ type appender struct {
 	lastAck      int64              // guarded by mu
 	acks         int                // batches acknowledged on the open stream; guarded by mu
 
+	batchSize       ramp.Size // for the open stream; guarded by mu
 	linger          linger    // guarded by mu
 	peakRecords     peak      // records waiting and in flight; guarded by mu
 	peakClientBytes peak      // bytes held by the client that held most; guarded by mu
@@ -61,6 +63,7 @@ func newAppender(svc *Service, k appenderKey) *appender {
 	return &appender{
 		svc: svc, appenderKey: k, producer: newProducer(), recordGrowth: record.Overhead + record.WriterBytes(k.principal),
 		clients: make(map[net.Addr]*client), sweepAt: minSweepClients,
+		batchSize:  ramp.Size{Min: svc.cfg.BatchBytes, Max: batchGrowth * svc.cfg.BatchBytes, Target: batchTime},
 		wakeSender: make(chan struct{}, 1), wakeRun: make(chan struct{}, 1),
 	}
 }

@@ -53,6 +53,7 @@ func (a *appender) open(up route.Upstream) *appendStream {
 	s := &appendStream{a: a, up: up, ctx: ctx, cancel: cancel, began: a.svc.now(), done: make(chan struct{})}
 	a.mu.Lock()
 	a.acks = 0
+	a.batchSize.Reset()
 	a.senderIdle = false
 	a.paused = false
 	if len(a.inflight) == 0 && a.seq != 0 {

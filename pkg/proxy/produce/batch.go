@@ -56,13 +56,16 @@ type partLocation struct {
 	bytesBefore   int    // size of those records, in bytes
 }
 
+// sharedPartBytes bounds a part that several ops share. A node reads and verifies a whole part to serve one of its records.
+const sharedPartBytes = 256 << 10
+
 // assign gives o its location in b. It returns false if b would have too many parts.
 func (b *batch) assign(o *op, shared bool) bool {
 	i := -1
 	if shared {
 		i = b.sharedPart(o.topic)
 	}
-	if i >= 0 {
+	if i >= 0 && b.parts[i].size+o.bytes() <= sharedPartBytes {
 		p := &b.parts[i]
 		o.location = partLocation{i, p.Count, p.size}
 		p.Count += o.count()

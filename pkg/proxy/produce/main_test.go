@@ -4,6 +4,11 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/logd-io/logd/internal/rpc/buffers"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	buffers.Pool.OnPut = func(b []byte) { clear(b) }
+	goleak.VerifyTestMain(m)
+}

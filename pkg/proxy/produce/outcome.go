@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -39,6 +40,7 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error 
 	res.end(b)
 	a.noteFinished(b, res.unary.n)
 	a.noteProgress()
+	a.batchSize.Observe(b.bytes, time.Duration(a.lastAck-b.sentAt))
 	if a.queue.n > 0 {
 		a.wake()
 	}

@@ -18,11 +18,11 @@ type Config struct {
 	HoldBytes      int64         // their bytes; defaults.MaxHeldBytes
 	AckTimeout     time.Duration // a stream is opened again if its leader leaves batches without a response for this long; 3 s
 	IdleTimeout    time.Duration // an append stream without work closes after it; 60 s
-	BatchBytes     int           // bound of a batch, unless one record is larger; 256 KiB
+	BatchBytes     int           // size of a full batch, which may grow by batchGrowth or for one larger record; 256 KiB
 	MaxRecordBytes int           // 1 MiB less 4 KiB
 	MaxAppenders   int           // append streams at a time, up to three for each principal; 2,048
 	StreamRecords  int           // records of one ProduceStream without a response; 4,096
-	StreamBytes    int           // their bytes, which one more record may exceed; 1 MiB
+	StreamBytes    int           // their bytes, which one more record may exceed; 8 MiB
 
 	Events *events.Log // gets an event for each hold; may be nil
 }
@@ -36,7 +36,7 @@ func (c Config) withDefaults() Config {
 	orDefault(&c.MaxRecordBytes, record.MaxBytes)
 	orDefault(&c.MaxAppenders, 2048)
 	orDefault(&c.StreamRecords, 4096)
-	orDefault(&c.StreamBytes, 1<<20)
+	orDefault(&c.StreamBytes, 8<<20)
 	return c
 }
 

@@ -1,12 +1,23 @@
 package produce
 
-import "github.com/logd-io/logd/pkg/record"
+import (
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+)
 
 // maxPartialBatches is how many batches in flight may have any size. Each further batch must be full. If the recent
 // peak number of records reaches gatherThreshold, the second batch waits for more records (see isGathering).
 const (
 	maxPartialBatches = 2
 	gatherThreshold   = 8
+)
+
+// A batch takes up to batchGrowth times Config.BatchBytes while the leader acknowledges such batches within batchTime. The
+// log remembers only record.Window batches, so only larger ones give a slow sync more bytes. On a slow link they would time out.
+const (
+	batchGrowth = 4
+	batchTime   = 500 * time.Millisecond
 )
 
 // admission says whose records may go into a new batch.
@@ -20,7 +31,7 @@ const (
 
 // nextAdmission returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it
 // writes one while the other is in transit. More batches would each be smaller, but cost proxy and leader just as much.
-// So a third batch must be full, or hold a record that needs a batch of its own. While both light and heavy clients
+// So a third batch must have BatchBytes, or hold a record that needs a batch of its own. While both light and heavy clients
 // send, further batches are reserved for the light clients, so that they do not wait for the records of heavy ones. mu
 // is held.
 func (a *appender) nextAdmission() admission {
@@ -93,9 +104,9 @@ func (a *appender) bytesInFlight() (n int) {
 // light clients cannot starve the heavy ones. mu is held.
 func (a *appender) takeBatch(admitted admission, res *results) *batch {
 	now := a.svc.now()
-	limit := a.svc.cfg.BatchBytes
+	limit := a.batchSize.Limit()
 	if a.hasMixedLoad(now) {
-		limit = min(limit, mixedBatchBytes)
+		limit = min(a.svc.cfg.BatchBytes, mixedBatchBytes)
 	}
 	b := &batch{first: a.seq, sentAt: now}
 	a.hitPartLimit = false
