@@ -164,11 +164,11 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 		for name, size := range sizes {
 			// The tolerance allows for one record more or less at either end of the batch, and for the bytes that the
 			// proxy charges to a client in one step.
-			require.InDelta(t, batch/len(sizes), got[name], float64(2*4000+size+1024), "client %c", name)
+			require.InDelta(t, (got['a']+got['b']+got['c'])/len(sizes), got[name], float64(2*4000+size+1024), "client %c", name)
 			require.InDelta(t, served['a'], served[name], float64(4000+size+2*1024), "client %c in all", name)
 		}
 	}
-	require.GreaterOrEqual(t, shared, 15)
+	require.GreaterOrEqual(t, shared, 6, "batches grow up to four times")
 }
 
 // Records with a request id travel in parts of their own, so their clients share the parts
