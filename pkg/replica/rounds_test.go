@@ -112,7 +112,7 @@ func BenchmarkBulkWithSlowSyncs(b *testing.B) {
 					return 10 * time.Millisecond
 				})
 			}).leader()
-			batch := batchOf(slices.Repeat([]string{strings.Repeat("v", 1<<10)}, kib)...)
+			batch := replica.LegacyBatch(uint32(kib), testutil.Batch(slices.Repeat([]string{strings.Repeat("v", 1<<10)}, kib)...), 0)
 			batch.IsBorrowed = true
 			b.SetBytes(int64(kib) << 10)
 			b.ReportAllocs()
