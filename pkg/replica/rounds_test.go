@@ -43,13 +43,13 @@ func withSlowSegments(fs vfs.FS, kind faultfs.Kind, delay func(bytes int) time.D
 	}))
 }
 
-// I39: a round of 4 MiB would keep these followers from responding to heartbeats.
+// I39: a round of 4 MiB would keep followers that write 7 MiB a second from responding to heartbeats.
 func TestBulkWritesDeposeNoLeaderOfSlowDisks(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
 			cfg.SegmentBytes = 16 << 20
-			cfg.FS = withSlowSegments(cfg.FS, faultfs.Write, func(n int) time.Duration { return time.Duration(n) * time.Second / (7 << 20) })
+			cfg.FS = withSlowSegments(cfg.FS, faultfs.Write, func(n int) time.Duration { return time.Duration(n>>16) * 9 * time.Millisecond })
 		})
 		l := c.leader()
 		term := l.r.View().Term
@@ -66,22 +66,31 @@ func TestBulkWritesDeposeNoLeaderOfSlowDisks(t *testing.T) {
 
 // I10: the leader loses power within a full round, and a follower later gets the entries from a disk.
 func TestAPowerLossInAFullRound(t *testing.T) {
-	for _, segment := range []int64{64 << 10, 16 << 20} {
+	// Virtual time stands still while a goroutine waits for a lock. So no sync is slow at a start, or while packing trims the log.
+	for segment, delay := range map[int64]time.Duration{64 << 10: 0, 16 << 20: 10 * time.Millisecond} {
 		testutil.Bubble(t, func(t *testing.T) {
+			var currentDelay atomic.Int64
 			c := boot(t, 3, func(cfg *replica.Config) {
 				cfg.Heartbeat = 300 * time.Millisecond
 				cfg.SegmentBytes = segment
 				cfg.CacheBytes = 1 << 20
-				cfg.FS = withSlowSegments(cfg.FS, faultfs.Sync, func(int) time.Duration { return 10 * time.Millisecond })
+				cfg.FS = withSlowSegments(cfg.FS, faultfs.Sync, func(int) time.Duration { return time.Duration(currentDelay.Load()) })
 			})
 			l := c.leader()
 			away := c.followers()[0]
 			require.NoError(t, away.stop())
 			const acknowledged = 7
+			currentDelay.Store(int64(delay))
 			_, err := submitBulk(t, l, 12)[acknowledged-1].Result()
 			require.NoError(t, err)
-			time.Sleep(5 * time.Millisecond)
-			l.losePower(1)
+			time.Sleep(delay / 2)
+			c.partition(l)
+			torn := l.fs.Crash(1)
+			currentDelay.Store(0)
+			time.Sleep(delay)
+			require.NoError(t, l.stop())
+			l.fs = torn
+			c.heal()
 			l.start()
 			away.start()
 			c.awaitNext(acknowledged)
