@@ -8,6 +8,9 @@
 // after its answer has arrived. The nodes' logs are read and added when everything is over. Two sends are the
 // same send only when they share a request id.
 //
+// Each record has its own event, also in a message with many. A ProduceBatchStream counts as a ProduceStream, and each
+// of its messages as a ProduceBatch.
+//
 // # The checks
 //
 // Every record in the log is matched to the send it came from: acknowledged records by their offset, the others

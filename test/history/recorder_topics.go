@@ -63,15 +63,25 @@ type batchRequest interface {
 	GetDone() string
 }
 
+// partEvents returns a Produce event for each record of a part of that batch.
+func (r *Recorder) partEvents(part *logv1.TopicRecords, batch int32) []Event {
+	events := make([]Event, len(part.GetRecords()))
+	for n, rec := range part.GetRecords() {
+		e := produceEvent(rec)
+		e.Topic, e.Batch = r.topic(part.GetTopic()), batch
+		e.Conditional, e.Asked = n == 0 && part.ExpectedOffset != nil, part.GetExpectedOffset()
+		events[n] = e
+	}
+	return events
+}
+
 // invokeBatch runs call(), which sends req, and records one Produce event for each record.
 func (c *Conn) invokeBatch(ctx context.Context, req batchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
 	number := c.r.batches.Add(1)
 	parts := make([][]int, len(req.GetParts()))
 	for p, part := range req.GetParts() {
-		for n, rec := range part.GetRecords() {
-			e := produceEvent(rec)
-			e.Topic, e.Batch, e.Key = c.r.topic(part.GetTopic()), number, c.key(ctx)
-			e.Conditional, e.Asked = n == 0 && part.ExpectedOffset != nil, part.GetExpectedOffset()
+		for _, e := range c.r.partEvents(part, number) {
+			e.Key = c.key(ctx)
 			i := c.begin(e)
 			c.end(i, Forever, func(e *Event) { e.Job = c.r.scheduleOf(req, e.Start) })
 			parts[p] = append(parts[p], i)
