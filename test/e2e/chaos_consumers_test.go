@@ -94,12 +94,16 @@ func (k *chaosConsumer) next() error {
 func (k *chaosConsumer) stream() error {
 	ctx, cancel := context.WithCancel(k.c.stopCtx)
 	defer cancel()
-	s, err := k.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Exclusive: true})
+	s, err := k.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Exclusive: true, WithBatches: rand.IntN(2) == 0})
 	for err == nil && rand.IntN(40) > 0 {
 		var resp *logv1.ConsumeResponse
 		resp, err = s.Recv()
-		if err == nil {
-			_, err = k.Commit(ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: resp.GetDone()})
+		tokens := resp.GetDoneTokens()
+		if len(tokens) == 0 {
+			tokens = []string{resp.GetDone()}
+		}
+		for ; err == nil && len(tokens) > 0; tokens = tokens[1:] {
+			_, err = k.Commit(ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: tokens[0]})
 		}
 	}
 	return ignoreReason(apierr.ReasonCursorMoved, err)

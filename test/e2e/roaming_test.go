@@ -201,11 +201,11 @@ func (m *roamingClient) follow(int) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(m.c.stopCtx, cancel)() // the producers may have stopped
-			s, err := client.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
+			s, err := client.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from, WithBatches: rand.IntN(2) == 0})
 			if err != nil {
 				return err
 			}
-			for ; left > 0; left-- {
+			for left > 0 {
 				resp, err := s.Recv()
 				switch {
 				case errors.Is(err, io.EOF):
@@ -213,7 +213,9 @@ func (m *roamingClient) follow(int) error {
 				case err != nil:
 					return err
 				}
-				from = resp.GetRecord().GetOffset() + 1
+				records := harness.RecordsOf(resp)
+				left -= len(records)
+				from = records[len(records)-1].GetOffset() + 1
 				if m.cluster != "" {
 					m.position = max(m.position, from)
 				}

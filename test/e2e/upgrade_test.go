@@ -1,11 +1,13 @@
 package e2e_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -23,16 +25,42 @@ func TestUpgradeLatest(t *testing.T) {
 			w.up()
 			tr := w.load()
 			tr.more(200)
-			for _, to := range []string{bin, old, bin} {
+			for round, to := range []string{bin, old, bin} {
 				for _, n := range w.Nodes {
 					w.restart(n, to)
 					tr.more(100)
 				}
+				w.requireGoClientWorks(fmt.Sprint("round-", round))
 			}
 			t.Logf("longest wait %v", tr.LongestWait())
 			tr.finish()
 		})
 	}
+}
+
+// requireGoClientWorks writes and reads a new topic through the proxy. The Go client asks for many records in each
+// message, which released programs do not know.
+func (w *world) requireGoClientWorks(name string) {
+	w.t.Helper()
+	const records, from, to = 300, 7, 290
+	ctx, cancel := w.withTimeout(waitTimeout)
+	defer cancel()
+	topic := w.clientOf(w.proxy).Topic(name)
+	producer, err := topic.Producer(ctx, 0)
+	require.NoError(w.t, err)
+	sent := make([]string, records)
+	for i := range sent {
+		sent[i] = fmt.Sprint("record ", i)
+		require.NoError(w.t, producer.Send(ctx, &logv1.Record{Value: []byte(sent[i])}))
+	}
+	require.NoError(w.t, producer.Close(ctx))
+	var read []string
+	require.NoError(w.t, topic.ConsumeRange(ctx, from, to, func(rec *logv1.Record) error {
+		read = append(read, string(rec.GetValue()))
+		return nil
+	}))
+	require.Equal(w.t, sent[from:to], read)
+	require.EqualValues(w.t, records, w.topicNextOffset("client", name))
 }
 
 // A follower catches up with a leader of the other version, even if that takes many replication requests of the

@@ -1,17 +1,20 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
@@ -108,7 +111,7 @@ func (c *workload) startRoaming() {
 	}
 }
 
-// startNaive starts the clients that use only the first proxy.
+// startNaive starts the clients that use only the first proxy. Every other stream has many records in a message.
 func (c *workload) startNaive() {
 	client := func(kind string, i int) logv1.LogClient {
 		return logv1.NewLogClient(harness.InTopic(c.w.recordedConn(c.recorder, fmt.Sprint(kind, " ", i), c.w.proxy, appPrincipal), c.topic(i)))
@@ -117,9 +120,14 @@ func (c *workload) startNaive() {
 		unary := client("unary", i)
 		c.wg.Go(func() { c.runUnary(i, unary) })
 	}
+	hasBatchStreams := c.w.proxy.Path == filepath.Join(bin, "logproxy") // released proxies lack the method
 	for i := range streamClients {
-		stream := client("stream", i)
-		c.wg.Go(func() { c.runStream(100+i, stream) })
+		run := c.runStream
+		if hasBatchStreams && i%2 == 1 {
+			run = c.runBatchStream
+		}
+		conn := c.w.recordedConn(c.recorder, fmt.Sprint("stream ", i), c.w.proxy, appPrincipal)
+		c.wg.Go(func() { run(100+i, conn, c.topic(i)) })
 	}
 	for i := range readerClients {
 		reader := client("reader", i)
@@ -129,7 +137,8 @@ func (c *workload) startNaive() {
 		conn, at := c.w.recordedConn(c.recorder, fmt.Sprint("tail ", i), c.w.proxy, appPrincipal), new(atomic.Uint64)
 		c.tails = append(c.tails, at)
 		c.tailing.Go(func() {
-			err := harness.Tail(c.ctx, harness.InTopic(conn, c.topic(i)), 0, func(rec *logv1.Record) bool {
+			req := &logv1.ConsumeRequest{WithBatches: i%2 == 0}
+			err := harness.TailWith(c.ctx, harness.InTopic(conn, c.topic(i)), req, func(rec *logv1.Record) bool {
 				at.Store(rec.GetOffset() + 1)
 				return true
 			})
@@ -164,34 +173,58 @@ func (c *workload) produce(p, i int, client logv1.LogClient) (offset uint64, ok 
 	return resp.GetOffset(), true
 }
 
-// runStream writes without waiting for each answer.
-func (c *workload) runStream(p int, client logv1.LogClient) {
-	s, err := client.ProduceStream(c.ctx)
+// runStream writes one record in each message.
+func (c *workload) runStream(p int, conn grpc.ClientConnInterface, topic string) {
+	s, err := logv1.NewLogClient(harness.InTopic(conn, topic)).ProduceStream(c.ctx)
 	if err != nil {
 		c.fail(err)
 		return
 	}
+	writeStream(c, p, s, 1, func(records []*logv1.Record) *logv1.ProduceRequest {
+		return &logv1.ProduceRequest{Record: records[0]}
+	})
+}
+
+// runBatchStream writes up to five records in each message.
+func (c *workload) runBatchStream(p int, conn grpc.ClientConnInterface, topic string) {
+	s, err := logv1.NewTopicsClient(conn).ProduceBatchStream(c.ctx)
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	writeStream(c, p, s, 5, func(records []*logv1.Record) *logv1.TopicRecords {
+		return &logv1.TopicRecords{Topic: cmp.Or(topic, "default"), Records: records}
+	})
+}
+
+// writeStream sends messages of 1 to maxRecords records, without waiting for each answer.
+func writeStream[Req, Resp any](c *workload, p int, s grpc.BidiStreamingClient[Req, Resp], maxRecords int, message func([]*logv1.Record) *Req) {
+	recordsIn := func(i int) int { return 1 + i%maxRecords }
 	var sending sync.WaitGroup
 	var sent atomic.Int64
 	sending.Go(func() {
 		for i := 0; !c.isStopped(); i++ {
+			records := make([]*logv1.Record, recordsIn(i))
+			for n := range records {
+				records[n] = numberedRequest(p, i*maxRecords+n).Record
+			}
 			sent.Add(1)
-			if s.Send(numberedRequest(p, i)) != nil {
+			if s.Send(message(records)) != nil {
 				return // the receiver gets the error
 			}
-			c.think(10 * time.Millisecond)
+			c.think(time.Duration(len(records)) * 10 * time.Millisecond)
 		}
 		_ = s.CloseSend()
 	})
 	defer sending.Wait()
-	for i := int64(0); ; i++ {
+	for i := 0; ; i++ {
 		if _, err := s.Recv(); err != nil {
-			if !c.isStopped() || i != sent.Load() {
+			if !c.isStopped() || int64(i) != sent.Load() {
 				c.fail(fmt.Errorf("produce stream %d after %d answers: %w", p, i, err))
 			}
 			return
 		}
-		c.appended.Add(1)
+		c.appended.Add(uint64(recordsIn(i)))
 	}
 }
 

@@ -170,13 +170,19 @@ func Number(value []byte) (uint64, error) {
 // Tail reads the log, starting at the given offset, and passes each record to f. It blocks until f returns false, ctx
 // ends or the stream fails. It returns a *GapError if a record does not have the next offset.
 func Tail(ctx context.Context, conn grpc.ClientConnInterface, from uint64, f func(*logv1.Record) (more bool)) error {
+	return TailWith(ctx, conn, &logv1.ConsumeRequest{Offset: from}, f)
+}
+
+// TailWith is Tail with a request, which may ask for batches.
+func TailWith(ctx context.Context, conn grpc.ClientConnInterface, req *logv1.ConsumeRequest, f func(*logv1.Record) (more bool)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := logv1.NewLogClient(conn).ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
+	stream, err := logv1.NewLogClient(conn).ConsumeStream(ctx, req)
 	if err != nil {
 		return err
 	}
-	for want := from; ; want++ {
+	want := req.GetOffset()
+	for {
 		resp, err := stream.Recv()
 		switch {
 		case errors.Is(err, io.EOF):
@@ -184,14 +190,24 @@ func Tail(ctx context.Context, conn grpc.ClientConnInterface, from uint64, f fun
 		case err != nil:
 			return err
 		}
-		rec := resp.GetRecord()
-		if rec.GetOffset() != want {
-			return &GapError{Want: want, Got: rec.GetOffset()}
-		}
-		if !f(rec) {
-			return nil
+		for _, rec := range RecordsOf(resp) {
+			if rec.GetOffset() != want {
+				return &GapError{Want: want, Got: rec.GetOffset()}
+			}
+			if !f(rec) {
+				return nil
+			}
+			want++
 		}
 	}
+}
+
+// RecordsOf returns the batch of a response, or else its one record.
+func RecordsOf(resp *logv1.ConsumeResponse) []*logv1.Record {
+	if batch := resp.GetRecords(); len(batch) > 0 {
+		return batch
+	}
+	return []*logv1.Record{resp.GetRecord()}
 }
 
 // GapError reports that a stream did not continue with the next offset.

@@ -62,7 +62,7 @@ func toTopicRequest(request any, topic string) any {
 	case *logv1.ProduceRequest:
 		return &logv1.TopicProduceRequest{Topic: topic, Record: req.Record}
 	case *logv1.ConsumeRequest:
-		return &logv1.TopicConsumeRequest{Topic: topic, Offset: req.Offset, Linearizable: req.Linearizable}
+		return &logv1.TopicConsumeRequest{Topic: topic, Offset: req.Offset, Linearizable: req.Linearizable, WithBatches: req.WithBatches}
 	case *logv1.GetOffsetsRequest:
 		return &logv1.TopicOffsetsRequest{Topic: topic, Time: req.Time}
 	}

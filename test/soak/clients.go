@@ -23,7 +23,7 @@ import (
 // How many there are of each kind of client.
 const (
 	producers      = 16 // unary, each with a connection
-	streamers      = 4  // each one ProduceStream at a time
+	streamers      = 4  // each one ProduceStream at a time, or one ProduceBatchStream
 	tails          = 3  // ConsumeStreams that last as long as the load
 	slowReaders    = 4  // ConsumeStreams read a record at a time
 	stalledReaders = 10 // ConsumeStreams that are never read
@@ -83,7 +83,8 @@ func (s *soak) startClients(spawn func(string, func(ctx, load context.Context) e
 	for range producers {
 		spawn("unary producer", counted(s.produce))
 	}
-	for range streamers {
+	for range streamers / 2 {
+		spawn("producer of a batch stream", counted(s.produceBatchStream))
 		spawn("producer of a stream", counted(s.produceStream))
 	}
 	for range churners {
@@ -94,8 +95,9 @@ func (s *soak) startClients(spawn func(string, func(ctx, load context.Context) e
 		close(producersDone)
 		return nil
 	})
-	for range tails {
-		spawn("tail", func(ctx, _ context.Context) error { return s.tail(ctx, producersDone) })
+	for i := range tails {
+		req := &logv1.ConsumeRequest{WithBatches: i%2 == 0}
+		spawn("tail", func(ctx, _ context.Context) error { return s.tail(ctx, req, producersDone) })
 	}
 	for range slowReaders {
 		spawn("slow reader", s.readSlowly)
@@ -216,6 +218,39 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 	})
 }
 
+// produceBatchStream sends a few records in each message, on one stream that lasts as long as the load.
+func (s *soak) produceBatchStream(ctx, load context.Context) error {
+	const recordsPerMessage = 8
+	conn, err := harness.Naive(s.proxy.Addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	stream, err := logv1.NewTopicsClient(conn).ProduceBatchStream(ctx)
+	if err != nil {
+		return err
+	}
+	return s.paced(load, streamers, recordsPerMessage, func() error {
+		message := &logv1.TopicRecords{Topic: "default"}
+		var numbers [recordsPerMessage]uint64
+		for i := range numbers {
+			n, req := s.record()
+			numbers[i] = n
+			message.Records = append(message.Records, req.GetRecord())
+		}
+		_ = stream.Send(message) // Recv returns the reason of a failure
+		resp, err := stream.Recv()
+		if err != nil {
+			return fmt.Errorf("records %d: %w", numbers, err)
+		}
+		for i, n := range numbers {
+			s.ack(n, resp.GetOffsets()[0]+uint64(i))
+		}
+		s.counts.streamed.Add(recordsPerMessage)
+		return nil
+	})
+}
+
 // churn is a client that repeatedly connects, writes a record, reads it back, and disconnects.
 func (s *soak) churn(ctx, load context.Context) error {
 	return s.paced(load, churners*30, 1, func() error {
@@ -242,7 +277,7 @@ func (s *soak) churn(ctx, load context.Context) error {
 }
 
 // tail reads everything from the first record on, in order, on one stream.
-func (s *soak) tail(ctx context.Context, producersDone <-chan struct{}) error {
+func (s *soak) tail(ctx context.Context, req *logv1.ConsumeRequest, producersDone <-chan struct{}) error {
 	conn, err := harness.Naive(s.proxy.Addr)
 	if err != nil {
 		return err
@@ -253,7 +288,7 @@ func (s *soak) tail(ctx context.Context, producersDone <-chan struct{}) error {
 	var next atomic.Uint64
 	ended := make(chan error, 1)
 	go func() { // joined below
-		ended <- harness.Tail(reading, conn, 0, func(rec *logv1.Record) bool {
+		ended <- harness.TailWith(reading, conn, req, func(rec *logv1.Record) bool {
 			next.Store(rec.GetOffset() + 1)
 			s.counts.read.Add(1)
 			return true
