@@ -6,9 +6,13 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 )
 
 // DeclareAlone applies a topic block of the configuration as if no other voter had that block.
 func (a *Agent) DeclareAlone(ctx context.Context, name string, age time.Duration) error {
 	return a.policy.ApplyBlock(ctx, config.Topic{Name: name, RetainAge: age}, record.TopicConfig{})
 }
+
+// Replica lets a benchmark build a large state without RPCs.
+func (a *Agent) Replica() *replica.Replica { return a.replica }
