@@ -81,6 +81,7 @@ type Catalog struct {
 	format  atomic.Int32 // written under mu
 	version atomic.Uint64
 	loads   atomic.Uint64 // written under mu
+	rules   atomic.Uint64 // see RulesVersion
 
 	creators creatorNames
 	tails    keyTails
@@ -103,6 +104,7 @@ type Catalog struct {
 	queues       *consumerTree // those consumers that are queues
 	groups       groupIndex
 	watches      partitionWatches
+	journal      journal
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []write     // the topics that the staged batches extend
@@ -124,6 +126,9 @@ type slot struct {
 	known  atomic.Pointer[knownFloor]
 
 	cursors, queues int32 // how many it has in Catalog.consumers
+
+	noted  Bookmark // after its last row in the journal
+	scopes Scope    // of that row
 }
 
 // write is a topic between Stage and Wake.
@@ -142,6 +147,7 @@ func New(log Log) *Catalog {
 		groups: newGroupIndex(),
 		tails:  keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
 	}
+	c.journal.reset()
 	c.view.Store(new(View))
 	c.space.Store(new(space))
 	return c

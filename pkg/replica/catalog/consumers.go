@@ -81,6 +81,12 @@ func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 	default:
 		s.state = state
 	}
+	if topic := c.slots[name.Topic]; topic != nil {
+		c.journal.note(topic)
+		if name.Queue && topic.staged.HasPins() {
+			c.rules.Add(1)
+		}
+	}
 }
 
 // treeOfKind returns the tree that has only the queues, or only the cursors.
@@ -110,6 +116,20 @@ func (c *Catalog) CountConsumers(topic string) (cursors, queues int32) {
 		return s.cursors, s.queues
 	}
 	return 0, 0
+}
+
+// ConsumersOf returns the cursors and queues of a topic, sorted. They are immutable but for their Jobs.
+func (c *Catalog) ConsumersOf(topic string) (list []*machine.Consumer) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	c.consumers.AscendGreaterOrEqual(namedConsumer{name: record.Consumer{Topic: topic}}, func(k namedConsumer) bool {
+		if k.name.Topic != topic {
+			return false
+		}
+		list = append(list, k.state)
+		return true
+	})
+	return list
 }
 
 // dropConsumers removes the consumers of a topic in the step that removes the topic; mu is held.
@@ -208,6 +228,16 @@ func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
 		}
 	}
 	return Lag{count, now.Sub(oldest), gone}, nil
+}
+
+// AppendedBy returns a time by which a packed record was appended: that of the newest in its chunk. It reads only indexes.
+// ok is false if they lack the record.
+func (c *Catalog) AppendedBy(t Topic, offset record.Offset) (_ time.Time, ok bool) {
+	runs := c.View().Runs.Between(t.Floor, t.PositionAfter)
+	if k := c.Packs.ChunkAt(runs, t.ID, offset); k != nil {
+		return time.Unix(0, k.Newest), true
+	}
+	return time.Time{}, false
 }
 
 // oldestJobs returns the first unfinished job of each state. first is the lowest readable one.

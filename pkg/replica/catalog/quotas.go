@@ -80,11 +80,16 @@ func (u JobUsage) LargestUser() string {
 	return fmt.Sprintf("%s has %d", u.Largest, u.ByLargest)
 }
 
+// JobQuota returns the rows of all queues, and their limit.
+func (c *Catalog) JobQuota() jobs.Quota {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.summary.JobQuota()
+}
+
 // JobUsage visits every queue, which is why Quotas does not include it.
 func (c *Catalog) JobUsage() JobUsage {
-	c.mu.RLock()
-	u := JobUsage{Quota: c.summary.JobQuota()}
-	c.mu.RUnlock()
+	u := JobUsage{Quota: c.JobQuota()}
 	if u.Rows == 0 {
 		return u
 	}

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -19,6 +20,11 @@ type space struct {
 
 	unpacked      uint64
 	unpackedSince time.Time
+
+	// While the packs have this usage, topics only grow. So the next measurement visits only those that have changed.
+	packed   *pack.Usage
+	bookmark Bookmark
+	grown    map[uint64]uint64 // the current stored bytes of the topics that have; only MeasureSpace uses and changes it
 }
 
 type topicSpace struct {
@@ -37,11 +43,20 @@ func (s *space) storedOf(t *Topic) uint64 {
 }
 
 // MeasureSpace adds each topic's records in the log to its bytes in the packs of v, for Extent, Holder and Backlog. It reports
-// false if it should be called again. Records that were packed after v count with their size in the log.
+// false if it should be called again. Records that were packed after v count with their size in the log. One goroutine at a
+// time may call it.
 func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
-	s := &space{topics: make(map[uint64]topicSpace, len(c.space.Load().topics))}
-	for t, err := range c.All() {
-		if err != nil {
+	if last := c.space.Load(); last.packed == packed {
+		return c.measureGrowth(*last)
+	}
+	s := &space{topics: make(map[uint64]topicSpace, len(c.space.Load().topics)), packed: packed, bookmark: c.bookmark(), grown: make(map[uint64]uint64)}
+	names := slices.Collect(c.namesFrom(""))
+	c.SortByID(names) // once a flush has passed v, each topic needs a lookup in an index
+	for _, name := range names {
+		t, err := c.Find(name)
+		if errors.Is(err, ErrNotFound) {
+			continue
+		} else if err != nil {
 			return false
 		}
 		var unpacked uint64
@@ -55,15 +70,48 @@ func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
 		}
 		s.topics[t.ID] = topicSpace{stored, t.Bytes, removed, t.Floor}
 		s.unpacked += unpacked
-		i, _ := slices.BinarySearchFunc(s.largest, stored, func(id, stored uint64) int { return cmp.Compare(stored, s.topics[id].stored) })
-		s.largest = slices.Insert(s.largest, i, t.ID)[:min(len(s.largest)+1, candidates)]
+		s.rank(t.ID)
 	}
+	c.showSpace(s)
+	return true
+}
+
+// measureGrowth adds the records that were appended since s.
+func (c *Catalog) measureGrowth(s space) (isComplete bool) {
+	names, next, _ := c.ChangedSince(s.bookmark, EveryTopic)
+	s.largest = slices.Clone(s.largest)
+	defer c.showSpace(&s) // also after a failure, since grown has changed
+	for _, name := range names {
+		t, err := c.Find(name)
+		if errors.Is(err, ErrRestoring) {
+			return false
+		}
+		if stored := s.storedOf(&t); err == nil && stored > s.counted(t.ID) {
+			s.unpacked += stored - s.counted(t.ID)
+			s.grown[t.ID] = stored
+			s.rank(t.ID)
+		}
+	}
+	s.bookmark = next
+	return true
+}
+
+// counted returns a topic's stored bytes at the last measurement.
+func (s *space) counted(id uint64) uint64 { return max(s.topics[id].stored, s.grown[id]) }
+
+// rank gives a topic its place among the largest, if any.
+func (s *space) rank(id uint64) {
+	s.largest = slices.DeleteFunc(s.largest, func(other uint64) bool { return other == id })
+	i, _ := slices.BinarySearchFunc(s.largest, s.counted(id), func(other, stored uint64) int { return cmp.Compare(stored, s.counted(other)) })
+	s.largest = slices.Insert(s.largest, i, id)[:min(len(s.largest)+1, candidates)]
+}
+
+func (c *Catalog) showSpace(s *space) {
 	s.unpackedSince = time.Now()
 	if oldest, err := c.log.BatchAt(c.log.Lowest()); err == nil {
 		s.unpackedSince = time.Unix(0, oldest.Timestamp)
 	}
 	c.space.Store(s)
-	return true
 }
 
 // Backlog returns the size of the retained records that only the log has, and when the oldest unpacked record was appended.

@@ -87,6 +87,8 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.showChanges()
 	c.wake()
 	c.written = nil // it had every topic
+	c.journal.reset()
+	c.rules.Add(1)
 	c.version.Store(m.Applied)
 }
 
@@ -204,11 +206,26 @@ func (c *Catalog) put(t machine.Topic) {
 		added = t.Next
 	}
 	c.tails.note(&t, added, c.View())
+	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
+		c.rules.Add(1)
+	}
 	s.staged = t
+	c.journal.note(s)
 }
+
+// retainsAlike reports whether two states of a topic have the same manifest.Rule, apart from erasures and jobs.
+func retainsAlike(a, b *machine.Topic) bool {
+	hasSameKeys := a.Config.Keys == b.Config.Keys && a.Keys.Since == b.Keys.Since && a.Keys.PinsSince == b.Keys.PinsSince
+	return a.Floor == b.Floor && a.Pins == b.Pins && hasSameKeys
+}
+
+// RulesVersion rises after the manifest.Rule of any topic has changed, except by an erasure, which changes the View.
+func (c *Catalog) RulesVersion() uint64 { return c.rules.Load() }
 
 // remove deletes a topic with its consumers; mu is held.
 func (c *Catalog) remove(s *slot) {
+	c.journal.note(s)
+	c.rules.Add(1)
 	t := &s.staged
 	delete(c.slots, t.Name)
 	delete(c.byID, t.ID)
@@ -235,6 +252,7 @@ func (c *Catalog) wake() {
 	for i := range c.written {
 		s := c.written[i].slot
 		s.write = 0
+		c.journal.note(s) // a loop that has read the row of Stage may have seen the topic without these records
 		c.watches.noteRow(s.staged.Name)
 		s.grew.Fire()
 	}

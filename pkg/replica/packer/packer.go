@@ -219,6 +219,7 @@ type Usage struct {
 	*pack.Usage
 	View    *catalog.View
 	Applied uint64 // it knows the deletions up to this entry
+	rules   uint64 // Catalog.RulesVersion
 }
 
 // Usage returns the last measurement. That is a second old, or older if there are very many topics and runs.
@@ -227,7 +228,7 @@ func (p *Packer) Usage() *Usage { return p.usage.Load() }
 // Measure returns a new measurement.
 func (p *Packer) Measure() *Usage {
 	// Applied is read before the rules, or the measurement would claim deletions that it has not seen.
-	u := &Usage{Applied: p.Node.Applied(), View: p.Catalog.View()}
+	u := &Usage{Applied: p.Node.Applied(), View: p.Catalog.View(), rules: p.Catalog.RulesVersion()}
 	u.Usage = p.packs.Measure(u.View.Runs, p.rules())
 	p.usage.Store(u)
 	return u
@@ -236,7 +237,15 @@ func (p *Packer) Measure() *Usage {
 // measure takes at most a fiftieth of a core.
 func (p *Packer) measure(ctx context.Context) bool {
 	last := p.Usage()
-	if last.Applied != p.Node.Applied() || last.Unknown != nil {
+	applied := p.Node.Applied()
+	switch {
+	case last.Applied == applied && last.Unknown == nil:
+	case last.Unknown == nil && last.View == p.Catalog.View() && last.rules == p.Catalog.RulesVersion():
+		// The new entries have deleted and packed nothing, so the indexes need no visit.
+		renewed := *last
+		renewed.Applied = applied
+		p.usage.CompareAndSwap(last, &renewed)
+	default:
 		began := time.Now()
 		p.Measure()
 		wait.SleepUnless(min(50*time.Since(began), 5*time.Minute), ctx.Done())
