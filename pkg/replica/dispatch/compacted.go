@@ -49,12 +49,23 @@ func (t *term) dropCompacted(ctx context.Context, c *machine.Consumer, rounds in
 	return rounds, nil //nolint:nilerr // a queue that is gone has no rows to drop
 }
 
+// isOutdated reports whether compaction may have removed records whose rows the search has passed.
+func (s *holeSearch) isOutdated(keys machine.Keys) bool {
+	return s.through != keys.Through || s.clean != keys.Clean || s.passedAt != keys.PassedAt
+}
+
+// mayHaveCompacted reports whether dropCompacted has work left.
+func (r *round) mayHaveCompacted() bool {
+	s := &r.holes
+	isUnfinished := s.isOutdated(r.Topic.Keys) || s.next < min(max(s.through, s.clean), r.Topic.Next) || len(s.found) > 0
+	return r.Topic.HasKeys() && isUnfinished
+}
+
 // searchHoles looks up some more rows, and returns how many.
 func (r *round) searchHoles() (looked int, _ error) {
 	s := &r.holes
 	keys := r.t.topics.KeysOf(r.Topic.ID)
-	if s.through != keys.Through || s.clean != keys.Clean || s.passedAt != keys.PassedAt {
-		// Compaction may have removed records whose rows the search has passed.
+	if s.isOutdated(keys) {
 		*s = holeSearch{through: keys.Through, clean: keys.Clean, passedAt: keys.PassedAt}
 	}
 	for end := min(max(s.through, s.clean), r.Topic.Next); looked < holeSearchRows; looked++ {

@@ -82,8 +82,9 @@ type term struct {
 	began  time.Time
 	ended  chan struct{}
 
-	creating  sync.Map  // for each record.Consumer being created, a channel that is closed after the attempt
-	tickPlans tickPlans // only Tick uses it
+	creating  sync.Map        // for each record.Consumer being created, a channel that is closed after the attempt
+	tickPlans tickPlans       // only Tick uses it
+	sweeps    *catalog.Agenda // only SweepRows uses it
 
 	mu                 sync.Mutex // guards all below, and the fields of cursors
 	cursors            table[cursor]
@@ -106,6 +107,7 @@ func (d *Dispatcher) Lead(number uint64) {
 	if number != 0 {
 		t = &term{
 			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}), tickPlans: make(tickPlans),
+			sweeps:             catalog.NewAgenda(d.topics, catalog.WithQueues),
 			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[record.Consumer]record.Mark),
 		}
 	}

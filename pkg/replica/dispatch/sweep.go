@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -29,23 +30,31 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 }
 
 // SweepRows does what no receiver would: it frees the rows of old dead jobs and of deleted or compacted records, and finds scheduled jobs. It returns
-// what a queue had to forget early. After a failure, the next call tries again.
+// what a queue had to forget early. After a failure, the next call tries again. One goroutine at a time may call it.
 func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 	t := d.current.Load()
 	if t == nil {
 		return Eviction{}
 	}
+	quota := d.topics.JobQuota()
+	isCrowded := quota.Rows > quota.Limit*evictPercent/100
 	var rounds []*round
 	var expiring []*machine.Consumer
 	var dead, settled spareRows
 	searches, holeSearches := maxSearches, maxSearches
-	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
+	for _, c := range t.queuesToSweep(isCrowded) {
 		searches = t.searchBacklog(ctx, c, searches)
 		holeSearches, _ = t.dropCompacted(ctx, c, holeSearches)
-		if c.JobRows == 0 {
+		if c.JobRows == 0 && !t.mayHaveScheduledBacklog(c) {
 			continue
 		}
 		r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
+			if r.hasUnsearchedBacklog() {
+				t.sweeps.Again(c.Topic)
+			}
+			if c.JobRows == 0 {
+				return
+			}
 			r.skipDeleted()
 			rows := r.table.Summary()
 			dead.add(r, int(rows.Counts[jobs.Dead]))
@@ -55,7 +64,11 @@ func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 			if r.expiredBelow() > 0 {
 				expiring = append(expiring, c)
 			}
+			r.planSweep()
 		})
+		if err != nil {
+			t.sweeps.Again(c.Topic)
+		}
 		if err == nil && len(r.marks) > 0 {
 			rounds = append(rounds, r)
 		}
@@ -64,7 +77,40 @@ func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 		_ = r.await(ctx)
 	}
 	t.forgetExpired(ctx, expiring)
+	if !isCrowded {
+		// The rows may have grown meanwhile, but the largest of some queues is not the one that must make way.
+		return Eviction{}
+	}
 	return t.evict(ctx, dead, settled)
+}
+
+// queuesToSweep returns the queues whose topics are due, or all.
+func (t *term) queuesToSweep(wantsAll bool) (queues []*machine.Consumer) {
+	due := t.sweeps.Due(t.Clock.Read().Now, nil)
+	if wantsAll {
+		return slices.Collect(t.topics.ConsumersFrom(record.Consumer{Queue: true}))
+	}
+	for _, name := range due {
+		queues = append(queues, t.topics.QueuesOf(name)...)
+	}
+	return queues
+}
+
+// planSweep asks for the next sweep that the queue needs even if neither it nor its topic changes.
+func (r *round) planSweep() {
+	// Settled letters wait for another topic: the cursor and the floor of the dead letters.
+	hasWork := r.skippedFloor != r.Topic.FloorVersion() || r.table.Summary().Settled > 0 || r.mayHaveCompacted()
+	if hasWork {
+		r.t.sweeps.Again(r.Topic.Name)
+	}
+	for j := range r.table.Oldest(jobs.Dead) {
+		if diedAt := j.Time.Time(); diedAt.After(r.guarded.Future()) {
+			r.t.sweeps.Again(r.Topic.Name) // it expires with a later job
+		} else {
+			r.t.sweeps.At(r.Topic.Name, diedAt.Add(r.Consumer.Effective().DeadAge))
+		}
+		break
+	}
 }
 
 // forgetExpired drops the dead jobs that are older than the dead_age of their queues. A mark does not carry that setting, so
@@ -109,10 +155,7 @@ const maxSearches = 32
 // searchBacklog gives rows to the scheduled jobs from before a queue's creation or rewind, so that they do not count as ready. It
 // makes at most the given number of rounds, and returns how many are left.
 func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds int) int {
-	if c.BacklogEnd == 0 {
-		return rounds
-	}
-	if topic, _ := t.topics.Find(c.Topic); topic.LastDue < t.millis() {
+	if !t.mayHaveScheduledBacklog(c) {
 		return rounds
 	}
 	for ; rounds > 0; rounds-- {
@@ -122,6 +165,20 @@ func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds in
 		}
 	}
 	return rounds
+}
+
+func (t *term) mayHaveScheduledBacklog(c *machine.Consumer) bool {
+	if c.BacklogEnd == 0 {
+		return false
+	}
+	topic, _ := t.topics.Find(c.Topic)
+	return topic.LastDue >= t.millis()
+}
+
+// hasUnsearchedBacklog reports whether searchBacklog has stopped early: for its rounds, the quota or the bucket.
+func (r *round) hasUnsearchedBacklog() bool {
+	j, _ := r.table.First(jobs.Fresh, r.searched)
+	return j.Offset < r.Consumer.BacklogEnd && r.t.mayHaveScheduledBacklog(r.Consumer)
 }
 
 // findScheduled reads some more of the backlog, and returns how many bytes.

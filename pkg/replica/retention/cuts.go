@@ -3,6 +3,8 @@ package retention
 import (
 	"cmp"
 	"context"
+	"errors"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -34,11 +36,12 @@ type Planner struct {
 type Plan struct {
 	Cuts []entry.Cut
 	// Excess is how far the log takes the disk beyond the cluster's size with what is no retained record. Only a flush frees that.
-	Excess      int64
-	HasOwnSizes bool  // some topic has a retain_size
-	Err         error // the first thing that was unreadable; the cuts are still safe
+	Excess int64
+	Err    error // the first thing that was unreadable; the cuts are still safe
 
 	deadAges map[uint64]time.Duration // what DeadAge was for the topics that share the cluster's limits, by id
+	// unsettled names the topics whose own limits may call for a cut in the next plan, even if they do not change.
+	unsettled []string
 }
 
 // HasRaisedDeadAge reports whether some of the plan's cuts take dead letters that a queue now keeps for longer.
@@ -62,40 +65,76 @@ type planning struct {
 
 // Decide looks at every topic.
 func (p *Planner) Decide(ctx context.Context) Plan {
+	return p.decide(ctx, p.Catalog.All(), p.canExceed())
+}
+
+// decideFor looks at some topics, so it ignores the cluster's size.
+func (p *Planner) decideFor(ctx context.Context, names []string) Plan {
+	topics := func(yield func(catalog.Topic, error) bool) {
+		for _, name := range names {
+			t, err := p.Catalog.Find(name)
+			if !errors.Is(err, catalog.ErrNotFound) && !yield(t, err) {
+				return
+			}
+		}
+	}
+	return p.decide(ctx, topics, false)
+}
+
+// canExceed reports whether the files are larger than the cluster's size.
+func (p *Planner) canExceed() bool {
+	v := p.Catalog.View()
+	return p.Bytes > 0 && v.Runs.Size()+p.LogBytes(v.LogFloor()) > p.Bytes
+}
+
+func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, error], withPool bool) Plan {
 	x := planning{Planner: p, view: p.Catalog.View(), expired: make(map[time.Duration]record.Position)}
 	x.deadAges = make(map[uint64]time.Duration)
 	shared := pool{planning: &x, logBytes: p.LogBytes(x.view.LogFloor()), byID: make(map[uint64]*member)}
-	canExceed := p.Bytes > 0 && x.view.Runs.Size()+shared.logBytes > p.Bytes
-	for t, err := range p.Catalog.All() {
+	for t, err := range topics {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return Plan{Err: err}
 		}
-		x.HasOwnSizes = x.HasOwnSizes || t.Config.RetainSize > 0
 		if !t.HasRecords() {
 			continue
 		}
 		t = t.NoWait() // a later plan finds the records cached
-		// A cut knows nothing of jobs, so it would delete the unfinished ones. A keeper handles those topics.
-		isShared := false
-		switch {
-		case t.Config.KeepUnfinished, t.HasPins(), p.IsExempt(t.Name):
-		case t.Config.RetainSize > 0:
-			x.cut(&t, x.floorForSize(&t))
-		case !t.Config.HasOwnRetention():
-			if age := DeadAge(p.Catalog, t.Name); age > 0 {
-				x.deadAges[t.ID] = age
-				x.expireLetters(&t, age)
-			}
-			isShared = true
-		}
-		if canExceed {
+		isShared := x.applyOwnLimits(&t)
+		if withPool {
 			shared.add(&t, isShared)
 		}
 	}
-	if canExceed {
+	if withPool {
 		shared.shrink(ctx)
 	}
 	return x.Plan
+}
+
+// applyOwnLimits cuts t by its size or its dead_age, and reports whether it shares the cluster's size.
+func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
+	floor := t.Floor
+	isUnsettled := false
+	switch {
+	case t.Config.KeepUnfinished, t.HasPins():
+		// A cut knows nothing of jobs, so it would delete the unfinished ones. A keeper handles these topics.
+	case x.IsExempt(t.Name):
+		isUnsettled = true
+	case t.Config.RetainSize > 0:
+		x.cut(t, x.floorForSize(t))
+		// With keys, the result rests on the packer's measurement, which follows later.
+		isUnsettled = t.HasKeys() && t.Bytes > uint64(t.Config.RetainSize)
+	case !t.Config.HasOwnRetention():
+		if age := DeadAge(x.Catalog, t.Name); age > 0 {
+			x.deadAges[t.ID] = age
+			x.expireLetters(t, age)
+			isUnsettled = x.Age > 0
+		}
+		isShared = true
+	}
+	if isUnsettled || t.Floor != floor { // a cut may fail to commit
+		x.unsettled = append(x.unsettled, t.Name)
+	}
+	return isShared
 }
 
 func (x *planning) note(err error) { x.Err = cmp.Or(x.Err, err) }

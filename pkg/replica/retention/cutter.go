@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// A plan looks at every topic. The next one waits planPauses times as long as that took, but at most maxPlanPause.
+	// A plan may look at every topic. The next one waits planPauses times as long as that took, but at most maxPlanPause.
 	planPauses   = 20
 	maxPlanPause = 30 * time.Second
 	// excessSegments is how far the log may exceed the cluster's size before retention asks for a flush; or an eighth of the size, if
@@ -28,7 +28,20 @@ const (
 type cutter struct {
 	leader
 	nextAt, loggedAt time.Time
-	idleUntil        uint64 // no topic has a size until Catalog.Changes reaches this
+
+	agenda  *catalog.Agenda
+	planned basis      // of the last plan, with the limits that it applied
+	fitting poolInputs // with these, the cluster's size has needed nothing
+}
+
+// poolInputs is what the cuts for the cluster's size rest on, besides the basis.
+type poolInputs struct {
+	version  uint64
+	logBytes int64
+}
+
+func newCutter(l leader) *cutter {
+	return &cutter{leader: l, agenda: catalog.NewAgenda(l.cfg.Catalog, catalog.WithSize|catalog.WithLetters)}
 }
 
 func (e *Enforcer) planner(limits Limits, now clock.Time, isExempt func(name string) bool) *Planner {
@@ -52,21 +65,12 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 		limits.Age = 0 // a wrong clock would expire young dead letters (I37)
 	}
 	began := time.Now()
-	changes := c.cfg.Catalog.Changes() // before the plan, which may miss a size that is set meanwhile
-	isIdle := limits == (Limits{}) && changes < c.idleUntil
-	if isIdle || began.Before(c.nextAt) {
+	if began.Before(c.nextAt) {
 		return
 	}
-	outdated := c.cfg.Outdated()
-	isOutdated := func(name string) bool {
-		_, is := outdated[name]
-		return is
-	}
-	plan := c.planner(limits, now, isOutdated).Decide(ctx)
+	plan, outdated := c.plan(ctx, basis{b.term, limits}, now)
 	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
 	switch {
-	case plan.Err == nil && !plan.HasOwnSizes:
-		c.idleUntil = changes + 1
 	case plan.Err == nil, ctx.Err() != nil:
 	case errors.Is(plan.Err, pack.ErrMissing), errors.Is(plan.Err, catalog.ErrRestoring): // as after a merge; a lost pack has its own alarm
 	default:
@@ -84,10 +88,51 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 			c.cfg.Logger.Info("lowest position moved", "topic", t.Name, "position", cuts[0].Floor, "topics", len(plan.Cuts))
 		}
 	}
-	if plan.Excess > max(limits.Bytes/8, excessSegments*c.cfg.SegmentBytes) {
+	if c.needsFlush(&plan) {
 		log := c.cfg.Log
 		c.cfg.FlushTo(record.Position(log.OffsetWithin(c.logBytesFrom(0) - plan.Excess)))
 	}
+}
+
+func (c *cutter) needsFlush(plan *Plan) bool {
+	return plan.Excess > max(c.planned.limits.Bytes/8, excessSegments*c.cfg.SegmentBytes)
+}
+
+// plan visits the topics that are due, or all if the cluster's size may need cuts. It leaves out the outdated ones.
+func (c *cutter) plan(ctx context.Context, b basis, now clock.Time) (plan Plan, outdated map[string]record.TopicConfig) {
+	if b != c.planned {
+		c.planned = b
+		c.fitting = poolInputs{}
+		c.agenda.Reset()
+	}
+	planner := c.planner(b.limits, now, func(name string) bool {
+		_, isOutdated := outdated[name]
+		return isOutdated
+	})
+	// The inputs are read before the plan, which may miss what changes meanwhile.
+	inputs := poolInputs{c.cfg.Catalog.Version(), c.logBytesFrom(0)}
+	isPoolDue := inputs != c.fitting && planner.canExceed()
+	due := c.agenda.Due(now.Now, nil)
+	if !isPoolDue && len(due) == 0 {
+		return Plan{}, nil
+	}
+	outdated = c.cfg.Outdated()
+	if isPoolDue {
+		plan = planner.Decide(ctx)
+		isComplete := plan.Err == nil && len(outdated) == 0
+		if isComplete && len(plan.Cuts) == 0 && !c.needsFlush(&plan) {
+			c.fitting = inputs
+		}
+	} else {
+		plan = planner.decideFor(ctx, due)
+	}
+	if plan.Err != nil {
+		plan.unsettled = append(plan.unsettled, due...)
+	}
+	for _, name := range plan.unsettled {
+		c.agenda.Again(name)
+	}
+	return plan, outdated
 }
 
 // commitCuts commits some cuts of a plan that has left out the outdated topics. The state machine compares each topic's own

@@ -100,7 +100,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 
 	byAge := &ages{leader: l}
 	singly := &ageCuts{leader: l}
-	cuts := &cutter{leader: l}
+	cuts := newCutter(l)
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
 		term, isLeader := n.Term()
 		if !isLeader {

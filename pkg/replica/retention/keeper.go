@@ -29,13 +29,17 @@ const (
 // keeper is what a leader remembers of one topic. The state machine checks each of its floors again.
 type keeper struct {
 	leader
-	term                         uint64
 	topic                        catalog.Topic
 	unfinished, withDead, pinned catalog.JobSizer
 	byAge                        Policy // for offsetPastFuture, whose search may take several checks
 
 	checked                      keepInputs
 	agedAt, restUntil, fullSince time.Time
+
+	// These say when the topic needs a check although it has not changed.
+	isSettled    bool      // the last call of check has left no work
+	hasExpirable bool      // the floor is below its limit
+	expiresAt    time.Time // the record at the floor reaches its age no sooner; zero: unknown
 }
 
 // keepInputs is what a check rests on, besides the time.
@@ -63,9 +67,11 @@ func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error
 		in.jobs += q.Epoch + s.Sum + uint64(s.Next)
 	}
 	began := time.Now()
-	isAgeDue := limits.Age > 0 && began.Sub(k.agedAt) >= min(limits.Age/100, maxKeepStep)
+	isAgeDue := limits.Age > 0 && began.Sub(k.agedAt) >= keepStep(limits.Age)
 	// A full topic is checked even without a change, since its flag may be waiting for minFullTime.
 	needsCheck := in != k.checked || t.IsFull || isAgeDue && t.HasRecords()
+	k.isSettled = !needsCheck
+	k.expiresAt = time.Time{} // after a jump of the clock, the record at the floor may be from the future
 	if !needsCheck || t.Pins.IsFilling || began.Before(k.restUntil) {
 		return nil
 	}
@@ -87,8 +93,42 @@ func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error
 	err = errors.Join(flagErr, floorErr, deadErr)
 	if err == nil { // after a failure, an idle topic would never be checked again
 		k.checked = in
+		k.isSettled = true
+		k.hasExpirable = s.floor.Offset < s.limit.Offset
 	}
 	return err
+}
+
+func keepStep(age time.Duration) time.Duration { return min(age/100, maxKeepStep) }
+
+func (k *keeper) ownLimits() Limits {
+	return Limits{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
+}
+
+// nextCheck returns when to call check again if the topic and its queues stay as they are. Zero is the next round.
+func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
+	limits := k.ownLimits()
+	switch {
+	case !k.isSettled, k.topic.IsFull:
+		return time.Time{}, true
+	case k.checked.limits != limits: // no entry announces the end of a doubt, or the voters' agreement
+		return time.Time{}, true
+	case limits.Age == 0, !k.hasExpirable:
+		return time.Time{}, false
+	case k.expiresAt.After(now.Now):
+		return k.expiresAt, true
+	}
+	return now.Now.Add(keepStep(limits.Age) - time.Since(k.agedAt)), true
+}
+
+// noteExpiry sets expiresAt by the record at the floor, which is young. No later record goes before it.
+func (k *keeper) noteExpiry(floor record.Offset, age time.Duration) {
+	if k.cfg.Catalog.TimeIfEvicted(k.topic, floor) != 0 {
+		return // not worth a request to the bucket
+	}
+	if appended, holeEnd, err := k.cfg.Catalog.Probe(k.topic, floor); err == nil && holeEnd == 0 {
+		k.expiresAt = time.Unix(0, appended).Add(age)
+	}
 }
 
 func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
@@ -157,7 +197,7 @@ func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, now clock.Time) error {
 	t := k.topic
 	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
-	if err == nil && limits.Age > 0 {
+	if err == nil && limits.Age > 0 && s.floor.Offset < s.limit.Offset {
 		offset, err = k.offsetByAge(s, offset, limits.Age, now)
 	}
 	if err != nil {
@@ -190,6 +230,9 @@ func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duratio
 	if to <= from && young < s.limit.Offset && k.isFromFuture(young, now) {
 		// One stamp from a wrong clock would otherwise keep all later records until its time has come.
 		return k.offsetPastFuture(from, age, now)
+	}
+	if young == s.floor.Offset && young < s.limit.Offset {
+		k.noteExpiry(young, age)
 	}
 	if to <= from {
 		return from, nil

@@ -2,7 +2,8 @@ package retention
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"maps"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -10,35 +11,70 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/internal/lead"
 	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // keepParallel is how many topics the leader checks at a time, so that their entries share commits.
 const keepParallel = 16
 
-// keepUnfinished runs a keeper for each topic with keep_unfinished while the node leads, until ctx ends.
+// keepers has a keeper for each topic with keep_unfinished, for one term.
+type keepers struct {
+	leader
+	term   uint64 // 0: the node does not lead
+	byName map[string]*keeper
+	agenda *catalog.Agenda
+}
+
+// keepUnfinished runs the keepers while the node leads, until ctx ends.
 func (l leader) keepUnfinished(ctx context.Context) {
-	keepers := make(map[uint64]*keeper)
-	defer l.updateKeepers(keepers, nil, 0)
+	all := &keepers{leader: l, byName: make(map[string]*keeper), agenda: catalog.NewAgenda(l.cfg.Catalog, catalog.WithKeep)}
+	defer all.begin(0)
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
-		var ids []uint64
 		term, isLeader := l.node.Term()
-		if isLeader {
-			ids = l.cfg.Catalog.Keeping()
+		if !isLeader {
+			all.begin(0)
+			return
 		}
-		l.updateKeepers(keepers, ids, term)
-		if len(keepers) > 0 {
-			l.checkKeepers(ctx, keepers)
-		}
+		all.begin(term)
+		all.round(ctx)
 	})
 }
 
-func (l leader) checkKeepers(ctx context.Context, keepers map[uint64]*keeper) {
+// begin drops the keepers of another term.
+func (ks *keepers) begin(term uint64) {
+	if term == ks.term {
+		return
+	}
+	for name := range ks.byName {
+		ks.drop(name)
+	}
+	ks.term = term
+	ks.agenda.Reset()
+}
+
+func (ks *keepers) drop(name string) {
+	ks.metrics.ratio.DeleteLabelValues(name)
+	ks.metrics.full.DeleteLabelValues(name)
+	delete(ks.byName, name)
+}
+
+// round checks the topics that have changed, or whose time has come.
+func (ks *keepers) round(ctx context.Context) {
+	now := ks.node.Now()
+	var due []*keeper
+	for _, name := range ks.agenda.Due(now.Now, maps.Keys(ks.byName)) {
+		if k := ks.update(name); k != nil {
+			due = append(due, k)
+		}
+	}
+	if len(due) == 0 {
+		return
+	}
 	var g errgroup.Group
 	g.SetLimit(keepParallel)
-	now := l.node.Now()
-	outdated := l.cfg.Outdated()
-	for _, k := range keepers {
-		limits := Limits{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
+	outdated := ks.cfg.Outdated()
+	for _, k := range due {
+		limits := k.ownLimits()
 		if _, isOutdated := outdated[k.topic.Name]; isOutdated {
 			limits = Limits{} // these limits would delete what the topic's block is about to keep
 		} else if now.IsInDoubt {
@@ -47,31 +83,34 @@ func (l leader) checkKeepers(ctx context.Context, keepers map[uint64]*keeper) {
 		g.Go(func() error { return k.check(ctx, limits, now) })
 	}
 	if err := g.Wait(); err != nil { // the next round decides anew
-		l.cfg.Logger.Debug("the leader could not apply retention to a topic with keep_unfinished", "err", err)
+		ks.cfg.Logger.Debug("the leader could not apply retention to a topic with keep_unfinished", "err", err)
+	}
+	for _, k := range due {
+		if at, isNeeded := k.nextCheck(now); isNeeded {
+			ks.agenda.At(k.topic.Name, at)
+		}
 	}
 }
 
-// updateKeepers leaves a keeper of the term for each of the topics, with its current state.
-func (l leader) updateKeepers(keepers map[uint64]*keeper, ids []uint64, term uint64) {
-	slices.Sort(ids)
-	for id, k := range keepers {
-		if _, ok := slices.BinarySearch(ids, id); !ok || k.term != term {
-			l.metrics.ratio.DeleteLabelValues(k.topic.Name)
-			l.metrics.full.DeleteLabelValues(k.topic.Name)
-			delete(keepers, id)
-		}
+// update returns a topic's keeper with the topic's current state, or nil if there is nothing to check.
+func (ks *keepers) update(name string) *keeper {
+	t, err := ks.cfg.Catalog.Find(name)
+	if errors.Is(err, catalog.ErrRestoring) {
+		ks.agenda.Again(name)
+		return nil
 	}
-	for _, id := range ids {
-		t, err := l.cfg.Catalog.FindID(id)
-		if err != nil {
-			continue
-		}
-		if keepers[id] == nil {
-			keepers[id] = &keeper{
-				leader: l, term: term, fullSince: time.Now(), unfinished: catalog.JobSizer{Before: jobs.Dead},
-				withDead: catalog.JobSizer{Before: jobs.Finished}, pinned: catalog.JobSizer{Before: jobs.Finished},
-			}
-		}
-		keepers[id].topic = t.NoWait() // a later round finds the records cached
+	if err != nil || t.FloorKey().Age != machine.KeepAge {
+		ks.drop(name)
+		return nil
 	}
+	k := ks.byName[name]
+	if k == nil || k.topic.ID != t.ID {
+		k = &keeper{
+			leader: ks.leader, fullSince: time.Now(), unfinished: catalog.JobSizer{Before: jobs.Dead},
+			withDead: catalog.JobSizer{Before: jobs.Finished}, pinned: catalog.JobSizer{Before: jobs.Finished},
+		}
+		ks.byName[name] = k
+	}
+	k.topic = t.NoWait() // a later round finds the records cached
+	return k
 }
