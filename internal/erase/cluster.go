@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	pollInterval = 200 * time.Millisecond
+	pollInterval = 50 * time.Millisecond
 	// shareTime is how long a proxy gives new streams the records that it has fetched for others.
 	shareTime = time.Second
 )

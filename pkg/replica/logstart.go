@@ -37,6 +37,7 @@ type logStart struct {
 	sampledAt    time.Time
 
 	goal       uint64          // the purge in progress; later ones do not prolong it
+	goalAt     time.Time       // when it became the goal
 	goalFloor  record.Position // the log must start here to reach the goal; 0: not known yet
 	purged     atomic.Uint64   // no segment has an entry up to this index
 	needsFlush atomic.Bool     // the purge needs a further entry, or further records packed
@@ -185,6 +186,7 @@ func (m *maintainer) advancePurge() (needsCheckpoint bool) {
 	s.goalFloor = 0
 	if s.goal == s.purged.Load() {
 		s.goal = v.Purged
+		s.goalAt = time.Now()
 		if s.goal == s.purged.Load() {
 			return false
 		}

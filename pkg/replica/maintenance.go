@@ -63,13 +63,13 @@ func (m *maintainer) run(ctx context.Context) {
 			for range n {
 				m.store.Sweep()
 			}
-			isIdle = st.GoingBytes == 0 && retryAt.IsZero()
+			isIdle = st.GoingBytes == 0 && retryAt.IsZero() && !m.isPurgeFresh()
 			if !isIdle {
 				tick.Reset(retention.SweepPeriod)
 			} else {
 				tick.Reset(idlePeriod)
 			}
-			if retryAt.IsZero() || now.Before(retryAt) {
+			if retryAt.IsZero() && !m.isPurgeFresh() || now.Before(retryAt) {
 				continue
 			}
 		case <-ctx.Done():
@@ -77,7 +77,8 @@ func (m *maintainer) run(ctx context.Context) {
 		}
 		began := time.Now()
 		err := m.maintainOnce(ctx)
-		if isIdle && (err != nil || m.store.Log().Stats().GoingBytes > 0) {
+		hasWork := err != nil || m.store.Log().Stats().GoingBytes > 0 || m.isPurgeFresh()
+		if isIdle && hasWork {
 			isIdle = false
 			tick.Reset(retention.SweepPeriod)
 		}
@@ -94,6 +95,13 @@ func (m *maintainer) run(ctx context.Context) {
 			m.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
 	}
+}
+
+// isPurgeFresh reports whether a purge has recently begun to wait for this node's log. No event announces that a segment has
+// gone, or that the followers have caught up, so each such step would otherwise wait for the packer's tick. A longer wait is
+// for a backup or an outage.
+func (m *maintainer) isPurgeFresh() bool {
+	return m.isPurging() && time.Since(m.start.goalAt) < idlePeriod
 }
 
 // lateStart detects a log that starts above the lowest retained position, which violates invariant I34. The repair code

@@ -23,6 +23,10 @@ const (
 	minPurgePause = time.Minute
 )
 
+// gatherTime is how long an erasure waits for further ones. A client erases the records, then their copies, and then asks for
+// a purge. Without the wait, that would take two rounds, the pause between them, and two checkpoints on each node.
+const gatherTime = 100 * time.Millisecond
+
 // purgeRound is the leader's progress towards one request. Later requests do not prolong it.
 type purgeRound struct {
 	index  uint64 // of the request
@@ -33,6 +37,7 @@ type purgeRound struct {
 	passes map[uint64]record.Offset  // the compactions that it awaits
 
 	nextAt, nextUrgentAt time.Time // when the next round may begin
+	isGathering          bool      // an erasure waits for nextUrgentAt
 }
 
 // advancePurge returns the index of a request that the runs of v satisfy, if the manifest does not say so yet.
@@ -43,6 +48,7 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	}
 	r := &l.purge
 	if r.index <= v.Purged {
+		l.gatherErasures(v)
 		if !l.isPurgeDue(v) {
 			return 0
 		}
@@ -86,6 +92,19 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	r.nextAt = time.Now().Add(max(minPurgePause, purgeSpacing*r.worked))
 	r.nextUrgentAt = time.Now().Add(min(max(time.Since(r.began), minErasePause), minPurgePause))
 	return r.index
+}
+
+// gatherErasures delays the round for a new erasure, and wakes the leader when that may begin.
+func (l *leader) gatherErasures(v *catalog.View) {
+	r := &l.purge
+	if r.isGathering || v.Urgent <= v.Purged {
+		return
+	}
+	r.isGathering = true
+	delay := max(time.Until(r.nextUrgentAt), gatherTime)
+	r.nextUrgentAt = time.Now().Add(delay)
+	plan := l.plan // a new term replaces *l while the timer runs
+	time.AfterFunc(delay, func() { wait.Wake(plan) })
 }
 
 // isPurgeDue reports whether a request waits, and the pause after the last round is over.
