@@ -111,6 +111,7 @@ type Agent struct {
 
 	topics   *monitor.TopicMeter
 	observer *monitor.Observer
+	surveyor *monitor.Surveyor
 	table    *adminpage.Topics
 	page     *adminpage.Page
 	admin    *telemetry.Admin

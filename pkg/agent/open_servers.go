@@ -33,17 +33,17 @@ func (a *Agent) openMonitor() error {
 	a.topics = &monitor.TopicMeter{ID: a.id, Replica: a.replica, Policy: a.policy, Events: a.events, Logger: a.logger}
 	losses := &monitor.LossWatch{ID: a.id, Catalog: a.replica.Topics(), Clock: a.now, Events: a.events, Logger: a.logger}
 	a.observer = &monitor.Observer{ID: a.id, Replica: a.replica, Gossip: a.gossip, Topics: a.topics, Losses: losses, Events: a.events}
-	consumers := &monitor.Surveyor{
+	a.surveyor = &monitor.Surveyor{
 		View: a.replica.View, Catalog: a.replica.Topics(), Clock: a.now,
 		Activity: a.replica.Consumers().Activity, Counts: a.replica.Consumers().Counts, LastLoss: losses.LastLoss,
 	}
 	a.table = a.topics.NewTable()
-	a.table.ShowConsumers(consumers.ForPage)
+	a.table.ShowConsumers(a.surveyor.ForPage)
 	register := a.deps.Registry.Register
 	if err := errors.Join(
-		register(monitor.PeerMetrics(a.id, a.replica, a.autopilot.State)), register(monitor.TopicMetrics(a.topics)), register(monitor.ConsumerMetrics(consumers)),
+		register(monitor.PeerMetrics(a.id, a.replica, a.autopilot.State)), register(monitor.TopicMetrics(a.topics)), register(monitor.ConsumerMetrics(a.surveyor)),
 		register(monitor.QuotaMetrics(a.replica.Topics())), register(monitor.PackMetrics(a.replica)), register(monitor.BucketMetrics(a.replica, a.bucket.PointInterval)),
-		register(monitor.GroupMetrics(consumers)),
+		register(monitor.GroupMetrics(a.surveyor)),
 	); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}

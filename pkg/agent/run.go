@@ -90,6 +90,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	startWhenSettled("cluster", a.joiner.Run)                  // begins or joins a cluster
 	startWhenSettled("topic blocks", a.policy.Run)             // creates the declared topics
 	startPart("table of topics", a.table.Run)                  // lists topics for the page
+	startPart("surveyor", a.surveyor.Run)                      // measures consumers for metrics and the page
 	if a.registrar != nil {
 		startPart("readiness", func(life context.Context) error { return a.readiness.Report(life, a.registrar.SetReady) })
 		startPart("registrar", a.registrar.Run) // registers this node in ZooKeeper

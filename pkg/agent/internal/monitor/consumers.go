@@ -3,15 +3,13 @@ package monitor
 import (
 	"cmp"
 	"context"
-	"errors"
 	"iter"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/jobs"
@@ -29,20 +27,22 @@ const (
 	// minNamedAge is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps
 	// the set of series stable in a healthy cluster.
 	minNamedAge = time.Minute
-	// A survey is reused for surveyReuseFactor times as long as it took, and at most for maxSurveyAge.
-	surveyReuseFactor = 50
-	maxSurveyAge      = time.Minute
+	// maxExactAges is for how many topics one survey reads a record to rank them. The others go by the index, which may make
+	// them too young, until a later survey reaches them.
+	maxExactAges = 2000
 )
 
-// ConsumerCatalog is what a survey and a LossWatch need of a *catalog.Catalog. Lowest and Lag read the index.
+// ConsumerCatalog is what a survey and a LossWatch need of a *catalog.Catalog. Lag reads a record.
 type ConsumerCatalog interface {
-	Consumers() []*machine.Consumer
-	ConsumersFrom(record.Consumer) iter.Seq[*machine.Consumer]
+	catalog.Journal
+	ConsumersOf(topic string) []*machine.Consumer
+	QueuesOf(topic string) []*machine.Consumer
 	GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
 	Find(topic string) (catalog.Topic, error)
 	ShownName(row string) string
 	Lowest(catalog.Topic) (record.Offset, error)
 	EstimateLowest(catalog.Topic) (record.Offset, error)
+	AppendedBy(catalog.Topic, record.Offset) (time.Time, bool)
 	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
 }
 
@@ -54,14 +54,15 @@ type consumerStats struct {
 	jobs          jobs.Counts
 }
 
-// surveyedConsumer is a consumer with its stats. Its age is measured only if metrics or the page may show it.
+// surveyedConsumer is a consumer with its stats. Only the copies in a survey have an Age.
 type surveyedConsumer struct {
 	*machine.Consumer
 	consumerStats
 	first    record.Offset // the offset of its first readable, unfinished record
 	lastDead time.Time     // when a survey last found more dead letters; zero: never
 	lastLoss time.Time     // see LossWatch.LastLoss
-	hasAge   bool
+	since    time.Time     // when its lag began; zero: unknown
+	isExact  bool          // since is from the record, and not from the index
 }
 
 // survey describes all cursors and queues of one moment. It is immutable once published.
@@ -74,94 +75,60 @@ type survey struct {
 	groups          groupSurvey
 }
 
-// Surveyor measures the consumers for scrapes and for the page, and does nothing in between. It reads the index
-// a few times for each topic with unfinished records, however many cursors the topic has, and for each queue with rows.
-type Surveyor struct {
-	View     func() replica.View
-	Catalog  ConsumerCatalog
-	Activity func(*machine.Consumer) dispatch.Activity
-	Counts   func(c *machine.Consumer, lag uint64) jobs.Counts
-	LastLoss func(record.Consumer) time.Time
-	Clock    func() time.Time // the clock that timestamps records
-
-	mu      sync.Mutex // guards all below
-	last    *survey
-	expires time.Time
-	queues  map[record.Consumer]*surveyedConsumer // the queues in the last survey that have dead letters
-}
-
-// survey returns a recent survey, and makes a new one if the last has expired.
-func (s *Surveyor) survey() *survey {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if began := time.Now(); !began.Before(s.expires) {
-		s.last = s.measure(s.Clock())
-		s.expires = restUntil(began)
-	}
-	return s.last
-}
-
-// restUntil returns when a measurement that has just ended may be repeated.
-func restUntil(began time.Time) time.Time {
-	return time.Now().Add(min(surveyReuseFactor*time.Since(began), maxSurveyAge))
-}
-
-func (s *Surveyor) measure(now time.Time) *survey {
+// measure makes a survey, which is incomplete if ctx has ended.
+func (s *Surveyor) measure(ctx context.Context, now time.Time) *survey {
+	s.refresh(ctx, now)
 	v := new(survey)
-	var all []*surveyedConsumer
-	byTopic := map[string][]*surveyedConsumer{}
-	for _, state := range s.Catalog.Consumers() {
-		c := &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}}
-		if c.Queue {
-			v.queues++
-			c.Activity = s.Activity(state)
-			c.lastLoss = s.LastLoss(state.Consumer)
-		} else {
-			v.cursors++
-			if adminpage.IsRedrive(c.Topic, c.Name) {
+	all := make([]*surveyedConsumer, 0, len(s.topics))
+	failing := newRanking(maxFailing, func(a, b *surveyedConsumer) int { return thenByName(b.lastDead.Compare(a.lastDead), a, b) })
+	losing := newRanking(maxLosing, func(a, b *surveyedConsumer) int { return thenByName(b.lastLoss.Compare(a.lastLoss), a, b) })
+	first := newRanking(maxNamed, func(a, b *surveyedConsumer) int { return thenByName(0, a, b) })
+	for _, consumers := range s.topics {
+		for _, c := range consumers {
+			if c.Queue {
+				v.queues++
+				v.lost += c.skipped
+				s.measureQueue(c)
+			} else {
+				v.cursors++
+			}
+			if c.isRedrive() {
 				continue
 			}
-		}
-		all = append(all, c)
-		byTopic[c.Topic] = append(byTopic[c.Topic], c)
-	}
-
-	// Only the topics with the oldest lag can have the consumers with the oldest lag. That leaves out queues with rows: a
-	// scheduled job ages from its due time, so its offset says nothing.
-	var slowestPerTopic []*surveyedConsumer
-	for topic, consumers := range byTopic {
-		s.count(consumers)
-		byTopic[topic] = filter(consumers, func(c *surveyedConsumer) bool { return c.JobRows == 0 })
-		if len(byTopic[topic]) > 0 {
-			slowestPerTopic = append(slowestPerTopic, byTopic[topic][0])
+			all = append(all, c)
+			v.add(&c.consumerStats)
+			first.add(c)
+			if c.dead > 0 {
+				failing.add(c)
+			}
+			if c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() {
+				losing.add(c)
+			}
 		}
 	}
-	v.oldest = filter(all, func(c *surveyedConsumer) bool { return c.JobRows > 0 })
-	for _, last := range s.oldestOf(slowestPerTopic, now) {
-		v.oldest = append(v.oldest, firstOf(byTopic[last.Topic], maxOldest)...)
-	}
-	v.oldest = s.oldestOf(v.oldest, now)
-
-	late := filter(v.oldest, func(c *surveyedConsumer) bool { return c.Age >= minNamedAge })
-	losing := filter(all, func(c *surveyedConsumer) bool { return c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() })
-	slices.SortStableFunc(losing, func(a, b *surveyedConsumer) int { return b.lastLoss.Compare(a.lastLoss) })
-	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(losing, maxLosing), firstOf(all, maxNamed)), maxNamed)
-	s.measureAges(v.named, now)
-	for _, c := range all {
-		if c.Queue {
-			c.jobs = s.Counts(c.Consumer, c.Records)
-			v.lost += c.skipped
-		}
-		v.add(&c.consumerStats)
+	oldest := s.oldest(now)
+	late := filter(oldest, func(c *surveyedConsumer) bool { return c.ageAt(now) >= minNamedAge })
+	v.oldest = s.copyWithAges(oldest, now)
+	v.named = s.copyWithAges(firstOf(union(late, failing.best, losing.best, first.best), maxNamed), now)
+	for _, c := range slices.Concat(v.oldest, v.named) {
+		v.total.Age = max(v.total.Age, c.Age)
 	}
 	v.groups = s.surveyGroups(all)
 	return v
 }
 
+func (c *surveyedConsumer) isRedrive() bool { return !c.Queue && adminpage.IsRedrive(c.Topic, c.Name) }
+
+// measureQueue sets the figures that change without an entry.
+func (s *Surveyor) measureQueue(c *surveyedConsumer) {
+	c.Activity = s.Activity(c.Consumer)
+	c.lastLoss = s.LastLoss(c.Consumer.Consumer)
+	c.jobs = s.Counts(c.Consumer, c.Records)
+}
+
 func (v *survey) add(f *consumerStats) {
 	t := &v.total
 	t.Records += f.Records
-	t.Age = max(t.Age, f.Age)
 	v.maxLag = max(v.maxLag, f.Records)
 	t.InFlight += f.InFlight
 	t.Waiting += f.Waiting
@@ -172,14 +139,82 @@ func (v *survey) add(f *consumerStats) {
 	}
 }
 
+// refresh counts the consumers of the topics that have changed.
+func (s *Surveyor) refresh(ctx context.Context, now time.Time) {
+	noticed := now
+	if s.agenda == nil {
+		s.agenda = catalog.NewAgenda(s.Catalog, catalog.WithCursors|catalog.WithQueues)
+		s.topics = make(map[string][]*surveyedConsumer)
+		noticed = time.Time{} // the dead letters that the first survey finds count as old
+	}
+	for _, name := range s.agenda.Due(now, maps.Keys(s.topics)) {
+		if ctx.Err() != nil {
+			return
+		}
+		if err := s.refreshTopic(name, now, noticed); err != nil { // a corrupt index has an alarm of its own
+			s.agenda.Again(name)
+		}
+	}
+}
+
+// refreshTopic replaces the consumers of a topic. noticed is the time for new dead letters.
+func (s *Surveyor) refreshTopic(name string, now, noticed time.Time) error {
+	var consumers []*surveyedConsumer
+	for _, state := range s.Catalog.ConsumersOf(name) {
+		consumers = append(consumers, &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}})
+	}
+	if consumers == nil {
+		delete(s.topics, name)
+		return nil
+	}
+	t, err := s.Catalog.Find(name)
+	if err == nil {
+		err = s.count(t, consumers)
+	}
+	earlier := make(map[record.Consumer]*surveyedConsumer)
+	for _, c := range s.topics[name] {
+		earlier[c.Consumer.Consumer] = c
+	}
+	for _, c := range consumers {
+		c.inherit(earlier[c.Consumer.Consumer], &t, noticed)
+		if c.JobRows > 0 {
+			s.measureAge(c, now) // here the topics come in the order of the index
+		}
+	}
+	if c := slowest(consumers); c != nil && c.Records > 0 && c.since.IsZero() {
+		var isPacked bool
+		c.since, isPacked = s.Catalog.AppendedBy(t, c.first)
+		if !isPacked {
+			s.measureAge(c, now)
+		}
+	}
+	s.topics[name] = consumers
+	return err
+}
+
+// inherit takes what still holds from the consumer's last measurement, which may be nil.
+func (c *surveyedConsumer) inherit(was *surveyedConsumer, t *catalog.Topic, noticed time.Time) {
+	isSame := was != nil && record.IsSameConsumer(was.Epoch, c.Epoch)
+	if isSame && was.dead >= c.dead {
+		c.lastDead = was.lastDead
+	} else if c.dead > 0 {
+		c.lastDead = noticed
+	}
+	// A job may age from its due time, and compaction may remove the first record.
+	goesByOffset := isSame && c.JobRows+was.JobRows == 0 && !t.HasKeys()
+	if goesByOffset && was.first == c.first && c.Records > 0 {
+		c.since = was.since
+		c.isExact = was.isExact
+	}
+}
+
 // count sets the unfinished and the skipped records of the consumers of one topic, and sorts the consumers
 // that are furthest behind to the front.
-func (s *Surveyor) count(consumers []*surveyedConsumer) {
-	t, err := s.Catalog.Find(consumers[0].Topic)
-	if err != nil || !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {
-		return
+func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
+	if !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {
+		return nil
 	}
-	lowest, _ := s.Catalog.EstimateLowest(t) // zero if the index is corrupt, which has an alarm of its own
+	lowest, err := s.Catalog.EstimateLowest(t) // zero after an error
 	for _, c := range consumers {
 		lowest := lowest
 		if c.Queue && t.HasPins() {
@@ -190,48 +225,7 @@ func (s *Surveyor) count(consumers []*surveyedConsumer) {
 		c.skipped += gone(c.Consumer, lowest, t.Next)
 	}
 	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
-}
-
-// measureAges sets Age for each consumer that has unfinished records and no Age yet.
-func (s *Surveyor) measureAges(consumers []*surveyedConsumer, now time.Time) {
-	for _, c := range consumers {
-		if c.Records > 0 && !c.hasAge {
-			lag, _ := s.Catalog.Lag(c.Consumer, now) // zero after an error, as in count
-			c.Age = lag.Age
-			c.hasAge = true
-		}
-	}
-}
-
-// oldestOf sorts consumers by the age of their lag, and returns the oldest.
-func (s *Surveyor) oldestOf(consumers []*surveyedConsumer, now time.Time) []*surveyedConsumer {
-	s.measureAges(consumers, now)
-	slices.SortFunc(consumers, func(a, b *surveyedConsumer) int {
-		return cmp.Or(cmp.Compare(b.Age, a.Age), a.CompareListed(b.Consumer.Consumer))
-	})
-	return firstOf(consumers, maxOldest)
-}
-
-// noteDeadLetters sets lastDead of each queue by comparing its dead letters with the previous survey. It returns the
-// queues with the newest dead letters. The dead letters that the first survey finds count as old.
-func (s *Surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (failing []*surveyedConsumer) {
-	queues := map[record.Consumer]*surveyedConsumer{}
-	for _, c := range all {
-		if c.dead == 0 {
-			continue
-		}
-		name := c.Consumer.Consumer
-		if was := s.queues[name]; was != nil && record.IsSameConsumer(was.Epoch, c.Epoch) && was.dead >= c.dead {
-			c.lastDead = was.lastDead
-		} else if s.last != nil {
-			c.lastDead = now
-		}
-		queues[name] = c
-		failing = append(failing, c)
-	}
-	s.queues = queues
-	slices.SortStableFunc(failing, func(a, b *surveyedConsumer) int { return b.lastDead.Compare(a.lastDead) })
-	return firstOf(failing, maxFailing)
+	return err
 }
 
 func firstOf(list []*surveyedConsumer, n int) []*surveyedConsumer { return list[:min(len(list), n)] }
@@ -243,26 +237,9 @@ func filter(list []*surveyedConsumer, keep func(*surveyedConsumer) bool) []*surv
 // union concatenates the lists and drops duplicates. It takes quadratic time, so the lists must be short.
 func union(lists ...[]*surveyedConsumer) (all []*surveyedConsumer) {
 	for _, c := range slices.Concat(lists...) {
-		if !slices.Contains(all, c) {
+		if !slices.ContainsFunc(all, func(other *surveyedConsumer) bool { return other.Consumer == c.Consumer }) {
 			all = append(all, c)
 		}
 	}
 	return all
-}
-
-// ForPage returns the consumers whose age a recent survey has measured.
-func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error) {
-	view := s.View()
-	if !view.Ready {
-		return nil, errors.New("this node is not ready")
-	}
-	v := s.survey()
-	for _, c := range union(v.oldest, v.named) {
-		shown = append(shown, adminpage.Consumer{
-			Topic: s.Catalog.ShownName(c.Topic), Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
-			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.IdleWorkers(),
-			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},
-		})
-	}
-	return shown, nil
 }

@@ -1,8 +1,10 @@
 package monitor
 
 import (
+	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -24,12 +26,40 @@ type fakeCatalog struct {
 	groups  []catalog.KafkaGroup
 	reads   int           // counts the reads of the index
 	deleted record.Offset // raises the lowest offset
+
+	changed  []string      // the next changes; nil: all topics
+	isPacked bool          // the index has times, which are a minute late
+	lags     int           // counts the reads of records
+	disk     chan struct{} // unless nil, reads wait for it
+	now      time.Time     // of the offset 1000
+	byTopic  map[string][]*machine.Consumer
 }
 
-func (e *fakeCatalog) Consumers() []*machine.Consumer { return e.all }
+func (e *fakeCatalog) ChangedSince(catalog.Bookmark, catalog.Scope) ([]string, catalog.Bookmark, bool) {
+	e.byTopic = map[string][]*machine.Consumer{}
+	for _, c := range e.all {
+		e.byTopic[c.Topic] = append(e.byTopic[c.Topic], c)
+	}
+	if e.changed != nil {
+		return slices.Clone(e.changed), 1, false
+	}
+	return slices.Collect(maps.Keys(e.byTopic)), 1, true
+}
 
-func (e *fakeCatalog) ConsumersFrom(from record.Consumer) iter.Seq[*machine.Consumer] {
-	return slices.Values(slices.DeleteFunc(slices.Clone(e.all), func(c *machine.Consumer) bool { return c.Queue != from.Queue }))
+func (e *fakeCatalog) SortByID(names []string) { slices.Sort(names) }
+
+func (e *fakeCatalog) ConsumersOf(topic string) []*machine.Consumer { return e.byTopic[topic] }
+
+func (e *fakeCatalog) QueuesOf(topic string) []*machine.Consumer {
+	return slices.DeleteFunc(slices.Clone(e.byTopic[topic]), func(c *machine.Consumer) bool { return !c.Queue })
+}
+
+func (e *fakeCatalog) timeOf(offset record.Offset) time.Time {
+	return e.now.Add(-time.Duration(1000-offset) * time.Second)
+}
+
+func (e *fakeCatalog) AppendedBy(_ catalog.Topic, offset record.Offset) (time.Time, bool) {
+	return e.timeOf(offset).Add(time.Minute), e.isPacked
 }
 
 func (e *fakeCatalog) GroupsFrom(string) iter.Seq[catalog.KafkaGroup] { return slices.Values(e.groups) }
@@ -44,17 +74,21 @@ func (e *fakeCatalog) EstimateLowest(t catalog.Topic) (record.Offset, error) { r
 
 func (e *fakeCatalog) Lowest(catalog.Topic) (record.Offset, error) {
 	e.reads++
+	if e.disk != nil {
+		<-e.disk
+	}
 	time.Sleep(time.Millisecond)
 	return 100 + e.deleted, nil
 }
 
-func (e *fakeCatalog) Lag(c *machine.Consumer, _ time.Time) (catalog.Lag, error) {
+func (e *fakeCatalog) Lag(c *machine.Consumer, now time.Time) (catalog.Lag, error) {
+	e.lags++
 	e.reads++
 	first, n := c.Unfinished(100, 1000)
 	if c.Jobs != nil && c.Jobs.Get(first).State == jobs.Scheduled {
 		first = 1000
 	}
-	return catalog.Lag{Records: n, Age: time.Duration(1000-first) * time.Second}, nil
+	return catalog.Lag{Records: n, Age: now.Sub(e.timeOf(first))}, nil
 }
 
 func (e *fakeCatalog) add(topic, name string, queue bool, next record.Offset) *machine.Consumer {
@@ -64,11 +98,15 @@ func (e *fakeCatalog) add(topic, name string, queue bool, next record.Offset) *m
 }
 
 func (e *fakeCatalog) surveyor() *Surveyor {
+	e.now = time.Now()
 	return &Surveyor{
 		Catalog: e, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} },
 		Counts: func(*machine.Consumer, uint64) jobs.Counts { return jobs.Counts{} }, LastLoss: new(LossWatch).LastLoss,
 	}
 }
+
+// survey measures without the goroutine of Run.
+func (s *Surveyor) survey() *survey { return s.measure(context.Background(), s.Clock()) }
 
 func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -91,11 +129,6 @@ func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
 		require.Equal(t, consumerStats{Lag: catalog.Lag{Records: 30_000 + 10 + 500 + 900 + 1, Age: 900 * time.Second}, skipped: 30}, v.total)
 		require.EqualValues(t, 900, v.maxLag)
 		require.Less(t, e.reads, 700)
-
-		time.Sleep(time.Second)
-		require.Same(t, v, s.survey(), "an expensive survey serves several scrapes")
-		time.Sleep(maxSurveyAge)
-		require.NotSame(t, v, s.survey())
 	})
 }
 

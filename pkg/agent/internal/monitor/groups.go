@@ -53,31 +53,29 @@ func (s *Surveyor) surveyGroups(all []*surveyedConsumer) (v groupSurvey) {
 			isGroup[c.Name] = true
 		}
 	}
-	for _, lag := range sumLags(all, isGroup) {
-		if len(v.lags) < maxGroupLags {
-			v.lags = append(v.lags, lag)
-		} else {
-			v.unnamedLag += lag.records
-		}
-	}
+	v.lags, v.unnamedLag = sumLags(all, isGroup)
 	return v
 }
 
-// sumLags returns the lag of each group in each topic, the highest first.
-func sumLags(all []*surveyedConsumer, isGroup map[string]bool) (lags []groupLag) {
+// sumLags returns the highest lags of a group in a topic, and the sum of the others.
+func sumLags(all []*surveyedConsumer, isGroup map[string]bool) (_ []groupLag, rest uint64) {
 	sums := map[groupTopic]uint64{}
 	for _, c := range all {
 		if !c.Queue && isGroup[c.Name] {
 			sums[groupTopic{c.Name, record.BaseTopic(c.Topic)}] += c.Records
 		}
 	}
-	for key, records := range sums {
-		lags = append(lags, groupLag{key, records})
-	}
-	slices.SortFunc(lags, func(a, b groupLag) int {
+	highest := newRanking(maxGroupLags, func(a, b groupLag) int {
 		return cmp.Or(cmp.Compare(b.records, a.records), strings.Compare(a.group, b.group), strings.Compare(a.topic, b.topic))
 	})
-	return lags
+	for key, records := range sums {
+		highest.add(groupLag{key, records})
+		rest += records
+	}
+	for _, lag := range highest.best {
+		rest -= lag.records
+	}
+	return highest.best, rest
 }
 
 // rebalancing returns 1 or 0 for a group with members.
@@ -112,7 +110,11 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	if !m.surveyor.View().Ready {
 		return // while the node replays its log, old rebalances would seem new
 	}
-	v := m.surveyor.survey().groups
+	latest, _ := m.surveyor.latest()
+	if latest == nil {
+		return
+	}
+	v := latest.groups
 	gauge(ch, m.unnamedLag, float64(v.unnamedLag))
 	for _, lag := range v.lags {
 		gauge(ch, m.lag, float64(lag.records), lag.group, lag.topic)

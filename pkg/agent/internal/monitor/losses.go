@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -29,7 +30,8 @@ type LossWatch struct {
 	Logger  hclog.Logger
 
 	mu        sync.Mutex // guards all below
-	queues    map[record.Consumer]*queueLoss
+	agenda    *catalog.Agenda
+	queues    map[string]map[string]*queueLoss // by topic and name
 	nextCheck time.Time
 }
 
@@ -42,10 +44,10 @@ type queueLoss struct {
 	lost       [2]uint64
 	unreported uint64
 
-	checked, lastLoss, warned time.Time
+	lastLoss, warned time.Time
 }
 
-// check visits all queues, unless that would take too much of the node's time. The node must be ready.
+// check visits the queues of the topics that have changed, unless that would take too much of the node's time. The node must be ready.
 func (w *LossWatch) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -54,54 +56,64 @@ func (w *LossWatch) check() {
 	if began.Before(w.nextCheck) {
 		return
 	}
-	for c := range w.Catalog.ConsumersFrom(record.Consumer{Queue: true}) {
-		q := w.stateOf(c)
-		q.checked = began
-		w.count(c, q)
-		if q.unreported > 0 && warnings < maxLossWarnings && began.Sub(q.warned) >= lossWarningInterval {
-			text := fmt.Sprintf("%s has lost %d unfinished jobs to retention, a trim or an erasure. If that was not intended, keep the topic's records longer, add workers, or delete the queue if it is unused",
-				c.Consumer, q.unreported)
-			w.Logger.Warn(text, "node", w.ID, "lost_total", q.lost[0])
-			w.Events.Addf("jobs_lost", events.Warning, w.ID, "%s", text)
-			q.unreported = 0
-			q.warned = began
-			warnings++
-		}
+	if w.agenda == nil {
+		w.agenda = catalog.NewAgenda(w.Catalog, catalog.WithQueues)
+		w.queues = make(map[string]map[string]*queueLoss)
 	}
-	for name, q := range w.queues {
-		if !q.checked.Equal(began) {
-			delete(w.queues, name)
+	for _, topic := range w.agenda.Due(began, maps.Keys(w.queues)) {
+		current := make(map[string]*queueLoss)
+		for _, c := range w.Catalog.QueuesOf(topic) {
+			q := w.stateOf(c)
+			current[c.Name] = q
+			err := w.count(c, q)
+			if q.unreported > 0 && warnings < maxLossWarnings && began.Sub(q.warned) >= lossWarningInterval {
+				w.warn(c, q)
+				q.warned = began
+				warnings++
+			}
+			if err != nil || q.unreported > 0 || q.lost[0] != q.lost[1] {
+				w.agenda.Again(topic)
+			}
+		}
+		if len(current) > 0 {
+			w.queues[topic] = current
+		} else {
+			delete(w.queues, topic)
 		}
 	}
 	w.nextCheck = restUntil(began)
 }
 
+func (w *LossWatch) warn(c *machine.Consumer, q *queueLoss) {
+	text := fmt.Sprintf("%s has lost %d unfinished jobs to retention, a trim or an erasure. If that was not intended, keep the topic's records longer, add workers, or delete the queue if it is unused",
+		c.Consumer, q.unreported)
+	w.Logger.Warn(text, "node", w.ID, "lost_total", q.lost[0])
+	w.Events.Addf("jobs_lost", events.Warning, w.ID, "%s", text)
+	q.unreported = 0
+}
+
 // stateOf counts the jobs that a queue has skipped before its first check as old losses.
 func (w *LossWatch) stateOf(c *machine.Consumer) *queueLoss {
-	if w.queues == nil {
-		w.queues = map[record.Consumer]*queueLoss{}
-	}
-	q := w.queues[c.Consumer]
+	q := w.queues[c.Topic][c.Name]
 	if q == nil || !record.IsSameConsumer(q.epoch, c.Epoch) {
 		// A recreated queue counts from 0, so the counts of its predecessor would hide its losses.
-		q = &queueLoss{epoch: c.Epoch, lost: [2]uint64{c.Skipped}}
-		w.queues[c.Consumer] = q
+		return &queueLoss{epoch: c.Epoch, lost: [2]uint64{c.Skipped}}
 	}
 	return q
 }
 
-// count updates q. After an error, the next check tries again.
-func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
+// count updates q.
+func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) error {
 	t, err := w.Catalog.Find(c.Topic)
 	if err != nil {
-		return
+		return err
 	}
 	// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
 	t = t.WithPins()
 	if t.FloorVersion() != q.floor && c.FirstOpen() < t.Next {
 		q.lowest, err = w.Catalog.Lowest(t.NoWait())
 		if err != nil {
-			return
+			return err
 		}
 		q.floor = t.FloorVersion()
 	}
@@ -111,6 +123,7 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
 		q.lastLoss = w.Clock()
 	}
 	q.lost = [2]uint64{lost, q.lost[0]}
+	return nil
 }
 
 // gone returns how many unfinished records lie below the readable offsets [lowest, next).
@@ -128,7 +141,7 @@ func gone(c *machine.Consumer, lowest, next record.Offset) uint64 {
 func (w *LossWatch) LastLoss(name record.Consumer) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if q := w.queues[name]; q != nil {
+	if q := w.queues[name.Topic][name.Name]; q != nil {
 		return q.lastLoss
 	}
 	return time.Time{}

@@ -51,7 +51,9 @@ func TestEachLostJobIsReportedOnce(t *testing.T) {
 		e.deleted, e.all = 401, e.all[:maxLossWarnings+1]
 		for _, want := range []int{maxLossWarnings, 1, 0} {
 			require.Equal(t, want, strings.Count(checkAfter(time.Minute), "has lost 1 "))
+			e.changed = []string{} // a warning that was held back needs no further change
 		}
-		require.Len(t, w.queues, len(e.all))
+		require.Len(t, w.queues, 1)
+		require.Len(t, w.queues["a"], len(e.all))
 	})
 }

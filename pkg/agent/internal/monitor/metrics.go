@@ -148,12 +148,13 @@ type consumerMetrics struct {
 
 	count, allLag, worstLag, worstAge, allSkipped, allDead, allInFlight, allWaiting *prometheus.Desc
 	lag, age, skipped, dead, lastDead, inFlight, waiting                            *prometheus.Desc
-	allJobs, allLost, jobs, lastLoss                                                *prometheus.Desc
+	allJobs, allLost, jobs, lastLoss, surveyAge                                     *prometheus.Desc
 }
 
 // ConsumerMetrics returns the metrics of the cursors and queues.
 func ConsumerMetrics(s *Surveyor) prometheus.Collector {
 	m := &consumerMetrics{surveyor: s}
+	m.surveyAge = m.add("logd_consumers_survey_age_seconds", "Age of the figures of cursors, queues and Kafka groups. Until there are any, how long their first survey has run.")
 	m.count = m.add("logd_consumers", "Cursors and queues.", "kind")
 	m.allLag = m.add("logd_consumers_lag_records", "Unfinished records of all cursors and queues together.")
 	m.worstLag = m.add("logd_consumers_max_lag_records", "Unfinished records of the cursor or queue that is furthest behind.")
@@ -182,7 +183,11 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	if !m.surveyor.View().Ready {
 		return // while the node replays its log, consumers would seem to lag, and old dead letters to be new
 	}
-	v := m.surveyor.survey()
+	v, age := m.surveyor.latest()
+	gauge(ch, m.surveyAge, age.Seconds())
+	if v == nil {
+		return
+	}
 	gauge(ch, m.count, float64(v.cursors), "cursor")
 	gauge(ch, m.count, float64(v.queues), "queue")
 	gauge(ch, m.allLag, float64(v.total.Records))

@@ -102,7 +102,7 @@ func QuotaMetrics(c *catalog.Catalog) prometheus.Collector {
 // Collect implements prometheus.Collector.
 func (m *quotaMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.format, float64(m.catalog.Format()))
-	if u := m.catalog.JobUsage(); u.Limit > 0 {
+	if u := m.catalog.JobQuota(); u.Limit > 0 {
 		gauge(ch, m.used, float64(u.Rows), jobsKind)
 		gauge(ch, m.limit, float64(u.Limit), jobsKind)
 	}

@@ -64,7 +64,10 @@ func (m *TopicMeter) measure() *topicUsage {
 	st := m.Replica.Stats()
 	u := &topicUsage{Usage: topics.Usage(), differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
 	u.quotas = topics.Quotas()
-	u.jobs = topics.JobUsage()
+	u.jobs.Quota = topics.JobQuota()
+	if used, limit := scheduling(u.jobs); 100*uint64(used) >= clearPercent*uint64(limit) {
+		u.jobs = topics.JobUsage() // it visits every queue, and only a warning needs that
+	}
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
 	u.capacity = unknownCapacity
 	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
