@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// A visit of a topic allocates, so allocated bytes count the work. The test must not be parallel.
+// A visit of a topic allocates, so allocations count the work. The test must not be parallel.
 func TestTopicsAtRestCostNoWork(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootPacked(t, 1, func(c *replica.Config) { c.Retain.Age = 24 * time.Hour })
@@ -34,21 +34,20 @@ func TestTopicsAtRestCostNoWork(t *testing.T) {
 			require.NoError(t, result.Parts[0].Err)
 		}
 		const seconds, pairs = 30, 150
-		work := func() float64 {
+		workWithMore := func(prefix string) float64 {
+			for i := range pairs {
+				add(fmt.Sprint(prefix, "kept", i), record.TopicConfig{KeepUnfinished: true, RetainAge: 10 * time.Minute, RetainSize: 1 << 20})
+				add(fmt.Sprint(prefix, "sized", i), record.TopicConfig{RetainSize: 1 << 20})
+			}
 			time.Sleep(90 * time.Second)
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			time.Sleep(seconds * time.Second)
 			runtime.ReadMemStats(&after)
-			return float64(after.TotalAlloc - before.TotalAlloc)
+			return float64(after.Mallocs - before.Mallocs)
 		}
-		add("first", record.TopicConfig{})
-		few := work()
-		for i := range pairs {
-			add(fmt.Sprint("kept", i), record.TopicConfig{KeepUnfinished: true, RetainAge: 10 * time.Minute, RetainSize: 1 << 20})
-			add(fmt.Sprint("sized", i), record.TopicConfig{RetainSize: 1 << 20})
-		}
-		require.Less(t, (work()-few)/seconds/pairs, 30.0, "bytes a second for two topics")
+		few := workWithMore("a") // the log then starts at a checkpoint, whose checks allocate too
+		require.Less(t, (workWithMore("b")-few)/seconds/pairs, 0.2, "allocations a second for two topics")
 	})
 }
 
