@@ -45,6 +45,7 @@ type Surveyor struct {
 	last            *survey
 	lastAt, expires time.Time // when last was requested, and when it is no longer reused
 	requestedAt     time.Time // of the survey in flight; zero: there is none
+	wasSlow         bool      // last took longer than surveyWait
 	requested, done wait.Signal
 }
 
@@ -75,6 +76,7 @@ func (s *Surveyor) publish(v *survey) {
 	defer s.mu.Unlock()
 	s.last = v
 	s.lastAt = s.requestedAt
+	s.wasSlow = time.Since(s.requestedAt) > surveyWait
 	s.expires = restUntil(s.requestedAt)
 	s.requestedAt = time.Time{}
 	s.done.Fire()
@@ -113,6 +115,8 @@ func (s *Surveyor) request() (patience time.Duration, done <-chan struct{}) {
 	patience = surveyWait
 	if time.Since(s.lastAt) > staleSurveyAge {
 		patience = staleSurveyWait
+	} else if s.wasSlow {
+		patience = 0 // the wait would be in vain
 	}
 	return patience - time.Since(s.requestedAt), s.done.Next()
 }

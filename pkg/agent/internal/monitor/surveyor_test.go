@@ -72,8 +72,11 @@ func TestAStuckSurveyShowsItsAgeAndDelaysNoScrape(t *testing.T) {
 		v := scrape(0, 0)
 		time.Sleep(time.Second)
 		require.Same(t, v, scrape(surveyWait, 0))
+		e.disk <- struct{}{}
+		time.Sleep(maxSurveyAge)
+		v = scrape(0, maxSurveyAge) // the last survey was slow
 		time.Sleep(time.Hour)
-		require.Same(t, v, scrape(0, time.Hour))
+		require.Same(t, v, scrape(0, time.Hour+maxSurveyAge))
 		_, err := s.ForPage(t.Context())
 		require.ErrorContains(t, err, "still running")
 
