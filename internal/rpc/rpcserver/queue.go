@@ -1,6 +1,10 @@
 package rpcserver
 
-import "github.com/logd-io/logd/internal/rpc/buffers"
+import (
+	"google.golang.org/grpc/mem"
+
+	"github.com/logd-io/logd/internal/rpc/buffers"
+)
 
 // queue is a sequence of bytes in pooled memory. It holds memory only while it is not empty.
 type queue struct {
@@ -58,6 +62,28 @@ func (q *queue) extend(n int) []byte {
 	*q.buf = (*q.buf)[:q.start+size]
 	q.peak = max(q.peak, size)
 	return q.bytes()[len(old):]
+}
+
+// expect makes space for n more bytes, so that extend need not move the content again and again.
+func (q *queue) expect(n int) {
+	if q.start+q.len()+n <= q.capacity() {
+		return
+	}
+	old := q.take()
+	q.buf = buffers.Pool.Get(old.len() + n)
+	*q.buf = append((*q.buf)[:0], old.bytes()...)
+	old.release()
+}
+
+// handOver removes the bytes before end, and returns those from begin on in the queue's own buffer. It copies only the rest.
+func (q *queue) handOver(begin, end int) mem.Buffer {
+	old := q.take()
+	if rest := old.bytes()[end:]; len(rest) > 0 {
+		copy(q.extend(len(rest)), rest)
+	}
+	whole := mem.NewBuffer(old.buf, &buffers.Pool)
+	defer whole.Free()
+	return whole.Slice(old.start+begin, old.start+end)
 }
 
 // maxGuessBytes limits the memory that an empty queue takes in advance.

@@ -33,6 +33,9 @@ func (st *stream) store(data []byte) {
 		return
 	}
 	missing, err := st.missing()
+	if missing > maxGuessBytes && st.isReceiving && st.isRequestReserved() {
+		st.received.expect(missing)
+	}
 	hasOutcome := missing <= 0 || err != nil || st.isHalfClosed
 	// Only the handler reserves a large message's memory. Until it has, the client gets no window for the rest.
 	if hasOutcome || !st.isRequestReserved() {
@@ -153,18 +156,22 @@ func (st *stream) nextMessage() (data mem.BufferSlice, format byte, err error) {
 	}
 }
 
-// takeMessage removes the first message, which ends at the given byte, and returns a copy. mu is held.
+// takeMessage removes the first message, which ends at the given byte, and returns it. mu is held.
 func (st *stream) takeMessage(end int) (data mem.BufferSlice, format byte) {
 	have := st.received.bytes()
 	format, message := have[0], have[prefixBytes:end]
-	if mem.IsBelowBufferPoolingThreshold(len(message)) {
+	switch {
+	case mem.IsBelowBufferPoolingThreshold(len(message)):
 		data = mem.BufferSlice{mem.Copy(message, nil)}
-	} else {
+		st.received.consume(end)
+	case len(message) > max(maxGuessBytes, st.received.capacity()/2): // a copy would take as much memory
+		data = mem.BufferSlice{st.received.handOver(prefixBytes, end)}
+	default:
 		pooled := buffers.Pool.Get(max(len(message), buffers.MinPooled))
 		*pooled = (*pooled)[:copy(*pooled, message)]
 		data = mem.BufferSlice{mem.NewBuffer(pooled, &buffers.Pool)}
+		st.received.consume(end)
 	}
-	st.received.consume(end)
 	// A large message has grown the buffer beyond what the window's reservation covers.
 	if st.received.capacity() > 2*(st.window()+1) {
 		st.received.shrink()
