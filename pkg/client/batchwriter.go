@@ -24,6 +24,8 @@ const (
 	maxGatheredRecords = 1024
 	// headerTimeout ends the wait behind a reverse proxy that holds a header back until the first response.
 	headerTimeout = 2 * time.Second
+	// lateHeaderPause is how long new streams then fall back at once.
+	lateHeaderPause = time.Minute
 
 	fieldOfTopicRecords = 2 // TopicRecords.records
 )
@@ -54,15 +56,25 @@ type batchWriter struct {
 // openWriter uses ProduceBatchStream if the server's header confirms it. Nothing is sent before, so any failure can fall
 // back to ProduceStream. An older proxy fails an unknown method in several ways while the leader changes.
 func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
+	if late := t.client.lateHeader.Load(); late != nil && time.Since(*late) < lateHeaderPause {
+		return t.openSingleWriter(ctx)
+	}
 	streamCtx, cancel := context.WithCancel(ctx)
 	stream, err := t.client.topics.ProduceBatchStream(streamCtx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	timeout := time.AfterFunc(headerTimeout, cancel)
+	patience := headerTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/4)
+	}
+	timeout := time.AfterFunc(patience, cancel)
 	header, _ := stream.Header()
 	isInTime := timeout.Stop()
+	if !isInTime {
+		t.client.lateHeader.Store(new(time.Now()))
+	}
 	logTopic := header.Get(record.MetadataLogTopic)
 	if !isInTime || len(logTopic) == 0 {
 		cancel()

@@ -174,3 +174,28 @@ func BenchmarkProducer(b *testing.B) {
 		})
 	}
 }
+
+// lateHeaders acts like a reverse proxy that sends no header before the first response.
+type lateHeaders struct {
+	logv1.UnimplementedTopicsServer
+	attempts atomic.Int64
+}
+
+func (s *lateHeaders) ProduceBatchStream(stream logv1.Topics_ProduceBatchStreamServer) error {
+	s.attempts.Add(1)
+	_, err := stream.Recv()
+	return err
+}
+
+func (*lateHeaders) ProduceStream(logv1.Topics_ProduceStreamServer) error { return apierr.Draining{} }
+
+func TestAClientWaitsOnceForALateHeader(t *testing.T) {
+	t.Parallel()
+	server := new(lateHeaders)
+	c := dialTopics(t, server)
+	for range 3 {
+		_, err := produceNumbers(t, c.Topic("t"), 1, unchanged)
+		require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(err), "%v", err)
+	}
+	require.EqualValues(t, 1, server.attempts.Load())
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -28,7 +29,8 @@ type Client struct {
 	jobs   logv1.JobsClient
 	keys   logv1.KeysClient
 
-	dialed *dialArguments // a pointer keeps Client comparable
+	dialed     *dialArguments             // a pointer keeps Client comparable
+	lateHeader *atomic.Pointer[time.Time] // when ProduceBatchStream last failed to send its header in time
 }
 
 type dialArguments struct {
@@ -87,7 +89,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	}
 	return &Client{
 		conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn), keys: logv1.NewKeysClient(conn),
-		dialed: &dialArguments{address, conf, opts},
+		dialed: &dialArguments{address, conf, opts}, lateHeader: new(atomic.Pointer[time.Time]),
 	}, nil
 }
 

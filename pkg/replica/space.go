@@ -16,22 +16,22 @@ const diskRetryAfter = time.Second
 // partOverhead is about what a part takes in the log besides its records.
 const partOverhead = 64
 
-// AwaitPacking delays a producer's parts while packing is so far behind that the log would fill the disks. It waits for at
+// AwaitPacking delays a producer while packing is so far behind that the log would fill the disks. It waits for at
 // most a second, or until ctx ends. Submit never waits, so acknowledgements, commits and the leader's own records are exempt.
-func (r *Replica) AwaitPacking(ctx context.Context, parts []record.Part) {
-	p := r.Packer()
-	if p == nil || !p.IsThrottling() {
-		return
+func (r *Replica) AwaitPacking(ctx context.Context, bytes int) {
+	if p := r.Packer(); p != nil && bytes > 0 {
+		p.Throttle(ctx, bytes)
 	}
-	bytes := 0
+}
+
+// ThrottledBytes returns the size of parts for AwaitPacking. Deletions do not count, since they free space.
+func ThrottledBytes(parts []record.Part) (bytes int) {
 	for i := range parts {
 		if !onlyDeletes(parts[i].Records) {
 			bytes += len(parts[i].Records) + partOverhead
 		}
 	}
-	if bytes > 0 {
-		p.Throttle(ctx, bytes)
-	}
+	return bytes
 }
 
 // onlyDeletes reports whether each stored record deletes its key: as a tombstone, or with Kafka's null value.

@@ -64,7 +64,7 @@ func (s *slowPacking) produce(bytes int) error {
 
 func (s *slowPacking) delayOf(p record.Part) time.Duration {
 	began := time.Now()
-	s.leader().r.AwaitPacking(s.t.Context(), []record.Part{p})
+	s.leader().r.AwaitPacking(s.t.Context(), replica.ThrottledBytes([]record.Part{p}))
 	return time.Since(began)
 }
 

@@ -66,6 +66,7 @@ type node struct {
 	ckptState   []byte
 	confirm     func(context.Context) (record.Position, error) // what ReadIndex does, if set
 	waits       atomic.Int64                                   // how many calls are blocked in WaitPosition
+	throttles   atomic.Int64                                   // calls of AwaitPacking
 }
 
 func newNode(t testing.TB) *node {
@@ -106,7 +107,7 @@ func (n *node) applyLocked(data []byte) {
 
 func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) { return n.submit(b, true) }
 
-func (n *node) AwaitPacking(context.Context, []record.Part) {}
+func (n *node) AwaitPacking(context.Context, int) { n.throttles.Add(1) }
 
 func (n *node) submit(b replica.Batch, isStored bool) (server.PendingBatch, error) {
 	b.Parts = slices.Clone(b.Parts)

@@ -269,3 +269,25 @@ func TestDrainEndsThrottledCalls(t *testing.T) {
 	}
 	require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(err))
 }
+
+func TestEveryKindOfProducerWaitsForPacking(t *testing.T) {
+	r := start(t)
+	_, err := r.client().Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{}})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, r.throttles.Swap(0))
+
+	proxied := r.append()
+	require.NoError(t, proxied.Send(batch(0, large)))
+	_, err = proxied.Recv()
+	require.NoError(t, err)
+	require.EqualValues(t, 1, r.throttles.Swap(0))
+
+	direct, err := r.client().ProduceStream(ctxOf(t))
+	require.NoError(t, err)
+	for range 60 {
+		require.NoError(t, direct.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 10<<10)}}))
+		_, err = direct.Recv()
+		require.NoError(t, err)
+	}
+	require.EqualValues(t, 2, r.throttles.Load(), "small messages wait together")
+}

@@ -53,7 +53,8 @@ func (k *keyGatherer) fetch(ctx context.Context, up route.Upstream, principal st
 	}
 	inFlight := k.inFlight.Add(1)
 	defer k.inFlight.Add(-1)
-	if inFlight <= fewReads || len(req.GetRequest()) > maxGatheredRequest || k.isOld(up.ID()) {
+	isTraced := k.relay.Span(ctx) != nil // a shared call belongs to no trace
+	if inFlight <= fewReads || isTraced || len(req.GetRequest()) > maxGatheredRequest || k.isOld(up.ID()) {
 		return alone()
 	}
 	read := newGatheredRead(ctx, req, limit)

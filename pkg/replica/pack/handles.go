@@ -136,3 +136,6 @@ func (hs *handles) countStale() (count int) {
 	}
 	return count
 }
+
+// CountStale returns how many files that may have been removed are still open for reads in flight.
+func (s *Store) CountStale() int { return s.handles.countStale() }

@@ -125,7 +125,7 @@ func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 			h.Release()
 		}
 		_, err := k.packs.Remove(k.ahead.last, nil, k.ahead.isObsolete)
-		return 0, err
+		return k.packs.CountStale(), err
 	}
 	held := k.heldFiles(v, holds, disk, purge)
 	awaited := k.newestAwaited(v, disk)

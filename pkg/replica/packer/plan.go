@@ -134,6 +134,9 @@ func (p *planner) nextFlush() (_ *task, isBurst bool) {
 	if p.isDone {
 		return nil, false
 	}
+	if len(p.unpackedStarts(p.view)) >= flushSegments {
+		p.space() // a burst offers no task, yet must end before the followers' disks are full
+	}
 	return p.planFlush(p.view, p.disk)
 }
 

@@ -140,6 +140,10 @@ func (s *Service) submitAndWait(ctx context.Context, w write, size int) (r repli
 	if err := by.Rates.Produce(by.Principal, size); err != nil {
 		return r, err
 	}
+	s.Replica.AwaitPacking(ctx, replica.ThrottledBytes(w.batch.Parts))
+	if ctx.Err() != nil {
+		return r, apierr.NotSent{} // the client has given up, and may retry
+	}
 	s.awaitTopics(ctx)
 	b, err := s.submit(w, traceCall(ctx, s.Tracer))
 	if err != nil {

@@ -70,6 +70,8 @@ type stages struct {
 	ack func(out []byte, b submission, r replica.Result) ([]byte, error)
 	// isBacklogged reports whether the stream may have only backloggedBytes in flight. It may be nil.
 	isBacklogged func() bool
+	// awaitPacking is Replica.AwaitPacking. It may be nil.
+	awaitPacking func(ctx context.Context, bytes int)
 }
 
 // pipeline is an ordered stream of batches: one goroutine receives and submits
@@ -86,6 +88,8 @@ type pipeline struct {
 	slots      chan struct{}
 	byteBudget *semaphore.Weighted
 	maxBytes   int64 // the capacity of byteBudget
+
+	unthrottled int // the bytes since the last call of awaitPacking; only the receiving goroutine uses it
 
 	mu     sync.Mutex
 	ended  bool          // guarded by mu; once true, nothing is submitted or queued
@@ -138,6 +142,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			p.end(err)
 			return
 		}
+		received := time.Now()
 		if p.pace != nil {
 			if err := p.pace(ctx, len(in.In)); err != nil {
 				p.end(err)
@@ -150,6 +155,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			p.end(err)
 			return
 		}
+		p.throttle(ctx, &w, received)
 		cost := min(int64(len(in.In)), p.maxBytes) // a larger message takes the whole budget
 		if w.exclusive {
 			// The whole budget is free only once all earlier batches are acknowledged, and no later one fits beside it.
@@ -162,6 +168,20 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			return
 		}
 	}
+}
+
+// throttle delays the stream while packing is behind. A stream of single records would starve if each waited for the
+// full batches of others, so it waits once for as many bytes.
+func (p *pipeline) throttle(ctx context.Context, w *write, received time.Time) {
+	p.unthrottled += replica.ThrottledBytes(w.batch.Parts)
+	if p.awaitPacking == nil || p.unthrottled < entry.FullBytes {
+		return
+	}
+	// Together with the rate limit's delay, the wait must end before a proxy gives up on the leader.
+	ctx, cancel := context.WithDeadline(ctx, received.Add(2*maxAppendDelay))
+	defer cancel()
+	p.awaitPacking(ctx, p.unthrottled)
+	p.unthrottled = 0
 }
 
 // backloggedBytes is what a stream may have in flight while the leader has a backlog. With their full windows, a few

@@ -25,6 +25,8 @@ type Replica interface {
 	// Submit queues batches in the order of the calls, and deduplicates them. It does not wait for Raft.
 	Submit(b replica.Batch) (PendingBatch, error)
 	IsBacklogged() bool
+	// AwaitPacking delays a producer for up to a second while packing is behind.
+	AwaitPacking(ctx context.Context, bytes int)
 	View() replica.View
 }
 

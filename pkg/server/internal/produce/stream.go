@@ -32,17 +32,20 @@ func (s *Service) ProduceBatchStream(stream grpc.ServerStream) error {
 		return err
 	}
 	return s.serveStream(stream, s.parseTopicRecords, func(out []byte, r replica.Result) []byte {
-		return placement.AppendPartResponse(out, r.Parts[0].Offset, r.Parts[0].Locations)
+		return placement.AppendPartResponse(out, r.FirstOffset, r.Parts[0].Locations)
 	})
 }
 
 // parseTopicRecords parses a log.v1.TopicRecords.
 func (s *Service) parseTopicRecords(by call.Caller, in []byte) (write, error) {
 	buf := buffers.Pool.Get(len(in))
-	defer buffers.Pool.Put(buf) // prepareParts copies the records
+	defer buffers.Pool.Put(buf) // the write has a copy of the records
 	part, err := record.ParseTopicRecords(*buf, in, s.MaxRecordBytes)
 	if err != nil {
 		return write{}, recorderr.Refusal("", err)
+	}
+	if part.Topic == record.DefaultTopic && !part.Conditional {
+		return s.legacyAppend(by, &record.AppendRequest{Count: part.Count, Records: part.Records})
 	}
 	w := s.prepareParts(by, []record.Part{part})
 	w.batch.Principal = by.Principal
@@ -67,5 +70,6 @@ func (s *Service) serveStream(stream grpc.ServerStream, parse produceParser, app
 		ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
 			return appendResponse(out, r), r.Parts[0].Err
 		},
+		awaitPacking: s.Replica.AwaitPacking,
 	}).run(s.Streams, stream)
 }
