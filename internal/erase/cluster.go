@@ -291,8 +291,8 @@ func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pendin
 		isOnlyBucket := len(state.GetPending()) == 1 && state.GetPending()[0].GetNodeId() == Bucket
 		switch {
 		case state.GetDone(), skipsBucket && isOnlyBucket:
-			// Before shareTime has passed, a proxy could still give a new reader the erased records.
-			return state.GetPending(), wait.Sleep(ctx, shareTime-time.Since(began))
+			// A proxy may have just fetched the records from a lagging node, and gives them to new readers for shareTime.
+			return state.GetPending(), wait.Sleep(ctx, shareTime)
 		case err == nil:
 			pending = state.GetPending()
 			reasons = nil
