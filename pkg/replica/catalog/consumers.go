@@ -87,6 +87,12 @@ func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 			c.rules.Add(1)
 		}
 	}
+	// The age of dead letters depends on which queues their topic has.
+	if name.Queue && (!exists || state == nil) {
+		if letters := c.slots[name.Topic+record.DeadSuffix]; letters != nil {
+			c.journal.note(letters)
+		}
+	}
 }
 
 // treeOfKind returns the tree that has only the queues, or only the cursors.

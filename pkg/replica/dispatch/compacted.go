@@ -58,7 +58,7 @@ func (s *holeSearch) isOutdated(keys machine.Keys) bool {
 func (r *round) mayHaveCompacted() bool {
 	s := &r.holes
 	isUnfinished := s.isOutdated(r.Topic.Keys) || s.next < min(max(s.through, s.clean), r.Topic.Next) || len(s.found) > 0
-	return r.Topic.HasKeys() && isUnfinished
+	return r.Topic.HasKeys() && !r.Topic.IsCopy() && isUnfinished
 }
 
 // searchHoles looks up some more rows, and returns how many.
