@@ -24,6 +24,8 @@ const (
 	// MetadataMaxRecordSize is the size of the largest record that a node accepts, in bytes.
 	// Nodes send it to proxies in the header of an Append stream.
 	MetadataMaxRecordSize = "logd-max-record-size"
+	// MetadataLargeBatches in that header says that the node delays the stream during a backlog, so its batches may grow.
+	MetadataLargeBatches = "logd-large-batches"
 	// MetadataSentAt marks an Append stream whose first batch begins an epoch and may be in the log already. It
 	// is a position that the log had reached before the proxy first sent that batch.
 	MetadataSentAt = "logd-sent-at"

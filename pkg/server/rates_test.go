@@ -289,5 +289,5 @@ func TestEveryKindOfProducerWaitsForPacking(t *testing.T) {
 		_, err = direct.Recv()
 		require.NoError(t, err)
 	}
-	require.EqualValues(t, 2, r.throttles.Load(), "small messages wait together")
+	require.EqualValues(t, 6, r.throttles.Load(), "the first message waits, and ever more wait together")
 }

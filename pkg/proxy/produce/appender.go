@@ -63,7 +63,7 @@ func newAppender(svc *Service, k appenderKey) *appender {
 	return &appender{
 		svc: svc, appenderKey: k, producer: newProducer(), recordGrowth: record.Overhead + record.WriterBytes(k.principal),
 		clients: make(map[net.Addr]*client), sweepAt: minSweepClients,
-		batchSize:  ramp.Size{Min: svc.cfg.BatchBytes, Max: batchGrowth * svc.cfg.BatchBytes, Target: batchTime},
+		batchSize:  ramp.Size{Min: svc.cfg.BatchBytes, Target: batchTime},
 		wakeSender: make(chan struct{}, 1), wakeRun: make(chan struct{}, 1),
 	}
 }

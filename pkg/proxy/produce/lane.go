@@ -130,6 +130,13 @@ func (l *lane) end(err error) {
 	wait.Wake(l.freed)
 }
 
+// hasEarlierRecords returns whether other records than the last admitted one lack a response.
+func (l *lane) hasEarlierRecords() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.outstanding > 1
+}
+
 func (l *lane) hasEnded() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

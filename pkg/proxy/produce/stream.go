@@ -151,15 +151,17 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 			released = svc.limit.released()
 			continue
 		case timeout == nil:
-			timer := time.NewTimer(svc.relay.HoldTimeout)
-			defer timer.Stop()
-			timeout = timer.C
+			timeout = time.After(svc.relay.HoldTimeout)
 		}
 		select {
 		case <-released:
 			released = svc.limit.released()
 		case <-timeout:
-			return svc.refusal(err)
+			// A stream whose share has shrunk waits for its own records. Without a leader, those expire and end it.
+			if !o.lane.hasEarlierRecords() {
+				return svc.refusal(err)
+			}
+			timeout = nil
 		case <-ctx.Done():
 			return apierr.NotSent{}
 		case <-svc.relay.Draining().Done():

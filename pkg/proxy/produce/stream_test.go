@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -232,5 +234,40 @@ func TestEndStreamsGivesHeldRecordsTheirOutcome(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-taken)
 		_, err = takenStream.Recv()
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
+	})
+}
+
+// A stream above its share waits for as long as the leader acknowledges records.
+func TestAStreamOutlastsAShrinkingShare(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error {
+			time.Sleep(200 * time.Millisecond)
+			return nil
+		}
+		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
+			cfg.Produce.HoldRecords = 400
+			cfg.Produce.BatchBytes = 1
+		})
+		const records = 110
+		var wg sync.WaitGroup
+		for range 4 {
+			s, err := p.ProduceStream(t.Context())
+			require.NoError(t, err)
+			for range records {
+				require.NoError(t, s.Send(forwardtest.Request("v")))
+			}
+			require.NoError(t, s.CloseSend())
+			synctest.Wait()
+			wg.Go(func() {
+				for err == nil {
+					_, err = s.Recv()
+				}
+				assert.ErrorIs(t, err, io.EOF)
+			})
+		}
+		wg.Wait()
+		require.Len(t, c.Values(), 4*records)
 	})
 }

@@ -252,14 +252,18 @@ func (b *Batcher) isDue() (ok bool, after time.Duration) {
 // finishEntry counts an entry that is no longer in flight, and whose batches are about to get responses. After the last
 // entry of a round, the next round waits for as many new batches as this one had, for at most a quarter of the time that
 // this one took. If fewer than half arrive, the following rounds do not wait.
-func (b *Batcher) finishEntry() {
+func (b *Batcher) finishEntry(isCommitted bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.entriesInFlight--
 	if b.entriesInFlight > 0 {
 		return
 	}
-	b.fullRound.Observe(b.roundBytes, time.Since(b.lastProposed))
+	if isCommitted {
+		b.fullRound.Observe(b.roundBytes, time.Since(b.lastProposed))
+	} else {
+		b.fullRound.Reset() // a quick failure says nothing about the disks and links
+	}
 	g := &b.gather
 	batches := b.roundBatches
 	switch {
@@ -334,7 +338,7 @@ func (b *Batcher) collect() {
 		err := pr.future.Error()
 		// Release the bytes before responding, so that the producers' next batches fit.
 		b.release(pr.waiting...)
-		b.finishEntry()
+		b.finishEntry(err == nil)
 		if err == nil {
 			if a, ok := pr.future.Response().(*ApplyResult); ok {
 				pr.traceCommit(pr.future.Index(), a.Term)

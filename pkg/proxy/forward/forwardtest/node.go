@@ -95,7 +95,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 	n.Set(func() {
 		n.Metadata = append(n.Metadata, md)
 		n.Streams++
-		header = metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(cmp.Or(n.MaxRecord, record.MaxBytes)))
+		header = metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(cmp.Or(n.MaxRecord, record.MaxBytes)), record.MetadataLargeBatches, "true")
 		if n.OnStream != nil {
 			refused = n.OnStream(md.Get(record.MetadataPrincipal)[0])
 		}

@@ -40,7 +40,7 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 	principalHash := by.PrincipalHash()
 	sentAt := sentAtOf(stream.Context())
 	readsLocations := len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataLocations)) > 0
-	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes))); err != nil {
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes), record.MetadataLargeBatches, "true")); err != nil {
 		return err
 	}
 	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{

@@ -89,7 +89,8 @@ type pipeline struct {
 	byteBudget *semaphore.Weighted
 	maxBytes   int64 // the capacity of byteBudget
 
-	unthrottled int // the bytes since the last call of awaitPacking; only the receiving goroutine uses it
+	credit  int // the bytes for which the stream has waited in advance; only the receiving goroutine uses it
+	advance int // the credit after its next wait, which grows with what it has sent; likewise
 
 	mu     sync.Mutex
 	ended  bool          // guarded by mu; once true, nothing is submitted or queued
@@ -171,17 +172,19 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 }
 
 // throttle delays the stream while packing is behind. A stream of single records would starve if each waited for the
-// full batches of others, so it waits once for as many bytes.
+// full batches of others, so it waits in advance for up to as many bytes.
 func (p *pipeline) throttle(ctx context.Context, w *write, received time.Time) {
-	p.unthrottled += replica.ThrottledBytes(w.batch.Parts)
-	if p.awaitPacking == nil || p.unthrottled < entry.FullBytes {
+	bytes := replica.ThrottledBytes(w.batch.Parts)
+	p.credit -= bytes
+	p.advance = min(p.advance+bytes, entry.FullBytes)
+	if p.awaitPacking == nil || p.credit >= 0 {
 		return
 	}
 	// Together with the rate limit's delay, the wait must end before a proxy gives up on the leader.
 	ctx, cancel := context.WithDeadline(ctx, received.Add(2*maxAppendDelay))
 	defer cancel()
-	p.awaitPacking(ctx, p.unthrottled)
-	p.unthrottled = 0
+	p.awaitPacking(ctx, p.advance-p.credit)
+	p.credit = p.advance
 }
 
 // backloggedBytes is what a stream may have in flight while the leader has a backlog. With their full windows, a few
