@@ -336,6 +336,15 @@ groups:
           summary: Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size of topic {{ $labels.topic }}.
           description: The topic has keep_unfinished. At 100 %, writes to the topic fail. No job is lost.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdunfinishednearlimit
+      - alert: LogdSurveyStale
+        expr: logd_consumers_survey_age_seconds > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The figures of consumers at {{ $labels.instance }} are {{ $value | humanizeDuration }} old.
+          description: Its survey does not finish. Alerts on cursors, queues and Kafka groups may be missing or outdated.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdsurveystale
       - alert: LogdTopicPinsDisk
         expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
         for: 10m

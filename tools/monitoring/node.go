@@ -134,6 +134,8 @@ func Node() Dashboard {
 			graph("Lag in time", "s", "The age of the oldest unfinished record."+namedConsumersNote,
 				query{`min(logd_consumers_max_lag_seconds{@})`, "worst"},
 				query{`min by (topic, kind, consumer) (logd_consumer_lag_seconds{@})`, perConsumer}),
+			graph("Age of these figures", "s", "A node surveys its consumers in the background. With very many, a scrape gets the last result.",
+				query{`logd_consumers_survey_age_seconds{@}`, "{{instance}}"}),
 			graph("Lag in records", "none", "Readable records that are not finished."+namedConsumersNote,
 				query{`min(logd_consumers_lag_records{@})`, "all"},
 				query{`min(logd_consumers_max_lag_records{@})`, "worst"},

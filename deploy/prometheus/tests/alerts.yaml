@@ -630,6 +630,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdUnfinishedNearLimit"}', value: 1}
 
+  - name: LogdSurveyStale
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logd_consumers_survey_age_seconds{cluster="c",job="logd",instance="n1"}', values: '0+60x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LogdSurveyStale"}', value: 1}
+
   - name: LogdTopicPinsDisk
     interval: 1m
     input_series:

@@ -352,6 +352,16 @@ groups:
     for: 30m
     labels:
       severity: warning
+  - alert: LogdPackingSlowsProducers
+    annotations:
+      description: Unpacked records would otherwise fill the disks. Each batch waits
+        up to a second.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpackingslowsproducers
+      summary: '{{ $labels.instance }} slows producers, because packing is behind.'
+    expr: rate(logd_packs_throttled_seconds_total[5m]) > 0.1
+    for: 10m
+    labels:
+      severity: warning
   - alert: LogdPacksHoldDeleted
     annotations:
       description: Rewrites fail or cannot keep up. Clients notice nothing yet, but
@@ -430,6 +440,17 @@ groups:
       summary: Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size
         of topic {{ $labels.topic }}.
     expr: logd_topic_unfinished_ratio > 0.8
+    for: 5m
+    labels:
+      severity: warning
+  - alert: LogdSurveyStale
+    annotations:
+      description: Its survey does not finish. Alerts on cursors, queues and Kafka
+        groups may be missing or outdated.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdsurveystale
+      summary: The figures of consumers at {{ $labels.instance }} are {{ $value |
+        humanizeDuration }} old.
+    expr: logd_consumers_survey_age_seconds > 300
     for: 5m
     labels:
       severity: warning
