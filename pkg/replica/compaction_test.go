@@ -170,6 +170,8 @@ func TestCompactionPassesALostPack(t *testing.T) {
 		require.Equal(t, c.topic("lost").ID, file.Topic)
 		intact := n.packContents(file)
 		n.replacePack(file, nil)
+		_, err := n.r.Topics().Packs.Rescan(n.r.Topics().View().Runs) // it closes the removed file
+		require.NoError(t, err)
 		for range 3 {
 			c.setKeys("lost", 1, 20)
 			c.setKeys("sound", 1, 20)

@@ -26,7 +26,7 @@ import (
 )
 
 // notForOnePartition are the methods with a field topic that are writes, cover all partitions, or read only "default".
-var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Jobs/Schedule Jobs/Add Keys/Append Keys/Delete
+var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Topics/ProduceBatchStream Jobs/Schedule Jobs/Add Keys/Append Keys/Delete
 	Topics/CreateTopic Topics/SetTopic Topics/DeleteTopic Node/PlanBackup Node/PlanBackupPages Node/EnableTopics
 	Node/Fetch Node/FetchStream Node/Offsets Groups/List`)
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -31,7 +32,12 @@ func TestBatchesGrowOnlyWhileTheLeaderIsQuick(t *testing.T) {
 			return b.bytes >> 10
 		}
 		const quick, slow = 20 * time.Millisecond, 4 * time.Second
+		a.noteHeader(nil)
+		for range 2 {
+			require.Equal(t, 255, roundTrip(quick), "with an older leader")
+		}
 		require.Equal(t, 255, roundTrip(slow))
+		a.noteHeader(metadata.Pairs(record.MetadataLargeBatches, "true"))
 		require.Equal(t, 255, roundTrip(quick))
 		require.Equal(t, 510, roundTrip(quick))
 		require.Greater(t, roundTrip(slow), 900)
