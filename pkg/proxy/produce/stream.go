@@ -130,7 +130,7 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 // handler finds the appender, or queueInLane sees that the lane has ended.
 func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, current *atomic.Pointer[appender]) error {
 	var released <-chan struct{} // obtained before the last try, so that no release is missed
-	var timeout <-chan time.Time
+	var timeout *time.Timer
 	for {
 		a, err := svc.appenderOf(k)
 		if err != nil {
@@ -151,17 +151,18 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 			released = svc.limit.released()
 			continue
 		case timeout == nil:
-			timeout = time.After(svc.relay.HoldTimeout)
+			timeout = time.NewTimer(svc.relay.HoldTimeout)
+			defer timeout.Stop()
 		}
 		select {
 		case <-released:
 			released = svc.limit.released()
-		case <-timeout:
+		case <-timeout.C:
 			// A stream whose share has shrunk waits for its own records. Without a leader, those expire and end it.
 			if !o.lane.hasEarlierRecords() {
 				return svc.refusal(err)
 			}
-			timeout = nil
+			timeout.Reset(svc.relay.HoldTimeout)
 		case <-ctx.Done():
 			return apierr.NotSent{}
 		case <-svc.relay.Draining().Done():
