@@ -144,22 +144,23 @@ test-race: TEST_TIMEOUT = 120m
 test-race: ## run all but the end-to-end tests with the race detector, which needs gcc (PKG, TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
-# The product's packages that import sync. Those of WHOLE_CLUSTERS repeat the others' code, at many times the cost.
-WHOLE_CLUSTERS = /pkg/devcluster|/pkg/mirror$$|/cmd/internal/standalone$$
-CONCURRENT = $$($(GO) list -f '{{.ImportPath}} {{.Imports}}' ./pkg/... ./internal/... ./cmd/internal/... | awk '/[[ \/]sync[] \/]/ { print $$1 }' | grep -Ev '/pkg/api/|test$$|$(WHOLE_CLUSTERS)')
-test-race-short: ## run the short tests of concurrent packages with the race detector (TEST_FLAGS)
-	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) ./pkg/replica ./pkg/replica/internal/sim $(CONCURRENT)
+# The concurrent packages that records pass through. The simulation stands in for pkg/replica, at a tenth of the cost.
+CONCURRENT = $(addprefix ./pkg/replica/,internal/sim batcher catalog coordinator dispatch pack raftnet) \
+	$(addprefix ./pkg/proxy/,consume produce consumer control session internal/kafka) \
+	./pkg/commitlog ./pkg/raftstore ./pkg/server/internal/produce ./internal/rpc/rpcserver ./internal/limits/membudget
+test-race-short: ## run the short tests of the data path with the race detector (TEST_FLAGS)
+	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(CONCURRENT)
 
 # The tests of other packages that -short skips or shrinks.
 SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed)$$' ./pkg/membership ./pkg/agent ./pkg/proxy
 test-e2e: ## run the end-to-end, crash and other tests that make test leaves out (TEST_FLAGS)
-	$(TEST) -p 1 -skip '^Test(Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
+	$(TEST) -p 1 -skip '^Test(Long|Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
 	$(TEST) $(SHORTENED) $(TEST_FLAGS)
 
 test-e2e-race: ## run the end-to-end tests with the race detector in the programs (TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -p 1 -timeout 60m $(TEST_FLAGS) ./test/e2e ./test/soak
 
-test-long: ## run only those end-to-end tests that take a minute each
+test-long: ## run the end-to-end tests that take a minute each
 	$(TEST) -v -run '^TestLong' $(TEST_FLAGS) ./test/e2e
 	LOGD_FULL=1 $(TEST) $(TEST_FLAGS) ./examples/bank
 

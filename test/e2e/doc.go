@@ -10,7 +10,8 @@
 //	TestSystemPackag…          make release-check; they build images
 //	TestSystemKafkaClients…    make test-kafka-memory; it saturates the machine
 //	other TestSystem…          make test-system; they need root or other programs, and the build tag system
-//	all others                 make test-e2e; make test-long runs only TestLong…
+//	TestLong…                  make test-long
+//	all others                 make test-e2e
 //
 // Every test is parallel unless it says why not. Each cluster has its own folder and loopback subnet, and -parallel
 // bounds how many run at once. A test therefore shares the machine:
