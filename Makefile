@@ -144,7 +144,7 @@ test-race: TEST_TIMEOUT = 120m
 test-race: ## run all but the end-to-end tests with the race detector, which needs gcc (PKG, TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
-# The concurrent packages that records pass through. The simulation stands in for pkg/replica, at a tenth of the cost.
+# The concurrent packages that records pass through. The simulation stands in for pkg/replica, whose own tests take far longer.
 CONCURRENT = $(addprefix ./pkg/replica/,internal/sim batcher catalog coordinator dispatch pack raftnet) \
 	$(addprefix ./pkg/proxy/,consume produce consumer control session internal/kafka) \
 	./pkg/commitlog ./pkg/raftstore ./pkg/server/internal/produce ./internal/rpc/rpcserver ./internal/limits/membudget

@@ -151,7 +151,7 @@ func (s *produceStream) RecvMsg(m any) error {
 	return nil
 }
 
-// receiveOffset receives an answer into m, and returns the offset of the first record that it acknowledges.
+// receiveOffset receives a response into m, and returns the offset of the first record that it acknowledges.
 func (s *produceStream) receiveOffset(m any) (uint64, error) {
 	if err := s.ClientStream.RecvMsg(m); err != nil {
 		return 0, err
