@@ -66,8 +66,9 @@ func (w *world) requireExitWith(n *harness.Node, programs string) {
 		}
 		return nil
 	})
-	if n.IsRunning() {
-		require.NoError(w.t, n.Kill())
+	// A node that has refused its own newest checkpoint may reach the entry, and exit, at any moment.
+	if err := n.Kill(); !errors.Is(err, os.ErrProcessDone) {
+		require.NoError(w.t, err)
 		return
 	}
 	ctx, cancel := w.withTimeout(waitTimeout)

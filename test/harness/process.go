@@ -79,12 +79,12 @@ func (p *Process) shouldRun() bool {
 	return p.cmd != p.seen
 }
 
-// Signal sends sig to the running process.
+// Signal sends sig to the process. If it is not running, the error is [os.ErrProcessDone].
 func (p *Process) Signal(sig syscall.Signal) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cmd == nil || !p.isRunning() {
-		return fmt.Errorf("signal %s: it is not running", p.Name)
+		return fmt.Errorf("signal %s: %w", p.Name, os.ErrProcessDone)
 	}
 	return p.cmd.Process.Signal(sig)
 }
