@@ -92,6 +92,35 @@ func TestTheThrottleKeepsABacklogFromFillingTheDisks(t *testing.T) {
 	})
 }
 
+func TestPackingBeginsBeforeABurstFillsTheFollowers(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const leaderDisk, followerDisk = 1 << 30, 96 << 20
+		quotas := make(map[string]*faultfs.Quota)
+		c := bootPacked(t, 3, func(cfg *replica.Config) {
+			q, err := faultfs.NewQuota(cfg.FS, cfg.Dir, leaderDisk)
+			require.NoError(t, err)
+			quotas[cfg.ID] = q
+			cfg.FS = q
+			cfg.Reserve = diskReserve
+			cfg.SegmentBytes = 4 << 20
+			cfg.FlushAge = time.Minute
+		})
+		for _, f := range c.followers() {
+			quotas[f.id].Outside(leaderDisk - followerDisk)
+		}
+		l := c.leader().r
+		records := replica.Framed(strings.Repeat("x", 256<<10))
+		for range followerDisk * 2 / 3 / len(records) {
+			time.Sleep(16 * time.Millisecond) // 16 MiB a second count as a burst
+			pending, err := l.Submit(replica.Batch{Count: 1, Timestamp: time.Now().UnixNano(), Parts: []record.Part{{Topic: "t", Count: 1, Records: records}}})
+			require.NoError(t, err)
+			_, err = pending.Wait(t.Context())
+			require.NoError(t, err)
+		}
+		require.NotZero(t, l.Topics().View().Packed)
+	})
+}
+
 func TestTheThrottleSparesABurstThatFits(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootSlowPacking(t, 1, 4*diskBytes)

@@ -121,3 +121,19 @@ func TestGrowthAloneIsMeasuredLikeAllTopics(t *testing.T) {
 		rules = n.RulesVersion()
 	}
 }
+
+func TestDeadLettersAreDueWhenTheirTopicGainsOrLosesAQueue(t *testing.T) {
+	n := open(t)
+	letters := "jobs" + record.DeadSuffix
+	queue := record.Consumer{Topic: "jobs", Name: "work", Queue: true}
+	n.apply(enableTables, write(1, "jobs", letters))
+	a := catalog.NewAgenda(n, catalog.WithLetters)
+	a.Due(time.Now(), nil)
+
+	n.apply(cursorOf("jobs"))
+	require.Empty(t, a.Due(time.Now(), nil))
+	n.apply(ensure(queue))
+	require.Equal(t, []string{letters}, a.Due(time.Now(), nil))
+	n.apply(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Remove, Progress: entry.Progress{Consumer: queue, QueueConfig: record.DefaultQueueConfig()}}))
+	require.Equal(t, []string{letters}, a.Due(time.Now(), nil))
+}
