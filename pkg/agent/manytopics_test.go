@@ -34,7 +34,7 @@ var manyTopics = flag.Int("topics", 100_000, "topics of BenchmarkManyTopics")
 
 // BenchmarkManyTopics measures one node and its proxy. Each topic has packed records and a lagging cursor of a Kafka group.
 // A tenth of them has keep_unfinished and a queue with a scheduled job, a tenth a size, and a tenth an age of its own.
-// It ignores b.N, and takes over a minute.
+// It ignores b.N, and takes almost three minutes.
 func BenchmarkManyTopics(b *testing.B) {
 	cluster := clustertest.Start(b, func(o *devcluster.Options) {
 		o.Nodes = 1
@@ -52,7 +52,7 @@ func BenchmarkManyTopics(b *testing.B) {
 	})
 
 	const seconds = 20
-	time.Sleep(seconds * time.Second) // the loops visit each new topic once
+	time.Sleep(90 * time.Second) // the loops visit each new topic once, some after a minute's pause
 	cpu, elapsed := n.cost(func() { time.Sleep(seconds * time.Second) })
 	b.ReportMetric(100*cpu.Seconds()/elapsed.Seconds(), "idle-%core")
 	cpu, elapsed = n.cost(func() {
@@ -63,7 +63,7 @@ func BenchmarkManyTopics(b *testing.B) {
 	})
 	b.ReportMetric(100*cpu.Seconds()/elapsed.Seconds(), "write-a-second-%core")
 
-	// The last survey is a minute old, so the scrape begins a new one. Its CPU time includes what follows in the background.
+	// The last survey has expired, so the scrape begins a new one. Its CPU time includes what follows in the background.
 	cpu, _ = n.cost(func() {
 		began := time.Now()
 		n.scrape()

@@ -123,7 +123,7 @@ func (s suite) parse(args []string) (*bench, error) {
 	f.Int64Var(&b.big, "big", 10<<30, "open: bytes of the large log, at most half of the free space")
 	f.BoolVar(&b.unaryAcks, "unary-acks", false, "queue-rate: workers call Ack instead of AckStream")
 	f.IntVar(&b.window, "window", 16384, "kafka, bulk of commit: records in flight in a stream with a large window")
-	f.DurationVar(&b.warm, "warm", 150*time.Second, "kafka: how long the brokers warm up, times -scale")
+	f.DurationVar(&b.warm, "warm", 5*time.Minute, "kafka: how long the brokers warm up, times -scale")
 	f.StringVar(&b.jars, "jars", "bin/tools/_kafka/broker/jars", "kafka: folder with Kafka's jars")
 	f.StringVar(&b.jvm, "jvm", defaultJVM, "kafka: options of the brokers' JVMs")
 	f.StringVar(&b.brokerSettings, "broker-settings", "", "kafka: more settings of the brokers, as \"a=1 b=2\"")
