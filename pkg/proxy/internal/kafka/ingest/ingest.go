@@ -42,7 +42,7 @@ func (l Limits) recordTooLarge(h *Header, index int32, size int) error {
 	if index == 0 && h.Count() > 1 {
 		code = kerr.RecordListTooLarge
 	}
-	return kafkaerr.New(code, "record %d has %d bytes, the limit is %d; send smaller records", index, size, l.Record)
+	return kafkaerr.New(code, "record %d has %d bytes, the limit is %d; its whole batch is refused, so make it smaller, and send any others again", index, size, l.Record)
 }
 
 // Batch is a translated batch.
