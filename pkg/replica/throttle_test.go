@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -21,6 +22,7 @@ type slowPacking struct {
 	ignoresThrottle bool
 	values          []string
 	longestDelay    time.Duration
+	log             testutil.Log
 }
 
 func bootSlowPacking(t *testing.T, nodes int, disk int64) *slowPacking {
@@ -30,6 +32,7 @@ func bootSlowPacking(t *testing.T, nodes int, disk int64) *slowPacking {
 		q, err := faultfs.NewQuota(cfg.FS, cfg.Dir, disk)
 		require.NoError(t, err)
 		s.quota[cfg.ID] = q
+		cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &s.log})
 		cfg.Reserve = diskReserve
 		cfg.FS = faultfs.Wrap(q,
 			faultfs.When(faultfs.All(s.fails.On, syncsPack), faultfs.Fail(syscall.EIO)),
@@ -118,6 +121,15 @@ func TestPackingBeginsBeforeABurstFillsTheFollowers(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NotZero(t, l.Topics().View().Packed)
+	})
+}
+
+func TestTheThrottleWarnsWithoutFloodingTheLog(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := bootSlowPacking(t, 1, diskBytes)
+		s.produceUntilThrottled()
+		require.NoError(t, s.produce(4*diskSegment))
+		require.Len(t, s.log.With("producers are limited"), 1)
 	})
 }
 

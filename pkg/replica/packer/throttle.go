@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -23,6 +24,8 @@ const (
 	flushPatience = 2 * time.Minute
 	// decay is the weight that earlier flushes keep at each new one. They must cover a merge, which comes every 16.
 	decay = 0.9
+	// warningInterval spaces the warnings, since a limit can begin and end with each flush.
+	warningInterval = time.Minute
 )
 
 // progress says how fast the leader works off a backlog. It is immutable.
@@ -79,6 +82,7 @@ func (p *Packer) Throttle(ctx context.Context, bytes int) {
 
 // runThrottle adjusts the rate until ctx ends. The leader's loop cannot do that, since a task may hang.
 func (p *Packer) runThrottle(ctx context.Context) {
+	var warnedAt time.Time
 	for wait.For(ctx, p.throttle.flushed) == nil {
 		for ctx.Err() == nil {
 			last := p.throttle.progress.Load()
@@ -86,7 +90,14 @@ func (p *Packer) runThrottle(ctx context.Context) {
 				break
 			}
 			overdue := int64(len(p.unpackedStarts(p.Catalog.View()))-flushSegments) * p.SegmentBytes
-			p.setRate(allowedRate(last.bytes/last.seconds, overdue, p.commonSurplus(p.Node.Disk())))
+			free := p.commonSurplus(p.Node.Disk())
+			rate := allowedRate(last.bytes/last.seconds, overdue, free)
+			p.setRate(rate)
+			if rate > 0 && time.Since(warnedAt) >= warningInterval {
+				warnedAt = time.Now()
+				p.Logger.Warn("packing is behind, so producers are limited; give the nodes more disk space or CPUs",
+					"limit", syntax.Size(uint64(rate))+"/s", "above_reserve", syntax.Size(uint64(max(free, 0))))
+			}
 			wait.SleepUnless(tickInterval/10, ctx.Done())
 		}
 		p.setRate(0)
