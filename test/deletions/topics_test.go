@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -125,6 +126,9 @@ func (w *world) noteTrim(t *topic, before uint64, c cause) {
 func (w *world) eraseAll(t *topic) {
 	w.call("erase all", t.name, func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.Topic(t.name).EraseAll(ctx)
+		if err != nil && strings.Contains(err.Error(), "has got partitions during the erasure; retry") { // from a topic block
+			_, err = cl.Topic(t.name).EraseAll(ctx)
+		}
 		return err
 	}, func() {
 		for _, p := range w.erasedWith(t) {
