@@ -151,12 +151,26 @@ func KeepsMore(block, current record.TopicConfig) bool {
 // topic block keeps more, and a majority must agree.
 func (a Agreement) CanExpire(name string, current record.TopicConfig) bool {
 	key := TopicKey(name)
-	return a.hasMajority(func(s *Settings) bool { return !KeepsMore(s.Topics[key], current) })
+	agrees := func(s *Settings) bool { return !KeepsMore(s.Topics[key], current) }
+	if current.HasOwnRetention() {
+		return a.hasMajority(agrees)
+	}
+	return a.hasMajorityWithLimits(agrees)
 }
 
-// SharesTopics reports whether a majority has the leader's blocks for all topics.
+// SharesTopics reports whether a majority has the leader's blocks for all topics, and accepts its limits.
 func (a Agreement) SharesTopics() bool {
-	return a.hasMajority(func(s *Settings) bool { return maps.Equal(s.Topics, a.own.Topics) })
+	return a.hasMajorityWithLimits(func(s *Settings) bool { return maps.Equal(s.Topics, a.own.Topics) })
+}
+
+// hasMajorityWithLimits counts, for each of the cluster's limits, only the voters that accept it. Otherwise one majority could
+// accept the limit and another the topic, while only the leader would delete its records.
+func (a Agreement) hasMajorityWithLimits(agrees func(*Settings) bool) bool {
+	limits := a.Limits()
+	accepts := func(own, agreed int64) bool { return agreed == 0 || 0 < own && own <= agreed }
+	forAge := a.hasMajority(func(s *Settings) bool { return accepts(int64(s.Age), int64(limits.Age)) && agrees(s) })
+	forSize := a.hasMajority(func(s *Settings) bool { return accepts(s.Bytes, limits.Bytes) && agrees(s) })
+	return forAge && forSize
 }
 
 // agreed returns the strictest limit that a majority accepts, or the leader's own if that is milder. 0 is no limit.

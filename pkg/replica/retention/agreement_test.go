@@ -72,3 +72,27 @@ func TestReportsGrowStale(t *testing.T) {
 		require.True(t, reports.Note("b", settingsOf(4)))
 	})
 }
+
+func TestOneMajorityMustAcceptBothTheClustersLimitAndTheTopic(t *testing.T) {
+	blocks := map[uint64]record.TopicConfig{TopicKey("audit"): {RetainAge: time.Hour}}
+	limits := Limits{Age: time.Minute, Bytes: 5}
+	for third, want := range map[Limits]bool{
+		limits:                       true,
+		{Age: time.Second, Bytes: 4}: true,
+		{}:                           false,
+		{Age: time.Minute}:           false,
+		{Bytes: 5}:                   false,
+		{Age: time.Hour, Bytes: 5}:   false,
+		{Age: time.Minute, Bytes: 6}: false,
+	} {
+		var reports Reports
+		reports.Note("b", &Settings{Limits: limits, Topics: blocks})
+		reports.Note("c", &Settings{Limits: third})
+		a := reports.Agreement("a", &Settings{Limits: limits}, []string{"a", "b", "c"})
+		require.Equal(t, limits, a.Limits())
+		require.Equal(t, want, a.CanExpire("audit", record.TopicConfig{}), third)
+		require.Equal(t, want, a.SharesTopics(), third)
+		require.True(t, a.CanExpire("other", record.TopicConfig{}), third)
+		require.True(t, a.CanExpire("audit", record.TopicConfig{RetainAge: time.Second}), "the cluster's limits do not apply")
+	}
+}
