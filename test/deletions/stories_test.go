@@ -14,7 +14,7 @@ import (
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
-	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys,
+	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, splitMajority,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -230,6 +230,28 @@ func disputedBlock(w *world, t *topic, detour func() bool) {
 		return
 	}
 	w.halt(w.byRole()...)
+}
+
+// splitMajority lets one follower keep a topic by its block, and the other by having no limits. Only the leader would delete.
+// The limits take turns, since a dispute about one also stops the other.
+func splitMajority(w *world, t *topic, detour func() bool) {
+	nodes := w.byRole()
+	if len(nodes) == 1 {
+		return
+	}
+	w.reload(nodes[2:], change{"Retain.Age": 0, "Retain.Size": 0})
+	w.declare(nodes[1:2], t.name, change{"RetainAge": time.Hour})
+	w.reload(nodes[:2], change{"Retain.Age": 0, "Retain.Size": smallCluster})
+	w.sleep(4 * time.Second)
+	for range 7 {
+		w.produce(t, smallCluster/5, 0, "")
+	}
+	w.sleep(25 * time.Second)
+	if detour() {
+		return
+	}
+	w.reload(nodes[:2], change{"Retain.Age": time.Minute, "Retain.Size": 0})
+	w.sleep(45 * time.Second)
 }
 
 // agreedBlock declares a topic on all nodes, and then contradicts the block.
