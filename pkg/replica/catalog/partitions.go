@@ -182,9 +182,7 @@ func (c *Catalog) rowNames(base string) (names []string) {
 
 // namedRows returns the rows that may have changed, given the Names and Bases of an Update; mu is held.
 func (c *Catalog) namedRows(m *machine.Machine, rows, bases []string) (names []string) {
-	for _, name := range rows {
-		names = append(names, name, record.BaseTopic(name)) // orders.dead comes with orders:1.dead
-	}
+	names = slices.Clone(rows)
 	slices.Sort(bases)
 	for _, base := range slices.Compact(bases) {
 		names = append(names, c.rowNames(base)...)

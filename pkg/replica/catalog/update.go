@@ -8,12 +8,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Update describes the effect of some entries on the topics.
+// Update describes the effect of some entries on the existing topics. The catalog finds new ones by their ids.
 type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // the topics that control entries named
 	Bases    []string // the topics whose partitions may all have changed
-	Sources  []string // the topics whose partitions may all have got rows of dead letters
 	Floors   []entry.Floor
 	IDs      []uint64 // the topics that control entries named by id
 	All      bool     // any topic may have changed
@@ -27,26 +26,12 @@ func (u *Update) Add(c entry.Control) {
 	if c.Topic != nil && c.Topic.Op != entry.Trim {
 		u.Bases = append(u.Bases, record.BaseTopic(c.Topic.Name))
 	}
-	if c.Topic != nil && c.Topic.Fields&record.SetsPartitions != 0 {
-		u.Sources = append(u.Sources, c.Topic.Name)
-	}
-	if c.Consumer != nil && c.Consumer.Queue && c.Consumer.IsWhole {
-		u.Sources = append(u.Sources, c.Consumer.Topic)
-	}
 	if c.Keep != nil {
 		u.Names = append(u.Names, c.Keep.Topic)
-	}
-	if c.Consumer != nil && c.Consumer.Queue {
-		u.Names = append(u.Names, c.Consumer.Topic+record.DeadSuffix)
 	}
 	if m := c.Mirror; m != nil {
 		for i := range m.Bindings {
 			u.Bases = append(u.Bases, record.BaseTopic(m.Bindings[i].Name))
-		}
-		for i := range m.Consumers {
-			if m.Consumers[i].Queue {
-				u.Names = append(u.Names, m.Consumers[i].Topic+record.DeadSuffix)
-			}
 		}
 		u.All = u.All || m.Op == entry.Promote
 	}
@@ -123,6 +108,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if m.Summary().Changes != c.summary.Changes || m.Summary().Limits != c.summary.Limits {
 		c.shares = sharesOf(m)
 	}
+	firstNewID := c.summary.NextID
 	c.staged = m.Next
 	c.summary = m.Summary()
 	c.bytes = m.Bytes
@@ -136,13 +122,19 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if !m.HasTopics() {
 		return
 	}
-	for _, name := range c.namedRows(m, append(letterRows(m, u.Sources), u.Names...), u.Bases) {
+	for _, name := range c.namedRows(m, u.Names, u.Bases) {
 		t, exists := m.Topic(name)
 		// The topic was deleted, and perhaps created again. Its readers must not continue in the new topic's offsets.
 		if s := c.slots[name]; s != nil && s.staged.ID != t.ID {
 			c.remove(s)
 		}
 		if exists {
+			c.put(t)
+		}
+	}
+	// An entry may create rows that it does not name, such as those of dead letters.
+	if !u.All && firstNewID < c.summary.NextID {
+		for t := range m.TopicsFrom(firstNewID) {
 			c.put(t)
 		}
 	}
@@ -167,22 +159,6 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 			c.put(t)
 		}
 	}
-}
-
-// letterRows returns the rows with the dead letters of some topics, and with the dead letters of those rows.
-func letterRows(m *machine.Machine, sources []string) (names []string) {
-	for _, base := range sources {
-		for _, name := range m.RowNames(base) {
-			for {
-				name += record.DeadSuffix
-				if _, exists := m.Topic(name); !exists {
-					break
-				}
-				names = append(names, name)
-			}
-		}
-	}
-	return names
 }
 
 // put stages one topic; mu is held.

@@ -132,6 +132,17 @@ func (m *Machine) Topics() iter.Seq[Topic] {
 	}
 }
 
+// TopicsFrom yields the topics whose ids are at least first. It needs HasTopics.
+func (m *Machine) TopicsFrom(first uint64) iter.Seq[Topic] {
+	return func(yield func(Topic) bool) {
+		for t := range m.topics.byID.Range(first, m.topics.NextID) {
+			if !yield(*t) {
+				return
+			}
+		}
+	}
+}
+
 // Topic returns the topic with that name, if it exists.
 func (m *Machine) Topic(name string) (Topic, bool) {
 	switch {
