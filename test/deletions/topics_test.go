@@ -123,12 +123,18 @@ func (w *world) noteTrim(t *topic, before uint64, c cause) {
 	t.trim(before, c)
 }
 
+// retryAfterGrowth retries an erasure once if its error asks for that. A topic block can add partitions at any moment.
+func retryAfterGrowth(erase func() (client.Erasure, error)) (client.Erasure, error) {
+	erasure, err := erase()
+	if err != nil && strings.HasSuffix(err.Error(), "during the erasure; retry") {
+		return erase()
+	}
+	return erasure, err
+}
+
 func (w *world) eraseAll(t *topic) {
 	w.call("erase all", t.name, func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Topic(t.name).EraseAll(ctx)
-		if err != nil && strings.Contains(err.Error(), "has got partitions during the erasure; retry") { // from a topic block
-			_, err = cl.Topic(t.name).EraseAll(ctx)
-		}
+		_, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.name).EraseAll(ctx) })
 		return err
 	}, func() {
 		for _, p := range w.erasedWith(t) {
@@ -145,7 +151,7 @@ func (w *world) eraseRecord(t *topic, r *item) {
 		return // which redriven copies it finds depends on the letters that remain, and null values look alike
 	}
 	w.call("erase record", fmt.Sprint(r.offset, " of ", t.name), func(ctx context.Context, cl *client.Client) error {
-		erasure, err := cl.Topic(t.shown).Erase(ctx, r.offset)
+		erasure, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.shown).Erase(ctx, r.offset) })
 		letters := w.topics[t.name+".dead"]
 		if err == nil || erasure.ID == 0 || letters == nil || isIntact {
 			return err
@@ -164,7 +170,7 @@ func (w *world) eraseRecord(t *topic, r *item) {
 func (w *world) eraseKey(t *topic, key string) {
 	var deletedIn []*topic
 	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
-		erasure, err := cl.Topic(t.name).EraseKey(ctx, []byte(key))
+		erasure, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.name).EraseKey(ctx, []byte(key)) })
 		if err != nil && erasure.ID == 0 || apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
 			return err
 		}
