@@ -127,6 +127,8 @@ func withGatherer(t *testing.T, test func(*testing.T, gatherRig)) {
 		r := gatherRig{t, node, newKeyGatherer(shared)}
 		test(t, r)
 		time.Sleep(2 * time.Hour)
+		r.gatherer.mu.Lock()
+		defer r.gatherer.mu.Unlock()
 		require.Empty(t, r.gatherer.next, "idle lanes take no memory")
 	})
 }
