@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -151,7 +152,8 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 	for _, n := range c.Batches {
 		got := map[byte]int{}
 		for _, v := range vs[:n] {
-			got[v[0]] += len(v)
+			// Framing counts towards a client's share, and adds a few percent to the smallest records.
+			got[v[0]] += record.SizeInBatch(proto.Size(forwardtest.Request(v).GetRecord()))
 		}
 		vs = vs[n:]
 		for name := range sizes {
