@@ -271,6 +271,9 @@ func TestABombAllocatesByTheLimit(t *testing.T) {
 }
 
 func TestRecordsCostNoAllocation(t *testing.T) {
+	if testutil.Race {
+		t.Skip("with the race detector, sync.Pool drops decoders at random")
+	}
 	for _, codec := range kafkabatch.Codecs {
 		raw := typicalBatch().Compressed(codec).Bytes()
 		require.Less(t, testing.AllocsPerRun(3, func() {
