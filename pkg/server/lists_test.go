@@ -3,7 +3,9 @@ package server_test
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -12,7 +14,24 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server"
 )
+
+// Clients sort by these ages, so a pause between two rows must not make the later one look older.
+func TestAListMeasuresAllAgesAtOneTime(t *testing.T) {
+	var elapsed atomic.Int64
+	r := startTopics(t, aliceAndBob, func(c *server.Config) {
+		c.Clock = func() time.Time { return time.Now().Add(time.Duration(elapsed.Add(int64(time.Second)))) }
+	})
+	r.fill("orders", "v")
+	for _, name := range []string{"a", "b"} {
+		call(r.root.RewindCursor(r.ctx, &logv1.RewindCursorRequest{Topic: "orders", Cursor: name})).ok(t)
+	}
+	cursors := call(r.root.ListCursors(r.ctx, new(logv1.ListConsumersRequest))).ok(t).Cursors
+	require.Len(t, cursors, 2)
+	require.Positive(t, cursors[0].LagMs)
+	require.Equal(t, cursors[0].LagMs, cursors[1].LagMs)
+}
 
 // BenchmarkLists measures a page out of 100,000 topics with a record and a cursor each, and a produce while lists run nonstop.
 func BenchmarkLists(b *testing.B) {

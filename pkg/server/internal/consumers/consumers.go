@@ -98,16 +98,17 @@ type consumerState struct {
 }
 
 // stateOf returns c with its current activity and lag. If it returns an error, the lag or the age of the lag is 0.
-func (s *Service) stateOf(c *machine.Consumer, shownTopic string) (consumerState, error) {
-	lag, err := s.Catalog.Lag(c, s.Clock())
+func (s *Service) stateOf(c *machine.Consumer, shownTopic string, now time.Time) (consumerState, error) {
+	lag, err := s.Catalog.Lag(c, now)
 	return consumerState{c, s.Replica.Consumers().Activity(c), lag, shownTopic, nil}, err
 }
 
 // sumOf returns the state of a consumer in several partitions. The errors are those of stateOf.
 func (s *Service) sumOf(all []*machine.Consumer, topic string) (sum consumerState, failure error) {
 	sum = consumerState{Consumer: all[0], shownTopic: topic}
+	now := s.Clock()
 	for _, c := range all {
-		state, err := s.stateOf(c, topic)
+		state, err := s.stateOf(c, topic, now)
 		if state.lag.Records == 0 { // retention may just have removed the record that gives the age
 			failure = cmp.Or(failure, err)
 		}
@@ -148,7 +149,7 @@ func (s *Service) changeConsumer(ctx context.Context, name target, change dispat
 	}
 	c, err := s.Replica.Consumers().Change(ctx, dispatchCaller(by, name), name.Consumer, change)
 	if err == nil && c != nil {
-		state, _ = s.stateOf(c, name.askedTopic) // the change has taken effect, with or without the lag
+		state, _ = s.stateOf(c, name.askedTopic, s.Clock()) // the change has taken effect, with or without the lag
 	}
 	return state, err
 }
@@ -173,6 +174,7 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 	remaining := min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed)
 	search := record.SearchNames(req.GetContains())
 	canSee := by.Grant.Visible()
+	now := s.Clock() // once for the page, since clients sort its rows by age
 	var row, shown string
 	for c := range s.candidates(req, queues) {
 		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
@@ -189,7 +191,7 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 		if remaining == 0 {
 			return true, nil
 		}
-		switch state, err := s.stateOf(c, shown); {
+		switch state, err := s.stateOf(c, shown, now); {
 		case err == nil, state.lag.Records > 0: // retention may just have removed the record that gives the age
 			add(state)
 			remaining--
