@@ -41,7 +41,7 @@ func (g *gate) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServ
 	if g.access.IsEnabled() {
 		defer g.logAccess(ctx, &by, info.FullMethod, time.Now(), &err)
 	}
-	by, err = g.admit(ctx, info.FullMethod)
+	by, err = g.admit(ctx, info.FullMethod, req)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (g *gate) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	if g.access.IsEnabled() {
 		defer g.logAccess(ss.Context(), &by, info.FullMethod, time.Now(), &err)
 	}
-	by, err = g.admit(ss.Context(), info.FullMethod)
+	by, err = g.admit(ss.Context(), info.FullMethod, nil)
 	if err != nil {
 		return err
 	}
@@ -89,8 +89,8 @@ func peerOf(ctx context.Context) (peerInfo, error) {
 	return info, nil
 }
 
-// admit returns the caller of a call that may proceed.
-func (g *gate) admit(ctx context.Context, method string) (nobody call.Caller, _ error) {
+// admit returns the caller of a call that may proceed. req is nil for a stream.
+func (g *gate) admit(ctx context.Context, method string, req any) (nobody call.Caller, _ error) {
 	info, err := peerOf(ctx)
 	if err != nil {
 		return nobody, err
@@ -122,7 +122,7 @@ func (g *gate) admit(ctx context.Context, method string) (nobody call.Caller, _ 
 	}
 	if authz.IsAudited(method) {
 		// Audit before the handler runs. A call that fails or never returns may still have changed the cluster.
-		by.Audit()
+		by.Audit(auditedObject(req)...)
 	}
 	return by, nil
 }

@@ -163,25 +163,14 @@ func hashNames(names ...string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// auditRule limits the lines of each auditKind. The source of a line is the caller's certificate.
-var auditRule = loglimit.Rule{Period: time.Second, Burst: 50, PerSource: 5}
-
-type auditKind int
-
-const (
-	auditRefusal auditKind = iota
-	auditChange
-	auditClientChange // a role other than admin changes a cursor or a queue
-)
-
 // Guard authorizes calls. It writes the audit log: refused calls, and calls that changed the cluster, with their
-// certificates. Refusals have their own limits, so that they cannot crowd out the other lines.
+// certificates.
 type Guard struct {
 	authz        *authz.Authorizer
 	catalog      *catalog.Catalog
 	logger       hclog.Logger
 	droppedLines prometheus.Counter
-	limiter      loglimit.Limiter[auditKind]
+	refusals     loglimit.Limiter[struct{}]
 }
 
 // NewGuard returns a Guard that audits to logger, and tells topics the names of creators. reg may be nil.
@@ -246,43 +235,6 @@ func (c Caller) managingAction() authz.Action {
 }
 
 func (g *Guard) deny(by Caller, method string, why error) error {
-	g.write(auditRefusal, by, method, "why", why)
+	g.auditRefusal(by, method, why)
 	return apierr.PermissionDenied{Why: why.Error()}
-}
-
-// Audit logs a permitted call. The arguments are further key-value pairs for the line.
-func (c Caller) Audit(more ...any) { c.guard.write(auditChange, c, c.Grant.Method(), more...) }
-
-// AuditAlways is Audit without the limit on lines, for a rare call that a burst of others must not hide.
-func (c Caller) AuditAlways(more ...any) {
-	c.guard.logger.Info("allowed", c.auditPairs(c.Grant.Method(), more)...)
-}
-
-func (c Caller) auditPairs(method string, more []any) []any {
-	return append([]any{"method", method, "certificate", c.Identity.String(), "principal", c.Principal}, more...)
-}
-
-// AuditConsumer logs a call that may change a cursor or a queue. Admins and other roles have separate limits, so that lines
-// about clients do not crowd out those about operators.
-func (c Caller) AuditConsumer(name record.Consumer, more ...any) {
-	kind := auditClientChange
-	if c.Identity.Role == tlsconf.RoleAdmin {
-		kind = auditChange
-	}
-	c.guard.write(kind, c, c.Grant.Method(), append([]any{"topic", name.Topic, name.Kind(), name.Name}, more...)...)
-}
-
-// write logs a line, or counts it as dropped if it exceeds auditRule.
-func (g *Guard) write(kind auditKind, by Caller, method string, more ...any) {
-	dropped, ok := g.limiter.AllowFrom(auditRule, kind, by.Identity.Name)
-	if !ok {
-		g.droppedLines.Inc()
-		return
-	}
-	pairs := loglimit.WithDropped(by.auditPairs(method, more), dropped)
-	if kind == auditRefusal {
-		g.logger.Warn("denied", pairs...)
-		return
-	}
-	g.logger.Info("allowed", pairs...)
 }

@@ -31,7 +31,6 @@ func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest
 	commit := entry.GroupCommit{Group: c.name, Generation: int64(req.GetGeneration()), Member: string(req.GetMemberId()), InstanceID: string(req.GetInstanceId())}
 	commit.Creator = c.by.GroupCreator()
 	var indexes []int // in the request
-	var isRewind []bool
 	var topic string
 	var mayAdopt bool
 	for i, p := range req.GetOffsets() {
@@ -52,22 +51,16 @@ func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest
 		}
 		commit.Offsets = append(commit.Offsets, o)
 		indexes = append(indexes, i)
-		isRewind = append(isRewind, cursor != nil && max(o.Offset, 0) < int64(cursor.Next))
 	}
 	if len(indexes) == 0 {
 		return nil
 	}
+	c.auditRewinds(commit.Offsets)
 	verdicts, err := c.Replica.CommitOffsets(ctx, commit)
-	var rewinds []entry.GroupOffset
 	for i, v := range verdicts {
 		if v != machine.Accepted {
 			c.refuse(indexes[i], c.commitRefusal(&commit, &commit.Offsets[i], v))
-		} else if isRewind[i] {
-			rewinds = append(rewinds, commit.Offsets[i])
 		}
-	}
-	if len(rewinds) > 0 { // as for native cursors, a move ahead is too frequent for the audit log
-		c.by.AuditConsumer(record.Consumer{Topic: rewinds[0].Topic, Name: c.name}, "offset", rewinds[0].Offset, "partitions", len(rewinds))
 	}
 	return err
 }

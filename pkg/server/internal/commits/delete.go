@@ -12,7 +12,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -158,11 +157,7 @@ func (c *groupCall) delete(ctx context.Context, d entry.GroupDeletion) error {
 	if err := c.checkLoads(); err != nil {
 		return err
 	}
-	first := record.Consumer{Name: c.name}
-	if len(d.Topics) > 0 {
-		first.Topic = d.Topics[0]
-	}
-	c.by.AuditConsumer(first, "partitions", len(d.Topics))
+	c.auditDeletion(d.Topics)
 	v, err := c.Replica.DeleteGroup(ctx, d)
 	if err == nil && v != machine.Accepted {
 		// The proxy repeats the call, which then sees the new state.

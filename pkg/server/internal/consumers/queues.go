@@ -100,7 +100,8 @@ func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*lo
 			return nil, err
 		}
 	}
-	c, err := s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
+	settings := fmt.Sprintf("%.2000s", req.GetSettings()) // for the audit line, before anything has checked the length of cron
+	c, err := s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", settings)
 	if err != nil {
 		return nil, err
 	}

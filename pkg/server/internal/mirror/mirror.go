@@ -121,10 +121,8 @@ func (s *Service) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequ
 		if _, err := by.Permit(b.Name); err != nil {
 			return nil, err
 		}
-		if c.Op == entry.SkipGap {
-			by.Audit("topic", b.Name, "skip_to", b.First)
-		}
 	}
+	s.auditCopies(by, c)
 	return s.change(ctx, c)
 }
 

@@ -72,7 +72,8 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 		// Settings decide which records are deleted, so the permission to produce is not enough.
 		return nil, by.DenyAdmin(fmt.Sprintf("setting %s of topic %q", settings, name), name)
 	}
-	if isManager { // auditing every client would crowd out operators' lines
+	// Some applications try to create their topic before each write. Such a call changes nothing, and needs no line.
+	if _, err := s.Catalog.Find(name); isManager && err != nil {
 		by.Audit(config.LogPairs(record.SetsRetainAge|config.NonZero(), "topic", name)...)
 	}
 	if err := s.Replica.CreateTopic(ctx, name, config, creator); err != nil {
@@ -101,11 +102,7 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 		// No entry proves that this node leads, and a deposed leader would describe a stale topic.
 		err = s.Progress.ConfirmLeader(ctx)
 	default:
-		audit := by.Audit
-		if fields == record.SetsAppendOnly && !config.AppendOnly {
-			audit = by.AuditAlways // nothing else records who has ended the protection
-		}
-		audit(config.LogPairs(fields, "topic", name)...)
+		by.Audit(config.LogPairs(fields, "topic", name)...)
 		err = s.Replica.UpdateTopic(ctx, name, config, fields)
 	}
 	if err != nil {
