@@ -20,7 +20,7 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	waitClusterReady(t, c)
-	require.Equal(t, result{0, "==> The cluster already has format 4\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
+	require.Equal(t, result{0, "==> The cluster already has format 5\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
 	require.Contains(t, logd(t, "", "operator", "upgrade", "-address", c.Proxy()).stderr, "upgrade -data-dir")
 	require.Regexp(t, `Format\W+4\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// The gate keeps the entries of the newest format out of the log until the cluster has switched to it (I29). Until then,
+// The gate keeps the entries of a newer format out of the log until the cluster has switched to it (I29). Until then,
 // members may run an older version, and the operator may go back to one. Nothing else refuses a call for the format.
 
 // UpgradeError refuses a feature that the cluster's format lacks. Nothing was changed.
@@ -19,8 +19,11 @@ type UpgradeError struct {
 
 func (e *UpgradeError) Error() string {
 	return fmt.Sprintf("%s (topic %q) needs format %d, to which this cluster has not switched: upgrade all nodes and proxies, and run logd operator upgrade",
-		e.Feature, e.Topic, Format)
+		e.Feature, e.Topic, e.Feature.Format())
 }
+
+// lacks reports whether x needs a newer format than the cluster has, as far as this node has applied the log.
+func (e *engine) lacks(x entry.Extension) bool { return x != "" && e.topics.Format() < x.Format() }
 
 // gateEntry waits for the migration, and returns an *UpgradeError if the cluster's format has no such entry.
 func (e *engine) gateEntry(ctx context.Context, data []byte) error {
@@ -28,11 +31,11 @@ func (e *engine) gateEntry(ctx context.Context, data []byte) error {
 		return err
 	}
 	feature, topic, err := gatedFeature(data)
-	if err != nil || feature == "" {
+	if err != nil || !e.lacks(feature) {
 		return err
 	}
 	// A follower or a new leader may not have applied the switch yet.
-	if _, err := e.readIndex(ctx); err != nil || e.topics.Format() >= Format {
+	if _, err := e.readIndex(ctx); err != nil || !e.lacks(feature) {
 		return err
 	}
 	return &UpgradeError{feature, topic}
@@ -62,15 +65,15 @@ func (e *engine) gateBatch(b *Batch) error {
 	if !e.isMigrated() {
 		return ErrDraining // the old rules would apply the batch; see awaitMigration
 	}
-	if feature, topic := (&entry.Batch{Marks: b.Marks, Offsets: b.Offsets}).Extension(); feature != "" {
+	if feature, topic := (&entry.Batch{Marks: b.Marks, Offsets: b.Offsets}).Extension(); e.lacks(feature) {
 		return &UpgradeError{feature, topic}
 	}
 	for at, group := range record.Groups(b.Parts) {
 		feature, topic := (&entry.Batch{Parts: group}).Extension()
-		if feature == "" {
+		if !e.lacks(feature) {
 			continue
 		}
-		if _, isLeader := e.Term(); !isLeader || e.topics.Format() >= Format {
+		if _, isLeader := e.Term(); !isLeader || !e.lacks(feature) {
 			return ErrDraining // a new leader may be applying the switch right now
 		}
 		b.Refuse(at, len(group), &UpgradeError{feature, topic})

@@ -31,3 +31,18 @@ func TestTheGateRefusesFormat4UntilTheSwitch(t *testing.T) {
 		require.NoError(t, r.CreateTopic(ctx, "audit", appendOnly, 0))
 	})
 }
+
+// The release before this one has left its clusters in format 4. They keep its features until they switch.
+func TestFormat4KeepsItsFeaturesAndSwitchesOnlyOnRequest(t *testing.T) {
+	withRetention(t, 1, replica.Retain{}, func(cfg *replica.Config) { cfg.FirstFormat = entry.FormatExtended }, func(s *retentionSim) {
+		t, r, ctx := s.t, s.leader().r, s.t.Context()
+		require.NoError(t, r.CreateTopic(ctx, "orders", record.TopicConfig{Partitions: 2}, 0))
+		b := forTopic("_out", "a name with punctuation first")
+		require.NoError(t, s.submitPart(b).Err)
+		require.Equal(t, entry.FormatExtended, r.Topics().Format())
+
+		require.NoError(t, r.Upgrade(ctx))
+		require.Equal(t, entry.Format5, r.Topics().Format())
+		s.requireRange("_out", 0, 1)
+	})
+}

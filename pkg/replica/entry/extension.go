@@ -1,16 +1,20 @@
 package entry
 
 import (
-	"cmp"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
-// An extension is a field that format 4 adds to the layouts of format 3. A node of an older version would stop at it. So until
-// the switch, the leader's gate refuses an entry that has one. Every new field needs a line in this file.
+// An extension is a field that format 4 or 5 adds to the layouts of format 3. A node of an older version would stop at it. So
+// the leader's gate refuses an entry with an extension until the cluster has switched to its format. Every new field needs a
+// line in this file.
+//
+// An entry can have extensions of both formats. The functions here then return one of format 5. If they returned the other,
+// a cluster in format 4 would accept the entry. So test for the fields of format 5 first, and combine results with Newest.
 
-// Extension names a feature that needs format 4, in a user's words. "" stands for none.
+// Extension names a feature that needs format 4 or 5, in a user's words. "" stands for none.
 type Extension string
 
 const (
@@ -26,7 +30,43 @@ const (
 	groupExtension      Extension = "a Kafka group"
 )
 
-// TopicExtension returns a setting of c that needs format 4.
+// format5Extensions lists the extensions that need format 5. All others need format 4.
+var format5Extensions = []Extension{}
+
+// Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
+func (x Extension) Format() int {
+	switch {
+	case x == "":
+		return FormatTables
+	case slices.Contains(format5Extensions, x):
+		return Format5
+	}
+	return FormatExtended
+}
+
+// Newest returns the first of the extensions that need the highest format.
+func Newest(all ...Extension) (newest Extension) {
+	for _, x := range all {
+		if x.Format() > newest.Format() {
+			newest = x
+		}
+	}
+	return newest
+}
+
+// finding is the newest extension that a search through an entry has met, and the topic that uses it.
+type finding struct {
+	extension Extension
+	topic     string
+}
+
+func (f *finding) note(x Extension, topic string) {
+	if x.Format() > f.extension.Format() {
+		*f = finding{x, topic}
+	}
+}
+
+// TopicExtension returns a setting of c that needs format 4 or 5.
 func TopicExtension(c record.TopicConfig) Extension { return fieldsExtension(c.NonZero()) }
 
 func fieldsExtension(fields record.TopicFields) Extension {
@@ -53,10 +93,10 @@ func consumerNameExtension(c record.Consumer) Extension {
 	if c.Queue && len(c.Topic)+len(record.DeadSuffix) > record.MaxLegacyName {
 		return nameExtension
 	}
-	return cmp.Or(NameExtension(c.Topic), NameExtension(c.Name))
+	return Newest(NameExtension(c.Topic), NameExtension(c.Name))
 }
 
-// Extension returns a feature of p that needs format 4.
+// Extension returns a feature of p that needs format 4 or 5.
 func (p *Progress) Extension() Extension {
 	switch {
 	case !p.Committed.IsZero():
@@ -69,17 +109,17 @@ func (p *Progress) Extension() Extension {
 	return consumerNameExtension(p.Consumer)
 }
 
-// ConsumerExtension returns a feature of a consumer or its pages that needs format 4.
+// ConsumerExtension returns a feature of a consumer or its pages that needs format 4 or 5.
 func ConsumerExtension(p *Progress, pages []jobs.Page) Extension {
 	for i := range pages {
 		if len(pages[i].Settled) > 0 {
-			return settledExtension
+			return Newest(settledExtension, p.Extension())
 		}
 	}
 	return p.Extension()
 }
 
-// Extension returns a feature of c that needs format 4.
+// Extension returns a feature of c that needs format 4 or 5.
 func (c *ConsumerChange) Extension() Extension {
 	x := ConsumerExtension(&c.Progress, c.Pages)
 	if x == "" && c.IsWhole {
@@ -88,10 +128,10 @@ func (c *ConsumerChange) Extension() Extension {
 	return x
 }
 
-// Extension returns a feature of k that needs format 4.
+// Extension returns a feature of k that needs format 4 or 5.
 func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Progress, k.Pages) }
 
-// Extension returns a feature of c that needs format 4.
+// Extension returns a feature of c that needs format 4 or 5.
 func (c *TopicChange) Extension() Extension {
 	switch {
 	case c.AppendOnlyFrom != 0:
@@ -99,10 +139,10 @@ func (c *TopicChange) Extension() Extension {
 	case c.IsKafka, c.KafkaSettings != "":
 		return kafkaExtension
 	}
-	return cmp.Or(fieldsExtension(c.Fields|c.Config.NonZero()), NameExtension(c.Name))
+	return Newest(fieldsExtension(c.Fields|c.Config.NonZero()), NameExtension(c.Name))
 }
 
-// Extension returns a feature of c that needs format 4, and the topic that uses it. The switch itself has none.
+// Extension returns a feature of c that needs format 4 or 5, and the topic that uses it. The switch itself has none.
 func (c Control) Extension() (_ Extension, topic string) {
 	switch {
 	case c.Topic != nil:
@@ -119,64 +159,65 @@ func (c Control) Extension() (_ Extension, topic string) {
 }
 
 func (c *MirrorChange) extension() (_ Extension, topic string) {
-	if x, topic := c.topicExtension(); x != "" {
-		return x, topic
-	}
+	var found finding
+	found.note(c.topicExtension())
 	for i := range c.Consumers {
-		if x := c.Consumers[i].Extension(); x != "" {
-			return x, c.Consumers[i].Topic
-		}
+		found.note(c.Consumers[i].Extension(), c.Consumers[i].Topic)
 	}
-	return "", ""
+	return found.extension, found.topic
 }
 
-// Extension returns a feature of the batch's parts or marks that needs format 4, and the topic that uses it.
+// Extension returns a feature of the batch's parts or marks that needs format 4 or 5, and the topic that uses it.
 func (h *Batch) Extension() (_ Extension, topic string) {
+	var found finding
 	if h.Offsets != nil {
-		return groupExtension, h.Offsets.Offsets[0].Topic
+		found.note(groupExtension, h.Offsets.Offsets[0].Topic)
 	}
 	for i := range h.Marks {
-		switch m := &h.Marks[i]; {
-		case isTick(m):
-			return cronExtension, m.Topic
-		case consumerNameExtension(m.Consumer) != "":
-			return nameExtension, m.Topic
-		}
+		found.note(markExtension(&h.Marks[i]), h.Marks[i].Topic)
 	}
 	for i := range h.Parts {
-		p := &h.Parts[i]
-		switch x := extrasOf(p); {
-		case p.Refused:
-		case p.Kafka != nil:
-			return kafkaExtension, p.Topic
-		case p.NamesPartition, p.Spread != record.Spread{}:
-			return partitionsExtension, p.Topic
-		case NameExtension(p.Topic) != "", p.Done != nil && consumerNameExtension(p.Done.Consumer) != "":
-			return nameExtension, p.Topic
-		case x.span != 0:
-			return spanExtension, p.Done.Topic
-		case x != partExtras{}:
-			return appendOnlyExtension, p.Topic
-		case p.Done != nil && isTick(p.Done):
-			return cronExtension, p.Topic
-		}
+		found.note(partExtension(&h.Parts[i]))
+	}
+	return found.extension, found.topic
+}
+
+func markExtension(m *record.Mark) Extension {
+	if isTick(m) {
+		return cronExtension
+	}
+	return consumerNameExtension(m.Consumer)
+}
+
+func partExtension(p *record.Part) (_ Extension, topic string) {
+	switch x := extrasOf(p); {
+	case p.Refused:
+	case p.Kafka != nil:
+		return kafkaExtension, p.Topic
+	case p.NamesPartition, p.Spread != record.Spread{}:
+		return partitionsExtension, p.Topic
+	case NameExtension(p.Topic) != "", p.Done != nil && consumerNameExtension(p.Done.Consumer) != "":
+		return nameExtension, p.Topic
+	case x.span != 0:
+		return spanExtension, p.Done.Topic
+	case x != partExtras{}:
+		return appendOnlyExtension, p.Topic
+	case p.Done != nil && isTick(p.Done):
+		return cronExtension, p.Topic
 	}
 	return "", ""
 }
 
 func isTick(m *record.Mark) bool { return m.Action == record.Tick || m.LastTick != 0 }
 
-// ExtensionOf returns a feature of an encoded entry that needs format 4, and the topic that uses it.
+// ExtensionOf returns a feature of an encoded entry that needs format 4 or 5, and the topic that uses it.
 func ExtensionOf(data []byte) (x Extension, topic string, err error) {
 	if IsControl(data) {
 		c, err := DecodeControl(data)
 		x, topic = c.Extension()
 		return x, topic, err
 	}
-	err = Batches(data, func(b *Batch) {
-		if x == "" {
-			x, topic = b.Extension()
-		}
-	})
-	return x, topic, err
+	var found finding
+	err = Batches(data, func(b *Batch) { found.note(b.Extension()) })
+	return found.extension, found.topic, err
 }

@@ -22,8 +22,9 @@ const (
 	FormatTopics   = 2 // topics, cursors and queues, in 1.8 MB of state
 	FormatTables   = 3 // state in tables, with limits that are counts
 	FormatExtended = 4 // the layouts of format 3, with the fields of extension.go and further rules
+	Format5        = 5 // the same layouts again, with more such fields and rules
 
-	NewestFormat = FormatExtended
+	NewestFormat = Format5
 )
 
 // Limits bound the replicated state.

@@ -176,31 +176,28 @@ func (c *MirrorChange) Check() error {
 	return errors.Join(errs...)
 }
 
-// RowExtension returns a feature of a topic's row that needs format 4.
+// RowExtension returns a feature of a topic's row that needs format 4 or 5.
 func RowExtension(name string, c record.TopicConfig, settings record.KafkaSettings) Extension {
 	return (&TopicChange{Name: name, Config: c, KafkaSettings: settings}).Extension()
 }
 
-// topicExtension returns a feature of the patterns or bindings that needs format 4, and the topic that uses it.
+// topicExtension returns a feature of the patterns or bindings that needs format 4 or 5, and the topic that uses it.
 func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
+	var found finding
 	for _, p := range c.Patterns {
-		if x := NameExtension(strings.ReplaceAll(p, "*", "x")); x != "" {
-			return x, p
-		}
+		found.note(NameExtension(strings.ReplaceAll(p, "*", "x")), p)
 	}
 	for i := range c.Bindings {
 		b := &c.Bindings[i]
 		if b.AppendOnlyFrom != 0 {
-			return appendOnlyExtension, b.Name
+			found.note(appendOnlyExtension, b.Name)
 		}
 		if b.Keys.DoubtfulBefore != 0 {
-			return partitionsExtension, b.Name
+			found.note(partitionsExtension, b.Name)
 		}
-		if x := RowExtension(b.Name, b.Config, b.KafkaSettings); x != "" {
-			return x, b.Name
-		}
+		found.note(RowExtension(b.Name, b.Config, b.KafkaSettings), b.Name)
 	}
-	return "", ""
+	return found.extension, found.topic
 }
 
 // ChangeMirror returns the control entry of a change that Check accepts.

@@ -71,7 +71,7 @@ func (m *Machine) Fingerprint() uint64 {
 
 func (m *Machine) mixTables(h uint64) uint64 {
 	if m.Format() >= entry.FormatExtended {
-		// Formats 3 and 4 share their layouts, so nothing else would reveal a wrong first byte of a checkpoint.
+		// Formats 3 to 5 share their layouts, so nothing else would reveal a wrong first byte of a checkpoint.
 		h = mix(h, uint64(m.Format()))
 	}
 	for _, b := range append(m.topics.linkRows(), row.Append(nil, m.topics, (*topics).fields)) {

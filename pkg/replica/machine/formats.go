@@ -14,13 +14,13 @@ var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
 // errNoTables refuses an entry that no leader writes before the switch to format 3.
 var errNoTables = fmt.Errorf("%w: the cluster has not switched to format 3", entry.ErrMalformed)
 
-// checkExtension refuses a feature before the switch to format 4. Members of an older version stop at it, and this node's
+// checkExtension refuses a feature before the switch to its format. Members of an older version stop at it, and this node's
 // state must not get ahead of what they can read.
-func checkExtension(x entry.Extension, topic string) error {
-	if x == "" {
+func (m *Machine) checkExtension(x entry.Extension, topic string) error {
+	if x == "" || m.Format() >= x.Format() {
 		return nil
 	}
-	return fmt.Errorf("%w: topic %q has %s, but the cluster has not switched to format 4", entry.ErrMalformed, topic, x)
+	return fmt.Errorf("%w: topic %q has %s, but the cluster has not switched to format %d", entry.ErrMalformed, topic, x, x.Format())
 }
 
 // checkBatchFormat returns an error if the cluster's format has no such batch.
@@ -30,8 +30,8 @@ func (m *Machine) checkBatchFormat(b *entry.Batch) error {
 		return errNoTables
 	case m.topics == nil && !b.Legacy:
 		return errNoTopics
-	case m.Format() < entry.FormatExtended:
-		return checkExtension(b.Extension())
+	case m.Format() < entry.NewestFormat:
+		return m.checkExtension(b.Extension())
 	}
 	return nil
 }
@@ -43,8 +43,8 @@ func (m *Machine) checkControlFormat(c *entry.Control) error {
 		return errNoTopics
 	case m.Format() < entry.FormatTables && c.NeedsTables():
 		return errNoTables
-	case m.Format() < entry.FormatExtended:
-		return checkExtension(c.Extension())
+	case m.Format() < entry.NewestFormat:
+		return m.checkExtension(c.Extension())
 	}
 	return nil
 }

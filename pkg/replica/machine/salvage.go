@@ -45,11 +45,11 @@ func (s *Salvage) Upgrade() {
 	}
 }
 
-// needExtension switches to format 4 if an entry has one of its features. The entry of the switch may be lost.
+// needExtension switches to a format if an entry has one of its features. The entry of the switch may be lost.
 func (s *Salvage) needExtension(x entry.Extension, _ string) {
-	if x != "" && s.m.Format() < entry.FormatExtended {
+	if x != "" && s.m.Format() < x.Format() {
 		s.Upgrade()
-		s.m.setLimits(entry.FormatExtended, s.m.topics.Limits, new(Result))
+		s.m.setLimits(x.Format(), s.m.topics.Limits, new(Result))
 	}
 }
 
