@@ -36,6 +36,7 @@ func (c sizedCluster) fill(topic string, records int) { c.fillAt(time.Now(), top
 func (c sizedCluster) fillAt(stamp time.Time, topic string, records int) {
 	for range records / 10 {
 		part, value := record.Part{Topic: topic, Count: 10}, make([]byte, 1022)
+		part.NamesPartition = c.leader().r.Topics().Partitions(topic) > 1
 		for range part.Count {
 			_, _ = c.noise.Read(value)
 			part.Records = record.AppendToBatch(part.Records, value)

@@ -1,16 +1,20 @@
 package retention
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// A planner searches for the position of a time. The checks in this file look up the time of a position, and remember
-// nothing. Keep them apart from the planners, so that one bug cannot mislead both (I35).
+// A planner searches for the position of a time or a size. The checks in this file go the other way: they look up the time
+// of a planned floor, or measure what it leaves. They remember nothing. Keep them apart from the planners, so that one bug
+// cannot mislead both (I35).
 
 // TooYoungError says that a planned deletion by age would take a record that has not reached the age.
 type TooYoungError struct {
@@ -48,4 +52,110 @@ func CheckRecord(c *catalog.Catalog, t catalog.Topic, offset record.Offset, age 
 
 func hasReached(appended int64, age time.Duration, now time.Time) bool {
 	return now.Sub(time.Unix(0, appended)) >= age
+}
+
+// withinSizeError says that a planned deletion by size would take records that the size allows.
+type withinSizeError struct {
+	what         string // the subject of "would keep"
+	bytes, limit uint64
+}
+
+func (e *withinSizeError) Error() string {
+	return fmt.Sprintf("with a lower floor, %s would keep %d bytes, which is within the limit of %d", e.what, e.bytes, e.limit)
+}
+
+// checkExcess returns nil if t would keep more than a limit with any lower floor.
+func checkExcess(c *catalog.Catalog, t catalog.Topic, floor record.Position, limit uint64) error {
+	bytes, err := c.MostBytesFrom(t, floor-1)
+	if err != nil || bytes > limit {
+		return err
+	}
+	return &withinSizeError{what: fmt.Sprintf("topic %q", t.Name), bytes: bytes, limit: limit}
+}
+
+// checkTopicSize returns nil if the retain_size of t calls for a floor.
+func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) error {
+	limit := uint64(t.Config.RetainSize)
+	if t.Config.Keys == record.KeysNewest && t.Keys.Clean < t.Next {
+		// The records that await compaction come on top of the size.
+		clean, _, err := c.Locate(t, t.Keys.Clean)
+		if err != nil {
+			return err
+		}
+		uncompacted, err := c.BytesFrom(t, clean)
+		if err != nil {
+			return err
+		}
+		limit += uncompacted
+	}
+	return checkExcess(c, t, floor, limit)
+}
+
+// checkClusterSize returns nil if the cluster's size calls for some cuts. shared holds the partitions that count towards it.
+//
+// It measures what the topics would keep if each cut left one more batch or chunk. That must exceed the size, or the cuts
+// delete too much. The smallest topic with a cut then gives the level. If all topics were cut to that level, they must
+// still fill the part of the size that is not set aside for the newest records and for dead letters. Otherwise a small
+// topic would pay for a large one. Under 24 GiB, for example, a level of 1 GiB needs more than 13 topics of that size.
+func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut) error {
+	size := x.Bytes
+	floors := make(map[uint64]record.Position, len(shared))
+	for _, t := range shared {
+		floors[t.ID] = t.Floor
+	}
+	isCut := make(map[uint64]bool, len(cuts))
+	for _, cut := range cuts {
+		floors[cut.Topic] = cut.Floor - 1
+		isCut[cut.Topic] = true
+	}
+	kept, unreadable := measureTopics(x.Catalog, x.view, shared, floors)
+	level := int64(math.MaxInt64)
+	var smallest string
+	hasLetters := make(map[string]bool)
+	for _, t := range shared {
+		name := record.BaseTopic(t.Name)
+		if isCut[t.ID] && kept[name] < level {
+			level = kept[name]
+			smallest = name
+		}
+		hasLetters[name] = hasLetters[name] || x.deadAges[t.ID] > 0
+	}
+	var total, levelled, lettersAbove int64
+	for name, bytes := range kept {
+		total += bytes
+		levelled += min(bytes, level)
+		if hasLetters[name] {
+			lettersAbove += max(bytes-level, 0)
+		}
+	}
+	setAside := max(size/2-level, 0) + min(lettersAbove, max(size/4-level, 0))
+	// Each chunk's share of its index is rounded, and not in the same way in every count.
+	limit := size - size/64
+	if total > limit && levelled+setAside > limit {
+		return nil
+	}
+	refusal := &withinSizeError{what: "the topics that share the cluster's size", bytes: uint64(total), limit: uint64(size)}
+	if total > limit {
+		refusal.what += fmt.Sprintf(", at the level of %q,", smallest)
+		refusal.bytes = uint64(levelled + setAside)
+	}
+	return cmp.Or[error](unreadable, refusal)
+}
+
+// measureTopics returns the stored bytes above some floors, by the bare names of the topics. What is unreadable counts as empty.
+func measureTopics(c *catalog.Catalog, v *catalog.View, partitions []*catalog.Topic, floors map[uint64]record.Position) (_ map[string]int64, unreadable error) {
+	packed := c.Packs.Measure(v.Runs, func(id uint64) manifest.Rule {
+		if floor, isCounted := floors[id]; isCounted {
+			return manifest.Rule{Floor: floor}
+		}
+		return manifest.Rule{Floor: math.MaxUint64}
+	})
+	unreadable = packed.Unknown
+	bytes := make(map[string]int64)
+	for _, t := range partitions {
+		inLog, err := c.MostBytesFrom(*t, max(floors[t.ID], v.Packed))
+		unreadable = cmp.Or(unreadable, err)
+		bytes[record.BaseTopic(t.Name)] += packed.Topics[t.ID] + int64(inLog)
+	}
+	return bytes, unreadable
 }

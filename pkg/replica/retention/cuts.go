@@ -42,7 +42,11 @@ type Plan struct {
 	deadAges map[uint64]time.Duration // what DeadAge was for the topics that share the cluster's limits, by id
 	// unsettled names the topics whose own limits may call for a cut in the next plan, even if they do not change.
 	unsettled []string
+	refusal   error // why the second check has kept some cuts out of the plan
 }
+
+// errMoved says that packing or compaction has changed what a plan has measured.
+var errMoved = errors.New("records were packed during the measurement")
 
 // HasRaisedDeadAge reports whether some of the plan's cuts take dead letters that a queue now keeps for longer.
 func (p *Plan) HasRaisedDeadAge(c *catalog.Catalog, cuts []entry.Cut) bool {
@@ -90,7 +94,7 @@ func (p *Planner) canExceed() bool {
 func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, error], withPool bool) Plan {
 	x := planning{Planner: p, view: p.Catalog.View(), expired: make(map[time.Duration]record.Position)}
 	x.deadAges = make(map[uint64]time.Duration)
-	shared := pool{planning: &x, logBytes: p.LogBytes(x.view.LogFloor()), byID: make(map[uint64]*member)}
+	shared := newPool(&x)
 	for t, err := range topics {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return Plan{Err: err}
@@ -105,7 +109,10 @@ func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, er
 		}
 	}
 	if withPool {
-		shared.shrink(ctx)
+		cuts := shared.shrink(ctx)
+		if len(cuts) > 0 && x.passes(x.checkClusterSize(shared.topics(), cuts)) {
+			x.Cuts = append(x.Cuts, cuts...)
+		}
 	}
 	return x.Plan
 }
@@ -120,9 +127,12 @@ func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 	case x.IsExempt(t.Name):
 		isUnsettled = true
 	case t.Config.RetainSize > 0:
-		x.cut(t, x.floorForSize(t))
+		to := x.floorForSize(t)
+		if to > t.Floor && x.passes(checkTopicSize(x.Catalog, *t, to)) {
+			x.cut(t, to)
+		}
 		// With keys, the result rests on the packer's measurement, which follows later.
-		isUnsettled = t.HasKeys() && t.Bytes > uint64(t.Config.RetainSize)
+		isUnsettled = to > floor || t.HasKeys() && t.Bytes > uint64(t.Config.RetainSize)
 	case !t.Config.HasOwnRetention():
 		if age := DeadAge(x.Catalog, t.Name); age > 0 {
 			x.deadAges[t.ID] = age
@@ -138,6 +148,22 @@ func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 }
 
 func (x *planning) note(err error) { x.Err = cmp.Or(x.Err, err) }
+
+// passes reports whether the second check of some cuts has found nothing. It notes why they are left out otherwise.
+func (x *planning) passes(check error) bool {
+	switch {
+	case check == nil:
+		return true
+	case !errors.As(check, new(*withinSizeError)):
+		x.note(check)
+	case x.Catalog.View() != x.view:
+		// The records have moved, so the plan and the check may have seen different sizes. The next plan measures again.
+		x.note(errMoved)
+	default:
+		x.refusal = cmp.Or(x.refusal, check)
+	}
+	return false
+}
 
 // cut raises the floor of t, unless it is that high.
 func (x *planning) cut(t *catalog.Topic, floor record.Position) {

@@ -71,10 +71,13 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 	plan, outdated := c.plan(ctx, basis{b.term, limits}, now)
 	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
 	switch {
-	case plan.Err == nil, ctx.Err() != nil:
+	case plan.Err == nil, ctx.Err() != nil, errors.Is(plan.Err, errMoved):
 	case errors.Is(plan.Err, pack.ErrMissing), errors.Is(plan.Err, catalog.ErrRestoring): // as after a merge; a lost pack has its own alarm
 	default:
 		c.cfg.Logger.Warn("retention cannot measure some records, and does not count them", "err", plan.Err)
+	}
+	if plan.refusal != nil {
+		c.reportRefusal(plan.refusal)
 	}
 	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
 		if err := c.commitCuts(ctx, b, &plan, cuts, outdated); err != nil {
@@ -119,7 +122,7 @@ func (c *cutter) plan(ctx context.Context, b basis, now clock.Time) (plan Plan, 
 	outdated = c.cfg.Outdated()
 	if isPoolDue {
 		plan = planner.Decide(ctx)
-		isComplete := plan.Err == nil && len(outdated) == 0
+		isComplete := plan.Err == nil && plan.refusal == nil && len(outdated) == 0
 		if isComplete && len(plan.Cuts) == 0 && !c.needsFlush(&plan) {
 			c.fitting = inputs
 		}

@@ -53,15 +53,15 @@ type Config struct {
 
 // Enforcer holds a node's limits, and applies them while the node leads.
 type Enforcer struct {
-	cfg         Config
-	limits      atomic.Pointer[Limits]
-	metrics     metrics
-	tooYoungLog rate.Sometimes
+	cfg        Config
+	limits     atomic.Pointer[Limits]
+	metrics    metrics
+	refusalLog rate.Sometimes
 }
 
 // NewEnforcer returns an Enforcer with the given limits of the cluster.
 func NewEnforcer(cfg Config, limits Limits) *Enforcer {
-	e := &Enforcer{cfg: cfg, metrics: newMetrics(cfg.Registerer), tooYoungLog: rate.Sometimes{Interval: time.Minute}}
+	e := &Enforcer{cfg: cfg, metrics: newMetrics(cfg.Registerer), refusalLog: rate.Sometimes{Interval: time.Minute}}
 	e.limits.Store(&limits)
 	return e
 }

@@ -273,7 +273,16 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 		return s.limit.Offset, nil
 	}
 	// The margin bounds the number of those checks.
-	position, err := k.cfg.Catalog.FloorWithin(k.topic, size-min(s.pinned+size/64, size))
+	reserved := min(s.pinned+size/64, size)
+	view := k.cfg.Catalog.View()
+	position, err := k.cfg.Catalog.FloorWithin(k.topic, size-reserved)
+	if err == nil && position > k.topic.Floor {
+		err = checkExcess(k.cfg.Catalog, k.topic, position, size-reserved)
+	}
+	if errors.As(err, new(*withinSizeError)) && k.cfg.Catalog.View() == view {
+		k.reportRefusal(err)
+		return s.floor.Offset, nil
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -22,7 +22,7 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		}),
 		moves: counter("logd_replica_retentions_total", "Times this node, as leader, moved the lowest offset."),
 		refused: counter("logd_replica_retention_refused_total",
-			"Deletions by age that this leader planned and then refused, because a second check found a record too young."),
+			"Deletions that this leader planned and then refused, because a second check found a record too young or a size not exceeded."),
 		ratio: byTopic("logd_topic_unfinished_ratio",
 			"Share of the topic's retain_size that unfinished jobs hold. The leader reports it for topics with keep_unfinished."),
 		full: byTopic("logd_topic_full",

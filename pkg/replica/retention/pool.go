@@ -9,27 +9,48 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 // pool is the topics that share the cluster's size. The largest pay, down to a common level. The newest records are spared up to
 // half of the size, so that idle topics cannot squeeze out a busy one, and dead letters up to a quarter.
+//
+// A topic counts as a whole. If each partition had a level, a topic with 50 partitions would get 50 times the share of
+// a topic with one.
 type pool struct {
 	*planning
 	members []*member
-	byID    map[uint64]*member
+	byName  map[string]*member    // by the bare name
+	byID    map[uint64]*partition // those of all members
 
 	logBytes int64 // the segments with unpacked records
 	unpacked int64 // the retained records of all topics in them
 }
 
-// member is a topic in a pool, with its stored bytes.
+// member is a whole topic in a pool, with its stored bytes.
 type member struct {
-	catalog.Topic
-	size, inLog, spared int64
+	partitions     []*partition // those with records
+	hasDeadLetters bool
+	size, spared   int64
 }
 
-// usage maps the ids of members to their stored bytes.
+// partition is one of a member.
+type partition struct {
+	catalog.Topic
+	member *member
+	inLog  int64 // the size of its records in the log
+}
+
+func newPool(x *planning) *pool {
+	return &pool{
+		planning: x, logBytes: x.LogBytes(x.view.LogFloor()),
+		byName: make(map[string]*member), byID: make(map[uint64]*partition),
+	}
+}
+
+// usage maps the ids of partitions to their stored bytes.
 type usage map[uint64]int64
 
 func (u usage) total() (bytes int64) {
@@ -42,25 +63,41 @@ func (u usage) total() (bytes int64) {
 func (p *pool) add(t *catalog.Topic, isMember bool) {
 	inLog := p.bytesFrom(t, p.view.Packed)
 	p.unpacked += inLog
-	if isMember {
-		m := &member{Topic: *t, inLog: inLog}
-		p.members = append(p.members, m)
-		p.byID[t.ID] = m
+	if !isMember {
+		return
 	}
+	name := record.BaseTopic(t.Name)
+	m := p.byName[name]
+	if m == nil {
+		m = new(member)
+		p.byName[name] = m
+		p.members = append(p.members, m)
+	}
+	p.byID[t.ID] = &partition{Topic: *t, member: m, inLog: inLog}
+	m.partitions = append(m.partitions, p.byID[t.ID])
+	m.hasDeadLetters = m.hasDeadLetters || p.deadAges[t.ID] > 0
 }
 
 // scale converts the size of records in the log to stored bytes. It is below 1 if the records seem larger than the log:
 // the size of those from before topics were enabled is only an estimate.
 func (p *pool) scale() float64 { return min(float64(p.logBytes+1)/float64(p.unpacked+1), 1) }
 
-// shrink cuts the members until they fit.
-func (p *pool) shrink(ctx context.Context) {
+// topics returns the partitions of all members.
+func (p *pool) topics() (all []*catalog.Topic) {
+	for _, t := range p.byID {
+		all = append(all, &t.Topic)
+	}
+	return all
+}
+
+// shrink returns the cuts with which the members fit.
+func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
 	total := p.measure()
 	p.Excess = min(total, p.Bytes) + p.logBytes - p.unpacked - p.Bytes
 	if total <= p.Bytes {
-		return
+		return nil
 	}
-	letters := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return p.deadAges[m.ID] == 0 })
+	letters := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return !m.hasDeadLetters })
 	level := levelOf(letters, p.Bytes/4)
 	for _, m := range letters {
 		m.spared = m.keeps(level)
@@ -70,11 +107,16 @@ func (p *pool) shrink(ctx context.Context) {
 	slices.SortStableFunc(p.members, func(a, b *member) int { return cmp.Compare(b.size, a.size) })
 	for _, m := range p.members {
 		if keep := max(m.keeps(level), m.size-(total-p.Bytes)); keep < m.size && ctx.Err() == nil {
-			floor, kept := p.floorOf(m, keep)
-			p.cut(&m.Topic, floor)
+			floors, kept := p.floorsOf(m, keep)
+			for i, t := range m.partitions {
+				if floor := floors[i].Position; floor > t.Floor {
+					cuts = append(cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})
+				}
+			}
 			total -= m.size - kept
 		}
 	}
+	return cuts
 }
 
 func (m *member) keeps(level int64) int64 { return min(m.size, max(m.spared, level)) }
@@ -95,10 +137,10 @@ func (p *pool) measure() (total int64) {
 	add := func(from, to record.Position, after func(record.Position) usage) {
 		all := after(from)
 		for id, n := range newest(all, p.Bytes/2-total, from, to, after) {
-			p.byID[id].spared += n
+			p.byID[id].member.spared += n
 		}
 		for id, n := range all {
-			p.byID[id].size += n
+			p.byID[id].member.size += n
 			total += n
 		}
 	}
@@ -127,22 +169,27 @@ func newest(all usage, budget int64, from, to record.Position, after func(record
 
 func (p *pool) logAfter(from record.Position) usage {
 	u := make(usage)
-	for _, m := range p.members {
-		n := m.inLog
-		if n > 0 && from > max(m.Floor, p.view.Packed) {
-			n = p.bytesFrom(&m.Topic, from)
-		}
-		if n > 0 {
-			u[m.ID] = int64(float64(n) * p.scale())
+	for id, t := range p.byID {
+		if n := p.inLogAfter(t, from); n > 0 {
+			u[id] = n
 		}
 	}
 	return u
 }
 
+// inLogAfter returns the stored bytes that a partition has in the log from a position on.
+func (p *pool) inLogAfter(t *partition, from record.Position) int64 {
+	n := t.inLog
+	if n > 0 && from > max(t.Floor, p.view.Packed) {
+		n = p.bytesFrom(&t.Topic, from)
+	}
+	return int64(float64(n) * p.scale())
+}
+
 func (p *pool) packsAfter(runs manifest.Runs, from record.Position) usage {
 	u := p.Catalog.Packs.Measure(runs, func(id uint64) manifest.Rule {
-		if m := p.byID[id]; m != nil {
-			return manifest.Rule{Floor: max(m.Floor, from)}
+		if t := p.byID[id]; t != nil {
+			return manifest.Rule{Floor: max(t.Floor, from)}
 		}
 		return manifest.Rule{Floor: math.MaxUint64}
 	})
@@ -150,14 +197,33 @@ func (p *pool) packsAfter(runs manifest.Runs, from record.Position) usage {
 	return u.Topics
 }
 
-// floorOf returns the floor that leaves m at most that many stored bytes, and how many it leaves.
-func (p *pool) floorOf(m *member, bytes int64) (_ record.Position, kept int64) {
-	inLog := int64(float64(m.inLog) * p.scale())
-	if bytes < inLog {
-		floor, err := p.Catalog.FloorWithin(m.Topic, uint64(float64(bytes+1)/p.scale()))
-		p.note(err)
-		return floor, min(int64(float64(p.bytesFrom(&m.Topic, floor))*p.scale()), bytes)
+// floorsOf returns a floor for each partition of m, so that m keeps at most that many stored bytes, and how many it keeps.
+// The topic loses its oldest records, wherever they lie. So a busy partition keeps more than a quiet one, and new partitions
+// lose nothing before the records from before the growth are gone.
+func (p *pool) floorsOf(m *member, bytes int64) (floors []pack.Floor, kept int64) {
+	var end record.Position
+	for _, t := range m.partitions {
+		floors = append(floors, pack.Floor{Topic: t.ID, Position: t.Floor})
+		end = max(end, t.PositionAfter)
 	}
-	floor, packed := p.Catalog.Packs.FloorWithin(p.view.Runs, m.ID, m.Floor, bytes-inLog)
-	return floor, inLog + packed
+	inLogAfter := func(from record.Position) (n int64) {
+		for _, t := range m.partitions {
+			n += p.inLogAfter(t, from)
+		}
+		return n
+	}
+	packed := p.view.Packed
+	if inLog := inLogAfter(packed); inLog <= bytes {
+		floors, kept = p.Catalog.Packs.FloorsWithin(p.view.Runs, floors, bytes-inLog)
+		return floors, inLog + kept
+	}
+	above := sort.Search(int(end-packed), func(i int) bool { return inLogAfter(packed+record.Position(i)) <= bytes })
+	floor := packed + record.Position(above)
+	for i, t := range m.partitions {
+		// A partition without records below the floor needs no cut.
+		if t.Floor < packed || p.bytesFrom(&t.Topic, floor) < t.inLog {
+			floors[i].Position = min(floor, t.PositionAfter)
+		}
+	}
+	return floors, inLogAfter(floor)
 }

@@ -90,10 +90,15 @@ func (e *Enforcer) reportTooYoung(err error) error {
 	if !errors.As(err, new(*TooYoungError)) {
 		return err
 	}
+	e.reportRefusal(err)
+	return nil
+}
+
+// reportRefusal tells the operator why a second check has stopped a deletion.
+func (e *Enforcer) reportRefusal(err error) {
 	e.metrics.refused.Inc()
-	e.tooYoungLog.Do(func() {
+	e.refusalLog.Do(func() {
 		e.cfg.Logger.Error("retention has refused its own plan, and keeps the records; check time synchronisation, and report a bug if the clocks were right",
 			"err", err)
 	})
-	return nil
 }

@@ -106,23 +106,40 @@ func topicsBelow(c *catalog.Catalog, floorOf func(catalog.Topic) record.Position
 		name           string
 		records, outOf uint64
 	}
-	var shares []share
 	topics, err := c.List()
+	byName := make(map[string]*share) // the whole topics whose floors rise
 	for _, t := range topics {
-		position := floorOf(t)
-		if position <= t.Floor {
+		if name := record.BaseTopic(t.Name); floorOf(t) > t.Floor {
+			byName[name] = &share{name: name}
+		}
+	}
+	for _, t := range topics {
+		s := byName[record.BaseTopic(t.Name)]
+		if s == nil {
 			continue
 		}
 		from, errFrom := c.Lowest(t)
-		to, errTo := c.OffsetFrom(t, position)
+		to, errTo := from, error(nil)
+		if position := floorOf(t); position > t.Floor {
+			to, errTo = c.OffsetFrom(t, position)
+		}
 		if failed := cmp.Or(errFrom, errTo); failed != nil {
 			err = failed
-		} else if to > from {
-			shares = append(shares, share{t.Name, uint64(to - from), uint64(t.Next - from)})
-			records += uint64(to - from)
+			continue
+		}
+		s.records += uint64(max(to, from) - from)
+		s.outOf += uint64(t.Next - from)
+	}
+	var shares []*share
+	for _, s := range byName {
+		if s.records > 0 {
+			shares = append(shares, s)
+			records += s.records
 		}
 	}
-	slices.SortStableFunc(shares, func(a, b share) int { return cmp.Compare(b.records, a.records) })
+	slices.SortFunc(shares, func(a, b *share) int {
+		return cmp.Or(cmp.Compare(b.records, a.records), strings.Compare(a.name, b.name))
+	})
 	var parts []string
 	for _, s := range shares[:min(len(shares), maxNamedTopics)] {
 		parts = append(parts, fmt.Sprintf("%d of %d in %s", s.records, s.outOf, s.name))
