@@ -92,7 +92,7 @@ func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
 type Job struct {
 	jobs.Job
 	Record    []byte          // as stored; nil if retention or compaction has deleted it
-	Priority  record.Priority // set while it puts the job ahead of others
+	Priority  record.Priority // set while the job is ready
 	Partition *uint32         // set in a list of several partitions
 }
 

@@ -79,15 +79,18 @@ func (in *inspection) commit(ctx context.Context, a record.Action, offsets []rec
 	for chunk := range slices.Chunk(offsets, entry.MaxJobMarks) {
 		r, err := in.t.commit(ctx, c.Consumer, c.Epoch, func(r *round) {
 			for _, offset := range chunk {
+				at := in.now
 				switch a {
 				case record.Cancel:
 					r.noteCancelled(offset, offset+1)
 				case record.Purge:
 					r.noteCancelled(0, offset)
+				case record.Redrive:
+					at = r.redriveTime(offset, in.now)
 				default:
 				}
 				// The mark has the epoch of the inspection, not that of the round. So it changes no job after a rewind.
-				r.add(record.Mark{Consumer: c.Consumer, Epoch: c.Epoch, Offset: offset, Action: a, JobChange: record.JobChange{Time: in.now}})
+				r.add(record.Mark{Consumer: c.Consumer, Epoch: c.Epoch, Offset: offset, Action: a, JobChange: record.JobChange{Time: at}})
 			}
 		})
 		if err == nil {

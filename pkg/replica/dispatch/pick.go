@@ -29,7 +29,8 @@ type pick struct {
 
 	deliveries  []Delivery
 	bytes       int
-	isAlone     bool // the delivery must have no company
+	isClosed    bool // the response takes no more jobs, although it has space
+	hasNoticed  bool // a mark gives a fresh job the priority that its record has
 	leavesJobs  bool // jobs are due that only another process may take
 	isThrottled bool // a job waits for the rate limit
 	scanned     int
@@ -84,28 +85,6 @@ func (r *round) inFlight(summary *jobs.Summary) int {
 	return min(len(r.leases)-r.finishing, leased)
 }
 
-// pickUrgent takes the jobs that have a priority.
-func (p *pick) pickUrgent() {
-	for p.summary.Counts[jobs.Scheduled] > 0 && p.wantsMore() && !p.isStrict() {
-		urgent := p.appendDue(nil, p.tableToScan().Urgent)
-		if len(urgent) == 0 {
-			return
-		}
-		for _, j := range urgent {
-			if !p.wantsMore() || !p.hasFreeLease() {
-				return
-			}
-			if !p.take(j) {
-				return
-			}
-		}
-		if p.wantsMore() {
-			// Some may have been blocked or cancelled. Ordinary jobs must not pass the urgent ones behind them.
-			p.rc.lookAhead = entry.MaxMarks
-		}
-	}
-}
-
 // alternate lets due and fresh jobs take turns, so that a backlog of one kind does not stop the other.
 func (p *pick) alternate() {
 	urgent := len(p.deliveries)
@@ -134,7 +113,7 @@ func (p *pick) scheduleRescan(at time.Time) {
 
 // wantsMore reports whether the response has space, and the round too, apart from one mark for a Skip.
 func (p *pick) wantsMore() bool {
-	return p.err == nil && !p.isAlone && len(p.deliveries) < p.rc.max && p.bytes < p.rc.maxBytes && p.scanned < maxScanBytes && p.hasSpace(2)
+	return p.err == nil && !p.isClosed && len(p.deliveries) < p.rc.max && p.bytes < p.rc.maxBytes && p.scanned < maxScanBytes && p.hasSpace(2)
 }
 
 func (r *round) hasSpace(marks int) bool {
@@ -226,7 +205,7 @@ func (p *pick) tableToScan() *jobs.Table {
 func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
 	hasIsolated := p.rc.isIsolatedElsewhere || p.hasIsolated(p.rc.process)
 	suspects := 0
-	limit := len(due) + max(p.rc.max, p.rc.lookAhead)
+	limit := len(due) + p.scanLimit()
 	for j := range oldest {
 		switch {
 		case len(due) == limit || suspects == maxSuspects:
@@ -253,6 +232,9 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 	}
 	return due
 }
+
+// scanLimit returns how many jobs one call of appendDue adds at most.
+func (p *pick) scanLimit() int { return max(p.rc.max, p.rc.lookAhead) }
 
 // requestIfEvicted reports whether a job's record is in the bucket, and then requests it. A queue without order passes
 // such jobs, so their requests run in parallel.
@@ -320,9 +302,16 @@ func (p *pick) take(j *jobs.Job) bool {
 		return false
 	}
 	m := p.decide(j, rec)
+	isNoticing := m.Action == record.Delay && hasUnnoticedPriority(j, rec)
+	if p.hasNoticed && !isNoticing {
+		// The noticed jobs can be leased only in the next round, and this job would overtake them.
+		p.isClosed = true
+		return false
+	}
 	if j.State == jobs.Fresh && !p.admit(j, m.Action) {
 		return false
 	}
+	p.hasNoticed = isNoticing
 	if m.Action == record.Lease {
 		if p.number == 0 {
 			p.number = p.t.newLeaseNumber()
@@ -339,7 +328,7 @@ func (p *pick) take(j *jobs.Job) bool {
 		p.setLease(j.Offset, l)
 		p.deliver(j, l, rec)
 		p.free--
-		p.isAlone = j.Expiries > 0
+		p.isClosed = j.Expiries > 0
 	}
 	p.add(m)
 	if j.State == jobs.Fresh {
@@ -368,7 +357,7 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	case isForeign(rec.data, p.rc.name):
 		m.Action = record.Cancel
 		m.JobChange = record.JobChange{}
-	case isStillScheduled(j, rec, m.Time):
+	case isStillScheduled(j, rec, m.Time), hasUnnoticedPriority(j, rec) && p.canReadAhead():
 		m.Action = record.Delay
 		m.JobChange = record.JobChange{Time: rec.due}
 	case j.State == jobs.Blocked: // by_key is off, or the holder's Done precedes this mark
@@ -400,6 +389,9 @@ func isStillScheduled(j *jobs.Job, rec stored, now record.Millis) bool {
 	return j.State == jobs.Fresh && j.Since == 0 && j.Failures == 0 && rec.due > now
 }
 
+// canReadAhead reports whether the quota has a row for a fresh job that gets no lease yet.
+func (p *pick) canReadAhead() bool { return p.Quota.Plus(len(p.pending)).IsBelow(readAheadPercent) }
+
 // admit reports whether the limits permit the row that a fresh job would get, and counts it.
 func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	// Marks in flight count as rows. Otherwise concurrent rounds would together pass the limit.
@@ -411,7 +403,7 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	case a == record.Cancel, j.End() == j.Offset+1:
 		// The job needs no new row. Refusing it would keep a full table from draining (Q4).
 		return true
-	case a == record.Delay && quota.IsBelow(readAheadPercent),
+	case a == record.Delay && p.canReadAhead(),
 		a == record.Block && quota.CanBlock(),
 		a == record.Lease && quota.CanLease(p.summary.Rows):
 		return true

@@ -31,9 +31,9 @@ func TestUrgentJobsComeFirst(t *testing.T) {
 			l.writeUrgent(p, "")
 		}
 		l.elect()
-		l.ack(dispatch.Retry, l.receive(oneJob, "3/1")[0], machine.Accepted)
+		l.receive(oneJob, "3/1")
 		l.receive(oneJob, "5/1")
-		l.receive(all, "4/1 2/1 0/1 1/1 3/2")
+		l.receive(all, "4/1 2/1 0/1 1/1")
 	})
 }
 
@@ -62,14 +62,6 @@ func TestAnUrgentJobWaitsForItsKey(t *testing.T) {
 		l.receive(all, "")
 		l.ack(dispatch.Done, holder, machine.Accepted)
 		l.receive(all, "2/1")
-	})
-}
-
-func TestALaterQueueIgnoresPriorities(t *testing.T) {
-	withLeader(t, func(_ *testing.T, l *leader) {
-		l.fill(1)
-		l.writeUrgent(1, "")
-		l.receive(all, "0/1 1/1")
 	})
 }
 

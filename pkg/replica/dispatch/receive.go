@@ -67,8 +67,9 @@ type receiver struct {
 
 	// A receiver of all partitions has the name and the epoch of the first, and these fields.
 	whole               *wholeQueue
-	leasesElsewhere     int  // in the other partitions than that of the pick
-	isIsolatedElsewhere bool // its process has an isolated job in some partition
+	leasesElsewhere     int             // in the other partitions than that of the pick
+	isIsolatedElsewhere bool            // its process has an isolated job in some partition
+	priorityElsewhere   record.Priority // of the most urgent job in the partitions that it has yet to try; 0: there are none
 }
 
 // Receive leases records to the caller, and creates a missing queue if it may. If no record becomes available in time, it

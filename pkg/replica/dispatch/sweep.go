@@ -152,8 +152,8 @@ func (d *Dispatcher) ForgetDead(ctx context.Context, c *machine.Consumer, n int)
 // maxSearches is how many rounds of findScheduled one call makes, and of searchHoles.
 const maxSearches = 32
 
-// searchBacklog gives rows to the scheduled jobs from before a queue's creation or rewind, so that they do not count as ready. It
-// makes at most the given number of rounds, and returns how many are left.
+// searchBacklog gives rows to the jobs with a due time or a priority from before a queue's creation or rewind. So the former do not
+// count as ready, and the latter come first. It makes at most the given number of rounds, and returns how many are left.
 func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds int) int {
 	if !t.mayHaveScheduledBacklog(c) {
 		return rounds
@@ -172,7 +172,8 @@ func (t *term) mayHaveScheduledBacklog(c *machine.Consumer) bool {
 		return false
 	}
 	topic, _ := t.topics.Find(c.Topic)
-	return topic.LastDue >= t.millis()
+	// A priority is stored as a very early due time, which any other due time hides. So each such topic may have priorities.
+	return topic.LastDue > 0
 }
 
 // hasUnsearchedBacklog reports whether searchBacklog has stopped early: for its rounds, the quota or the bucket.
@@ -198,7 +199,8 @@ func (r *round) findScheduled() (read int) {
 		r.searched = rec.next
 		read += record.SizeInBatch(len(rec.data))
 		// A receiver's mark in flight decides about its job, and would make this Delay stale.
-		if r.pending[j.Offset] == 0 && isStillScheduled(&j, rec, r.millis()) {
+		needsRow := isStillScheduled(&j, rec, r.millis()) || hasUnnoticedPriority(&j, rec)
+		if r.pending[j.Offset] == 0 && needsRow {
 			m := r.mark(record.Delay, j.Offset)
 			m.Attempt = j.Attempt()
 			m.Time = rec.due

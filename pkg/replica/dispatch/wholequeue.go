@@ -11,9 +11,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// ordinary ranks a partition without urgent jobs behind all priorities.
-const ordinary = record.LastPriority + 1
-
 var errLacksQueue = errors.New("a partition lacks the queue")
 
 // wholeQueue chooses among the queues that one name has in the partitions of a topic. It remembers what it has seen in each, and
@@ -32,7 +29,8 @@ type wholeQueue struct {
 type partitionQueue struct {
 	queue       *machine.Consumer
 	inFlight    int
-	priority    record.Priority // of its most urgent job
+	priority    record.Priority // of its most urgent due job
+	rankUntil   time.Time       // from then on, a more urgent job may be due; zero: none can
 	hasSuspects bool            // a process may have an isolated job
 	mayHaveJobs bool
 	search      uint64 // the last one that has tried it
@@ -50,6 +48,9 @@ func (w *wholeQueue) propose(rc *receiver) (*pick, []record.Mark, error) {
 	idle, err := w.refresh(rc)
 	if err != nil || rc.isReplaced() {
 		return idle, nil, err
+	}
+	if expired, err := w.rankAgain(rc, idle.now); err != nil || expired != nil {
+		return nil, expired, err
 	}
 	w.searches++
 	rc.isIsolatedElsewhere = w.hasIsolated(rc)
@@ -124,26 +125,46 @@ func (w *wholeQueue) refresh(rc *receiver) (*pick, error) {
 	return &pick{round: &round{ConsumerView: first, now: time.Now()}, freed: news.Next}, nil
 }
 
+// rankAgain looks at the partitions in which a delay or a lease may have ended. Otherwise their urgent jobs would wait until no
+// other partition has a job with a priority. It stops at a partition with expired leases, and returns the marks that end them.
+func (w *wholeQueue) rankAgain(rc *receiver, now time.Time) (expired []record.Mark, err error) {
+	for i := 0; i < len(w.partitions) && expired == nil && err == nil; i++ {
+		part := &w.partitions[i]
+		if part.rankUntil.IsZero() || now.Before(part.rankUntil) {
+			continue
+		}
+		_, err = rc.t.propose(part.queue.Consumer, part.queue.Epoch, func(r *round) {
+			if !r.Consumer.Paused {
+				expired = r.review()
+			}
+			w.note(part, r)
+		})
+	}
+	return expired, err
+}
+
 // note replaces what is known of a partition by the state in a round.
 func (w *wholeQueue) note(part *partitionQueue, r *round) {
 	r.q.isWatched = true
 	w.inFlight -= part.inFlight
-	*part = partitionQueue{queue: r.Consumer, priority: ordinary, hasSuspects: len(r.isolated) > 0, mayHaveJobs: true}
+	*part = partitionQueue{queue: r.Consumer, hasSuspects: len(r.isolated) > 0, mayHaveJobs: true}
 	if !r.Consumer.Paused { // its leases do not expire, and would stop the other partitions
 		part.inFlight = r.inFlight(new(r.table.Summary()))
 	}
 	w.inFlight += part.inFlight
-	for j := range r.table.Urgent {
-		if r.pending[j.Offset] == 0 {
-			part.priority = j.Priority()
-			break
-		}
-	}
+	part.priority, part.rankUntil = r.urgency()
 }
 
 // try makes a pick in one partition.
 func (w *wholeQueue) try(rc *receiver, part *partitionQueue) (p *pick, expired []record.Mark, err error) {
 	rc.leasesElsewhere = w.inFlight - part.inFlight
+	rc.priorityElsewhere = 0
+	part.search = w.searches // so that nextInTurn passes over it
+	if rc.max > 1 && part.priority < ordinary {
+		if rival := w.nextInTurn(time.Now()); rival != nil {
+			rc.priorityElsewhere = rival.priority
+		}
+	}
 	_, err = rc.t.propose(part.queue.Consumer, part.queue.Epoch, func(r *round) {
 		p, expired = r.reviewAndPick(rc)
 		w.note(part, r)

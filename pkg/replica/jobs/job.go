@@ -44,7 +44,7 @@ type Job struct {
 	Offset record.Offset
 	Link   record.Offset // Fresh: the offset after the row's jobs; Dead: the offset of its letter
 	Time   record.Millis
-	Since  record.Millis // when it became due first, or was redriven; 0: at its append
+	Since  record.Millis // when it became due first or was redriven, or else its priority; 0: at its append
 	Key    uint64
 	Lease  uint64 // the number of its current or last lease
 

@@ -76,20 +76,6 @@ func (t *Table) Oldest(s State) iter.Seq[*Job] {
 	}
 }
 
-// Priority returns the priority with which a job waits, or 0. A job loses it when it is leased or blocked.
-func (j *Job) Priority() record.Priority {
-	if j.State != Scheduled {
-		return 0
-	}
-	_, priority := j.Time.Split()
-	return priority
-}
-
-// Urgent yields the jobs that have a priority, by priority and offset.
-func (t *Table) Urgent(yield func(*Job) bool) {
-	t.Oldest(Scheduled)(func(j *Job) bool { return j.Priority() != 0 && yield(j) })
-}
-
 // FirstScheduled returns the first job of each priority, and the one with the earliest due time. It ignores the jobs below an
 // offset. No other Scheduled job has been due for longer than all of these.
 func (t *Table) FirstScheduled(from record.Offset) (first []Job) {

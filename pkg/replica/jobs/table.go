@@ -29,6 +29,7 @@ type contents struct {
 	byOffset [Finished]tree
 	byRank   [Finished]tree
 	byKey    tree
+	returned tree // the Ready and Delayed jobs that have a priority
 	blocks   blockTree
 	settled  letterSet
 	counts   Counts
@@ -53,6 +54,7 @@ func (t *Table) Clone() *Table {
 		c.byRank[s] = t.byRank[s].clone()
 	}
 	c.byKey = t.byKey.clone()
+	c.returned = t.returned.clone()
 	c.blocks = t.blocks.clone()
 	c.settled = t.settled.clone()
 	return c
@@ -111,6 +113,9 @@ func (t *contents) insert(j Job) {
 	if j.hasKey() {
 		t.byKey.insert(&j, lessKey)
 	}
+	if j.isReturned() {
+		t.returned.insert(&j, lessReturned)
+	}
 	t.counts[j.State] += uint64(j.End() - j.Offset)
 	t.sum += j.Hash()
 	t.blocks.add(&j, 1)
@@ -124,6 +129,9 @@ func (t *contents) remove(j *Job) {
 	}
 	if j.hasKey() {
 		t.byKey.Delete(j)
+	}
+	if j.isReturned() {
+		t.returned.Delete(j)
 	}
 	t.counts[j.State] -= uint64(j.End() - j.Offset)
 	t.sum -= j.Hash()
