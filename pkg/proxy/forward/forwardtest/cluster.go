@@ -95,6 +95,15 @@ type Node struct {
 	Fetches     []*nodev1.FetchRequest
 	Appends     int // batches received
 	Streams     int // Append streams opened
+
+	// OnEnable runs in each call of EnableTopics, which fails with its error.
+	//
+	// Deprecated: No current proxy calls EnableTopics.
+	OnEnable func(*nodev1.EnableTopicsRequest) error
+	// Enables counts the calls of EnableTopics.
+	//
+	// Deprecated: No current proxy calls EnableTopics.
+	Enables int
 }
 
 // endSignal is a signal that makes FetchStreams end with a given error.
