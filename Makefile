@@ -392,9 +392,10 @@ modules: ## check that go.mod and go.sum of our modules are tidy, and test the b
 
 ## --- compatibility promises (docs/promises.md) ---
 
-PROMISED := ./pkg/api/... ./pkg/apierr/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/... \
+# Every importable package keeps its names and signatures. These are for applications, and keep their constants and interfaces too.
+FOR_APPLICATIONS := ./pkg/api/... ./pkg/apierr/... ./pkg/audit/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/... \
 	./config ./pkg/agent ./pkg/proxy ./pkg/mirror ./pkg/tlsconf
-# The promised packages that build for Windows.
+# The packages that build for Windows.
 PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(patsubst %,./pkg/discovery/%/...,discoverytest dns static zk)
 BASELINE := test/promises/released
 
@@ -402,7 +403,7 @@ promises: promises-go promises-proto ## check that the Go and gRPC APIs are comp
 
 promises-go: $(TOOLS)/promises.stamp
 	cd tools/promises && $(GO) test -vet off ./...
-	@$(TOOLS)/goapi check $(BASELINE)/go.txtar || { echo "$(BROKEN)" >&2; exit 1; }
+	@$(TOOLS)/goapi check $(BASELINE)/go.txtar $(FOR_APPLICATIONS) || { echo "$(BROKEN)" >&2; exit 1; }
 	@GOOS=windows $(TOOLS)/goapi typecheck $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
 
 promises-proto: $(TOOLS)/gen.stamp
@@ -410,10 +411,10 @@ promises-proto: $(TOOLS)/gen.stamp
 
 BROKEN := This was released and has to stay: docs/promises.md says what to do.
 
-release-baseline: $(TOOLS)/promises.stamp ## record the current interfaces and samples of stored data as promised, for a release
-	$(TOOLS)/goapi write $(BASELINE)/go.txtar $(PROMISED)
+release-baseline: promises-go ## record the current interfaces and samples of stored data as promised, for a release
+	$(TOOLS)/goapi write $(BASELINE)/go.txtar
 	rm -rf $(BASELINE)/proto && cp -r pkg/api $(BASELINE)/proto && find $(BASELINE)/proto -name '*.go' -delete
-	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -vet off -count 1 -run '^TestReleased' ./cmd/... ./test/promises/... ./test/e2e
+	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -vet off -count 1 -run '^TestReleased' ./cmd/... ./test/promises/... ./test/kafka ./test/e2e
 
 ## --- supply chain ---
 

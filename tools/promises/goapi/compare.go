@@ -10,14 +10,15 @@ import (
 )
 
 // compare returns the differences between the released and the current packages that break importers.
-func compare(released, current map[string]*types.Package) (broken []string) {
+// strict has the released names that the packages for applications expose; see isAllowed.
+func compare(released, current map[string]*types.Package, strict map[*types.Package]map[string]bool) (broken []string) {
 	for _, path := range slices.Sorted(maps.Keys(released)) {
 		if current[path] == nil {
 			broken = append(broken, path+": the package is gone")
 			continue
 		}
 		for _, c := range apidiff.Changes(released[path], current[path]).Changes {
-			if !c.Compatible && !isNewRPCMethod(released[path], c.Message) {
+			if !c.Compatible && !isAllowed(released[path], c.Message, strict[released[path]]) {
 				broken = append(broken, path+": "+c.Message)
 			}
 		}
@@ -25,18 +26,32 @@ func compare(released, current map[string]*types.Package) (broken []string) {
 	return broken
 }
 
-// isNewRPCMethod reports whether message is about a method added to an interface of generated gRPC code. Each new RPC
-// of a service adds such a method. Only generated code implements those interfaces.
-func isNewRPCMethod(p *types.Package, message string) bool {
-	object, ok := strings.CutSuffix(message, ": added")
-	name, _, method := strings.Cut(object, ".")
-	if !ok || !method || !strings.Contains(p.Path(), "/pkg/api/") {
+// isAllowed reports whether message, which describes an incompatible change of p, is about one of two exceptions:
+//
+//   - An interface that only this module implements has gained a method. Applications implement those among the strict
+//     names, such as vfs.FS, except the interfaces of generated gRPC code.
+//   - A constant has a new value, as that of the newest format does. A strict constant keeps its value, since programs
+//     in other languages and scripts spell it out.
+func isAllowed(p *types.Package, message string, strict map[string]bool) bool {
+	object, change, _ := strings.Cut(message, ": ")
+	name, _, isMember := strings.Cut(object, ".")
+	declared := p.Scope().Lookup(name)
+	switch {
+	case declared == nil:
 		return false
+	case isMember && strings.HasPrefix(change, "added") && types.IsInterface(declared.Type()):
+		return !strict[name] || isGeneratedService(p, name)
+	case strings.HasPrefix(change, "value changed"):
+		return !strict[name]
 	}
-	service, client := strings.CutSuffix(name, "Client")
-	if !client {
-		service, _ = strings.CutSuffix(name, "Server")
+	return false
+}
+
+// isGeneratedService reports whether name is the client or the server of a gRPC service. Each new RPC adds a method to both.
+func isGeneratedService(p *types.Package, name string) bool {
+	service, isClient := strings.CutSuffix(name, "Client")
+	if !isClient {
+		service = strings.TrimSuffix(name, "Server")
 	}
-	o := p.Scope().Lookup(name)
-	return o != nil && types.IsInterface(o.Type()) && p.Scope().Lookup(service+"_ServiceDesc") != nil
+	return strings.Contains(p.Path(), "/pkg/api/") && p.Scope().Lookup(service+"_ServiceDesc") != nil
 }

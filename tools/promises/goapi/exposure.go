@@ -56,7 +56,7 @@ func isVisibleField(f *types.Var) bool {
 		return true
 	}
 	named, ok := f.Type().(*types.Named)
-	return f.Exported() && !(ok && named.Obj().Pkg() != nil && strings.Contains("/"+named.Obj().Pkg().Path()+"/", "/internal/"))
+	return f.Exported() && !(ok && named.Obj().Pkg() != nil && isInternal(named.Obj().Pkg().Path()))
 }
 
 func (h *exposure) walk(t types.Type) {

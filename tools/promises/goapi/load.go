@@ -16,42 +16,60 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// load returns the current source's packages that match the patterns, by import path, and the path of their module.
-func load(patterns []string) (map[string]*types.Package, string, error) {
-	loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes | packages.NeedModule}, patterns...)
-	if err != nil {
-		return nil, "", err
+// importable returns the paths of the packages that match the patterns and that another module can import, and the path of
+// their module.
+func importable(patterns []string) (selected []string, module string, _ error) {
+	listed, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedFiles | packages.NeedModule}, patterns...)
+	for _, p := range listed {
+		for _, e := range p.Errors {
+			err = errors.Join(err, e)
+		}
+		hasOnlyTests := len(p.GoFiles) == 0
+		if p.Name == "main" || isInternal(p.PkgPath) || hasOnlyTests {
+			continue
+		}
+		selected = append(selected, p.PkgPath)
+		if p.Module != nil {
+			module = p.Module.Path
+		}
 	}
+	return selected, module, err
+}
+
+func isInternal(path string) bool { return strings.Contains("/"+path+"/", "/internal/") }
+
+// load returns the current source's packages with these import paths.
+func load(importPaths []string) (map[string]*types.Package, error) {
+	loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes}, importPaths...)
 	found := map[string]*types.Package{}
-	module := ""
 	for _, p := range loaded {
 		for _, e := range p.Errors {
 			err = errors.Join(err, e)
 		}
 		found[p.PkgPath] = p.Types
-		if p.Module != nil {
-			module = p.Module.Path
-		}
 	}
-	return found, module, err
+	return found, err
 }
 
-// write saves a baseline of the packages that match the patterns. The file is a txtar archive with one stub per
-// package.
-func write(file string, patterns []string) error {
-	promised, module, err := load(patterns)
+// write saves a baseline of the module's importable packages. The file is a txtar archive with one stub per package.
+func write(file string) error {
+	selected, module, err := importable([]string{"./..."})
+	if err != nil {
+		return err
+	}
+	promised, err := load(selected)
 	if err != nil {
 		return err
 	}
 	// A package that is not loaded by name contains only the declarations that other packages refer to.
 	exposed := exposedNames(module, slices.Collect(maps.Values(promised)))
-	complete, _, err := load(paths(exposed))
+	complete, err := load(paths(exposed))
 	if err != nil {
 		return err
 	}
 	maps.DeleteFunc(complete, func(path string, _ *types.Package) bool { return promised[path] == nil })
 	exposed = exposedNames(module, slices.Collect(maps.Values(complete)))
-	archive := &txtar.Archive{Comment: []byte("What importers of the promised packages see of the last release. make release-baseline writes it.\n\n")}
+	archive := &txtar.Archive{Comment: []byte("What importers see of the last release. make release-baseline writes it.\n\n")}
 	all := slices.SortedFunc(maps.Keys(exposed), func(a, b *types.Package) int { return strings.Compare(a.Path(), b.Path()) })
 	for _, p := range all {
 		text, err := stubOf(p, exposed[p])
@@ -108,7 +126,7 @@ func typeCheck(archive *txtar.Archive) (map[string]*types.Package, error) {
 	maps.DeleteFunc(imported, func(p string, _ bool) bool { return b.files[p] != nil })
 	if len(imported) > 0 {
 		var err error
-		b.others, _, err = load(slices.Sorted(maps.Keys(imported)))
+		b.others, err = load(slices.Sorted(maps.Keys(imported)))
 		if err != nil {
 			return nil, fmt.Errorf("load the baseline's imports: %w", err)
 		}

@@ -1,16 +1,20 @@
-// Command goapi checks that the Go packages promised to importers are compatible with the last release.
+// Command goapi checks that the importable Go packages of a module are compatible with the last release.
 //
-//	goapi check <baseline>
-//	goapi write <baseline> <package>...
+//	goapi check <baseline> <package for applications>...
+//	goapi write <baseline>
 //	goapi typecheck <package>...
 //
-// The packages are those of the module in the working directory. Declarations in other packages of that
-// module count too, if a promised package exposes them.
+// The module is that of the working directory. A package is importable unless it is a command or lies in a folder named
+// internal. The types of an internal package count too, if an importable package exposes them.
+//
+// All exported names and signatures must stay. The packages for applications, and what they expose, also keep the values
+// of their constants, and their interfaces gain no methods.
 package main
 
 import (
 	"errors"
 	"fmt"
+	"go/types"
 	"io"
 	"maps"
 	"os"
@@ -20,17 +24,17 @@ import (
 func main() {
 	var err error
 	switch args := os.Args[1:]; {
-	case len(args) == 2 && args[0] == "check":
-		err = check(os.Stdout, args[1])
-	case len(args) > 2 && args[0] == "write":
-		err = write(args[1], args[2:])
+	case len(args) > 2 && args[0] == "check":
+		err = check(os.Stdout, args[1], args[2:])
+	case len(args) == 2 && args[0] == "write":
+		err = write(args[1])
 		if err == nil {
-			err = check(os.Stdout, args[1]) // a baseline is useless unless it matches its own source
+			err = check(os.Stdout, args[1], []string{"./..."}) // a baseline is useless unless it matches its own source
 		}
 	case len(args) > 1 && args[0] == "typecheck":
 		err = typeCheckSource(args[1:])
 	default:
-		fmt.Fprintln(os.Stderr, "usage: goapi check <baseline>\n       goapi write <baseline> <package>...\n       goapi typecheck <package>...")
+		fmt.Fprintln(os.Stderr, "usage: goapi check <baseline> <package for applications>...\n       goapi write <baseline>\n       goapi typecheck <package>...")
 		os.Exit(2)
 	}
 	if err != nil {
@@ -40,16 +44,27 @@ func main() {
 }
 
 // check compares the current packages with those of the baseline, and writes the breaking changes to out.
-func check(out io.Writer, file string) error {
+// The patterns select the packages for applications.
+func check(out io.Writer, file string, patterns []string) error {
 	released, err := read(file)
 	if err != nil {
 		return err
 	}
-	current, _, err := load(slices.Sorted(maps.Keys(released)))
+	current, err := load(slices.Sorted(maps.Keys(released)))
 	if err != nil {
 		return err
 	}
-	broken := compare(released, current)
+	selected, module, err := importable(patterns)
+	if err != nil {
+		return err
+	}
+	var forApplications []*types.Package
+	for _, path := range selected {
+		if p := released[path]; p != nil {
+			forApplications = append(forApplications, p)
+		}
+	}
+	broken := compare(released, current, exposedNames(module, forApplications))
 	for _, b := range broken {
 		fmt.Fprintln(out, b)
 	}

@@ -27,6 +27,15 @@ func (*Client) Close() error
 func Dial(address string) (*Client, error)
 
 const Most = 5
+-- m/pkg/replica --
+package replica
+
+type Raft interface{ Apply() }
+type Key struct{ Topic string }
+
+func Open(Raft) error
+
+const Newest = 4
 `
 
 func declare(t *testing.T, text string) map[string]*types.Package {
@@ -47,6 +56,14 @@ func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 		{"Most = 5", "Most = 6", "m/pkg/client: Most: value changed"},
 		{"LogClient interface{ Produce(int) }", "LogClient interface{ }", "m/pkg/api/v1: LogClient.Produce: removed"},
 		{"Get()", "Get(); Put()", "m/pkg/api/v1: UserClient.Put: added"}, // not the client of a service
+		{"func Open(Raft) error", "", "m/pkg/replica: Open: removed"},
+		{"func Open(Raft)", "func Open(Raft, int)", "m/pkg/replica: Open: changed from"},
+		{"Raft interface{ Apply() }", "Raft interface{}", "m/pkg/replica: Raft.Apply: removed"},
+		{"Apply()", "Apply(int)", "m/pkg/replica: Raft.Apply: changed from"},
+		{"Topic string", "Topic string; Bytes []byte", "m/pkg/replica: Key: old is comparable"},
+		{"Newest = 4", "Newest int = 5", "m/pkg/replica: Newest: changed from"},
+		{"Newest = 4", "Newest = 5", ""},
+		{"Apply()", "Apply(); Barrier()", ""},
 		{"package client", "package client\ntype More struct{}", ""},
 		{"Address string", "Address string; Port int", ""},
 		{"LogClient interface{ Produce(int) }", "LogClient interface{ Produce(int); Consume(int) }", ""},
@@ -57,7 +74,9 @@ func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 			if after == before {
 				t.Fatal("nothing was changed")
 			}
-			broken := compare(declare(t, before), declare(t, after))
+			released := declare(t, before)
+			strict := exposedNames("m", []*types.Package{released["m/pkg/api/v1"], released["m/pkg/client"]})
+			broken := compare(released, declare(t, after), strict)
 			if test.broken == "" && len(broken) == 0 {
 				return
 			}
@@ -113,7 +132,7 @@ type Kept struct{}
 		t.Fatal(made)
 	}
 	again := declare(t, made)
-	if broken := slices.Concat(compare(packages, again), compare(again, packages)); len(broken) != 1 || broken[0] != "m/pkg/b: Kept: removed" {
+	if broken := slices.Concat(compare(packages, again, out), compare(again, packages, nil)); len(broken) != 1 || broken[0] != "m/pkg/b: Kept: removed" {
 		t.Fatalf("%q\n%s", broken, made)
 	}
 }
