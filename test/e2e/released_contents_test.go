@@ -15,10 +15,16 @@ import (
 // sample is what clients see of a sample's state. Its types are not the API's messages, because a later version may
 // fill further fields of those.
 type sample struct {
-	Topics   map[string]sampleTopic
+	dir string // has the sample's files
+
+	Topics   map[string]sampleTopic // a topic with several partitions has an entry for each, like orders:1
 	Requests []sampleRequest
 	Tokens   []sampleToken // each commits one more record of a cursor
 	Receipts []sampleToken // of the leased jobs
+
+	Kafka      []sampleKafkaTopic
+	Trails     []sampleTrail
+	UniqueJobs []string // the topics whose records are unique jobs
 }
 
 type sampleTopic struct {
@@ -26,6 +32,8 @@ type sampleTopic struct {
 	RetainSeconds, RetainBytes, TombstoneSeconds uint64
 	KeepUnfinished                               bool
 	KeyMode                                      logv1.KeyMode
+	AppendOnly                                   bool
+	CompactionLagSeconds                         uint64
 
 	Records   []sampleRecord
 	Histories map[string][]sampleRecord // by key; empty for a deleted key
@@ -34,19 +42,23 @@ type sampleTopic struct {
 }
 
 type sampleRecord struct {
-	Offset    uint64
-	Timestamp int64
-	Key       []byte
-	Value     string // quoted, or the SHA-256 of a long one
-	Headers   []string
-	Tombstone bool
+	Offset              uint64
+	Timestamp           int64
+	Key                 []byte
+	Value               string // quoted, or the SHA-256 of a long one
+	Headers             []string
+	Tombstone           bool
+	EmptyKey, NullValue bool `json:",omitempty"`
 }
 
 type sampleQueue struct {
 	FirstOpen, Lag, Dead, Skipped                 uint64
 	LeaseMs, MaxAttempts, MaxInFlight, MaxBlocked uint32
 	BackoffMs, MaxBackoffMs, DeadAgeMs            uint64
-	ByKey                                         bool
+	ByKey, Paused                                 bool
+	RateLimit                                     uint32
+	RatePeriodMs                                  uint64
+	Cron, CronZone                                string
 	Jobs                                          map[uint64]sampleJob // by offset
 }
 
@@ -54,6 +66,7 @@ type sampleJob struct {
 	State      logv1.JobState
 	Time       int64
 	Failures   uint32
+	Priority   uint32
 	LastError  string
 	DeadLetter *uint64
 	Record     sampleRecord
@@ -75,6 +88,8 @@ func (r sampleRequest) send(w *world, c *client.Client) (offset uint64) {
 
 func sampleRecordOf(r *logv1.Record) sampleRecord {
 	s := sampleRecord{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), Value: fmt.Sprintf("%q", r.GetValue()), Tombstone: r.GetTombstone()}
+	s.EmptyKey = r.GetEmptyKey()
+	s.NullValue = r.GetNullValue()
 	if len(r.GetValue()) > 64 {
 		s.Value = fmt.Sprintf("%x", sha256.Sum256(r.GetValue()))
 	}
@@ -86,15 +101,16 @@ func sampleRecordOf(r *logv1.Record) sampleRecord {
 
 // readSampleTopics reads all topics with their records, keys and consumers. It changes nothing.
 func (w *world) readSampleTopics(c *client.Client) map[string]sampleTopic {
-	list, err := c.Topics(w.ctx, "")
+	list, err := logv1.NewTopicsClient(c.Conn()).ListTopics(w.ctx, &logv1.ListTopicsRequest{EachPartition: true})
 	require.NoError(w.t, err)
+	require.False(w.t, list.GetMore())
 	topics := map[string]sampleTopic{}
-	for _, t := range list {
+	for _, t := range list.GetTopics() {
 		topic := c.Topic(t.GetName())
 		s := sampleTopic{
 			ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), PinnedJobs: t.GetPinnedJobs(),
 			RetainSeconds: t.GetRetainSeconds(), RetainBytes: t.GetRetainBytes(), TombstoneSeconds: t.GetTombstoneSeconds(),
-			KeepUnfinished: t.GetKeepUnfinished(), KeyMode: t.GetKeys(),
+			KeepUnfinished: t.GetKeepUnfinished(), KeyMode: t.GetKeys(), AppendOnly: t.GetAppendOnly(), CompactionLagSeconds: t.GetCompactionLagSeconds(),
 			Cursors: map[string]uint64{}, Queues: map[string]sampleQueue{},
 		}
 		require.NoError(w.t, topic.ConsumeRange(w.ctx, s.Lowest, s.Next, func(r *logv1.Record) error {
@@ -104,17 +120,17 @@ func (w *world) readSampleTopics(c *client.Client) map[string]sampleTopic {
 		if s.KeyMode != logv1.KeyMode_KEY_MODE_UNSPECIFIED {
 			s.Histories = w.readHistories(topic, s.Records)
 		}
+		cursors, err := c.Cursors(w.ctx, t.GetName())
+		require.NoError(w.t, err)
+		for _, cursor := range cursors {
+			s.Cursors[cursor.GetName()] = cursor.GetNext()
+		}
+		queues, err := c.Queues(w.ctx, t.GetName())
+		require.NoError(w.t, err)
+		for _, q := range queues {
+			s.Queues[q.GetName()] = w.readSampleQueue(c, q)
+		}
 		topics[t.GetName()] = s
-	}
-	cursors, err := c.Cursors(w.ctx, "")
-	require.NoError(w.t, err)
-	for _, cursor := range cursors {
-		topics[cursor.GetTopic()].Cursors[cursor.GetName()] = cursor.GetNext()
-	}
-	queues, err := c.Queues(w.ctx, "")
-	require.NoError(w.t, err)
-	for _, q := range queues {
-		topics[q.GetTopic()].Queues[q.GetName()] = w.readSampleQueue(c, q)
 	}
 	return topics
 }
@@ -140,11 +156,15 @@ func (w *world) readSampleQueue(c *client.Client, q *logv1.Queue) sampleQueue {
 		FirstOpen: q.GetFirstOpen(), Lag: q.GetLag(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		LeaseMs: set.GetLeaseMs(), MaxAttempts: set.GetMaxAttempts(), MaxInFlight: set.GetMaxInFlight(), MaxBlocked: set.GetMaxBlocked(),
 		BackoffMs: set.GetBackoffMs(), MaxBackoffMs: set.GetMaxBackoffMs(), DeadAgeMs: set.GetDeadAgeMs(),
-		ByKey: set.GetByKey(), Jobs: map[uint64]sampleJob{},
+		ByKey: set.GetByKey(), Paused: set.GetPaused(), RateLimit: set.GetRateLimit(), Cron: set.GetCron(), CronZone: set.GetCronZone(),
+		Jobs: map[uint64]sampleJob{},
+	}
+	if s.RateLimit > 0 {
+		s.RatePeriodMs = set.GetRatePeriodMs()
 	}
 	for j, err := range c.Topic(q.GetTopic()).Queue(q.GetName()).Jobs(w.ctx, client.JobFilter{}) {
 		require.NoError(w.t, err)
-		job := sampleJob{j.GetState(), j.GetTime(), j.GetFailures(), j.GetLastError(), j.DeadLetter, sampleRecordOf(j.GetRecord())}
+		job := sampleJob{j.GetState(), j.GetTime(), j.GetFailures(), j.GetPriority(), j.GetLastError(), j.DeadLetter, sampleRecordOf(j.GetRecord())}
 		if job.State == logv1.JobState_JOB_STATE_LEASED {
 			job.Time = 0 // each new leader starts the lease again
 		}
@@ -165,6 +185,9 @@ func (s *sample) requireContents(w *world, c *client.Client) {
 		}
 		require.Equal(w.t, want, got, name)
 	}
+	s.requireKafkaContents(w)
+	s.requireTrails(w, c)
+	s.requireJobsUnique(w, c)
 }
 
 // withoutCompacted returns t's records, except the replaced ones that got lacks. The leader may compact at any time.

@@ -90,6 +90,9 @@ func TestReleasedHTTP(t *testing.T) {
 	h.callImportsAndSearches()
 	h.callKeys()
 	h.callJobs()
+	h.callPartitions()
+	h.callUrgentAndUniqueJobs()
+	h.callGroups()
 	h.callDeletions()
 	promises.RequireKept(t, "http", h.lines)
 }
@@ -151,6 +154,47 @@ func (h *httpTranscript) callJobs() {
 	h.call("POST "+queue+"/cancel?offsets=0", "")
 	h.call("POST "+queue+"/purge?before=2", "")
 	h.call("POST "+queue+"/rewind?to=earliest", "")
+}
+
+func (h *httpTranscript) callPartitions() {
+	const topic = "/v1/topics/wide"
+	h.call("PUT "+topic+"?partitions=2&keys=newest&compaction_lag=1h", "")
+	h.call("PUT "+topic+"/keys/ann", "1")
+	h.call("POST "+topic+"/records", `{"key":"bob","value":"2","id":"b"}`+"\n", asLines)
+	h.call("GET "+topic+":1", "")
+	h.call("GET /v1/topics?prefix=wide&each_partition=true", "")
+	h.call("GET "+topic+"/keys/ann", "")
+	h.call("POST "+topic+"/lookup", `{"keys":["ann","nobody"]}`, asJSON)
+	h.call("GET "+topic+"/records?with_times=true", "")
+	h.call("POST "+topic+"/cursors/c/next?wait=1m", "")
+	h.call("GET "+topic+"/cursors/c", "")
+	h.call("GET "+topic+"/preview?retain_age=1d", "")
+	h.call("PUT /v1/topics/trail?append_only=true", "")
+	h.call("POST /v1/topics/trail/records", "v")
+	h.call("GET /v1/topics/trail/records/0", "")
+	h.call("POST /v1/topics/trail/trim?before=1", "")
+}
+
+func (h *httpTranscript) callUrgentAndUniqueJobs() {
+	const (
+		topic = "/v1/topics/reports"
+		queue = topic + "/queues/render"
+	)
+	h.call("PUT "+topic+"?keys=history", "")
+	h.call("PUT "+queue+"?rate_limit=9&rate_period=1m&cron=0+3+29+2+*&cron_zone=Europe/Berlin", "")
+	h.call("POST "+topic+"/records", "urgent", "Logd-Key: a", "Logd-Priority: 1")
+	h.call("PUT "+topic+"/keys/b", "unique", "If-None-Match: *", "Logd-Delay: 1h")
+	h.call("GET "+queue+"/jobs?key=a", "")
+	h.call("POST "+queue+"/move?key=b&due=2h", "")
+	h.call("POST "+queue+"/cancel?key=b", "")
+	h.call("GET "+topic+"/locate?at=earliest", "")
+}
+
+func (h *httpTranscript) callGroups() {
+	h.w.newKafkaCaller().writeTopic("events")
+	h.call("GET /v1/groups?topic=events", "")
+	h.call("GET /v1/groups/consumer.events", "")
+	h.call("GET /v1/groups/unknown", "")
 }
 
 // callDeletions removes what callImportsAndSearches and callKeys have written.

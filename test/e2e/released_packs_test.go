@@ -19,7 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// The current programs find the packs, keys and jobs of each release: in its data directory, its backup and its bucket.
+// The current programs find the packs, keys, jobs, partitions and groups of each release: in its data directory, its backup and its bucket.
 // They then deliver the jobs, and accept new writes. writeSample makes the archives.
 func TestReleasedPacks(t *testing.T) {
 	t.Parallel()
@@ -39,7 +39,7 @@ func TestReleasedPacks(t *testing.T) {
 			t.Run(filepath.Base(archive)+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				dir := extract(t, archive)
-				var s sample
+				s := sample{dir: dir}
 				d := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, filepath.Join(dir, sampleContents))))
 				d.DisallowUnknownFields()
 				require.NoError(t, d.Decode(&s))
@@ -54,6 +54,7 @@ func (s *sample) openLocal(w *world, dir string) {
 	require.NoError(w.t, os.Rename(filepath.Join(dir, sampleLocal), n.DataDir))
 	w.logd("inspect", "verify", n.DataDir)
 	c := w.startWithClient()
+	s.requireKafkaSessions(w)
 	s.requireContents(w, c)
 	w.compact("early.history") // the current code packs the release's log, and rewrites its packs
 	s.requireContents(w, c)
@@ -68,6 +69,7 @@ func (s *sample) openEvicted(w *world, dir string) {
 	require.NoError(w.t, os.Rename(filepath.Join(dir, sampleEvicted), n.DataDir))
 	w.useBucket(serveObjects(w.t, filepath.Join(dir, sampleBucket)))
 	c := w.startWithClient()
+	s.requireKafkaSessions(w)
 	s.requireContents(w, c)
 	require.Positive(w.t, w.gauge(n.Admin, "logd_bucket_evicted_bytes"))
 	changedAt := time.Now()
@@ -133,7 +135,12 @@ func (s *sample) requireNewCluster(w *world) {
 func (s *sample) requireProgress(w *world, c *client.Client) {
 	for name, want := range s.Topics {
 		topic := c.Topic(name)
+		if want.Queues["work"].Cron != "" { // its ticks move the topic's end
+			want.requireTicks(w, topic.Queue("work"))
+			continue
+		}
 		for queue, q := range want.Queues {
+			q.requireUrgentFirst(w, topic.Queue(queue))
 			q.requireDeliveries(w, topic.Queue(queue))
 		}
 		added := &logv1.Record{Key: []byte("new"), Value: []byte("after the upgrade")}

@@ -27,6 +27,7 @@ const (
 	sampleBackup   = "backup.logd"
 	sampleEvicted  = "evicted" // the data directory after it got a bucket, and has evicted packs
 	sampleBucket   = "bucket"  // the objects of that bucket, with a restore point
+	sampleDigests  = "digests" // a folder for each append-only topic, as logd audit digest writes it
 )
 
 const (
@@ -39,6 +40,7 @@ const (
 func writeSample(t *testing.T, archive string) {
 	w := prepareManaged(t)
 	s := &sampleWriter{w: w, c: w.startWithClient()}
+	s.dir = t.TempDir()
 	n := w.Nodes[0]
 	s.writeBlobs()
 	s.writeTopics("early.")
@@ -50,7 +52,7 @@ func writeSample(t *testing.T, archive string) {
 	s.Topics = w.readSampleTopics(s.c)
 	require.Positive(t, w.gauge(n.Admin, "logd_packs_unpacked_bytes"))
 
-	dir := t.TempDir()
+	dir := s.dir
 	w.logd("backup", "-address", w.proxy.Addr, "-o", filepath.Join(dir, sampleBackup))
 	saveDataDir := func(name string) {
 		w.stop(n)
@@ -128,6 +130,13 @@ func (s *sampleWriter) writeTopics(prefix string) {
 	s.writeKeys(prefix+"newest", client.KeysNewest)
 	s.writeJobs(prefix + "jobs")
 	s.writePinnedJobs(prefix + "pinned")
+	s.writeGrown(prefix+"grown", client.TopicSettings{})
+	s.writeGrown(prefix+"table", client.TopicSettings{Keys: new(client.KeysNewest), TombstoneAge: new(sampleAge), CompactionLag: new(sampleAge)})
+	s.writeUrgentJobs(prefix + "urgent")
+	s.writeUniqueJobs(prefix + "unique")
+	s.writePeriodicJobs(prefix + "periodic")
+	s.writeTrail(prefix + "trail")
+	s.Kafka = append(s.Kafka, s.w.newKafkaCaller().writeTopic(prefix+"kafka"))
 }
 
 // writeOrders makes a trimmed topic with a cursor.
@@ -201,7 +210,7 @@ func (s *sampleWriter) writePinnedJobs(name string) {
 	})
 }
 
-// prepareManaged prepares one node, and a proxy whose clients may manage topics.
+// prepareManaged prepares one node, and a proxy whose clients may manage topics. The proxy listens for Kafka's clients too.
 func prepareManaged(t *testing.T) *world {
 	const rules = `p, admin, *, admin
 p, client, *, consume
@@ -216,11 +225,13 @@ p, shop, *, manage
 `
 	file := filepath.Join(t.TempDir(), "policy.csv")
 	require.NoError(t, os.WriteFile(file, []byte(rules), 0o600))
-	return prepare(t, nil, func(o *harness.Options) {
+	w := prepare(t, nil, func(o *harness.Options) {
 		o.Nodes = 1
 		o.NodeConfig = fmt.Sprintf("acl { policy = %q }\nlog { segment_size = \"256KiB\" }\n", file)
 		o.ProxyConfig = "principal = \"shop\"\n"
 	})
+	w.listenForKafka(w.proxy)
+	return w
 }
 
 // compact compacts a topic, which also packs the log and completes all erasures. It returns the id of its erasure.

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -18,8 +19,8 @@ import (
 	"github.com/logd-io/logd/test/promises"
 )
 
-// logd serve still has the gRPC methods and admin routes of the last release. The commands for keys, jobs, erasing and the
-// bucket still have their JSON keys and exit codes.
+// logd serve still has the gRPC methods and admin routes of the last release. The commands for keys, jobs, partitions, groups,
+// audits, erasing and the bucket still have their JSON keys and exit codes.
 func TestReleasedServe(t *testing.T) {
 	t.Parallel()
 	server, _ := startSampleStore(t)
@@ -30,6 +31,8 @@ func TestReleasedServe(t *testing.T) {
 
 	s.useKeys()
 	s.useJobs()
+	s.usePartitions()
+	s.useAuditTrail()
 	s.call("topic list")
 	s.call("topic trim", "-before=1", "-yes", "mail")
 	s.call("erase", "-topic=mail", "-offset=1", "-dry-run")
@@ -70,7 +73,7 @@ func startServe(t *testing.T, env []string) *serveTranscript {
 	s := &serveTranscript{w: w, address: w.proxy.Addr, dataDir: t.TempDir()}
 	s.process = &harness.Process{
 		Name: "serve", Path: filepath.Join(bin, "logd"), Log: filepath.Join(t.TempDir(), "out"),
-		Args: []string{"serve", "-data-dir", s.dataDir, "-listen", s.address, "-ports-admin", "0"},
+		Args: []string{"serve", "-data-dir", s.dataDir, "-listen", s.address, "-ports-admin", "0", "-kafka", w.kafkaAddress(w.proxy)},
 		Env:  append([]string{"LOGD_LOG_SEGMENT_SIZE=256KiB"}, env...),
 	}
 	require.NoError(t, s.process.Start())
@@ -138,11 +141,43 @@ func (s *serveTranscript) useJobs() {
 	require.Len(s.w.t, got, 1)
 	_, err = q.GiveUp(s.w.ctx, "too hard", got[0].GetReceipt())
 	require.NoError(s.w.t, err)
+	s.call("queue create", "-topic=mail", "-rate-limit=9", "-cron=0 3 29 2 *", "-cron-zone=Europe/Berlin", "yearly")
+	s.call("queue describe", "-topic=mail", "yearly")
 	s.call("queue describe", "-topic=mail", "send")
 	s.call("queue jobs", "-topic=mail", "send")
 	s.call("queue job", "-topic=mail", "send", "1")
+	s.call("queue move", "-topic=mail", "-delay=2h", "send", "0")
 	s.call("queue run", "-topic=mail", "send", "0")
 	s.call("queue cancel", "-topic=mail", "send", "0")
 	s.call("queue purge", "-topic=mail", "-yes", "send")
 	s.call("queue rewind", "-topic=mail", "-to=earliest", "-yes", "send")
+}
+
+func (s *serveTranscript) usePartitions() {
+	s.call("topic create", "-partitions=2", "-keys=history", "wide")
+	s.call("topic create", "-keys=newest", "-compaction-lag=1h", "lagged")
+	s.call("queue create", "-topic=wide", "render")
+	s.call("produce", "-topic=wide", "-record-key=ann", "-priority=1", "urgent")
+	s.call("key put", "-topic=wide", "bob", "80")
+	s.call("key get", "-topic=wide", "bob")
+	s.call("key list", "-topic=wide")
+	s.call("queue jobs", "-topic=wide", "render")
+	s.call("queue describe", "-topic=wide", "render")
+	s.call("consume", "-topic=wide", "-cursor=billing")
+	s.call("cursor describe", "-topic=wide", "billing")
+	s.call("topic describe", "wide")
+	s.w.newKafkaCaller().writeTopic("events")
+	s.call("group list")
+	s.call("group describe", "consumer.events")
+}
+
+func (s *serveTranscript) useAuditTrail() {
+	s.call("topic create", "-append-only", "trail")
+	s.call("produce", "-topic=trail", "one")
+	digests := s.w.t.TempDir()
+	out := s.w.logdJSON("audit digest", "-address", s.address, "-topic=trail", digests)
+	s.lines = append(s.lines, jsonKeys(s.w.t, "logd audit digest", out)...)
+	var digested struct{ Head string }
+	require.NoError(s.w.t, json.Unmarshal(out, &digested))
+	s.call("audit verify", "-topic=trail", "-head="+digested.Head, digests)
 }

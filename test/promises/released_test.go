@@ -67,8 +67,8 @@ func TestReleasedExitCodes(t *testing.T) {
 	RequireKept(t, "exit-codes", lines)
 }
 
-// Clients and policies spell out these names, whose Go packages are not promised. The reasons of errors and the keys of
-// their metadata are constants of package apierr, so make promises checks their values.
+// Clients and policies spell out these names, but make promises lets the values of their constants change. It does check
+// the reasons of errors and the keys of their metadata, which are constants of package apierr.
 func TestReleasedNames(t *testing.T) {
 	var lines []string
 	add := func(kind string, names ...string) {
@@ -78,9 +78,9 @@ func TestReleasedNames(t *testing.T) {
 	}
 	add("metadata", record.MetadataRequestID, record.MetadataSession, record.MetadataRoutingKey, record.MetadataPosition,
 		record.MetadataPrincipal, record.MetadataCluster, record.MetadataMaxRecordSize, record.MetadataSentAt, record.MetadataPushback,
-		record.MetadataSizeLimit)
+		record.MetadataSizeLimit, record.MetadataLogTopic, record.MetadataNode, record.MetadataLargeBatches, record.MetadataLocations)
 	add("record header", record.HeaderDeadQueue, record.HeaderDeadOffset, record.HeaderDeadAttempts, record.HeaderDeadCause,
-		record.HeaderDeadReason, record.HeaderOnlyQueue, record.HeaderErased)
+		record.HeaderDeadReason, record.HeaderOnlyQueue, record.HeaderErased, record.HeaderWriter, record.HeaderSalt)
 	add("topic suffix", record.DeadSuffix)
 	add("health service", record.HealthLeader)
 	for a := authz.Action(0); !strings.HasPrefix(a.String(), "action "); a++ {
