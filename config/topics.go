@@ -59,7 +59,7 @@ type Topic struct {
 	// The least number of partitions, up to 1000. A topic with fewer grows once the leader and a majority have it, and never
 	// shrinks. With several, calls with an offset must name one, like orders:0. 0: keep the current number.
 	Partitions int `hcl:"partitions,optional" reload:"yes"`
-	// How long compaction spares a record, except for an erasure. A shorter lag needs the leader and a majority.
+	// How long compaction spares a record. A shorter lag needs the leader and a majority.
 	// 0: keep the current lag.
 	CompactionLag time.Duration `hcl:"compaction_lag,optional" reload:"yes"`
 }

@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"flag"
+	"time"
 
 	"github.com/logd-io/logd/cmd/internal/erasure"
 	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -15,6 +17,7 @@ func topicCompactCommand() cli.Command {
 		Synopsis: "Compact a topic with keys now",
 		Args:     "<topic>",
 		Long: `Removes the records of deleted keys and, with -keys newest, all replaced records. Offsets stay.
+It spares the records within the topic's compaction lag, and those that they replace or delete.
 The leader also does this by itself: when the topic has doubled, and about once a day.
 
 The command returns when no member has those records in its files. If it is interrupted or times
@@ -38,8 +41,19 @@ func (c *eraseCall) compact(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	began := time.Now()
 	if err := erasure.Compact(ctx, c.env, c.connect, t, c.Options); err != nil {
 		return err
 	}
+	if hasRecordsWithinLag(t, began) {
+		warnf(c.env)("the compaction lag of %s spares the younger records of topic %s, and those that they replace or delete; "+
+			"to compact them too, first run logd topic set -compaction-lag 0 %s",
+			cli.AgeText(float64(t.GetCompactionLagSeconds())), t.GetName(), cli.WholeTopicArg(t.GetName()))
+	}
 	return c.show("Compacted topic", (*client.Topic).Describe)(ctx, args)
+}
+
+func hasRecordsWithinLag(t *logv1.Topic, now time.Time) bool {
+	lag := time.Duration(t.GetCompactionLagSeconds()) * time.Second
+	return lag > 0 && now.Sub(time.Unix(0, t.GetLastWrite())) < lag
 }

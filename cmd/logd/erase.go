@@ -28,7 +28,7 @@ You may retry it. If it has to leave a copy, it names the topic and exits with 1
 -record-key and -all cover all partitions. -offset needs one of them, like -topic orders:1.
 
 In a topic with keys, -record-key also deletes the key and compacts the topic. The tombstone
-holds the key itself for the topic's tombstone age.
+holds the key itself for the topic's compaction lag, if any, and then for its tombstone age.
 An append-only topic refuses -all. Keep the printed offsets for 'logd audit verify -erased'.
 
 The nodes then remove all erased, trimmed and deleted records from their files. -wait waits
@@ -192,6 +192,10 @@ func keyNotes(e *erasure.Cluster) string {
 			fmt.Fprintf(&b, "    Offsets of the key's tombstones in topic %s: %s\n", t.Name, shortenRanges(t.Tombstones))
 		}
 		switch {
+		case t.CompactionLag > 0:
+			fmt.Fprintf(&b, "    Placeholders in topic %s hold the key itself for its compaction lag of %s, and a tombstone for at least %s more.\n"+
+				"    To remove it sooner, lower both, which compacts all other keys too: logd topic set -compaction-lag 0 -tombstone-age 1s %s\n",
+				t.Name, cli.AgeText(t.CompactionLag), cli.AgeText(t.TombstoneAge), cli.WholeTopicArg(t.Name))
 		case t.TombstoneAge > 1:
 			fmt.Fprintf(&b, "    A tombstone in topic %s holds the key itself for at least %s, so that readers learn of the deletion.\n"+
 				"    To remove it sooner, lower the age once they have caught up: logd topic set -tombstone-age 1s %s\n",

@@ -223,7 +223,9 @@ type Found struct {
 	Tombstones Offsets
 	// TombstoneAge is how long a tombstone holds the selected key. 0: the topic has none for it.
 	TombstoneAge time.Duration
-	KeepsKeys    bool // the records are selected by offset, and their placeholders keep their keys
+	// CompactionLag is how long compaction spares the tombstone, and the placeholders before it. TombstoneAge begins afterwards.
+	CompactionLag time.Duration
+	KeepsKeys     bool // the records are selected by offset, and their placeholders keep their keys
 }
 
 // found lists the topics with any records or tombstones.
@@ -232,7 +234,9 @@ func (p *partitionPlan) found() (list []Found) {
 		f := Found{Topic: t.name, Offsets: t.found, KeepsKeys: t.hasKeys() && len(p.selection.Offsets) > 0}
 		if t.key.tombstoneEnd > 0 {
 			f.Tombstones = Join(slices.Clone(t.key.tombstones))
-			f.TombstoneAge = apiconf.FromTopic(t.info).EffectiveTombstoneAge()
+			config := apiconf.FromTopic(t.info)
+			f.TombstoneAge = config.EffectiveTombstoneAge()
+			f.CompactionLag = config.CompactionLag
 		}
 		if len(t.found) > 0 || f.TombstoneAge > 0 {
 			list = append(list, f)

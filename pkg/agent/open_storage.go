@@ -50,6 +50,7 @@ func (a *Agent) openReplica() (err error) {
 		Retain:           declared.Retain(a.cfg.Retain),
 		AgreedRetain:     a.policy.AgreedRetain,
 		OutdatedTopics:   a.policy.OutdatedTopics,
+		DisputesLag:      a.policy.DisputesLag,
 		TopicLimits:      declared.TopicLimits(&a.cfg),
 		FirstFormat:      a.deps.FirstFormat,
 		FormatOf:         a.peers.FormatOf,

@@ -43,8 +43,8 @@ func (t *Topic) Erase(ctx context.Context, offsets ...uint64) (Erasure, error) {
 // a node scans the whole topic. Like EraseAll and Compact, it covers all partitions, unless the handle names one.
 //
 // In a topic with keys it also deletes the key, with any records that arrive before the tombstone, and starts a compaction. The
-// tombstone holds the key for the topic's TombstoneAge. A sealed topic or a mirror's copy takes no tombstone: EraseKey then erases
-// the values, and returns the Erasure together with an error.
+// tombstone holds the key for the topic's CompactionLag, and then for its TombstoneAge. A sealed topic or a mirror's copy takes
+// no tombstone: EraseKey then erases the values, and returns the Erasure together with an error.
 func (t *Topic) EraseKey(ctx context.Context, key []byte) (Erasure, error) {
 	if len(key) == 0 {
 		return Erasure{}, apierr.Invalid{Field: "key", Why: "is empty"}
@@ -77,8 +77,8 @@ func (t *Topic) erase(ctx context.Context, s erase.Selection) (e Erasure, _ erro
 	return e, plan.Check()
 }
 
-// Compact starts the compaction of a topic with keys now. It needs the same permission as SetRetention.
-// [Client.WaitErased] waits for the result, whose Records is 0.
+// Compact starts the compaction of a topic with keys now, as far as its CompactionLag allows. It needs the same permission as
+// SetRetention. [Client.WaitErased] waits for the result, whose Records is 0.
 func (t *Topic) Compact(ctx context.Context) (Erasure, error) {
 	resp, err := t.client.eraser().Compact(ctx, cmp.Or(t.name, record.DefaultTopic), t.id)
 	return Erasure{ID: resp.GetErasureId()}, err

@@ -71,6 +71,8 @@ type Config struct {
 	// OutdatedTopics returns the current configurations, by name, of the topics that are about to keep more. For now the leader
 	// deletes nothing of them, nor by their ages. It may be nil.
 	OutdatedTopics func() map[string]record.TopicConfig
+	// DisputesLag reports whether one of the OutdatedTopics may be about to get a longer compaction lag. It may be nil.
+	DisputesLag func(name string, current record.TopicConfig) bool
 	// TopicLimits apply while this node leads. Give all nodes the same limits.
 	TopicLimits TopicLimits
 	// FirstFormat is the format in which Bootstrap begins a cluster, if all founders read it. 0: Format.

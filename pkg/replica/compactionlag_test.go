@@ -36,19 +36,6 @@ func TestCompactionSparesRecordsWithinTheLag(t *testing.T) {
 	})
 }
 
-func TestAnErasureDoesNotWaitForTheLag(t *testing.T) {
-	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
-		c.create("users", record.TopicConfig{Keys: record.KeysHistory, TombstoneAge: time.Second, CompactionLag: 24 * time.Hour})
-		c.writePacked("1", "")
-		time.Sleep(oldAge)
-		require.Equal(t, []record.Offset{0, 1}, c.leader().storedOffsets("users"))
-		c.compactNow("users")
-		c.writePacked("2", "")
-		time.Sleep(oldAge)
-		require.Equal(t, []record.Offset{2, 3}, c.leader().storedOffsets("users"))
-	})
-}
-
 // I36: the leader builds the swap while the change is in flight.
 func TestALagInFlightKeepsReplacedRecords(t *testing.T) {
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {

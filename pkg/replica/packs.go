@@ -67,7 +67,7 @@ func (e *engine) newPacker() *packer.Packer {
 	return packer.New(packer.Config{
 		ID: e.cfg.ID, Node: packerNode{e}, Catalog: e.topics, Log: e.store.Log(), SegmentBytes: e.cfg.SegmentBytes, FlushAge: e.cfg.FlushAge,
 		Clock: e.clock.Now, Guarded: e.clock, Outdated: e.cfg.OutdatedTopics, Logger: e.logger.With("node", e.cfg.ID), Metrics: e.packMetrics,
-		ClusterID: e.clusterID(), Bucket: e.cfg.Bucket,
+		ClusterID: e.clusterID(), Bucket: e.cfg.Bucket, DisputesLag: e.cfg.DisputesLag,
 	})
 }
 

@@ -158,6 +158,6 @@ func (e *Cluster) run(ctx context.Context) (err error) {
 func (e *Cluster) noteFound() {
 	e.Topics = nil
 	for _, f := range e.plan.Found() {
-		e.Topics = append(e.Topics, Topic{f.Topic, f.Offsets.Count(), f.Offsets.String(), f.Tombstones.String(), f.TombstoneAge.Seconds(), f.KeepsKeys})
+		e.Topics = append(e.Topics, Topic{f.Topic, f.Offsets.Count(), f.Offsets.String(), f.Tombstones.String(), f.TombstoneAge.Seconds(), f.CompactionLag.Seconds(), f.KeepsKeys})
 	}
 }

@@ -37,9 +37,10 @@ type Topic struct {
 	Records uint64 `json:"records"`
 	Offsets string `json:"offsets"` // as for -offset
 
-	Tombstones   string  `json:"tombstone_offsets,omitempty"`
-	TombstoneAge float64 `json:"tombstone_seconds,omitempty"` // a tombstone holds the key for so long
-	KeepsKeys    bool    `json:"keeps_keys,omitempty"`
+	Tombstones    string  `json:"tombstone_offsets,omitempty"`
+	TombstoneAge  float64 `json:"tombstone_seconds,omitempty"`      // a tombstone holds the key for so long
+	CompactionLag float64 `json:"compaction_lag_seconds,omitempty"` // until then, the placeholders hold the key too, and TombstoneAge has not begun
+	KeepsKeys     bool    `json:"keeps_keys,omitempty"`
 }
 
 // PendingMember is a node, or the bucket, whose files may still have the records.

@@ -125,6 +125,8 @@ type slot struct {
 	grew   wait.Signal
 	known  atomic.Pointer[knownFloor]
 
+	erasedAt uint64 // an index at or after the topic's newest erasure
+
 	cursors, queues int32 // how many it has in Catalog.consumers
 
 	noted  Bookmark // after its last row in the journal

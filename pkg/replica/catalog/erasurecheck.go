@@ -49,3 +49,20 @@ func (c *Catalog) CheckErased(e *ErasureCheck, found record.KeyLookup) error {
 	*e = ErasureCheck{IsErased: record.IsPlaceholder(rec), checked: now}
 	return nil
 }
+
+// noteErasures notes that topics may have had an erasure up to an index; mu is held.
+func (c *Catalog) noteErasures(ids []uint64, index uint64) {
+	for _, id := range ids {
+		if s := c.byID[id]; s != nil {
+			s.erasedAt = index
+		}
+	}
+}
+
+// MayHaveErasureAfter reports whether an entry after that index may have erased in a topic with keys, or asked for its compaction.
+func (c *Catalog) MayHaveErasureAfter(id, index uint64) bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	s := c.byID[id]
+	return s != nil && s.erasedAt > index
+}

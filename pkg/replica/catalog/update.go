@@ -1,6 +1,9 @@
 package catalog
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -16,6 +19,8 @@ type Update struct {
 	Floors   []entry.Floor
 	IDs      []uint64 // the topics that control entries named by id
 	All      bool     // any topic may have changed
+
+	erased []uint64 // the topics that erasures named
 }
 
 // Add notes a control entry.
@@ -40,6 +45,7 @@ func (u *Update) Add(c entry.Control) {
 	}
 	if c.Erase != nil {
 		u.IDs = append(u.IDs, c.Erase.Topic)
+		u.erased = append(u.erased, c.Erase.Topic)
 	}
 	for i := 0; c.Swap != nil && i < len(c.Swap.Compacted); i++ {
 		u.IDs = append(u.IDs, c.Swap.Compacted[i].Topic)
@@ -65,6 +71,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.names.Clear(false)
 	c.floors = machine.NewFloorIndex()
 	c.stage(m, Update{All: true})
+	c.noteErasures(slices.Collect(maps.Keys(c.withKeysByID)), m.Manifest().Urgent) // the state does not say which topics had one
 	for state := range m.Consumers() {
 		c.show(state.Consumer, state)
 	}
@@ -102,6 +109,7 @@ func (c *Catalog) Stage(m *machine.Machine, u Update) {
 	defer c.mu.Unlock()
 	c.isApplying = true
 	c.stage(m, u)
+	c.noteErasures(u.erased, m.Manifest().Urgent)
 }
 
 func (c *Catalog) stage(m *machine.Machine, u Update) {

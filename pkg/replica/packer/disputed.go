@@ -8,12 +8,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// isDisputed reports whether a topic block may keep the records that a pass over t would remove, by its mode or its lag. A forced
-// pass waits too, unless the topic has history and no lag. outdated is the result of Config.Outdated.
-func isDisputed(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
+// isDisputed reports whether a topic block may keep the records that a pass over t would remove. outdated is the result of
+// Config.Outdated. The pass of an erasure goes ahead if it removes only deleted keys, and no lag can spare their records.
+func (p *Packer) isDisputed(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
 	_, isOutdated := outdated[t.Name]
 	isForced := !t.Keys.IsCleanTo(t.Keys.Due)
-	return isOutdated && (!isForced || t.Config.Keys == record.KeysNewest || t.Config.CompactionLag > 0)
+	return isOutdated && (!isForced || t.Config.Keys == record.KeysNewest || p.mayHaveLag(t))
+}
+
+// mayHaveLag reports whether t has a compaction_lag, or may get one from a topic block.
+func (p *Packer) mayHaveLag(t *catalog.Topic) bool {
+	return t.Config.CompactionLag > 0 || p.DisputesLag != nil && p.DisputesLag(t.Name, t.Config)
 }
 
 // CompactsDisputed reports whether a swap compacts a topic whose history a topic block may keep. Node.Propose asks while no
@@ -23,17 +28,18 @@ func (p *Packer) CompactsDisputed(s *manifest.Swap) bool {
 	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {
 		t, err := p.Catalog.FindID(c.Topic)
 		t.Keys = p.Catalog.KeysOf(c.Topic)
-		return err == nil && isDisputed(&t, outdated)
+		return err == nil && p.isDisputed(&t, outdated)
 	})
 }
 
-// isForcedPassDisputed reports whether a purge has to wait for the voters' agreement.
-func (p *Packer) isForcedPassDisputed() bool {
-	outdated := p.Outdated()
-	for name := range outdated {
-		t, err := p.Catalog.Find(name)
-		t.Keys = p.Catalog.KeysOf(t.ID)
-		if err == nil && isDisputed(&t, outdated) && !t.Keys.IsCleanTo(t.Keys.Due) {
+// isAwaitedPassDisputed reports whether the purge has to wait for the voters' agreement.
+func (l *leader) isAwaitedPassDisputed() bool {
+	if len(l.purge.passes) == 0 {
+		return false
+	}
+	outdated := l.Outdated()
+	for id := range l.purge.passes {
+		if t, err := l.Catalog.FindID(id); err == nil && l.isDisputed(&t, outdated) {
 			return true
 		}
 	}
@@ -42,7 +48,7 @@ func (p *Packer) isForcedPassDisputed() bool {
 
 // whyPacksAreUnpurged tells the caller of an erasure what the leader's tasks wait for.
 func (p *Packer) whyPacksAreUnpurged() string {
-	if p.isForcedPassDisputed() {
+	if p.awaitsVoters.Load() {
 		// The caller may lack the permission to learn the topic's name.
 		return "waits until the voters agree on a topic's compaction; give all nodes the same topic blocks"
 	}

@@ -138,8 +138,9 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	// A copy inherits its clean offset and horizon, so before its first pass they say nothing of its own tombstones.
 	mayHaveDeleted := k.TombstoneEnd > k.Clean || k.PassedAt == 0 && k.TombstoneEnd > 0
 	isDirty := mayHaveReplaced || mayHaveDeleted
+	_, isAwaited := l.purge.passes[t.ID]
 	// A pass covers only packs, so one before the purge's flush would miss the newest tombstones.
-	isForced := !k.IsCleanTo(k.Due) && l.purge.index > v.Purged && v.LogFloor() >= l.purge.end
+	isForced := isAwaited && v.LogFloor() >= l.purge.end
 	_, isStuck := l.keys.stuck[t.ID]
 	isOverdue := since(k.PassedAt) >= min(age, passInterval)
 	hasDoubled := l.Usage().Topics[t.ID] >= 2*k.Size
@@ -152,12 +153,12 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	isPaused := p.lag > 0 && since(k.PassedAt) < lagPause(p.lag)
 	isOrdinary := isDirty && isWorthIt && !isPaused
 	isWanted := isForced || isAged || isAhead || isOrdinary
-	if !isWanted || isDisputed(t, outdated) || !l.areSiblingsIndexed(v, t) {
+	if !isWanted || l.isDisputed(t, outdated) || !l.areSiblingsIndexed(v, t) {
 		return p, false
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
 	if _, isOutdated := outdated[t.Name]; isOutdated {
-		end = min(end, k.Due) // a block's lag may spare the records since the erasure
+		end = min(end, k.Due) // only what an erasure has asked for goes ahead of the voters' agreement
 	}
 	if p.lag > 0 {
 		through, horizon := l.lagLimits(t)
@@ -207,7 +208,7 @@ func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 		// tombstone_age may have been raised. The horizon then stays low, or endPass would take the remaining tombstones for removed.
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
 		hasNewRules := t.Config.Keys != p.topics[i].mode || t.Keys.CoversPins() != p.topics[i].coversPins || t.Config.CompactionLag > p.topics[i].lag
-		if hasNewRules || t.Keys.Clean > p.topics[i].through || isDisputed(&t, outdated) {
+		if hasNewRules || t.Keys.Clean > p.topics[i].through || l.isDisputed(&t, outdated) {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
 			continue
 		}
@@ -366,15 +367,4 @@ func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 		s.Compacted = append(s.Compacted, c)
 	}
 	return s
-}
-
-// forcedPasses returns the offsets up to which erasures ask for compaction, by topic.
-func (l *leader) forcedPasses() map[uint64]record.Offset {
-	due := make(map[uint64]record.Offset)
-	for _, id := range l.Catalog.KeyedTopics() {
-		if k := l.Catalog.KeysOf(id); !k.IsCleanTo(k.Due) {
-			due[id] = k.Due
-		}
-	}
-	return due
 }

@@ -13,23 +13,24 @@ import (
 // age one by one, so there would always be some for another pass.
 func lagPause(lag time.Duration) time.Duration { return min(lag/8, time.Hour) }
 
-// lagLimits returns the offsets up to which the compaction_lag of t lets a pass compact, and remove tombstones.
+// lagLimits returns the offsets up to which the compaction_lag of t lets a pass compact, and remove tombstones. They also hold
+// for the pass of an erasure, since a pass treats all keys alike.
 func (l *leader) lagLimits(t *catalog.Topic) (through, horizon record.Offset) {
-	k := &t.Keys
 	cutoff := l.Guarded.Read().Cutoff(t.Config.CompactionLag)
-	// Flushes must not wait for the bucket. The search starts a download, which a later survey finds.
-	aged, err := l.Catalog.OffsetAt(t.NoWait(), cutoff.UnixNano())
+	aged, err := l.firstAfter(t, cutoff)
 	if err != nil {
 		aged = 0
 	}
-	through = aged
-	switch {
-	case !k.IsCleanTo(k.Due): // an erasure does not wait
-		through = max(aged, k.Due, k.Through, k.Clean)
-	case k.PassedAt != 0: // nothing is left to compact below the clean offset
-		through = max(aged, k.Clean)
+	if t.Keys.PassedAt != 0 { // nothing is left to compact below the clean offset
+		return max(aged, t.Keys.Clean), aged
 	}
-	return through, max(aged, k.Due)
+	return aged, aged
+}
+
+// firstAfter returns the first offset of t that was appended at or after cutoff. It fails instead of waiting for the bucket,
+// which would delay flushes. The search starts a download, so a later one succeeds.
+func (l *leader) firstAfter(t *catalog.Topic, cutoff time.Time) (record.Offset, error) {
+	return l.Catalog.OffsetAt(t.NoWait(), cutoff.UnixNano())
 }
 
 // waitsForLag reports whether t has a lag and packed records that no pass has reached, so that a flush would not help it.

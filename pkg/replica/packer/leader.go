@@ -73,6 +73,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	c := l.Node.Cluster()
 	if !c.IsLeader {
 		l.lastFailure.Store(nil)
+		l.awaitsVoters.Store(false)
 		l.shortage.Store(nil)
 		l.throttle.progress.Store(nil)
 		l.Metrics.unindexed.Set(0)

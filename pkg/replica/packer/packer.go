@@ -86,8 +86,10 @@ type Config struct {
 	Guarded      clock.Source     // for the age of tombstones
 	// Outdated returns the topics for which declared settings would keep more, with their current settings (I18).
 	Outdated func() map[string]record.TopicConfig
-	Logger   hclog.Logger
-	Metrics  *Metrics
+	// DisputesLag reports whether topic blocks may give an outdated topic a longer compaction_lag. It may be nil.
+	DisputesLag func(name string, current record.TopicConfig) bool
+	Logger      hclog.Logger
+	Metrics     *Metrics
 }
 
 // Packer works for one run of Raft.
@@ -102,17 +104,18 @@ type Packer struct {
 	files      chan struct{} // capacity 1: holds a token while a file is fetched, or files are removed
 	verifying  chan struct{} // capacity 1: holds a token during a verification
 
-	wanted      atomic.Pointer[manifest.File] // a reader lacks it
-	usage       atomic.Pointer[Usage]
-	lastReport  atomic.Pointer[costlyReport]
-	loss        atomic.Pointer[Loss]
-	purged      atomic.Uint64 // the newest purge that all files of this node satisfy
-	isFlushDue  atomic.Bool   // FlushSoon was called
-	shortage    atomic.Pointer[Shortage]
-	flushTo     atomic.Uint64 // the argument of FlushTo
-	isBuilding  atomic.Bool
-	plannedLags atomic.Pointer[map[uint64]time.Duration] // by topic, for the current pass
-	lastFailure atomic.Pointer[string]                   // nil: the last task succeeded
+	wanted       atomic.Pointer[manifest.File] // a reader lacks it
+	usage        atomic.Pointer[Usage]
+	lastReport   atomic.Pointer[costlyReport]
+	loss         atomic.Pointer[Loss]
+	purged       atomic.Uint64 // the newest purge that all files of this node satisfy
+	isFlushDue   atomic.Bool   // FlushSoon was called
+	shortage     atomic.Pointer[Shortage]
+	flushTo      atomic.Uint64 // the argument of FlushTo
+	isBuilding   atomic.Bool
+	awaitsVoters atomic.Bool                              // the purge needs a pass that topic blocks dispute
+	plannedLags  atomic.Pointer[map[uint64]time.Duration] // by topic, for the current pass
+	lastFailure  atomic.Pointer[string]                   // nil: the last task succeeded
 }
 
 // New returns a packer that has yet to run.

@@ -34,7 +34,7 @@ type purgeRound struct {
 	began  time.Time
 	worked time.Duration             // in successful tasks, so that an outage does not count as its cost
 	dirty  map[manifest.Number]int64 // the packs to rewrite; nil: not known yet
-	passes map[uint64]record.Offset  // the compactions that it awaits
+	passes map[uint64]*awaitedPass   // the compactions that it awaits, by topic
 
 	nextAt, nextUrgentAt time.Time // when the next round may begin
 	isGathering          bool      // an erasure waits for nextUrgentAt
@@ -52,7 +52,7 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 		if !l.isPurgeDue(v) {
 			return 0
 		}
-		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now(), passes: l.forcedPasses()}
+		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now(), passes: l.forcedPasses(v)}
 		// The passes may stem from later requests, and compaction sees their tombstones only once those are packed.
 		if len(r.passes) > 0 {
 			r.end = max(r.end, l.Catalog.View().RequestedAt)
@@ -69,11 +69,10 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 		}
 		r.dirty = maps.Clone(u.Deleted)
 	}
-	maps.DeleteFunc(r.passes, func(id uint64, due record.Offset) bool {
-		k := l.Catalog.KeysOf(id)
-		return k.Since == 0 || k.IsCleanTo(due)
-	})
-	if len(r.passes) > 0 && l.isForcedPassDisputed() {
+	maps.DeleteFunc(r.passes, l.isPassOver)
+	isDisputed := l.isAwaitedPassDisputed()
+	l.awaitsVoters.Store(isDisputed)
+	if isDisputed {
 		r.began = time.Now() // that wait takes no time from merges, so the next erasure need not pause for it
 	}
 	isDone := v.LogFloor() >= r.end && len(r.passes) == 0

@@ -5,9 +5,65 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
 )
+
+// awaitedPass is the compaction of one topic that a purge waits for.
+type awaitedPass struct {
+	through record.Offset // the topic must become clean up to here
+	cutoff  time.Time     // with a compaction_lag, the records below through were appended before it; zero until that is checked
+}
+
+// forcedPasses returns the passes that erasures ask for, by topic.
+func (l *leader) forcedPasses(v *catalog.View) map[uint64]*awaitedPass {
+	passes := make(map[uint64]*awaitedPass)
+	for _, id := range l.Catalog.KeyedTopics() {
+		k := l.Catalog.KeysOf(id)
+		if k.IsCleanTo(k.Due) {
+			continue
+		}
+		// A lag keeps a topic below Keys.Due long after its purge. Without this check, each purge of the next 30 days would
+		// wait for a pass over a topic with a lag of 30 days.
+		if l.Catalog.MayHaveErasureAfter(id, v.Purged) {
+			passes[id] = &awaitedPass{through: k.Due}
+		}
+	}
+	return passes
+}
+
+// isPassOver reports whether a topic is compacted as far as the purge asks and its compaction_lag allows. The erased contents
+// do not depend on the pass: the purge's rewrites replace them by placeholders.
+func (l *leader) isPassOver(id uint64, awaited *awaitedPass) bool {
+	t, err := l.Catalog.FindID(id)
+	if err != nil {
+		return l.Catalog.KeysOf(id).Since == 0 // it is deleted
+	}
+	if t.Config.CompactionLag == 0 {
+		return t.Keys.IsCleanTo(awaited.through)
+	}
+	// The first cutoff counts, or a busy topic would always have further records for the purge. A raised lag or a clock in
+	// doubt gives an earlier one, and no pass would reach the former offset for a long time.
+	cutoff := l.Guarded.Read().Cutoff(t.Config.CompactionLag)
+	if awaited.cutoff.IsZero() || cutoff.Before(awaited.cutoff) {
+		aged, err := l.firstAfter(&t, cutoff)
+		if err != nil {
+			if pack.InBucket(err) == nil {
+				l.lastFailure.Store(new("purge: " + err.Error()))
+			}
+			return false
+		}
+		awaited.through = min(awaited.through, aged)
+		awaited.cutoff = cutoff
+		if t.Keys.Through > aged {
+			// An unfinished pass with a shorter lag has raised Through. No pass can begin until the records below it are old enough.
+			return true
+		}
+	}
+	return t.Keys.IsCleanTo(awaited.through)
+}
 
 // beginPurgePass gives the topics that the purge awaits a pass of their own. A pass ends for all its topics together, so in
 // a shared one an erasure would wait for the largest of them.

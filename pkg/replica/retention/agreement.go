@@ -158,6 +158,13 @@ func (a Agreement) CanExpire(name string, current record.TopicConfig) bool {
 	return a.hasMajorityWithLimits(agrees)
 }
 
+// AcceptsLag reports whether the leader and a majority have no topic block with a longer compaction_lag.
+func (a Agreement) AcceptsLag(name string, lag time.Duration) bool {
+	key := TopicKey(name)
+	accepts := func(s *Settings) bool { return s.Topics[key].CompactionLag <= lag }
+	return accepts(a.own) && a.hasMajority(accepts)
+}
+
 // SharesTopics reports whether a majority has the leader's blocks for all topics, and accepts its limits.
 func (a Agreement) SharesTopics() bool {
 	return a.hasMajorityWithLimits(func(s *Settings) bool { return maps.Equal(s.Topics, a.own.Topics) })

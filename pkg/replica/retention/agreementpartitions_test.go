@@ -26,5 +26,7 @@ func TestVotersAgreeOnPartitionsAndTheCompactionLag(t *testing.T) {
 		a := reports.Agreement("a", settingsOf(own), []string{"a", "b", "c"})
 		require.Equal(t, want, a.Topic("orders"))
 		require.Equal(t, other.CompactionLag <= own.CompactionLag, a.CanExpire("orders:3", own))
+		require.Equal(t, other.CompactionLag <= own.CompactionLag, a.AcceptsLag("orders:3", own.CompactionLag))
+		require.False(t, a.AcceptsLag("orders:3", 0), "the leader's own block has a lag")
 	}
 }

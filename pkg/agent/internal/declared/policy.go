@@ -218,6 +218,11 @@ func (p *Policy) OutdatedTopics() map[string]record.TopicConfig {
 	return outdated
 }
 
+// DisputesLag reports whether topic blocks, on this node or on other voters, may ask for a longer compaction_lag than a topic has.
+func (p *Policy) DisputesLag(name string, current record.TopicConfig) bool {
+	return !p.agreement().AcceptsLag(name, current.CompactionLag)
+}
+
 // keptByOthers returns the non-empty topics whose records this leader must not expire, because the topic blocks of
 // other voters keep more. A voter that has not reported may have such a block, as in a leader's first second.
 func (p *Policy) keptByOthers() []catalog.Topic {
