@@ -118,7 +118,10 @@ Without offsets, you also need permission to consume <topic>.dead. Its cursor re
 keeps the progress, so you can interrupt and retry the command. If a job cannot be redriven in
 place, the command appends its dead letter to the topic, which needs permission to produce. The
 other queues skip that record; cursors and plain readers see it. This happens if the queue has
-forgotten the job, as after -dead-age, if a server is too old, or if you may not delete the queue.`,
+forgotten the job, as after -dead-age, if a server is too old, or if you may not delete the queue.
+
+In a topic with keys, the letter of a forgotten job is left out if its key was deleted or written
+since. The command warns of it, and the letter stays in <topic>.dead.`,
 		Examples: `queue redrive -topic orders mail
 queue redrive -topic orders mail 4711 4712
 queue redrive -topic orders -n 1 mail`,
@@ -136,7 +139,7 @@ queue redrive -topic orders -n 1 mail`,
 					return err
 				}
 				defer c.warnOfUnchanged(offsets, n, "not dead")
-				return c.writeRedriven(client.Redriven{InPlace: n})
+				return c.writeRedriven(client.Redriven{InPlace: n}, 0)
 			})
 		},
 	}
@@ -145,8 +148,12 @@ queue redrive -topic orders -n 1 mail`,
 func (c *consumerCall) redriveAll(ctx context.Context, limit uint64) error {
 	progress := cli.ShowCounter(c.env, "redriving", "dead jobs")
 	mayRepeat := false
-	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{Limit: limit, Progress: progress.Store, MayRepeat: func() { mayRepeat = true }})
+	var leftOut leftOutLetters
+	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{
+		Limit: limit, Progress: progress.Store, MayRepeat: func() { mayRepeat = true }, LeftOut: leftOut.add,
+	})
 	progress.Stop()
+	leftOut.warn(c.env)
 	if mayRepeat {
 		warnf(c.env)("the appended dead letters may repeat jobs that were cancelled or redriven before. A cluster remembers those after 'logd operator upgrade'")
 	}
@@ -157,14 +164,39 @@ func (c *consumerCall) redriveAll(ctx context.Context, limit uint64) error {
 		fmt.Fprintf(c.env.Stderr, "Retention has deleted the first %d records of %s, whether they were sent back or not. To keep dead letters longer: logd topic set -retain-age\n",
 			dead.GetLowest(), dead.GetName())
 	}
-	return c.writeRedriven(sent)
+	return c.writeRedriven(sent, leftOut.count)
 }
 
-func (c *consumerCall) writeRedriven(sent client.Redriven) error {
+// maxNamedLetters is how many left-out letters a redrive names one by one.
+const maxNamedLetters = 20
+
+// leftOutLetters gathers the dead letters that a redrive has passed without running their jobs.
+type leftOutLetters struct {
+	named []client.LeftOutLetter
+	count uint64
+}
+
+func (l *leftOutLetters) add(letter client.LeftOutLetter) {
+	l.count++
+	if len(l.named) < maxNamedLetters {
+		l.named = append(l.named, letter)
+	}
+}
+
+func (l *leftOutLetters) warn(env cli.Env) {
+	for _, letter := range l.named {
+		warnf(env)("left out the dead letter at offset %d of %s, since %s", letter.Offset, letter.Topic, letter.Why)
+	}
+	if l.count > 0 {
+		warnf(env)("dead letters left out: %d. They stay in their topic; to run such a job anyway, read its letter with 'logd consume', and produce it again", l.count)
+	}
+}
+
+func (c *consumerCall) writeRedriven(sent client.Redriven, leftOut uint64) error {
 	if sent.Appended > 0 {
 		defer warnf(c.env)("%d of them went back as new records, which cursors and plain readers see; 'logd queue redrive -h' says why", sent.Appended)
 	}
-	return c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, sent.Total(), sent.Appended},
+	return c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, sent.Total(), sent.Appended, leftOut},
 		fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent.Total()))
 }
 
@@ -319,5 +351,6 @@ type (
 		consumerJSON
 		Sent     uint64 `json:"sent"`
 		Appended uint64 `json:"appended"` // how many of Sent are new records
+		LeftOut  uint64 `json:"left_out,omitempty"`
 	}
 )

@@ -82,15 +82,26 @@ func (e QueueNotFound) GRPCStatus() *status.Status {
 
 // AlreadyDone refuses a produce because the cursor or queue Name has already finished its input record.
 // Nothing was appended.
-type AlreadyDone struct{ Topic, Name string }
+type AlreadyDone struct {
+	Topic, Name string
+	// Why is set if a redrive must leave out a dead letter, since it would undo a later change of its key.
+	Why string
+}
 
 func (e AlreadyDone) Error() string {
+	if e.Why != "" {
+		return fmt.Sprintf("%q leaves out this dead letter of topic %q, since %s; nothing was appended", e.Name, e.Topic, e.Why)
+	}
 	return fmt.Sprintf("%q has already committed or acked this record of topic %q; nothing was appended", e.Name, e.Topic)
 }
 
 // GRPCStatus returns e as a gRPC status.
 func (e AlreadyDone) GRPCStatus() *status.Status {
-	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), tokenMetadata(e.Topic, e.Name))
+	md := tokenMetadata(e.Topic, e.Name)
+	if e.Why != "" {
+		md[KeyWhy] = e.Why
+	}
+	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), md)
 }
 
 // ConsumerLimit refuses to create or enlarge the cursor or queue Name. Limit is as in TopicLimit, or LimitJobs.
@@ -126,7 +137,7 @@ func (i Info) consumerErr() error {
 	case ReasonQueueNotFound:
 		return QueueNotFound{Topic: topic, Queue: name}
 	case ReasonAlreadyDone:
-		return AlreadyDone{Topic: topic, Name: name}
+		return AlreadyDone{Topic: topic, Name: name, Why: i.Metadata[KeyWhy]}
 	case ReasonConsumerLimit:
 		_, why, _ := strings.Cut(i.Message, ": ")
 		return ConsumerLimit{Topic: topic, Name: name, Limit: i.Metadata[KeyLimit], Why: why}

@@ -65,7 +65,7 @@ const (
 	KeyDisk         = "disk"           // "low" if the disk reserve refuses the call
 	KeyBucket       = "bucket"         // a BucketState, if the call needs evicted records
 	KeyReason       = "reason"         // with INVALID: the reason that newer versions know the error by
-	KeyWhy          = "why"            // with NOT_SENT: the cause, unless it is a missing leader
+	KeyWhy          = "why"            // with NOT_SENT: the cause, unless it is a missing leader. With ALREADY_DONE: why a dead letter is left out
 	KeySeen         = "seen"           // how far clients of the responding proxy have seen the log
 	KeyServed       = "served"         // uuid of the cluster that a proxy serves
 	KeyFound        = "found"          // uuid of the cluster of the nodes that the proxy finds

@@ -21,6 +21,16 @@ type RedriveOptions struct {
 	// MayRepeat, if set, is called at most once: when a letter was appended although the cluster could not tell whether its job
 	// had been cancelled or redriven. Clusters can tell from format 4 on.
 	MayRepeat func()
+	// LeftOut, if set, gets each dead letter that the cluster has not taken back, since that would undo a later deletion or
+	// write of its key.
+	LeftOut func(LeftOutLetter)
+}
+
+// LeftOutLetter is a dead letter that a redrive has passed without running its job. It stays in its topic.
+type LeftOutLetter struct {
+	Topic  string // like orders.dead, or orders:1.dead
+	Offset uint64
+	Why    string // like "its key was deleted"
 }
 
 // Redriven counts the jobs that [Queue.RedriveDead] has sent back.
@@ -225,7 +235,7 @@ func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error 
 	if err := r.flush(ctx); err != nil { // the append moves the cursor past the batch
 		return err
 	}
-	ok, err := r.queue.appendAgain(ctx, res)
+	ok, err := r.queue.appendAgain(ctx, res, r.opt.LeftOut)
 	if err != nil {
 		return err
 	}

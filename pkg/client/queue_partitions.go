@@ -77,7 +77,7 @@ func (q *Queue) redriveEach(ctx context.Context, opt RedriveOptions, redrive fun
 		if listed.GetName() != q.name || isAtLimit {
 			continue
 		}
-		var rest RedriveOptions
+		rest := RedriveOptions{LeftOut: opt.LeftOut}
 		if opt.Limit > 0 {
 			rest.Limit = opt.Limit - total.Total()
 		}

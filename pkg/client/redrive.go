@@ -19,6 +19,9 @@ import (
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
 // once, even if calls are interrupted or overlap. Redrive retries after transient errors until ctx ends.
 //
+// In a topic with keys, the cluster appends no letter whose key was deleted or written since. It redrives such a job in place if
+// the queue still lists it, and otherwise leaves the letter out. [RedriveOptions.LeftOut] reports those.
+//
 // Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists. Before format 4, Redrive also sends the
 // letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
 func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
@@ -59,7 +62,7 @@ func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(s
 		if !q.hasGivenUp(letter) {
 			continue
 		}
-		ok, err := q.appendAgain(ctx, res)
+		ok, err := q.appendAgain(ctx, res, nil)
 		if err != nil {
 			return sent, err
 		}
@@ -72,13 +75,16 @@ func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(s
 }
 
 // appendAgain appends a dead letter to the queue's topic, and commits the redrive cursor in the same batch. It returns
-// false if another call has passed the letter, or if it is settled or erased.
-func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse) (bool, error) {
+// false if another call has passed the letter, or if it is settled, erased or left out. leftOut may be nil.
+func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, leftOut func(LeftOutLetter)) (bool, error) {
 	letter := res.GetRecord()
 	_, err := q.client.ProduceDone(ctx, "", res.GetDone(), q.client.Topic(q.topic).Part(q.originalRecord(letter)))
 	if err != nil && apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
 		return false, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
 			record.RedriveCursor(q.name), q.topic+record.DeadSuffix, letter.GetOffset(), letter.GetOffset()+1, err)
+	}
+	if info, _ := apierr.From(err); info.Metadata[apierr.KeyWhy] != "" && leftOut != nil {
+		leftOut(LeftOutLetter{Topic: q.topic + record.DeadSuffix, Offset: letter.GetOffset(), Why: info.Metadata[apierr.KeyWhy]})
 	}
 	return err == nil, nil
 }

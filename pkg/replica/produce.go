@@ -21,7 +21,10 @@ const BorrowBytes = batcher.BorrowBytes
 // After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError, *GrowthError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
 // reports every later outcome.
-func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
+func (r *Replica) Submit(b Batch) (*PendingBatch, error) { return r.submit(b, maxKeyRetries) }
+
+// submit is Submit for a batch whose groups may be submitted again so many times. See guardKeys.
+func (r *Replica) submit(b Batch, keyRetries int) (*PendingBatch, error) {
 	if err := b.Check(); err != nil {
 		return nil, err
 	}
@@ -66,6 +69,9 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 				return nil, err
 			}
 		}
+	}
+	if err := r.guardKeys(&b, keyRetries); err != nil {
+		return nil, err
 	}
 	r.earlyWriters.mu.RLock()
 	defer r.earlyWriters.mu.RUnlock()

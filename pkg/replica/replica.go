@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -52,6 +53,7 @@ type Replica struct {
 	ops           *vfs.Ops      // filesystem operations in progress
 	keyBrake      keyBrake
 	earlyWriters  earlyWriters
+	leftOutLines  loglimit.Limiter[struct{}]
 	scrubbedPacks atomic.Uint64 // bytes
 }
 

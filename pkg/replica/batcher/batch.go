@@ -53,11 +53,12 @@ type Batch struct {
 	// done.
 	Commit *Commit
 
-	refusals  []error  // by part; nil until Refuse
-	principal uint64   // the hash of Principal
-	digests   []uint32 // by part; nil without a request id
-	sorted    [][]byte // by part: the records of a spread part as its entry has them; nil: no part needs sorting
-	nonce     uint64   // chooses the partition for records without keys, if no retry can be recognized
+	refusals  []error    // by part; nil until Refuse
+	watches   []KeyWatch // in the order of their groups
+	principal uint64     // the hash of Principal
+	digests   []uint32   // by part; nil without a request id
+	sorted    [][]byte   // by part: the records of a spread part as its entry has them; nil: no part needs sorting
+	nonce     uint64     // chooses the partition for records without keys, if no retry can be recognized
 }
 
 // Refuse refuses the group of n parts that begins at the given index. The group stays in the batch without its records,

@@ -65,6 +65,7 @@ type Topics interface {
 	Find(name string) (catalog.Topic, error)
 	Refresh(l *catalog.Lookup, topic string) error
 	CheckErased(e *catalog.ErasureCheck, found record.KeyLookup) error
+	VersionsOfKey(topic string, key []byte, since record.Position) ([]catalog.KeyVersion, record.Position, error)
 	PackedOffset(topic string, position record.Position) (record.Offset, bool)
 	PieceOffset(topic string, at record.Position, count record.Offset) (record.Offset, bool)
 	Read(t catalog.Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error)
@@ -317,6 +318,7 @@ func (b *Batcher) proposeRound(round []*proposal) {
 				p.lookUp()
 			}
 		}
+		b.checkWatches(pr)
 		payloads[i] = pr.encode()
 		b.cfg.Metrics.entryBytes.Observe(float64(len(payloads[i])))
 		pr.traceProposal()

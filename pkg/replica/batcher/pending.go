@@ -48,7 +48,8 @@ func (p *PendingBatch) Result() (Result, error) {
 	return p.res, p.err
 }
 
-// verify locates duplicates and compares them with their originals. It may read the log, so it runs on the caller's goroutine.
+// verify locates duplicates and compares them with their originals. It may read the log or
+// wait for a Substitute, so it runs on the caller's goroutine.
 func (p *PendingBatch) verify() {
 	if p.err != nil {
 		return
@@ -65,6 +66,7 @@ func (p *PendingBatch) verify() {
 			p.res.Duplicate = p.res.Duplicate || p.res.Parts[i].Duplicate
 		}
 	}
+	p.runSubstitutes()
 }
 
 // Wait is like Result, but returns when ctx ends. That does not cancel the batch.

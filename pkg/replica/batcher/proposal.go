@@ -50,7 +50,7 @@ func (pr *proposal) add(p *PendingBatch) {
 	pr.size += p.size
 	pr.pieceBytes += p.pieceBytes
 	pr.term = max(pr.term, p.term)
-	pr.hasConditions = pr.hasConditions || p.lookups != nil
+	pr.hasConditions = pr.hasConditions || p.lookups != nil || p.batch.watches != nil
 	pr.isLarge = pr.isLarge || p.isLarge
 }
 

@@ -133,3 +133,13 @@ func (d *Dispatcher) ResolveOutput(m *record.Mark) error {
 	}
 	return nil
 }
+
+// HasOpenJob reports whether a resolved receipt can still finish its job in c, which may be nil, and that job has the key. It reads
+// no record: every lease stores a hash of its key, which outlasts compaction and retention.
+func HasOpenJob(c *machine.Consumer, receipt *record.Mark, key []byte) bool {
+	if c == nil || c.Jobs == nil || c.Epoch != receipt.Epoch {
+		return false
+	}
+	j := c.Jobs.Get(receipt.Offset)
+	return j.State != jobs.Dead && j.Key != 0 && j.Key == hashOf(key)
+}

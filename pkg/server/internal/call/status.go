@@ -96,6 +96,7 @@ func (e Errors) toAPIError(err error) error {
 		limited    *dispatch.LimitError
 		conflict   *replica.KeyConflictError
 		lookup     *replica.LookupError
+		leftOut    *replica.LeftOutError
 		evicted    *pack.BucketError
 		bare       *catalog.PartitionedError
 	)
@@ -137,6 +138,8 @@ func (e Errors) toAPIError(err error) error {
 		return e.partitioned(bare.Topic)
 	case errors.As(err, &topic):
 		return cmp.Or(e.topicLimitRefusal(topic), topicRefusal(topic))
+	case errors.As(err, &leftOut): // before the refusal that it wraps
+		return apierr.AlreadyDone{Topic: leftOut.Cursor.Topic, Name: leftOut.Cursor.Name, Why: leftOut.Why}
 	case errors.As(err, &consumer):
 		return cmp.Or(e.consumerLimitRefusal(consumer), consumerRefusal(consumer))
 	case errors.As(err, &limited):

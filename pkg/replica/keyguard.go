@@ -1,0 +1,109 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
+)
+
+// Two kinds of groups act on a key for an old record: the deletion that finishes a unique job (uniquejobs.go), and the append that
+// redrives a dead letter (redrive.go). Neither may undo what has happened to the key since. The state machine has no index of
+// keys, so the leader decides, and the batcher makes sure that the decision still holds when the group is proposed.
+
+// maxKeyRetries is how often the leader submits a group again because a write of its key has overtaken it.
+const maxKeyRetries = 3
+
+// guardedGroup is a group with a Done mark in a batch that is being submitted.
+type guardedGroup struct {
+	r       *Replica
+	client  Batch // has only the fields that describe the client
+	parts   []record.Part
+	retries int // how many it has left
+
+	watched *batcher.KeyWatch // set if the group passes only while its key is unchanged
+}
+
+// guardKeys watches, replaces or refuses the groups that could undo a later change of their key. Their tokens are resolved.
+func (r *Replica) guardKeys(b *Batch, retries int) error {
+	for at, parts := range record.Groups(b.Parts) {
+		done := parts[0].Done
+		if done == nil || done.Action != record.Done {
+			continue
+		}
+		var guard func(*guardedGroup) error
+		switch {
+		case done.IsRedrive():
+			guard = (*guardedGroup).guardRedrive
+		case done.Queue && slices.ContainsFunc(parts, func(p record.Part) bool { return mayFreeKey(&p, done) }):
+			guard = (*guardedGroup).guardFinish
+		default:
+			continue
+		}
+		if !r.View().IsLeader {
+			return ErrDraining // it has yet to apply its log, which may have the job or the key's newest record
+		}
+		client := Batch{Creator: b.Creator, Principal: b.Principal, ReadsLocations: b.ReadsLocations}
+		g := &guardedGroup{r: r, client: client, parts: parts, retries: retries}
+		if err := guard(g); err != nil {
+			b.Refuse(at, len(parts), err) // the other groups may be from other clients
+		} else if g.watched != nil {
+			g.watched.At = at
+			b.Watch(*g.watched)
+		}
+	}
+	return nil
+}
+
+// watch lets the group pass unless its key gets a record from a position on. In that case the leader decides anew.
+func (g *guardedGroup) watch(topic string, key []byte, since record.Position) {
+	topic = record.BaseTopic(topic)
+	var refusal error = &LookupError{Topic: topic}
+	if g.retries > 0 {
+		again := g.ownBatch(g.parts)
+		refusal = g.substitute(func() ([]PartResult, record.Position, error) {
+			res, err := g.r.commitOwn(again, topic, g.retries-1)
+			return res.Parts, res.Position, err
+		})
+	}
+	g.watched = &batcher.KeyWatch{Parts: len(g.parts), Topic: topic, Key: string(key), Since: since, Refusal: refusal}
+}
+
+func (g *guardedGroup) substitute(run func() ([]PartResult, record.Position, error)) error {
+	return &batcher.Substitute{Parts: len(g.parts), Run: run}
+}
+
+// ownBatch returns a batch in which the leader appends parts for the group's client. It copies them, since the client's memory is
+// reused after Submit.
+func (g *guardedGroup) ownBatch(parts []record.Part) Batch {
+	b := g.client
+	b.Parts = slices.Clone(parts)
+	for i := range b.Parts {
+		p := &b.Parts[i]
+		p.Records = slices.Clone(p.Records)
+		p.Joined = i > 0
+		b.Count += p.Count
+	}
+	b.Parts[0].Done = new(*g.parts[0].Done)
+	return b
+}
+
+// commitOwn commits a batch of one group, or of marks, in the place of a client's group. Its error is fit for that group.
+func (r *Replica) commitOwn(b Batch, topic string, retries int) (Result, error) {
+	b.Timestamp = r.clock.Read().Stamp.UnixNano()
+	var res Result
+	p, err := r.submit(b, retries)
+	if err == nil {
+		res, err = p.Result()
+	}
+	_, isInvalid := errors.AsType[*record.InvalidError](err)
+	switch {
+	case err == nil && len(res.Parts) > 0:
+		return res, res.Parts[0].Err
+	case err == nil, isInvalid, errors.Is(err, ErrOutcomeUnknown):
+		return res, err
+	}
+	// Nothing was appended. A proxy would pass an error like NOT_LEADER in a part on to its client, so it gets one to retry.
+	return res, &LookupError{Topic: topic, Cause: err}
+}

@@ -1,0 +1,289 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/observe/loglimit"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// A client redrives a forgotten job by appending its dead letter, which then is the newest record of its key. If the key was deleted
+// or written since the job's record, that would bring back old data. So the leader leaves such a letter out.
+
+// The reasons for which a letter is left out.
+const (
+	keyDeleted  = "its key was deleted"
+	keyReplaced = "its key has a newer value"
+	keyErased   = "its record was erased"
+	keyInDoubt  = "its key may have been deleted, and the records that would tell are gone"
+)
+
+const (
+	// inPlaceTimeout bounds a redrive in place that stands in for an append. Its client waits meanwhile.
+	inPlaceTimeout = 2 * time.Second
+	// laterRecordsPage is how many records of a key one read returns. Usually the first decides.
+	laterRecordsPage = 16
+)
+
+var leftOutLines = loglimit.Rule{Period: time.Minute, Burst: 20}
+
+// LeftOutError refuses the append of a dead letter. It wraps the verdict AlreadyDone, at which clients of every version go on with
+// the next letter.
+type LeftOutError struct {
+	Cursor record.Consumer
+	Why    string
+}
+
+func (e *LeftOutError) Error() string {
+	return fmt.Sprintf("%s leaves a dead letter out: %s", e.Cursor, e.Why)
+}
+
+func (e *LeftOutError) Unwrap() error {
+	return &dispatch.RefusedError{Consumer: e.Cursor, Verdict: machine.AlreadyDone}
+}
+
+// redrivenLetter is a dead letter that a client is sending back.
+type redrivenLetter struct {
+	key    []byte
+	topic  catalog.Topic     // the partition of its job; with the pins if the queue lists the job
+	listed *machine.Consumer // the queue, if it still lists the job as dead
+
+	offset   record.Offset   // of the job's record
+	isOwn    bool            // the topic has or had that record. The letter may be from an earlier topic of the same name
+	isStored bool            // the topic still has it
+	position record.Position // of the stored record, for comparisons with other partitions; 0: unknown
+}
+
+// guardRedrive returns the refusal of a group that has the token of a redrive cursor, or nil if the group stays in its batch.
+func (g *guardedGroup) guardRedrive() error {
+	l, err := g.findLetter()
+	if l == nil || err != nil {
+		return lookupFailure(g.parts[0].Topic, err)
+	}
+	// The versions come first, so the watch covers every write that the later reads may miss.
+	versions, seen, err := g.r.topics.VersionsOfKey(l.topic.Name, l.key, 0)
+	var why string
+	if err == nil {
+		why, err = l.objection(g.r.topics, versions)
+	}
+	switch {
+	case err != nil:
+		return lookupFailure(l.topic.Name, err)
+	case why == "":
+		g.watch(l.topic.Name, l.key, seen)
+		return nil
+	case l.listed != nil && l.isStored:
+		return g.redriveInPlace(l, why)
+	}
+	return g.r.leaveOut(g.parts[0].Done, why)
+}
+
+// lookupFailure returns a retryable refusal for a failed read, or nil without an error.
+func lookupFailure(topic string, err error) error {
+	if err == nil || pack.InBucket(err) != nil {
+		return err
+	}
+	return &LookupError{Topic: topic, Cause: err}
+}
+
+// findLetter returns the letter that the group sends back to a topic with keys. It returns nil for any other group, and for one
+// that the state machine refuses anyway.
+func (g *guardedGroup) findLetter() (*redrivenLetter, error) {
+	p := &g.parts[0]
+	done := p.Done
+	t, _ := g.r.topics.Find(strings.TrimSuffix(done.Topic, record.DeadSuffix))
+	// After the refusal of a batch's token, its client would skip the batch's other letters too.
+	isOneRecord := len(g.parts) == 1 && p.Count == 1 && done.Span <= 1
+	isValue := len(p.FirstKey()) > 0 && !p.NeedsKeys()
+	if !t.HasKeys() || !isOneRecord || !isValue || record.BaseTopic(p.Topic) != record.BaseTopic(t.Name) {
+		return nil, nil
+	}
+	cursor, _ := g.r.topics.Consumer(done.Consumer)
+	if cursor.Consumer.Judge(done, cursor.Topic.Next) != machine.Accepted {
+		return nil, nil
+	}
+	l := &redrivenLetter{key: p.FirstKey(), topic: t}
+	letter, err := readRecord(g.r.topics, cursor.Topic, done.Offset-1)
+	if err != nil || letter.data == nil { // without the letter, any record of the key may be later than its job
+		return l, err
+	}
+	if !bytes.Equal(record.KeyField(letter.data), l.key) {
+		return nil, nil // a program has made a new record of the letter
+	}
+	offset, err := strconv.ParseUint(string(record.Header(letter.data, record.HeaderDeadOffset)), 10, 64)
+	l.offset = record.Offset(offset)
+	l.isOwn = err == nil && l.offset < t.Next
+	for _, queue := range g.r.topics.QueuesOf(t.Name) {
+		if queue.Jobs == nil || record.RedriveCursor(queue.Name) != done.Name {
+			continue
+		}
+		if queue.Jobs.IsSettled(done.Offset - 1) {
+			return nil, nil
+		}
+		if j := queue.Jobs.Get(l.offset); j.State == jobs.Dead && j.Link == done.Offset-1 {
+			l.listed = queue
+			l.topic = t.WithPins()
+		}
+	}
+	return l, nil
+}
+
+// objection returns why the letter must not be appended, or "".
+func (l *redrivenLetter) objection(topics *catalog.Catalog, versions []catalog.KeyVersion) (string, error) {
+	if why, err := l.checkRecord(topics); why != "" || err != nil {
+		return why, err
+	}
+	var from record.Offset // the partition's records from here on are later than the job
+	if l.isOwn {
+		from = l.offset + 1
+	}
+	if why, err := l.checkLaterRecords(topics, from); why != "" || err != nil {
+		return why, err
+	}
+	for _, v := range versions {
+		switch {
+		case v.Topic == l.topic.Name || v.Position < l.position:
+		case v.IsTombstone:
+			return keyDeleted, nil
+		default:
+			return keyReplaced, nil
+		}
+	}
+	// Compaction removes a record before the tombstone that deletes it, and retention does too. So if the record is still
+	// stored after the search, the search has missed no tombstone.
+	if why, err := l.checkRecord(topics); why != "" || err != nil {
+		return why, err
+	}
+	// A backup or a mirror has no expired tombstones. Its horizon still shows that there were some.
+	keys := topics.KeysOf(l.topic.ID)
+	mayLackTombstone := !l.isStored && cmp.Or(keys.TombstoneEnd, keys.Horizon) > from
+	if mayLackTombstone || topics.MayLackTombstone(&l.topic, l.position) {
+		return keyInDoubt, nil
+	}
+	return "", nil
+}
+
+// checkRecord looks for the job's record, and notes what it finds. It returns an objection, or "".
+func (l *redrivenLetter) checkRecord(topics *catalog.Catalog) (string, error) {
+	l.isStored = false
+	l.position = 0
+	if !l.isOwn {
+		return "", nil
+	}
+	now, err := topics.FindID(l.topic.ID) // its floor may have risen
+	if err != nil {
+		return "", err
+	}
+	if l.listed != nil {
+		now = now.WithPins()
+	}
+	rec, err := readRecord(topics, now, l.offset)
+	switch {
+	case err != nil:
+		return "", err
+	case rec.isHole:
+		return keyDeleted, nil // a topic with queues keeps its history, so only a deletion makes holes
+	case rec.data == nil:
+	case record.IsPlaceholder(rec.data):
+		return keyErased, nil
+	case !bytes.Equal(record.KeyField(rec.data), l.key) || record.IsTombstone(rec.data):
+		l.isOwn = false
+	default:
+		l.isStored = true
+		l.position = comparablePosition(&now, l.offset, rec.position)
+	}
+	return "", nil
+}
+
+// checkLaterRecords reads the key's records in the job's partition from an offset on, and returns an objection, or "". The copies
+// that earlier redrives have appended are no newer values. Otherwise only one of a topic's queues could redrive a record.
+func (l *redrivenLetter) checkLaterRecords(topics *catalog.Catalog, from record.Offset) (string, error) {
+	q := catalog.KeyQuery{Key: l.key, WithDeleted: true, From: from, MaxRecords: laterRecordsPage, MaxBytes: 1 << 20, Patience: pack.NoWait}
+	for {
+		page, err := topics.ReadKey(l.topic.ID, q)
+		if err != nil {
+			return "", err
+		}
+		for _, b := range page.Records {
+			switch rec, _, _ := record.Cut(b.Records); {
+			case record.IsTombstone(rec):
+				return keyDeleted, nil
+			case record.Header(rec, record.HeaderOnlyQueue) == nil:
+				return keyReplaced, nil
+			}
+		}
+		if !page.More {
+			return "", nil
+		}
+		q.From = page.Next
+	}
+}
+
+// redriveInPlace returns the substitute that runs a listed job again at its offset, which changes no key. The client may lack the
+// permission for that, but could have made the job run by its append.
+func (g *guardedGroup) redriveInPlace(l *redrivenLetter, why string) error {
+	done := *g.parts[0].Done
+	return g.substitute(func() ([]PartResult, record.Position, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), inPlaceTimeout)
+		defer cancel()
+		count, err := g.r.consumers.Redrive(ctx, l.listed.Consumer, []record.Offset{l.offset})
+		if err != nil {
+			return nil, 0, &LookupError{Topic: l.topic.Name, Cause: err}
+		}
+		if count == 0 { // another call was faster, or the queue has just forgotten the job
+			return nil, 0, g.r.leaveOut(&done, why)
+		}
+		// The cursor moves last, or a failure would leave the job dead behind it.
+		res, err := g.r.commitOwn(Batch{Marks: []record.Mark{done}}, l.topic.Name, 0)
+		return []PartResult{{Offset: l.offset}}, res.Position, err
+	})
+}
+
+// leaveOut returns the refusal of a letter. It also logs it, since older clients do not tell their users.
+func (r *Replica) leaveOut(done *record.Mark, why string) error {
+	if dropped, ok := r.leftOutLines.Allow(leftOutLines, struct{}{}); ok {
+		pairs := []any{"topic", done.Topic, "offset", done.Offset - 1, "cursor", done.Name, "why", why}
+		r.logger.Warn("a redrive does not send a dead letter back", loglimit.WithDropped(pairs, dropped)...)
+	}
+	return &LeftOutError{Cursor: done.Consumer, Why: why}
+}
+
+// foundRecord is what a topic has at an offset. It is zero if retention or a trim has deleted the record.
+type foundRecord struct {
+	data     []byte
+	position record.Position
+	isHole   bool
+}
+
+// readRecord does not wait for the bucket.
+func readRecord(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (foundRecord, error) {
+	batches, err := topics.Read(t.NoWait(), offset, 1, func(n int) []byte { return make([]byte, n) })
+	if _, isGone := errors.AsType[*commitlog.OutOfRangeError](err); isGone {
+		return foundRecord{}, nil
+	}
+	if err != nil || len(batches) == 0 {
+		return foundRecord{}, cmp.Or(err, catalog.ErrRestoring)
+	}
+	b := &batches[0]
+	switch {
+	case b.IsHole():
+		return foundRecord{isHole: true}, nil
+	case b.PositionOf(offset) < t.Floor: // retention has deleted the beginning of the batch
+		return foundRecord{}, nil
+	}
+	rec, _, err := record.Cut(record.Slice(b.Records, uint64(offset-b.First), uint64(b.Count)))
+	return foundRecord{data: rec, position: b.PositionOf(offset)}, err
+}
