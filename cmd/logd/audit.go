@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/audit"
@@ -22,7 +21,8 @@ func auditDigestCommand() cli.Command {
 		Args:     "<dir>",
 		Long: `Adds one numbered file to the directory, with a hash of each new record. The output is that file's
 SHA-256, the head, which covers all earlier files too. Keep it where the cluster's operators
-cannot change it. Without new records, the command adds nothing and prints the same head.
+cannot change it. Without new records or a raised retention period, the command adds nothing and
+prints the same head.
 
 Pass the last head as -head, or the new one vouches for whatever is in the directory.
 -address is a proxy or any node. You need only the permission consume.read.`,
@@ -48,7 +48,8 @@ func auditVerifyCommand() cli.Command {
 		Synopsis: "Compare a topic or an export with its digests",
 		Args:     "<dir>",
 		Long: `Checks the digests in the directory against -head, and each record against its digest. A record
-that is absent or erased must be listed in -erased, or be past the retention period in its digest.
+that is absent or erased must be listed in -erased, or have expired: it is gone from the topic's
+start, and past the retention period in its digest, or a longer one that a later digest has found.
 Otherwise the command names the offsets, and exits with 1.
 
 The records come from -topic, which may be a restored or mirrored copy. Or they come from -i, the
@@ -71,7 +72,9 @@ audit verify -i audit.jsonl -head 7c361ddd854f7038a1bd9210ae7eae9fd0866957124102
 				case *input != "" && cli.IsSet(fs, "topic"):
 					return cli.Usagef("give either -topic or -i: an export proves nothing about the topic as it is now")
 				case *input == "":
-					return c.withTopic(ctx, func(t *client.Topic) error { return c.verify(ctx, audit.ReadTopic(ctx, t), args[0], *o) })
+					return c.withTopic(ctx, func(t *client.Topic) error {
+						return c.verify(func() (*audit.Report, error) { return audit.VerifyTopic(ctx, t, args[0], *o) })
+					})
 				}
 				lines, err := cli.OpenInput(env, *input)
 				if err != nil {
@@ -79,7 +82,7 @@ audit verify -i audit.jsonl -head 7c361ddd854f7038a1bd9210ae7eae9fd0866957124102
 				}
 				defer lines.Close()
 				cli.ResetSignals() // nothing needs a cleanup, and a read of stdin would not notice an interrupt
-				return c.verify(ctx, audit.ReadLines(lines), args[0], *o)
+				return c.verify(func() (*audit.Report, error) { return audit.Verify(ctx, audit.ReadLines(lines), args[0], *o) })
 			}
 		},
 	}
@@ -88,27 +91,14 @@ audit verify -i audit.jsonl -head 7c361ddd854f7038a1bd9210ae7eae9fd0866957124102
 func verifyFlags(fs *flag.FlagSet) *audit.VerifyOptions {
 	o := new(audit.VerifyOptions)
 	fs.Func("head", "`hash` that 'logd audit digest' has printed, or a list of them; repeatable", func(text string) error {
-		for item := range strings.FieldsSeq(strings.ReplaceAll(text, ",", " ")) {
-			head, err := audit.ParseHash(item)
-			if err != nil {
-				return err
-			}
-			o.Heads = append(o.Heads, head)
-		}
-		return nil
+		heads, err := audit.ParseHeads(text)
+		o.Heads = append(o.Heads, heads...)
+		return err
 	})
 	fs.Func("erased", "`list` of the offsets of approved erasures, like 3,17,20-29; repeatable", func(text string) error {
-		for line := range strings.Lines(text) { // the content of a file, which may be empty
-			if strings.TrimSpace(line) == "" {
-				continue
-			}
-			more, err := audit.ParseRanges(line)
-			if err != nil {
-				return err
-			}
-			o.Erased = append(o.Erased, more...)
-		}
-		return nil
+		erased, err := audit.ParseErased(text)
+		o.Erased = append(o.Erased, erased...)
+		return err
 	})
 	return o
 }
@@ -163,12 +153,16 @@ func (c auditCall) digest(ctx context.Context, t *client.Topic, dir string, o au
 	return c.format.Answer(c.env.Stdout, d, d.Head.String()+"\n")
 }
 
-func (c auditCall) verify(ctx context.Context, records audit.Records, dir string, o audit.VerifyOptions) error {
+func (c auditCall) verify(compare func() (*audit.Report, error)) error {
 	progress := cli.ShowElapsed(c.env, "verifying")
-	report, err := audit.Verify(ctx, records, dir, o)
+	report, err := compare()
 	progress.Stop()
 	if report == nil {
 		return err
+	}
+	if report.IsAgeRaised {
+		warnf(c.env)("topic %s has a longer retention period than its digests, so a record that was trimmed since the raise can pass as expired; "+
+			"run 'logd audit digest' now, and verify with its head from then on", report.Topic)
 	}
 	if report.Removed.Count+report.Undigested.Count > 0 {
 		err = fmt.Errorf("%w; list approved erasures in -erased", err)

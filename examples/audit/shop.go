@@ -100,7 +100,7 @@ func (s *shop) digest(ctx context.Context, dir string, out io.Writer) error {
 
 // verify checks the trail against all the auditor's heads, and the offsets of the approved erasures.
 func (s *shop) verify(ctx context.Context, dir string, known audit.VerifyOptions, out io.Writer) error {
-	report, err := audit.Verify(ctx, audit.ReadTopic(ctx, s.trail), dir, known)
+	report, err := audit.VerifyTopic(ctx, s.trail, dir, known)
 	if err != nil {
 		return err // after a mismatch, it names the offsets
 	}

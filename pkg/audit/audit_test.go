@@ -211,8 +211,9 @@ func TestARecordExpiresByTheAgeInItsOwnDigest(t *testing.T) {
 	tr.remove(0, 1)
 	require.Equal(t, "0", tr.passes().Expired.String())
 	tr.records[0].Timestamp++
-	tr.remove(1, 3)
-	tr.fails("changed: 1; removed: 2")
+	tr.fails("changed: 1")
+	tr.remove(0, 3)
+	tr.fails("removed: 2")
 }
 
 func TestAHeadCoversOnlyItsOwnAndEarlierFiles(t *testing.T) {

@@ -100,9 +100,10 @@ func (c chain) read(ctx context.Context, number uint64, visit visitor) (File, er
 
 // extent is the part of a chain that some heads cover.
 type extent struct {
-	files uint64
-	from  uint64 // the first offset of the first file
-	last  File
+	files  uint64
+	from   uint64 // the first offset of the first file
+	last   File
+	raises raises
 }
 
 // walk reads the files in order and checks their links, until it has met all heads.
@@ -114,7 +115,13 @@ func (c chain) walk(ctx context.Context, heads []Hash, visit visitor) (x extent,
 		if x.files == c.newest {
 			return x, brokenChain("no file up to %s has the head %s; that file was changed, replaced or removed, or the head is wrong", x.last.Path, unmet[0])
 		}
-		f, err := c.read(ctx, x.files+1, visit)
+		f, err := c.read(ctx, x.files+1, func(file *Header, e entry) error {
+			x.raises.noteEntry(e)
+			if visit == nil {
+				return nil
+			}
+			return visit(file, e)
+		})
 		switch {
 		case err != nil:
 			return x, err
@@ -125,6 +132,7 @@ func (c chain) walk(ctx context.Context, heads []Hash, visit visitor) (x extent,
 		case f.Previous != x.last.Head, f.From != x.last.Next, f.Topic != x.last.Topic:
 			return x, brokenChain("%s does not follow %s; one of them was changed or replaced", f.Path, x.last.Path)
 		}
+		x.raises.noteFile(&f.Header, &x.last.Header)
 		x.last = f
 		unmet = slices.DeleteFunc(unmet, func(head Hash) bool { return head == f.Head })
 	}

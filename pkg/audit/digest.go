@@ -29,13 +29,14 @@ type DigestOptions struct {
 // Digested is the result of [Digest].
 type Digested struct {
 	File                 // the newest file
-	IsNew        bool    `json:"added"`       // false: there were no new offsets
+	IsNew        bool    `json:"added"`       // false: there were no new offsets, and the retention period was not raised
 	Records      uint64  `json:"records"`     // how many were added
 	Gone         Offsets `json:"gone"`        // new offsets whose records were already erased or deleted
 	IsAppendOnly bool    `json:"append_only"` // the topic's property
 }
 
 // Digest adds a file for the topic's new records to dir, which it creates if necessary. It needs a proxy or the leader.
+// A raised retention period gets a file too, so that it also counts for the earlier records.
 //
 // The file is complete and durable, or absent. If two runs overlap, the slower one adds nothing, and fails with fs.ErrExist.
 func Digest(ctx context.Context, topic *client.Topic, dir string, o DigestOptions) (*Digested, error) {
@@ -48,7 +49,7 @@ func Digest(ctx context.Context, topic *client.Topic, dir string, o DigestOption
 	if err != nil {
 		return nil, err
 	}
-	return d.add(t, readRange(ctx, topic, t, d.last.Next))
+	return d.add(t, (&topicReader{topic: topic, described: t}).from(ctx, d.last.Next))
 }
 
 // digester adds one file to a chain.
@@ -84,6 +85,7 @@ func newDigester(ctx context.Context, dir string, o DigestOptions) (*digester, e
 // add digests the records of t that follow the last file.
 func (d *digester) add(t *logv1.Topic, records Records) (*Digested, error) {
 	out := &Digested{File: d.last, IsAppendOnly: t.GetAppendOnly()}
+	isRaised := period(t.GetRetainSeconds()).isLongerThan(period(d.last.RetainSeconds))
 	switch {
 	case d.newest == 0:
 	case !topiclist.IsSameRow(t.GetName(), d.last.Topic): // after a growth, the chain of orders goes on with orders:0
@@ -91,7 +93,7 @@ func (d *digester) add(t *logv1.Topic, records Records) (*Digested, error) {
 	case t.GetNext() < d.last.Next:
 		return nil, fmt.Errorf("the next offset of topic %q is %d, but that of its digests is %d; it is an older copy, or was created again: "+
 			"logd audit verify lists what it lacks", t.GetName(), t.GetNext(), d.last.Next)
-	case t.GetNext() == d.last.Next:
+	case t.GetNext() == d.last.Next && !isRaised:
 		return out, nil
 	}
 	in := pull(records)
@@ -102,6 +104,9 @@ func (d *digester) add(t *logv1.Topic, records Records) (*Digested, error) {
 	out.IsNew = true
 	out.Path = d.path(d.newest + 1)
 	out.Header = Header{Topic: cmp.Or(d.last.Topic, t.GetName()), From: d.last.Next, Next: t.GetNext(), RetainSeconds: t.GetRetainSeconds(), Previous: d.last.Head}
+	if isRaised {
+		out.Raise = Raise{Time: time.Now().UTC(), Lowest: t.GetLowest()}
+	}
 	if d.newest == 0 {
 		// The chain begins at the first record that was read. Retention may have passed the described lowest offset since.
 		out.From = out.Next

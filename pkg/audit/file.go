@@ -25,15 +25,13 @@ type Header struct {
 	RetainSeconds uint64 `json:"retain_seconds"`
 	// Previous is the hash of the file before this one. It is zero in the first file.
 	Previous Hash `json:"previous"`
+	// Raise is set only if the period is longer than in the file before this one.
+	Raise Raise `json:"raise,omitzero"`
 }
 
 func (h Header) line() []byte {
 	b, _ := json.Marshal(h) // none of its fields can fail
 	return append(b, '\n')
-}
-
-func (h Header) hasExpired(e entry) bool {
-	return h.RetainSeconds > 0 && time.Since(e.appendTime).Seconds() >= float64(h.RetainSeconds)
 }
 
 // entry is the line of one record.

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/internal/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -23,9 +24,9 @@ import (
 // Hash is the SHA-256 of a record or a digest file.
 type Hash [sha256.Size]byte
 
-// ParseHash parses 64 hex digits, in either case. It ignores white space around them.
+// ParseHash parses 64 hex digits, in either case. It ignores white space, quotes and byte-order marks around them.
 func ParseHash(text string) (Hash, error) {
-	b, err := hex.DecodeString(strings.TrimSpace(text))
+	b, err := hex.DecodeString(files.Unquote(withoutMarks(text)))
 	if err != nil || len(b) != sha256.Size {
 		return Hash{}, fmt.Errorf("%.80q is not a hash: write the 64 hex digits that logd audit digest has printed", text)
 	}

@@ -9,9 +9,6 @@ import (
 // Range is the offsets from its field First up to its field Next, which is exclusive.
 type Range = erase.Range
 
-// ParseRanges parses offsets as logd erase prints them, like "3,17,20-29".
-func ParseRanges(text string) ([]Range, error) { return erase.ParseOffsets(text) }
-
 // MaxRanges limits the ranges that an Offsets lists.
 const MaxRanges = 1000
 

@@ -17,15 +17,31 @@ import (
 type Records = iter.Seq2[*logv1.Record, error]
 
 // ReadTopic yields the records that the topic has when the iteration begins. It needs a proxy or the leader.
+// To verify them, prefer [VerifyTopic].
 func ReadTopic(ctx context.Context, topic *client.Topic) Records {
 	return func(yield func(*logv1.Record, error) bool) {
+		(&topicReader{topic: topic}).all(ctx)(yield)
+	}
+}
+
+// topicReader reads a topic once, and notes how far retention has deleted it.
+type topicReader struct {
+	topic     *client.Topic
+	described *logv1.Topic // the read ends where this does
+	lowest    uint64       // the topic's lowest offset, as the read has last seen it
+}
+
+// all describes the topic, and yields its records.
+func (tr *topicReader) all(ctx context.Context) Records {
+	return func(yield func(*logv1.Record, error) bool) {
 		// The leader names the end. By the offsets of a follower that lags, the newest records would seem removed.
-		t, err := describe(ctx, topic)
+		t, err := describe(ctx, tr.topic)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		readRange(ctx, topic, t, 0)(yield)
+		tr.described = t
+		tr.from(ctx, 0)(yield)
 	}
 }
 
@@ -41,11 +57,13 @@ func describe(ctx context.Context, topic *client.Topic) (*logv1.Topic, error) {
 
 var errStopped = errors.New("the iteration has stopped")
 
-// readRange yields the records from an offset to the end of the description t. It skips what is deleted meanwhile.
-func readRange(ctx context.Context, topic *client.Topic, t *logv1.Topic, from uint64) Records {
-	topic = topic.WithID(cmp.Or(topic.ID(), t.GetId())).WithTimes()
+// from yields the records from an offset to the end of the description. It skips what is deleted meanwhile.
+func (tr *topicReader) from(ctx context.Context, offset uint64) Records {
+	t := tr.described
+	topic := tr.topic.WithID(cmp.Or(tr.topic.ID(), t.GetId())).WithTimes()
 	return func(yield func(*logv1.Record, error) bool) {
-		next := max(from, t.GetLowest())
+		tr.lowest = t.GetLowest()
+		next := max(offset, tr.lowest)
 		for {
 			first := next
 			err := topic.ConsumeRange(ctx, first, t.GetNext(), func(r *logv1.Record) error {
@@ -65,6 +83,7 @@ func readRange(ctx context.Context, topic *client.Topic, t *logv1.Topic, from ui
 			outside, isOutside := errors.AsType[apierr.OutOfRange](info.Err())
 			switch {
 			case isOutside && outside.Lowest > next:
+				tr.lowest = outside.Lowest
 				next = outside.Lowest
 			case info.Reason == apierr.ReasonTombstonesMissed && next > first: // that matters only to a copy of the keys' state
 			default:

@@ -8,9 +8,11 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/logd-io/logd/internal/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 )
 
 // ErrMismatch says that the digests are intact, and the records differ from them.
@@ -33,11 +35,14 @@ type Report struct {
 	Files      uint64 `json:"files"`
 	NewerFiles uint64 `json:"newer_files"` // these follow the newest given head, and were not used
 	Matched    uint64 `json:"matched"`
+	// IsAgeRaised says that the topic has a longer retention period than the last file that was used. Only VerifyTopic sets it.
+	// The expired offsets are judged by the shorter period, so they may include records that were trimmed after the raise.
+	IsAgeRaised bool `json:"age_raised,omitempty"`
 
 	// These are no mismatches.
 	Erased    Offsets `json:"erased"`     // gone, and listed in VerifyOptions.Erased
 	NotErased Offsets `json:"not_erased"` // listed too, but intact, as after a restore
-	Expired   Offsets `json:"expired"`    // gone, and past the age in their digest; or the tombstones of erasures
+	Expired   Offsets `json:"expired"`    // gone from the topic's start, and past their age; or the tombstones of erasures
 	Uncovered Offsets `json:"uncovered"`  // records outside [From, Next), about which nothing is proved
 
 	// These are the mismatches.
@@ -68,10 +73,39 @@ func (r *Report) mismatch() error {
 }
 
 // Verify compares records with the digests in dir. Each record must match. One that is absent or a placeholder must be listed
-// as erased, or have expired by this machine's clock.
+// as erased, or have expired by this machine's clock. Retention deletes the oldest records first, so only those before the first
+// of the given records can have expired. A record gets the period of its own digest, or a longer one that a later digest has found.
 //
 // If the records differ, Verify returns the report together with an [ErrMismatch]. After any other error the report is nil.
 func Verify(ctx context.Context, records Records, dir string, o VerifyOptions) (*Report, error) {
+	lowest := uint64(math.MaxUint64)
+	noting := func(yield func(*logv1.Record, error) bool) {
+		for r, err := range records {
+			if err == nil {
+				lowest = min(lowest, r.GetOffset())
+			}
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+	v := verifier{lowest: &lowest}
+	return v.run(ctx, noting, dir, o)
+}
+
+// VerifyTopic is [Verify] for the records that a topic has now. It needs a proxy or the leader. It knows the topic's lowest
+// offset, so it tells expiry from an erasure of the oldest records, and allows for the records that expire while it reads.
+func VerifyTopic(ctx context.Context, topic *client.Topic, dir string, o VerifyOptions) (*Report, error) {
+	reader := &topicReader{topic: topic}
+	v := verifier{lowest: &reader.lowest}
+	report, err := v.run(ctx, reader.all(ctx), dir, o)
+	if report != nil {
+		report.IsAgeRaised = period(reader.described.GetRetainSeconds()).isLongerThan(period(v.files.last.RetainSeconds))
+	}
+	return report, err
+}
+
+func (v *verifier) run(ctx context.Context, records Records, dir string, o VerifyOptions) (*Report, error) {
 	if len(o.Heads) == 0 {
 		return nil, errors.New("a head is needed: whoever has changed a record could have made new digests too")
 	}
@@ -84,11 +118,10 @@ func Verify(ctx context.Context, records Records, dir string, o VerifyOptions) (
 	if err != nil {
 		return nil, err
 	}
-	v := verifier{
-		Report: &Report{Topic: x.last.Topic, From: x.from, Next: x.last.Next, Files: x.files, NewerFiles: c.newest - x.files},
-		erased: erase.Join(slices.Clone(o.Erased)),
-		judged: x.from,
-	}
+	v.Report = &Report{Topic: x.last.Topic, From: x.from, Next: x.last.Next, Files: x.files, NewerFiles: c.newest - x.files}
+	v.files = x
+	v.erased = erase.Join(slices.Clone(o.Erased))
+	v.judged = x.from
 	v.in = pull(v.covered(ctx, records))
 	defer v.in.stop()
 	if err := v.in.advance(); err != nil {
@@ -107,7 +140,9 @@ func Verify(ctx context.Context, records Records, dir string, o VerifyOptions) (
 // verifier merges the entries of the digests with the records. Both ascend by offset.
 type verifier struct {
 	*Report
+	files  extent
 	in     *cursor
+	lowest *uint64 // retention has deleted no offset from here on; reading the records updates it
 	hasher hasher
 	erased []Range // ascending; isListed drops the ranges that it has passed
 	judged uint64  // the report has all offsets below this one
@@ -154,7 +189,7 @@ func (v *verifier) compare(file *Header, e entry) error {
 	switch {
 	case isGone && isListed, isChanged && mayHaveLostHeaders:
 		v.Erased.add(e.offset)
-	case isGone && file.hasExpired(e), !isPresent && e.isErasure:
+	case !isPresent && v.hasExpired(file, e), !isPresent && e.isErasure:
 		v.Expired.add(e.offset)
 	case isGone:
 		v.Removed.add(e.offset)
@@ -171,6 +206,12 @@ func (v *verifier) compare(file *Header, e entry) error {
 		return nil
 	}
 	return v.in.advance()
+}
+
+// hasExpired reports whether retention explains the absence of a record. Retention only raises the lowest offset, so a hole
+// above it stems from an erasure or from compaction, however old its record is.
+func (v *verifier) hasExpired(file *Header, e entry) bool {
+	return e.offset < *v.lowest && v.files.raises.canHaveExpired(file, e, time.Now())
 }
 
 // passGap judges the remaining offsets below end, which have no entry.
