@@ -779,7 +779,7 @@ type Job struct {
 	DeadLetter *uint64 `protobuf:"varint,7,opt,name=dead_letter,json=deadLetter,proto3,oneof" json:"dead_letter,omitempty"`
 	// Unset if retention has deleted it.
 	Record *Record `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"`
-	// From 1 to 9, while the job waits for its first attempt; otherwise 0.
+	// From 1 to 9, while a job with a priority is ready; otherwise 0.
 	Priority uint32 `protobuf:"varint,9,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The job's partition. It is set if the request has the bare name of a topic with several.
 	Partition     *uint32 `protobuf:"varint,10,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
