@@ -18,6 +18,10 @@ func auditedObject(req any) []any {
 		return []any{"node", cut(req.GetId()), "force", req.GetForce()}
 	case *nodev1.TransferLeadershipRequest:
 		return []any{"node", cut(req.GetTargetId())}
+	case *nodev1.UseKeyRequest:
+		return []any{"key", cut(req.GetId())}
+	case *nodev1.RemoveKeyRequest:
+		return []any{"key", cut(req.GetId())}
 	case *nodev1.MirrorChangeRequest:
 		if control, err := entry.DecodeControl(req.GetChange()); err == nil && control.Mirror != nil {
 			return []any{"change", control.Mirror.String()}
