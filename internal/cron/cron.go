@@ -23,12 +23,13 @@ const (
 	// searchYears is the longest wait for a date that exists: a fifth Monday in February, across the year 2100.
 	searchYears = 40
 	allHours    = 1<<24 - 1
+	// starBit is how the library marks a field that has a bare star anywhere in its list.
+	starBit = 1 << 63
 )
 
 var (
-	// With DowOrDom, a day of the month and a day of the week are alternatives, as in a crontab.
 	parser = gocron.MustNewParser(gocron.Minute | gocron.Hour | gocron.Dom | gocron.Month | gocron.Dow |
-		gocron.Descriptor | gocron.Extended | gocron.DowOrDom).WithMaxSearchYears(searchYears)
+		gocron.Descriptor | gocron.Extended).WithMaxSearchYears(searchYears)
 	// incomplete matches mistakes that the library would accept.
 	incomplete = regexp.MustCompile(`(^|[ ,]),|,( |$)|[*?]-`)
 )
@@ -79,10 +80,23 @@ func parseCalendar(words []string) (*gocron.SpecSchedule, error) {
 		return nil, err
 	}
 	calendar, ok := parsed.(*gocron.SpecSchedule)
+	if ok && len(words) == 5 {
+		combineDays(calendar, words[2], words[4])
+	}
 	if !ok || calendar.Next(time.Unix(0, 0)).IsZero() {
 		return nil, errors.New("no date matches it")
 	}
 	return calendar, nil
+}
+
+// combineDays applies a crontab's rule to the two day fields. If either begins with a star, a date must match both:
+// "0 0 */2 * mon" ticks on the Mondays with an odd date. Otherwise one is enough: "0 0 1 * mon" ticks on the 1st and on Mondays.
+// The library's own rule differs, since it does not count "*/2" as a star.
+func combineDays(calendar *gocron.SpecSchedule, dayOfMonth, dayOfWeek string) {
+	beginsWithStar := func(field string) bool { return field[0] == '*' || field[0] == '?' }
+	calendar.DowOrDom = !beginsWithStar(dayOfMonth) && !beginsWithStar(dayOfWeek)
+	calendar.Dom &^= starBit
+	calendar.Dow &^= starBit
 }
 
 // Next returns the first tick after last. An interval counts from last.

@@ -17,19 +17,24 @@ const layout = "2006-01-02T15:04Z07:00"
 func TestTicks(t *testing.T) {
 	// The first time of each series is its start.
 	for name, c := range map[string]struct{ text, zone, series string }{
-		"spaces and capitals": {" 30\t2  * * Mon-FRI\r\n", "utc", "2027-01-01T02:30Z 2027-01-04T02:30Z"},
-		"7 is Sunday":         {"0 0 * * 7", "", "2027-01-01T00:00Z 2027-01-03T00:00Z"},
-		"day or weekday":      {"0 0 13 * 5", "", "2027-01-01T00:00Z 2027-01-08T00:00Z 2027-01-13T00:00Z"},
-		"last day":            {"0 0 L * *", "", "2027-01-31T00:00Z 2027-02-28T00:00Z"},
-		"second Tuesday":      {"0 0 * * TUE#2", "", "2027-01-01T00:00Z 2027-01-12T00:00Z"},
-		"leap day":            {"0 0 29 2 *", "", "2096-02-29T00:00Z 2104-02-29T00:00Z"},
-		"interval":            {"@every 1d", "Europe/Berlin", "2027-03-27T09:07+01:00 2027-03-28T10:07+02:00"},
-		"skipped time":        {"15,30 2 * * *", "Europe/Berlin", "2027-03-27T02:30+01:00 2027-03-28T03:00+02:00 2027-03-29T02:15+02:00"},
-		"skipped midnight":    {"@daily", "America/Havana", "2027-03-13T00:00-05:00 2027-03-14T01:00-04:00 2027-03-15T00:00-04:00"},
-		"skipped half hour":   {"15 2 * * *", "Australia/Lord_Howe", "2027-10-02T02:15+10:30 2027-10-03T02:30+11:00"},
-		"repeated time":       {"30 2 * * *", "Europe/Berlin", "2027-10-30T02:30+02:00 2027-10-31T02:30+02:00 2027-11-01T02:30+01:00"},
-		"start in a repeat":   {"30 1 * * *", "America/New_York", "2027-11-07T01:10-05:00 2027-11-08T01:30-05:00"},
-		"hourly in a gap":     {"@hourly", "Europe/Berlin", "2027-03-28T01:00+01:00 2027-03-28T03:00+02:00 2027-03-28T04:00+02:00"},
+		"spaces and capitals":  {" 30\t2  * * Mon-FRI\r\n", "utc", "2027-01-01T02:30Z 2027-01-04T02:30Z"},
+		"7 is Sunday":          {"0 0 * * 7", "", "2027-01-01T00:00Z 2027-01-03T00:00Z"},
+		"day or weekday":       {"0 0 13 * 5", "", "2027-01-01T00:00Z 2027-01-08T00:00Z 2027-01-13T00:00Z"},
+		"first Sunday":         {"0 0 1-7 * */7", "", "2027-01-01T00:00Z 2027-01-03T00:00Z 2027-02-07T00:00Z"},
+		"odd Mondays":          {"0 0 */2 * 1", "", "2027-01-01T00:00Z 2027-01-11T00:00Z 2027-01-25T00:00Z 2027-02-01T00:00Z"},
+		"weekly":               {"@weekly", "", "2027-01-01T00:00Z 2027-01-03T00:00Z 2027-01-10T00:00Z"},
+		"monthly":              {"@monthly", "", "2027-01-01T00:00Z 2027-02-01T00:00Z"},
+		"leap day on a Sunday": {"0 0 29 2 */7", "", "2088-02-29T00:00Z 2128-02-29T00:00Z"},
+		"last day":             {"0 0 L * *", "", "2027-01-31T00:00Z 2027-02-28T00:00Z"},
+		"second Tuesday":       {"0 0 * * TUE#2", "", "2027-01-01T00:00Z 2027-01-12T00:00Z"},
+		"leap day":             {"0 0 29 2 *", "", "2096-02-29T00:00Z 2104-02-29T00:00Z"},
+		"interval":             {"@every 1d", "Europe/Berlin", "2027-03-27T09:07+01:00 2027-03-28T10:07+02:00"},
+		"skipped time":         {"15,30 2 * * *", "Europe/Berlin", "2027-03-27T02:30+01:00 2027-03-28T03:00+02:00 2027-03-29T02:15+02:00"},
+		"skipped midnight":     {"@daily", "America/Havana", "2027-03-13T00:00-05:00 2027-03-14T01:00-04:00 2027-03-15T00:00-04:00"},
+		"skipped half hour":    {"15 2 * * *", "Australia/Lord_Howe", "2027-10-02T02:15+10:30 2027-10-03T02:30+11:00"},
+		"repeated time":        {"30 2 * * *", "Europe/Berlin", "2027-10-30T02:30+02:00 2027-10-31T02:30+02:00 2027-11-01T02:30+01:00"},
+		"start in a repeat":    {"30 1 * * *", "America/New_York", "2027-11-07T01:10-05:00 2027-11-08T01:30-05:00"},
+		"hourly in a gap":      {"@hourly", "Europe/Berlin", "2027-03-28T01:00+01:00 2027-03-28T03:00+02:00 2027-03-28T04:00+02:00"},
 		"every hour in a repeat": {"*/30 * * * *", "Europe/Berlin",
 			"2027-10-31T02:00+02:00 2027-10-31T02:30+02:00 2027-10-31T02:00+01:00 2027-10-31T02:30+01:00 2027-10-31T03:00+01:00"},
 	} {
@@ -43,6 +48,45 @@ func TestTicks(t *testing.T) {
 		for _, want := range series[1:] {
 			at = s.Next(at)
 			require.Equal(t, want, at.In(zone).Format(layout), name)
+		}
+	}
+}
+
+// Each pair of day fields is compared with a crontab's rule, day by day.
+func TestDayFieldsCombineAsInACrontab(t *testing.T) {
+	always := func(int) bool { return true }
+	daysOfMonth := map[string]func(int) bool{
+		"*": always, "?": always, "*/1": always, "1-31": always, "5,*": always,
+		"*/2":    func(d int) bool { return d%2 == 1 },
+		"1-31/2": func(d int) bool { return d%2 == 1 },
+		"*/10,4": func(d int) bool { return d%10 == 1 || d == 4 },
+		"4,*/10": func(d int) bool { return d%10 == 1 || d == 4 },
+		"1-7":    func(d int) bool { return d <= 7 },
+	}
+	daysOfWeek := map[string]func(int) bool{
+		"*": always, "?": always, "0-6": always, "1,*": always,
+		"*/7":     func(d int) bool { return d == 0 },
+		"*/2":     func(d int) bool { return d%2 == 0 },
+		"0-6/2":   func(d int) bool { return d%2 == 0 },
+		"mon":     func(d int) bool { return d == 1 },
+		"fri,sun": func(d int) bool { return d == 5 || d == 0 },
+	}
+	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	for dayOfMonth, isDayOfMonth := range daysOfMonth {
+		for dayOfWeek, isDayOfWeek := range daysOfWeek {
+			text := fmt.Sprintf("0 0 %s * %s", dayOfMonth, dayOfWeek)
+			s, err := cron.Parse(text, time.UTC)
+			require.NoError(t, err)
+			needsBoth := strings.ContainsAny(dayOfMonth[:1]+dayOfWeek[:1], "*?")
+			last := start
+			for i := range 200 {
+				date := start.AddDate(0, 0, 1+i)
+				a, b := isDayOfMonth(date.Day()), isDayOfWeek(int(date.Weekday()))
+				if needsBoth && a && b || !needsBoth && (a || b) {
+					last = s.Next(last)
+					require.Equal(t, date, last.UTC(), text)
+				}
+			}
 		}
 	}
 }
