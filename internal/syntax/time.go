@@ -22,6 +22,10 @@ var (
 	// yearLast matches date's default in the C locale, where the zone comes before the year.
 	yearLast    = regexp.MustCompile(`^([A-Z]{3} [A-Z]{3} \d\d?) (\d\d?:.*) (\d{4})$`)
 	unixSeconds = regexp.MustCompile(`^@(\d{1,11})(?:\.(\d{1,9}))?$`)
+	// yearFirst matches a date like 2024/03/15, 2024/3/5 or 2024.03.15. Wherever the year comes first, the month comes next.
+	yearFirst = regexp.MustCompile(`^(\d{4})(?:/(\d\d?)/|\.(\d\d?)\.|-(\d\d?)-)(\d\d?)([ T]|$)`)
+	// dayOrMonthFirst matches a date like 01/02/2024, which is in January in some countries, and in February in others.
+	dayOrMonthFirst = regexp.MustCompile(`^\d\d?[/.-]\d\d?[/.-](\d\d|\d{4})\b`)
 
 	// layouts have no zone. Seconds may have a fraction.
 	layouts = []string{
@@ -37,7 +41,8 @@ var (
 // maxTimeBytes is more than any time needs. It bounds the work on other text.
 const maxTimeBytes = 128
 
-// ParseTime parses "now", RFC 3339, Unix seconds after an @, and the forms that Python, PostgreSQL and date print.
+// ParseTime parses "now", RFC 3339, Unix seconds after an @, the forms that Python, PostgreSQL and date print,
+// and dates that begin with the year, like 2024/03/15.
 // A time without a zone is in the zone of now. It is refused if that zone could not be loaded, or skips or repeats the time.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
@@ -52,6 +57,12 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	}
 	if m := unixSeconds.FindStringSubmatch(text); m != nil {
 		return time.Unix(digits(m[1]), digits((m[2] + "000000000")[:9])), nil
+	}
+	if dayOrMonthFirst.MatchString(text) {
+		return time.Time{}, errors.New("the order of day and month differs between countries: begin with the year in four digits, like 2006-01-02 or 2006/01/02")
+	}
+	if m := yearFirst.FindStringSubmatch(text); m != nil {
+		text = fmt.Sprintf("%s-%02d-%02d%s%s", m[1], digits(m[2]+m[3]+m[4]), digits(m[5]), m[6], text[len(m[0]):])
 	}
 	text, zone, err := cutZone(yearLast.ReplaceAllString(text, "$1 $3 $2"), now.Location())
 	if err != nil {
