@@ -59,6 +59,8 @@ type tableReader struct {
 	key, time int      // the columns of the record's key and time, or -1
 	id, due   int      // the columns of its request id and due time, or -1
 	hasWarned bool     // of a repeated header
+
+	single *singleColumn // set if the first row has one cell, and no separator is known
 }
 
 // next returns the cells of the next row with data, or io.EOF.
@@ -68,6 +70,12 @@ func (t *tableReader) next() ([]string, error) {
 		row, err := t.rows.next()
 		if err != nil {
 			return nil, err
+		}
+		if t.single != nil {
+			row = bytes.Clone(row) // the check may read ahead
+			if err := t.checkSingleColumn(row); err != nil {
+				return nil, err
+			}
 		}
 		cells, err := splitRow(row, t.rows.separators())
 		switch {
@@ -114,10 +122,20 @@ func (t *tableReader) checkForHeader(row []byte, cells []string) (bool, error) {
 // begin takes the separator and the columns from the first row, and returns its cells.
 func (t *tableReader) begin(row []byte) (cells []string, err error) {
 	t.header = t.parser.Table.Columns
-	if t.rows.separator == "" {
+	switch {
+	case t.rows.separator != "":
+	case len(t.header) == 1: // the user has named one column, so this row is a value too
+		t.single = new(singleColumn)
+		if err := t.checkSingleColumn(row); err != nil {
+			return nil, err
+		}
+	default:
 		t.rows.separator, err = findSeparator(row, len(t.header))
 		if err != nil {
 			return nil, err
+		}
+		if t.rows.separator == "" && t.header == nil {
+			t.single = new(singleColumn)
 		}
 	}
 	cells, err = splitRow(row, t.rows.separators())

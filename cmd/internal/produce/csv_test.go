@@ -5,8 +5,10 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
@@ -49,6 +51,84 @@ func TestCSV(t *testing.T) {
 		"skip passes a bad row": {Parser{Format: CSV, Skip: 1}, "a,b\n\nbad\n1,2", row, ""},
 		"too large as JSON":     {plain, "a\n" + strings.Repeat("\x01", 200_000), "", "line 2: as JSON, it exceeds"},
 		"not asked for":         {Parser{Fields: byID}, "id,b\n", "", "use -input csv"},
+	})
+}
+
+func TestCSVOfOneColumn(t *testing.T) {
+	const warning = "part of a value"
+	plain := Parser{Format: CSV}
+	values := func(all ...string) (text string) {
+		for _, v := range all {
+			text += `={"a":"` + v + `"};`
+		}
+		return text
+	}
+	manyRows := strings.Repeat("x\n", maxTitleRows+1)
+	checkReads(t, map[string]readCase{
+		"a semicolon":            {plain, "a\nx;y\nz\n", values("x;y", "z"), `the ';' in line 2 is ` + warning},
+		"in the last row":        {plain, "a\r\nz\r\n\r\nx; y", values("z", "x; y"), warning},
+		"in the only row":        {plain, "a\nx;y", values("x;y"), warning},
+		"lists":                  {plain, "a\nx;y\nx;y;z\nx;y\n;", values("x;y", "x;y;z", "x;y", ";"), warning},
+		"other separators":       {plain, "a\nx, y\nx|y\nx\ty", values("x, y", "x|y", `x\ty`), warning},
+		"decimal commas":         {plain, "a\n1,5\n2,5\n3,5", values("1,5", "2,5", "3,5"), warning},
+		"quoted":                 {plain, "a\n\"x;y\"\n\"x;z\"", values("x;y", "x;z"), ""},
+		"below any title":        {plain, "a\n" + manyRows + "x;\"y\nx;z", strings.Repeat(values("x"), maxTitleRows+1) + values(`x;\"y`, "x;z"), warning},
+		"prose":                  {plain, "a\nx; y\nx; z\ny; z", values("x; y", "x; z", "y; z"), warning},
+		"beyond the sample":      {plain, "a\nx;y\n" + manyRows, values("x;y") + strings.Repeat(values("x"), maxTitleRows+1), warning},
+		"a named column":         {Parser{Format: CSV, Table: Table{Columns: []string{"a"}}}, "x;y\nx;z", values("x;y", "x;z"), warning},
+		"the key's column":       {Parser{Format: CSV, Fields: byID}, "id\nx,y\nx,z", `x,y={"id":"x,y"};x,z={"id":"x,z"};`, warning},
+		"a chosen separator":     {Parser{Format: CSV, Table: Table{Separator: ","}}, "a\nx;y\nx;z", values("x;y", "x;z"), ""},
+		"an error in the sample": {plain, "a\nx;y\nz\n\"z", values("x;y", "z"), "line 4: a quoted cell has no closing quote"},
+
+		"a title":              {plain, "a\n\nid;n\n1;2\n", "", "use -csv-start-line=3; if each row is one value, give a -csv-separator"},
+		"a title with a comma": {plain, "a\nMay 3, 2024\n\n\"id\";\"n\"\n1;2", "", "-csv-start-line=4"},
+		"a title and a footer": {plain, "a\nid,n\n1,2\n3,4\n2 rows", "", "-csv-start-line=2"},
+		"years in the header":  {plain, "a\nland;2023;2024\n" + strings.Repeat("x;1,5;2\n", 50), "", `';' splits the rows into 3 cells`},
+	})
+}
+
+// Reading ahead must neither lose, repeat nor reorder rows.
+func TestASingleColumnIsReadBackOrRefused(t *testing.T) {
+	random := rand.New(rand.NewPCG(3, 4))
+	choices := []string{"x", "y z", "7", "x;y", "x; y; z", "1,5", "x|y", `5" disk`}
+	accepted := 0
+	for range 300 {
+		want := make([]string, 1+random.IntN(40))
+		for i := range want {
+			want[i] = choices[random.IntN(len(choices))]
+		}
+		if checkSingleColumn(t, want) {
+			accepted++
+		}
+	}
+	require.Greater(t, accepted, 250)
+}
+
+// checkSingleColumn requires that the values come back as they are, unless they are refused as a table below a title.
+func checkSingleColumn(t *testing.T, want []string) (isAccepted bool) {
+	var got []string
+	p := Parser{Format: CSV, Warnf: func(string, ...any) {}}
+	for item, err := range p.Read(iotest.HalfReader(strings.NewReader("a\n" + strings.Join(want, "\n")))) {
+		if err != nil {
+			require.ErrorContains(t, err, "-csv-start-line=")
+			return false
+		}
+		var row struct{ A string }
+		require.NoError(t, json.Unmarshal(item.Record.GetValue(), &row))
+		got = append(got, row.A)
+	}
+	require.Equal(t, want, got)
+	return true
+}
+
+func FuzzCSVOfOneColumn(f *testing.F) {
+	f.Add("x;y\nz\n1,5")
+	f.Fuzz(func(t *testing.T, text string) {
+		values := strings.Split(text, "\n")
+		isPlain := utf8.ValidString(text) && len(text) < 1<<16 && !strings.ContainsAny(text, "\"\r\ufeff")
+		if isPlain && !slices.ContainsFunc(values, func(v string) bool { return !hasText(v) }) {
+			checkSingleColumn(t, values)
+		}
 	})
 }
 

@@ -82,13 +82,24 @@ func countCells(row []byte, separator rune) (n int) {
 	return n
 }
 
-// rowReader splits CSV into rows. It holds about one of them in memory.
+// rowReader splits CSV into rows. It holds about one of them in memory, except after peek.
 type rowReader struct {
 	scanner   *bufio.Scanner
 	separator string // empty: not known, so each of usualSeparators counts
 	startLine uint64 // the lines before it are skipped, and need not be CSV
 	line      uint64 // on which the last row or error began
 	breaks    uint64 // the line ends so far
+
+	hasNoSeparator bool      // each row is one cell
+	held           []heldRow // rows that peek has read, and next has yet to return
+	heldErr        error     // what peek met after them
+	heldErrLine    uint64
+}
+
+// heldRow is a row with its line end, and the line on which it begins.
+type heldRow struct {
+	text []byte
+	line uint64
 }
 
 func newRowReader(r io.Reader, layout Table) *rowReader {
@@ -98,10 +109,46 @@ func newRowReader(r io.Reader, layout Table) *rowReader {
 	return rows
 }
 
-func (r *rowReader) separators() string { return cmp.Or(r.separator, usualSeparators) }
+func (r *rowReader) separators() string {
+	if r.hasNoSeparator {
+		return ""
+	}
+	return cmp.Or(r.separator, usualSeparators)
+}
 
-// next returns a row with its line end, or io.EOF. The row is valid until the next call.
+// next returns a row with its line end, or io.EOF. The row is valid until the next call of next or peek.
 func (r *rowReader) next() ([]byte, error) {
+	switch {
+	case len(r.held) > 0:
+		row := r.held[0]
+		r.held = r.held[1:]
+		r.line = row.line
+		return row.text, nil
+	case r.heldErr != nil:
+		r.line = r.heldErrLine
+		return nil, r.heldErr
+	}
+	return r.scan()
+}
+
+// peek returns the next n rows, or those before the end or an error. next still returns them all, and then that error.
+func (r *rowReader) peek(n int) []heldRow {
+	current := r.line
+	for len(r.held) < n && r.heldErr == nil {
+		row, err := r.scan()
+		if err != nil {
+			r.heldErr = err
+			r.heldErrLine = r.line
+		} else {
+			r.held = append(r.held, heldRow{bytes.Clone(row), r.line})
+		}
+	}
+	r.line = current
+	return r.held
+}
+
+// scan reads a row from the input.
+func (r *rowReader) scan() ([]byte, error) {
 	for {
 		r.line = r.breaks + 1 // split needs it during the scan
 		if !r.scanner.Scan() {
