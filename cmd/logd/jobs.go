@@ -229,7 +229,7 @@ func preview(text []byte, characters int) string {
 	if len(head) < len(text) {
 		head += "..."
 	}
-	return consume.Escape(head)
+	return cli.Escape(head)
 }
 
 func (c *consumerCall) writeJob(j *logv1.Job) error {
@@ -239,7 +239,7 @@ func (c *consumerCall) writeJob(j *logv1.Job) error {
 	var facts []cli.Fact
 	add := func(name, value string) {
 		if value != "" {
-			facts = append(facts, cli.Fact{Name: name, Value: consume.Escape(value)})
+			facts = append(facts, cli.Fact{Name: name, Value: cli.Escape(value)})
 		}
 	}
 	add("State", jobState(j))

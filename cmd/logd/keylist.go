@@ -86,7 +86,7 @@ func printKeyList(w io.Writer, format cli.Format, newest map[string]consume.KeyL
 		if format == cli.JSON {
 			err = objects.Encode(listedKey{exactKey(key), newest[key].Offset, newest[key].Partition})
 		} else {
-			_, err = fmt.Fprintln(out, consume.Escape(key))
+			_, err = fmt.Fprintln(out, cli.EscapeFor(w, cli.Escape(key)))
 		}
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ func (c *keyCall) reportDoubtful(format cli.Format, partitionsByKey map[string][
 		if format == cli.JSON {
 			err = json.NewEncoder(c.env.Stderr).Encode(doubtfulKey{exactKey(key), partitionsByKey[key]})
 		} else {
-			_, err = fmt.Fprintf(c.env.Stderr, "doubtful\t%s\t%s\n", joinPartitionNames(*c.topic, partitionsByKey[key]), consume.Escape(key))
+			_, err = fmt.Fprintf(c.env.Stderr, "doubtful\t%s\t%s\n", joinPartitionNames(*c.topic, partitionsByKey[key]), cli.EscapeFor(c.env.Stderr, cli.Escape(key)))
 		}
 		if err != nil {
 			return err

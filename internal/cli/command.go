@@ -371,5 +371,5 @@ func (a *adapter) exit(err error) int {
 }
 
 func report(env Env, program string, err error) {
-	fmt.Fprintf(env.Stderr, "%s: %v\n", program, err)
+	fmt.Fprintf(env.Stderr, "%s: %s\n", program, escapeMessageFor(env.Stderr, err.Error()))
 }

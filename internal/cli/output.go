@@ -70,7 +70,7 @@ func (f Format) Answer(w io.Writer, v any, text string) error {
 	if f == JSON {
 		return WriteJSON(w, v)
 	}
-	_, err := io.WriteString(w, text)
+	_, err := io.WriteString(w, escapeMessageFor(w, text))
 	return err
 }
 
@@ -89,9 +89,7 @@ func (r *Rows) Add(cells ...any) {
 	for i := range row {
 		row[i] = "-"
 		if i < len(cells) && cells[i] != nil {
-			// The text may come from another process. It must not look like another column or
-			// line.
-			if text := strings.Map(printable, fmt.Sprint(cells[i])); text != "" {
+			if text := fmt.Sprint(cells[i]); text != "" {
 				row[i] = text
 			}
 		}
@@ -109,8 +107,17 @@ func printable(c rune) rune {
 // Write writes the table with aligned columns.
 func (r *Rows) Write(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// A cell may hold a user's text, which must not look like another column or line.
+	clean := func(cell string) string { return strings.Map(printable, cell) }
+	if IsTerminal(w) {
+		clean = func(cell string) string { return string(AppendForTerminal(nil, []byte(cell), "")) }
+	}
 	for _, row := range append([][]string{r.header}, r.rows...) {
-		fmt.Fprintln(tw, strings.Join(row, "\t")) // tw only buffers; Flush reports errors
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = clean(cell)
+		}
+		fmt.Fprintln(tw, strings.Join(cells, "\t")) // tw only buffers; Flush reports errors
 	}
 	return tw.Flush()
 }
@@ -129,9 +136,9 @@ func WriteFacts(w io.Writer, title string, facts []Fact) error {
 		width = max(width, len(f.Name))
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "==> %s\n", title)
+	fmt.Fprintf(&b, "==> %s\n", EscapeFor(w, title))
 	for _, f := range facts {
-		fmt.Fprintf(&b, "    %*s: %s\n", width, f.Name, f.Value)
+		fmt.Fprintf(&b, "    %*s: %s\n", width, f.Name, EscapeFor(w, f.Value))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

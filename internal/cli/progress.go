@@ -62,6 +62,7 @@ func ShowElapsed(env Env, label string) *Progress {
 
 // Warn writes a line to standard error. It replaces a line of progress, which reappears below it.
 func Warn(env Env, line string) {
+	line = escapeMessageFor(env.Stderr, line)
 	if env.Terminal {
 		line = eraseLine + line
 	}

@@ -5,10 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"strings"
 	"text/template"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/recordjson"
@@ -71,7 +68,7 @@ func (s Style) Line(r *logv1.Record) (line []byte, err error) {
 		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
 	}
 	if s.Terminal {
-		line = appendEscaped(line, text, harmless)
+		line = cli.AppendForTerminal(line, text, harmless)
 	} else {
 		line = append(line, text...)
 	}
@@ -100,25 +97,4 @@ func (s Style) object(r *logv1.Record) ([]byte, error) {
 		line = append(line, piece...)
 	}
 	return append(line, '}'), err
-}
-
-// Escape returns a user's text as one line that a terminal does not obey.
-func Escape(text string) string { return string(appendEscaped(nil, []byte(text), "")) }
-
-// appendEscaped appends a value for a terminal. It writes control characters other than the harmless ones, and
-// bytes that are not text, as in a Go string.
-func appendEscaped(line, value []byte, harmless string) []byte {
-	for len(value) > 0 {
-		r, size := utf8.DecodeRune(value)
-		isHarmful := unicode.IsControl(r) && !strings.ContainsRune(harmless, r)
-		isInvalid := r == utf8.RuneError && size == 1
-		if isHarmful || isInvalid {
-			quoted := strconv.Quote(string(value[:size]))
-			line = append(line, quoted[1:len(quoted)-1]...)
-		} else {
-			line = append(line, value[:size]...)
-		}
-		value = value[size:]
-	}
-	return line
 }
