@@ -22,7 +22,7 @@ func (e *engine) loops() []func(context.Context, lead.Node) {
 		e.ticks.Run,
 		e.limitsLoop().Run,
 		upkeep.Queues{Dispatcher: e.consumers, Wanted: e.wantedLimits, Logger: e.logger}.Run,
-		upkeep.Groups{HasSpace: e.ticks.HasSpace, Logger: e.logger}.Run,
+		upkeep.Groups{HasSpace: e.ticks.HasSpace, HasReader: e.consumers.HasReader, Logger: e.logger}.Run,
 		upkeep.Periodic{Dispatcher: e.consumers, Logger: e.logger}.Run,
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// KafkaGroup is a Kafka group at one moment. Cursors whose name has no group's row appear as an empty group.
+// KafkaGroup is a Kafka group at one moment. Cursors whose name has no group's row appear as an empty group, so that
+// Kafka's tools can show their lag. Internal cursors do not.
 type KafkaGroup struct {
 	machine.Group
 	Members []entry.Member // immutable; sorted by id
@@ -68,7 +69,11 @@ func (x *groupIndex) first(from string) (g KafkaGroup) {
 		return false
 	})
 	x.cursors.AscendGreaterOrEqual(namedConsumer{name: record.Consumer{Name: from}}, func(k namedConsumer) bool {
-		if g.Name == "" || k.name.Name < g.Name {
+		switch {
+		case g.Name != "" && g.Name <= k.name.Name:
+		case IsInternal(k.state):
+			return true
+		default:
 			g = KafkaGroup{Group: machine.Group{Name: k.name.Name}}
 		}
 		return false
@@ -128,6 +133,33 @@ func (c *Catalog) CursorsNamed(name string) (cursors []*machine.Consumer) {
 	})
 	return cursors
 }
+
+// CursorsByOwner divides the result of CursorsNamed into the cursors of the Kafka group and the native ones.
+//
+// A cursor has one owner in all partitions of its topic. It is the group's if the group has both created it and moved it last
+// in every partition that has it. If a native client has moved it in partition 0, for example, that client also depends on
+// the offset that the group has left in partition 1.
+func (c *Catalog) CursorsByOwner(name string) (kafkas, native []*machine.Consumer) {
+	cursors := c.CursorsNamed(name)
+	isNative := make(map[string]bool) // by the topic's bare name
+	for _, k := range cursors {
+		if !k.Committed.CanExpire() {
+			isNative[record.BaseTopic(k.Topic)] = true
+		}
+	}
+	for _, k := range cursors {
+		if isNative[record.BaseTopic(k.Topic)] {
+			native = append(native, k)
+		} else {
+			kafkas = append(kafkas, k)
+		}
+	}
+	return kafkas, native
+}
+
+// IsInternal reports whether a cursor is logd's own bookkeeping, which Kafka's tools must not take for a group. That is the
+// cursor of a redrive. A real group may have a name like redrive-orders too, but its cursors carry its commits.
+func IsInternal(c *machine.Consumer) bool { return c.IsRedrive() && !IsCommit(c) }
 
 // Cursor returns an immutable cursor, or nil. Unlike Consumer, it does not prepare a wait, and also returns a mirror's copy.
 func (c *Catalog) Cursor(topic, name string) *machine.Consumer {

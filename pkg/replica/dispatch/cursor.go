@@ -29,6 +29,7 @@ type cursor struct {
 	releasedAt time.Time  // when the last owner left
 	turn       cursorTurn // only in partition 0
 	head       atomic.Pointer[cursorHead]
+	readers    readers
 }
 
 // Step is the response of Next.
@@ -62,6 +63,7 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 	if err != nil {
 		return Step{}, err
 	}
+	defer t.addReader(at)()
 	s := Step{Done: at}
 	if done != "" {
 		// Only what the consumer reports as done is committed. A commit at delivery would skip the record of a lost

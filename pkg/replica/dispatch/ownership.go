@@ -30,10 +30,11 @@ type Hold struct {
 	Skipped uint64        // records before At that retention deleted before they were read
 	Clean   record.Offset // the cursor's clean offset, against which the stream checks its reads (K2)
 
-	term   *term
-	cursor *cursor       // the cursor that the Hold owns or owned; nil unless the Hold is exclusive
-	lost   chan struct{} // closed when the Hold ceases to own the cursor
-	leave  func()
+	term    *term
+	cursor  *cursor       // the cursor that the Hold owns or owned; nil unless the Hold is exclusive
+	lost    chan struct{} // closed when the Hold ceases to own the cursor
+	leave   func()
+	endRead func() // nil until the stream may deliver
 }
 
 // Hold returns where a stream of the cursor begins: after both the done token and the cursor's own offset. It does not
@@ -78,6 +79,7 @@ func (d *Dispatcher) openStream(ctx context.Context, caller Caller, name record.
 		h.Release()
 		return nil, err
 	}
+	h.endRead = t.addReader(h.At)
 	return h, nil
 }
 
@@ -229,6 +231,9 @@ func (h *Hold) Wait(ctx context.Context) error {
 // Release ends the Hold, so that another stream may take the cursor over. The caller calls it once.
 func (h *Hold) Release() {
 	h.leave()
+	if h.endRead != nil {
+		h.endRead()
+	}
 	h.term.mu.Lock()
 	defer h.term.mu.Unlock()
 	// A Hold that was replaced must not free the cursor of its successor.

@@ -45,6 +45,7 @@ func (d *Dispatcher) NextOfAll(ctx context.Context, caller Caller, name record.C
 	if err := c.resume(ctx, done); err != nil {
 		return Step{}, err
 	}
+	defer t.addReader(c.at)()
 	if err := c.await(ctx, deadline); err != nil {
 		return c.result, err
 	}

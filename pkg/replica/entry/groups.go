@@ -225,6 +225,10 @@ func decodeGroup(body []byte) (Control, error) {
 	return Control{Group: g}, nil
 }
 
+// AnyIdleTime is a GroupDeletion.IdleBefore that every group with a known time of activity meets. A client's deletion has it,
+// so that the state machine spares a cursor which a native call has moved since the leader's check, as it does in an expiry.
+const AnyIdleTime = math.MaxInt64
+
 // GroupDeletion deletes some of a group's cursors, and perhaps the group.
 type GroupDeletion struct {
 	Name      string
@@ -246,7 +250,7 @@ func (d *GroupDeletion) fields(c *row.Codec) {
 
 func (d *GroupDeletion) String() string {
 	verb := "delete"
-	if d.IdleBefore != 0 {
+	if d.IdleBefore != 0 && d.IdleBefore != AnyIdleTime {
 		verb = "expire"
 	}
 	if d.WithGroup {

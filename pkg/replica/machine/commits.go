@@ -221,6 +221,9 @@ func (s *topics) deleteGroup(d *entry.GroupDeletion, result *Result) Verdict {
 	case isExpiry && (g.ActiveAt == 0 || g.ActiveAt >= d.IdleBefore):
 		// A commit or a promotion has come between the leader's check and this entry.
 		return Stale
+	case s.Format >= entry.Format5 && s.namesNativeCursor(d):
+		// A native call has come between the leader's check and this entry. Format 4 spares only the partitions that it has changed.
+		return Stale
 	}
 	for _, topic := range d.Topics {
 		if t := s.byName(topic); t != nil && t.IsCopy() {
@@ -238,4 +241,24 @@ func (s *topics) deleteGroup(d *entry.GroupDeletion, result *Result) Verdict {
 		s.groups.remove(d.Name, result)
 	}
 	return Accepted
+}
+
+// namesNativeCursor reports whether a deletion names a topic in which a native call has created the group's cursor, or has
+// moved it last, in any partition.
+func (s *topics) namesNativeCursor(d *entry.GroupDeletion) bool {
+	isChecked := make(map[string]bool)
+	for _, partition := range d.Topics {
+		topic := record.BaseTopic(partition)
+		if isChecked[topic] {
+			continue
+		}
+		isChecked[topic] = true
+		for _, t := range s.rowsOf(topic) {
+			c := s.consumers.Get(record.Consumer{Topic: t.Name, Name: d.Name})
+			if c != nil && !c.Committed.CanExpire() {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -200,6 +200,27 @@ func TestAnExpiryChecksItsConditionsAgain(t *testing.T) {
 	require.Equal(t, []*Consumer{d.Consumer(groupCursor)}, slices.Collect(d.Consumers()))
 }
 
+// The leader has listed both partitions, and a native commit in one overtakes its entry.
+func TestADeletionSparesACursorThatHasBecomeNative(t *testing.T) {
+	for format, want := range map[int]struct {
+		verdict Verdict
+		cursors int
+	}{entry.FormatExtended: {Accepted, 1}, entry.Format5: {Stale, 2}} {
+		d := newGrouping(t)
+		if format == entry.Format5 {
+			d.apply(entry.SetFormat(format, entry.Limits{Max: 2000, Cursors: 2000}))
+		}
+		require.Equal(t, Accepted, d.setAllRows("a", record.TopicConfig{Partitions: 2}))
+		d.now++
+		d.is(Accepted, d.commit(offsetInA(1), entry.GroupOffset{Topic: "a:1"}))
+		planned := entry.GroupDeletion{Name: "g", Topics: []string{"a", "a:1"}, WithGroup: true, IdleBefore: entry.AnyIdleTime}
+		d.is(Accepted, d.nativeCommit(2))
+		d.is(want.verdict, slices.Collect(planned.Entries)[0])
+		require.EqualValues(t, 2, d.Consumer(groupCursor).Next)
+		require.Len(t, slices.Collect(d.Consumers()), want.cursors)
+	}
+}
+
 func TestTheLimitsOfGroupsRefuseOnlyGrowth(t *testing.T) {
 	d := newGrouping(t)
 	var crowd []entry.Member

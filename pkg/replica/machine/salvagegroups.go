@@ -18,7 +18,7 @@ func (s *Salvage) changeGroup(c *entry.GroupChange) {
 }
 
 func (s *Salvage) deleteGroup(d *entry.GroupDeletion) {
-	if d.IdleBefore == 0 { // a lost commit may have prevented an expiry
+	if d.IdleBefore == 0 || d.IdleBefore == entry.AnyIdleTime { // a lost commit may have prevented an expiry
 		s.m.topics.deleteGroup(d, new(Result))
 	}
 }

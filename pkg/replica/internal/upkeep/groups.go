@@ -21,10 +21,11 @@ const (
 	groupsInterval = 5 * time.Minute
 )
 
-// Groups deletes idle Kafka groups, with the cursors that they have both created and moved last.
+// Groups deletes idle Kafka groups, with their own cursors. Native cursors of the same name stay.
 type Groups struct {
-	HasSpace func() bool // as for Ticks
-	Logger   hclog.Logger
+	HasSpace  func() bool                  // as for Ticks
+	HasReader func(*machine.Consumer) bool // a native client is reading the cursor
+	Logger    hclog.Logger
 }
 
 // Run deletes the groups while this node leads.
@@ -56,7 +57,7 @@ func (x Groups) sweep(ctx context.Context, n lead.Node) (err error) {
 		case g.MemberCount > 0:
 		case g.ActiveAt != 0:
 			err = x.expire(ctx, n, &g)
-		case g.HasRow || !isFull && len(expirableTopics(n.Catalog(), g.Name)) > 0:
+		case g.HasRow || !isFull && len(expirableCursors(n.Catalog(), g.Name)) > 0:
 			// The group comes from a restore or a promotion, so its idle time begins now.
 			change := entry.GroupChange{Name: g.Name, Version: g.Version, GroupHead: g.GroupHead, Time: n.Now().Stamp.UnixNano()}
 			var v machine.Verdict
@@ -83,7 +84,13 @@ func (x Groups) expire(ctx context.Context, n lead.Node, g *catalog.KafkaGroup) 
 		return nil
 	}
 	if hasCursors { // a cursor that has appeared since must not go by the shorter age
-		d.Topics = expirableTopics(n.Catalog(), g.Name)
+		for _, k := range expirableCursors(n.Catalog(), g.Name) {
+			if x.HasReader(k) {
+				// A native client has taken over from the group, but has had no record to commit yet.
+				return nil
+			}
+			d.Topics = append(d.Topics, k.Topic)
+		}
 	}
 	for data := range d.Entries {
 		if v, err := n.Propose(ctx, data, d.String()); err != nil || v != machine.Accepted {
@@ -96,12 +103,13 @@ func (x Groups) expire(ctx context.Context, n lead.Node, g *catalog.KafkaGroup) 
 	return nil
 }
 
-// expirableTopics returns the topics of the cursors that go with a group. A mirror's copies follow their source instead.
-func expirableTopics(c *catalog.Catalog, group string) (topics []string) {
-	for _, k := range c.CursorsNamed(group) {
-		if t, err := c.Find(k.Topic); err == nil && !t.IsCopy() && k.Committed.CanExpire() {
-			topics = append(topics, k.Topic)
+// expirableCursors returns the cursors that go with a group. A mirror's copies follow their source instead.
+func expirableCursors(c *catalog.Catalog, group string) (cursors []*machine.Consumer) {
+	kafkas, _ := c.CursorsByOwner(group)
+	for _, k := range kafkas {
+		if t, err := c.Find(k.Topic); err == nil && !t.IsCopy() {
+			cursors = append(cursors, k)
 		}
 	}
-	return topics
+	return cursors
 }

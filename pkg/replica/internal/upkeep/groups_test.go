@@ -3,6 +3,7 @@ package upkeep
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,6 +32,7 @@ type groupLeader struct {
 	t      *testing.T
 	topics *catalog.Catalog
 	guard  *clock.Guard
+	isRead atomic.Bool // a native client reads every cursor
 
 	mu   sync.Mutex
 	m    *machine.Machine
@@ -46,7 +48,8 @@ func withGroupLeader(t *testing.T, test func(*groupLeader)) {
 		for _, name := range []string{"a", "b", "c"} {
 			l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: name}))
 		}
-		go Groups{HasSpace: func() bool { return true }, Logger: hclog.NewNullLogger()}.Run(t.Context(), l)
+		hasReader := func(*machine.Consumer) bool { return l.isRead.Load() }
+		go Groups{HasSpace: func() bool { return true }, HasReader: hasReader, Logger: hclog.NewNullLogger()}.Run(t.Context(), l)
 		time.Sleep(time.Minute) // so that the test acts between the rounds
 		test(l)
 	})
@@ -118,6 +121,29 @@ func TestOnlyCursorsThatAGroupHasCreatedAndMovedLastExpire(t *testing.T) {
 		l.after(groupAge, "abc")
 		l.after(time.Hour, "ab")
 		l.after(2*groupAge, "ab")
+	})
+}
+
+func TestACursorThatIsNativeInOnePartitionExpiresInNone(t *testing.T) {
+	withGroupLeader(t, func(l *groupLeader) {
+		l.commit("a", "b")
+		l.rewind("a")
+		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "a", Config: record.TopicConfig{Partitions: 2}, Fields: record.SetsPartitions}))
+		l.commit("a:1")
+		l.after(groupAge+time.Hour, "aa:1")
+		l.after(2*groupAge, "aa:1")
+		l.commit("a") // the group takes it back
+		l.after(groupAge+time.Hour, "")
+	})
+}
+
+func TestACursorDoesNotExpireUnderANativeReader(t *testing.T) {
+	withGroupLeader(t, func(l *groupLeader) {
+		l.commit("a")
+		l.isRead.Store(true)
+		l.after(2*groupAge, "a")
+		l.isRead.Store(false)
+		l.after(time.Hour, "")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,13 +13,14 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
-// DeleteGroups deletes an empty group with all its cursors.
+// DeleteGroups deletes an empty group with its own cursors. Native cursors of the same name stay.
 func (svc *Service) DeleteGroups(ctx context.Context, req *nodev1.DeleteGroupsRequest) (*nodev1.DeleteGroupsResponse, error) {
 	c, err := svc.begin(ctx, req.GetGroup(), 0)
 	if err == nil {
@@ -36,13 +38,20 @@ func (c *groupCall) deleteGroup(ctx context.Context) error {
 	if g.MemberCount > 0 {
 		return notEmpty(&g)
 	}
+	kafkas, native := c.Catalog.CursorsByOwner(c.name)
+	// Where the group has committed to a native cursor, a new member would resume there although the group was deleted.
+	obstacles := slices.DeleteFunc(slices.Clone(native), func(k *machine.Consumer) bool { return !catalog.IsCommit(k) })
+	if !g.HasRow && len(kafkas) == 0 {
+		obstacles = native // the group only stands for them
+	}
+	inUse := c.nativeUses(kafkas, obstacles)
 	d := entry.GroupDeletion{Name: c.name, Version: g.Version, WithGroup: true}
-	for _, cursor := range c.Catalog.CursorsNamed(c.name) {
+	for _, cursor := range slices.Concat(obstacles, kafkas) {
 		denial := c.permit(cursor.Topic, authz.ManageConsumers)
 		if denial != nil && !c.by.CanSee(cursor.Topic) {
 			denial = kafkaerr.New(kerr.TopicAuthorizationFailed, "deleting a group needs %s on all its topics; the node's log names one", authz.ManageConsumers)
 		}
-		if err := cmp.Or(denial, c.checkDeletable(cursor.Topic, kerr.NonEmptyGroup)); err != nil {
+		if err := cmp.Or(denial, c.checkDeletable(cursor.Topic, inUse, kerr.NonEmptyGroup)); err != nil {
 			return err
 		}
 		d.Topics = append(d.Topics, cursor.Topic)
@@ -68,13 +77,23 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 	if g.MemberCount > 0 && g.ProtocolType != "consumer" {
 		return notEmpty(&g) // nothing tells which topics its members read
 	}
+	if g.MemberCount > 0 {
+		// The catalog shows a group a moment before its cursors. A native commit from just before the first member's join
+		// must not be missed, since the state machine does not check the owner again for a group with members in format 4.
+		if err := c.Progress.ConfirmLeader(ctx); err != nil {
+			return err
+		}
+	}
+	kafkas, native := c.Catalog.CursorsByOwner(c.name)
+	inUse := c.nativeUses(kafkas, native)
 	isSubscribed := c.subscriptionsOf(g.Members)
 	d := entry.GroupDeletion{Name: c.name, Version: g.Version}
 	for i, p := range partitions {
 		row, err := c.permittedRow(p, authz.ManageConsumers)
 		if err == nil {
-			err = c.checkDeletable(row, kerr.GroupSubscribedToTopic)
+			err = c.checkDeletable(row, inUse, kerr.GroupSubscribedToTopic)
 		}
+		_, hasCursor := search(kafkas, row)
 		switch {
 		case errors.As(err, new(*kafkaerr.Error)):
 			c.refuse(i, err)
@@ -82,7 +101,7 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 			return err
 		case isSubscribed(string(p.GetTopic())):
 			c.refuse(i, kafkaerr.New(kerr.GroupSubscribedToTopic, "a member reads topic %q; stop it first", p.GetTopic()))
-		default:
+		case hasCursor: // a cursor that appears there meanwhile may be a native one
 			d.Topics = append(d.Topics, row)
 		}
 	}
@@ -134,23 +153,35 @@ func notEmpty(g *catalog.KafkaGroup) error {
 	return kafkaerr.New(kerr.NonEmptyGroup, "the group has %d members; stop them first", g.MemberCount)
 }
 
-// checkDeletable returns nil if the group's cursor on a row may go. inUse is the code for a cursor with an exclusive owner.
-func (c *groupCall) checkDeletable(row string, inUse *kerr.Error) error {
+// nativeUses returns, by the topic's bare name, why a native client may need the cursor there.
+func (c *groupCall) nativeUses(kafkas, native []*machine.Consumer) map[string]string {
+	uses := make(map[string]string)
+	for _, cursor := range kafkas {
+		if c.Replica.Consumers().HasReader(cursor) {
+			uses[record.BaseTopic(cursor.Topic)] = "has read it within the last minute"
+		}
+	}
+	for _, cursor := range native {
+		uses[record.BaseTopic(cursor.Topic)] = "has created it or moved it last"
+	}
+	return uses
+}
+
+// checkDeletable returns nil if the group's cursor in a partition may go. uses comes from nativeUses, and code is the refusal
+// for such a cursor.
+func (c *groupCall) checkDeletable(row string, uses map[string]string, code *kerr.Error) error {
 	t, err := c.Catalog.Find(row)
-	cursor := c.Catalog.Cursor(row, c.name)
+	topic := record.BaseTopic(row)
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		return missingPartition(row)
 	case t.IsCopy():
 		return copyRefusal(row)
-	case err != nil || cursor == nil:
+	case err != nil || uses[topic] == "":
 		return err
 	}
-	isOwned, err := c.Replica.Consumers().IsOwned(cursor)
-	if isOwned {
-		return kafkaerr.New(inUse, "an exclusive stream owns %s; stop it first", cursor.Consumer)
-	}
-	return err
+	return kafkaerr.New(code, "Kafka's calls do not delete cursor %q of topic %q, since a native client %s; "+
+		"if none needs it, run 'logd cursor delete -topic %[2]s %[1]s'", c.name, topic, uses[topic])
 }
 
 func (c *groupCall) delete(ctx context.Context, d entry.GroupDeletion) error {
@@ -159,9 +190,13 @@ func (c *groupCall) delete(ctx context.Context, d entry.GroupDeletion) error {
 	}
 	c.auditDeletion(d.Topics)
 	v, err := c.Replica.DeleteGroup(ctx, d)
-	if err == nil && v != machine.Accepted {
-		// The proxy repeats the call, which then sees the new state.
-		return apierr.NotSent{Why: "the group has just changed; retry"}
+	switch {
+	case err != nil || v == machine.Accepted:
+		return err
+	case v == machine.GroupsFull:
+		return kafkaerr.New(kerr.GroupMaxSizeReached, "a restored group needs a place among the cluster's %d groups even to be deleted; "+
+			"delete another first, or use 'logd cursor delete'", machine.MaxGroups)
 	}
-	return err
+	// The proxy repeats the call, which then sees the new state.
+	return apierr.NotSent{Why: "the group has just changed; retry"}
 }

@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
@@ -83,7 +84,7 @@ func (c *groupCall) fetchAll(p *page, cursors []*machine.Consumer, after *nodev1
 	for _, cursor := range cursors[from:] {
 		topic, partition, _ := record.SplitPartition(cursor.Topic)
 		o := &nodev1.GroupOffset{Topic: []byte(topic), Partition: int32(partition)}
-		if _, isListed := rowOf(o); !isListed || !canSee(topic) {
+		if _, isListed := rowOf(o); !isListed || !canSee(topic) || catalog.IsInternal(cursor) {
 			continue
 		}
 		if !p.add(o, cursor) {
