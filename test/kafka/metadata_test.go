@@ -5,10 +5,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/devcluster"
 )
 
 func TestMetadata(t *testing.T) {
@@ -56,17 +60,46 @@ func TestMetadata(t *testing.T) {
 	require.Equal(t, many, a.list()[1:])
 }
 
-// KF4
-func TestMetadataWithoutALeaderReportsNoAbsence(t *testing.T) {
+// KF4, KF13: the last node has heard of neither the growth nor the new topic.
+func TestMetadataNeverGoesBack(t *testing.T) {
 	c := start(t)
-	a := topicAdmin{dial(t, c.broker)}
-	c.killLeader()
+	impatient := func(p *config.Proxy) { p.Produce.HoldTimeout = 2 * time.Second }
 	c.createTopic("orders", 2)
-	c.createTopic("later", 1) // its entry tells the follower that the first is committed
+	a := topicAdmin{dial(t, c.addProxy(func(p *config.Proxy) { p.Produce.HoldTimeout = testTimeout }).broker)}
 	c.killLeader()
-	topics := a.metadata(true, "orders", "missing").Topics
-	require.Len(t, topics[0].Partitions, 2)
-	a.is(kerr.LeaderNotAvailable, topics[1].ErrorCode)
+	require.Len(t, a.find("orders").Partitions, 2, "a failover only delays the response")
+	for _, n := range c.Nodes() {
+		if !n.Running() {
+			require.NoError(t, n.Start())
+			require.Eventually(t, func() bool { return n.Agent().View().Ready }, testTimeout, 5*time.Millisecond)
+		}
+	}
+
+	leader, err := c.WaitLeader(t.Context())
+	require.NoError(t, err)
+	slow := c.Nodes()[(slices.Index(c.Nodes(), leader)+1)%3]
+	other := c.addProxy(impatient)
+	require.NoError(t, slow.Kill())
+	a.is(nil, a.grow("orders", 6))
+	a.is(nil, a.create("later", 1))
+	others := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *devcluster.Node) bool { return n == slow })
+	for _, n := range others {
+		require.NoError(t, n.Kill())
+	}
+	require.NoError(t, slow.Start())
+	b := topicAdmin{dial(t, other.broker)}
+	for _, topic := range b.metadata(true, "orders", "later", "missing").Topics {
+		b.is(kerr.LeaderNotAvailable, topic.ErrorCode)
+	}
+	for _, all := range []kmsg.Request{&kmsg.MetadataRequest{Version: 12}, &kmsg.DescribeLogDirsRequest{Version: 2}} {
+		conn := dial(t, other.broker)
+		conn.send(all)
+		conn.requireClosed() // no code says that a list is incomplete
+	}
+
+	require.NoError(t, others[0].Start())
+	require.Len(t, a.find("orders").Partitions, 6)
+	require.Equal(t, []string{"default", "later", "orders"}, a.list())
 }
 
 func BenchmarkMetadataOf10000Partitions(b *testing.B) {

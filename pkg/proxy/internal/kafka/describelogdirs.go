@@ -14,10 +14,10 @@ const (
 	logDirEntryBytes = 24
 )
 
-// describeLogDirs reports what partitions take on one node. It omits those that are missing or that the client may not see.
+// describeLogDirs reports what partitions take on the leader. It omits those that are missing or that the client may not see.
 func (r *request) describeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) (response, error) {
 	return r.buildWithin(ctx, func(tally *topicTally) (_ kmsg.Response, err error) {
-		list := logDirList{topicQuery: topicQuery{request: r, tally: tally, withSizes: true, canBeLocal: true}}
+		list := logDirList{topicQuery: topicQuery{request: r, tally: tally, withSizes: true}}
 		if req.Topics == nil {
 			err = list.all(ctx, func(t *topicDescription) error { return list.add(t, func(int32) bool { return true }) })
 		} else {
@@ -47,7 +47,7 @@ func (l *logDirList) addNamed(ctx context.Context, requested []kmsg.DescribeLogD
 	}
 	return l.named(ctx, selectors, func(_ int, t *topicDescription, refusal error) error {
 		if t == nil && !isTopicDenial(refusal) {
-			return refusal // no node has responded
+			return refusal // no leader has responded
 		}
 		wanted := partitions[t.GetName()]
 		slices.Sort(wanted)

@@ -38,7 +38,7 @@ func (r *request) metadata(ctx context.Context, req *kmsg.MetadataRequest) (resp
 		return nil, err
 	}
 	return r.buildWithin(ctx, func(tally *topicTally) (_ kmsg.Response, err error) {
-		list := metadataList{topicQuery: topicQuery{request: r, tally: tally, canBeLocal: true}, ids: topicIDsOf(cluster)}
+		list := metadataList{topicQuery: topicQuery{request: r, tally: tally}, ids: topicIDsOf(cluster)}
 		if req.Topics == nil || r.version == 0 && len(req.Topics) == 0 {
 			err = list.all(ctx, func(t *topicDescription) error { return list.add(metadataKey{}, t, nil) })
 		} else {

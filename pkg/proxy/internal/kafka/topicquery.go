@@ -7,18 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
-	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/leader"
-	"github.com/logd-io/logd/pkg/proxy/relay"
-	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -28,9 +23,6 @@ const (
 	topicPageBytes   = 1 << 20
 	topicBriefBytes  = 2 << 10
 	topicDetailBytes = 16 << 10
-
-	// topicConfirmTimeout is how long Metadata waits for a leader.
-	topicConfirmTimeout = time.Second
 )
 
 type (
@@ -51,9 +43,6 @@ type topicQuery struct {
 	*request
 	tally                   *topicTally
 	withSettings, withSizes bool
-
-	canBeLocal bool // any node may respond if no leader does
-	isLocal    bool // no leader has responded, so later pages do not wait for one
 }
 
 // reservePage returns how many of n topics a page has.
@@ -120,17 +109,15 @@ func isTopicDenial(err error) bool {
 func (q *topicQuery) page(ctx context.Context, req *nodev1.DescribeTopicsRequest) ([]*topicDescription, error) {
 	req.WithSettings = q.withSettings
 	req.WithSizes = q.withSizes
-	ask := q.describeAtLeader
-	if q.canBeLocal {
-		ask = q.describeAnywhere
-	}
-	resp, err := ask(ctx, req)
+	resp, err := q.describeAtLeader(ctx, req)
 	if asked := len(req.GetTopics()); err == nil && asked > 0 && len(resp.GetTopics()) != asked {
 		return nil, fmt.Errorf("node %s has described %d topics instead of %d", q.servedBy, len(resp.GetTopics()), asked)
 	}
 	return resp.GetTopics(), err
 }
 
+// describeAtLeader waits for a leader, up to the hold timeout. It never falls back on another node: that node may lack a
+// topic's growth, and a producer that learns the old count of partitions sends its keys to the wrong ones (KF13).
 func (r *request) describeAtLeader(ctx context.Context, req *nodev1.DescribeTopicsRequest) (resp *nodev1.DescribeTopicsResponse, _ error) {
 	call := r.leaderCall(leader.Read)
 	err := call.Run(ctx, r.principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -138,45 +125,6 @@ func (r *request) describeAtLeader(ctx context.Context, req *nodev1.DescribeTopi
 		return err
 	})
 	return resp, err
-}
-
-// describeAnywhere asks the leader, and then one node after another for its own state, up to the hold timeout.
-func (q *topicQuery) describeAnywhere(ctx context.Context, req *nodev1.DescribeTopicsRequest) (*nodev1.DescribeTopicsResponse, error) {
-	if !q.isLocal {
-		brief, cancel := context.WithTimeout(ctx, topicConfirmTimeout)
-		resp, err := q.describeAtLeader(brief, req)
-		cancel()
-		if apierr.ReasonOf(err) != apierr.ReasonNotRead {
-			return resp, err
-		}
-		q.isLocal = true
-	}
-	req.Local = true
-	ctx, cancel := q.Relay.Bounded(relay.ForPrincipal(ctx, q.principal))
-	defer cancel()
-	defer context.AfterFunc(q.Relay.Ending(), cancel)()
-	failed := make(map[string]bool)
-	for round := 1; ; round++ {
-		if node, ok := q.Relay.Tables.Load().PickReader(q.clientID, func(id string) bool { return failed[id] }); !ok {
-			clear(failed)
-		} else if resp, err := q.describeAt(ctx, node, req); err == nil || isTopicDenial(err) {
-			return resp, err
-		} else {
-			failed[node.ID()] = true
-		}
-		if wait.Sleep(ctx, relay.Backoff(round)) != nil {
-			return nil, apierr.NotRead{Why: "no node responded in time"}
-		}
-	}
-}
-
-func (q *topicQuery) describeAt(ctx context.Context, node route.Upstream, req *nodev1.DescribeTopicsRequest) (*nodev1.DescribeTopicsResponse, error) {
-	q.servedBy = node.ID()
-	defer node.Acquire()()
-	// A node that hangs must leave time for the others.
-	ctx, cancel := context.WithTimeout(q.Relay.ForCluster(ctx), q.Relay.HoldTimeout/3)
-	defer cancel()
-	return nodev1.NewKafkaClient(node.Conn()).DescribeTopics(ctx, req)
 }
 
 // topicIDs converts between logd's ids and Kafka's. It is a hash of the cluster's uuid, and the first half of each id, so that

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/kafkaconf"
 	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
 
 // maxDescribed is how many topics a DescribeTopics may ask for.
@@ -35,16 +37,33 @@ type Kafka struct {
 	Errors  call.Errors
 }
 
-// DescribeTopics returns the ids, partition counts and settings of topics.
-func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRequest) (_ *nodev1.DescribeTopicsResponse, err error) {
+// DescribeTopics returns the ids, partition counts and settings of topics. It is linearizable, so no response is older than
+// one that any client has had before (KF13).
+func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRequest) (*nodev1.DescribeTopicsResponse, error) {
 	if len(req.GetTopics()) > maxDescribed || req.GetLimit() > maxDescribed {
 		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("one call describes at most %d", maxDescribed)}
 	}
-	if !req.GetLocal() {
-		if err := k.Progress.ConfirmLeader(ctx); err != nil {
-			return nil, err
-		}
+	checkLoads := k.Catalog.WatchLoads()
+	var err error
+	if req.GetLocal() {
+		// An older proxy asks any node when the leader is slow to respond.
+		err = k.Progress.CatchUp(ctx, progress.DefaultWait)
+	} else {
+		err = k.Progress.ConfirmLeader(ctx)
 	}
+	if err != nil {
+		return nil, err
+	}
+	resp, err := k.describeTopics(ctx, req)
+	// A restart of Raft takes the catalog back to a checkpoint, which the confirmation does not cover.
+	if err := cmp.Or(checkLoads(), err); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// describeTopics responds from the catalog as it is.
+func (k *Kafka) describeTopics(ctx context.Context, req *nodev1.DescribeTopicsRequest) (_ *nodev1.DescribeTopicsResponse, err error) {
 	resp := new(nodev1.DescribeTopicsResponse)
 	if req.GetWithBroker() {
 		age := time.Duration(k.Retention().GetAgeNanos())
@@ -58,7 +77,7 @@ func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRe
 	for _, wanted := range req.GetTopics() {
 		t, err := k.findVisible(by, wanted)
 		if errors.Is(err, catalog.ErrNotFound) {
-			err = absenceError(wanted, req.GetLocal())
+			err = absenceError(wanted)
 		}
 		switch {
 		case err == nil:
@@ -72,12 +91,8 @@ func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRe
 	return resp, nil
 }
 
-func absenceError(wanted *nodev1.DescribeTopicsRequest_Topic, isLocal bool) error {
-	switch {
-	case isLocal:
-		// This node may be behind, and clients give up the records and offsets of a missing topic (KF4).
-		return kafkaerr.New(kerr.LeaderNotAvailable, "no leader has confirmed that the topic is missing; retry")
-	case wanted.GetName() == "":
+func absenceError(wanted *nodev1.DescribeTopicsRequest_Topic) error {
+	if wanted.GetName() == "" {
 		return kafkaerr.New(kerr.UnknownTopicID, "no topic on which you have a permission has this id")
 	}
 	return apierr.TopicNotFound{Topic: wanted.GetName()}

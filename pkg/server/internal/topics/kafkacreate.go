@@ -30,12 +30,18 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 			return err
 		}
 	}
+	checkLoads := c.Catalog.WatchLoads()
 	if err := c.Progress.ConfirmLeader(ctx); err != nil {
+		return err
+	}
+	t, err := c.Catalog.Find(c.name)
+	// Metadata returns the description of a topic that exists, so that must not come from an older checkpoint (KF13).
+	if err := checkLoads(); err != nil {
 		return err
 	}
 	wanted, invalid := newKafkaTopic(req, c.Retention().GetBytes())
 	// Applications create their topics at each start, and go on if those exist. So that comes before other refusals.
-	switch t, err := c.Catalog.Find(c.name); {
+	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 	case err != nil:
 		return err
@@ -62,7 +68,7 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	if isManaged { // auditing every client would crowd out operators' lines
 		c.by.Audit(wanted.Config.LogPairs(wanted.Config.NonZero(), "change", "create", "topic", c.name, "kafka_settings", auditedPairs(wanted))...)
 	}
-	return c.commitCreation(ctx, change)
+	return c.commitCreation(ctx, change, checkLoads)
 }
 
 func (c *kafkaChange) permitProducer(req *nodev1.ChangeTopicsRequest_Create) error {
@@ -110,12 +116,13 @@ func (c *kafkaChange) checkCreation(change *entry.TopicChange) error {
 	return cmp.Or(change.Check(), c.checkBlock(c.name, change.Config, change.Config.NonZero()))
 }
 
-func (c *kafkaChange) commitCreation(ctx context.Context, change entry.TopicChange) error {
+func (c *kafkaChange) commitCreation(ctx context.Context, change entry.TopicChange, checkLoads func() error) error {
 	err := c.Changes.ChangeKafkaTopic(ctx, change)
 	if err != nil && !(change.IsImplicit && hasVerdict(err, machine.Exists)) {
 		return err
 	}
-	switch t, err := c.findFirst(); {
+	t, err := c.findFirst()
+	switch err := cmp.Or(checkLoads(), err); {
 	case errors.Is(err, catalog.ErrRestoring):
 		return call.OutcomeError(err)
 	case err != nil:
