@@ -38,3 +38,23 @@ func TestGroupsCommitWhileDisksAreLow(t *testing.T) {
 		require.Empty(t, d.leader().r.Topics().CursorsNamed("g"))
 	})
 }
+
+// A restore brings a group's cursors without the group, and so without the time that the state machine needs to check their owner.
+func TestDeletingARestoredGroupSparesANativeCursor(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		defer d.close()
+		r := d.leader().r
+		restore := func(name string, k entry.Committed) {
+			cursor := entry.Progress{Consumer: record.Consumer{Topic: record.DefaultTopic, Name: name}, Committed: k}
+			require.NoError(t, r.ProposeEntry(t.Context(), entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Ensure, Progress: cursor})))
+		}
+		restore("kafkas", entry.Committed{IsCreator: true, IsLast: true})
+		restore("overtaken", entry.Committed{IsCreator: true})
+		for name, left := range map[string]int{"kafkas": 0, "overtaken": 1} {
+			_, err := r.DeleteGroup(t.Context(), entry.GroupDeletion{Name: name, Topics: []string{record.DefaultTopic}, WithGroup: true})
+			require.NoError(t, err)
+			require.Len(t, r.Topics().CursorsNamed(name), left)
+		}
+	})
+}

@@ -70,7 +70,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 	require.Len(t, a.find("orders").Partitions, 2, "a failover only delays the response")
 	for _, n := range c.Nodes() {
 		if !n.Running() {
-			require.NoError(t, n.Start())
+			require.NoError(t, n.Revive())
 			require.Eventually(t, func() bool { return n.Agent().View().Ready }, testTimeout, 5*time.Millisecond)
 		}
 	}
@@ -86,7 +86,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 	for _, n := range others {
 		require.NoError(t, n.Kill())
 	}
-	require.NoError(t, slow.Start())
+	require.NoError(t, slow.Revive())
 	b := topicAdmin{dial(t, other.broker)}
 	for _, topic := range b.metadata(true, "orders", "later", "missing").Topics {
 		b.is(kerr.LeaderNotAvailable, topic.ErrorCode)
@@ -97,7 +97,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 		conn.requireClosed() // no code says that a list is incomplete
 	}
 
-	require.NoError(t, others[0].Start())
+	require.NoError(t, others[0].Revive())
 	require.Len(t, a.find("orders").Partitions, 6)
 	require.Equal(t, []string{"default", "later", "orders"}, a.list())
 }

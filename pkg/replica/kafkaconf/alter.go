@@ -3,6 +3,7 @@ package kafkaconf
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -25,7 +26,8 @@ type Edit struct {
 	Name, Value string
 }
 
-// Replace is Alter that first deletes the pairs which the edits omit. Native settings without a pair stay.
+// Replace is Alter that first deletes the pairs which the edits omit. Native settings without a pair stay, and so
+// does the replication factor.
 func (t Topic) Replace(edits []Edit) (Topic, error) {
 	var deletions []Edit
 	for name := range t.pairs() {
@@ -42,11 +44,21 @@ func (t Topic) Alter(edits []Edit) (Topic, error) {
 	p := t.pairs()
 	_, hadSizePair := p[retentionBytes]
 	isDeleted := make(map[string]bool)
+	factor := lineValue(t.Pairs, FactorSetting)
 	for _, e := range edits {
-		if err := p.edit(e, t.Config); err != nil {
+		var err error
+		if e.Name == FactorSetting {
+			factor, err = editedFactor(e)
+		} else {
+			err = p.edit(e, t.Config)
+		}
+		if err != nil {
 			return t, err
 		}
 		isDeleted[e.Name] = e.Op == Delete
+	}
+	if factor != 0 {
+		p[FactorSetting] = strconv.Itoa(factor)
 	}
 	if err := p.check(); err != nil {
 		return t, err

@@ -32,6 +32,9 @@ const (
 	maxCompactionMs = "max.compaction.lag.ms"
 )
 
+// minInSync has no effect, but bounds the replication factor that a topic shows by default.
+const minInSync = "min.insync.replicas"
+
 const (
 	maxLong         = "9223372036854775807"
 	maxMessageBytes = "1048588"
@@ -75,7 +78,7 @@ var definitions = []definition{
 	{"message.timestamp.type", "CreateTime", oneOf("CreateTime")},
 	{"min.cleanable.dirty.ratio", "0.5", domain{typeDouble, normalizeRatio}},
 	{minCompactionMs, "0", longFrom(0)},
-	{"min.insync.replicas", "1", intFrom(1)},
+	{minInSync, "1", intFrom(1)},
 	{"preallocate", "false", boolean},
 	{"remote.copy.lag.bytes", "-1", longFrom(-1)},
 	{"remote.copy.lag.ms", "0", longFrom(-1)},

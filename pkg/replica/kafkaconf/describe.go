@@ -45,11 +45,16 @@ func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 	return all
 }
 
-// DescribeBroker returns the settings of the broker, for a cluster with that retention period.
+// DescribeBroker is DescribeBrokerOf for one voter.
 func DescribeBroker(age time.Duration, createsTopics bool) []Setting {
+	return DescribeBrokerOf(1, age, createsTopics)
+}
+
+// DescribeBrokerOf returns the settings of the broker, for a cluster with that many voters and that retention period.
+func DescribeBrokerOf(voters int, age time.Duration, createsTopics bool) []Setting {
 	return []Setting{
 		{Name: "auto.create.topics.enable", Value: strconv.FormatBool(createsTopics), Type: typeBoolean},
-		{Name: "default.replication.factor", Value: "1", Type: typeInt},
+		{Name: "default.replication.factor", Value: strconv.Itoa(Topic{}.Factor(voters)), Type: typeInt},
 		{Name: "delete.topic.enable", Value: "true", Type: typeBoolean},
 		{Name: "log.cleanup.policy", Value: "delete", Type: typeList},
 		{Name: "log.retention.ms", Value: formatAge(age), Type: typeLong},

@@ -91,11 +91,27 @@ func TestNoSizeLimitAlsoLiftsTheClusters(t *testing.T) {
 	}
 }
 
+func TestTheGivenFactorStaysAndIsNoSetting(t *testing.T) {
+	require.Equal(t, 5, Topic{}.Factor(5))
+	require.Equal(t, 2, altered(t, native{}, "min.insync.replicas=2").Factor(1))
+	plain := altered(t, native{}, "min.insync.replicas=2;retention.ms=5000")
+	topic := plain.WithFactor(1)
+	require.Equal(t, 1, topic.Factor(3))
+	require.Equal(t, plain.Describe(0, 0), topic.Describe(0, 0))
+	require.Equal(t, plain.Pairs, Follow(topic.Pairs, topic.Config, topic.Config), "format 4 knows no factor")
+	for call, want := range map[string]int{"segment.ms=1": 1, FactorSetting + "= 4": 4, FactorSetting: 3} {
+		replaced, err := topic.Replace(editsOf(call))
+		require.NoError(t, err)
+		require.Equal(t, want, replaced.Factor(3))
+	}
+}
+
 func TestRefusalsNameTheSetting(t *testing.T) {
 	for _, call := range []string{
 		"no.such=1", "retention.ms=-2", "retention.ms=1d", "retention.ms+=1", "cleanup.policy=Compact", "cleanup.policy=compact,",
 		"cleanup.policy-=delete", "message.timestamp.type=LogAppendTime", "segment.bytes=2147483648", "compression.gzip.level=0",
-		"min.cleanable.dirty.ratio=NaN", "preallocate=1", "min.compaction.lag.ms=5;max.compaction.lag.ms=4",
+		"min.cleanable.dirty.ratio=NaN", "preallocate=1", "logd.replication.factor=0", "logd.replication.factor+=1",
+		"min.compaction.lag.ms=5;max.compaction.lag.ms=4",
 		"leader.replication.throttled.replicas=0:1\nretention.ms=1",
 	} {
 		_, err := Topic{}.Alter(editsOf(call))
@@ -136,7 +152,7 @@ func TestEveryDescribedSettingCanBeWrittenBack(t *testing.T) {
 func requireSound(t *testing.T, topic Topic) {
 	c := topic.Config
 	require.NoError(t, c.Check())
-	require.Equal(t, topic.Pairs, Follow(topic.Pairs, c, c))
+	require.Equal(t, topic.Pairs, FollowWithFactor(topic.Pairs, c, c))
 	shown := pairs{}
 	for _, s := range topic.Describe(c.RetainAge, 0) {
 		shown[s.Name] = s.Value
@@ -160,7 +176,7 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 		var topic Topic
 		for range 10 {
 			edits := editsOf(pick(retentionMs, retentionBytes, tombstoneMs, minCompactionMs) + pick("", "=-1", "=0", "=1500", "=3600000", "="+maxLong) +
-				";" + pick(cleanupPolicy+pick("", "=compact", "=delete", "+=delete", "-=compact"), "segment.ms=1"))
+				";" + pick(cleanupPolicy+pick("", "=compact", "=delete", "+=delete", "-=compact"), "segment.ms=1", FactorSetting+pick("", "=2")))
 			switch rng.IntN(3) {
 			case 0:
 				topic, _ = topic.Alter(edits)
@@ -169,7 +185,7 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 			default:
 				update := native{RetainAge: hours(), RetainSize: rng.Int64N(3), Keys: history + record.KeyMode(rng.IntN(2)), TombstoneAge: hours(), CompactionLag: hours()}
 				to := topic.Config.With(update, 1<<rng.IntN(8))
-				topic = Topic{to, Follow(topic.Pairs, topic.Config, to)}
+				topic = Topic{to, FollowWithFactor(topic.Pairs, topic.Config, to)}
 			}
 			requireSound(t, topic)
 			unrelated, err := topic.Alter(editsOf("flush.ms=1"))
@@ -182,6 +198,7 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 func FuzzAlter(f *testing.F) {
 	f.Add("cleanup.policy=compact\nretention.ms=5\n", "cleanup.policy+=delete;min.cleanable.dirty.ratio=1e-2", uint8(2), uint8(0))
 	f.Add("retention.ms=x\n\n=", "retention.bytes=-1;delete.retention.ms", uint8(0), uint8(9))
+	f.Add("logd.replication.factor=3\n", "logd.replication.factor=2;segment.ms=1", uint8(0), uint8(0))
 	f.Fuzz(func(t *testing.T, stored, call string, mode, size uint8) {
 		from := Topic{native{Keys: record.KeyMode(mode % 3), RetainSize: int64(size)}, record.KafkaSettings(stored)}
 		to, err := from.Alter(editsOf(call))

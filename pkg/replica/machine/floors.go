@@ -90,7 +90,11 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	defer m.topics.reindex(t, t.FloorKey())
 	t.noteAppendOnly(&c)
 	m.setKeyMode(t, &c)
-	t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, t.Config, c)
+	if m.topics.Format >= entry.Format5 {
+		t.KafkaSettings = kafkaconf.FollowWithFactor(t.KafkaSettings, t.Config, c)
+	} else {
+		t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, t.Config, c)
+	}
 	t.Config = c
 	if !c.KeepUnfinished {
 		t.IsFull = false

@@ -80,7 +80,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 		if im.WithoutAges {
 			saved := t.Config
 			t.Config.RetainAge = 0
-			t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, saved, t.Config)
+			t.KafkaSettings = kafkaconf.FollowWithFactor(t.KafkaSettings, saved, t.Config)
 		}
 		if !t.Config.KeepUnfinished { // otherwise only finished jobs expire
 			ages[t.Name] = t.Config.RetainAge

@@ -54,7 +54,7 @@ func (w *world) fillTwoPartitions(t *testing.T) {
 }
 
 func (w *world) checkTopicsScript(t *testing.T, o operator) {
-	o.run("kafka-topics --create --topic @ --partitions 2 --replication-factor 3 --config retention.ms=3600000", "Created topic @.")
+	o.run("kafka-topics --create --topic @ --partitions 2 --replication-factor 2 --config retention.ms=3600000", "Created topic @.")
 	w.post(t, numbered(0, 3, 10))
 	o.requireRefusal("kafka-topics --create --topic @", "TopicExistsException")
 	o.run("kafka-topics --create --topic @ --if-not-exists")
@@ -64,8 +64,8 @@ func (w *world) checkTopicsScript(t *testing.T, o operator) {
 	w.requireField(t, 0, "next_offset", 3)
 
 	described := o.run("kafka-topics --describe --topic @",
-		`Topic: @ TopicId: \S+ PartitionCount: 3 ReplicationFactor: 1 Configs: retention.ms=3600000`,
-		"Topic: @ Partition: 2 Leader: 1 Replicas: 1 Isr: 1 .*")
+		`Topic: @ TopicId: \S+ PartitionCount: 3 ReplicationFactor: 2 Configs: retention.ms=3600000`,
+		"Topic: @ Partition: 2 Leader: 1 Replicas: 1,1 Isr: 1,1 .*")
 	id := regexp.MustCompile(`TopicId: (\S+)`).FindStringSubmatch(described)[1]
 	require.Equal(t, described, o.run("kafka-topics --describe --topic-id="+id))
 	o.run("kafka-topics --describe --topics-with-overrides", "Topic: @ .* Configs: retention.ms=3600000")

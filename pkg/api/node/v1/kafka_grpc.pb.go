@@ -70,7 +70,7 @@ type KafkaClient interface {
 	FetchOffsets(ctx context.Context, in *FetchOffsetsRequest, opts ...grpc.CallOption) (*FetchOffsetsResponse, error)
 	// DeleteOffsets deletes some of a group's cursors.
 	DeleteOffsets(ctx context.Context, in *DeleteOffsetsRequest, opts ...grpc.CallOption) (*DeleteOffsetsResponse, error)
-	// DeleteGroups deletes empty groups with their cursors.
+	// DeleteGroups deletes empty groups with their own cursors.
 	DeleteGroups(ctx context.Context, in *DeleteGroupsRequest, opts ...grpc.CallOption) (*DeleteGroupsResponse, error)
 }
 
@@ -264,7 +264,7 @@ type KafkaServer interface {
 	FetchOffsets(context.Context, *FetchOffsetsRequest) (*FetchOffsetsResponse, error)
 	// DeleteOffsets deletes some of a group's cursors.
 	DeleteOffsets(context.Context, *DeleteOffsetsRequest) (*DeleteOffsetsResponse, error)
-	// DeleteGroups deletes empty groups with their cursors.
+	// DeleteGroups deletes empty groups with their own cursors.
 	DeleteGroups(context.Context, *DeleteGroupsRequest) (*DeleteGroupsResponse, error)
 	mustEmbedUnimplementedKafkaServer()
 }

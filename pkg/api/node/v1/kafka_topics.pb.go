@@ -30,7 +30,7 @@ type DescribeTopicsRequest struct {
 	// Without topics: list that many of those that the caller may see, by name. A shorter list is the last.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
-	// Any node responds from its own state. Otherwise only a confirmed leader does.
+	// A follower responds too, once it has caught up with the leader. Otherwise only a confirmed leader does.
 	Local         bool `protobuf:"varint,4,opt,name=local,proto3" json:"local,omitempty"`
 	WithSettings  bool `protobuf:"varint,5,opt,name=with_settings,json=withSettings,proto3" json:"with_settings,omitempty"`
 	WithSizes     bool `protobuf:"varint,6,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
@@ -179,9 +179,11 @@ type KafkaTopicDescription struct {
 	Partitions uint32                 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Settings   []*KafkaSetting        `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
 	// The stored bytes of each partition.
-	Sizes         []uint64 `protobuf:"varint,6,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sizes []uint64 `protobuf:"varint,6,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
+	// How many replicas to show. An older node sends 0, which stands for 1.
+	ReplicationFactor uint32 `protobuf:"varint,7,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *KafkaTopicDescription) Reset() {
@@ -254,6 +256,13 @@ func (x *KafkaTopicDescription) GetSizes() []uint64 {
 		return x.Sizes
 	}
 	return nil
+}
+
+func (x *KafkaTopicDescription) GetReplicationFactor() uint32 {
+	if x != nil {
+		return x.ReplicationFactor
+	}
+	return 0
 }
 
 type KafkaSetting struct {
@@ -554,7 +563,7 @@ func (*ChangeTopicsRequest_Delete_) isChangeTopicsRequest_Change() {}
 
 type ChangeTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// It has the refusal, or the id. A creation describes the topic.
+	// It has the refusal, or the id and the earlier count of partitions. A creation describes the topic.
 	Topic *KafkaTopicDescription `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// After a trim, the partition's lowest offset. After its validation, the offset that before stands for.
 	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -664,9 +673,11 @@ type ChangeTopicsRequest_Create struct {
 	Partitions int32                  `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Settings   []*KafkaSettingEdit    `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
 	// The rules of a write to a missing topic apply, and an existing topic is no error.
-	Implicit      bool `protobuf:"varint,3,opt,name=implicit,proto3" json:"implicit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Implicit bool `protobuf:"varint,3,opt,name=implicit,proto3" json:"implicit,omitempty"`
+	// The factor that the client has given, or 0. It is only shown.
+	ReplicationFactor uint32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ChangeTopicsRequest_Create) Reset() {
@@ -718,6 +729,13 @@ func (x *ChangeTopicsRequest_Create) GetImplicit() bool {
 		return x.Implicit
 	}
 	return false
+}
+
+func (x *ChangeTopicsRequest_Create) GetReplicationFactor() uint32 {
+	if x != nil {
+		return x.ReplicationFactor
+	}
+	return 0
 }
 
 type ChangeTopicsRequest_Configure struct {
@@ -935,7 +953,7 @@ const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\"\x90\x01\n" +
 	"\x16DescribeTopicsResponse\x126\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1e.node.v1.KafkaTopicDescriptionR\x06topics\x12>\n" +
-	"\x0fbroker_settings\x18\x02 \x03(\v2\x15.node.v1.KafkaSettingR\x0ebrokerSettings\"\xcf\x01\n" +
+	"\x0fbroker_settings\x18\x02 \x03(\v2\x15.node.v1.KafkaSettingR\x0ebrokerSettings\"\xfe\x01\n" +
 	"\x15KafkaTopicDescription\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
@@ -944,7 +962,8 @@ const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"partitions\x18\x04 \x01(\rR\n" +
 	"partitions\x121\n" +
 	"\bsettings\x18\x05 \x03(\v2\x15.node.v1.KafkaSettingR\bsettings\x12\x14\n" +
-	"\x05sizes\x18\x06 \x03(\x04R\x05sizes\"^\n" +
+	"\x05sizes\x18\x06 \x03(\x04R\x05sizes\x12-\n" +
+	"\x12replication_factor\x18\a \x01(\rR\x11replicationFactor\"^\n" +
 	"\fKafkaSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x12\n" +
@@ -953,7 +972,7 @@ const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"\x10KafkaSettingEdit\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x0e\n" +
-	"\x02op\x18\x03 \x01(\x05R\x02op\"\xbf\x06\n" +
+	"\x02op\x18\x03 \x01(\x05R\x02op\"\xef\x06\n" +
 	"\x13ChangeTopicsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12#\n" +
@@ -963,13 +982,14 @@ const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"\tconfigure\x18\x06 \x01(\v2&.node.v1.ChangeTopicsRequest.ConfigureH\x00R\tconfigure\x127\n" +
 	"\x04grow\x18\a \x01(\v2!.node.v1.ChangeTopicsRequest.GrowH\x00R\x04grow\x127\n" +
 	"\x04trim\x18\b \x01(\v2!.node.v1.ChangeTopicsRequest.TrimH\x00R\x04trim\x12=\n" +
-	"\x06delete\x18\t \x01(\v2#.node.v1.ChangeTopicsRequest.DeleteH\x00R\x06delete\x1a{\n" +
+	"\x06delete\x18\t \x01(\v2#.node.v1.ChangeTopicsRequest.DeleteH\x00R\x06delete\x1a\xaa\x01\n" +
 	"\x06Create\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\x05R\n" +
 	"partitions\x125\n" +
 	"\bsettings\x18\x02 \x03(\v2\x19.node.v1.KafkaSettingEditR\bsettings\x12\x1a\n" +
-	"\bimplicit\x18\x03 \x01(\bR\bimplicit\x1aV\n" +
+	"\bimplicit\x18\x03 \x01(\bR\bimplicit\x12-\n" +
+	"\x12replication_factor\x18\x04 \x01(\rR\x11replicationFactor\x1aV\n" +
 	"\tConfigure\x12/\n" +
 	"\x05edits\x18\x01 \x03(\v2\x19.node.v1.KafkaSettingEditR\x05edits\x12\x18\n" +
 	"\areplace\x18\x02 \x01(\bR\areplace\x1a]\n" +

@@ -57,6 +57,8 @@ func servedAPIs() []api {
 		{key: kmsg.CreatePartitions, min: 0, max: 3, kind: kafkaerr.Admin, serve: typed((*request).createPartitions)},
 		{key: kmsg.DeleteGroups, min: 0, max: 2, kind: kafkaerr.Group, serve: typed((*request).deleteGroups)},
 		{key: kmsg.IncrementalAlterConfigs, min: 0, max: 1, kind: kafkaerr.Admin, serve: typed((*request).incrementalAlterConfigs)},
+		{key: kmsg.AlterPartitionAssignments, min: 0, max: 0, kind: kafkaerr.Admin, serve: typed((*request).alterPartitionReassignments)},
+		{key: kmsg.ListPartitionReassignments, min: 0, max: 0, kind: kafkaerr.Admin, serve: typed((*request).listPartitionReassignments)},
 		{key: kmsg.OffsetDelete, min: 0, max: 0, kind: kafkaerr.Group, serve: typed((*request).offsetDelete)},
 		{key: kmsg.DescribeCluster, min: 0, max: 0, kind: kafkaerr.Admin, serve: typed((*request).describeCluster)},
 		{key: kmsg.ConsumerGroupHeartbeat, min: 0, max: 1, kind: kafkaerr.Group, serve: typed((*request).consumerGroupHeartbeat), canWait: true},

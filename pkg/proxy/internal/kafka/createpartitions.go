@@ -24,7 +24,7 @@ func (r *request) createPartitions(ctx context.Context, req *kmsg.CreatePartitio
 		c.req = &nodev1.ChangeTopicsRequest{Topic: t.Topic, ValidateOnly: req.ValidateOnly, Change: &nodev1.ChangeTopicsRequest_Grow_{Grow: grow}}
 		c.err = cmp.Or(repeated[t.Topic], checkExistingTopicName(t.Topic))
 		for _, a := range t.Assignment {
-			c.err = cmp.Or(c.err, checkTopicReplicas(a.Replicas))
+			c.err = cmp.Or(c.err, checkReplicas(a.Replicas))
 		}
 	}
 	r.changeTopics(ctx, changes)

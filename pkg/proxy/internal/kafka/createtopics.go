@@ -41,7 +41,7 @@ func (r *request) createTopics(ctx context.Context, req *kmsg.CreateTopicsReques
 		if c.err == nil {
 			t.TopicID = ids.toKafka(created.GetId())
 			t.NumPartitions = int32(created.GetPartitions())
-			t.ReplicationFactor = 1
+			t.ReplicationFactor = int16(shownReplicas(created))
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
@@ -50,7 +50,8 @@ func (r *request) createTopics(ctx context.Context, req *kmsg.CreateTopicsReques
 
 func createChange(t *kmsg.CreateTopicsRequestTopic) (*nodev1.ChangeTopicsRequest_Create, error) {
 	count, err := createCount(t)
-	if err := cmp.Or(err, checkConfigCount(len(t.Configs))); err != nil {
+	factor, invalidFactor := createFactor(t)
+	if err := cmp.Or(err, invalidFactor, checkConfigCount(len(t.Configs))); err != nil {
 		return nil, err
 	}
 	for _, c := range t.Configs {
@@ -58,7 +59,7 @@ func createChange(t *kmsg.CreateTopicsRequestTopic) (*nodev1.ChangeTopicsRequest
 			return nil, kafkaerr.New(kerr.InvalidConfig, "%.100q is null; give a value, or omit it", c.Name)
 		}
 	}
-	create := &nodev1.ChangeTopicsRequest_Create{Partitions: count}
+	create := &nodev1.ChangeTopicsRequest_Create{Partitions: count, ReplicationFactor: uint32(factor)}
 	configs := slices.Clone(t.Configs)
 	slices.Reverse(configs) // the last value of a name counts
 	configs, _ = distinctTopicItems(configs, func(c kmsg.CreateTopicsRequestTopicConfig) string { return c.Name })
@@ -72,7 +73,7 @@ func createChange(t *kmsg.CreateTopicsRequestTopic) (*nodev1.ChangeTopicsRequest
 	return create, nil
 }
 
-// createCount returns how many partitions a client asks for. Every node has every partition, so the replicas have no effect.
+// createCount returns how many partitions a client asks for.
 func createCount(t *kmsg.CreateTopicsRequestTopic) (int32, error) {
 	assigned := len(t.ReplicaAssignment)
 	switch {
@@ -89,16 +90,17 @@ func createCount(t *kmsg.CreateTopicsRequestTopic) (int32, error) {
 			return 0, kafkaerr.New(kerr.InvalidReplicaAssignment, "the assignments must name each partition from 0 to %d once", assigned-1)
 		}
 		isSeen[a.Partition] = true
-		if err := checkTopicReplicas(a.Replicas); err != nil {
-			return 0, err
-		}
 	}
 	return int32(max(assigned, 1)), nil
 }
 
-func checkTopicReplicas(replicas []int32) error {
-	if !slices.Equal(replicas, []int32{brokerID}) {
-		return kafkaerr.New(kerr.InvalidReplicaAssignment, "an assignment must name only broker %d; logd copies each partition to all its nodes", brokerID)
+// createFactor returns the replication factor that a client gives, or 0 for the default.
+func createFactor(t *kmsg.CreateTopicsRequestTopic) (factor int, err error) {
+	for _, a := range t.ReplicaAssignment {
+		factor, err = assignedFactor(a.Replicas, factor)
+		if err != nil {
+			return 0, err
+		}
 	}
-	return nil
+	return max(factor, int(t.ReplicationFactor)), nil
 }

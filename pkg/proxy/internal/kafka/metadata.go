@@ -4,33 +4,23 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
-	// The encoded sizes of a topic without its name, and of a partition, in the versions where they are largest.
+	// The encoded sizes of a topic without its name, of a partition without its replicas, and of a replica that is in
+	// sync, in the versions where they are largest.
 	metadataTopicBytes     = 32
-	metadataPartitionBytes = 34
+	metadataPartitionBytes = 26
+	metadataReplicaBytes   = 8
 	// maxMetadataCreations is how many topics one request creates. Clients ask again for the others.
 	maxMetadataCreations = 128
 )
-
-// metadataPartitions returns the partitions of the largest topic. All responses share them.
-var metadataPartitions = sync.OnceValue(func() []kmsg.MetadataResponseTopicPartition {
-	replicas := []int32{brokerID}
-	all := make([]kmsg.MetadataResponseTopicPartition, record.MaxPartitions)
-	for i := range all {
-		all[i] = kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: brokerID, LeaderEpoch: -1, Replicas: replicas, ISR: replicas}
-	}
-	return all
-})
 
 func (r *request) metadata(ctx context.Context, req *kmsg.MetadataRequest) (response, error) {
 	cluster, err := r.awaitClusterID(ctx)
@@ -83,13 +73,14 @@ func (l *metadataList) add(key metadataKey, found *topicDescription, refusal err
 	if refusal == nil {
 		name = found.GetName()
 		t.TopicID = l.ids.toKafka(found.GetId())
-		t.Partitions = metadataPartitions()[:min(found.GetPartitions(), record.MaxPartitions)]
+		t.Partitions = metadataPartitions(found)
 	}
 	if refusal == nil || !key.isID() {
 		t.Topic = &name
 	}
 	l.topics = append(l.topics, t)
-	return l.tally.add(topicItemBytes+len(name), metadataTopicBytes+len(name)+metadataPartitionBytes*len(t.Partitions))
+	partitionBytes := metadataPartitionBytes + metadataReplicaBytes*shownReplicas(found)
+	return l.tally.add(topicItemBytes+len(name), metadataTopicBytes+len(name)+partitionBytes*len(t.Partitions))
 }
 
 func (l *metadataList) check(key metadataKey) error {

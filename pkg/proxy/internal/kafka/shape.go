@@ -85,6 +85,9 @@ var requestShapes = func() map[kmsg.Key][]shape {
 		kmsg.DescribeCluster:         {i8},
 		kmsg.ConsumerGroupHeartbeat:  {text, text, i32, text, text, i32, values(text), text.since(1), text, structs(id, values(i32))},
 		kmsg.ConsumerGroupDescribe:   {values(text), i8},
+
+		kmsg.AlterPartitionAssignments:  {i32, structs(text, structs(i32, values(i32)))},
+		kmsg.ListPartitionReassignments: {i32, partitions},
 	}
 }()
 

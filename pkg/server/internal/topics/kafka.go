@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/kafkaconf"
@@ -28,6 +29,7 @@ const maxDescribed = 1000
 // KafkaReplica is what Kafka needs of a replica.Replica, beyond Replica.
 type KafkaReplica interface {
 	ChangeKafkaTopic(ctx context.Context, c entry.TopicChange) error
+	View() replica.View
 }
 
 // Kafka serves the calls of Kafka's clients about topics, by the rules of the native calls.
@@ -67,7 +69,7 @@ func (k *Kafka) describeTopics(ctx context.Context, req *nodev1.DescribeTopicsRe
 	resp := new(nodev1.DescribeTopicsResponse)
 	if req.GetWithBroker() {
 		age := time.Duration(k.Retention().GetAgeNanos())
-		resp.BrokerSettings = kafkaSettings(kafkaconf.DescribeBroker(age, !k.Catalog.Limits().NoCreate))
+		resp.BrokerSettings = kafkaSettings(kafkaconf.DescribeBrokerOf(k.voters(), age, !k.Catalog.Limits().NoCreate))
 	}
 	if len(req.GetTopics()) == 0 && req.GetLimit() > 0 {
 		resp.Topics, err = k.listVisible(ctx, req)
@@ -142,6 +144,7 @@ func (k *Kafka) listVisible(ctx context.Context, req *nodev1.DescribeTopicsReque
 // description describes the topic whose partition 0 is t, with the details that req asks for.
 func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest) *nodev1.KafkaTopicDescription {
 	d := &nodev1.KafkaTopicDescription{Name: t.Name, Id: t.ID, Partitions: uint32(t.Config.PartitionCount())}
+	d.ReplicationFactor = uint32(bothSettings(t).Factor(k.voters()))
 	if req.GetWithSettings() {
 		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config), k.Retention().GetBytes()))
 	}
@@ -155,6 +158,16 @@ func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest)
 		}
 	}
 	return d
+}
+
+// voters returns the number of the cluster's voting nodes.
+func (k *Kafka) voters() (n int) {
+	for _, p := range k.Changes.View().Peers {
+		if p.Voter {
+			n++
+		}
+	}
+	return n
 }
 
 func bothSettings(t *catalog.Topic) kafkaconf.Topic {

@@ -95,7 +95,7 @@ func (c *kafkaChange) run(ctx context.Context) error {
 	if err == nil && c.req.GetTopicId() != 0 && c.req.GetTopicId() != t.ID {
 		err = apierr.TopicNotFound{Topic: c.name}
 	}
-	c.resp.Topic = &nodev1.KafkaTopicDescription{Id: t.ID}
+	c.resp.Topic = &nodev1.KafkaTopicDescription{Id: t.ID, Partitions: uint32(t.Config.PartitionCount())}
 	switch {
 	case errors.As(err, new(apierr.TopicNotFound)) && c.req.GetDelete() != nil && c.req.GetRetry():
 		return nil // the topic with that id is gone, whoever has deleted it

@@ -91,7 +91,7 @@ func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create, clusterSize int64) (k
 		return t, kafkaerr.New(kerr.InvalidPartitions, "a topic has from 1 to %d partitions, not %d", record.MaxPartitions, count)
 	}
 	t.Config.Partitions = record.PartitionsField(uint32(count))
-	return t.LeaveClusterSize(clusterSize, edits), nil
+	return t.LeaveClusterSize(clusterSize, edits).WithFactor(int(req.GetReplicationFactor())), nil
 }
 
 // isUnwritten reports whether no partition has had a record. Otherwise a topic may be someone else's, and a retry's
