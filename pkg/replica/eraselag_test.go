@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -159,5 +160,29 @@ func TestALagThatRisesDuringThePassOfAnErasure(t *testing.T) {
 		time.Sleep(userLag)
 		c.compactNow("users")
 		c.requireStored(0, runs+1)
+	})
+}
+
+func TestAnErasureSparesTheVersionsInTheBucket(t *testing.T) {
+	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
+		c := sizedCluster{b.cluster, b.random}
+		c.create("users", record.TopicConfig{Keys: record.KeysNewest, CompactionLag: time.Hour})
+		c.writeVersions("bob", "1", "2")
+		time.Sleep(time.Hour - time.Minute)
+		c.writeVersions("ann", "<secret>")
+		c.writeVersions("bob", "3", "4")
+		c.pack()
+		packs := c.leader().r.Topics().View().Runs
+		b.grow()
+		b.until("evicted", func() bool {
+			return !slices.ContainsFunc(packs, func(r manifest.Run) bool { return slices.ContainsFunc(r.Packs, c.leader().r.Topics().Packs.Has) })
+		})
+		time.Sleep(time.Minute)
+
+		purge := c.beginErasure(2, 3)
+		b.until("purged", func() bool { return c.confirmsPurge(purge, "<secret>") })
+		require.False(t, hasInBucket(t, b.store, "<secret>"))
+		b.until("compacted", func() bool { return c.topic("users").Keys.Clean == 2 })
+		c.requireStored(1, 2, 3, 4)
 	})
 }
