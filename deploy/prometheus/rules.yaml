@@ -225,8 +225,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has planned to delete records before their age.'
-          description: Its second check stopped the deletion. No record is lost. While the counter rises, expired records of that age may stay, and the disks keep filling.
+          summary: '{{ $labels.instance }} has planned to delete records within their age or size.'
+          description: Its second check stopped the deletion. No record is lost. While the counter rises, records beyond that age or size may stay, and the disks keep filling.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionrefused
       - alert: LogdPacksLost
         expr: logd_packs_lost_files > 0

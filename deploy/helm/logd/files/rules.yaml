@@ -299,11 +299,11 @@ groups:
   - alert: LogdRetentionRefused
     annotations:
       description: Its second check stopped the deletion. No record is lost. While
-        the counter rises, expired records of that age may stay, and the disks keep
-        filling.
+        the counter rises, records beyond that age or size may stay, and the disks
+        keep filling.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionrefused
-      summary: '{{ $labels.instance }} has planned to delete records before their
-        age.'
+      summary: '{{ $labels.instance }} has planned to delete records within their
+        age or size.'
     expr: increase(logd_replica_retention_refused_total[1h]) > 0
     labels:
       severity: warning
