@@ -21,9 +21,22 @@ func (r *Replica) openRetention() {
 				p.FlushTo(position)
 			}
 		},
-		Logger: r.logger.With("node", r.cfg.ID), Registerer: r.cfg.Registerer,
+		SpareBytes: r.spareBytes, Logger: r.logger.With("node", r.cfg.ID), Registerer: r.cfg.Registerer,
 	}, r.cfg.Retain)
 }
+
+// spareBytes returns this node's free space above its reserve. It is 0 near the reserve, and while a follower is below its own.
+func (r *Replica) spareBytes() uint64 {
+	available, reserve, _ := r.reserve.State()
+	if e := r.engine.Load(); e == nil || e.followers.IsAnyLow() || r.reserve.IsTight() {
+		return 0
+	}
+	return available - min(reserve, available)
+}
+
+// ReportStart returns where a reader should begin a partition, and keeps that start readable for some minutes; see
+// retention.Enforcer.ReportStart.
+func (r *Replica) ReportStart(id uint64) (record.Position, error) { return r.retention.ReportStart(id) }
 
 // Retain replaces Config.Retain, which applies while this node leads. Give every node the same limits. It does not bring
 // deleted records back. It waits for a deletion that is in flight, so that none by the old limits follows.

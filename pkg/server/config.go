@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/commits"
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
 	"github.com/logd-io/logd/pkg/server/internal/groups"
+	"github.com/logd-io/logd/pkg/server/internal/kafkaread"
 	"github.com/logd-io/logd/pkg/server/internal/mirror"
 	"github.com/logd-io/logd/pkg/server/internal/produce"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -63,6 +64,7 @@ type Replica interface {
 	topics.KafkaReplica
 	groups.Replica
 	commits.Replica
+	kafkaread.Replica
 	mirror.Replica
 	produce.Replica
 	progress.Replica

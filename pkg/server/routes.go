@@ -46,7 +46,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
 	}
-	fetching := &kafkaread.Service{Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs}
+	fetching := &kafkaread.Service{Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs}
 	kafkaTopics := &topics.Kafka{Service: managing, Changes: rep, Errors: errs}
 	grouping := &groups.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,

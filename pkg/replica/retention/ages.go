@@ -27,6 +27,8 @@ type ages struct {
 	// The last floor of the age 0, and Catalog.Changes before it. Dead letters stay below it, and must not make it repeat.
 	last        record.Position
 	lastChanges uint64
+
+	blocked []entry.Floor // the floors of this round that would have passed a reported start
 }
 
 // reset forgets the searches. Their results rest on the old limits, and on a time that only a leader guards.
@@ -38,7 +40,10 @@ func (a *ages) reset(b basis) {
 	a.metrics.paused.Set(0)
 }
 
-func (a *ages) round(ctx context.Context, b basis, now clock.Time) {
+// round raises the floors that are due for a step. It returns those that it has left to ageCuts.
+func (a *ages) round(ctx context.Context, b basis, now clock.Time) (blocked []entry.Floor) {
+	a.starts.withdrawAgeFloors()
+	a.blocked = nil
 	if b != a.basis {
 		a.reset(b)
 	}
@@ -50,6 +55,7 @@ func (a *ages) round(ctx context.Context, b basis, now clock.Time) {
 	defer cancel()
 	a.raiseClusterFloor(ctx, floors[0], now)
 	a.raiseTopicFloors(ctx, floors, now)
+	return a.blocked
 }
 
 func (a *ages) reportPause(isWaiting bool, now clock.Time) {
@@ -85,7 +91,8 @@ func (a *ages) raiseClusterFloor(ctx context.Context, floor record.Position, now
 	if !isRaised {
 		return
 	}
-	if a.commit(ctx, []entry.Floor{{Position: lowest}}, entry.SetLowest(lowest)) {
+	encode := func([]entry.Floor) []byte { return entry.SetLowest(lowest) }
+	if a.commit(ctx, []entry.Floor{{Position: lowest}}, encode) != nil {
 		a.last = lowest
 		a.cfg.Logger.Info("lowest position moved", "lowest", lowest, "was", was)
 	}
@@ -113,7 +120,8 @@ func (a *ages) raiseTopicFloors(ctx context.Context, floors map[time.Duration]re
 	if raised == nil {
 		return
 	}
-	if a.commit(ctx, raised, entry.SetFloors(raised)) {
+	raised = a.commit(ctx, raised, entry.SetFloors)
+	if raised != nil {
 		a.cfg.Logger.Info("lowest position moved", "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
 	}
 }
@@ -130,8 +138,9 @@ func agesOf(topics map[string]record.TopicConfig) (outdated []time.Duration) {
 	return outdated
 }
 
-// commit proposes data, which encodes the floors. After a failure the next round, or the next leader, decides anew.
-func (a *ages) commit(ctx context.Context, floors []entry.Floor, data []byte) (isCommitted bool) {
+// commit proposes the floors that pass no reported start, and returns those that it has committed. After a failure the next
+// round, or the next leader, decides anew.
+func (a *ages) commit(ctx context.Context, floors []entry.Floor, encode func([]entry.Floor) []byte) (committed []entry.Floor) {
 	err := a.settled(ctx, func() error {
 		// A floor affects every topic that has its age when the entry is applied. An earlier check could miss an outdated
 		// topic that has got that age since.
@@ -140,13 +149,21 @@ func (a *ages) commit(ctx context.Context, floors []entry.Floor, data []byte) (i
 		if !a.isCurrent(a.basis) || slices.ContainsFunc(floors, isOutdated) {
 			return lead.ErrOutdatedPlan
 		}
-		_, err := a.node.Propose(ctx, data, "raise floors")
+		admitted, blocked := a.starts.admitAgeFloors(floors)
+		a.blocked = append(a.blocked, blocked...)
+		if admitted == nil {
+			return nil
+		}
+		committed = admitted
+		_, err := a.node.Propose(ctx, encode(admitted), "raise floors")
 		return err
 	})
 	if err != nil {
 		a.cfg.Logger.Debug("the leader could not move the lowest position", "err", err)
-		return false
+		return nil
 	}
-	a.metrics.moves.Inc()
-	return true
+	if committed != nil {
+		a.metrics.moves.Inc()
+	}
+	return committed
 }

@@ -69,6 +69,8 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 		return
 	}
 	plan, outdated := c.plan(ctx, basis{b.term, limits}, now)
+	// The partitions that wait are planned again in the next round, like all those that have had a cut.
+	plan.Cuts, _ = c.starts.admitAll(byCutter, plan.Cuts)
 	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
 	switch {
 	case plan.Err == nil, ctx.Err() != nil, errors.Is(plan.Err, errMoved):

@@ -46,6 +46,8 @@ type Config struct {
 	ForgetDead func(ctx context.Context, queue *machine.Consumer, n int) (int, error)
 	// FlushTo asks the packer to pack the records below a position.
 	FlushTo func(record.Position)
+	// SpareBytes returns the disk space that nothing else needs. If it is nil, no record waits for a reader; see ReportStart.
+	SpareBytes func() uint64
 
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
@@ -57,11 +59,16 @@ type Enforcer struct {
 	limits     atomic.Pointer[Limits]
 	metrics    metrics
 	refusalLog rate.Sometimes
+	starts     *starts
+
+	termMu sync.Mutex
+	term   uint64 // of the last call of beginTerm; guarded by termMu
 }
 
 // NewEnforcer returns an Enforcer with the given limits of the cluster.
 func NewEnforcer(cfg Config, limits Limits) *Enforcer {
 	e := &Enforcer{cfg: cfg, metrics: newMetrics(cfg.Registerer), refusalLog: rate.Sometimes{Interval: time.Minute}}
+	e.starts = newStarts(cfg.Catalog)
 	e.limits.Store(&limits)
 	return e
 }
@@ -102,17 +109,28 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	singly := &ageCuts{leader: l}
 	cuts := newCutter(l)
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
+		e.starts.sweep()
 		term, isLeader := n.Term()
 		if !isLeader {
 			byAge.reset(basis{})
+			e.starts.forgetDecisions()
 			return
 		}
 		b := basis{term: term, limits: e.agreedLimits()}
 		now := n.Now()
-		byAge.round(ctx, b, now)
-		singly.round(ctx, b, now)
+		l.beginTerm(term, now.Now)
+		e.starts.divide(e.spareBytes())
+		blocked := byAge.round(ctx, b, now)
+		singly.round(ctx, b, now, blocked)
 		cuts.round(ctx, b, now)
 	})
+}
+
+func (e *Enforcer) spareBytes() uint64 {
+	if e.cfg.SpareBytes == nil {
+		return 0
+	}
+	return e.cfg.SpareBytes()
 }
 
 // agreedLimits returns the cluster's limits that this node may apply as leader.

@@ -38,6 +38,7 @@ type keeper struct {
 
 	// These say when the topic needs a check although it has not changed.
 	isSettled    bool      // the last call of check has left no work
+	isWaiting    bool      // the floor waits below a reported start
 	hasExpirable bool      // the floor is below its limit
 	expiresAt    time.Time // the record at the floor reaches its age no sooner; zero: unknown
 }
@@ -67,9 +68,9 @@ func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error
 		in.jobs += q.Epoch + s.Sum + uint64(s.Next)
 	}
 	began := time.Now()
-	isAgeDue := limits.Age > 0 && began.Sub(k.agedAt) >= keepStep(limits.Age)
+	isAgeDue := limits.Age > 0 && (k.isWaiting || began.Sub(k.agedAt) >= keepStep(limits.Age))
 	// A full topic is checked even without a change, since its flag may be waiting for minFullTime.
-	needsCheck := in != k.checked || t.IsFull || isAgeDue && t.HasRecords()
+	needsCheck := in != k.checked || t.IsFull || k.isWaiting || isAgeDue && t.HasRecords()
 	k.isSettled = !needsCheck
 	k.expiresAt = time.Time{} // after a jump of the clock, the record at the floor may be from the future
 	if !needsCheck || t.Pins.IsFilling || began.Before(k.restUntil) {
@@ -109,7 +110,7 @@ func (k *keeper) ownLimits() Limits {
 func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
 	limits := k.ownLimits()
 	switch {
-	case !k.isSettled, k.topic.IsFull:
+	case !k.isSettled, k.topic.IsFull, k.isWaiting:
 		return time.Time{}, true
 	case k.checked.limits != limits: // no entry announces the end of a doubt, or the voters' agreement
 		return time.Time{}, true
@@ -206,6 +207,10 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 	offset = min(offset, s.limit.Offset) // beyond the limit lie jobs that no queue could pin
 	// This limit is no part of the survey, where a wait for compaction would count towards a full topic.
 	offset = min(offset, t.TombstoneLimit(s.queues, s.floor.Offset))
+	offset, err = k.admit(s, offset)
+	if err != nil {
+		return err
+	}
 	hasSpentPins := t.HasPins() && !s.queues.Has(t.Pins.From, t.Pins.To)
 	if offset == s.floor.Offset && !hasSpentPins {
 		return nil
@@ -218,6 +223,30 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 		return lead.ErrOutdatedPlan // a topic block was reloaded during the survey
 	}
 	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to})
+}
+
+// admit returns how far the floor may rise towards an offset without passing a reported start.
+func (k *keeper) admit(s *keepSurvey, offset record.Offset) (record.Offset, error) {
+	t := k.topic
+	if offset == s.floor.Offset {
+		k.isWaiting = false
+		k.starts.withdraw(byKeeper, t.ID)
+		return offset, nil
+	}
+	to, err := k.boundaryAt(offset)
+	if err != nil {
+		return 0, err
+	}
+	floor := k.starts.admit(byKeeper, entry.Cut{Topic: t.ID, Floor: to.Position, Config: t.Config})
+	k.isWaiting = floor < to.Position
+	switch {
+	case !k.isWaiting:
+		return offset, nil
+	case floor <= t.Floor:
+		return s.floor.Offset, nil
+	}
+	admitted, err := k.cfg.Catalog.OffsetFrom(t, floor)
+	return min(admitted, offset), err
 }
 
 // offsetByAge returns the next floor for a limit on age, but at least from.

@@ -36,6 +36,7 @@ func (l leader) keepUnfinished(ctx context.Context) {
 			return
 		}
 		all.begin(term)
+		l.beginTerm(term, l.node.Now().Now)
 		all.round(ctx)
 	})
 }
@@ -53,6 +54,9 @@ func (ks *keepers) begin(term uint64) {
 }
 
 func (ks *keepers) drop(name string) {
+	if k := ks.byName[name]; k != nil {
+		ks.starts.withdraw(byKeeper, k.topic.ID)
+	}
 	ks.metrics.ratio.DeleteLabelValues(name)
 	ks.metrics.full.DeleteLabelValues(name)
 	delete(ks.byName, name)
@@ -105,6 +109,7 @@ func (ks *keepers) update(name string) *keeper {
 	}
 	k := ks.byName[name]
 	if k == nil || k.topic.ID != t.ID {
+		ks.drop(name)
 		k = &keeper{
 			leader: ks.leader, fullSince: time.Now(), unfinished: catalog.JobSizer{Before: jobs.Dead},
 			withDead: catalog.JobSizer{Before: jobs.Finished}, pinned: catalog.JobSizer{Before: jobs.Finished},

@@ -32,8 +32,16 @@ const (
 	readBytes = 1 << 20
 )
 
+// Replica is what the service needs of a replica.Replica.
+type Replica interface {
+	// ReportStart returns the position at which a reader should begin the partition with an id, and keeps retention from
+	// passing it for some minutes.
+	ReportStart(id uint64) (record.Position, error)
+}
+
 // Service handles the calls.
 type Service struct {
+	Replica  Replica
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
 	Streams  *call.Supervisor

@@ -37,6 +37,7 @@ var errUnfinished = errors.New("the search is unfinished")
 
 // listing is a call of ListOffsets.
 type listing struct {
+	replica   Replica
 	catalog   *catalog.Catalog
 	memory    membudget.Reservation
 	allowance allowance
@@ -54,7 +55,7 @@ func (svc *Service) ListOffsets(ctx context.Context, req *nodev1.ListOffsetsRequ
 		return nil, err
 	}
 	confirmed := svc.Progress.NextPosition()
-	l := listing{catalog: svc.Catalog, memory: membudget.From(ctx).Reserve(membudget.Responses), allowance: newAllowance()}
+	l := listing{replica: svc.Replica, catalog: svc.Catalog, memory: membudget.From(ctx).Reserve(membudget.Responses), allowance: newAllowance()}
 	refused := refusals{errors: svc.Errors, by: by}
 	resp := new(nodev1.ListOffsetsResponse)
 	var pending *pack.BucketError
@@ -99,8 +100,8 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	case req.GetTimestamp() == wantsLastTiered, req.GetTimestamp() == wantsNextToUpload:
 		return found, nil
 	case req.GetTimestamp() == wantsLowest, req.GetTimestamp() == wantsLowestLocal:
-		lowest, err := l.catalog.Lowest(t.NoWait())
-		found.Offset = int64(lowest)
+		start, err := l.reportStart(t.NoWait(), l.catalog.Lowest)
+		found.Offset = int64(start)
 		return found, err
 	}
 	if req.GetSearch().GetTopicId() == t.ID { // in a new topic of that name, the search begins again
@@ -115,6 +116,21 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	}
 	s := search{listing: l, topic: t.NoWait(), wanted: req.GetTimestamp(), found: found}
 	return found, s.run()
+}
+
+// reportStart returns the offset at which a client should begin t, and keeps it readable for some minutes. A client that
+// finds its offset deleted jumps to the end by default. The result is lowest(t), unless older records only wait for the
+// clients that were told of them.
+func (l *listing) reportStart(t catalog.Topic, lowest func(catalog.Topic) (record.Offset, error)) (record.Offset, error) {
+	start, err := l.replica.ReportStart(t.ID)
+	switch {
+	case errors.Is(err, catalog.ErrNotFound): // the topic was deleted during this call, which answers for the moment before
+	case err != nil:
+		return 0, err
+	case start > t.Floor:
+		return l.catalog.OffsetFrom(t, start)
+	}
+	return lowest(t)
 }
 
 // search looks for the first record of a partition whose timestamp is at least the wanted one, or is the highest.
@@ -153,13 +169,14 @@ func (s *search) run() error {
 
 // begin prepares the first call of a search.
 func (s *search) begin() error {
-	lowest, err := s.catalog.EstimateLowest(s.topic)
+	start, err := s.reportStart(s.topic, s.catalog.EstimateLowest)
 	if err != nil {
 		return err
 	}
 	if s.wanted == wantsHighest {
 		// Timestamps mostly rise, so without a good candidate the search could skip nothing.
 		from, to, err := s.catalog.LatestChunk(s.topic)
+		from = max(from, start)
 		for err == nil && from < to {
 			from, err = s.scan(from)
 		}
@@ -168,7 +185,7 @@ func (s *search) begin() error {
 		}
 	}
 	s.found.TopicId = s.topic.ID
-	s.found.SearchedBelow = uint64(lowest)
+	s.found.SearchedBelow = uint64(start)
 	return nil
 }
 

@@ -1,0 +1,52 @@
+package retention
+
+import (
+	"time"
+
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// beginTerm prepares the first deletion of a term. Each loop calls it before each round.
+//
+// Reports of starts live in the leader's memory, so a new leader does not know those of the last one. It treats the start of
+// each partition that Kafka's clients have used lately as just reported.
+func (l leader) beginTerm(term uint64, now time.Time) {
+	l.termMu.Lock()
+	defer l.termMu.Unlock()
+	if term <= l.term {
+		return
+	}
+	l.term = term
+	l.starts.forgetDecisions()
+	l.starts.divide(l.spareBytes())
+	for _, id := range usedByKafka(l.cfg.Catalog, now.Add(-startLifetime).UnixNano()) {
+		_, _ = l.ReportStart(id) // a topic that was deleted meanwhile has no start
+	}
+}
+
+// usedByKafka returns the ids of the partitions that a consumer group has been active in since a time, in unix ns. A reader
+// without a group leaves no trace, so it adds the partitions that were written since then and have Kafka's settings.
+func usedByKafka(c *catalog.Catalog, since int64) (ids []uint64) {
+	for g := range c.GroupsFrom("") {
+		if g.MemberCount == 0 && g.ActiveAt < since {
+			continue
+		}
+		for _, cursor := range c.CursorsNamed(g.Name) {
+			if t, err := c.Find(cursor.Topic); err == nil {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	for first, err := range c.All() {
+		if err != nil || first.KafkaSettings == "" {
+			continue
+		}
+		partitions, _ := c.Rows(first.Name) // a topic that was deleted meanwhile has none
+		for _, t := range partitions {
+			if t.LastWrite >= since {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	return ids
+}

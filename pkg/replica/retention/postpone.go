@@ -1,0 +1,113 @@
+package retention
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+const (
+	// maxWaitingBytes is how many bytes of records, in all partitions together, may wait for readers beyond their limits.
+	maxWaitingBytes = 1 << 30
+	// spareShare is the part of the spare disk space that they may take. Freeing it may need the rewrite of a pack.
+	spareShare = 4
+)
+
+// admitAll replaces all decisions of a mechanism. It returns the cuts that may be proposed now, and the ids of the partitions
+// whose floors wait. The mechanism must decide on those again in its next round.
+func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut, waiting []uint64) {
+	highest := make(map[uint64]record.Position, len(cuts)) // dead letters may have a cut for their age and one for the cluster's size
+	for _, cut := range cuts {
+		highest[cut.Topic] = max(highest[cut.Topic], cut.Floor)
+	}
+	s.mu.Lock()
+	maps.DeleteFunc(s.decided[by], func(id uint64, _ decision) bool { return highest[id] == 0 })
+	s.mu.Unlock()
+	for _, cut := range cuts {
+		if cut.Floor < highest[cut.Topic] {
+			continue
+		}
+		floor := s.admit(by, cut)
+		if floor < cut.Floor {
+			waiting = append(waiting, cut.Topic)
+		}
+		if floor > 0 {
+			cut.Floor = floor
+			admitted = append(admitted, cut)
+		}
+	}
+	return admitted, waiting
+}
+
+// admit notes a mechanism's decision for one partition, and returns how far the floor may rise now. That is 0 if it must stay.
+func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
+	s.mu.Lock()
+	last := s.decided[by][cut.Topic]
+	s.decided[by][cut.Topic] = decision{Cut: cut}
+	reported := cut.Floor
+	if reports := s.reports[cut.Topic]; len(reports) > 0 {
+		reported = reports[0].position
+	}
+	share := s.share
+	s.mu.Unlock()
+	if reported >= cut.Floor || share == 0 {
+		return cut.Floor
+	}
+	t, err := s.catalog.FindID(cut.Topic)
+	d := decision{Cut: cut, waitsAt: max(reported, t.Floor), waitingBytes: last.waitingBytes}
+	if err != nil || d.waitsAt >= min(cut.Floor, t.PositionAfter) {
+		return cut.Floor
+	}
+	floor := d.waitsAt
+	if d != last || d.waitingBytes > share { // an idle partition is measured once
+		withWaiting, errWaiting := s.catalog.MostBytesFrom(t, d.waitsAt)
+		kept, errKept := s.catalog.MostBytesFrom(t, cut.Floor)
+		if errWaiting != nil || errKept != nil {
+			return cut.Floor // records of unknown size could fill the disk
+		}
+		d.waitingBytes = withWaiting - min(kept, withWaiting)
+		if d.waitingBytes > share {
+			// The oldest reports give way. With an error the floor is too low, and the next round tries again.
+			within, _ := s.catalog.FloorWithin(t, kept+share)
+			floor = min(max(within, floor), cut.Floor)
+		}
+	}
+	s.mu.Lock()
+	s.decided[by][cut.Topic] = d
+	s.mu.Unlock()
+	if floor == t.Floor {
+		return 0
+	}
+	return floor
+}
+
+// divide sets how many bytes may wait in each partition, given the spare disk space. If too many bytes waited in the last
+// round, the partitions with most of them give way. Under 100 MiB, those with 80, 60 and 10 MiB keep 45, 45 and 10.
+func (s *starts) divide(spare uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var sizes []uint64
+	for _, decided := range s.decided {
+		for _, d := range decided {
+			if d.waitingBytes > 0 {
+				sizes = append(sizes, d.waitingBytes)
+			}
+		}
+	}
+	s.share = shareOf(sizes, min(spare/spareShare, maxWaitingBytes))
+}
+
+// shareOf returns the level to which the largest sizes must shrink to fit a budget, or the budget if all fit. It sorts sizes.
+func shareOf(sizes []uint64, budget uint64) uint64 {
+	slices.Sort(sizes)
+	left := budget
+	for i, size := range sizes {
+		if share := left / uint64(len(sizes)-i); size > share {
+			return share
+		}
+		left -= size
+	}
+	return budget
+}
