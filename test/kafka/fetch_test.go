@@ -197,9 +197,8 @@ func fetchWithoutStarvation(t *testing.T, c *cluster, conn *rawConn) {
 	fetchFill(c, "busy:2", 1, 1000)
 	req := fetchRequest("busy", 0, 0, 2, 1, 0)
 	req.Topics[0].Partitions[2].PartitionMaxBytes = 1
-	require.Equal(t, []int{3, 0, 0, 0}, fetchCounts(conn, req))
-	require.Equal(t, []int{0, 1, 0, 3}, fetchCounts(conn, req))
-	require.Equal(t, []int{0, 0, 1, 3}, fetchCounts(conn, req))
+	require.Equal(t, []int{1, 1, 0, 1}, fetchCounts(conn, req))
+	require.Equal(t, []int{1, 1, 1, 1}, fetchCounts(conn, req), "a record above its partition's limit goes first")
 }
 
 func fetchMinBytes(t *testing.T, c *cluster, conn *rawConn) {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -83,17 +84,26 @@ func (f *fetchCall) readAhead(last *consume.FetchedPartitions) {
 	go state.read.run(ctx, f.conn, f.servedBy, memory)
 }
 
-// requestAfter predicts the client's next request. Partitions that have had records go last, so that none starves.
+// requestAfter predicts the client's next request. The partitions that have got least go first, so that none starves. That
+// includes the one at the end of a full response, which could otherwise get the last few bytes every time.
 func (f *fetchCall) requestAfter(last *consume.FetchedPartitions) *nodev1.FetchPartitionsRequest {
-	var waiting, served []*nodev1.FetchPartitionsRequest_Partition
+	results := last.GetPartitions()
+	var waiting []*nodev1.FetchPartitionsRequest_Partition
+	var servedIndexes []int
 	for i, p := range f.node.Partitions {
-		if got := last.GetPartitions()[i]; got.GetSize() > 0 {
-			served = append(served, &nodev1.FetchPartitionsRequest_Partition{
-				Topic: p.GetTopic(), Partition: p.GetPartition(), Offset: int64(got.GetAfterRecords()), MaxBytes: p.GetMaxBytes(),
-			})
+		if results[i].GetSize() > 0 {
+			servedIndexes = append(servedIndexes, i)
 		} else {
 			waiting = append(waiting, p)
 		}
+	}
+	slices.SortStableFunc(servedIndexes, func(a, b int) int { return cmp.Compare(results[a].GetSize(), results[b].GetSize()) })
+	var served []*nodev1.FetchPartitionsRequest_Partition
+	for _, i := range servedIndexes {
+		p := f.node.Partitions[i]
+		served = append(served, &nodev1.FetchPartitionsRequest_Partition{
+			Topic: p.GetTopic(), Partition: p.GetPartition(), Offset: int64(results[i].GetAfterRecords()), MaxBytes: p.GetMaxBytes(),
+		})
 	}
 	return &nodev1.FetchPartitionsRequest{
 		Topics: f.node.Topics, Partitions: slices.Concat(waiting, served), Version: f.node.Version,

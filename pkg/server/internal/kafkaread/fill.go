@@ -35,13 +35,14 @@ type partitionRead struct {
 	bucket      *pack.BucketError
 }
 
-// fill reads the partitions in their order, until the response is full.
+// fill reads the partitions in their order, each up to its share, until the response is full.
 func (r *response) fill(ctx context.Context) error {
 	if err := r.reserve(ctx); err != nil {
 		return err
 	}
 	r.renewGrants() // the call may have waited for its rate and for memory
 	r.allowance = newAllowance()
+	r.share = r.fairShare()
 	for i := range r.partitions {
 		p := &r.partitions[i]
 		p.refusal = cmp.Or(p.named.refusal, p.refusal)
@@ -53,16 +54,30 @@ func (r *response) fill(ctx context.Context) error {
 			r.nextFirst = new(uint32(r.firstNeglected(i)))
 		}
 	}
+	if r.isShared && !r.isCut {
+		if i := r.firstOversized(len(r.partitions)); i >= 0 {
+			r.nextFirst = new(uint32(i))
+		}
+	}
 	return context.Cause(ctx)
+}
+
+// firstOversized returns the first partition below an index whose next record is so large that it passes only as the first
+// of a response, or -1.
+func (r *response) firstOversized(below int) int {
+	for i := range below {
+		if got := &r.partitions[i].last; got.isAtLimit && got.size == 0 {
+			return i
+		}
+	}
+	return -1
 }
 
 // firstNeglected returns the partition that should go first next time, after the response was cut at an index. The client
 // does not know that limit, and may never change its order.
 func (r *response) firstNeglected(cut int) int {
-	for i := range cut {
-		if got := &r.partitions[i].last; got.isAtLimit && got.size == 0 {
-			return i // its record is so large that it passes only as the first
-		}
+	if i := r.firstOversized(cut); i >= 0 {
+		return i
 	}
 	if &r.partitions[cut] == r.firstServed || r.isAmidGap { // it has had the whole response, or the rest of the allowance
 		return (cut + 1) % len(r.partitions)
@@ -132,7 +147,11 @@ func (r *response) readBatches(p *partition) error {
 	var buffer read.Buffer
 	defer buffer.Free()
 	limit := r.endOf(p)
-	batches, err := buffer.Read(r.Catalog, p.topic.NoWait(), p.last.next, min(max(limit-r.batches.Len(), minReadBytes), readBytes))
+	// A share is no exact limit. Records that exceed it would otherwise never pass, and a batch would be read for a few bytes.
+	shareEnd := p.last.start + r.share
+	pieceEnd := max(shareEnd, p.last.start+minPieceBytes)
+	wanted := min(limit, shareEnd) - r.batches.Len()
+	batches, err := buffer.Read(r.Catalog, p.topic.NoWait(), p.last.next, min(max(wanted, minReadBytes), readBytes))
 	if err != nil {
 		return err
 	}
@@ -140,6 +159,10 @@ func (r *response) readBatches(p *partition) error {
 	for _, b := range batches {
 		records := recordbatch.NewReader(b, p.topic.Config.Keys)
 		for records.Next() {
+			if r.batches.Len() >= pieceEnd {
+				r.stopAtShare(p)
+				return nil
+			}
 			if !r.add(p, &records.Record, limit) {
 				return nil
 			}
@@ -152,10 +175,21 @@ func (r *response) readBatches(p *partition) error {
 	// The next batch is probably as large as the last. If only a part of it fits, the next fetch would read it again.
 	size := len(batches[len(batches)-1].Records)
 	isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.Next
-	if end := r.batches.Len() + size; isAmidRecords && size >= largeBatchBytes && end > limit {
+	end := r.batches.Len() + size
+	switch {
+	case !isAmidRecords:
+	case end > shareEnd && shareEnd < limit:
+		r.stopAtShare(p)
+	case end > limit && size >= largeBatchBytes:
 		r.noteLimit(p, end)
 	}
 	return nil
+}
+
+// stopAtShare leaves the further records of p for the next response.
+func (r *response) stopAtShare(p *partition) {
+	p.last.isAtLimit = true
+	r.isShared = true
 }
 
 // add appends a record if the batches then end within limit, and reports whether it has.

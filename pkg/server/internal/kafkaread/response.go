@@ -31,6 +31,7 @@ type response struct {
 	pooled    *[]byte // behind batches, or nil
 	batches   recordbatch.Writer
 	capacity  int
+	share     int // see fairShare
 	allowance allowance
 
 	firstEnd    int // where the first record ends, even if it did not fit; 0: there is none
@@ -38,6 +39,7 @@ type response struct {
 	markers     int
 	hasMore     bool
 	isFull      bool // no further partition is read
+	isShared    bool // a partition has stopped at its share
 	isCut       bool // by a limit that is not the client's
 	lacksMemory bool // that limit is the capacity
 	isAmidGap   bool // a partition has spent the allowance without finding a record
