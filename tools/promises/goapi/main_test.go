@@ -30,7 +30,10 @@ const Most = 5
 -- m/pkg/replica --
 package replica
 
+import "m/pkg/api/v1"
+
 type Raft interface{ Apply() }
+type Node interface{ v1.LogClient }
 type Key struct{ Topic string }
 
 func Open(Raft) error
@@ -64,6 +67,8 @@ func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 		{"Newest = 4", "Newest int = 5", "m/pkg/replica: Newest: changed from"},
 		{"Newest = 4", "Newest = 5", ""},
 		{"Apply()", "Apply(); Barrier()", ""},
+		{"Apply()", "Apply(); v1.UserClient", ""},
+		{"Get()", "Get(); LogClient", "m/pkg/api/v1: "},
 		{"package client", "package client\ntype More struct{}", ""},
 		{"Address string", "Address string; Port int", ""},
 		{"LogClient interface{ Produce(int) }", "LogClient interface{ Produce(int); Consume(int) }", ""},
