@@ -21,13 +21,15 @@ func upgradeCommand() cli.Command {
 	return cli.Command{
 		Name:     "operator upgrade",
 		Synopsis: "Switch the cluster to the newest storage format",
-		Long: `Switches a running cluster to the newest format that its version has. This cannot be undone:
-older versions can no longer read the data. Clients keep working. Upgrade the proxies first,
-since an older one refuses the done tokens that a newer one gives to batches. A new cluster needs
-no switch; docs/ops/upgrade.md says which features need one.
+		Long: `Switches a running cluster to the newest format of this version. This cannot be undone:
+older versions can no longer read the data. Clients keep working. First upgrade the proxies,
+mirrors and backup programs. A new cluster needs no switch; docs/ops/upgrade.md says which
+features need one.
 
-Every node must be running a version that reads the format. Otherwise the command names the nodes
-that are old or do not respond, and changes nothing.
+Every node must be running a version that reads the format, whichever of them leads. Otherwise
+the command names the nodes that are old or do not respond, changes nothing, and exits with 1.
+A cluster in format 1 or 2 is the exception: it switches to format 3, so that this version can
+serve it.
 
 Give the address of any node and a certificate of role admin, or -data-dir.`,
 		Examples: "operator upgrade -address node1:8400 -dry-run\noperator upgrade -data-dir data",
@@ -66,8 +68,7 @@ func mayBeWrongServer(err error) bool {
 }
 
 func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format, yes, dryRun bool) error {
-	// The leader names both formats. Its version may be older than this command's.
-	plan, err := nodes.Upgrade(ctx, connect, true)
+	plan, err := nodes.PlanUpgrade(ctx, connect)
 	if err != nil {
 		return err
 	}
@@ -79,12 +80,12 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format))
 	case !yes:
 		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.\n"+
-			"Upgrade all proxies first: an older one refuses the done tokens that a newer one gives to batches.", r.Previous, r.Format)
+			"First upgrade all proxies, mirrors and backup programs.", r.Previous, r.Format)
 		if err := confirm(env, format, warning, "upgrade"); err != nil {
 			return err
 		}
 	}
-	if _, err := nodes.Upgrade(ctx, connect, false); err != nil {
+	if err := nodes.Upgrade(ctx, connect, r.Format); err != nil {
 		return err
 	}
 	return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster has switched permanently to format %d\n", r.Format))

@@ -11,6 +11,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/replica"
 )
 
 func TestUpgradeFindsADevCluster(t *testing.T) {
@@ -22,7 +23,7 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	waitClusterReady(t, c)
 	require.Equal(t, result{0, "==> The cluster already has format 5\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
 	require.Contains(t, logd(t, "", "operator", "upgrade", "-address", c.Proxy()).stderr, "upgrade -data-dir")
-	require.Regexp(t, `Format\W+4\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
+	require.Regexp(t, `Format\W+5\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
 }
 
 // olderLeader is the only node of a cluster of an older release.
@@ -74,4 +75,49 @@ func TestUpgradeAdviceForIDsComesOnce(t *testing.T) {
 	got := logd(t, `{"id":1,"value":"a"}`, "produce", "-address", addr, "-topic", "t", "-delay", "1h", "-input", "json")
 	require.Contains(t, got.stderr, "or ids")
 	require.Equal(t, 1, strings.Count(got.stderr, "upgrade"), got.stderr)
+}
+
+// changingLeader reports the next of its formats in each call, as if another version took over between the calls.
+type changingLeader struct {
+	fakeNode
+	formats     chan uint32
+	hasSwitched atomic.Bool
+}
+
+func (l *changingLeader) Upgrade(_ context.Context, req *nodev1.UpgradeRequest) (*nodev1.UpgradeResponse, error) {
+	if !req.GetDryRun() {
+		l.hasSwitched.Store(true)
+	}
+	return &nodev1.UpgradeResponse{PreviousFormat: replica.OldestFormat, Format: <-l.formats}, nil
+}
+
+func TestUpgradeSwitchesOnlyToThePlannedFormat(t *testing.T) {
+	const newest = replica.Format
+	for name, c := range map[string]struct {
+		formats     []uint32 // at the plan, after the confirmation, and at the switch
+		want        string
+		hasSwitched bool
+	}{
+		"an old leader":                         {formats: []uint32{newest - 1}, want: "upgrade n1.00000001 (the leader)"},
+		"an old leader after the confirmation":  {formats: []uint32{newest, newest - 1}, want: "upgrade n1.00000001 (the leader)"},
+		"a newer leader after the confirmation": {formats: []uint32{newest, newest + 1}, want: "nothing was changed"},
+		"an old leader at the last moment":      {formats: []uint32{newest, newest, newest - 1}, want: "run this command again", hasSwitched: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			leader := &changingLeader{formats: make(chan uint32, len(c.formats))}
+			for _, format := range c.formats {
+				leader.formats <- format
+			}
+			close(leader.formats)
+			leader.view = &nodev1.ClusterView{LeaderId: "n1.00000001"}
+			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, leader) })
+			leader.view.Peers = []*nodev1.Peer{{Id: "n1.00000001", RpcAddr: addr, Voter: true}}
+
+			got := logd(t, "", "operator", "upgrade", "-address", addr, "-yes")
+			require.Equal(t, 1, got.code)
+			require.Empty(t, got.stdout)
+			require.Contains(t, got.stderr, c.want)
+			require.Equal(t, c.hasSwitched, leader.hasSwitched.Load())
+		})
+	}
 }

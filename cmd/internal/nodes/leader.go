@@ -60,19 +60,6 @@ func Autopilot(ctx context.Context, connect *cli.Connect) (state *nodev1.Autopil
 	return state, err
 }
 
-// Upgrade switches the cluster to the newest format. A dry run only checks that every member reads it.
-func Upgrade(ctx context.Context, connect *cli.Connect, dryRun bool) (resp *nodev1.UpgradeResponse, err error) {
-	err = onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
-		resp, err = leader.Upgrade(ctx, &nodev1.UpgradeRequest{DryRun: dryRun})
-		if cli.Code(err) == "Unimplemented" {
-			return fmt.Errorf("the version of %s, the leader, cannot switch formats: upgrade all nodes to release 60640dff and run "+
-				"this command again, or stop all nodes and start them with this version", view.GetLeaderId())
-		}
-		return err
-	})
-	return resp, err
-}
-
 // Remove permanently removes a node from the Raft configuration. A forced removal does not wait for packs.
 func Remove(ctx context.Context, connect *cli.Connect, id string, isForced bool) error {
 	return onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {

@@ -83,6 +83,7 @@ type SelfReport struct {
 	Version     string `json:"version,omitempty"`
 	DiskLow     bool   `json:"disk_low"`
 	ToFetch     uint64 `json:"missing_pack_bytes"`
+	Format      uint32 `json:"-"` // the newest that its version reads
 }
 
 // Peers asks one node for the cluster, and then each peer for its state.
@@ -93,6 +94,11 @@ func Peers(ctx context.Context, connect *cli.Connect) ([]Peer, error) {
 	if err != nil {
 		return nil, err
 	}
+	return askPeers(ctx, connect, view), nil
+}
+
+// askPeers asks each peer of the view for its state.
+func askPeers(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterView) []Peer {
 	hasTopics := view.GetTopics() && !view.GetOffsetsArePositions()
 	out := make([]Peer, len(view.GetPeers()))
 	var wg sync.WaitGroup
@@ -106,7 +112,7 @@ func Peers(ctx context.Context, connect *cli.Connect) ([]Peer, error) {
 		})
 	}
 	wg.Wait()
-	return out, nil
+	return out
 }
 
 // peerTimeout is how long one peer may take to respond, so that a dead one does not delay the
@@ -147,6 +153,7 @@ func (p *Peer) fetchState(ctx context.Context, entry *cli.Connect) error {
 	p.SelfReport = &SelfReport{
 		Ready: stats.GetReady(), Draining: stats.GetDraining(), Lowest: lowest, Next: next, Position: stats.GetVisible(),
 		CommitIndex: stats.GetCommitIndex(), Version: stats.GetVersion(), DiskLow: stats.GetDiskLow(), ToFetch: stats.GetMissingPackBytes(),
+		Format: stats.GetFormat(),
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func TestADirectoryGivesAnOperatorAccess(t *testing.T) {
 	f.start()
 	address, certs, err := FindNode(f.data)
 	require.NoError(t, err)
-	resp, err := nodes.Upgrade(t.Context(), &cli.Connect{Address: address, Certs: certs, Timeout: timeout}, false)
+	resp, err := nodes.PlanUpgrade(t.Context(), &cli.Connect{Address: address, Certs: certs, Timeout: timeout})
 	require.NoError(t, err)
 	require.EqualValues(t, replica.Format, resp.GetPreviousFormat())
 }
