@@ -55,10 +55,11 @@ PLANTED      ?=
 KAFKA_PYTHON ?= python3
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
-RELEASED := 60640dff
+RELEASED := b4272ff0
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
-# BRIDGE is the last release that serves formats 1 and 2. Their rolling upgrade passes through it.
+# BRIDGE is the last release that serves formats 1 and 2. Their rolling upgrade passes through it. It is also the last
+# release of format 3.
 BRIDGE     := 60640dff
 BRIDGE_BIN  = $(if $(filter $(BRIDGE),$(OLD)),$(OLD_BIN),$(BIN)/bridge)
 # The last releases of format 1 and of format 2. make upgrade-older starts from them.
@@ -223,7 +224,7 @@ old:
 	cd "$$tmp" && $(GO) build $${tag:+-tags grpcnotrace,$$tag} -buildvcs=false -ldflags '-s -w -X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
 BUILD_BRIDGE = $(MAKE) --no-print-directory old OLD=$(BRIDGE) OLD_BIN=$(BRIDGE_BIN)
-upgrade: old ## upgrade under load from OLD (a tag or commit, by default the last release) with a rollback, and from formats 1 and 2
+upgrade: old ## upgrade under load from OLD (a tag or commit, by default the last release) with a rollback, and from formats 1 to 3
 	@$(if $(filter $(BRIDGE),$(OLD)),,$(BUILD_BRIDGE))
 	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BRIDGE_BIN=$(BRIDGE_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
 

@@ -39,17 +39,8 @@ const (
 // writeSample makes a sample with the current programs.
 func writeSample(t *testing.T, archive string) {
 	w := prepareManaged(t)
-	s := &sampleWriter{w: w, c: w.startWithClient()}
-	s.dir = t.TempDir()
+	s := w.fillWithSample()
 	n := w.Nodes[0]
-	s.writeBlobs()
-	s.writeTopics("early.")
-	s.ok(s.c.Topic("early.orders").Erase(w.ctx, 3))
-	s.ok(s.c.Topic("early.history").EraseKey(w.ctx, []byte("cy")))
-	w.compact("early.newest")
-	s.writeTopics("late.")
-	s.ok(s.c.Topic("early.history").Key("dee").Delete(w.ctx, "")) // a tombstone in the log hides packed records
-	s.Topics = w.readSampleTopics(s.c)
 	require.Positive(t, w.gauge(n.Admin, "logd_packs_unpacked_bytes"))
 
 	dir := s.dir
@@ -78,10 +69,24 @@ func writeSample(t *testing.T, archive string) {
 	saveDataDir(sampleEvicted)
 	saveObjects(t, store, filepath.Join(dir, sampleBucket))
 
-	text, err := json.MarshalIndent(s.sample, "", "\t")
+	text, err := json.MarshalIndent(s, "", "\t")
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, sampleContents), text, 0o600))
 	writeArchive(t, archive, dir)
+}
+
+// fillWithSample starts a world of prepareManaged, writes a sample's state, and reads it back.
+func (w *world) fillWithSample() *sample {
+	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, w: w, c: w.startWithClient()}
+	s.writeBlobs()
+	s.writeTopics("early.")
+	s.ok(s.c.Topic("early.orders").Erase(w.ctx, 3))
+	s.ok(s.c.Topic("early.history").EraseKey(w.ctx, []byte("cy")))
+	w.compact("early.newest")
+	s.writeTopics("late.")
+	s.ok(s.c.Topic("early.history").Key("dee").Delete(w.ctx, "")) // a tombstone in the log hides packed records
+	s.Topics = w.readSampleTopics(s.c)
+	return &s.sample
 }
 
 // sampleWriter fills a cluster, and notes the request ids, tokens and receipts that it must honour later.
@@ -213,6 +218,8 @@ func (s *sampleWriter) writePinnedJobs(name string) {
 // prepareManaged prepares one node, and a proxy whose clients may manage topics. The proxy listens for Kafka's clients too.
 func prepareManaged(t *testing.T) *world {
 	const rules = `p, admin, *, admin
+p, admin, *, produce
+p, admin, *, consume
 p, client, *, consume
 p, node1, *, join
 p, proxy1, *, impersonate

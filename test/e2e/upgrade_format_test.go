@@ -86,6 +86,12 @@ func TestUpgradeLatestProgramsUseANewCluster(t *testing.T) {
 	useNewCluster(t, old).requireMirrorWith(old)
 }
 
+func TestUpgradeOlderProgramsWithoutPartitionsUseANewCluster(t *testing.T) {
+	t.Parallel()
+	old := bridgePrograms(t)
+	useNewCluster(t, old).requireMirrorWith(old)
+}
+
 func TestUpgradeOlderProgramsWithoutPacksUseANewCluster(t *testing.T) {
 	t.Parallel()
 	old := programsBeforePacks(t)
@@ -102,7 +108,7 @@ func useNewCluster(t *testing.T, old string) *world {
 	w := prepare(t, nil)
 	w.proxy.Path = filepath.Join(old, "logproxy")
 	w.up()
-	w.awaitAdminOutput("already has format 4", "operator", "upgrade")
+	w.awaitAdminOutput(fmt.Sprint("already has format ", newestFormat), "operator", "upgrade")
 	tr := w.load()
 	tr.more(500)
 	tr.finish()

@@ -15,7 +15,16 @@ import (
 // The clients' histories have no violation.
 func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	t.Parallel()
-	old := oldPrograms(t)
+	upgradeWithPacksKeysAndJobs(t, oldPrograms(t))
+}
+
+// The same holds for a cluster that skips the releases after the bridge, and switches from format 3 straight to the newest.
+func TestUpgradeLatestFromTheBridge(t *testing.T) {
+	t.Parallel()
+	upgradeWithPacksKeysAndJobs(t, bridgePrograms(t))
+}
+
+func upgradeWithPacksKeysAndJobs(t *testing.T, old string) {
 	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) {
 		o.Bin = old
 		o.NodeConfig = "log { segment_size = \"256KiB\" }\n" // each erasure begins a segment
@@ -23,8 +32,10 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	oldProxy := w.proxy
 	currentProxy := w.addProxyOf(bin)
 	w.up()
-	w.requireFormat(3, w.Nodes...)
+	oldFormat := int(w.stats(w.Nodes[0]).GetFormat())
+	w.requireFormat(oldFormat, w.Nodes...)
 
+	w.createTopics("gated")
 	c := newWorkload(w, "orders")
 	drain := c.startConsumers()
 	w.proxy = currentProxy // so that each version of the proxy has workers
@@ -41,7 +52,7 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	for _, to := range []string{bin, old} {
 		w.restart(w.Nodes[0], to)
 		w.elect(w.Nodes[0]) // both followers have the other version
-		if to == bin {
+		if to == bin && oldFormat < formatOfPartitions {
 			w.requireGateClosed()
 		}
 		keys.more()
@@ -55,8 +66,7 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	for _, n := range w.Nodes {
 		w.restart(n, bin)
 	}
-	w.requireFormat(3, w.Nodes...)
-	w.awaitAdminOutput(`"format": 4`, "operator", "upgrade", "-yes", "-format", "json")
+	w.switchToNewestFormat(oldFormat)
 	for _, command := range usesOfFormat4 {
 		w.admin(bin, command...)
 	}
@@ -67,7 +77,8 @@ func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	w.startWith(leader, bin)
 	tasks.more()
 	w.awaitNewPacks()
-	w.requireFormat(4, w.Nodes...)
+	w.requireFormat(newestFormat, w.Nodes...)
+	w.requireStatesAgreed()
 	keys.finish()
 	tasks.drain()
 	drain()
@@ -83,7 +94,6 @@ var usesOfFormat4 = [][]string{
 // requireGateClosed uses new features on a current leader with older followers, which would stop at an entry of format 4.
 func (w *world) requireGateClosed() {
 	w.t.Helper()
-	w.createTopics("gated")
 	w.awaitAdminOutput("needs every node running a version that reads it", "operator", "upgrade", "-yes")
 	for _, command := range usesOfFormat4 {
 		w.awaitAdminOutput("run logd operator upgrade", command...)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -23,6 +24,12 @@ const (
 	bridgeVariable       = "LOGD_BRIDGE_BIN"
 	beforeTopicsVariable = "LOGD_BEFORE_TOPICS_BIN"
 	beforePacksVariable  = "LOGD_BEFORE_PACKS_BIN"
+)
+
+const (
+	newestFormat = replica.Format
+	// formatOfPartitions is the first format with partitions, Kafka's groups and periodic jobs.
+	formatOfPartitions = 4
 )
 
 // bridgePrograms returns the folder with the programs of the bridge, which is the last release that serves formats 1 to 3.
@@ -46,6 +53,23 @@ func programsIn(t *testing.T, variable string) string {
 	}
 	require.NotEmpty(t, dir, "%s is not set; doc.go says which target runs a test of this name", variable)
 	return dir
+}
+
+// skipUnlessOldHasPartitions skips a test that needs the features of format 4, if make upgrade has an OLD from before them.
+func (w *world) skipUnlessOldHasPartitions(old string) {
+	w.t.Helper()
+	help := testutil.CombinedOutput(w.t, exec.CommandContext(w.ctx, filepath.Join(old, "logd"), "topic", "create", "-h"))
+	if !strings.Contains(help, "-partitions") {
+		w.t.Skip("the old release has no partitions")
+	}
+}
+
+// switchToNewestFormat runs logd operator upgrade on a cluster in the given format.
+func (w *world) switchToNewestFormat(from int) {
+	w.t.Helper()
+	w.requireFormat(from, w.Nodes...)
+	w.awaitAdminOutput(fmt.Sprintf("can switch from format %d to format %d", from, newestFormat), "operator", "upgrade", "-dry-run")
+	w.awaitAdminOutput(fmt.Sprintf(`"format": %d`, newestFormat), "operator", "upgrade", "-yes", "-format", "json")
 }
 
 // restart stops a node, starts it with the program in that folder, and waits until it is ready.

@@ -1,0 +1,88 @@
+package e2e_test
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/harness"
+)
+
+// During a rolling upgrade, logd operator upgrade names exactly the old members and changes nothing, whichever version
+// leads. Left to itself, an old leader would call the cluster upgraded, or switch it to its own newest format.
+func TestUpgradeLatestCommandNamesOldMembers(t *testing.T) {
+	t.Parallel()
+	old := oldPrograms(t)
+	bridge := bridgePrograms(t)
+	for name, c := range map[string]struct{ founder, old string }{
+		"the last release":             {old, old},
+		"the last release in format 3": {bridge, old},
+		"the bridge":                   {bridge, bridge},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := prepare(t, nil, func(o *harness.Options) { o.Bin = c.founder })
+			w.up()
+			first, second, third := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+			format := int(w.stats(first).GetFormat())
+			if c.old != c.founder {
+				w.restart(first, c.old)
+				w.restart(second, c.old)
+			}
+			w.requireUpgradeRefused(first, upgradeRefusal{old: w.Nodes}) // in one case, the third is older than the leader
+
+			w.restart(third, bin)
+			w.requireUpgradeRefused(first, upgradeRefusal{old: w.others(third)})
+			w.requireUpgradeRefused(third, upgradeRefusal{old: w.others(third)})
+
+			w.restart(second, bin)
+			w.requireUpgradeRefused(first, upgradeRefusal{old: []*harness.Node{first}})
+			w.stop(third)
+			w.requireUpgradeRefused(first, upgradeRefusal{old: []*harness.Node{first}, silent: third})
+			w.startWith(third, bin)
+
+			w.restart(first, bin)
+			w.switchToNewestFormat(format)
+		})
+	}
+}
+
+// upgradeRefusal has the members that keep a cluster from switching its format.
+type upgradeRefusal struct {
+	old    []*harness.Node
+	silent *harness.Node
+}
+
+// requireUpgradeRefused runs logd operator upgrade under that leader, as a dry run and in earnest.
+func (w *world) requireUpgradeRefused(leader *harness.Node, want upgradeRefusal) {
+	w.t.Helper()
+	for _, flag := range []string{"-dry-run", "-yes"} {
+		w.until("logd operator upgrade "+flag+" names the members", func() error {
+			w.elect(leader)
+			out, err := w.adminCommand(bin, "operator", "upgrade", flag).CombinedOutput()
+			exit, hasFailed := errors.AsType[*exec.ExitError](err)
+			require.True(w.t, hasFailed, "%v: %s", err, out)
+			require.Equal(w.t, 1, exit.ExitCode(), "%s", out)
+			return want.check(w, string(out))
+		})
+	}
+}
+
+// check returns an error unless the output names just these members. One that has just started may still be silent.
+func (r upgradeRefusal) check(w *world, output string) error {
+	_, members, _ := strings.Cut(output, fmt.Sprintf("the switch to format %d needs every node", newestFormat))
+	old, silent, _ := strings.Cut(members, "no response from")
+	for _, n := range w.Nodes {
+		isNamedOld := strings.Contains(old, n.Name+".")
+		isNamedSilent := strings.Contains(silent, n.Name+".")
+		if isNamedOld != slices.Contains(r.old, n) || isNamedSilent != (n == r.silent) {
+			return fmt.Errorf("the output is wrong about %s: %s", n.Name, output)
+		}
+	}
+	return nil
+}
