@@ -53,8 +53,9 @@ func (s *sample) openLocal(w *world, dir string) {
 	n := w.Nodes[0]
 	require.NoError(w.t, os.Rename(filepath.Join(dir, sampleLocal), n.DataDir))
 	w.logd("inspect", "verify", n.DataDir)
+	startedAt := time.Now()
 	c := w.startWithClient()
-	s.requireKafkaSessions(w)
+	s.requireKafkaSessions(w, startedAt)
 	s.requireContents(w, c)
 	w.compact("early.history") // the current code packs the release's log, and rewrites its packs
 	s.requireContents(w, c)
@@ -68,8 +69,9 @@ func (s *sample) openEvicted(w *world, dir string) {
 	n := w.Nodes[0]
 	require.NoError(w.t, os.Rename(filepath.Join(dir, sampleEvicted), n.DataDir))
 	w.useBucket(serveObjects(w.t, filepath.Join(dir, sampleBucket)))
+	startedAt := time.Now()
 	c := w.startWithClient()
-	s.requireKafkaSessions(w)
+	s.requireKafkaSessions(w, startedAt)
 	s.requireContents(w, c)
 	require.Positive(w.t, w.gauge(n.Admin, "logd_bucket_evicted_bytes"))
 	changedAt := time.Now()

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -76,9 +77,10 @@ func TestUpgradeLatestProgramsCarryPartitionsGroupsAndJobs(t *testing.T) {
 	w := prepareManaged(t)
 	w.skipUnlessOldHasPartitions(old)
 	w.proxy.Path = filepath.Join(old, "logproxy")
+	startedAt := time.Now()
 	s := w.fillWithSample()
 	w.requireFormat(newestFormat, w.Nodes...)
-	s.requireKafkaSessions(w)
+	s.requireKafkaSessions(w, startedAt)
 
 	for want, command := range map[string][]string{
 		`"partitions": ?3`:   {"topic", "describe", "late.grown"},
