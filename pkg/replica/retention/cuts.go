@@ -38,6 +38,10 @@ type Plan struct {
 	// Excess is how far the log takes the disk beyond the cluster's size with what is no retained record. Only a flush frees that.
 	Excess int64
 	Err    error // the first thing that was unreadable; the cuts are still safe
+	// HasOwnSizes says that some topic has a retain_size.
+	//
+	// Deprecated: Read Config.RetainSize of the catalog's topics.
+	HasOwnSizes bool
 
 	deadAges map[uint64]time.Duration // what DeadAge was for the topics that share the cluster's limits, by id
 	// unsettled names the topics whose own limits may call for a cut in the next plan, even if they do not change.
@@ -99,6 +103,7 @@ func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, er
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return Plan{Err: err}
 		}
+		x.HasOwnSizes = x.HasOwnSizes || t.Config.RetainSize > 0
 		if !t.HasRecords() {
 			continue
 		}
