@@ -93,7 +93,7 @@ func (d *differ) run(calls int) {
 	}{
 		{24, d.produce}, {2, d.produceOddly}, {14, d.fetch}, {8, d.listOffsets}, {3, d.deleteRecords}, {1, d.initProducerID},
 		{3, d.metadata}, {3, d.createTopics}, {1, d.createPartitions}, {1, d.deleteTopics}, {1, d.describeLogDirs},
-		{3, d.describeConfigs}, {1, d.alterConfigs}, {3, d.incrementalAlterConfigs}, {1, d.describeBroker},
+		{3, d.describeConfigs}, {1, d.alterConfigs}, {3, d.incrementalAlterConfigs}, {1, d.describeBroker}, {2, d.reassign},
 		{10, d.inGroup(d.join)}, {8, d.inGroup(d.sync)}, {4, d.inGroup(d.heartbeat)}, {5, d.inGroup(d.leave)}, {9, d.inGroup(d.commit)},
 		{6, d.offsetFetch}, {2, d.offsetDelete}, {2, d.deleteGroups}, {2, d.listGroups}, {1, d.findCoordinator},
 		{0, d.consumerGroup}, // once, since Kafka takes a second for each assignment

@@ -33,6 +33,8 @@ var diffAccepted = []diffRule{
 	accept("the broker has few settings, which are read-only and no synonyms of a topic's",
 		`\(broker\) \S+/Configs:[^/]+( kafka=present|/ReadOnly )`, `/ConfigSynonyms:[^/]+ kafka=`, `retention.ms/Source kafka=(4|STATIC_BROKER_CONFIG) logd=(5|DEFAULT_CONFIG)$`,
 		`min.insync.replicas/Source kafka=(3|DYNAMIC_DEFAULT_BROKER_CONFIG) logd=(5|DEFAULT_CONFIG)$`),
+	accept("a topic without a given replication factor shows at least its min.insync.replicas",
+		`^Metadata .*/(Replicas|ISR) kafka=\[1\] logd=\[1 1\]$`, `^CreateTopics .*/ReplicationFactor kafka=1 logd=2$`),
 	accept("Kafka's documentation of a setting would not describe logd",
 		`/Documentation .* logd=null$`),
 	accept("the scratch topic has batches that only one side took",

@@ -160,6 +160,18 @@ func (d *differ) createPartitions() {
 	d.settle()
 }
 
+// reassign gives one partition the replica that it has or a missing one, or cancels its reassignment.
+func (d *differ) reassign() {
+	partition := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: mostly[int32](d, 0, 9), Replicas: []int32{1}}
+	topic := d.topic()
+	if int(partition.Partition) < len(d.topics[topic]) { // with two mistakes, each side may name another
+		partition.Replicas = oneOf(d, []int32{1}, []int32{2}, []int32{}, nil)
+	}
+	topics := []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{partition}}}
+	d.call(&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: diffTimeout, Topics: topics})
+	d.call(&kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: diffTimeout})
+}
+
 func (d *differ) deleteTopics() {
 	names := []string{d.anyTopic(), d.anyTopic()}[:oneOf(d, 1, 2)]
 	d.call(&kmsg.DeleteTopicsRequest{Version: d.version(kmsg.DeleteTopics), TimeoutMillis: diffTimeout, TopicNames: names})
