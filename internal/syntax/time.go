@@ -35,6 +35,8 @@ var (
 		"Mon Jan 2 2006 3:04:05 PM", // the same in en_US
 		"Mon 2 Jan 2006 3:04:05 PM", // en_US with an older C library
 		"Mon 2 Jan 2006 15:04:05",
+		// Spreadsheets and people write these. The month's name leaves no doubt.
+		"2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "2 Jan 2006 15:04:05", "2 Jan 2006 15:04",
 	}
 )
 
@@ -42,7 +44,7 @@ var (
 const maxTimeBytes = 128
 
 // ParseTime parses "now", RFC 3339, Unix seconds after an @, the forms that Python, PostgreSQL and date print,
-// and dates that begin with the year, like 2024/03/15.
+// and dates that begin with the year or name the month, like 2024/03/15 and 15 Mar 2024.
 // A time without a zone is in the zone of now. It is refused if that zone could not be loaded, or skips or repeats the time.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
@@ -72,7 +74,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	for _, layout := range layouts {
 		t, err := time.Parse(layout, text)
 		if err == nil {
-			return inZone(t, zone, layout == time.DateOnly)
+			isDateOnly := !strings.Contains(layout, ":")
+			return inZone(t, zone, isDateOnly)
 		}
 		if e, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(e.Message, "out of range") {
 			mistake = errors.New("there is no such time" + e.Message)
