@@ -201,7 +201,7 @@ func inspectImport(ctx context.Context, env cli.Env, file string, o backup.Resto
 	if err := cli.WriteFacts(env.Stdout, "Imported", facts); err != nil {
 		return err
 	}
-	_, err = io.WriteString(env.Stderr, joinAdvice)
+	_, err = io.WriteString(env.Stderr, kafkaAdvice+joinAdvice)
 	return err
 }
 

@@ -247,7 +247,7 @@ func TestEraseReachesAMirror(t *testing.T) {
 	require.Contains(t, copies.exitsWith(1, "erase -topic t -offset 0 -mirror", file).stderr, "but -address belongs to")
 	user.ok("produce -topic t later")
 	user.ok("produce -topic u later")
-	admin.exitsWith(0, "mirror promote -config", file)
+	require.Contains(t, admin.exitsWith(0, "mirror promote -config", file).stderr, "stop Kafka's consumers first")
 	require.Equal(t, "\nkept\nlater\nlater\n", copies.ok("consume -topic t")+copies.ok("consume -topic u"))
 	require.Contains(t, admin.exitsWith(1, "erase -topic t -offset 1 -mirror", file).stderr, "is promoted")
 }

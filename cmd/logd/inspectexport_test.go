@@ -87,6 +87,7 @@ func agedNode(t *testing.T) (dataDir string) {
 func TestAnImportWarnsOfRecordsPastTheirAge(t *testing.T) {
 	backup := logd(t, "", "inspect", "export", "-uncommitted", agedNode(t)).stdout
 	got := logd(t, backup, "inspect", "import", "-name", "n1", t.TempDir())
+	require.Contains(t, got.stderr, "First stop Kafka's consumers")
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stderr, `1 records are past the ages of their topics, such as "default"`)
 

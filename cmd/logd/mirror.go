@@ -180,6 +180,10 @@ mirror promote -to b1:8400 -force`,
 			peer := fs.String("cluster", "", sourceUsage)
 			force := fs.Bool("force", false, "promote even if the target may lack records")
 			return bindMirror(fs, env, nil).action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				if *format == cli.Table {
+					warnf(env)("stop Kafka's consumers first, before any proxy moves to the target: " +
+						"one that keeps running may skip new records, if the target lacks some that it has read")
+				}
 				progress := cli.ShowElapsed(env, "copying the last records and promoting")
 				s, err := m.Promote(ctx, *peer, *force)
 				progress.Stop()

@@ -139,6 +139,7 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 		if err := writeRebuildPlan(env.Stdout, plan); err != nil {
 			return err
 		}
+		fmt.Fprintln(env.Stdout, "Stop Kafka's consumers first: one that runs through the recovery may skip new records.")
 	}
 	result := rebuildResult{
 		Survivors: plan.Survivors, NodeID: plan.NodeID, ClusterID: plan.Cluster, FormerID: plan.Former, Rebuilt: !dryRun, Lost: plan.Lost, KeptDir: plan.KeptDir,
@@ -166,14 +167,14 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 		return err
 	}
 	if plan.Salvage != nil {
-		return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+
-			"    Start it, and restart any separate proxies. Other nodes must join with empty data directories.\n"+
+		return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+kafkaAdvice+
+			"    Start the node, and restart any separate proxies. Other nodes must join with empty data directories.\n"+
 			"    %s has the original files, and this list as %s.\n"+
 			"    No erasure reaches that folder: move it away once you have checked the server.\n",
 			plan.NodeID, plan.Cluster, plan.KeptDir, offline.ReportFile))
 	}
-	return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+
-		"    Start it. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies.\n",
+	return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+kafkaAdvice+
+		"    Start the node. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies, and start the consumers last.\n",
 		plan.NodeID, plan.Cluster, joinAdvice))
 }
 

@@ -166,7 +166,7 @@ func writeRestored(env cli.Env, r *offline.Restore, out *offline.RestoreResult) 
 		{Name: "Cursors and Queues", Value: fmt.Sprint(out.Consumers)},
 		{Name: "Records", Value: syntax.Size(uint64(out.Bytes)) + " " + location},
 	})
-	_, err := fmt.Fprintf(env.Stderr, "    Changes after the restore point are not restored, so repeat later erasures.\n"+
-		"    Start logd serve, or logd agent with a certificate for %s, on this directory. Give it %s.\n%s    Then restart the proxies.\n", r.Name, setting, joinAdvice)
+	_, err := fmt.Fprintf(env.Stderr, kafkaAdvice+"    Changes after the restore point are not restored, so repeat later erasures.\n"+
+		"    Start logd serve, or logd agent with a certificate for %s, on this directory. Give it %s.\n%s    Then restart the proxies, and start the consumers last.\n", r.Name, setting, joinAdvice)
 	return cmp.Or(failed, err)
 }

@@ -67,7 +67,7 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 	require.Contains(t, sh.exitsWith(1, "restore -take-over -from s3://logd/p", dir).stderr, "is not empty")
 	require.Contains(t, sh.exitsWith(1, "restore -skip-if-restored -take-over -from s3://logd/p", dir).stderr, "is not empty")
 	require.NoError(t, os.RemoveAll(dir))
-	require.Contains(t, sh.exitsWith(0, "restore -take-over -from s3://logd/p", dir).stderr, "must be stopped")
+	require.Regexp(t, `(?s)must be stopped.*First stop Kafka's consumers.*Start logd serve`, sh.exitsWith(0, "restore -take-over -from s3://logd/p", dir).stderr)
 	require.Contains(t, sh.exitsWith(1, "recover -yes -accept-damage", dir).stderr, "-take-over")
 	require.Contains(t, sh.exitsWith(1, "recover -yes -without-bucket", dir).stderr, "-accept-damage")
 	for range 2 {
