@@ -40,6 +40,7 @@ func (w *world) check() {
 	}
 	for _, t := range sorted(w.topics) {
 		s := seen[t.name]
+		w.noteAssumedStart(t)
 		w.checkRecords(t, s)
 		w.checkWriters(t, s)
 		w.checkKey(t, s)
@@ -170,7 +171,7 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			w.checkGone(&r.fate, describe)
 			w.countGone(t, r)
 			r.goneAt = time.Now()
-			r.wentInFormat3 = !w.hasFormat4
+			r.wentInFormat3 = !w.hasFormat4()
 		}
 	}
 	t.lowest = s.Lowest

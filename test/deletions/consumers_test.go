@@ -77,7 +77,7 @@ func (w *world) receiveUnknown(t *topic, name string) {
 func (t *topic) restart(q *queue, from uint64) {
 	q.reached = from
 	for _, r := range filter(t.records[from:], (*item).isReadable) {
-		q.add(r, 0) // it "takes the earlier jobs in the order of their offsets"
+		q.add(r, true)
 	}
 }
 
@@ -93,19 +93,29 @@ const (
 	retry   outcome = "retry"
 	release outcome = "release"
 	giveUp  outcome = "give up"
-	abandon outcome = "abandon" // the lease expires
+	freeKey outcome = "free key" // it deletes the job's key with its receipt, as for a unique job
+	abandon outcome = "abandon"  // the lease expires
 )
 
 // work receives one job for each outcome, if there are as many.
 func (w *world) work(t *topic, q *queue, outcomes ...outcome) {
+	w.workWithDelays(t, q, []time.Duration{0, 20 * time.Second, time.Hour}, outcomes...)
+}
+
+// workWithDelays is work with a choice of delays for a retry or a release.
+func (w *world) workWithDelays(t *topic, q *queue, delays []time.Duration, outcomes ...outcome) {
 	var deliveries []*logv1.Delivery
 	w.callQueue("receive", t, q.name, outcomes, func(ctx context.Context, cq *client.Queue) (err error) {
 		deliveries, err = cq.Receive(ctx, client.ReceiveOptions{Max: uint32(len(outcomes))})
 		return err
 	}, func() { w.noteDeliveries(t, q, deliveries) })
 	for i, d := range deliveries {
-		if j := q.jobs[d.Record.Offset]; j != nil && outcomes[i] != abandon {
-			w.finish(t, q, j, d.Receipt, outcomes[i])
+		switch j := q.jobs[d.Record.Offset]; {
+		case j == nil, outcomes[i] == abandon:
+		case outcomes[i] == freeKey:
+			w.finishUnique(t, j, d.Receipt)
+		default:
+			w.finish(t, q, j, d.Receipt, outcomes[i], pick(w, delays...))
 		}
 	}
 }
@@ -120,8 +130,9 @@ func (w *world) noteDeliveries(t *topic, q *queue, deliveries []*logv1.Delivery)
 		w.checkTurn(t, q, j)
 		w.checkRate(t, q)
 		j.note("delivered")
-		j.priority = 0
 		j.deliveries++
+		j.deliveredAt = len(w.steps)
+		j.isUnread = false
 		if !j.isTracked {
 			q.reached = max(q.reached, j.record.offset+1)
 		}
@@ -129,9 +140,8 @@ func (w *world) noteDeliveries(t *topic, q *queue, deliveries []*logv1.Delivery)
 	}
 }
 
-func (w *world) finish(t *topic, q *queue, j *job, receipt string, o outcome) {
+func (w *world) finish(t *topic, q *queue, j *job, receipt string, o outcome, delay time.Duration) {
 	var results []logv1.AckResult
-	delay := pick(w, 0, 20*time.Second, time.Hour)
 	w.callQueue(string(o), t, q.name, j.record.offset, func(ctx context.Context, cq *client.Queue) (err error) {
 		switch o {
 		case ack:

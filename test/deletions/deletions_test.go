@@ -44,9 +44,9 @@ func TestModel(t *testing.T) {
 }
 
 // play tells all stories in a random order. Odd seeds tell them to their ends, and half of the seeds have a single voter.
-// Every third seed has format 3 until the story formatSwitch.
+// Of three seeds, one has format 3 and one format 4 until the story formatSwitch.
 func play(t *testing.T, seed uint64, counts map[string]int) {
-	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{3, 4, 4}[seed%3], counts)
+	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{3, newestFormat, 4}[seed%3], counts)
 	for _, i := range w.rand.Perm(len(stories)) {
 		w.rand = rand.New(rand.NewPCG(seed, uint64(i+1))) // so a difference in timing does not change the later stories
 		w.tell(stories[i], seed%2 == 0)
@@ -69,18 +69,19 @@ func wanted() (names []string) {
 	}
 	modes := []string{record.NoKeys.String(), "history", "newest"}
 	for prefix, all := range map[string][]string{
-		"change of topic ":      topicChoices.fields(),
-		"change of block ":      blockChoices.fields(),
-		"change of queue ":      queueChoices.fields(),
-		"change of node ":       slices.Concat(retainChoices.fields(), otherChoices.fields()),
-		"refusal of ":           {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch", "AlterConfigs", "CreatePartitions", "DeleteRecords", "Produce", "DeleteGroups"},
-		"change of pair ":       slices.Sorted(maps.Keys(pairChoices)),
-		"spared ":               {"by the lag", "by compact", "despite a null value", "empty key", "native cursor", "cursor that a native call moved", "cursor of a member"},
-		"gone ":                 {"after the lag", "within the lag", "within a disputed lag", "by a null value", "from a later partition", "by retention.ms", "by retention.bytes", "after hiding a record"},
+		"change of topic ": topicChoices.fields(),
+		"change of block ": blockChoices.fields(),
+		"change of queue ": queueChoices.fields(),
+		"change of node ":  slices.Concat(retainChoices.fields(), otherChoices.fields()),
+		"refusal of ":      {"set topic", "set queue", "reload", "read cursor", "receive unknown", "finish batch", "AlterConfigs", "CreatePartitions", "DeleteRecords", "Produce", "DeleteGroups", "OffsetDelete", "add unique"},
+		"change of pair ":  slices.Sorted(maps.Keys(pairChoices)),
+		"spared ": {"by the lag", "by the lag in an erasure", "by a disputed lag", "beside many partitions", "by compact", "despite a null value", "empty key", "native cursor", "cursor that a native call moved", "cursor of a member",
+			"cursor that is native in another partition", "native cursor by DeleteGroups", "newer job", "deleted key in a redrive", "reported start"},
+		"gone ":                 {"after the lag", "by a null value", "from a later partition", "by retention.ms", "by retention.bytes", "after hiding a record"},
 		"null value with keys ": modes,
 		"empty key with keys ":  modes,
 		"protection from ":      forbiddenCalls,
-		"":                      {"tick", "duplicate", "urgent delivery", "limited delivery", "settled letter", "wrong clock", "doubtful key", "tombstone for another partition"},
+		"":                      {"tick", "duplicate", "urgent delivery", "urgent redelivery", "limited delivery", "settled letter", "wrong clock", "doubtful key", "tombstone for another partition"},
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
 			"move key", "receive unknown", "finish batch", "upgrade",

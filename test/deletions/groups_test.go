@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// This file has the rules and calls of "Committed offsets" in docs/guides/kafka.md: "After seven days without members or commits,
-// the leader deletes a group, with the cursors that it both created and moved last. Other cursors never expire."
+// This file has the rules and calls of "Who owns a cursor" in docs/reference/kafka.md. A cursor belongs to a group if that has
+// created it and moved it last in every partition. Kafka's deletions, and the expiry after seven idle days, touch no other.
 
 const (
 	week = 7 * 24 * time.Hour
@@ -44,14 +45,31 @@ func (m *model) doubtedTime() time.Duration {
 
 func (m *model) idleTime(g *group) time.Duration { return time.Since(g.activeAt) - m.doubtedTime() }
 
+// isNative reports whether a topic's cursor belongs to native clients. It has one owner in all partitions.
+func (m *model) isNative(t *topic, name string) bool {
+	return slices.ContainsFunc(m.partitionsOf(t.base()), func(p *topic) bool {
+		c := p.cursors[name]
+		return c != nil && !(c.isFromGroup && c.isMovedByGroup)
+	})
+}
+
+// mayBeNative also counts the commits that the model cannot judge.
+func (m *model) mayBeNative(t *topic, name string) bool {
+	return m.isNative(t, name) || slices.ContainsFunc(m.partitionsOf(t.base()), func(p *topic) bool {
+		return p.cursors[name] != nil && p.cursors[name].mayHaveMoved
+	})
+}
+
 // protection returns why a cursor stays however old the last commit is, or "".
-func (c *cursor) protection(g *group) string {
-	switch {
+func (m *model) protection(t *topic, name string) string {
+	switch c := t.cursors[name]; {
 	case !c.isFromGroup:
 		return "native cursor"
 	case !c.isMovedByGroup:
 		return "cursor that a native call moved"
-	case g.hasMember:
+	case m.isNative(t, name):
+		return "cursor that is native in another partition"
+	case m.group(name).hasMember:
 		return "cursor of a member"
 	}
 	return ""
@@ -59,8 +77,12 @@ func (c *cursor) protection(g *group) string {
 
 // checkExpired judges a cursor that has gone since the last check.
 func (w *world) checkExpired(t *topic, name string) {
+	if t.cursors[name].isOrdered {
+		delete(t.cursors, name)
+		return
+	}
 	g := w.group(name)
-	if why := t.cursors[name].protection(g); why != "" || w.idleTime(g) < week {
+	if why := w.protection(t, name); why != "" || w.idleTime(g) < week {
 		w.violation("deleted without a cause", "%s %s/%s, after %v without a commit", cmp.Or(why, "cursor"), t.name, name, w.idleTime(g))
 	}
 	w.logf("  cursor %s/%s has expired", t.name, name)
@@ -70,13 +92,22 @@ func (w *world) checkExpired(t *topic, name string) {
 
 // checkUnexpired judges a cursor that is still there.
 func (w *world) checkUnexpired(t *topic, name string) {
-	c, g := t.cursors[name], w.group(name)
+	if c := t.cursors[name]; c.isOrdered {
+		if !w.mayBeNative(t, name) {
+			w.violation("not deleted", "DeleteGroups has left cursor %s/%s", t.name, name)
+		}
+		c.isOrdered = false
+	}
+	g := w.groups[name]
+	if g == nil {
+		return // it is native, and no group has its name
+	}
 	overdue := min(w.idleTime(g)-week, time.Since(w.electedAt)-expiryInterval, time.Since(w.doubtedAt))
-	switch why := c.protection(g); {
+	switch why := w.protection(t, name); {
 	case overdue <= expiryInterval+shortWhile:
 	case why != "":
 		w.counts["spared "+why]++
-	case !c.mayHaveMoved:
+	case !w.mayBeNative(t, name):
 		w.violation("not deleted", "%s has left cursor %s/%s after %v", groupExpired, t.name, name, w.idleTime(g))
 	}
 }
@@ -114,18 +145,26 @@ func (w *world) deleteOffset(t *topic, name string) {
 	w.callKafka("OffsetDelete", t.name+"/"+name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
 		res, err := k.DeleteOffsets(ctx, &nodev1.DeleteOffsetsRequest{Group: []byte(name), Partitions: t.groupOffsets(0)})
 		return cmp.Or(res.GetError(), cmp.Or(res.GetRefusals()...).GetError()), err
-	}, func() { delete(t.cursors, name) })
+	}, func() {
+		if w.isNative(t, name) {
+			w.violation("not refused", "OffsetDelete of the native cursor %s/%s", t.name, name)
+		}
+		delete(t.cursors, name)
+	})
 }
 
-// deleteGroup "deletes all cursors with its name", also native ones.
+// deleteGroup deletes a group with its cursors in all topics. Native cursors of that name stay.
 func (w *world) deleteGroup(name string) {
 	w.callKafka("DeleteGroups", name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
 		res, err := k.DeleteGroups(ctx, &nodev1.DeleteGroupsRequest{Group: []byte(name)})
 		return res.GetError(), err
 	}, func() {
 		w.checkEmpty(name)
-		for _, t := range w.topics {
-			delete(t.cursors, name)
+		for _, t := range filter(sorted(w.topics), func(t *topic) bool { return t.cursors[name] != nil }) {
+			w.countIf("spared native cursor by DeleteGroups", w.isNative(t, name))
+			if !w.isNative(t, name) {
+				t.cursors[name].isOrdered = true
+			}
 		}
 	})
 }

@@ -25,12 +25,12 @@ import (
 // kafkaRefusals are the errors that the calls here can deserve.
 var kafkaRefusals = []error{
 	kerr.InvalidConfig, kerr.PolicyViolation, kerr.InvalidPartitions, kerr.TopicAlreadyExists, kerr.OffsetOutOfRange,
-	kerr.InvalidCommitOffsetSize, kerr.UnknownMemberID, kerr.GroupIDNotFound, kerr.NonEmptyGroup,
+	kerr.InvalidCommitOffsetSize, kerr.UnknownMemberID, kerr.GroupIDNotFound, kerr.NonEmptyGroup, kerr.GroupSubscribedToTopic,
 }
 
 // callKafka does nothing in format 3, where a proxy forwards no call.
 func (w *world) callKafka(name, details string, send func(context.Context, nodev1.KafkaClient) (*nodev1.KafkaError, error), effect func()) {
-	if !w.hasFormat4 {
+	if !w.hasFormat4() {
 		return
 	}
 	w.call(name, details, func(ctx context.Context, cl *client.Client) error {
@@ -169,7 +169,7 @@ func (w *world) produceSomeNulls(t *topic) {
 // produceKafka follows "Null values": with keys = newest, "a record with a key and a null value is a tombstone. ... In any other
 // topic it deletes nothing". As in Kafka, a compacted topic refuses a null key, and accepts an empty one.
 func (w *world) produceKafka(t *topic, records ...*logv1.Record) {
-	if !w.hasFormat4 {
+	if !w.hasFormat4() {
 		return
 	}
 	now := time.Now()

@@ -59,7 +59,7 @@ func laggingCompaction(w *world, t *topic, detour func() bool) {
 	w.setTopic(t, change{"CompactionLag": 20 * time.Second})
 }
 
-// disputedLag gives a block with a lag to the followers, and then to the leader. Only an erasure may compact meanwhile.
+// disputedLag gives a block with a lag to the followers, and then to the leader. Not even an erasure may compact meanwhile.
 func disputedLag(w *world, t *topic, detour func() bool) {
 	w.setTopic(t, change{"Keys": record.KeysHistory, "TombstoneAge": 5 * time.Second})
 	w.declare(w.byRole()[1:], t.name, change{"CompactionLag": time.Hour})
@@ -102,6 +102,25 @@ func growingTopic(w *world, t *topic, detour func() bool) {
 	w.alterConfigs(t, pairs{retentionBytes: "-1"}, false)
 	w.deleteOffset(last, "one")
 	w.deleteGroup("one")
+}
+
+// groupCleanup deletes all empty groups, as an operator's script does. Native cursors have the same names.
+func groupCleanup(w *world, t *topic, _ func() bool) {
+	w.createTopics("offsets", 2, nil)
+	other := w.topics["offsets"]
+	if other == nil {
+		return // the cluster has format 3
+	}
+	w.produce(t, 20, 0, keys...)
+	w.rewindCursor(t, "billing", 1)
+	w.commit(other, "billing", 0)
+	w.rewindCursor(other, "mixed", 0)
+	w.commit(w.topics["offsets:1"], "mixed", 0)
+	w.deleteOffset(t, "billing")
+	w.deleteOffset(w.topics["offsets:1"], "mixed")
+	w.deleteGroup("billing")
+	w.deleteGroup("mixed")
+	w.deleteTopics(other)
 }
 
 // largePartition exceeds retention.bytes, to which logd adds 16 MiB. Each check reads all of that, so it makes few.
@@ -171,8 +190,11 @@ func (w *world) countSpared(t *topic, r *item) {
 	given := w.topics[t.base()].given
 	age := time.Duration(nativeValue(retentionMs, given[retentionMs]))
 	isCompacted := func(later *item) bool { return later != nil && later.isPacked && later.offset < t.forcedTo }
+	hasLag := func(v *voter) bool { return r.isWithinLag(withBlock(t.config, v.file, t.name)) }
 	hasEmptyKey := func(later *item) bool { return later.nulls.isKeyEmpty && isCompacted(later) }
 	w.countIf("spared by the lag", r.isWithinLag(t.config) && t.mustCompact(r, 0) != "")
+	w.countIf("spared by the lag in an erasure", r.isWithinLag(t.config) && t.mustCompact(r, 0) != "" && r.offset < t.forcedTo)
+	w.countIf("spared by a disputed lag", t.config.CompactionLag == 0 && r.deletedBy != nil && r.offset < t.forcedTo && len(filter(w.voters, hasLag)) > len(w.voters)/2)
 	w.countIf("spared by compact", given[cleanupPolicy] == "compact" && age > 0 && time.Since(r.appendedAt) > age+shortWhile)
 	w.countIf("spared despite a null value", t.config.Keys == record.KeysHistory && isCompacted(r.replacedBy) && r.replacedBy.nulls.isValueNull)
 	w.countIf("spared empty key", t.config.Keys == record.KeysNewest && hasEmptyKey(r) && slices.ContainsFunc(t.records[r.offset+1:], hasEmptyKey))
@@ -184,10 +206,7 @@ func (w *world) countGone(t *topic, r *item) {
 		return
 	}
 	why, given := r.allowed[0], w.topics[t.base()].given
-	hasLag := func(v *voter) bool { return r.isWithinLag(withBlock(t.config, v.file, t.name)) }
 	w.countIf("gone after the lag", isCompaction(why) && t.config.CompactionLag > 0 && r.offset >= t.forcedTo)
-	w.countIf("gone within the lag", isCompaction(why) && r.isWithinLag(t.config))
-	w.countIf("gone within a disputed lag", why == keyDeleted && t.config.CompactionLag == 0 && len(filter(w.voters, hasLag)) > len(w.voters)/2)
 	w.countIf("gone by a null value", why == keyDeleted && r.deletedBy.nulls.isValueNull)
 	w.countIf("gone from a later partition", t.number() > 0)
 	w.countIf("gone by retention.ms", why == topicAge && given[retentionMs] != reset)

@@ -18,7 +18,7 @@ type model struct {
 	leaders   []*voter  // the voters that may have led since the last check
 	calmSince time.Time // the last election, or the last check at which the voters' files were not in force
 
-	hasFormat4 bool
+	format int
 
 	groups      map[string]*group
 	electedAt   time.Time
@@ -52,6 +52,7 @@ type topic struct {
 	given          pairs  // by Kafka's clients; immutable, and only in partition 0
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
 	appendOnlyFrom uint64
+	start          reportedStart
 	requests       []*logv1.NewJob // those of the last Jobs.Add
 }
 
@@ -98,15 +99,17 @@ type queue struct {
 
 type job struct {
 	fate
-	record     *item
-	state      logv1.JobState // as last listed
-	isTracked  bool           // it was scheduled, blocked or delivered, so retention may pass it
-	deliveries int
-	isGivenUp  bool
-	diedAt     time.Time // zero unless it is dead
-	letter     *letter   // nil unless it is dead
-	dueAt      time.Time
-	priority   uint32
+	record      *item
+	state       logv1.JobState // as last listed
+	isTracked   bool           // it was scheduled, blocked or delivered, so retention may pass it
+	deliveries  int
+	deliveredAt int // the step of the last delivery, or 0
+	isGivenUp   bool
+	diedAt      time.Time // zero unless it is dead
+	letter      *letter   // nil unless it is dead
+	dueAt       time.Time
+	priority    uint32
+	isUnread    bool // the queue was created or rewound after the append, and may not have found the priority yet
 }
 
 type cursor struct {
@@ -116,6 +119,7 @@ type cursor struct {
 	isFromGroup    bool // a Kafka group has created it
 	isMovedByGroup bool // and no native call has moved it since
 	mayHaveMoved   bool // a native reader has committed without a record
+	isOrdered      bool // its group has just been deleted
 }
 
 // fate says whether a record or a job may go, or must.
@@ -185,14 +189,14 @@ func (t *topic) append(r *item) {
 	}
 	t.records = append(t.records, r)
 	for _, q := range t.queues {
-		q.add(r, r.priority)
+		q.add(r, false)
 	}
 }
 
 // add gives the queue a new job, unless workers never get that record.
-func (q *queue) add(r *item, priority uint32) {
+func (q *queue) add(r *item, isUnread bool) {
 	if !r.isTombstone && !r.isErased && r.isFor(q) {
-		q.jobs[r.offset] = &job{record: r, isTracked: !r.dueAt.IsZero() || priority > 0, dueAt: r.dueAt, priority: priority}
+		q.jobs[r.offset] = &job{record: r, isTracked: !r.dueAt.IsZero() || r.priority > 0, dueAt: r.dueAt, priority: r.priority, isUnread: isUnread}
 	}
 }
 

@@ -98,7 +98,7 @@ func (m *model) settle(q *queue, j *job) {
 		return
 	}
 	j.letter.wasSettled = true
-	if m.hasFormat4 {
+	if m.hasFormat4() {
 		j.letter.settledIn = q
 	}
 }
@@ -106,7 +106,7 @@ func (m *model) settle(q *queue, j *job) {
 // reopen gives a job all its attempts again.
 func (m *model) reopen(q *queue, j *job, due time.Time) {
 	m.settle(q, j)
-	*j = job{fate: j.fate, record: j.record, isTracked: true, dueAt: due}
+	*j = job{fate: j.fate, record: j.record, isTracked: true, dueAt: due, priority: j.priority, isUnread: j.isUnread, deliveredAt: j.deliveredAt}
 }
 
 // redrive appends the queue's next dead letter to its topic, if there is one.
@@ -116,25 +116,34 @@ func (w *world) redrive(t *topic, q *queue) {
 	}
 	letters := w.topics[t.name+".dead"]
 	var sent *item
+	var isAppended bool
 	w.call("redrive", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
 		n, err := cl.Topic(t.shown).Queue(q.name).Redrive(ctx, 1)
 		if err != nil || n == 0 {
 			return err
 		}
 		c, err := cl.Topic(letters.shown).Cursor(redrivePrefix + q.name).Describe(ctx)
-		if err == nil {
-			sent = letters.records[c.Next-1]
+		if err != nil {
+			return err
 		}
+		sent = letters.records[c.Next-1]
+		offsets, err := cl.Topic(t.shown).Offsets(ctx)
+		isAppended = offsets.Next > t.next()
 		return err
 	}, func() {
-		w.checkSkipped(letters, q, sent)
+		w.checkSkipped(t, letters, q, sent)
 		if sent == nil {
 			return
 		}
 		if l := sent.letter; l.queue != q.name || l.isRedriven || l.settledIn == q || sent.isErased {
 			w.violation("repeated", "queue %s has got %s\nthe letter of %s", q.name, describeRecord(letters, sent), describeRecord(t, l.original))
 		}
+		w.checkUnchangedKey(t, sent.letter)
 		sent.letter.isRedriven = true
+		if !isAppended {
+			w.noteRedriveInPlace(q, sent.letter)
+			return
+		}
 		q.drop(letterRedriven, func(j *job) bool { return j.letter == sent.letter })
 		t.append(&item{
 			batch: t.next(), key: sent.key, value: sent.value, nulls: sent.nulls, copyOf: sent,
@@ -143,8 +152,18 @@ func (w *world) redrive(t *topic, q *queue) {
 	})
 }
 
+// noteRedriveInPlace follows a redrive that has run a dead job again, since its letter would replace a newer value of its key.
+func (w *world) noteRedriveInPlace(q *queue, l *letter) {
+	j := q.jobs[l.original.offset]
+	if j == nil || j.letter != l {
+		w.violation("letter skipped", "queue %s has no job for the redriven letter of offset %d", q.name, l.original.offset)
+	}
+	w.reopen(q, j, time.Now())
+	j.note("redriven in place")
+}
+
 // checkSkipped judges the letters before the one that a redrive has sent, or all if that is nil.
-func (w *world) checkSkipped(letters *topic, q *queue, sent *item) {
+func (w *world) checkSkipped(t, letters *topic, q *queue, sent *item) {
 	for _, r := range letters.readable() {
 		switch l := r.letter; {
 		case r == sent:
@@ -152,7 +171,7 @@ func (w *world) checkSkipped(letters *topic, q *queue, sent *item) {
 		case l.queue != q.name || l.isRedriven || r.isErased:
 		case l.settledIn == q:
 			w.counts["settled letter"]++
-		case !l.wasSettled && l.original.deletedBy == nil: // no check shows when compaction settles a letter
+		case !l.wasSettled && !w.mayBeOutdated(t, l):
 			w.violation("letter skipped", "queue %s has not got %s", q.name, describeRecord(letters, r))
 		}
 	}
@@ -174,7 +193,7 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 		if err != nil {
 			return err
 		}
-		if res.BatchTokens != w.hasFormat4 {
+		if res.BatchTokens != w.hasFormat4() {
 			w.violation("wrong cursor", "batch_tokens is %t", res.BatchTokens)
 		}
 		token, err := record.ParseToken("done", res.Done)
@@ -184,7 +203,7 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 		token.Offset = record.Offset(end)
 		token.Span = end - first
 		_, err = cl.ProduceDone(ctx, "", token.Token(), cl.Topic(t.shown).Part(output))
-		if w.hasFormat4 && apierr.ReasonOf(err) != want {
+		if w.hasFormat4() && apierr.ReasonOf(err) != want {
 			w.violation("wrong batch", "cursor %s/%s is at %d, and the append has got %v in place of %q", t.name, name, c.next, err, want)
 		}
 		return err

@@ -114,7 +114,7 @@ func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
 
 // mayExpire returns why retention may take a record from plain readers.
 func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
-	if v.KeepUnfinished && !t.mayPass(r) {
+	if v.KeepUnfinished && !t.mayPass(r) || m.isPromised(t, r) {
 		return nil
 	}
 	if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
@@ -226,37 +226,22 @@ func (t *topic) maxCompactedBytes(from uint64) (sum int64) {
 	return sum
 }
 
-// mayExceed reports whether the cluster's size can cost t the record r: "the largest ones lose their oldest records, down to
-// a common level". Three quarters of the size may go to the newest records and to dead letters.
-func (m *model) mayExceed(t *topic, r *item, size int64) bool {
-	level := min(t.maxBytes(r.batch)+chunkBytes, t.maxBytes(0))
-	total, levelled := level, level
-	for _, other := range m.topics {
-		if other != t && !isExempt(other.config) {
-			bytes := other.maxBytes(0)
-			total += bytes
-			levelled += min(bytes, level)
-		}
-	}
-	return total > size && levelled > size/4
-}
-
 // mayCompact returns why compaction may remove a record.
 func (t *topic) mayCompact(r *item, v view) []cause {
+	isRipe := func(r *item) bool { return r != nil && !r.isWithinLag(v.TopicConfig) }
 	switch {
-	case r.isWithinLag(v.TopicConfig) && r.offset >= t.forcedTo:
-		return nil
-	case r.deletedBy != nil:
+	case isRipe(r.deletedBy):
 		return []cause{keyDeleted}
-	case r.replacedBy != nil && v.Keys == record.KeysNewest:
+	case isRipe(r.replacedBy) && v.Keys == record.KeysNewest:
 		return []cause{replaced}
-	case r.isTombstone && time.Since(t.earliestApplied(r)) >= tombstoneAgeOf(v.TopicConfig):
+	case r.isTombstone && isRipe(r) && time.Since(t.earliestApplied(r)) >= tombstoneAgeOf(v.TopicConfig):
 		return []cause{tombstoneAge}
 	}
 	return nil
 }
 
-// isWithinLag follows "A compaction_lag spares the records that are younger than it, except in an erasure."
+// isWithinLag follows "A compaction_lag spares the records that are younger than it", also in an erasure. Such a record
+// stays, and makes no other record go.
 func (r *item) isWithinLag(c record.TopicConfig) bool {
 	return time.Since(r.appendedAt) < c.CompactionLag
 }
@@ -347,7 +332,8 @@ type deadlines map[cause]time.Duration
 func (m *model) mustDelete(t *topic, r *item) deadlines {
 	v := view{t.config, m.voters[0].file.Retain}
 	due := deadlines{}
-	if !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() && !t.awaitsLag(r) {
+	isPassed := !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() && !t.awaitsLag(r)
+	if isPassed && !t.mayKeepStart() {
 		// "A record may outlive its age by about 3% or a few seconds."
 		if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
 			due[why] = age*3/100 + shortWhile
@@ -355,7 +341,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 		if v.RetainSize > 0 && v.Keys != record.KeysNewest && t.minBytes(r) > v.RetainSize {
 			due[topicSize] = shortWhile
 		}
-		if size := int64(v.cluster.Size); !isExempt(t.config) && size > 0 && t.minBytes(r) > size {
+		if size := int64(v.cluster.Size); !isExempt(t.config) && size > 0 && m.minBytesAfter(t, r) > size {
 			due[clusterSize] = shortWhile
 		}
 	}
@@ -418,7 +404,7 @@ func (m *model) mustForget(t *topic, q *queue, j *job) deadlines {
 // tombstoneOfPin returns the tombstone that must end the jobs of a pinned record, or nil. After the switch to format 4, the
 // leader "applies the tombstones that still exist": see docs/ops/upgrade.md.
 func (m *model) tombstoneOfPin(r *item) *item {
-	if r.isReadable() || !m.hasFormat4 {
+	if r.isReadable() || !m.hasFormat4() {
 		return nil
 	}
 	tombstone := r.deletedBy

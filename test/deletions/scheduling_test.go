@@ -77,16 +77,17 @@ func (w *world) checkTicks(t *topic, s *seenTopic) {
 	}
 }
 
-// checkWaiting checks that a job is scheduled until it is due, and keeps its priority while it is ready.
+// checkWaiting checks that a job is scheduled until it is due, and keeps its priority.
 func (w *world) checkWaiting(t *topic, q *queue, j *job, got *logv1.Job) {
 	isScheduled := got.State == logv1.JobState_JOB_STATE_SCHEDULED
 	if isScheduled && time.Since(j.dueAt) > shortWhile || !isScheduled && time.Until(j.dueAt) > time.Second {
 		w.violation("wrong due time", "it should be %v for %s", j.dueAt, describeJob(t, q, j))
 	}
 	if got.State != logv1.JobState_JOB_STATE_READY {
-		j.priority = 0
+		return // only a ready job shows its priority
 	}
-	if got.Priority != j.priority {
+	j.isUnread = j.isUnread && got.Priority != j.priority
+	if got.Priority != j.priority && !(j.isUnread && got.Priority == 0) {
 		w.violation("wrong priority", "%d in place of %d for %s", got.Priority, j.priority, describeJob(t, q, j))
 	}
 }
@@ -99,12 +100,15 @@ func (w *world) checkTurn(t *topic, q *queue, j *job) {
 	const none = 10
 	for _, other := range q.jobs {
 		order := cmp.Or(cmp.Compare(other.priority, cmp.Or(j.priority, none)), cmp.Compare(other.record.offset, j.record.offset))
-		if other.priority > 0 && order < 0 {
+		isWaiting := other.state == logv1.JobState_JOB_STATE_READY && other.deliveredAt != len(w.steps)
+		isRetryOfEqual := other.priority == j.priority && (other.deliveredAt > 0 || j.deliveredAt > 0) // those go by their due times
+		if isWaiting && other.priority > 0 && !other.isUnread && order < 0 && !isRetryOfEqual {
 			w.violation("wrong priority", "job %d has overtaken %s", j.record.offset, describeJob(t, q, other))
 		}
 	}
 	if j.priority > 0 {
 		w.counts["urgent delivery"]++
+		w.countIf("urgent redelivery", j.deliveredAt > 0)
 	}
 }
 

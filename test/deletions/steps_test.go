@@ -24,6 +24,7 @@ var steps = []step{
 	{5, func(w *world, t *topic) {
 		w.add(t, newJob(t, pick(w, keys...), pick[uint32](w, 1, 5, 9), 0), newJob(t, pick(w, keys...), 0, pick(w, 0, 5*time.Second, 50*time.Second)))
 	}},
+	{2, func(w *world, t *topic) { w.addUnique(t, pick(w, keys...)) }},
 	{2, func(w *world, t *topic) { w.deleteKey(t, pick(w, keys...)) }},
 	{1, func(w *world, t *topic) { w.deleteWholeKey(t, pick(w, keys...)) }},
 	{10, func(w *world, _ *topic) { w.sleep(pick[time.Duration](w, 1, 2, 4, 12, 30) * time.Second) }},
@@ -48,7 +49,7 @@ var steps = []step{
 
 	{6, func(w *world, t *topic) { w.setQueue(t, pick(w, consumerNames...), w.draw(queueChoices, 6)) }},
 	{8, onQueue(func(w *world, t *topic, q *queue) {
-		w.work(t, q, pick(w, ack, retry, giveUp), pick(w, ack, release, abandon), pick(w, retry, giveUp, abandon))
+		w.work(t, q, pick(w, ack, retry, giveUp), pick(w, ack, release, abandon, freeKey), pick(w, retry, giveUp, abandon))
 	})},
 	{1, onQueue((*world).deleteQueue)},
 	{2, onJob((*world).cancel)},
@@ -75,6 +76,7 @@ var steps = []step{
 	{1, func(w *world, t *topic) { w.createPartitions(t, pick(w, 2, 3)) }},
 	{2, func(w *world, t *topic) { w.deleteRecords(t, pick(w, -1, int64(w.anyOffset(t)))) }},
 	{1, (*world).deleteTopics},
+	{1, (*world).listStart},
 	{3, func(w *world, t *topic) { w.commit(t, pick(w, consumerNames...), max(t.lowest, w.anyOffset(t))) }},
 	{1, onCursor((*world).deleteOffset)},
 	{1, func(w *world, _ *topic) { w.deleteGroup(pick(w, consumerNames...)) }},

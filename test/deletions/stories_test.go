@@ -14,7 +14,8 @@ import (
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
-	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, splitMajority,
+	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, splitMajority, busyNeighbour,
+	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -207,6 +208,38 @@ func fullCluster(w *world, t *topic, detour func() bool) {
 	w.sleep(2 * time.Second)
 }
 
+// busyNeighbour gives a small topic the oldest records, and then lets a topic with many partitions exceed the cluster's size.
+func busyNeighbour(w *world, t *topic, _ func() bool) {
+	w.reload(w.byRole(), change{"Retain.Age": 0, "Retain.Size": smallCluster})
+	for _, other := range sorted(w.topics) { // what earlier stories have left would lower the common level
+		if !isExempt(other.config) && other.lowest < other.next() {
+			w.trim(other, other.next())
+		}
+	}
+	for range 3 {
+		w.produce(t, 8<<10, 0, "")
+	}
+	w.fillPartitions("busy")
+	w.countIf("spared beside many partitions", t.lowest == 0)
+}
+
+// fillPartitions exceeds the cluster's size with a new topic, whose partitions are each smaller than a tenth of it.
+func (w *world) fillPartitions(name string) {
+	if !w.hasFormat4() {
+		return
+	}
+	const partitions = 16
+	w.createTopic(name, change{"Partitions": partitions})
+	require.Contains(w.t, w.topics, name)
+	for range 2 {
+		for _, p := range w.partitionsOf(name) {
+			w.produce(p, 10<<10, 0, "")
+		}
+	}
+	w.sleep(25 * time.Second)
+	w.deleteTopic(w.topics[name])
+}
+
 func disputedLimits(w *world, t *topic, detour func() bool) {
 	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 4 << 10})
 	disputedBlock(w, t, detour)
@@ -385,15 +418,20 @@ func overlappingBatches(w *world, t *topic, _ func() bool) {
 	w.finishBatch(t, "one", 2, 5)
 }
 
-// formatSwitch ends format 3 while a deleted key has a pinned job, and a cancelled job has a letter. Retries follow.
+// formatSwitch ends an older format while a deleted key has a pinned job, and a cancelled job has a letter. Retries follow.
 func formatSwitch(w *world, t *topic, detour func() bool) {
-	if w.hasFormat4 {
+	if w.format == newestFormat {
 		return
 	}
-	w.setTopic(t, change{"AppendOnly": true})
+	tryFormat4 := func(call func()) {
+		if !w.hasFormat4() {
+			call()
+		}
+	}
+	tryFormat4(func() { w.setTopic(t, change{"AppendOnly": true}) })
 	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 1 << 20, "KeepUnfinished": true, "Keys": record.KeysHistory})
 	q := w.newQueue(t, nil, 3)
-	w.setQueue(t, q.name, pick(w, change{"RateLimit": 1}, change{"Cron": frequentCron}))
+	tryFormat4(func() { w.setQueue(t, q.name, pick(w, change{"RateLimit": 1}, change{"Cron": frequentCron})) })
 	w.work(t, q, giveUp, giveUp, giveUp)
 	w.cancelKey(t, q, keys[2])
 	w.add(t, newJob(t, keys[0], 0, 24*time.Hour), newJob(t, keys[1], 0, 24*time.Hour))

@@ -241,6 +241,7 @@ func (w *world) pack(compacted *topic) {
 	}
 	// The wait includes nodes that are down, and compaction needs the voters' agreement.
 	canWait := w.isSettled() && !slices.ContainsFunc(w.cluster.nodes, (*node).isDown)
+	began := time.Now()
 	w.call(name, req.Topic, func(ctx context.Context, cl *client.Client) error {
 		res, err := logv1.NewTopicsClient(cl.Conn()).Erase(ctx, req)
 		if err != nil || !canWait {
@@ -262,11 +263,19 @@ func (w *world) pack(compacted *topic) {
 		if compacted == nil {
 			return
 		}
+		// The call covers the records that were older than the lag when it began.
+		lag := compacted.config.CompactionLag
+		if lag > 0 {
+			lag += time.Since(began) + sizeDelay
+		}
 		for _, r := range compacted.readable() {
-			if why := compacted.mustCompact(r, 0); why != "" {
+			if why := compacted.mustCompact(r, lag); why != "" {
 				r.order(why)
 			}
 		}
-		compacted.dropJobs(pinKeyDeleted, func(j *job) bool { return w.tombstoneOfPin(j.record) != nil })
+		compacted.dropJobs(pinKeyDeleted, func(j *job) bool {
+			tombstone := w.tombstoneOfPin(j.record)
+			return tombstone != nil && time.Since(tombstone.appendedAt) >= lag
+		})
 	})
 }

@@ -122,7 +122,7 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 }
 
 func (m *model) hasFormatFor(c record.TopicConfig) bool {
-	return m.hasFormat4 || !c.AppendOnly && c.Partitions == 0 && c.CompactionLag == 0
+	return m.hasFormat4() || !c.AppendOnly && c.Partitions == 0 && c.CompactionLag == 0
 }
 
 func (m *model) areFilesEqual() bool {

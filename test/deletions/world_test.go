@@ -33,6 +33,8 @@ type world struct {
 	steps   []string
 	counts  map[string]int // of the kinds of deletions, the changes of each setting, and the calls
 
+	isRefused bool // whether the last call was
+
 	term       uint64
 	checkedAt  time.Time
 	equalSince time.Time // since when one leader could have applied all blocks
@@ -41,7 +43,7 @@ type world struct {
 func newWorld(t *testing.T, seed uint64, voters, format int, counts map[string]int) *world {
 	w := &world{model: model{topics: map[string]*topic{}, groups: map[string]*group{}}, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts}
 	t.Cleanup(w.report)
-	w.hasFormat4 = format >= 4
+	w.format = format
 	w.cluster = startCluster(t, voters, format)
 	for _, n := range w.cluster.nodes {
 		w.voters = append(w.voters, n.voter)
@@ -97,6 +99,7 @@ func (w *world) call(name, details string, send func(context.Context, *client.Cl
 	w.logf("%s %s", name, details)
 	err := send(ctx, w.cluster.leader().client)
 	w.allowDeletions()
+	w.isRefused = err != nil
 	switch {
 	case err == nil:
 		w.counts["call "+name]++

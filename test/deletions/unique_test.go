@@ -1,0 +1,142 @@
+package deletions
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file has the calls and rules of docs/guides/unique-jobs.md, and what a redrive may do to a key.
+
+// addUnique appends a job only if its key is absent from the partition.
+func (w *world) addUnique(t *topic, key string) {
+	if t.config.Keys == record.NoKeys {
+		return
+	}
+	j := newJob(t, key, 0, 0)
+	j.RequestId = ""
+	j.Condition = &logv1.KeyCondition{Expected: &logv1.KeyCondition_Exists{}}
+	now := time.Now()
+	w.call("add unique", fmt.Sprintf("%s of %s at %d", key, t.name, t.next()), func(ctx context.Context, cl *client.Client) error {
+		_, err := logv1.NewJobsClient(cl.Conn()).Add(ctx, &logv1.AddJobsRequest{Jobs: []*logv1.NewJob{j}})
+		if apierr.ReasonOf(err) == apierr.ReasonConflict && len(t.history(key)) == 0 {
+			w.violation("wrong key", "%s of %s is free, but: %v", key, t.name, err)
+		}
+		return expect(expect(err, apierr.ReasonConflict), apierr.ReasonNotSent) // the index may be incomplete
+	}, func() {
+		if time.Since(now) == 0 && len(t.history(key)) > 0 { // otherwise the key may have expired meanwhile
+			w.violation("repeated", "%s of %s has a second unique job", key, t.name)
+		}
+		t.append(&item{batch: t.next(), key: key, value: j.Record.Value, appendedAt: now})
+	})
+}
+
+// finishUnique finishes a job and frees its key in one step. That "never ends a newer job of the key": if there is a newer
+// value, the key stays.
+func (w *world) finishUnique(t *topic, j *job, receipt string) {
+	key := j.record.key
+	if key == "" || t.config.Keys == record.NoKeys || t.config.AppendOnly {
+		return
+	}
+	var hasTombstone bool
+	w.call(string(freeKey), fmt.Sprintf("%s of %s, job %d", key, t.name, j.record.offset), func(ctx context.Context, cl *client.Client) error {
+		topic := cl.Topic(t.shown)
+		if _, err := cl.AppendKeysDone(ctx, "", receipt, topic.Key(key).DeletePart()); err != nil {
+			return expect(expect(err, apierr.ReasonNotSent), apierr.ReasonAlreadyDone) // the index may be incomplete, or the job gone
+		}
+		offsets, err := topic.Offsets(ctx)
+		hasTombstone = offsets.Next > t.next()
+		return err
+	}, func() {
+		j.order(acked)
+		values := t.history(key)
+		hasNewer := len(values) > 0 && slices.Max(values) > j.record.offset
+		switch {
+		case hasNewer && hasTombstone:
+			w.violation("deleted without a cause", "finishing job %d has deleted the newer %s", j.record.offset, describeRecord(t, t.records[slices.Max(values)]))
+		case hasTombstone:
+			w.appendTombstone(t, key)
+		case hasNewer:
+			w.counts["spared newer job"]++
+		case j.record.replacedBy == nil:
+			w.violation("not deleted", "finishing has left the key of %s", describeRecord(t, j.record))
+		}
+	})
+}
+
+// checkUnchangedKey judges a dead letter that a redrive has appended. It becomes the key's newest record, so it must not undo
+// a deletion.
+func (w *world) checkUnchangedKey(t *topic, l *letter) {
+	isOfThisTopic := l.original.offset < t.next() && t.records[l.original.offset] == l.original
+	if isOfThisTopic && l.original.deletedBy != nil {
+		w.violation("exists again", "a redrive has revived the deleted key of %s", describeRecord(t, l.original))
+	}
+}
+
+// mayBeOutdated reports whether a redrive may leave a letter out for its key: if that was deleted or written since, or if the
+// letter's record is gone, and some later deletion may have concerned it.
+func (m *model) mayBeOutdated(t *topic, l *letter) bool {
+	r := l.original
+	if t.config.Keys == record.NoKeys || r.key == "" {
+		return false
+	}
+	return slices.ContainsFunc(m.partitionsOf(t.base()), func(p *topic) bool {
+		return slices.ContainsFunc(p.records, func(later *item) bool {
+			return later != r && later.step >= r.step && (later.key == r.key || later.isTombstone && !r.isReadable())
+		})
+	})
+}
+
+// uniqueJobs writes a key again while its unique job is unfinished. The worker then finishes both jobs, one after the other.
+func uniqueJobs(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory})
+	q := w.newQueue(t, nil, 0)
+	w.addUnique(t, keys[0])
+	w.addUnique(t, keys[0])
+	w.produce(t, 500, 0, keys[0])
+	w.work(t, q, freeKey)
+	w.pack(t)
+	if detour() {
+		return
+	}
+	w.work(t, q, freeKey)
+	w.addUnique(t, keys[0])
+}
+
+// forgottenJobs redrives the dead letters of jobs that the queue has forgotten. Two of their keys were deleted since, and
+// one of the tombstones is gone too.
+func forgottenJobs(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory, "TombstoneAge": 5 * time.Second})
+	onLetters((*world).deleteTopic)(w, t) // those of an earlier topic
+	q := w.newQueue(t, change{"DeadAge": 10 * time.Second}, 3)
+	w.work(t, q, giveUp, giveUp, giveUp)
+	w.sleep(14 * time.Second)
+	w.deleteKey(t, keys[0])
+	w.pack(t)
+	if !detour() {
+		w.sleep(14 * time.Second)
+	}
+	w.deleteKey(t, keys[1])
+	w.redrive(t, q)
+	w.countIf("spared deleted key in a redrive", len(t.history(keys[0]))+len(t.history(keys[1])) == 0 && len(t.history(keys[2])) == 2)
+}
+
+// returningJobs lets an urgent job return in each way, while less urgent ones wait.
+func returningJobs(w *world, t *topic, _ func() bool) {
+	w.setTopic(t, change{"RetainAge": time.Hour})
+	q := w.newQueue(t, change{"Lease": time.Second}, 1)
+	w.add(t, newJob(t, "", 9, 0), newJob(t, "", 1, 0), newJob(t, "", 9, 0))
+	for _, o := range []outcome{release, retry, abandon, ack} {
+		w.workWithDelays(t, q, []time.Duration{0, time.Second}, o)
+		if w.oneIn(3) {
+			w.elect()
+		}
+		w.sleep(3 * time.Second)
+	}
+}
