@@ -180,6 +180,7 @@ func TestANewLeaderKeepsTheStartsThatKafkasClientsMayKnow(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []machine.Verdict{machine.Accepted}, verdicts)
 
+		time.Sleep(2 * time.Second)
 		require.NoError(t, old.stop())
 		c.fillEach(topics, 100)
 		require.Equal(t, 400, c.kept("committed", "configured"))

@@ -61,8 +61,9 @@ type Enforcer struct {
 	refusalLog rate.Sometimes
 	starts     *starts
 
-	termMu sync.Mutex
-	term   uint64 // of the last call of beginTerm; guarded by termMu
+	followedAt atomic.Int64 // when this node was last seen not to lead, in unix ns
+	termMu     sync.Mutex
+	term       uint64 // of the last call of beginTerm; guarded by termMu
 }
 
 // NewEnforcer returns an Enforcer with the given limits of the cluster.
@@ -100,6 +101,7 @@ func (e *Enforcer) LongestAge() time.Duration {
 // Run enforces the limits while the node leads, until ctx ends.
 func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	l := leader{Enforcer: e, node: n}
+	e.noteFollowing()
 	var wg sync.WaitGroup
 	// A plan of cuts may take seconds, and must not delay the flag of a full topic.
 	wg.Go(func() { l.keepUnfinished(ctx) })
@@ -113,7 +115,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 		term, isLeader := n.Term()
 		if !isLeader {
 			byAge.reset(basis{})
-			e.starts.forgetDecisions()
+			e.noteFollowing()
 			return
 		}
 		b := basis{term: term, limits: e.agreedLimits()}

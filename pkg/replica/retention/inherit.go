@@ -19,21 +19,34 @@ func (l leader) beginTerm(term uint64, now time.Time) {
 	l.term = term
 	l.starts.forgetDecisions()
 	l.starts.divide(l.spareBytes())
-	for _, id := range usedByKafka(l.cfg.Catalog, now.Add(-startLifetime).UnixNano()) {
-		_, _ = l.ReportStart(id) // a topic that was deleted meanwhile has no start
+	c := l.cfg.Catalog
+	for _, t := range usedByKafka(c, now.Add(-startLifetime).UnixNano()) {
+		if !t.HasRecords() {
+			continue
+		}
+		// A partition that has got its first record in this term has had no start for an earlier leader to report.
+		if appended, _, err := c.AppendedBefore(t.Floor + 1); err != nil || appended <= l.followedAt.Load() {
+			_, _ = l.ReportStart(t.ID) // a topic that was deleted meanwhile has no start
+		}
 	}
 }
 
-// usedByKafka returns the ids of the partitions that a consumer group has been active in since a time, in unix ns. A reader
+// noteFollowing notes that this node does not lead now.
+func (e *Enforcer) noteFollowing() {
+	e.followedAt.Store(e.cfg.Clock.Now().UnixNano())
+	e.starts.forgetDecisions()
+}
+
+// usedByKafka returns the partitions that a consumer group has been active in since a time, in unix ns. A reader
 // without a group leaves no trace, so it adds the partitions that were written since then and have Kafka's settings.
-func usedByKafka(c *catalog.Catalog, since int64) (ids []uint64) {
+func usedByKafka(c *catalog.Catalog, since int64) (used []catalog.Topic) {
 	for g := range c.GroupsFrom("") {
 		if g.MemberCount == 0 && g.ActiveAt < since {
 			continue
 		}
 		for _, cursor := range c.CursorsNamed(g.Name) {
 			if t, err := c.Find(cursor.Topic); err == nil {
-				ids = append(ids, t.ID)
+				used = append(used, t)
 			}
 		}
 	}
@@ -44,9 +57,9 @@ func usedByKafka(c *catalog.Catalog, since int64) (ids []uint64) {
 		partitions, _ := c.Rows(first.Name) // a topic that was deleted meanwhile has none
 		for _, t := range partitions {
 			if t.LastWrite >= since {
-				ids = append(ids, t.ID)
+				used = append(used, t)
 			}
 		}
 	}
-	return ids
+	return used
 }
