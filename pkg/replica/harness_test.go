@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -222,7 +223,8 @@ func (n *node) stop() error {
 	n.cancel()
 	err := <-n.ended
 	require.NoError(n.c.t, r.Close())
-	require.Zero(n.c.t, r.RefusedPlans(), "only the second check has kept retention from deleting young records")
+	// A failed require would leave the other nodes running.
+	assert.Zero(n.c.t, r.RefusedPlans(), "only the second check has kept retention from deleting young records")
 	return err
 }
 

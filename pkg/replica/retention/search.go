@@ -98,7 +98,7 @@ func (e *Enforcer) reportTooYoung(err error) error {
 func (e *Enforcer) reportRefusal(err error) {
 	e.metrics.refused.Inc()
 	e.refusalLog.Do(func() {
-		e.cfg.Logger.Error("retention has refused its own plan, and keeps the records; check time synchronisation, and report a bug if the clocks were right",
+		e.cfg.Logger.Error("retention has refused its own plan, and keeps the records; report a bug, unless the plan was for an age and the clocks were wrong",
 			"err", err)
 	})
 }
