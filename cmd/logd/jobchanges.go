@@ -121,16 +121,21 @@ other queues skip that record; cursors and plain readers see it. This happens if
 forgotten the job, as after -dead-age, if a server is too old, or if you may not delete the queue.
 
 In a topic with keys, the letter of a forgotten job is left out if its key was deleted or written
-since. The command warns of it, and the letter stays in <topic>.dead.`,
+since. The command warns of it, and the letter stays in <topic>.dead. If retention has deleted the
+records that would tell of a deletion, the command stops at that letter, unless you give -in-doubt.`,
 		Examples: `queue redrive -topic orders mail
 queue redrive -topic orders mail 4711 4712
 queue redrive -topic orders -n 1 mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			limit := fs.Uint64("n", 0, "`number` of dead jobs after which to end. Default: no limit")
+			inDoubt := fs.String("in-doubt", "", "`send` or skip the dead letters whose keys may have been deleted. Default: stop at the first")
 			return jobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
+				policy := client.DoubtPolicy(*inDoubt)
 				switch {
+				case policy != client.StopInDoubt && policy != client.SendInDoubt && policy != client.SkipInDoubt:
+					return cli.Usagef("-in-doubt is %q; give send or skip", *inDoubt)
 				case len(offsets) == 0:
-					return c.redriveAll(ctx, *limit)
+					return c.redriveAll(ctx, *limit, policy)
 				case cli.IsSet(fs, "n"):
 					return cli.Usagef("give either -n or offsets")
 				}
@@ -145,12 +150,12 @@ queue redrive -topic orders -n 1 mail`,
 	}
 }
 
-func (c *consumerCall) redriveAll(ctx context.Context, limit uint64) error {
+func (c *consumerCall) redriveAll(ctx context.Context, limit uint64, inDoubt client.DoubtPolicy) error {
 	progress := cli.ShowCounter(c.env, "redriving", "dead jobs")
 	mayRepeat := false
 	var leftOut leftOutLetters
 	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{
-		Limit: limit, Progress: progress.Store, MayRepeat: func() { mayRepeat = true }, LeftOut: leftOut.add,
+		Limit: limit, Progress: progress.Store, MayRepeat: func() { mayRepeat = true }, LeftOut: leftOut.add, InDoubt: inDoubt,
 	})
 	progress.Stop()
 	leftOut.warn(c.env)

@@ -24,7 +24,22 @@ type RedriveOptions struct {
 	// LeftOut, if set, gets each dead letter that the cluster has not taken back, since that would undo a later deletion or
 	// write of its key.
 	LeftOut func(LeftOutLetter)
+	// InDoubt decides about a dead letter whose key may have been deleted. The cluster cannot tell that once retention has
+	// deleted the job's record, if the topic has had deletions since.
+	InDoubt DoubtPolicy
 }
+
+// DoubtPolicy says what a redrive does with a dead letter whose key may have been deleted.
+type DoubtPolicy string
+
+const (
+	// StopInDoubt fails with INVALID. The letter stays next in turn for a later redrive.
+	StopInDoubt DoubtPolicy = ""
+	// SendInDoubt appends the letter, so its key exists again even if it was deleted.
+	SendInDoubt DoubtPolicy = "send"
+	// SkipInDoubt leaves the letter out.
+	SkipInDoubt DoubtPolicy = "skip"
+)
 
 // LeftOutLetter is a dead letter that a redrive has passed without running its job. It stays in its topic.
 type LeftOutLetter struct {
@@ -235,7 +250,7 @@ func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error 
 	if err := r.flush(ctx); err != nil { // the append moves the cursor past the batch
 		return err
 	}
-	ok, err := r.queue.appendAgain(ctx, res, r.opt.LeftOut)
+	ok, err := r.queue.appendAgain(ctx, res, r.opt)
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func (q *Queue) redriveEach(ctx context.Context, opt RedriveOptions, redrive fun
 		if listed.GetName() != q.name || isAtLimit {
 			continue
 		}
-		rest := RedriveOptions{LeftOut: opt.LeftOut}
+		rest := RedriveOptions{LeftOut: opt.LeftOut, InDoubt: opt.InDoubt}
 		if opt.Limit > 0 {
 			rest.Limit = opt.Limit - total.Total()
 		}

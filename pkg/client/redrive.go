@@ -20,7 +20,8 @@ import (
 // once, even if calls are interrupted or overlap. Redrive retries after transient errors until ctx ends.
 //
 // In a topic with keys, the cluster appends no letter whose key was deleted or written since. It redrives such a job in place if
-// the queue still lists it, and otherwise leaves the letter out. [RedriveOptions.LeftOut] reports those.
+// the queue still lists it, and otherwise leaves the letter out. [RedriveOptions.LeftOut] reports those. If the cluster cannot
+// tell whether a key was deleted, Redrive fails at that letter; [RedriveOptions.InDoubt] gets past it.
 //
 // Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists. Before format 4, Redrive also sends the
 // letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
@@ -62,7 +63,7 @@ func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(s
 		if !q.hasGivenUp(letter) {
 			continue
 		}
-		ok, err := q.appendAgain(ctx, res, nil)
+		ok, err := q.appendAgain(ctx, res, RedriveOptions{})
 		if err != nil {
 			return sent, err
 		}
@@ -75,18 +76,39 @@ func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(s
 }
 
 // appendAgain appends a dead letter to the queue's topic, and commits the redrive cursor in the same batch. It returns
-// false if another call has passed the letter, or if it is settled, erased or left out. leftOut may be nil.
-func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, leftOut func(LeftOutLetter)) (bool, error) {
+// false if another call has passed the letter, or if it is settled, erased or left out.
+func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, opt RedriveOptions) (bool, error) {
 	letter := res.GetRecord()
-	_, err := q.client.ProduceDone(ctx, "", res.GetDone(), q.client.Topic(q.topic).Part(q.originalRecord(letter)))
-	if err != nil && apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+	topic := q.client.Topic(q.topic)
+	rec := q.originalRecord(letter)
+	_, err := q.client.ProduceDone(ctx, "", res.GetDone(), topic.Part(rec))
+	if isInDoubt(err) && opt.InDoubt == SendInDoubt {
+		rec.Headers = append(rec.Headers, &logv1.Header{Key: record.HeaderDeadInDoubt, Value: []byte("true")})
+		_, err = q.client.ProduceDone(ctx, "", res.GetDone(), topic.Part(rec))
+	}
+	info, _ := apierr.From(err)
+	var why string // the letter is left out
+	switch {
+	case err == nil:
+		return true, nil
+	case info.Reason == apierr.ReasonAlreadyDone:
+		why = info.Metadata[apierr.KeyWhy]
+	case isInDoubt(err) && opt.InDoubt == SkipInDoubt:
+		why = "its key may have been deleted"
+	default:
 		return false, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
 			record.RedriveCursor(q.name), q.topic+record.DeadSuffix, letter.GetOffset(), letter.GetOffset()+1, err)
 	}
-	if info, _ := apierr.From(err); info.Metadata[apierr.KeyWhy] != "" && leftOut != nil {
-		leftOut(LeftOutLetter{Topic: q.topic + record.DeadSuffix, Offset: letter.GetOffset(), Why: info.Metadata[apierr.KeyWhy]})
+	if why != "" && opt.LeftOut != nil {
+		opt.LeftOut(LeftOutLetter{Topic: q.topic + record.DeadSuffix, Offset: letter.GetOffset(), Why: why})
 	}
-	return err == nil, nil
+	return false, nil
+}
+
+// isInDoubt reports whether the leader has refused a dead letter because its key may have been deleted.
+func isInDoubt(err error) bool {
+	info, _ := apierr.From(err)
+	return info.Reason == apierr.ReasonInvalid && info.Metadata[apierr.KeyField] == record.HeaderDeadInDoubt
 }
 
 // hasGivenUp reports whether the dead letter is from q. All queues of a topic share one dead-letter topic.

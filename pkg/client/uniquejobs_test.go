@@ -70,4 +70,37 @@ func TestOldJobsLeaveTheirKeysAlone(t *testing.T) {
 		_, err = topic.Key("doc").IfAbsent().Append(ctx, "", &logv1.Record{})
 		require.NoError(t, err)
 	})
+
+	for policy, want := range map[client.DoubtPolicy]client.Redriven{client.SendInDoubt: {Appended: 1}, client.SkipInDoubt: {}} {
+		t.Run("in doubt, "+string(policy), func(t *testing.T) {
+			topic, receipt := start(t, "doubt-"+string(policy))
+			queue := topic.Queue("q")
+			_, err := queue.GiveUp(ctx, "bad", receipt)
+			require.NoError(t, err)
+			_, err = queue.Rewind(ctx, 1)
+			require.NoError(t, err)
+			_, err = topic.Key("other").Delete(ctx, "")
+			require.NoError(t, err)
+			_, err = topic.Trim(ctx, 2) // nothing shows any more whose tombstone it was
+			require.NoError(t, err)
+			for range 2 {
+				_, err = queue.RedriveDead(ctx, client.RedriveOptions{})
+				require.ErrorContains(t, err, "-in-doubt send", "the refusal does not pass the letter")
+			}
+
+			var leftOut uint64
+			opt := client.RedriveOptions{InDoubt: policy, LeftOut: func(client.LeftOutLetter) { leftOut++ }}
+			sent, err := queue.RedriveDead(ctx, opt)
+			require.NoError(t, err)
+			require.Equal(t, want, sent)
+			require.Equal(t, 1-want.Appended, leftOut)
+			jobs, err := queue.Receive(ctx, client.ReceiveOptions{})
+			require.NoError(t, err)
+			require.Len(t, jobs, int(want.Appended))
+
+			sent, err = queue.RedriveDead(ctx, client.RedriveOptions{})
+			require.NoError(t, err)
+			require.Zero(t, sent)
+		})
+	}
 }

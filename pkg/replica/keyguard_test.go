@@ -297,8 +297,18 @@ func TestARedriveUndoesNoChangeOfItsKey(t *testing.T) {
 					require.Equal(t, replica.PartResult{Offset: next}, got)
 					return
 				}
-				requireLeftOut(t, x.why, got)
 				require.Equal(t, next, c.topic("docs").Next)
+				insisting := c.redriveOf(0)
+				rec, _, _ := record.Cut(insisting.Parts[0].Records)
+				insisting.Parts[0].Records = replica.Framed(string(record.AppendHeader(rec, record.HeaderDeadInDoubt, "true")))
+				if x.why != inDoubt {
+					requireLeftOut(t, x.why, got)
+					requireLeftOut(t, x.why, c.commit(insisting)[0])
+					return
+				}
+				require.ErrorAs(t, got.Err, new(*record.InvalidError), "a client would pass the letter after ALREADY_DONE")
+				require.ErrorContains(t, got.Err, inDoubt)
+				require.Equal(t, replica.PartResult{Offset: next}, c.commit(insisting)[0])
 			})
 		})
 	}

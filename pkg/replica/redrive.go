@@ -22,8 +22,12 @@ import (
 
 // A client redrives a forgotten job by appending its dead letter, which then is the newest record of its key. If the key was deleted
 // or written since the job's record, that would bring back old data. So the leader leaves such a letter out.
+//
+// Sometimes the leader cannot tell, since retention has deleted the job's record and perhaps a tombstone after it. That is normal in
+// a topic of unique jobs, where every finished job leaves a tombstone. To leave those letters out would drop good jobs, and to append
+// them could revive a key. So the leader refuses them, and the user decides.
 
-// The reasons for which a letter is left out.
+// The objections to a letter.
 const (
 	keyDeleted  = "its key was deleted"
 	keyReplaced = "its key has a newer value"
@@ -82,13 +86,24 @@ func (g *guardedGroup) guardRedrive() error {
 	switch {
 	case err != nil:
 		return lookupFailure(l.topic.Name, err)
-	case why == "":
+	case why == "", why == keyInDoubt && acceptsDoubt(&g.parts[0]):
 		g.watch(l.topic.Name, l.key, seen)
 		return nil
 	case l.listed != nil && l.isStored:
 		return g.redriveInPlace(l, why)
+	case why == keyInDoubt:
+		return &record.InvalidError{
+			Field: record.HeaderDeadInDoubt,
+			Why:   keyInDoubt + "; run logd queue redrive with -in-doubt send to append such letters, or with -in-doubt skip to pass them",
+		}
 	}
 	return g.r.leaveOut(g.parts[0].Done, why)
+}
+
+// acceptsDoubt reports whether a part's only record is to be appended even if its key may have been deleted.
+func acceptsDoubt(p *record.Part) bool {
+	rec, _, _ := record.Cut(p.Records)
+	return record.Header(rec, record.HeaderDeadInDoubt) != nil
 }
 
 // lookupFailure returns a retryable refusal for a failed read, or nil without an error.

@@ -79,8 +79,8 @@ func (w *world) checkUnchangedKey(t *topic, l *letter) {
 	}
 }
 
-// mayBeOutdated reports whether a redrive may leave a letter out for its key: if that was deleted or written since, or if the
-// letter's record is gone, and some later deletion may have concerned it.
+// mayBeOutdated reports whether a redrive may leave a letter out: if its key was deleted or written since. If the cluster
+// cannot tell, it must refuse the redrive instead.
 func (m *model) mayBeOutdated(t *topic, l *letter) bool {
 	r := l.original
 	if t.config.Keys == record.NoKeys || r.key == "" {
@@ -88,7 +88,7 @@ func (m *model) mayBeOutdated(t *topic, l *letter) bool {
 	}
 	return slices.ContainsFunc(m.partitionsOf(t.base()), func(p *topic) bool {
 		return slices.ContainsFunc(p.records, func(later *item) bool {
-			return later != r && later.step >= r.step && (later.key == r.key || later.isTombstone && !r.isReadable())
+			return later != r && later.step >= r.step && later.key == r.key
 		})
 	})
 }
