@@ -222,8 +222,10 @@ func TestRecordsWaitOnlyWhileTheDisksHaveFreeSpace(t *testing.T) {
 				require.Greater(t, c.kept("busy"), 200)
 				require.Less(t, c.kept("busy"), diskBytes/4>>10)
 
-				press(d)
-				time.Sleep(2 * time.Second)
+				for range 60 { // a low node frees space of its own, which the other programs then take too
+					press(d)
+					time.Sleep(50 * time.Millisecond)
+				}
 				require.Equal(t, 100, c.kept("busy", "quiet"))
 			})
 		})
