@@ -171,7 +171,9 @@ func (w *world) checkSkipped(t, letters *topic, q *queue, sent *item) {
 		case l.queue != q.name || l.isRedriven || r.isErased:
 		case l.settledIn == q:
 			w.counts["settled letter"]++
-		case !l.wasSettled && !w.mayBeOutdated(t, l):
+		case w.mayBeOutdated(t, l):
+			l.wasSettled = true // the cursor has passed it, whatever becomes of its topic
+		case !l.wasSettled:
 			w.violation("letter skipped", "queue %s has not got %s", q.name, describeRecord(letters, r))
 		}
 	}

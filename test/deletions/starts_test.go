@@ -41,6 +41,8 @@ func (w *world) listStart(t *topic) {
 		start = uint64(res.Partitions[0].GetSearch().GetOffset())
 		return res.Partitions[0].Error, nil
 	}, func() {
+		t.start.at = time.Time{} // the new start may lie after records that only an earlier report keeps
+		w.allowDeletions()
 		for _, r := range t.readable() {
 			if r.offset < start && len(r.allowed) == 0 {
 				w.violation("hidden without a cause", "the start %d lies after %s", start, describeRecord(t, r))

@@ -152,6 +152,9 @@ func (w *world) eraseRecord(t *topic, r *item) {
 	}
 	w.call("erase record", fmt.Sprint(r.offset, " of ", t.name), func(ctx context.Context, cl *client.Client) error {
 		erasure, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.shown).Erase(ctx, r.offset) })
+		if apierr.ReasonOf(err) == apierr.ReasonPartitioned { // a block has added partitions, and the error asks for one
+			erasure, err = cl.Topic(t.base()+":0").Erase(ctx, r.offset)
+		}
 		letters := w.topics[t.name+".dead"]
 		if err == nil || erasure.ID == 0 || letters == nil || isIntact {
 			return err
