@@ -54,17 +54,17 @@ PLANTED      ?=
 # kafka-python 2.0.2, which only make test-kafka runs, needs Python 3.11 or older.
 KAFKA_PYTHON ?= python3
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
-# no tag.
-RELEASED := b4272ff0
+# no tag. docs/ops/upgrade.md gives the commit of each release, so the numbers need no tags.
+RELEASED := v0.4.0
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
 # BRIDGE is the last release that serves formats 1 and 2. Their rolling upgrade passes through it. It is also the last
 # release of format 3.
-BRIDGE     := 60640dff
+BRIDGE     := v0.3.0
 BRIDGE_BIN  = $(if $(filter $(BRIDGE),$(OLD)),$(OLD_BIN),$(BIN)/bridge)
 # The last releases of format 1 and of format 2. make upgrade-older starts from them.
-BEFORE_TOPICS := 6b97757
-BEFORE_PACKS  := 32e62148
+BEFORE_TOPICS := v0.1.0
+BEFORE_PACKS  := v0.2.0
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -224,11 +224,11 @@ old:
 	cd "$$tmp" && $(GO) build $${tag:+-tags grpcnotrace,$$tag} -buildvcs=false -ldflags '-s -w -X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
 BUILD_BRIDGE = $(MAKE) --no-print-directory old OLD=$(BRIDGE) OLD_BIN=$(BRIDGE_BIN)
-upgrade: old ## upgrade under load from OLD (a tag or commit, by default the last release) with a rollback, and from formats 1 to 3
+upgrade: old ## upgrade under load from OLD (a number, tag or commit, by default the last release) with a rollback, and from formats 1 to 3
 	@$(if $(filter $(BRIDGE),$(OLD)),,$(BUILD_BRIDGE))
 	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BRIDGE_BIN=$(BRIDGE_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
 
-upgrade-older: ## upgrade from the releases that wrote formats 1 and 2, and use their programs with new nodes; one test needs root
+upgrade-older: ## upgrade from v0.1.0 and v0.2.0, which wrote formats 1 and 2, and use their programs with new nodes; one test needs root
 	@$(BUILD_BRIDGE)
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_PACKS) OLD_BIN=$(BIN)/before-packs
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
@@ -303,7 +303,7 @@ bench-commit: bench-driver ## measure durable commits beside those of OLD, on di
 bench-topics: build old bench-driver ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
 	$(TOOLS)/bench topics -bin $(BIN) -old $(OLD_BIN) $(BENCH_FLAGS)
 
-bench-packs: build bench-driver ## measure what packing saves and costs, beside the last release without packs and JetStream (BENCH_FLAGS)
+bench-packs: build bench-driver ## measure what packing saves and costs, beside v0.2.0, which has no packs, and JetStream (BENCH_FLAGS)
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_PACKS) OLD_BIN=$(BIN)/before-packs
 	$(BENCH_BUILD) -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
 	$(TOOLS)/bench packs -bin $(BIN) -old $(BIN)/before-packs -peers $(BIN)/peers $(BENCH_FLAGS)

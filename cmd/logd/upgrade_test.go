@@ -67,7 +67,7 @@ func TestUpgradeSwitchesAnOlderClusterOnlyWhenConfirmed(t *testing.T) {
 func TestUpgradeNamesBothWaysIfTheLeaderCannotSwitch(t *testing.T) {
 	got := logd(t, "", new(olderLeader).start(t)...)
 	require.Equal(t, 1, got.code)
-	require.Regexp(t, "n1.00000001.*release 60640dff.*or stop all nodes", got.stderr)
+	require.Regexp(t, "n1.00000001.*to v0.3.0.*or stop all nodes", got.stderr)
 }
 
 func TestUpgradeAdviceForIDsComesOnce(t *testing.T) {

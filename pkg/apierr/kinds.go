@@ -183,7 +183,7 @@ func (e OtherCluster) GRPCStatus() *status.Status {
 // its proto path, and Why completes the sentence "<field>: ...".
 type Invalid struct {
 	Field, Why string
-	// IsTooLarge is true if a record exceeds the size limit. Nodes and proxies of 60640dff do not set it.
+	// IsTooLarge is true if a record exceeds the size limit. Nodes and proxies of v0.3.0 do not set it.
 	IsTooLarge bool
 }
 

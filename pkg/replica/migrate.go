@@ -118,6 +118,6 @@ func (e *olderMembersError) Error() string {
 			e.format, OldestFormat, strings.Join(e.ids, ", "))
 	}
 	return fmt.Sprintf("the cluster has format %d, which this release does not serve, and an older release runs on %s; nothing was changed. "+
-		"Either stop all nodes and start them with this release, or, without downtime, first upgrade all nodes to 60640dff and run logd operator upgrade",
+		"Either stop all nodes and start them with this release, or, without downtime, first upgrade all nodes to v0.3.0 and run logd operator upgrade",
 		e.format, strings.Join(e.ids, ", "))
 }

@@ -140,7 +140,7 @@ func TestANewNodeAmongOlderMembersChangesNothing(t *testing.T) {
 		for _, n := range newer {
 			o.upgrade(n)
 			time.Sleep(10 * time.Second)
-			o.requireNotServing(n, older.id+".*stop all nodes.*60640dff")
+			o.requireNotServing(n, older.id+".*stop all nodes.*v0.3.0")
 
 			term := n.r.View().Term
 			require.NoError(t, o.leader().r.Transfer(t.Context(), n.id))

@@ -21,7 +21,7 @@ import (
 )
 
 var packsSuite = suite{
-	name: "packs", about: "what packing saves and costs, beside a version without packs", rounds: 5, time: 5 * time.Second,
+	name: "packs", about: "what packing saves and costs, beside v0.2.0, which has no packs", rounds: 5, time: 5 * time.Second,
 	scenarios: []scenario{{"space", space}, {"unary", unaryWhilePacking}, {"burst", burst}, {"sustained", sustained}},
 }
 

@@ -269,8 +269,8 @@ func (w *world) upgradeTooEarly(n *harness.Node) {
 	w.t.Helper()
 	w.stop(n)
 	w.bootWith(bin, n)
-	w.awaitNotReadyReason(n, "stop all nodes", "60640dff", "logd operator upgrade")
-	w.logs(n.Process, "stop all nodes.*60640dff.*logd operator upgrade")
+	w.awaitNotReadyReason(n, "stop all nodes", "v0.3.0", "logd operator upgrade")
+	w.logs(n.Process, "stop all nodes.*v0.3.0.*logd operator upgrade")
 }
 
 // winElection is elect for a node that yields its leadership at once.

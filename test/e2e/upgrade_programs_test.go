@@ -32,16 +32,16 @@ const (
 	formatOfPartitions = 4
 )
 
-// bridgePrograms returns the folder with the programs of the bridge, which is the last release that serves formats 1 to 3.
+// bridgePrograms returns the folder with the programs of the bridge, v0.3.0, which is the last release that serves formats 1 to 3.
 func bridgePrograms(t *testing.T) string { return programsIn(t, bridgeVariable) }
 
 // oldPrograms returns the folder with the programs of the release from which the upgrade starts.
 func oldPrograms(t *testing.T) string { return programsIn(t, oldVariable) }
 
-// programsBeforeTopics returns the folder with the programs of the last release without topics.
+// programsBeforeTopics returns the folder with the programs of v0.1.0, the last release without topics.
 func programsBeforeTopics(t *testing.T) string { return programsIn(t, beforeTopicsVariable) }
 
-// programsBeforePacks returns the folder with the programs of the last release of format 2.
+// programsBeforePacks returns the folder with the programs of v0.2.0, the last release of format 2.
 func programsBeforePacks(t *testing.T) string { return programsIn(t, beforePacksVariable) }
 
 // programsIn skips the test only outside the two upgrade targets. Inside them, a skip would hide a misnamed test.

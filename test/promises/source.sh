@@ -1,15 +1,19 @@
 #!/usr/bin/env bash
 # Copies the source of a release into an empty folder, ready to build. Prints the further build tag that it needs, if any:
 #
-#   source.sh <tag or commit> <folder>
+#   source.sh <number, tag or commit> <folder>
 set -euo pipefail
 release=$1 folder=$2 go=${GO:-go}
 
-if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
+# The first releases have no tags. The table of releases gives their commits.
+commit=$(awk -v number="$release" '$2 == number && $4 ~ /^[0-9a-f]+$/ && length($4) >= 7 { print $4 }' "$(dirname "$0")/../../docs/ops/upgrade.md")
+commit=${commit:-$release}
+
+if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
 	echo "this clone lacks $release: fetch the full history, or set OLD to another commit" >&2
 	exit 1
 fi
-git archive "$release" | tar -x -C "$folder"
+git archive "$commit" | tar -x -C "$folder"
 cd "$folder"
 
 # Early releases pin raft v1.8.0, which we may not use. v1.7.3 has all that they need except one setting, which they

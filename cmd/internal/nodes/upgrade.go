@@ -49,7 +49,7 @@ func planUpgrade(ctx context.Context, connect *cli.Connect, view *nodev1.Cluster
 	plan, err := leader.Upgrade(ctx, &nodev1.UpgradeRequest{DryRun: true})
 	switch {
 	case cli.Code(err) == "Unimplemented":
-		return nil, fmt.Errorf("the version of %s, the leader, cannot switch formats: upgrade all nodes to release 60640dff and run "+
+		return nil, fmt.Errorf("the version of %s, the leader, cannot switch formats: upgrade all nodes to v0.3.0 and run "+
 			"this command again, or stop all nodes and start them with this version", view.GetLeaderId())
 	case apierr.ReasonOf(err) == apierr.ReasonFailed && aimsAtIntermediateFormat(ctx, leader):
 		// Such a leader names only the members that lack its own format, and never itself.

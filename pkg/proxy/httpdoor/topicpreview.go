@@ -27,7 +27,7 @@ func (h topicHandler) preview(ctx context.Context, x *exchange) error {
 		return err
 	}
 	p := resp.GetPreview()
-	if p == nil { // a leader of 60640dff; zeros would say that the change deletes nothing
+	if p == nil { // a leader of v0.3.0; zeros would say that the change deletes nothing
 		return status.Error(codes.Unimplemented, "the leader runs a version of logd that cannot preview a change; upgrade all nodes first")
 	}
 	out := topicPreviewJSON{

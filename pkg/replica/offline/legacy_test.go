@@ -177,7 +177,7 @@ func countRecords(topics map[uint64]topicContents) (n uint64) {
 
 // An import of the export, a salvage and a rebuild must all lead to the same records.
 func TestReleasedNodesOfOlderFormats(t *testing.T) {
-	for archive, format := range map[string]int{"6b97757": entry.FormatLog, "topics/32e62148": entry.FormatTopics} {
+	for archive, format := range map[string]int{"v0.1.0": entry.FormatLog, "topics/v0.2.0": entry.FormatTopics} {
 		t.Run(archive, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				fs := unpackSample(t, archive, "data/")
