@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// version is set by the linker for a release: -X main.version=1.2.3.
+// make sets version through the linker: -X main.version=v1.2.3. Otherwise telemetry.ReadBuild derives one.
 var version = "dev"
 
 func main() { os.Exit(run()) }

@@ -1,42 +1,36 @@
 package telemetry
 
 import (
-	"cmp"
 	"runtime"
 	"runtime/debug"
-	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	release "github.com/logd-io/logd/internal/version"
 )
 
 // Build identifies the program.
 type Build struct {
-	Version  string `json:"version"`            // the release or the version of the commit; "dev" if neither is known
+	Version  string `json:"version"`            // a tag such as v0.5.0, or a number with the commit: v0.5.0+1a2b3c4d
 	Revision string `json:"revision,omitempty"` // the commit, with "+dirty" if there were changes; empty: unknown
 	Go       string `json:"go"`
 }
 
-// ReadBuild returns the version together with what the toolchain has recorded in the binary.
+// ReadBuild returns the version together with what the toolchain has recorded in the binary. If version is empty or
+// "dev", as after a plain go build or go install, it is derived from the tag or the commit.
 func ReadBuild(version string) Build {
-	b := Build{Version: cmp.Or(version, "dev"), Go: runtime.Version()}
+	b := Build{Version: version, Go: runtime.Version()}
 	info, ok := debug.ReadBuildInfo()
+	if version == "" || version == "dev" {
+		b.Version = release.Of(info)
+	}
 	if !ok {
 		return b
 	}
-	if v, released := strings.CutPrefix(info.Main.Version, "v"); released && b.Version == "dev" {
-		b.Version = v // from go install or a checkout
-	}
-	dirty := false
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			b.Revision = s.Value
-		case "vcs.modified":
-			dirty = s.Value == "true"
-		}
-	}
-	if dirty && b.Revision != "" {
+	commit, isDirty := release.Checkout(info)
+	b.Revision = commit
+	if isDirty && commit != "" {
 		b.Revision += "+dirty"
 	}
 	return b
