@@ -2,10 +2,9 @@
 # are pinned in tools/*/go.mod and built from source.
 
 GO      ?= go
-# The version is the tag in a release, the output of git describe in a checkout, and dev in
-# a tarball.
+# The version is the commit's tag, or else a number with the commit, such as v0.5.0+1a2b3c4d.
 GIT     := $(if $(wildcard .git),$(shell git describe --tags --always --dirty 2>/dev/null))
-VERSION ?= $(or $(GIT),dev)
+VERSION ?= $(shell sh internal/version/version.sh)
 REVISION = $(or $(if $(GIT),$(shell git rev-parse HEAD)),unknown)
 PKG     ?= ./...
 
@@ -87,10 +86,10 @@ images: build ## build the docker images logd:dev, with both programs, and logd-
 	docker build $(IMAGE_FLAGS) --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) --target logd -t $(IMAGE) -f deploy/docker/Dockerfile .
 	docker build $(IMAGE_FLAGS) --target client -t $(CLIENT_IMAGE) -f deploy/docker/Dockerfile .
 
-# The tag v1.2.3 gives version 1.2.3. A version without a tag sorts before every tagged
-# version. The same commit always gives identical packages.
+# The tag v1.2.3 gives version 1.2.3. An untagged commit sorts between the releases
+# around it. The same commit always gives identical packages.
 DEB_ARCH    ?= $(shell $(GO) env GOARCH)
-DEB_VERSION ?= $(subst -,+,$(or $(patsubst v%,%,$(filter v%,$(VERSION))),0~$(DEB_DATE).$(VERSION)))
+DEB_VERSION ?= $(shell sh internal/version/version.sh deb '$(VERSION)' '$(DEB_DATE)')
 DEB_EPOCH   := $(or $(if $(GIT),$(shell git log -1 --format=%ct)),1)
 DEB_DATE     = $(shell date -u -d @$(DEB_EPOCH) +%Y%m%d%H%M%S)
 deb: build $(TOOLS)/deb.stamp ## build the Debian packages bin/deb/logd_*.deb and logproxy_*.deb (DEB_VERSION)
@@ -103,6 +102,17 @@ deb: build $(TOOLS)/deb.stamp ## build the Debian packages bin/deb/logd_*.deb an
 		DEB_ARCH=$(DEB_ARCH) DEB_VERSION='$(DEB_VERSION)' SOURCE_DATE_EPOCH=$(DEB_EPOCH) \
 			$(TOOLS)/nfpm package -f deploy/deb/$$package.yaml -p deb -t $(BIN)/deb/; \
 	done
+
+# GOOS and GOARCH are cleared because tools/dist itself runs on this machine.
+DIST_PLATFORMS ?= darwin/amd64 darwin/arm64 linux/amd64 linux/arm64
+.PHONY: dist dist-check
+dist: ## write archives for Linux and macOS, and their checksums, to bin/dist (DIST_PLATFORMS)
+	@rm -rf $(BIN)/dist
+	GOOS= GOARCH= $(GO) run -buildvcs=false ./tools/dist -go $(GO) -version '$(VERSION)' -buildvcs $(if $(GIT),auto,false) \
+		-time $(DEB_EPOCH) -out $(BIN)/dist $(DIST_PLATFORMS)
+
+dist-check: ## run make dist in two clones of HEAD, compare the archives, and check their contents
+	GO=$(GO) tools/dist/check.sh '$(VERSION)' $(DIST_PLATFORMS)
 
 dev: build ## run three nodes and a proxy in one process (DEV_FLAGS)
 	$(BIN)/logd dev $(DEV_FLAGS)

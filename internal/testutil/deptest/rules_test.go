@@ -79,7 +79,7 @@ var importTable = deptest.May{
 		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record", "pkg/registrar",
 	}},
 
-	{Package: "pkg/telemetry"},
+	{Package: "pkg/telemetry", Imports: []string{"internal/version"}},
 	{Package: "pkg/devcluster/clustertest", Imports: []string{"pkg/devcluster", "pkg/client"}},
 	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/membership", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
 	{Package: "internal/settings/named", Imports: []string{"config", "pkg/discovery/zk"}},
@@ -102,6 +102,7 @@ var importTable = deptest.May{
 	{Package: "internal/..."},
 
 	{Package: "examples/...", Imports: []string{"pkg/audit", "config", "pkg/authz", "pkg/api/...", "pkg/apierr", "pkg/client"}},
+	{Package: "tools/dist"},
 	{Package: "tools/monitoring"},
 	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/..."}},
 }
@@ -207,7 +208,7 @@ var testOnly = []string{
 var only = map[string]deptest.Only{
 	"testing": {Library: "testing/...", By: testOnly, Why: "test code stays out of binaries"},
 	"testify": {Library: "github.com/stretchr/testify/...", By: testOnly, Why: "test code stays out of binaries"},
-	"flag":    {Library: "flag", By: []string{"cmd/logd", "cmd/logproxy", "cmd/internal/admincmd", "config", "internal/cli", "cmd/internal/validate", "internal/cli/clitest", "internal/syntax", "examples/...", "test/..."}, Why: "the logic of a command takes plain options"},
+	"flag":    {Library: "flag", By: []string{"cmd/logd", "cmd/logproxy", "cmd/internal/admincmd", "config", "internal/cli", "cmd/internal/validate", "internal/cli/clitest", "internal/syntax", "examples/...", "test/...", "tools/dist"}, Why: "the logic of a command takes plain options"},
 	"porcupine": {
 		Library: "github.com/anishathalye/porcupine/...", By: []string{"test/history/linear"},
 		Why: "it is a second opinion on histories, for tests only",
