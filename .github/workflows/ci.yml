@@ -1,0 +1,31 @@
+# Runs the checks that every change must pass. .ci/run installs the packages that they need.
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    # .ci/run uses the names of Debian's packages. The system tests create network namespaces and mount file systems.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    timeout-minutes: 100 # .ci/run stops itself after 88
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # make upgrade builds earlier releases from the history
+          persist-credentials: false
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
