@@ -16,7 +16,7 @@ fi
 git archive "$commit" | tar -x -C "$folder"
 cd "$folder"
 
-# Early releases pin raft v1.8.0, which we may not use. v1.7.3 has all that they need except one setting, which they
+# v0.1.0 and v0.2.0 pin raft v1.8.0, and are built with v1.7.3. That has all that they need except one setting, which they
 # leave off. It requires an older go-metrics, and therefore an older serf and memberlist. The build tag makes all three
 # report their metrics to that module. go mod edit downloads nothing, while go get would first load the pinned versions.
 if grep -q 'github.com/hashicorp/raft v1\.8\.0' go.mod; then
