@@ -116,7 +116,7 @@ func startProxy(t *testing.T, file, dir, keyFile string) process {
 	environ := append(certificate(t, tlsconf.RoleProxy, shipped.Name, tls...), "LOGPROXY_ADMIN_ADDRESS=127.0.0.1:0")
 	listener := "127.0.0.1:0"
 	if network, _ := shipped.Listener.Network(); network == "unix" {
-		listener = "unix://" + filepath.Join(dir, "proxy.sock")
+		listener = "unix://" + filepath.Join(testutil.SocketDir(t), "proxy.sock")
 	}
 	environ = append(environ, "LOGPROXY_LISTENER_ADDRESS="+listener)
 	if shipped.HasGossip() {

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -37,7 +36,7 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	t.Parallel()
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Heartbeat = 1, 100*time.Millisecond // no other node can begin an election
-		o.Configure = func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+		o.Configure = ownPorts(t)
 	})
 	user, admin := shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}, adminShell(t, c, c.Nodes()[0])
 	node, ctx, files := c.Nodes()[0], t.Context(), t.TempDir()

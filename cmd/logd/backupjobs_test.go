@@ -9,8 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -25,7 +23,7 @@ func TestABackupKeepsJobsInEveryState(t *testing.T) {
 	t.Parallel()
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Heartbeat = 1, 100*time.Millisecond
-		o.Configure = func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+		o.Configure = ownPorts(t)
 	})
 	node, ctx, files := c.Nodes()[0], t.Context(), t.TempDir()
 	sh, dir, conn := adminShell(t, c, node), node.Config().DataDir, dialAdmin(t, c, node)
@@ -126,7 +124,7 @@ func TestABackupKeepsPinnedRecords(t *testing.T) {
 	t.Parallel()
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Heartbeat = 1, 100*time.Millisecond
-		o.Configure = func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+		o.Configure = ownPorts(t)
 	})
 	node, ctx, files := c.Nodes()[0], t.Context(), t.TempDir()
 	sh, dir, topics := adminShell(t, c, node), node.Config().DataDir, logv1.NewTopicsClient(dialAdmin(t, c, node))

@@ -203,7 +203,7 @@ func TestConsumerUsageErrors(t *testing.T) {
 
 func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	t.Parallel()
-	c := clustertest.Start(t, func(o *devcluster.Options) { o.Configure = ownLoopback })
+	c := clustertest.Start(t, func(o *devcluster.Options) { o.Configure = ownPorts(t) })
 	leader, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)
 	follower := otherNode(c, leader)

@@ -21,7 +21,7 @@ import (
 )
 
 func devOptions(t *testing.T) devcluster.Options {
-	return devcluster.Options{Dir: t.TempDir(), Nodes: 3, AnyPort: true, Heartbeat: time.Second, Version: "1.2.3", Configure: ownLoopback}
+	return devcluster.Options{Dir: t.TempDir(), Nodes: 3, AnyPort: true, Heartbeat: time.Second, Version: "1.2.3", Configure: ownPorts(t)}
 }
 
 // waitClusterReady waits until every node has caught up with a leader, and the proxy serves.

@@ -175,7 +175,7 @@ func TestAProxySharesNoErasedRecord(t *testing.T) {
 
 func TestEraseWaitsForEveryMember(t *testing.T) {
 	t.Parallel()
-	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 3, ownLoopback })
+	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 3, ownPorts(t) })
 	shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}.ok("produce -topic t secret-value")
 	away, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)
@@ -203,7 +203,7 @@ func TestEraseWaitsForEveryMember(t *testing.T) {
 
 // openMirrorOf starts a target, and returns a mirror that does not run yet, with its configuration file.
 func openMirrorOf(t *testing.T, source *devcluster.Cluster) (*devcluster.Cluster, *mirror.Mirror, string) {
-	target := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownLoopback })
+	target := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownPorts(t) })
 	block := func(c *devcluster.Cluster) string {
 		f := c.Files(tlsconf.RoleAdmin)
 		return fmt.Sprintf("{\naddresses = [%q]\ntls {\nca_file = %q\ncert_file = %q\nkey_file = %q\n}\n}\n", c.Nodes()[0].Addr(), f.CA, f.Cert, f.Key)

@@ -32,7 +32,7 @@ func awaitNoFileWith(t *testing.T, c *devcluster.Cluster, text string) {
 
 func TestAnErasedKeyLeavesEveryDisk(t *testing.T) {
 	t.Parallel()
-	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 3, ownLoopback })
+	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 3, ownPorts(t) })
 	user := shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}
 	user.ok("topic create -keys history t")
 	user.ok("topic create -keys newest n")

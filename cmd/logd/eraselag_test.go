@@ -12,7 +12,7 @@ import (
 
 func TestErasingAndCompactingKeepTheLagInEveryPartition(t *testing.T) {
 	t.Parallel()
-	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownLoopback })
+	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownPorts(t) })
 	user := shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}
 	user.ok("topic create -keys newest -partitions 2 -compaction-lag 7d rates")
 	for _, partition := range []string{"rates:0", "rates:1"} {

@@ -174,11 +174,28 @@ func TestAForwardToNowhereIsNamed(t *testing.T) {
 	require.Contains(t, got.stderr, "If you use kubectl port-forward")
 }
 
-// insideIP is the only source from which hidden nodes accept connections.
-var insideIP = net.IPv4(127, 0, 0, 2)
+// inside knows the connections of dialFromInside, which are the only ones that hidden nodes accept.
+var inside = struct {
+	sync.Mutex                    // held during a dial, so that a listener cannot look for its connection too early
+	pending    map[[2]string]bool // the source and destination of each connection that is not accepted yet
+}{pending: map[[2]string]bool{}}
 
 func dialFromInside(ctx context.Context, network, address string) (net.Conn, error) {
-	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: insideIP}}).DialContext(ctx, network, address)
+	inside.Lock()
+	defer inside.Unlock()
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err == nil {
+		inside.pending[[2]string{conn.LocalAddr().String(), conn.RemoteAddr().String()}] = true
+	}
+	return conn, err
+}
+
+func isFromInside(accepted net.Conn) bool {
+	inside.Lock()
+	defer inside.Unlock()
+	ends := [2]string{accepted.RemoteAddr().String(), accepted.LocalAddr().String()}
+	defer delete(inside.pending, ends)
+	return inside.pending[ends]
 }
 
 type hiddenListener struct{ net.Listener }
@@ -186,7 +203,7 @@ type hiddenListener struct{ net.Listener }
 func (l hiddenListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
-		if err != nil || conn.RemoteAddr().(*net.TCPAddr).IP.Equal(insideIP) {
+		if err != nil || isFromInside(conn) {
 			return conn, err
 		}
 		conn.Close()

@@ -4,9 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/portblock"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -112,8 +111,16 @@ func waitReadyNodes(t *testing.T, made provision.Result, nodes int) (args []stri
 	return args
 }
 
-// randomLoopback returns a random loopback address, which is probably unused.
-func randomLoopback() string { return fmt.Sprintf("127.%d.%d.1", 1+rand.IntN(254), rand.IntN(255)) }
+// localMachine is a machine for logd init -in-place, with ports of the test's own.
+type localMachine struct {
+	addr    string // for -nodes or -proxies; a node listens there
+	sidecar string // where its proxy listens for clients
+}
+
+func newLocalMachine(t *testing.T) localMachine {
+	first := testutil.Ports(t)
+	return localMachine{addr: portblock.Addr(first), sidecar: portblock.Addr(first + 10)}
+}
 
 // Each process has its own terminal, which need not be in the directory where init ran.
 func TestInitInPlacePrintsAbsolutePaths(t *testing.T) {
@@ -130,20 +137,21 @@ func TestInitInPlacePrintsAbsolutePaths(t *testing.T) {
 
 func TestInitMakesAClusterThatRunsAndGrows(t *testing.T) {
 	t.Parallel()
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
-	made := initIn(t, dir, "-in-place", "-nodes", fmt.Sprintf("%[1]s:7000,%[1]s:7020,%[1]s:7040", host), "-proxies", host+":7060")
+	dir, r := filepath.Join(t.TempDir(), "cluster"), processStops{}
+	nodes, app := []string{testutil.UnusedAddr(t), testutil.UnusedAddr(t), testutil.UnusedAddr(t)}, newLocalMachine(t)
+	made := initIn(t, dir, "-in-place", "-nodes", strings.Join(nodes, ","), "-proxies", app.addr)
 	require.Empty(t, made.Warnings)
 	require.Len(t, made.Steps[0].Commands, 4)
 	for _, command := range made.Steps[0].Commands {
 		r.start(t, command)
 	}
 	waitReadyNodes(t, made, 3)
-	sidecar := host + ":7070"
+	sidecar := app.sidecar
 	require.Eventually(t, func() bool { return logd(t, "hello\n", "produce", "-address", sidecar).code == 0 }, testTimeout, 50*time.Millisecond)
 	require.Equal(t, result{0, "hello\n", ""}, logd(t, "", "consume", "-address", sidecar, "-n", "1"))
 
 	before := readTree(t, dir)
-	made = initIn(t, dir, "-nodes", host+":7080")
+	made = initIn(t, dir, "-nodes", testutil.UnusedAddr(t))
 	require.Equal(t, []string{"node4/logd"}, made.Made)
 	require.Equal(t, []string{"4 nodes are no safer than 3: take an odd number"}, made.Warnings)
 	after := readTree(t, dir)
@@ -156,15 +164,17 @@ func TestInitMakesAClusterThatRunsAndGrows(t *testing.T) {
 }
 
 func TestInitOneMachineGrows(t *testing.T) {
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
-	made := initIn(t, dir, "-in-place", "-nodes", host+":7000")
+	dir, r := filepath.Join(t.TempDir(), "cluster"), processStops{}
+	first := testutil.UnusedAddr(t)
+	made := initIn(t, dir, "-in-place", "-nodes", first)
 	startFirstNode := made.Steps[0].Commands[0]
 	r.start(t, startFirstNode)
 	args := waitReadyNodes(t, made, 1)
 	got := logd(t, "hello\n", append([]string{"produce"}, args[1:]...)...)
 	require.Equal(t, 0, got.code, got.stderr)
 
-	made = initIn(t, dir, "-nodes", fmt.Sprintf("%[1]s:7020,%[1]s:7040", host))
+	second := testutil.UnusedAddr(t)
+	made = initIn(t, dir, "-nodes", second+","+testutil.UnusedAddr(t))
 	require.Equal(t, []string{"node2/logd", "node3/logd", "node1/logd.hcl.new"}, made.Made)
 	for _, command := range made.Steps[0].Commands {
 		waitReady(t, r.start(t, command))
@@ -184,7 +194,7 @@ func TestInitOneMachineGrows(t *testing.T) {
 	require.NoError(t, os.WriteFile(copied[2], text, 0o600))
 	r["node1"]()
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "node1", "logd-data")))
-	args[2] = host + ":7020"
+	args[2] = second
 	got = logd(t, "", append([]string{"operator", "raft", "list-peers", "-format", "json"}, args[1:]...)...)
 	var peers []struct {
 		ID string `json:"id"`
@@ -198,7 +208,7 @@ func TestInitOneMachineGrows(t *testing.T) {
 		}
 	}
 	waitReady(t, r.start(t, startFirstNode))
-	args[2] = host + ":7000"
+	args[2] = first
 	require.Equal(t, result{0, "hello\n", ""}, logd(t, "", append([]string{"consume", "-n", "1"}, args[1:]...)...))
 }
 
@@ -333,17 +343,18 @@ func TestInitRefusesInvalidFlags(t *testing.T) {
 }
 
 func TestInitGivesAnApplicationOnePrincipalThatNoOtherCanUse(t *testing.T) {
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
-	waitReady(t, r.start(t, initIn(t, dir, "-in-place", "-nodes", host+":7000").Steps[0].Commands[0]))
-	for _, command := range initIn(t, dir, "-proxies", host+":7020,"+host+":7040", "-app", "shop").Steps[0].Commands {
+	dir, r := filepath.Join(t.TempDir(), "cluster"), processStops{}
+	waitReady(t, r.start(t, initIn(t, dir, "-in-place", "-nodes", testutil.UnusedAddr(t)).Steps[0].Commands[0]))
+	shop1, shop2, other := newLocalMachine(t), newLocalMachine(t), newLocalMachine(t)
+	for _, command := range initIn(t, dir, "-proxies", shop1.addr+","+shop2.addr, "-app", "shop").Steps[0].Commands {
 		waitReady(t, r.start(t, command))
 	}
-	startOther := initIn(t, dir, "-proxies", host+":7060").Steps[0].Commands[0]
+	startOther := initIn(t, dir, "-proxies", other.addr).Steps[0].Commands[0]
 	waitReady(t, r.start(t, startOther))
 
 	var offsets []uint64
-	for _, port := range []string{":7030", ":7050", ":7070"} {
-		c, err := client.Dial(host+port, nil)
+	for _, m := range []localMachine{shop1, shop2, other} {
+		c, err := client.Dial(m.sidecar, nil)
 		require.NoError(t, err)
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "logd-request-id", "order-1")
 		got, err := logv1.NewLogClient(c.Conn()).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("paid")}})
@@ -360,7 +371,7 @@ func TestInitGivesAnApplicationOnePrincipalThatNoOtherCanUse(t *testing.T) {
 	testutil.ReplaceFile(t, file, strings.Replace(string(text), `"proxy/proxy3"`, `"proxy/shop"`, 1))
 	r.start(t, startOther)
 	require.Eventually(t, func() bool {
-		return strings.Contains(logd(t, "", "consume", "-address", host+":7070", "-n", "1").stderr, "proxy3 may not impersonate proxy/shop")
+		return strings.Contains(logd(t, "", "consume", "-address", other.sidecar, "-n", "1").stderr, "proxy3 may not impersonate proxy/shop")
 	}, testTimeout, 50*time.Millisecond)
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
@@ -24,7 +23,7 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Heartbeat = 1, 100*time.Millisecond
 		o.Configure = func(n *config.Node) {
-			n.BindAddr = testutil.Loopback(n.DataDir)
+			ownPorts(t)(n)
 			n.Bucket = config.Bucket{
 				URL: "s3://logd/p", Endpoint: server.Endpoint, CredentialsFile: server.CredentialsFile, RestorePointInterval: time.Second, DeleteDelay: time.Hour,
 			}

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/portblock"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -28,11 +30,12 @@ func TestAClusterRunsOnStandardSPIFFEIDs(t *testing.T) {
 	require.NotNil(t, manual)
 	settings := strings.Replace(manual[1], "[", `["storage/node2=`+ns+`logd/sa/node2",`, 1)
 
-	ca, host, key, r := tlstest.NewCA(t, "company"), randomLoopback(), membership.GenerateKey(), processStops{}
+	ca, key, r := tlstest.NewCA(t, "company"), membership.GenerateKey(), processStops{}
+	node1, node2, web, gateway := testutil.Ports(t), testutil.Ports(t), testutil.Ports(t), testutil.Ports(t)
 	write := func(format string, args ...any) string {
 		file := filepath.Join(t.TempDir(), "etc", "file") // processStops names a process by the directory above etc
 		require.NoError(t, os.Mkdir(filepath.Dir(file), 0o700))
-		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, strings.NewReplacer("; ", "\n", "HOST", host).Replace(format), args...), 0o600))
+		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, strings.NewReplacer("; ", "\n", "HOST", "127.0.0.1").Replace(format), args...), 0o600))
 		return file
 	}
 	tlsBlock := func(account string) string {
@@ -47,37 +50,37 @@ func TestAClusterRunsOnStandardSPIFFEIDs(t *testing.T) {
 	}
 	proxy := func(account string, port int, listenerTLS string) string {
 		return write(`%s; upstream {; %s}; listener {; address = "HOST:%d"; %s}; admin { address = "HOST:0" }; `+
-			`gossip {; address = "HOST:0"; retry_join = ["HOST:7001"]; key = %q; }`, settings, tlsBlock(account), port, listenerTLS, key)
+			`gossip {; address = "HOST:0"; retry_join = ["HOST:%d"]; key = %q; }`, settings, tlsBlock(account), port, listenerTLS, node1+1, key)
 	}
-	first := node("node1", 7000, "bootstrap_expect = 1")
+	first := node("node1", node1, "bootstrap_expect = 1")
 	waitReady(t, r.start(t, "logd agent -config "+first))
-	waitReady(t, r.start(t, "logd agent -config "+node("node2", 7010, `retry_join = ["`+host+`:7001"]`)))
-	waitReady(t, r.start(t, "logproxy agent -config "+proxy("shop/sa/web", 7020, "")))
-	waitReady(t, r.start(t, "logproxy agent -config "+proxy("logd/sa/gateway", 7030, tlsBlock("logd/sa/gateway"))))
+	waitReady(t, r.start(t, "logd agent -config "+node("node2", node2, `retry_join = ["`+portblock.Addr(node1+1)+`"]`)))
+	waitReady(t, r.start(t, "logproxy agent -config "+proxy("shop/sa/web", web, "")))
+	waitReady(t, r.start(t, "logproxy agent -config "+proxy("logd/sa/gateway", gateway, tlsBlock("logd/sa/gateway"))))
 
 	conf, err := config.LoadNode(config.From{Paths: []string{first}})
 	require.NoError(t, err)
 	rules := "LOGD_SPIFFE_ROLES=" + strings.Join(conf.SPIFFERoles, ", ")
-	as := func(f tlsconf.Files, port, command string) result {
-		return logdIn(t, []string{rules, "LOGD_CACERT=" + f.CA, "LOGD_CERT=" + f.Cert, "LOGD_KEY=" + f.Key, "LOGD_ADDR=" + host + port}, "", strings.Fields(command)...)
+	as := func(f tlsconf.Files, port int, command string) result {
+		return logdIn(t, []string{rules, "LOGD_CACERT=" + f.CA, "LOGD_CERT=" + f.Cert, "LOGD_KEY=" + f.Key, "LOGD_ADDR=" + portblock.Addr(port)}, "", strings.Fields(command)...)
 	}
-	got := logd(t, "", "produce", "-address", host+":7020", "-topic", "orders.eu", "paid")
+	got := logd(t, "", "produce", "-address", portblock.Addr(web), "-topic", "orders.eu", "paid")
 	require.Zero(t, got.code, got.stderr)
 	const read = "consume -topic orders.eu -from earliest -follow -n 1"
 	report, ops := ca.SVID(t, ns+"batch/sa/report"), ca.SVID(t, ns+"logd/sa/ops")
-	for _, port := range []string{":7000", ":7030"} {
+	for _, port := range []int{node1, gateway} {
 		require.Equal(t, "paid\n", as(report, port, read).stdout)
 		require.Regexp(t, "batch/sa/web.* may not consume", as(ca.SVID(t, ns+"batch/sa/web"), port, read).stderr)
 	}
-	require.Contains(t, as(ops, ":7000", "members").stdout, "node2")
-	require.Contains(t, as(ops, "", "tls show -ca "+ops.CA+" "+ops.Cert).stdout, "Role: admin")
+	require.Contains(t, as(ops, node1, "members").stdout, "node2")
+	require.Contains(t, as(ops, node1, "tls show -ca "+ops.CA+" "+ops.Cert).stdout, "Role: admin")
 
 	mapping, err := tlsconf.ParseMapping("", conf.SPIFFERoles)
 	require.NoError(t, err)
 	get := func(f tlsconf.Files) (string, error) {
 		source, err := mapping.Load(f)
 		require.NoError(t, err)
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+host+":7030/v1/topics/orders.eu/records/0", nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+portblock.Addr(gateway)+"/v1/topics/orders.eu/records/0", nil)
 		require.NoError(t, err)
 		resp, err := (&http.Transport{TLSClientConfig: source.Client("", "", ""), DisableKeepAlives: true}).RoundTrip(req)
 		if err != nil {

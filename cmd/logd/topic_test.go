@@ -51,7 +51,7 @@ func (s shell) ok(line string, more ...string) string {
 // proxy, and the other connects to the node as an administrator.
 func oneNode(t *testing.T) (c *devcluster.Cluster, user, admin shell) {
 	t.Parallel()
-	c = clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownLoopback })
+	c = clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownPorts(t) })
 	return c, shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}, adminShell(t, c, c.Nodes()[0])
 }
 
@@ -63,8 +63,10 @@ func otherNode(c *devcluster.Cluster, n *devcluster.Node) *devcluster.Node {
 	return c.Nodes()[1]
 }
 
-// ownLoopback gives a node an address on which no other test takes its ports while it is down.
-func ownLoopback(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+// ownPorts returns a function that gives a node ports which no other test takes while the node is down.
+func ownPorts(t *testing.T) func(*config.Node) {
+	return func(n *config.Node) { n.Ports.RPC, n.Ports.Gossip, n.Ports.Admin = testutil.NodePorts(t) }
+}
 
 func adminShell(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) shell {
 	f := c.Files(tlsconf.RoleAdmin)

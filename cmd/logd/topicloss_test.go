@@ -39,7 +39,7 @@ func TestChangesLoseNothingUnasked(t *testing.T) {
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes = 1
 		o.Configure = func(n *config.Node) {
-			ownLoopback(n)
+			ownPorts(t)(n)
 			n.Retain.Age = 48 * time.Hour
 			n.Declared = []config.Topic{{Name: "audit", RetainAge: 72 * time.Hour}}
 		}

@@ -38,7 +38,8 @@ func TestFillAndRun(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cluster := must(devcluster.Start(devcluster.Options{
-		Dir: t.TempDir(), Nodes: 1, AnyPort: true, Configure: func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) },
+		Dir: t.TempDir(), Nodes: 1, AnyPort: true,
+		Configure: func(n *config.Node) { n.Ports.RPC, n.Ports.Gossip, n.Ports.Admin = testutil.NodePorts(t) },
 	}))
 	defer func() { require.NoError(t, cluster.Close()) }()
 	require.NoError(t, cluster.Ready(ctx))

@@ -1,34 +1,61 @@
 package testutil
 
 import (
-	"hash/maphash"
 	"net"
-	"runtime"
+	"os"
 	"testing"
+
+	"github.com/logd-io/logd/internal/testutil/portblock"
 )
 
-var loopbackSeed = maphash.MakeSeed()
-
-// Loopback returns one of 16 million loopback addresses, within a process always the same for a key. A server
-// that binds its old port again needs one: on 127.0.0.1, another test or an outgoing connection may have taken
-// the port meanwhile. Systems other than Linux have only 127.0.0.1.
-func Loopback(key string) string {
-	if runtime.GOOS != "linux" {
-		return "127.0.0.1"
+// Ports returns the first of portblock.Size consecutive ports on 127.0.0.1 that belong to the test until it ends. A
+// server that binds its port again after a restart needs them: a port that the system chose may be taken meanwhile.
+func Ports(t testing.TB) (first int) {
+	t.Helper()
+	block, err := portblock.Reserve()
+	if err != nil {
+		t.Fatal(err)
 	}
-	h := maphash.String(loopbackSeed, key)
-	return net.IPv4(127, byte(1+h%254), byte(h>>16), byte(1+(h>>24)%254)).String()
+	t.Cleanup(block.Close)
+	return block.First
 }
 
-// UnusedAddr returns a host:port on the test's own loopback address. No server listens there.
+// NodePorts returns three ports of the test's own, for a node that restarts.
+func NodePorts(t testing.TB) (rpc, gossip, admin int) {
+	t.Helper()
+	first := Ports(t)
+	return first, first + 1, first + 2
+}
+
+// UnusedAddr returns a host:port with a port of the test's own. No server listens there, unless the test starts one.
 func UnusedAddr(t testing.TB) string {
 	t.Helper()
-	lis, err := net.Listen("tcp", Loopback(t.Name())+":0")
+	return portblock.Addr(Ports(t))
+}
+
+// NeedLoopback skips the test unless this system has the loopback address ip. Linux has all of 127.0.0.0/8, and macOS
+// only 127.0.0.1. It is for tests about addresses. Servers that only have to be apart use Ports.
+func NeedLoopback(t testing.TB, ip string) {
+	t.Helper()
+	lis, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
 	if err != nil {
-		t.Fatalf("find an unused port: %v", err)
+		t.Skipf("the test needs several loopback addresses, and this system lacks %s", ip)
 	}
-	if err := lis.Close(); err != nil {
-		t.Fatalf("release the port: %v", err)
+	_ = lis.Close()
+}
+
+// SocketDir is like t.TempDir, but its path is short enough for unix sockets, which may have only 103 bytes on macOS.
+// The system's temporary directory takes 49 of them there, and t.TempDir adds the name of the test.
+func SocketDir(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "")
+	if err != nil {
+		t.Fatal(err)
 	}
-	return lis.Addr().String()
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,6 +44,7 @@ type world struct {
 	join []string // gossip addresses of the running nodes
 
 	heartbeat time.Duration // the nodes' Raft heartbeat setting
+	ports     sync.Map      // key of portsOf → config.Ports
 }
 
 func newWorld(t *testing.T) *world {
@@ -53,12 +55,23 @@ func (w *world) files(role tlsconf.Role, name string) tlsconf.Files {
 	return w.ca.Files(w.t, role, name)
 }
 
+// portsOf returns ports that no other socket takes while their node is down. A key always gets the same ones.
+func (w *world) portsOf(key string) config.Ports {
+	if known, ok := w.ports.Load(key); ok {
+		return known.(config.Ports)
+	}
+	var p config.Ports
+	p.RPC, p.Gossip, p.Admin = testutil.NodePorts(w.t)
+	w.ports.Store(key, p)
+	return p
+}
+
 func (w *world) config(name string, expect int) config.Node {
 	f := w.files(tlsconf.RoleStorage, name)
 	c := config.DefaultNode()
 	c.Name, c.Cluster = name, cluster
 	c.DataDir = filepath.Join(w.dir, name)
-	c.BindAddr, c.Ports = testutil.Loopback(c.DataDir), config.Ports{}
+	c.BindAddr, c.Ports = "127.0.0.1", w.portsOf(c.DataDir)
 	c.BootstrapExpect = expect
 	c.RetryJoin = w.join
 	c.GossipKey = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
@@ -281,7 +294,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 	require.Equal(t, off+1, w.produce("after", rest...))
 
 	conf := w.config(name, 3)
-	conf.RetryJoin = nil // the node remembers its peers
+	conf.RetryJoin, conf.Ports = nil, config.Ports{} // the node remembers its peers and its ports
 	back := w.start(conf)
 	require.Equal(t, id, back.ID())
 	require.Equal(t, []string{addr, gossip, admin}, []string{back.Addr(), back.GossipAddr(), back.AdminAddr()})

@@ -32,12 +32,12 @@ func (w *world) copyDataDir(c config.Node) config.Node {
 		require.NoError(w.t, os.RemoveAll(c.DataDir))
 		return os.CopyFS(c.DataDir, os.DirFS(filepath.Join(w.dir, c.Name)))
 	})
-	return onOtherHost(c)
+	return w.elsewhere(c)
 }
 
-// onOtherHost returns c with the address of another machine and the same ports.
-func onOtherHost(c config.Node) config.Node {
-	c.BindAddr = testutil.Loopback(c.DataDir + " elsewhere")
+// elsewhere returns c with other ports. They stand for another machine, since nodes compare whole addresses.
+func (w *world) elsewhere(c config.Node) config.Node {
+	c.Ports = w.portsOf(c.DataDir + " elsewhere")
 	return c
 }
 
@@ -154,7 +154,7 @@ func TestTheSearchForAnotherProcessCanBeStopped(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.stoppedSingleNode()
-	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(onOtherHost(c).BindAddr+":8400\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(testutil.UnusedAddr(t)+"\n"), 0o600))
 	n := w.startSearching(c, nil)
 	n.drain()
 	require.FileExists(t, filepath.Join(c.DataDir, "conflict"), "an interrupted search keeps the conflict file")
@@ -169,7 +169,7 @@ func TestAKilledNodeMoves(t *testing.T) {
 	n := w.start(c)
 	n.waitUntil("ready", isReady)
 	n.crash()
-	n = w.start(onOtherHost(c))
+	n = w.start(w.elsewhere(c))
 	n.waitUntil("ready", isReady)
 }
 

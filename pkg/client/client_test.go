@@ -217,7 +217,7 @@ func TestMutualTLSAndUnixSocket(t *testing.T) {
 		require.NoError(t, err)
 	})
 	t.Run("unix socket", func(t *testing.T) {
-		path := t.TempDir() + "/log.sock"
+		path := testutil.SocketDir(t) + "/log.sock"
 		lis, err := net.Listen("unix", path)
 		require.NoError(t, err)
 		serve(t, &service{}, lis)

@@ -28,13 +28,12 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 const timeout = 90 * time.Second
 
-// withOwnAddresses returns opt, changed so that each node has a loopback address of its own. No other socket then takes
-// a node's ports while the node is down.
-func withOwnAddresses(opt devcluster.Options) devcluster.Options {
+// withOwnPorts returns opt, changed so that each node has ports that no other socket takes while the node is down.
+func withOwnPorts(t testing.TB, opt devcluster.Options) devcluster.Options {
 	configure := opt.Configure
 	opt.AnyPort, opt.Heartbeat = true, max(opt.Heartbeat, time.Second)
 	opt.Configure = func(c *config.Node) {
-		c.BindAddr = testutil.Loopback(c.DataDir)
+		c.Ports.RPC, c.Ports.Gossip, c.Ports.Admin = testutil.NodePorts(t)
 		if configure != nil {
 			configure(c)
 		}
@@ -47,7 +46,7 @@ func start(t *testing.T, opt devcluster.Options) *devcluster.Cluster {
 	if testing.Verbose() {
 		opt.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	}
-	c, err := devcluster.Start(withOwnAddresses(opt))
+	c, err := devcluster.Start(withOwnPorts(t, opt))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, c.Close())
@@ -139,7 +138,7 @@ func TestPartitionedLeaderIsReplaced(t *testing.T) {
 func TestAClusterRestartsFromItsDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	c, err := devcluster.Start(withOwnAddresses(devcluster.Options{Dir: dir, Nodes: 1}))
+	c, err := devcluster.Start(withOwnPorts(t, devcluster.Options{Dir: dir, Nodes: 1}))
 	require.NoError(t, err)
 	leader(t, c)
 	addr := c.Nodes()[0].Addr()

@@ -64,7 +64,7 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 		c.Log.SegmentSize = 64 << 10
 		c.Retain.Size = 256 << 10 // deleting records makes a checkpoint due
 	}}
-	c, err := devcluster.Start(withOwnAddresses(opt))
+	c, err := devcluster.Start(withOwnPorts(t, opt))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	log := proxyClient(t, c)

@@ -256,11 +256,7 @@ func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
 }
 
 func TestRunJoinsAMemberThatStartsLater(t *testing.T) {
-	lis, err := net.Listen("tcp", anyPort())
-	require.NoError(t, err)
-	later := lis.Addr().String()
-	require.NoError(t, lis.Close())
-
+	later := testutil.UnusedAddr(t)
 	cfg := config("n1", membership.RoleStorage)
 	cfg.RetryJoin = []string{later, "host.invalid:1"}
 	reg := prometheus.NewPedanticRegistry()

@@ -2,7 +2,6 @@ package membership_test
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -22,12 +21,10 @@ const timeout = time.Minute
 
 var key = []byte("0123456789abcdef0123456789abcdef")
 
-// anyPort returns a new loopback address with port 0. No other socket uses that address, so a member can bind the same
-// port again later.
-func anyPort() string { return testutil.Loopback(rand.Text()) + ":0" }
+const anyPort = "127.0.0.1:0"
 
 func config(id string, role membership.Role) membership.Config {
-	return membership.Config{ID: id, Role: role, BindAddr: anyPort(), Label: "test", Key: key}
+	return membership.Config{ID: id, Role: role, BindAddr: anyPort, Label: "test", Key: key}
 }
 
 // testMember is a Gossip whose Run method runs until the test calls stop.
@@ -37,8 +34,12 @@ type testMember struct {
 	stop  func() error
 }
 
+// start runs a member. For anyPort, it chooses a port of the test's own, so that a member can bind it again later.
 func start(t *testing.T, cfg membership.Config) *testMember {
 	t.Helper()
+	if cfg.BindAddr == anyPort {
+		cfg.BindAddr = testutil.UnusedAddr(t)
+	}
 	g, err := membership.Open(cfg)
 	require.NoError(t, err)
 	return run(t, g)

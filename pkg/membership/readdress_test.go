@@ -1,13 +1,13 @@
 package membership_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/net/dial"
 	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 	"github.com/logd-io/logd/pkg/membership"
 )
@@ -16,7 +16,8 @@ func TestAMemberFollowsItsAdvertisedName(t *testing.T) {
 	for _, role := range []membership.Role{membership.RoleStorage, membership.RoleProxy} {
 		t.Run(string(role), func(t *testing.T) {
 			t.Parallel()
-			stale := strings.TrimSuffix(anyPort(), ":0")
+			const stale = "127.0.0.2"
+			testutil.NeedLoopback(t, stale)
 			s := dnstest.New(t)
 			s.Set("m.test.", stale)
 			names, err := dial.New(dial.Config{Resolver: &lookup.Resolver{Nameserver: s.Dial}})
@@ -34,7 +35,7 @@ func TestAMemberFollowsItsAdvertisedName(t *testing.T) {
 			awaitAliveAt(t, m, "n1", n1.Addr())
 			m.SetTags(func(tags *membership.Tags) { tags.Version = "changed" })
 
-			s.Set("m.test.", strings.TrimSuffix(cfg.BindAddr, ":0"))
+			s.Set("m.test.", "127.0.0.1")
 			awaitAliveAt(t, m, "m", m.Addr())
 			awaitAliveAt(t, n1, "m", m.Addr())
 			require.Equal(t, "changed", find(n1, "m").Version)

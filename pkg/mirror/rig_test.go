@@ -38,7 +38,8 @@ func newSite(t *testing.T, changes ...func(*config.Node)) *site {
 		o.Nodes, o.Heartbeat, o.Logger = 1, 50*time.Millisecond, nil
 		o.Kafka = []string{"127.0.0.1:0"}
 		o.Configure = func(n *config.Node) {
-			n.BindAddr, n.Log.SegmentSize, n.Log.CacheSize = testutil.Loopback(n.DataDir), 2*config.MiB, config.MiB
+			n.Ports.RPC, n.Ports.Gossip, n.Ports.Admin = testutil.NodePorts(t)
+			n.Log.SegmentSize, n.Log.CacheSize = 2*config.MiB, config.MiB
 			for _, change := range changes {
 				change(n)
 			}

@@ -48,8 +48,11 @@ func TestPlaintextIsRefusedWhereOthersCanReachIt(t *testing.T) {
 			require.ErrorContains(t, err, "listener.address")
 		})
 	}
-	for _, addr := range []string{"127.0.0.1:0", "127.0.0.9:0", "localhost:0", filepath.Join(t.TempDir(), "a.sock"), "unix://" + filepath.Join(t.TempDir(), "b.sock")} {
+	for _, addr := range []string{"127.0.0.1:0", "127.0.0.9:0", "localhost:0", filepath.Join(testutil.SocketDir(t), "a.sock"), "unix://" + filepath.Join(testutil.SocketDir(t), "b.sock")} {
 		t.Run(addr, func(t *testing.T) {
+			if addr == "127.0.0.9:0" {
+				testutil.NeedLoopback(t, "127.0.0.9")
+			}
 			c := conf(t, ca, n)
 			c.Listener.Address = addr
 			p, err := proxy.Open(c, proxy.Deps{})
@@ -63,7 +66,7 @@ func TestPlaintextIsRefusedWhereOthersCanReachIt(t *testing.T) {
 func TestUnixSocket(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	path := filepath.Join(t.TempDir(), "logproxy.sock")
+	path := filepath.Join(testutil.SocketDir(t), "logproxy.sock")
 	// Leave a socket file behind, as a killed process does.
 	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	require.NoError(t, err)
@@ -153,7 +156,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	n := startNode(t, ca)
 	c := conf(t, ca, n)
 	c.DataDir = filepath.Join(t.TempDir(), "data")
-	c.Listener.Address = testutil.Loopback(c.DataDir) + ":0"
+	c.Listener.Address = testutil.UnusedAddr(t)
 
 	p, err := proxy.Open(c, proxy.Deps{})
 	require.NoError(t, err)
@@ -168,6 +171,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.NoError(t, p.Close())
 	previousAddr := p.Addr()
 
+	c.Listener.Address = "127.0.0.1:0"
 	r := run(t, c)
 	require.Equal(t, previousAddr, r.Addr(), "port 0 reuses the previous port")
 	r.awaitReady(t)
@@ -319,11 +323,14 @@ func TestListenerWithTLS(t *testing.T) {
 
 	// A proxy that listens on all addresses gives each client the address that the client connected to.
 	for _, host := range []string{"127.0.0.1", "127.0.0.7"} {
-		dialed := net.JoinHostPort(host, port)
-		servers, err := logv1.NewLogClient(testutil.Dial(t, dialed, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
-		require.NoError(t, err)
-		require.Len(t, servers.Servers, 1)
-		require.Equal(t, dialed, servers.Servers[0].RpcAddr)
+		t.Run(host, func(t *testing.T) {
+			testutil.NeedLoopback(t, host)
+			dialed := net.JoinHostPort(host, port)
+			servers, err := logv1.NewLogClient(testutil.Dial(t, dialed, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
+			require.NoError(t, err)
+			require.Len(t, servers.Servers, 1)
+			require.Equal(t, dialed, servers.Servers[0].RpcAddr)
+		})
 	}
 
 	for role, name := range map[tlsconf.Role]string{tlsconf.RoleClient: "app", tlsconf.RoleAdmin: "root"} {

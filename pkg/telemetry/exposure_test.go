@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/admintest"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -70,6 +71,7 @@ func TestAdminFromElsewhere(t *testing.T) {
 
 // A service mesh's sidecar forwards outside connections from a loopback address.
 func TestAMeshSidecarCountsAsRemote(t *testing.T) {
+	testutil.NeedLoopback(t, "127.0.0.6")
 	addr := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	for from, want := range map[string]int{"127.0.0.1": http.StatusOK, "127.0.0.6": http.StatusForbidden} {
 		tr := &http.Transport{DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).DialContext}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -16,6 +17,7 @@ import (
 // changeAddress gives a stopped node another address. It does not update any retry_join.
 func (w *world) changeAddress(n *harness.Node, host string) {
 	w.t.Helper()
+	testutil.NeedLoopback(w.t, "127.0.0.2")
 	text, err := os.ReadFile(n.Config)
 	require.NoError(w.t, err)
 	lines := strings.Split(string(text), "\n")

@@ -39,7 +39,7 @@ func TestChaosOverKafkaWithTheConsumerProtocol(t *testing.T) {
 func chaosOverKafka(t *testing.T, protocol kgo.Opt) {
 	t.Parallel()
 	w, injectFaults := planChaos(t, shortHold)
-	address := func(proxy int) string { return net.JoinHostPort(w.Host(101+proxy), "9092") }
+	address := func(proxy int) string { return w.Addr(101+proxy, 9092) }
 	for i, p := range w.Proxy {
 		p.Args = append(p.Args, "-kafka", address(i))
 	}

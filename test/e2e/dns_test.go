@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 	"github.com/logd-io/logd/pkg/proxy"
 )
@@ -20,6 +21,7 @@ import (
 // The proxy runs in this process, so that it uses the test's DNS server.
 func TestNodesAreFoundByName(t *testing.T) {
 	t.Parallel()
+	testutil.NeedLoopback(t, "127.0.0.2")
 	const name = "logd.test."
 	server := dnstest.New(t)
 	w := prepare(t, nil)

@@ -103,9 +103,9 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 	w.awaitGossip(f, id, "alive")
 	breakRetryJoin := func(text string) string {
 		for i := 1; i <= 3; i++ {
-			text = strings.ReplaceAll(text, fmt.Sprintf("%q", w.Host(i)+":8401"), fmt.Sprintf("%q", w.Host(200+i)+":8401"))
+			text = strings.ReplaceAll(text, fmt.Sprintf("%q", w.Addr(i, 8401)), fmt.Sprintf("%q", w.Addr(200+i, 8401)))
 		}
-		require.Contains(t, text, w.Host(201))
+		require.Contains(t, text, w.Addr(201, 8401))
 		return text
 	}
 	editFile(t, f.Config, breakRetryJoin)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -76,7 +75,7 @@ func TestReleasedTopicCommands(t *testing.T) {
 	w.logd(append([]string{"backup", "-o", backup}, flags...)...)
 
 	require.NoError(t, target.Ready(w.ctx))
-	m, admin := harness.NewMirror(w.Cluster, target.Cluster, "*"), net.JoinHostPort(target.Host(201), "8422")
+	m, admin := harness.NewMirror(w.Cluster, target.Cluster, "*"), target.Addr(201, 8422)
 	m.Args[slices.Index(m.Args, "-admin-address")+1] = admin
 	require.NoError(t, m.Start())
 	t.Cleanup(func() { _ = m.Close(); requireNoRace(t, m) })

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
@@ -44,7 +43,7 @@ type sampleGroup struct {
 
 // kafkaAddress returns where a proxy listens for Kafka's clients after listenForKafka.
 func (w *world) kafkaAddress(p *harness.Proxy) string {
-	return net.JoinHostPort(w.Host(101+slices.Index(w.Proxy, p)), "9092")
+	return w.Addr(101+slices.Index(w.Proxy, p), 9092)
 }
 
 // listenForKafka turns on the Kafka listener of proxies that have not started yet.

@@ -94,6 +94,7 @@ const cloneHost = 210
 func (w *world) cloneNode(f *harness.Node, programs string) *harness.Process {
 	t := w.t
 	t.Helper()
+	testutil.NeedLoopback(t, "127.0.0.2")
 	host, dir := w.Host(cloneHost), filepath.Join(t.TempDir(), "copy")
 	require.NoError(t, os.CopyFS(dir, os.DirFS(f.DataDir)))
 	text := strings.NewReplacer(

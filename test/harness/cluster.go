@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -16,8 +15,7 @@ import (
 	"time"
 )
 
-// The default ports of logd and logproxy. All processes can use them, since each has its own
-// address.
+// The default ports of logd and logproxy. Cluster.Addr says where a process listens for each.
 const (
 	rpcPort    = 8400
 	gossipPort = 8401
@@ -41,14 +39,15 @@ type Options struct {
 	// NodeConfig and ProxyConfig are appended to every configuration file.
 	NodeConfig  string
 	ProxyConfig string
-	// Hosts puts each process in its own network namespace; nil: each gets its own loopback address.
+	// Hosts puts each process in its own network namespace; nil: all are on loopback.
 	Hosts *Hosts
 }
 
 // Cluster is a set of processes on addresses of their own, so that clusters do not collide.
 type Cluster struct {
 	opt    Options
-	subnet *Subnet // nil with Options.Hosts
+	subnet *Subnet  // nil with Options.Hosts, and where 127.0.0.1 is the only loopback address
+	ports  *portMap // nil unless all processes are on 127.0.0.1
 	key    string
 	temp   string // the directory that Close removes, if any
 	Nodes  []*Node
@@ -94,8 +93,7 @@ func New(opt Options) (_ *Cluster, err error) {
 		c.opt.Dir = c.temp
 	}
 	if opt.Hosts == nil {
-		c.subnet, err = ReserveSubnet()
-		if err != nil {
+		if err := c.reserveLoopback(); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
@@ -113,15 +111,6 @@ func New(opt Options) (_ *Cluster, err error) {
 // Dir returns the directory with the files of the cluster.
 func (c *Cluster) Dir() string { return c.opt.Dir }
 
-// Host returns the address of host i. Nodes begin at 1 and proxies at 101. Numbers above 200 are
-// for other processes.
-func (c *Cluster) Host(i int) string {
-	if c.opt.Hosts != nil {
-		return c.opt.Hosts.Address(i)
-	}
-	return c.subnet.Host(i)
-}
-
 // AddNode adds a node without starting it. expect is its bootstrap_expect: 0 for a node that
 // joins an existing cluster.
 func (c *Cluster) AddNode(expect int) (*Node, error) {
@@ -130,9 +119,9 @@ func (c *Cluster) AddNode(expect int) (*Node, error) {
 	host := c.Host(i)
 	n := &Node{
 		Name:    name,
-		RPC:     net.JoinHostPort(host, fmt.Sprint(rpcPort)),
-		Gossip:  net.JoinHostPort(host, fmt.Sprint(gossipPort)),
-		Admin:   net.JoinHostPort(host, fmt.Sprint(adminPort)),
+		RPC:     c.Addr(i, rpcPort),
+		Gossip:  c.Addr(i, gossipPort),
+		Admin:   c.Addr(i, adminPort),
 		DataDir: filepath.Join(c.opt.Dir, name),
 		Config:  filepath.Join(c.opt.Dir, name+".hcl"),
 	}
@@ -162,8 +151,8 @@ tls {
   cert_file = %q
   key_file  = %q
 }
-%s%s`, name, clusterName, n.DataDir, host, expect,
-		strings.Join(join, ", "), c.key, cert.CA, cert.Cert, cert.Key, heartbeat, c.opt.NodeConfig)
+%s%s%s`, name, clusterName, n.DataDir, host, expect,
+		strings.Join(join, ", "), c.key, cert.CA, cert.Cert, cert.Key, c.portsBlock(i), heartbeat, c.opt.NodeConfig)
 	if err := os.WriteFile(n.Config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
@@ -186,9 +175,7 @@ func (c *Cluster) process(i int, name string, argv ...string) (*Process, error) 
 	return &Process{Name: name, Path: argv[0], Args: argv[1:], Log: filepath.Join(c.opt.Dir, "log", name+".log")}, nil
 }
 
-func (c *Cluster) gossip(i int) string {
-	return net.JoinHostPort(c.Host(i), fmt.Sprint(gossipPort))
-}
+func (c *Cluster) gossip(i int) string { return c.Addr(i, gossipPort) }
 
 // defaultHold is the hold_timeout of a proxy that sets none.
 const defaultHold = 10 * time.Second
@@ -200,8 +187,8 @@ func (c *Cluster) AddProxy(extra string) (*Proxy, error) {
 	host := c.Host(100 + i)
 	p := &Proxy{
 		Name:   name,
-		Addr:   c.listener(name, host),
-		Admin:  net.JoinHostPort(host, fmt.Sprint(proxyAdminPort)),
+		Addr:   c.listener(name, 100+i),
+		Admin:  c.Addr(100+i, proxyAdminPort),
 		Config: filepath.Join(c.opt.Dir, name+".hcl"),
 	}
 	cert, err := c.Issue(c.CA(), "proxy", name, host)
@@ -234,7 +221,7 @@ upstream {
   }
 }
 %s
-%s`, name, clusterName, p.Addr, net.JoinHostPort(host, fmt.Sprint(proxyGossipPort)),
+%s`, name, clusterName, p.Addr, c.Addr(100+i, proxyGossipPort),
 		c.gossip(1), c.gossip(2), c.gossip(3), c.key, p.Admin, cert.CA, cert.Cert, cert.Key, c.opt.ProxyConfig, extra)
 	if hold := cmp.Or(c.opt.Hold, max(defaultHold, 10*c.opt.Heartbeat)); hold != defaultHold && !strings.Contains(text, "produce {") {
 		text += fmt.Sprintf("\nproduce { hold_timeout = %q }\n", hold) // a failover takes up to five heartbeat timeouts
@@ -258,11 +245,11 @@ func (c *Cluster) Gossip() (label, key string, join []string) {
 
 // listener returns the address for a proxy's clients. That is a loopback address or, with Options.Hosts, a unix
 // socket, since plaintext must not leave the machine.
-func (c *Cluster) listener(name, host string) string {
+func (c *Cluster) listener(name string, host int) string {
 	if c.opt.Hosts != nil {
 		return "unix://" + filepath.Join(c.opt.Dir, name+".sock")
 	}
-	return net.JoinHostPort(host, fmt.Sprint(proxyPort))
+	return c.Addr(host, proxyPort)
 }
 
 // Start starts every process that is not running.
@@ -316,6 +303,9 @@ func (c *Cluster) Close() error {
 	c.statsCalls.Wait()
 	if c.subnet != nil {
 		c.subnet.Close()
+	}
+	if c.ports != nil {
+		c.ports.close()
 	}
 	return errors.Join(append(errs, os.RemoveAll(c.temp))...)
 }

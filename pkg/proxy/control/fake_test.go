@@ -108,7 +108,7 @@ func (f *fakeNode) start() {
 	f.t.Helper()
 	addr := f.addr
 	if addr == "" {
-		addr = testutil.Loopback(f.t.Name()+f.id) + ":0" // no other socket takes the port while the node is down
+		addr = testutil.UnusedAddr(f.t) // no other socket takes the port while the node is down
 	}
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(f.t, err)

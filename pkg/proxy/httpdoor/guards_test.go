@@ -197,7 +197,7 @@ func testProtocolsShareThePort(w fixture) {
 	_, err := w.start(func(c *config.Proxy) { c.Listener.HTTP = false }).send("GET", "/", "")
 	require.Error(w, err)
 
-	socket := filepath.Join(w.TempDir(), "s")
+	socket := filepath.Join(testutil.SocketDir(w), "s")
 	w.start(func(c *config.Proxy) { c.Listener.Address = socket }).
 		withTransport("http://any.example", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}).
 		post("/v1/topics/unix/records", "a").expect(200)

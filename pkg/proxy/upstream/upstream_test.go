@@ -268,7 +268,7 @@ func TestCloseEndsEverything(t *testing.T) {
 // A node that comes back on its address after a while is reached again soon,
 // however long it was away: the pauses between attempts are bounded.
 func TestARestartedNodeIsReachedAgain(t *testing.T) {
-	_, addr, stop := serve(t, testutil.Loopback(t.Name())+":0", "before")
+	_, addr, stop := serve(t, testutil.UnusedAddr(t), "before")
 	p := newPool(t, upstream.Config{})
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)

@@ -33,7 +33,7 @@ func TestSystemTLSBalancer(t *testing.T) {
 			t.Parallel()
 			dir, backend := t.TempDir(), testutil.UnusedAddr(t)
 			site := filepath.Join(dir, "site.pem")
-			testutil.ReplaceFile(t, site, selfSigned(t, testutil.Loopback(t.Name())))
+			testutil.ReplaceFile(t, site, selfSigned(t, "127.0.0.1"))
 			env := []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "SSL_CERT_FILE=" + site, "CURL_CA_BUNDLE=" + site, "no_proxy=*"}
 			serve := strings.Replace(documented(t, "sh serve"), "127.0.0.1:8410", backend, 1)
 			startListener(t, &harness.Process{
