@@ -25,6 +25,7 @@ func TestComposeServicesAdvertiseNamesOfTheNodesNetwork(t *testing.T) {
 	var compose struct {
 		Services map[string]struct {
 			Environment map[string]string
+			NetworkMode string    `yaml:"network_mode"`
 			Networks    yaml.Node // a list or a map
 		}
 	}
@@ -32,6 +33,9 @@ func TestComposeServicesAdvertiseNamesOfTheNodesNetwork(t *testing.T) {
 	resolvesOn := map[string][]string{}
 	for name, service := range compose.Services {
 		advertised := service.Environment["LOGD_ADVERTISE_ADDR"] + service.Environment["LOGPROXY_GOSSIP_ADVERTISE_ADDRESS"]
+		if owner, ok := strings.CutPrefix(service.NetworkMode, "service:"); ok {
+			service = compose.Services[owner]
+		}
 		var networks []string
 		var settings map[string]struct{ Aliases []string }
 		if service.Networks.Decode(&networks) != nil {
@@ -44,7 +48,9 @@ func TestComposeServicesAdvertiseNamesOfTheNodesNetwork(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, map[string][]string{"node1": {"cluster"}, "node2": {"cluster"}, "node3": {"cluster"}, "gateway": {"cluster"}}, resolvesOn)
+	require.Equal(t, map[string][]string{
+		"node1": {"cluster"}, "node2": {"cluster"}, "node3": {"cluster"}, "gateway": {"cluster"}, "shop-sidecar": {"cluster"},
+	}, resolvesOn)
 }
 
 // A minimal Debian has a shell, but no program kill.

@@ -13,7 +13,7 @@ import (
 
 func TestDeployedPoliciesLimitEachProxyToItsPrincipals(t *testing.T) {
 	principals := map[string]map[string]string{ // by policy and proxy
-		deploy + "/docker/config/policy.csv":      {"gateway": "client"},
+		deploy + "/docker/config/policy.csv":      {"gateway": "client", "shop": "shop"},
 		deploy + "/k8s/components/acl/policy.csv": {"gateway": "alice", "tail": "tail"},
 		deploy + "/nomad/policy.csv":              {"tail": "tail", "export": "export", "host": "host"},
 	}
@@ -28,7 +28,7 @@ func TestDeployedPoliciesLimitEachProxyToItsPrincipals(t *testing.T) {
 		a, err := authz.Open(authz.Options{Files: authz.Files{Policy: path}})
 		require.NoError(t, err)
 		for proxy, own := range proxies {
-			for _, principal := range []string{"admin", "operator", "client", "alice", "tail", "export", "host"} {
+			for _, principal := range []string{"admin", "operator", "client", "alice", "shop", "tail", "export", "host"} {
 				require.Equal(t, principal == own, a.CheckPrincipal(proxy, principal) == nil, "%s: %s as %s", path, proxy, principal)
 			}
 		}

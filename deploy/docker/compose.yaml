@@ -1,6 +1,7 @@
-# Three nodes, a gateway proxy and a client that produces and counts records, for
-# docker-compose 1.29 or later. ./up first creates the images, the certificates and the
-# gossip key. See docs/ops/docker.md.
+# Three nodes, an application with a sidecar, and a gateway proxy with a client, for
+# docker-compose 1.29 or later. Start it and apply changes with ./up, which also creates the
+# images and the secrets: a plain `docker-compose up` can replace all nodes at once.
+# See docs/ops/docker.md.
 
 x-hardened: &hardened
   restart: unless-stopped
@@ -43,6 +44,53 @@ services:
     environment: { LOGD_NAME: node3, LOGD_ADVERTISE_ADDR: node3 }
     volumes: ["node3:/var/lib/logd", "node3-tls:/etc/logd/tls:ro", "./config:/etc/logd/config:ro"]
 
+  # An application with a sidecar has three services. This idle one owns their network, as the
+  # pause container of a pod does. A container gets a new network when it restarts, so if the
+  # program or the sidecar owned it, that restart would cut the other one off.
+  shop-network:
+    <<: *hardened
+    image: ${LOGD_PAUSE_IMAGE:-registry.k8s.io/pause:3.10}
+    mem_limit: 16m
+    # The program's networks and published ports belong here too.
+    networks:
+      cluster: { aliases: [shop-gossip] }
+      clients: {}
+
+  shop-sidecar:
+    <<: *hardened
+    image: ${LOGD_IMAGE:-logd:dev}
+    command: [logproxy, agent]
+    mem_limit: 256m
+    network_mode: service:shop-network
+    environment:
+      LOGPROXY_GOSSIP_RETRY_JOIN: node1:8401,node2:8401,node3:8401
+      LOGPROXY_GOSSIP_ADVERTISE_ADDRESS: shop-gossip
+      LOGPROXY_GOSSIP_KEY_FILE: /etc/logd/tls/gossip.key
+      LOGPROXY_UPSTREAM_TLS_CA_FILE: /etc/logd/tls/ca.pem
+      LOGPROXY_UPSTREAM_TLS_CERT_FILE: /etc/logd/tls/shop.pem
+      LOGPROXY_UPSTREAM_TLS_KEY_FILE: /etc/logd/tls/shop-key.pem
+      LOGPROXY_LISTENER_TOPIC: orders # for calls that name no topic
+      LOGPROXY_ADMIN_ADDRESS: 0.0.0.0:8412 # Prometheus scrapes shop-network:8412
+      LOGPROXY_LOG_FORMAT: json
+    volumes: ["shop-tls:/etc/logd/tls:ro"]
+    healthcheck: &proxy-health
+      test: [CMD, logproxy, wait, -timeout, "0"]
+      interval: 5s
+      timeout: 10s
+      retries: 3
+      start_period: 60s
+
+  # Replace this with your program. It calls 127.0.0.1:8410 in plaintext, and has no secrets.
+  shop:
+    <<: *hardened
+    image: ${LOGD_CLIENT_IMAGE:-logd-client:dev}
+    command: [-producers, "2", -rate, "20"]
+    mem_limit: 128m
+    network_mode: service:shop-network
+    depends_on:
+      shop-sidecar: { condition: service_healthy }
+
+  # Programs without a sidecar share this proxy, and present a certificate to it.
   gateway:
     <<: *hardened
     image: ${LOGD_IMAGE:-logd:dev}
@@ -57,14 +105,9 @@ services:
       clients: {}
     # A variable that is set but empty selects any free port.
     ports: ["127.0.0.1:${LOGD_GATEWAY_PORT-8410}:8410", "127.0.0.1:${LOGD_GATEWAY_ADMIN_PORT-8412}:8412"]
-    healthcheck:
-      test: [CMD, logproxy, wait, -timeout, "0"]
-      interval: 5s
-      timeout: 10s
-      retries: 3
-      start_period: 60s
+    healthcheck: *proxy-health
 
-  # A naive client, which can reach only the gateway. Watch it with `docker-compose logs -f demo`.
+  # A naive client, which can reach the log only through the gateway. Watch it with `docker-compose logs -f demo`.
   demo:
     <<: *hardened
     image: ${LOGD_CLIENT_IMAGE:-logd-client:dev}
@@ -116,6 +159,7 @@ volumes:
   node1-tls: {}
   node2-tls: {}
   node3-tls: {}
+  shop-tls: {}
   gateway-tls: {}
   client-tls: {}
   operator-tls: {}

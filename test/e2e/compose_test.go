@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -38,9 +39,9 @@ import (
 
 // The test starts the containers of deploy/docker as docs/ops/docker.md describes, with a naive client that
 // makes constant load. It cuts networks, kills containers alone and all at once, and restarts everything. Then
-// it counts each record.
+// it counts each record, turns Kafka on, and upgrades.
 //
-//docs:run docs/ops/docker.md docker, docker trouble
+//docs:run docs/ops/docker.md docker, docker trouble, docker sidecar, docker upgrade
 func TestSystemPackagedCompose(t *testing.T) {
 	t.Parallel()
 	c := newCompose(t)
@@ -59,6 +60,8 @@ func TestSystemPackagedCompose(t *testing.T) {
 	// The gateway also serves other clients that have a certificate.
 	_, err := logv1.NewLogClient(c.gateway()).GetOffsets(c.ctx, &logv1.GetOffsetsRequest{})
 	require.NoError(t, err)
+
+	c.checkSidecar()
 
 	leader := c.leader()
 	c.docker("network", "disconnect", c.project+"_cluster", c.container(leader))
@@ -92,15 +95,17 @@ func TestSystemPackagedCompose(t *testing.T) {
 	c.awaitHealthy()
 	c.awaitRecords(300)
 
-	// The client prints its counts, and fails if they do not match what it wrote.
+	// The clients print their counts, and fail if they do not match what they wrote.
+	c.docker("stop", "--time", "45", c.container("shop"))
+	require.Equal(t, "0", c.docker("inspect", "--format", "{{.State.ExitCode}}", c.container("shop")), c.lastCount("shop"))
 	c.docker("stop", "--time", "45", c.container("demo"))
-	require.Equal(t, "exited 0", c.docker("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", c.container("demo")), c.lastDemoCount())
-	last := regexp.MustCompile(`^acked (\d+)  read (\d+)  .*  lost 0  twice 0  out of turn 0$`).FindStringSubmatch(c.lastDemoCount())
-	require.NotNil(t, last, c.lastDemoCount())
+	require.Equal(t, "exited 0", c.docker("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", c.container("demo")), c.lastCount("demo"))
+	last := regexp.MustCompile(`^acked (\d+)  read (\d+)  .*  lost 0  twice 0  out of turn 0$`).FindStringSubmatch(c.lastCount("demo"))
+	require.NotNil(t, last, c.lastCount("demo"))
 	acked, err := strconv.Atoi(last[1])
 	require.NoError(t, err)
 	require.Equal(t, last[1], last[2])
-	t.Log(c.lastDemoCount())
+	t.Log(c.lastCount("demo"))
 
 	// The test counts too, on every node.
 	var want string
@@ -113,11 +118,60 @@ func TestSystemPackagedCompose(t *testing.T) {
 		require.True(t, got == want, "the logs of %s and %s differ", node, composeNodes[0])
 	}
 
-	c.docker(append([]string{"stop", "--time", "45", c.container("gateway")}, all[3:]...)...)
-	for _, service := range append([]string{"gateway"}, composeNodes...) {
+	c.checkChanges()
+
+	servers := append([]string{"gateway", "shop-sidecar"}, composeNodes...)
+	stop := []string{"stop", "--time", "45"}
+	for _, service := range servers {
+		stop = append(stop, c.container(service))
+	}
+	c.docker(stop...)
+	for _, service := range servers {
 		state := c.docker("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", c.container(service))
 		require.Equal(t, "exited 0", state, "%s after SIGTERM", service)
 	}
+}
+
+// checkSidecar checks that the program and its sidecar find each other after either has restarted.
+func (c *compose) checkSidecar() {
+	c.t.Helper()
+	c.awaitRecordsOf("shop", 20)
+	c.runDocBlocks("docker sidecar")
+	c.awaitRecordsOf("shop", 20)
+	for _, service := range []string{"shop", "shop-sidecar"} {
+		c.docker("kill", "--signal", "KILL", c.container(service))
+		c.docker("start", c.container(service))
+		c.awaitRecordsOf("shop", 20)
+	}
+}
+
+// checkChanges checks that turning Kafka on replaces no node, and that an upgrade replaces each.
+func (c *compose) checkChanges() {
+	c.t.Helper()
+	before := map[string]string{"gateway": c.container("gateway")}
+	for _, node := range composeNodes {
+		before[node] = c.container(node)
+	}
+	replaceInFile(c.t, filepath.Join(c.dir, ".env"), "#COMPOSE_FILE", "COMPOSE_FILE")
+	// The gateway advertises Kafka's port, so Docker cannot choose it.
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(c.t, err)
+	require.NoError(c.t, free.Close())
+	c.env = append(c.env, fmt.Sprint("LOGD_KAFKA_PORT=", free.Addr().(*net.TCPAddr).Port))
+	c.run("./up")
+	clear(c.ids)
+	require.NotEqual(c.t, before["gateway"], c.container("gateway"))
+	for _, node := range composeNodes {
+		require.Equal(c.t, before[node], c.container(node), node)
+	}
+	c.runDocBlocks("docker upgrade")
+	clear(c.ids)
+	for _, node := range composeNodes {
+		require.NotEqual(c.t, before[node], c.container(node), node)
+	}
+	c.awaitHealthy()
+	c.awaitRecords(300)
+	c.awaitRecordsOf("shop", 20)
 }
 
 // countDemo counts the records of the demo's client, each of which must be there
@@ -208,10 +262,10 @@ func (c *compose) checkConfinement() {
 	c.t.Helper()
 	secrets := map[string][]string{
 		"node1": {"ca.pem", "gossip.key", "node-key.pem", "node.pem"}, "gateway": {"ca.pem", "gateway-key.pem", "gateway.pem", "gossip.key"},
-		"demo": {"ca.pem", "client-key.pem", "client.pem"},
+		"demo": {"ca.pem", "client-key.pem", "client.pem"}, "shop-sidecar": {"ca.pem", "gossip.key", "shop-key.pem", "shop.pem"},
 	}
-	networks := map[string][]string{"gateway": {"clients", "cluster"}, "demo": {"clients"}}
-	for _, service := range append([]string{"gateway", "demo"}, composeNodes...) {
+	networks := map[string][]string{"gateway": {"clients", "cluster"}, "demo": {"clients"}, "shop": nil, "shop-sidecar": nil}
+	for _, service := range append([]string{"gateway", "demo", "shop", "shop-sidecar"}, composeNodes...) {
 		var inspected struct {
 			State      struct{ Pid int }
 			Config     struct{ Env []string }
@@ -233,7 +287,7 @@ func (c *compose) checkConfinement() {
 			gotNetworks = append(gotNetworks, strings.TrimPrefix(name, c.project+"_"))
 		}
 		slices.Sort(gotNetworks)
-		if want := networks[service]; want != nil {
+		if want, ok := networks[service]; ok {
 			require.Equal(c.t, want, gotNetworks, service)
 		} else {
 			require.Equal(c.t, []string{"cluster"}, gotNetworks, service)
@@ -256,10 +310,10 @@ func (c *compose) checkConfinement() {
 	require.Equal(c.t, "true", c.docker("network", "inspect", "--format", "{{.Internal}}", c.project+"_cluster"))
 }
 
-// lastDemoCount returns the last count that the demo's client wrote, or "" before the first.
-func (c *compose) lastDemoCount() (count string) {
+// lastCount returns the last count that the client in a service wrote, or "" before the first.
+func (c *compose) lastCount(service string) (count string) {
 	c.t.Helper()
-	for line := range strings.SplitSeq(c.docker("logs", "--tail", "50", c.container("demo")), "\n") {
+	for line := range strings.SplitSeq(c.docker("logs", "--tail", "50", c.container(service)), "\n") {
 		if strings.HasPrefix(line, "acked ") {
 			count = line
 		}
@@ -267,12 +321,18 @@ func (c *compose) lastDemoCount() (count string) {
 	return count
 }
 
-// awaitRecords waits until n more records are acknowledged, and read.
+// awaitRecords waits until n more records of the gateway's client are acknowledged, and read.
 func (c *compose) awaitRecords(n int) {
+	c.t.Helper()
+	c.awaitRecordsOf("demo", n)
+}
+
+// awaitRecordsOf waits until n more records of the client in a service are acknowledged, and read.
+func (c *compose) awaitRecordsOf(service string, n int) {
 	c.t.Helper()
 	count := regexp.MustCompile(`(?m)^acked (\d+)  read (\d+)  `)
 	read := func() int {
-		m := count.FindStringSubmatch(c.lastDemoCount())
+		m := count.FindStringSubmatch(c.lastCount(service))
 		if m == nil {
 			return 0
 		}
@@ -280,19 +340,21 @@ func (c *compose) awaitRecords(n int) {
 		read, _ := strconv.Atoi(m[2])
 		return min(acked, read)
 	}
-	want := read() + n
-	c.until(fmt.Sprintf("the client reaches %d records", want), func() error {
-		if at := read(); at < want {
-			return fmt.Errorf("the client has %d records", at)
+	from := read()
+	c.until(fmt.Sprintf("%s has %d more records", service, n), func() error {
+		at := read()
+		from = min(from, at) // a restarted client counts from 0
+		if at < from+n {
+			return fmt.Errorf("it went from %d to %d records", from, at)
 		}
 		return nil
 	})
 }
 
-// awaitHealthy waits until docker reports the gateway and all nodes as healthy.
+// awaitHealthy waits until docker reports both proxies and all nodes as healthy.
 func (c *compose) awaitHealthy() {
 	c.t.Helper()
-	for _, service := range append([]string{"gateway"}, composeNodes...) {
+	for _, service := range append([]string{"gateway", "shop-sidecar"}, composeNodes...) {
 		c.until(service+" to be healthy", func() error {
 			if state := c.docker("inspect", "--format", "{{.State.Health.Status}}", c.container(service)); state != "healthy" {
 				return fmt.Errorf("%s is %s", service, state)
@@ -345,7 +407,7 @@ type compose struct {
 func newCompose(t *testing.T) *compose {
 	t.Helper()
 	testutil.NeedDocker(t)
-	ctx, cancel := context.WithTimeoutCause(t.Context(), 8*time.Minute, errors.New("the test took too long"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), 15*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	command := []string{"docker-compose"}
 	if _, err := exec.LookPath(command[0]); err != nil {
@@ -377,12 +439,28 @@ func newCompose(t *testing.T) *compose {
 		env: append(environ,
 			"COMPOSE="+strings.Join(command, " "),
 			"LOGD_IMAGE="+project+":test", "LOGD_CLIENT_IMAGE="+project+"-client:test",
+			"LOGD_PAUSE_IMAGE="+project+"-pause:test",
 			"LOGD_GATEWAY_PORT=", "LOGD_GATEWAY_ADMIN_PORT=",
 			"MAKE="+make,
 		),
 	}
 	t.Cleanup(func() { c.remove() })
+	c.buildPauseImage()
 	return c
+}
+
+// buildPauseImage builds an idle image in place of Kubernetes' pause, so that the test needs no registry.
+func (c *compose) buildPauseImage() {
+	c.t.Helper()
+	dir := c.t.TempDir()
+	for name, text := range map[string]string{
+		"pause.go":   "package main\nimport \"time\"\nfunc main() { for { time.Sleep(time.Hour) } }\n",
+		"Dockerfile": "FROM scratch\nCOPY pause /pause\nUSER 65535:65535\nENTRYPOINT [\"/pause\"]\n",
+	} {
+		require.NoError(c.t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	c.run("env", "CGO_ENABLED=0", "GOOS=linux", "go", "build", "-C", dir, "pause.go")
+	c.docker("build", "--network=none", "--tag", c.project+"-pause:test", dir)
 }
 
 // remove removes everything that the project made, and fails if something is left.
@@ -394,7 +472,7 @@ func (c *compose) remove() {
 		c.t.Logf("the end of the logs:\n%s", c.compose("logs", "--no-color", "--tail", "60"))
 	}
 	c.compose("down", "--volumes", "--remove-orphans", "--timeout", "1")
-	images := []string{c.project + ":test", c.project + "-client:test"}
+	images := []string{c.project + ":test", c.project + "-client:test", c.project + "-pause:test"}
 	for _, image := range images {
 		if c.docker("images", "--quiet", image) != "" {
 			c.docker("rmi", "--force", image)
