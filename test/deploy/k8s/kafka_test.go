@@ -40,3 +40,10 @@ func TestOneSettingOpensTheGatewayToKafka(t *testing.T) {
 		require.True(t, isAllowed(t, r, side{namespace: "apps"}, gateway.side(), 9092, corev1.ProtocolTCP))
 	}
 }
+
+func TestTurningKafkaOnChangesNoNode(t *testing.T) {
+	const production = "resources: [deploy/k8s/overlays/production]\n"
+	before := userKustomization(t, production)
+	after := userKustomization(t, production+"components: [deploy/k8s/components/kafka]")
+	require.Equal(t, objectNamed[*appsv1.StatefulSet](t, before, "logd"), objectNamed[*appsv1.StatefulSet](t, after, "logd"))
+}

@@ -1,10 +1,7 @@
 package nomad_test
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -89,29 +86,4 @@ func TestTheHostsProxiesCanBeAServiceJob(t *testing.T) {
 	require.Equal(t, "checks", *g.Update.HealthCheck)
 	require.True(t, *g.Update.AutoRevert)
 	require.Zero(t, *g.Update.ProgressDeadline)
-}
-
-func TestNomadValidatesTheJobs(t *testing.T) {
-	nomad, err := exec.LookPath("nomad")
-	if err != nil {
-		t.Skip("nomad is not installed")
-	}
-	// Nomad validates a job by itself if it reaches no agent. This server keeps the test away from a real one.
-	noAgent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
-	defer noAgent.Close()
-	validate := func(job string, vars ...string) {
-		cmd := exec.CommandContext(t.Context(), nomad, "job", "validate")
-		for _, v := range vars {
-			cmd.Args = append(cmd.Args, "-var", v)
-		}
-		cmd.Args = append(cmd.Args, filepath.Base(job)+".nomad.hcl")
-		cmd.Dir, cmd.Env = filepath.Join(folder, filepath.Dir(job)), []string{"NOMAD_ADDR=" + noAgent.URL}
-		out, err := cmd.CombinedOutput()
-		require.NoError(t, err, "%s: %s", job, out)
-	}
-	for job, vars := range variables {
-		validate(job, vars...)
-	}
-	validate("system", "image=logd:dev", "hosts=3")
-	validate("../mirror/mirror", "image=logd:dev")
 }

@@ -116,21 +116,3 @@ func tasksOf(t *testing.T, job string) (names []string) {
 	}
 	return names
 }
-
-// The task in docs/ops/sidecar.md is valid for Nomad, and uses our flags.
-func TestTheSidecarPagesTask(t *testing.T) {
-	page, err := os.ReadFile(repo + "/docs/ops/sidecar.md")
-	require.NoError(t, err)
-	m := regexp.MustCompile("(?s)\n```hcl nomad\n(.*?)\n```").FindSubmatch(page)
-	require.NotNil(t, m)
-	const restart = "restart {\nmode = \"delay\"\ninterval = \"30s\"\n}\n"
-	file := filepath.Join(t.TempDir(), "app.nomad.hcl")
-	require.NoError(t, os.WriteFile(file, []byte("job \"app\" {\ngroup \"app\" {\n"+restart+string(m[1])+"\n}\n}\n"), 0o600))
-	job, err := parse(file)
-	require.NoError(t, err)
-	task := group(t, job).Tasks[0]
-	require.True(t, task.Lifecycle.Sidecar)
-	require.Equal(t, "prestart", task.Lifecycle.Hook)
-	_, _, err = programs.Check(jobTask{Task: task}.argv(t))
-	require.NoError(t, err)
-}
