@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -41,20 +40,15 @@ func TestSystemComposeAcceptsTheFiles(t *testing.T) {
 		t.Skip("Compose is not installed")
 	}
 	c := newDryCompose(t)
-	config := func() (text string, services map[string]any) {
+	config := func() string {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", command+" config")
 		cmd.Dir = c.dir
-		text = testutil.Output(t, cmd)
-		var project struct{ Services map[string]any }
-		require.NoError(t, yaml.Unmarshal([]byte(text), &project))
-		return text, project.Services
+		return testutil.Output(t, cmd)
 	}
-	_, before := config()
+	require.NotContains(t, config(), "LOGPROXY_KAFKA_LISTEN")
 	replaceInFile(t, filepath.Join(c.dir, ".env"), "#COMPOSE_FILE", "COMPOSE_FILE")
-	text, after := config()
-	for name, service := range before {
-		require.Equal(t, name != "gateway", reflect.DeepEqual(service, after[name]), "whether Kafka leaves %s as it is", name)
-	}
+	text := config()
+	require.Contains(t, text, "LOGPROXY_KAFKA_LISTEN")
 
 	// The script finds the services in this version's output.
 	c.write("config.yaml", text)

@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -154,10 +153,7 @@ func (c *compose) checkChanges() {
 	}
 	replaceInFile(c.t, filepath.Join(c.dir, ".env"), "#COMPOSE_FILE", "COMPOSE_FILE")
 	// The gateway advertises Kafka's port, so Docker cannot choose it.
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(c.t, err)
-	require.NoError(c.t, free.Close())
-	c.env = append(c.env, fmt.Sprint("LOGD_KAFKA_PORT=", free.Addr().(*net.TCPAddr).Port))
+	c.env = append(c.env, fmt.Sprint("LOGD_KAFKA_PORT=", testutil.Ports(c.t)))
 	c.run("./up")
 	clear(c.ids)
 	require.NotEqual(c.t, before["gateway"], c.container("gateway"))
