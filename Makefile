@@ -224,6 +224,10 @@ test-kafka-memory: ## check that a proxy stays within 256 MiB under 500 demandin
 test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafana, against their libraries and our programs
 	cd test/deploy && $(TEST) -p 2 $(TEST_FLAGS) ./...
 
+.PHONY: test-nomad
+test-nomad: ## validate the Nomad jobs with the nomad in PATH, or report a skip
+	cd test/deploy && $(TEST) -v -run '^TestNomadValidates' $(TEST_FLAGS) ./nomad
+
 test-browser: ## test the console and the admin pages in Debian's chromium (TEST_FLAGS=-update writes the pictures in docs/images)
 	cd test/e2e/browser && $(TEST) -v -run '^TestSystem' . $(TEST_FLAGS)
 
@@ -347,7 +351,7 @@ lint: $(LINT) ## run golangci-lint, which includes vet, on all modules or on PKG
 	done; exit $$status
 
 lint-shell: ## run shellcheck on the scripts
-	shellcheck .ci/run $$(git ls-files '*.sh')
+	shellcheck .ci/run deploy/docker/up $$(git ls-files '*.sh')
 
 PYTHON_EXAMPLES := examples/outbox examples/workers
 NODE_EXAMPLES   := examples/workers/worker.mjs
