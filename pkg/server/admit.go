@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
@@ -163,6 +164,9 @@ func (g *gate) runUntilStop(handler func() error) error {
 // certificate's name.
 func (g *gate) logAccess(ctx context.Context, by *call.Caller, method string, begin time.Time, err *error) {
 	info, _ := peerOf(ctx)
+	if method == healthv1.Health_Check_FullMethodName && info.identity.Role == tlsconf.RoleProxy {
+		return // each busy proxy probes its followers twice a second
+	}
 	g.access.Log(telemetry.Call{
 		Method: path.Base(method), Code: telemetry.CodeOf(*err), Took: time.Since(begin), Principal: cmp.Or(by.Principal, info.identity.Name),
 	})

@@ -2384,7 +2384,10 @@ type ClusterView struct {
 	// This node's disk is below its reserve. Older nodes omit it.
 	DiskLow bool `protobuf:"varint,14,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	// The cluster's format, as far as this node has applied the log. Older nodes omit it.
-	Format        uint32 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`
+	// How often a proxy's unary read has had to wait for the bucket, since this node started. While that grows, slow
+	// reads say nothing about the node. Older nodes omit it.
+	BucketWaits   *uint64 `protobuf:"varint,16,opt,name=bucket_waits,json=bucketWaits,proto3,oneof" json:"bucket_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2520,6 +2523,13 @@ func (x *ClusterView) GetDiskLow() bool {
 func (x *ClusterView) GetFormat() uint32 {
 	if x != nil {
 		return x.Format
+	}
+	return 0
+}
+
+func (x *ClusterView) GetBucketWaits() uint64 {
+	if x != nil && x.BucketWaits != nil {
+		return *x.BucketWaits
 	}
 	return 0
 }
@@ -5080,7 +5090,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
 	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
-	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xaa\x03\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xe3\x03\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5098,7 +5108,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06denial\x18\f \x01(\tR\x06denial\x122\n" +
 	"\x15offsets_are_positions\x18\r \x01(\bR\x13offsetsArePositions\x12\x19\n" +
 	"\bdisk_low\x18\x0e \x01(\bR\adiskLow\x12\x16\n" +
-	"\x06format\x18\x0f \x01(\rR\x06format\"G\n" +
+	"\x06format\x18\x0f \x01(\rR\x06format\x12&\n" +
+	"\fbucket_waits\x18\x10 \x01(\x04H\x00R\vbucketWaits\x88\x01\x01B\x0f\n" +
+	"\r_bucket_waits\"G\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brpc_addr\x18\x02 \x01(\tR\arpcAddr\x12\x14\n" +
@@ -5561,6 +5573,7 @@ func file_node_v1_node_proto_init() {
 	file_node_v1_node_proto_msgTypes[20].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[27].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[28].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

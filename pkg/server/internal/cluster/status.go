@@ -47,6 +47,7 @@ type Status struct {
 	Hold            func() *nodev1.Hold
 	Retention       func() *nodev1.Retention
 	Autopilot       func() *nodev1.Autopilot
+	BucketWaits     func() uint64 // see ClusterView.bucket_waits
 
 	lastPeers atomic.Pointer[[]*nodev1.Peer] // the last result of peers
 
@@ -236,6 +237,7 @@ func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView 
 		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial, DiskLow: s.Replica.IsDiskLow(),
 		// A released proxy believes any one node, and would send parts to an older leader that has no topics.
 		Topics: s.Catalog.IsEnabled(), Format: uint32(s.Catalog.Format()),
+		BucketWaits: new(s.BucketWaits()),
 	}
 }
 

@@ -62,7 +62,7 @@ func (s *Service) Fetch(named bool) func(context.Context, *call.Frame) (*call.Fr
 		if err != nil {
 			return nil, err
 		}
-		out, err := pack.Await(ctx, f.bucketWait(), func() (*call.Frame, error) { return s.fetchOnce(ctx, f) })
+		out, err := awaitForProxy(ctx, &f.readCall, func() (*call.Frame, error) { return s.fetchOnce(ctx, f) })
 		return out, f.translateError(err)
 	}
 }

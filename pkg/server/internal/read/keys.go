@@ -90,7 +90,7 @@ func (s *Service) parseForProxy(by call.Caller, req *nodev1.FetchKeyRequest, par
 }
 
 func (k *keyCall) respondToProxy(ctx context.Context, seen uint64) (*nodev1.FetchKeyResponse, error) {
-	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, seen, progress.DefaultWait) })
+	out, err := awaitForProxy(ctx, &k.readCall, func() ([]byte, error) { return k.respond(ctx, seen, progress.DefaultWait) })
 	return &nodev1.FetchKeyResponse{Response: out, Position: uint64(k.seen())}, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -36,7 +37,12 @@ type Service struct {
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
 	Streams  *call.Supervisor
+
+	bucketWaits atomic.Uint64
 }
+
+// BucketWaits returns how often a proxy's unary read has had to wait for the bucket.
+func (s *Service) BucketWaits() uint64 { return s.bucketWaits.Load() }
 
 // confirmTimeout limits the check that this node still leads. The check takes a round of heartbeats, on a
 // path that is an error anyway.
@@ -332,6 +338,18 @@ func (q *readCall) bucketWait() time.Duration {
 		return defaultHeartbeat
 	}
 	return pack.MaxWait
+}
+
+// awaitForProxy repeats a proxy's read while it waits for the bucket, and counts that wait. The proxy would otherwise
+// take the delay for slowness of this node.
+func awaitForProxy[T []byte | *call.Frame](ctx context.Context, q *readCall, read func() (T, error)) (T, error) {
+	return pack.Await(ctx, q.bucketWait(), func() (T, error) {
+		got, err := read()
+		if pack.IsPending(err) {
+			q.s.bucketWaits.Add(1)
+		}
+		return got, err
+	})
 }
 
 // read returns batches from q.offset on, as Buffer.Read does. It does not wait for the bucket, since r holds memory.
