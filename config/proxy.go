@@ -218,6 +218,9 @@ type Consume struct {
 	// How many records a follower may be behind and still get reads. 0: no limit. Too low a value moves reads to the
 	// leader in every burst. A high one allows staler reads.
 	MaxLag int `hcl:"max_lag,optional"`
+	// Whether to avoid a follower that is much slower than another, and to send an overdue read to a second node too.
+	// false: a follower keeps its share of the reads until they fail.
+	AvoidSlow bool `hcl:"avoid_slow,optional"`
 }
 
 // Policies returns the possible values of Consume.Balance, which are the names in package
@@ -246,7 +249,7 @@ func DefaultProxy() Proxy {
 			MaxHeld:      defaults.MaxHeld,
 			MaxHeldBytes: defaults.MaxHeldBytes,
 		},
-		Consume: Consume{Balance: "round_robin", MaxLag: 100_000},
+		Consume: Consume{Balance: "round_robin", MaxLag: 100_000, AvoidSlow: true},
 		Session: Session{MaxSessions: defaults.MaxSessions},
 		Limits: ProxyLimits{
 			MaxConcurrentStreams: defaults.MaxConcurrentStreams,

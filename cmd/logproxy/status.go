@@ -23,7 +23,7 @@ of a certificate of role admin. ROLE is what the proxy uses a node for: it sends
 to the leader, and reads to followers.
 
 With -watch, new events follow, one per line: changes of the leader, delayed produces,
-ejected nodes, retries, refusals, certificates. In JSON, each line is an object with
+ejected and slow nodes, retries, refusals, certificates. In JSON, each line is an object with
 either an event or, once a second, the status.`,
 		Examples: `status
 status -watch
@@ -111,6 +111,11 @@ func writeStatus(env cli.Env, st proxy.Status) error {
 	facts := admincmd.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
 	facts.Add("Can write", formatCapability(st.Write))
 	facts.Add("Can read", formatCapability(st.Read))
+	for _, n := range st.Nodes {
+		if why := n.Avoidance(); why != "" {
+			facts.Add("Avoided", why)
+		}
+	}
 	facts.Add("Listener", st.Addrs.Listener)
 	facts.Add("Gossip", st.Addrs.Gossip)
 	facts.Add("Cluster", st.ClusterID)

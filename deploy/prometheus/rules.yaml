@@ -642,6 +642,15 @@ groups:
           summary: The proxy at {{ $labels.instance }} sends no requests to node {{ $labels.upstream }}.
           description: The node is down, behind or not ready, or requests fail on it. Clients keep working while other nodes can take the load.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyupstreamunhealthy
+      - alert: LogproxyFollowerSlow
+        expr: count by (cluster, namespace, job, upstream, reason) (avg_over_time(logproxy_upstream_avoided[5m]) > 0.5)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $value }} proxies avoid node {{ $labels.upstream }} as slow: {{ $labels.reason }}.'
+          description: It is much slower than another follower. Clients notice little. The other followers serve its reads, and writes will be slow if one of them fails.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyfollowerslow
       - alert: LogproxyFollowerLags
         expr: min_over_time(logproxy_upstream_lag_records[5m]) > 50000
         for: 5m

@@ -49,4 +49,6 @@ consume {
   # "consistent_hash" (one follower per logd-routing-key), or "leader" (no follower).
   balance = "round_robin"
   max_lag = 100000 # the proxy skips a follower that lags by more records; 0: no limit
+  # The proxy avoids a follower that is much slower than another, and sends an overdue read to a second node too.
+  avoid_slow = true
 }

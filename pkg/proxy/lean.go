@@ -29,6 +29,7 @@ var leanPrefixes = []string{
 	"logproxy_memory_",
 	"logproxy_ready",
 	"logproxy_requests_",
+	"logproxy_upstream_avoided",
 	"logproxy_upstream_healthy",
 	"logproxy_upstream_is_leader",
 	"logproxy_upstream_lag_",

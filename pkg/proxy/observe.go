@@ -77,6 +77,7 @@ type nodeCounts struct {
 type tallies struct {
 	Held, Refused, Expired, Retries, Resent, AckTimeouts float64 // see produce.Counts
 	ReadRetries, SessionWaits, Resumes, Stalls, Slow     float64 // see consume.Counts
+	Hedges                                               float64
 	RefusedCalls, RefusedConns, UnreadEnded, Throttled   float64
 }
 
@@ -85,7 +86,7 @@ func (o *observer) tallies() tallies {
 	c := o.forward.Reads.Counts()
 	return tallies{
 		Held: p.Held, Refused: p.Refused, Expired: p.Expired, Retries: p.Retries, Resent: p.Resent, AckTimeouts: p.AckTimeouts,
-		ReadRetries: c.ReadRetries, SessionWaits: c.SessionWaits, Resumes: c.Resumes, Stalls: c.Stalls, Slow: c.Slow,
+		ReadRetries: c.ReadRetries, Hedges: c.Hedges, SessionWaits: c.SessionWaits, Resumes: c.Resumes, Stalls: c.Stalls, Slow: c.Slow,
 		RefusedCalls: series.Sum(o.metrics.refusedCalls), RefusedConns: series.Sum(o.metrics.refusedConns),
 		UnreadEnded: series.Sum(o.metrics.unreadEnded), Throttled: o.throttle.Count(),
 	}
@@ -106,7 +107,7 @@ func (t tallies) combine(o tallies, f func(a, b float64) float64) tallies {
 	return tallies{
 		Held: f(t.Held, o.Held), Refused: f(t.Refused, o.Refused), Expired: f(t.Expired, o.Expired),
 		Retries: f(t.Retries, o.Retries), Resent: f(t.Resent, o.Resent), AckTimeouts: f(t.AckTimeouts, o.AckTimeouts),
-		ReadRetries: f(t.ReadRetries, o.ReadRetries), SessionWaits: f(t.SessionWaits, o.SessionWaits),
+		ReadRetries: f(t.ReadRetries, o.ReadRetries), Hedges: f(t.Hedges, o.Hedges), SessionWaits: f(t.SessionWaits, o.SessionWaits),
 		Resumes: f(t.Resumes, o.Resumes), Stalls: f(t.Stalls, o.Stalls), Slow: f(t.Slow, o.Slow),
 		RefusedCalls: f(t.RefusedCalls, o.RefusedCalls), RefusedConns: f(t.RefusedConns, o.RefusedConns),
 		UnreadEnded: f(t.UnreadEnded, o.UnreadEnded), Throttled: f(t.Throttled, o.Throttled),

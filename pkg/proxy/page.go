@@ -86,6 +86,9 @@ func (p *Proxy) view() *adminpage.View {
 	}
 	for _, n := range st.Nodes {
 		state, tone := stateOf(n)
+		if why := n.Avoidance(); why != "" {
+			v.Answers = append(v.Answers, adminpage.Answer{Question: "Avoided", Text: upstream.Name(n.ID), Why: why, Tone: adminpage.Warn})
+		}
 		v.Places = append(v.Places, adminpage.Place{
 			Key: n.ID, Name: upstream.Name(n.ID), Role: n.Role(), State: state, Tone: tone, Leader: n.Leader,
 		})
@@ -196,6 +199,7 @@ func (p *Proxy) loadTable(st Status, observed *observation) adminpage.Table {
 	addCounter("Batches sent again", perSecond.Resent, total.Resent, "")
 	addCounter("Append streams reopened", perSecond.Retries, total.Retries, "")
 	addCounter("Reads retried on another node", perSecond.ReadRetries, total.ReadRetries, "")
+	addCounter("Overdue reads that went to a second node too", perSecond.Hedges, total.Hedges, "")
 	addCounter("Reads for which a node was behind their session", perSecond.SessionWaits, total.SessionWaits, "")
 	addCounter("Consume streams resumed on another node", perSecond.Resumes, total.Resumes, "")
 	addCounter("Produces refused because too many are held", perSecond.Refused, total.Refused, adminpage.Warn)

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/files"
@@ -184,7 +185,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, err
 	}
-	calls, err := telemetry.ClientCalls(reg, nodev1.Node_ServiceDesc, nodev1.Kafka_ServiceDesc)
+	calls, err := telemetry.ClientCalls(reg, nodev1.Node_ServiceDesc, nodev1.Kafka_ServiceDesc, healthv1.Health_ServiceDesc)
 	if err != nil {
 		return nil, err
 	}
@@ -207,8 +208,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	}
 	p.control, err = control.New(control.Config{
 		Sources: sources, Pool: p.pool, Holder: p.holder, Policy: policy, MaxLag: uint64(max(cfg.Consume.MaxLag, 0)),
-		ClusterID: strings.ToLower(cfg.ClusterID),
-		Zone:      cfg.Zone, Principal: principal, Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
+		ClusterID: strings.ToLower(cfg.ClusterID), AvoidSlow: cfg.Consume.AvoidSlow,
+		Zone: cfg.Zone, Principal: principal, Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
 	})
 	if err != nil {
 		return nil, err
@@ -356,6 +357,10 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	if holdBytes == defaults.MaxHeldBytes {
 		holdBytes = p.bounds.capped(holdBytes, 4)
 	}
+	reads := consume.Config{PrefetchPosition: true, ShareBytes: p.bounds.capped(consume.DefaultShareBytes, 16)}
+	if p.cfg.Consume.AvoidSlow {
+		reads.Speed = p.control
+	}
 	p.forward, err = forward.New(forward.Config{
 		Relay: relay.Config{
 			Tables: p.holder, Hints: p.control, Principal: principalOf, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rateLimiter,
@@ -365,7 +370,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 		Produce: produce.Config{
 			HoldRecords: p.cfg.Produce.MaxHeld, HoldBytes: holdBytes, Events: p.events,
 		},
-		Consume:    consume.Config{PrefetchPosition: true, ShareBytes: p.bounds.capped(consume.DefaultShareBytes, 16)},
+		Consume:    reads,
 		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return boundAddress(p.lis) },
 	})
 	if err != nil {

@@ -66,6 +66,11 @@ type NodeStatus struct {
 	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
+	// Slow is set while the proxy avoids the follower because it is much slower than another. It names what shows that:
+	// "probes", "reads" or "lag". SlowEvidence has the measurement, as a sentence.
+	Slow         string `json:"slow,omitempty"`
+	SlowEvidence string `json:"slow_evidence,omitempty"`
+
 	// BeyondWatchLimit says that the proxy watches enough other nodes, so it knows only this one's connection.
 	BeyondWatchLimit bool `json:"beyond_watch_limit,omitempty"`
 
@@ -107,6 +112,8 @@ func (n NodeStatus) State() string {
 		return "draining"
 	case n.Ejected:
 		return "ejected"
+	case n.Slow != "":
+		return "slow"
 	case n.BeyondWatchLimit:
 		return stateOK
 	case !n.Watched:
@@ -119,6 +126,14 @@ func (n NodeStatus) State() string {
 		return "disk low"
 	}
 	return stateOK
+}
+
+// Avoidance returns a sentence on why the proxy avoids the node as slow, or "" if it does not.
+func (n NodeStatus) Avoidance() string {
+	if n.Slow == "" {
+		return ""
+	}
+	return upstream.Name(n.ID) + " is slow: " + n.SlowEvidence
 }
 
 func (n NodeStatus) isConnected() bool { return n.Connection == "READY" }
@@ -147,6 +162,7 @@ func (p *Proxy) Status() Status {
 			ID: n.ID, Address: n.Addr, Zone: n.Zone, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
 			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, DiskLow: n.DiskLow, Ejected: n.Ejected, CutOff: n.CutOff,
 			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure, BeyondWatchLimit: n.BeyondWatchLimit,
+			Slow: n.SlowReason, SlowEvidence: n.SlowEvidence,
 			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
 			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
 		}

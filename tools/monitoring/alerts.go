@@ -394,6 +394,11 @@ func proxyAlerts() []Rule {
 			`logproxy_upstream_healthy == 0`,
 			"The proxy at {{ $labels.instance }} sends no requests to node {{ $labels.upstream }}.",
 			"The node is down, behind or not ready, or requests fail on it. Clients keep working while other nodes can take the load."),
+		// One alert covers all proxies. The average also catches a follower that is tried again now and then.
+		alert(warning, "LogproxyFollowerSlow", "5m",
+			`count by (`+by+`, upstream, reason) (avg_over_time(logproxy_upstream_avoided[5m]) > 0.5)`,
+			"{{ $value }} proxies avoid node {{ $labels.upstream }} as slow: {{ $labels.reason }}.",
+			"It is much slower than another follower. Clients notice little. The other followers serve its reads, and writes will be slow if one of them fails."),
 		alert(warning, "LogproxyFollowerLags", "5m",
 			`min_over_time(logproxy_upstream_lag_records[5m]) > 50000`,
 			"The proxy at {{ $labels.instance }} sees node {{ $labels.upstream }} stay {{ $value }} records behind.",

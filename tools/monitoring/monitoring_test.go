@@ -72,7 +72,7 @@ func expressions() (all []usedExpr) {
 var scrapeLabels = []string{"job", "instance", "cluster", "namespace"}
 
 // The words of PromQL that the expressions use.
-var promQLWords = strings.Fields(`abs sum clamp_min max min count rate increase histogram_quantile min_over_time max_over_time predict_linear deriv
+var promQLWords = strings.Fields(`abs sum clamp_min max min count rate increase histogram_quantile min_over_time max_over_time avg_over_time predict_linear deriv
 	quantile absent changes time vector floor topk and or unless on group_right by`)
 
 func TestEveryMetricAndLabelExists(t *testing.T) {

@@ -1225,6 +1225,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogproxyUpstreamUnhealthy"}', value: 1}
 
+  # A follower that is avoided for a minute raises no alert. One that is tried again now and then does.
+  - name: LogproxyFollowerSlow
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logproxy_upstream_avoided{cluster="c",job="logproxy",instance="p1",upstream="node1.a",reason="reads"}', values: '0x4 1 0x9 1x3 0 1x3 0 1x3 0 1x9'}
+      - {series: 'logproxy_upstream_avoided{cluster="c",job="logproxy",instance="p2",upstream="node1.a",reason="reads"}', values: '0x15 1x24'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="LogproxyFollowerSlow"}', value: 1}
+
   # A burst raises no alert.
   - name: LogproxyFollowerLags
     interval: 1m

@@ -138,23 +138,24 @@ func (a *response) admit(t topic, offset record.Offset, clean *record.CleanOffse
 
 // readOne reads the single record at offset from a node that has reached position. If the error is OUT_OF_RANGE, the
 // positions in the response are still set.
-func (r *reader) readOne(ctx context.Context, offset record.Offset, position record.Position) (got response, err error) {
+func (r *reader) readOne(ctx context.Context, offset record.Offset, position record.Position) (response, error) {
 	// The position does not say whether an offset exists, so a node gets the longer wait only after it has said that
 	// it lags.
 	wait := waitAtNext
 	if r.linearizable {
 		wait = waitForPosition
 	}
-	err = r.svc.relay.FetchWithin(ctx, readBytes, false, func(limit grpc.CallOption) error {
-		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+	return readShort(ctx, r, false, func(ctx context.Context, r *reader, limit grpc.CallOption) (got response, err error) {
+		err = r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
 			got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, wait), limit)
 			if !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {
+				r.awaitedPosition = position // the first wait is too short to make a read overdue
 				got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, waitForPosition), limit)
 			}
 			return err
 		})
+		return got, err
 	})
-	return got, err
 }
 
 // readOneFrom sends the request for a single record to the given node, and returns its response.

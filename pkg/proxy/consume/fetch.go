@@ -109,8 +109,11 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 	release := up.Acquire()
 	defer release()
 	p.servedBy = up.ID()
-	interval, done := svc.pacer.begin(r, up, func() { cancel(errClosed) })
+	interval, done := svc.pacer.begin(r.topic)
 	defer done()
+	defer svc.leaving.notify(r, up, func() { cancel(errClosed) })()
+	responded := svc.expectResponse(0)
+	defer responded()
 	stallTimeout := svc.cfg.StallTimeout + 2*(interval-heartbeat)
 	stall := startSilenceTimer(up, stallTimeout, maxTransferTime, func() { cancel(errStalled) })
 	defer stall.stop()
@@ -146,6 +149,7 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if err := cs.RecvMsg(&m); err != nil {
 			return causeOf(err)
 		}
+		responded()
 		if r.hasToLeave(up) { // whether the node sent records or a heartbeat
 			return errClosed
 		}

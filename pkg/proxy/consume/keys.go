@@ -105,14 +105,11 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 
 // fetchKey returns the response of the first node that can give one.
 func (r *reader) fetchKey(ctx context.Context, principal string, how keyFetch, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	got := new(nodev1.FetchKeyResponse)
-	size := readBytes
-	if how.isPage {
-		size *= 2 // the largest record may end a page
-	}
-	var indexing error
-	err := r.svc.relay.FetchWithin(ctx, size, false, func(limit grpc.CallOption) error {
-		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+	r.awaitedPosition = record.Position(req.GetMinPosition())
+	return readShort(ctx, r, how.isPage, func(ctx context.Context, r *reader, limit grpc.CallOption) (*nodev1.FetchKeyResponse, error) {
+		got := new(nodev1.FetchKeyResponse)
+		var indexing error
+		err := r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
 			if how.method == nodev1.Node_FetchKey_FullMethodName {
 				got, err = r.svc.keys.fetch(ctx, up, principal, req, limit)
 			} else {
@@ -124,9 +121,9 @@ func (r *reader) fetchKey(ctx context.Context, principal string, how keyFetch, r
 			}
 			return err
 		})
+		if apierr.ReasonOf(err) == apierr.ReasonBehind {
+			err = cmp.Or(indexing, err)
+		}
+		return got, err
 	})
-	if apierr.ReasonOf(err) == apierr.ReasonBehind {
-		err = cmp.Or(indexing, err)
-	}
-	return got, err
 }

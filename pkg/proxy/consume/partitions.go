@@ -2,6 +2,7 @@ package consume
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -48,10 +49,7 @@ func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) error {
 			// Rounding down would end the wait early.
 			req.WaitMs = uint32(max(time.Until(waitEnd)+time.Millisecond-1, 0).Milliseconds())
-			if err := up.Conn().Invoke(ctx, nodev1.Kafka_FetchPartitions_FullMethodName, req, &got.message, relay.NodeCodec()); err != nil {
-				return err
-			}
-			return got.decode(len(req.GetPartitions()))
+			return r.fetchPartitionsFrom(ctx, up, req, got)
 		})
 	})
 	if err != nil {
@@ -60,6 +58,24 @@ func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *
 	}
 	s.Confirm(record.Position(got.GetPosition()), false, 0)
 	return got, nil
+}
+
+// fetchPartitionsFrom asks one node. If that leaves the table meanwhile, it returns errClosed at once, so that a frozen
+// follower does not hold the fetch for all of its wait.
+func (r *reader) fetchPartitionsFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchPartitionsRequest, got *FetchedPartitions) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer r.svc.leaving.notify(r, up, func() { cancel(errClosed) })()
+	defer r.svc.expectResponse(time.Duration(req.GetWaitMs()) * time.Millisecond)()
+	err := up.Conn().Invoke(ctx, nodev1.Kafka_FetchPartitions_FullMethodName, req, &got.message, relay.NodeCodec())
+	switch {
+	case err == nil:
+		return got.decode(len(req.GetPartitions()))
+	case errors.Is(context.Cause(ctx), errClosed):
+		r.reload()
+		return errClosed
+	}
+	return err
 }
 
 // withinCallRate repeats a call for as long as a node refuses it for a rate. Kafka's clients expect a delay, not an error.

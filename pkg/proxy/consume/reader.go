@@ -47,6 +47,11 @@ type reader struct {
 	servedBy     *string        // gets the id of the node that was asked last; may be nil
 	// failingSince has the nodes whose last response reported corruption or a failing bucket, and when each began to.
 	failingSince map[string]time.Time
+
+	race    *race // nil: the read gets no hedge
+	isHedge bool  // this is the second reader of race
+	// awaitedPosition is the position for which a node may have kept the read waiting. Such a wait is not the node's fault.
+	awaitedPosition record.Position
 }
 
 func (svc *Service) reader(t topic, routingKey string) *reader {
@@ -62,19 +67,26 @@ func routingKey(ctx context.Context) string {
 	return ""
 }
 
-func (r *reader) hasTried(id string) bool { return slices.Contains(r.tried, id) }
+// hasTried reports whether the read has asked that node already, or its hedge is asking it now.
+func (r *reader) hasTried(id string) bool {
+	return slices.Contains(r.tried, id) || r.race != nil && !r.isHedge && r.race.isHedgeAt(id)
+}
 
 // next picks a node, or returns errNoNode if all have been tried.
 func (r *reader) next() (up route.Upstream, isLeader bool, err error) {
 	lead := r.table.Leader
 	ok := false
-	if r.chosen != nil {
+	switch {
+	case r.chosen != nil:
 		up, r.chosen = r.chosen, nil
 		ok = true
-	} else if r.leaderOnly {
+	case r.leaderOnly:
 		up = lead
 		ok = lead != nil && !r.hasTried(lead.ID())
-	} else {
+	case r.isHedge:
+		up = r.pickForHedge()
+		ok = up != nil
+	default:
 		up, ok = r.table.PickReader(r.routingKey, r.hasTried)
 	}
 	if !ok {
@@ -150,6 +162,9 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 	tries := 0
 	for {
 		up, isLeader, err := r.next()
+		if err != nil && r.isHedge {
+			return err // further rounds are left to the first reader
+		}
 		if err != nil {
 			if err := r.backOff(ctx); err != nil {
 				return r.finalError(err, lastErr)
@@ -165,7 +180,7 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 		if r.servedBy != nil {
 			*r.servedBy = up.ID()
 		}
-		err = r.attempt(ctx, up, func(ctx context.Context) error { return call(ctx, up, isLeader) })
+		err = r.attempt(ctx, up, isLeader, func(ctx context.Context) error { return call(ctx, up, isLeader) })
 		if status.Code(err) == codes.DeadlineExceeded && time.Until(deadline) <= deadlineSkew {
 			<-ctx.Done() // the node saw the client's deadline pass a little earlier
 		}
@@ -203,12 +218,15 @@ var errAttemptTimeout = status.Error(codes.DeadlineExceeded, "the node did not r
 
 // attempt runs the given call against one node, and cancels it when the node is silent for AttemptTimeout. On a busy
 // link the call gets half of the remaining time, so that another node can still respond if the call is stuck.
-func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(context.Context) error) error {
+func (r *reader) attempt(ctx context.Context, up route.Upstream, isLeader bool, call func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
 	defer cancel(nil)
 	deadline, _ := ctx.Deadline()
 	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout+r.extraTime, time.Until(deadline)/2, func() { cancel(errAttemptTimeout) }).stop()
 	defer up.Acquire()()
+	if r.race != nil {
+		defer r.race.noteAttempt(r, up, isLeader)()
+	}
 	err := call(ctx)
 	if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), errAttemptTimeout) {
 		return errAttemptTimeout

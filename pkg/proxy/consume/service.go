@@ -17,6 +17,8 @@ type Config struct {
 	// session may have seen the log. Followers can then respond to the single reads of these
 	// clients too if the leader is lost.
 	PrefetchPosition bool
+	// Speed is told of overdue reads. If it is set, a short read that is overdue goes to a second node too.
+	Speed SpeedHints
 
 	AttemptTimeout time.Duration // one try of a unary read; 1 s
 	StallTimeout   time.Duration // a fetch moves to another node if its node is silent for this long, or longer with a slow heartbeat; 1 s
@@ -34,6 +36,8 @@ type Service struct {
 	fanout   *fanout
 	keys     *keyGatherer
 	pacer    pacer
+	leaving  departures
+	hedging  hedging
 	learning atomic.Bool // learnShared is asking
 }
 
@@ -52,7 +56,7 @@ func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
 		cfg.ShareBytes = DefaultShareBytes
 	}
 	svc := &Service{cfg: cfg, relay: r, sessions: sessions, retries: relay.NewBudget(), keys: newKeyGatherer(r)}
-	svc.pacer.watches = make(map[string]*watch)
+	svc.leaving.watches = make(map[string]*watch)
 	svc.fanout = newFanout(svc)
 	svc.metrics = newMetrics(r.Registerer, svc.fanout)
 	return svc

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/balance"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -292,13 +293,14 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 	// In virtual time no message arrives while node c is out of the routing table, so its streams do not move.
 	testutil.Bubble(t, func(t *testing.T) {
-		c, p, publish := newPolicyCluster(t, 100, balance.NameLeastRequest, "b", "c")
+		c, p, _ := newPolicyCluster(t, 100, balance.NameLeastRequest, "b", "c")
 		openTails(t, p, 40, nil)
 		_, streams := countReads(c)
 		require.Equal(t, map[string]int{"b": 20, "c": 20}, streams, "each stream goes to the follower with fewer streams")
 
 		synctest.Wait() // every stream has read all records
-		publish("b")
+		refuser := c.Nodes["c"]
+		refuser.Set(func() { refuser.OnFetch = func(*nodev1.FetchRequest) error { return apierr.Draining{} } })
 		var open []context.CancelFunc
 		for i := range 10 {
 			ctx, cancel := context.WithCancel(forwardtest.Context(t, time.Minute, "test-principal", "more-"+strconv.Itoa(i)))
@@ -308,7 +310,7 @@ func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 			_, err = s.Recv()
 			require.NoError(t, err)
 		}
-		publish("b", "c")
+		refuser.Set(func() { refuser.OnFetch = nil })
 		consume(t, p, 40, nil) // at most eight at a time
 		unary, _ := countReads(c)
 		require.Equal(t, map[string]int{"c": 40}, unary, "node b has ten more streams, so it gets no unary read")

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/pkg/balance"
 	"github.com/logd-io/logd/pkg/discovery"
+	"github.com/logd-io/logd/pkg/proxy/internal/slow"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
@@ -36,6 +37,8 @@ type Config struct {
 	// MaxLag is how many records a follower may be behind the newest known position and still serve reads.
 	// 0: no limit.
 	MaxLag uint64
+	// AvoidSlow takes a follower out of the table while it is much slower than another.
+	AvoidSlow bool
 	// WatchLimit is how many nodes are watched. 0: 5; at least 2.
 	WatchLimit int
 	// StallAfter is how long a watch may be silent before control distrusts the node. It also limits how
@@ -61,6 +64,8 @@ type Control struct {
 	status  atomic.Pointer[Status]
 	pace    atomic.Pointer[pace] // the loop alone changes it
 
+	speeds *slow.Monitor // runs only with AvoidSlow
+
 	// posts carries messages from the goroutines of Run to the loop. It is unbuffered, so each goroutine's
 	// messages stay in order and none is sent to a loop that has ended.
 	posts chan func(*loop)
@@ -85,7 +90,7 @@ func New(cfg Config) (*Control, error) {
 		cfg.Logger = hclog.NewNullLogger()
 	}
 	c := &Control{
-		cfg: cfg, log: cfg.Logger, metrics: newMetrics(),
+		cfg: cfg, log: cfg.Logger, metrics: newMetrics(), speeds: slow.NewMonitor(),
 		posts: make(chan func(*loop)),
 		hints: make(chan func(*loop), maxPendingHints),
 	}
@@ -140,6 +145,11 @@ func (c *Control) Run(ctx context.Context) error {
 	defer l.close()
 	for i, src := range c.cfg.Sources {
 		workers.Go(func() { c.receive(ctx, i, src) })
+	}
+
+	if c.cfg.AvoidSlow {
+		// Any message makes the loop publish a table, and thus read the new verdicts.
+		workers.Go(func() { c.speeds.Run(ctx, func() { c.post(ctx, func(*loop) {}) }) })
 	}
 
 	timer := time.NewTimer(0)

@@ -17,7 +17,7 @@
 //   - A table without a leader means that none is known or reachable, and produces are held. A wrong leader
 //     only costs time: the node refuses the call, and Raft commits nothing that it should not.
 //   - A table has no leader until a view has shown whether the cluster's format has topics (X26 in ../DESIGN.md).
-//   - Ejection, and any other distrust, leaves at least one follower.
+//   - Ejection, avoiding a slow follower (slow.go) and any other distrust leave at least one follower.
 //
 // When the leader dies, the views still name it until one with a higher term names another node. Every node
 // pushes a view as soon as it votes or learns of a leader. A broken connection (refused or reset) takes the
@@ -29,6 +29,6 @@
 // Known limit: a node with a higher term and no leader makes the proxy hold produces, even if that node is
 // cut off from its peers and no other node knows the term. Pre-vote keeps a node from raising its term alone.
 //
-// Package proxy runs Control. The data path sends it hints through its own interface, relay.Hints. If Control
-// stops, requests keep using the last table. Control never carries a request.
+// Package proxy runs Control. The data path sends it hints through its own interfaces, relay.Hints and
+// consume.SpeedHints. If Control stops, requests keep using the last table. Control never carries a request.
 package control

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/proxy/internal/slow"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 	"github.com/logd-io/logd/pkg/record"
@@ -58,7 +59,8 @@ type member struct {
 	dialedAt        time.Time
 	addressSwitches int
 	// view is the node's newest view. It is nil if the node has sent none since it was last unreachable.
-	view *nodev1.ClusterView
+	view   *nodev1.ClusterView
+	viewAt time.Time // when it arrived
 	// leaderlessSince is when its views began to name no leader. It is zero while they name one, and while there
 	// is no view.
 	leaderlessSince time.Time
@@ -73,6 +75,9 @@ type member struct {
 	failure string
 
 	trust
+
+	// slow says why the table lacks it although it responds. It is empty unless the follower is avoided.
+	slow slow.Verdict
 }
 
 // position returns the position in m's view, or 0 without a view.
@@ -101,6 +106,7 @@ func (m *member) canServeReads() bool {
 // setView records the newest view of m. A nil v discards the view.
 func (m *member) setView(v *nodev1.ClusterView, now time.Time) {
 	m.view = v
+	m.viewAt = now
 	switch {
 	case v == nil || v.LeaderId != "":
 		m.leaderlessSince = time.Time{}

@@ -2,6 +2,8 @@ package control
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/proxy/internal/slow"
 )
 
 // metrics counts what control does. The node gauges are read from the Status at each scrape, so a removed
@@ -10,6 +12,7 @@ type metrics struct {
 	tables        prometheus.Counter
 	leaderChanges prometheus.Counter
 	ejections     prometheus.Counter
+	avoidances    prometheus.Counter
 	watchEnds     *prometheus.CounterVec // by reason
 	hintsDropped  prometheus.Counter
 	mismatches    prometheus.Counter
@@ -23,6 +26,7 @@ func newMetrics() *metrics {
 		tables:        counter("route_tables_total", "Routing tables published."),
 		leaderChanges: counter("leader_changes_total", "Times the proxy found, changed or lost its leader."),
 		ejections:     counter("upstream_ejections_total", "Times the proxy suspended a node because requests failed on it."),
+		avoidances:    counter("upstream_avoidances_total", "Times the proxy began to avoid a follower that was much slower than another."),
 		watchEnds: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "watch_failures_total", Help: "Cluster watches that ended, by reason.",
 		}, []string{"reason"}),
@@ -32,7 +36,7 @@ func newMetrics() *metrics {
 }
 
 func (m *metrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.tables, m.leaderChanges, m.ejections, m.watchEnds, m.hintsDropped, m.mismatches}
+	return []prometheus.Collector{m.tables, m.leaderChanges, m.ejections, m.avoidances, m.watchEnds, m.hintsDropped, m.mismatches}
 }
 
 // nodeGauges are the metrics of each node as of the newest Status. The label's
@@ -40,6 +44,7 @@ func (m *metrics) collectors() []prometheus.Collector {
 type nodeGauges struct {
 	c                               *Control
 	inFlight, healthy, leading, lag *prometheus.Desc
+	avoided                         *prometheus.Desc
 }
 
 func newNodeGauges(c *Control) *nodeGauges {
@@ -52,6 +57,7 @@ func newNodeGauges(c *Control) *nodeGauges {
 		healthy:  desc("healthy", "1 while the proxy sends requests to the node."),
 		leading:  desc("is_leader", "1 while the proxy sends produces to the node."),
 		lag:      desc("lag_records", "Records by which the node trails the newest known position."),
+		avoided:  prometheus.NewDesc("logproxy_upstream_avoided", "1 while the proxy avoids the follower as slow, by what shows it: probes, reads or lag.", []string{"upstream", "reason"}, nil),
 	}
 }
 
@@ -61,18 +67,22 @@ func (g *nodeGauges) Describe(ch chan<- *prometheus.Desc) {
 	ch <- g.healthy
 	ch <- g.leading
 	ch <- g.lag
+	ch <- g.avoided
 }
 
 // Collect implements prometheus.Collector.
 func (g *nodeGauges) Collect(ch chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, v float64, id string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, id)
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	for _, n := range g.c.Status().Nodes {
 		gauge(g.inFlight, float64(n.InFlight()), n.ID)
 		gauge(g.healthy, boolToFloat(n.Leader || n.Readable), n.ID)
 		gauge(g.leading, boolToFloat(n.Leader), n.ID)
 		gauge(g.lag, float64(n.Lag), n.ID)
+		for _, reason := range slow.Reasons() {
+			gauge(g.avoided, boolToFloat(n.SlowReason == string(reason)), n.ID, string(reason))
+		}
 	}
 }
 

@@ -73,6 +73,8 @@ type NodeStatus struct {
 	Lag              uint64 // records behind the newest known
 	Problem          string // why it gets no request at all; empty: no problem
 	Failure          string // why it is ejected; empty: it is not
+	SlowReason       string // how it is slow, if it is avoided for that: "probes", "reads" or "lag"
+	SlowEvidence     string // the measurement behind SlowReason, as a sentence
 
 	node *upstream.Node
 }
@@ -132,6 +134,8 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 			Leader: spec.Leader == route.Upstream(m.node), Readable: slices.Contains(spec.Followers, route.Upstream(m.node)),
 		}
 		n.BeyondWatchLimit = m.identified && !m.shouldWatch
+		n.SlowReason = string(m.slow.Reason)
+		n.SlowEvidence = m.slow.Evidence
 		if n.Ejected {
 			n.Failure = m.failure
 		}

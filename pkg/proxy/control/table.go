@@ -29,7 +29,8 @@ func (l *loop) publish(ms []*member, now time.Time) {
 			spec.Leader = m.node
 		}
 	}
-	spec.Followers = followers(ms, leader, spec.Leader != nil, l.c.cfg.MaxLag, l.c.cfg.StallAfter, now)
+	usable := followers(ms, leader, spec.Leader != nil, l.c.cfg.MaxLag, l.c.cfg.StallAfter, now)
+	spec.Followers = l.withoutSlow(ms, leader, usable)
 	for _, f := range spec.Followers {
 		if zone := l.c.cfg.Zone; zone != "" && l.members[f.ID()].zone == zone {
 			spec.Local = append(spec.Local, f)
