@@ -21,6 +21,7 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -35,7 +36,7 @@ var proxySuite = suite{
 			c := b.up(ctx, harness.Options{})
 			b.produceStream(ctx, b.proxiesTo(ctx, c, c.leader), small, large)
 		}},
-		{"consume-stream", proxyReads}, {"memory", proxyMemory}, {"http", httpCalls}, {"http-tails", httpTails},
+		{"consume-stream", proxyReads}, {"slow-follower", slowFollower}, {"memory", proxyMemory}, {"http", httpCalls}, {"http-tails", httpTails},
 	},
 	extras: []scenario{{"old", oldProxy}},
 }
@@ -51,14 +52,8 @@ func (b *bench) proxiesTo(ctx context.Context, c *cluster, node *harness.Node) [
 		switch name {
 		case logproxy:
 			targets = append(targets, b.logd(ctx, c, c.proxied(), name, direct, nginx, haproxy, tunnel))
-		case nginx:
-			addr, conf := c.proxyConfig("nginx.conf", nginxHost, node)
-			p := b.start(c, name, filepath.Join(b.peers, name), "-e", "stderr", "-p", c.Dir(), "-c", conf)
-			targets = append(targets, b.logd(ctx, c, through(p, addr), name))
-		case haproxy:
-			addr, conf := c.proxyConfig("haproxy.cfg", haproxyHost, node)
-			p := b.start(c, name, filepath.Join(b.peers, name), "-db", "-f", conf)
-			targets = append(targets, b.logd(ctx, c, through(p, addr), name))
+		case nginx, haproxy:
+			targets = append(targets, b.logd(ctx, c, through(b.startPeer(c, name, false, node)), name))
 		}
 	}
 	return targets
@@ -67,16 +62,35 @@ func (b *bench) proxiesTo(ctx context.Context, c *cluster, node *harness.Node) [
 //go:embed nginx.conf haproxy.cfg
 var configs embed.FS
 
-// proxyConfig writes the configuration of nginx or haproxy, and returns its listener's address and its path.
-func (c *cluster) proxyConfig(file string, host int, node *harness.Node) (addr, path string) {
-	addr, files := c.Host(host)+":8410", c.Cert("client")
-	both := append(must(os.ReadFile(files.Cert)), must(os.ReadFile(files.Key))...)
+// peerConfig fills the configuration of nginx or haproxy.
+type peerConfig struct {
+	Dir, Listen string
+	Nodes       []*harness.Node
+	LeastBusy   bool // it picks the node with the fewest open calls, and not each in turn
+	tlsconf.Files
+	Both string // a file with the certificate and its private key
+}
+
+// startPeer starts nginx or haproxy in front of the given nodes, and returns its address too.
+func (b *bench) startPeer(c *cluster, program string, leastBusy bool, nodes ...*harness.Node) (*harness.Process, string) {
+	file, host := "nginx.conf", nginxHost
+	if program == haproxy {
+		file, host = "haproxy.cfg", haproxyHost
+	}
+	name, port := program, 8410
+	if leastBusy {
+		name, port = program+"-least-busy", 8420
+	}
+	conf := peerConfig{Dir: c.Dir(), Listen: c.Addr(host, port), Nodes: nodes, LeastBusy: leastBusy, Files: c.Cert("client")}
+	conf.Both = c.writeFile(name+".pem", append(must(os.ReadFile(conf.Cert)), must(os.ReadFile(conf.Key))...))
 	var text bytes.Buffer
-	check(must(template.ParseFS(configs, file)).Execute(&text, map[string]string{
-		"Dir": c.Dir(), "Listen": addr, "Upstream": node.RPC, "Name": node.Name,
-		"CA": files.CA, "Cert": files.Cert, "Key": files.Key, "Both": c.writeFile(file+".pem", both),
-	}))
-	return addr, c.writeFile(file, text.Bytes())
+	check(must(template.ParseFS(configs, file)).Execute(&text, conf))
+	path := c.writeFile(name+".conf", text.Bytes())
+	args := []string{"-e", "stderr", "-p", c.Dir(), "-c", path}
+	if program == haproxy {
+		args = []string{"-db", "-f", path}
+	}
+	return b.start(c, name, filepath.Join(b.peers, program), args...), conf.Listen
 }
 
 // checkMutualTLS checks that the leader refuses clients without a certificate. A response through a proxy then proves
