@@ -20,7 +20,7 @@ var layers = []struct {
 }{
 	{"state", inReplica("entry", "machine", "jobs", "requestid", "kafkaconf", "manifest", "table", "row", "identity")},
 	{"store", inReplica("pack", "bucket/...", "catalog", "datadir")},
-	{"consensus", append(inReplica("raftnet", "election", "followers", "divergence", "repair", "raftlog", "future"), "pkg/raftstore")},
+	{"consensus", append(inReplica("raftnet", "election", "followers", "divergence", "repair", "raftlog", "future", "internal/slowness"), "pkg/raftstore")},
 	{"leader", inReplica("batcher", "dispatch", "coordinator", "retention", "packer", "reserve", "internal/lead", "internal/upkeep")},
 }
 
