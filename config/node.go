@@ -97,6 +97,9 @@ type Raft struct {
 	// How often nodes compare their states to detect divergence. A higher value detects it later, and a lower one adds
 	// traffic. 0: never.
 	AnnounceInterval time.Duration `hcl:"announce_interval,optional"`
+	// Whether this node keeps leading when it is starved of CPU, or its disk is far slower than the followers'. By default
+	// it transfers leadership after about 25 seconds of that. Use the same value on all nodes.
+	KeepSlowLeader bool `hcl:"keep_slow_leader,optional" reload:"yes"`
 }
 
 // Log bounds the log's files and memory.

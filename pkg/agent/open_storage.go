@@ -60,6 +60,8 @@ func (a *Agent) openReplica() (err error) {
 		Clock:            a.deps.Clock,
 		ClockOf:          a.peers.ClockOf,
 		TrustClock:       a.cfg.Retain.TrustClock,
+		CPU:              new(processCPU).usage,
+		KeepsSlowLeader:  func() bool { return a.policy.Settings().Raft.KeepSlowLeader },
 		Dial:             a.peers.DialRaft,
 		Source:           source,
 		Bucket:           a.bucket,

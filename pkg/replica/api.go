@@ -102,6 +102,11 @@ type Config struct {
 	ClockOf func(ctx context.Context, id string) (time.Time, error)
 	// TrustClock lets a single voter delete by age right after a stop, or a jump of its clock.
 	TrustClock bool
+	// CPU returns the CPU time that the process has used, and how many cores it may use. Calls do not overlap.
+	// Nil, or a limit of 0: the node never counts as starved of CPU.
+	CPU func() (used time.Duration, limit float64)
+	// KeepsSlowLeader reports whether this node keeps leading although it is far slower than its followers. Nil: it hands over.
+	KeepsSlowLeader func() bool
 
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
@@ -183,4 +188,6 @@ type Stats struct {
 	Scrub          commitlog.Scrubbed // Bytes includes packs
 	Packs          packer.Report
 	Frontiers      []byte // see election.Frontiers.Wire
+	// SlowLeader says what this node last did as a slow leader, and why. It is a sentence without its subject, or "".
+	SlowLeader string
 }

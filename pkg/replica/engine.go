@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/followers"
+	"github.com/logd-io/logd/pkg/replica/internal/slowness"
 	"github.com/logd-io/logd/pkg/replica/internal/upkeep"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/packer"
@@ -44,6 +45,7 @@ type engine struct {
 
 	followers *followers.Table // the followers' responses to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader
+	speed     slowness.Meter   // how long this node waits for its CPU and its disk
 
 	changed chan struct{} // capacity 1: "something a View shows may have changed"
 	done    chan struct{} // closed when Raft's goroutines have ended
@@ -160,6 +162,8 @@ func (e *engine) startLoops() {
 
 	h := handover{shared: e.shared, followers: e.followers, transfer: e.transfer}
 	e.wg.Go(func() { h.run(ctx) })
+	s := slowLeaderWatch{e: e}
+	e.wg.Go(func() { s.run(ctx) })
 	p := heartbeatPacer{shared: e.shared, raft: e.raft, followers: e.followers, transferring: e.transferring}
 	e.wg.Go(func() { p.run(ctx) })
 	c := reachCheck{shared: e.shared, trans: e.trans, outbox: &e.outbox, peers: e.peers, changed: e.changed}
@@ -211,6 +215,7 @@ func (e *engine) newRaft(conf *raft.Config, snaps *raftstore.Snapshots) (*raft.R
 	if p != nil && p.Stores != nil {
 		logs, stable = p.Stores(e.store)
 	}
+	logs = timedLog{logs, &e.speed}
 	// In a copy that was made file by file, the term can be older than the log. Raft would then obey a deposed leader,
 	// and let it replace committed entries of a later term.
 	if newest := e.newestEntry(); newest.Term > e.store.Term() {

@@ -21,6 +21,7 @@ const (
 
 // handover transfers leadership in three cases: only this node's low disk keeps the cluster from accepting records (a
 // follower's low disk would not), other nodes cannot connect to this node, or a follower asks for a transfer.
+// slowleader.go has a fourth case.
 type handover struct {
 	*shared
 	followers *followers.Table

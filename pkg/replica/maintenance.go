@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -33,6 +34,8 @@ type maintainer struct {
 
 	wake  chan struct{} // capacity 1: "a checkpoint or retention may be due"
 	start logStart
+
+	lacksRecords atomic.Bool // the log started above the lowest retained position at the last check
 }
 
 func (m *maintainer) run(ctx context.Context) {
@@ -117,7 +120,9 @@ func (l *lateStart) check(m *maintainer, now time.Time) {
 	if m.lastView().IsLeader {
 		m.topics.AcceptLateStart()
 	}
-	switch lacking := m.missingRecords(); {
+	lacking := m.missingRecords()
+	m.lacksRecords.Store(lacking > 0)
+	switch {
 	case lacking == 0:
 		*l = lateStart{}
 		m.metrics.lacking.Set(0)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
+	"github.com/logd-io/logd/pkg/replica/internal/slowness"
 )
 
 // metrics are the replica's handles. Every name begins with logd_replica_.
@@ -23,6 +24,10 @@ type metrics struct {
 	diskRefused   prometheus.Counter
 	reads         prometheus.Histogram
 	readSeconds   prometheus.Histogram
+
+	cpuWait       prometheus.Gauge
+	slow          prometheus.Gauge
+	slowHandovers *prometheus.CounterVec
 
 	requestIDs, requestIDWindow prometheus.Gauge
 }
@@ -55,14 +60,21 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Help:    "Duration of a leadership check for linearizable reads.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 7),
 		}),
+		cpuWait: gauge("cpu_wait_seconds", "How long this node has recently waited for a CPU when it had work. 0 with fewer than three voters."),
+		slow:    gauge("leader_slow", "1 while this node leads and has been far slower than a follower for some time."),
+		slowHandovers: prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("slow_handovers_total",
+			"Transfers of leadership that this node started because it was slow, by cause: cpu or disk.")), []string{"cause"}),
 		requestIDs: gauge("request_ids", "Request ids that the cluster keeps by age."),
 		requestIDWindow: gauge("request_id_window_seconds",
 			"Shortest time for which a principal's request ids are kept: the configured age, or less while the limit evicts ids. NaN while the node starts."),
 	}
 	m.requestIDWindow.Set(math.NaN())
+	for _, cause := range []slowness.Cause{slowness.Starved, slowness.SlowDisk} {
+		m.slowHandovers.WithLabelValues(string(cause)) // a series that begins at 1 would show no increase
+	}
 	if reg != nil {
 		reg.MustRegister(m.leader, m.unreached, m.lacking, m.term, m.leaderChanges, m.checkpoints, m.installs,
-			m.diskRefused, m.reads, m.readSeconds, m.requestIDs, m.requestIDWindow)
+			m.diskRefused, m.reads, m.readSeconds, m.requestIDs, m.requestIDWindow, m.cpuWait, m.slow, m.slowHandovers)
 	}
 	return m
 }

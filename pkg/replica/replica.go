@@ -152,6 +152,12 @@ func setDefaults(c *Config) {
 	if c.OutdatedTopics == nil {
 		c.OutdatedTopics = func() map[string]record.TopicConfig { return nil }
 	}
+	if c.CPU == nil {
+		c.CPU = func() (time.Duration, float64) { return 0, 0 }
+	}
+	if c.KeepsSlowLeader == nil {
+		c.KeepsSlowLeader = func() bool { return false }
+	}
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -47,6 +47,7 @@ type shared struct {
 
 	goal            goal // what a follower needs to be ready
 	candidacy       candidacy
+	slowLeader      slowLeaderState
 	noHandoverUntil atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
 	draining        atomic.Bool  // Drain was called
 	transfers       atomic.Int32 // transfers of leadership in flight

@@ -1,5 +1,5 @@
-// Package followers holds what a leader knows of its followers from their responses: their logs, their disks and
-// their connections. From that it decides whether the cluster has space for more entries (disks.go), and which voter
+// Package followers holds what a leader knows of its followers from their responses: their logs, disks, speeds and
+// connections. From that it decides whether the cluster has space for more entries (disks.go), and which voter
 // should lead next (successors.go). It belongs to the replica's consensus layer. Not promised to importers outside
 // this repository.
 package followers
@@ -46,6 +46,7 @@ type report struct {
 	respondedAt  time.Time // when it last responded
 	unreached    []string  // voters that it cannot connect to
 	lastTransfer uint64    // number of the last transfer it asked for
+	speed        string    // its encoded slowness.Report; "" if it sends none
 }
 
 // Transfer is a request for a transfer of leadership, with the follower that made it.
@@ -80,6 +81,9 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 		remarks := raftnet.ReadRemarks(resp.Addr)
 		next.unreached = remarks.Unreached
 		next.exhausted = remarks.IsExhausted
+		if string(remarks.Speed) != prev.speed { // it changes once a second, so most responses need no copy
+			next.speed = string(remarks.Speed)
+		}
 		if transfer := remarks.Transfer; transfer != nil && transfer.Number != prev.lastTransfer {
 			select {
 			case t.transfers <- Transfer{id, *transfer}:

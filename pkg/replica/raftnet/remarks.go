@@ -19,6 +19,7 @@ import (
 //	                            node, "" for any; the number tells one request from the next
 //	read                        clients read from this node
 //	spent                       this node has no space even for the entries of consumers
+//	speed:<report>              how fast this node is; package slowness has the format
 //	low                         this node is below its reserve; it comes last
 const (
 	remarkSeparator = "\x00"
@@ -26,6 +27,7 @@ const (
 	remarkTransfer  = "to:"
 	remarkReaders   = "read"
 	remarkSpent     = "spent"
+	remarkSpeed     = "speed:"
 )
 
 // Remarks are what a follower tells its leader, besides that its disk is low.
@@ -34,6 +36,7 @@ type Remarks struct {
 	Transfer    *TransferRequest // nil: it asks for none
 	HasReaders  bool             // clients read from it
 	IsExhausted bool             // it has no space even for the entries of consumers
+	Speed       []byte           // how fast it is; ReadRemarks returns a part of its argument
 }
 
 // TransferRequest asks the leader of a term to transfer its leadership.
@@ -57,6 +60,9 @@ func (r Remarks) Encode() []byte {
 	if r.IsExhausted {
 		b = append(b, remarkSeparator+remarkSpent...)
 	}
+	if len(r.Speed) > 0 {
+		b = fmt.Appendf(b, "%s%s%s", remarkSeparator, remarkSpeed, r.Speed)
+	}
 	return b
 }
 
@@ -72,6 +78,8 @@ func ReadRemarks(addr []byte) (r Remarks) {
 			r.HasReaders = true
 		} else if string(part) == remarkSpent {
 			r.IsExhausted = true
+		} else if report, ok := bytes.CutPrefix(part, []byte(remarkSpeed)); ok {
+			r.Speed = report
 		}
 	}
 	return r

@@ -19,6 +19,7 @@ func TestRemarksInAResponse(t *testing.T) {
 		"unreached":                {Unreached: []string{"n2.00000002", "n3.00000003"}},
 		"a transfer":               {Transfer: &TransferRequest{Term: 7, Number: 8, Target: "n:3.00000003"}},
 		"spent":                    {IsExhausted: true},
+		"speed":                    {Speed: []byte("1:2:3:4:1:0"), HasReaders: true},
 		"readers":                  {HasReaders: true},
 		"unreached and a transfer": {Unreached: []string{"n2.00000002"}, Transfer: &TransferRequest{Term: 7, Number: 8}},
 	} {

@@ -194,6 +194,9 @@ func (o *Observer) observeStats(st replica.Stats, slowSyncs uint64) {
 		o.Events.Add(events.Event{Kind: "retention", Node: o.ID, Count: uint64(st.Lowest - was.Lowest),
 			Text: fmt.Sprintf("retention removed %d records; the log begins at position %d", st.Lowest-was.Lowest, st.Lowest)})
 	}
+	if st.SlowLeader != was.SlowLeader {
+		o.Events.Addf("slow_leader", events.Warning, o.ID, "%s", st.SlowLeader)
+	}
 	if slowSyncs > o.slowSyncs {
 		o.Events.Add(events.Event{Kind: "slow_sync", Severity: events.Warning, Node: o.ID, Count: slowSyncs - o.slowSyncs,
 			Text: fmt.Sprintf("the disk took %v or longer to sync, %d times", commitlog.SlowSync, slowSyncs-o.slowSyncs)})

@@ -65,6 +65,8 @@ func TestEachChangeCausesItsEvents(t *testing.T) {
 		{"a full disk", stats(replica.Stats{}), stats(replica.Stats{DiskLow: true}), []string{"disk a.1"}},
 		{"the disk has space again", stats(replica.Stats{DiskLow: true}), stats(replica.Stats{}), []string{"disk a.1"}},
 		{"retention", stats(replica.Stats{Lowest: 5}), stats(replica.Stats{Lowest: 9}), []string{"retention a.1"}},
+		{"a slow leader", stats(replica.Stats{}), stats(replica.Stats{SlowLeader: "is a slow leader"}), []string{"slow_leader a.1"}},
+		{"no news of a slow leader", stats(replica.Stats{SlowLeader: "is a slow leader"}), stats(replica.Stats{SlowLeader: "is a slow leader"}), nil},
 		{"a slow disk", view(), func() observedState { w := view(); w.slowSyncs = 2; return w }(), []string{"slow_sync a.1"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

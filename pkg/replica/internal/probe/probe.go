@@ -33,6 +33,10 @@ type Probe struct {
 	// Ready is called when the node becomes ready, with the position below which its records are readable.
 	Ready func(next record.Position)
 
+	// AwaitCPU is called when a timer has woken the node to sample its speed. In virtual time timers are never late, so
+	// a test blocks here for as long as its model of the machine has no CPU for the node.
+	AwaitCPU func()
+
 	CommitTimeout time.Duration // Raft's; 0: as in production
 }
 

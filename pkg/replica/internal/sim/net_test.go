@@ -328,6 +328,9 @@ var _ net.Conn = (*simConn)(nil)
 
 func (c *simConn) Read(b []byte) (int, error) {
 	n, err := c.in.read(b)
+	if c.node != nil {
+		c.node.awaitCPU()
+	}
 	if c.node != nil && !c.node.alive.Load() {
 		return 0, net.ErrClosed
 	}

@@ -23,6 +23,7 @@ func (h *simHost) probe(n *simNode) *probe.Probe {
 			opt.MaxBytes = h.w.opt.maxAppendBytes
 			opt.OnSend = func(req *raft.AppendEntriesRequest) { o.checkSender(n, req) }
 		},
+		AwaitCPU:      n.awaitCPU,
 		CommitTimeout: h.w.commitTimeout,
 		Stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) {
 			n.store.Store(s)
@@ -104,6 +105,7 @@ func (s *simStore) StoreLogs(logs []*raft.Log) error {
 	if err == nil {
 		s.o.afterStore(s.n)
 		s.n.disk.wait()
+		s.n.awaitCPU()
 	}
 	return err
 }

@@ -22,6 +22,7 @@ func (w *world) settle() {
 			return
 		}
 		for _, h := range w.all() {
+			h.cpu.set(machineModel{})
 			n := w.running(h)
 			if n != nil {
 				n.disk.full.Store(false)

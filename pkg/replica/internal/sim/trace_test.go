@@ -16,7 +16,7 @@ type counts struct {
 	Entries, Applied, Acks, Repeats, Refused, Reads             int
 	Elections, Cuts, Installs, Restores, Crashes, Kills, Ends   int
 	Members, Ghosts, Crafted, Retained, Faults, Rollbacks       int
-	Withheld, Forced, EvictedIDs, ExpiredIDs                    int
+	Withheld, Forced, EvictedIDs, ExpiredIDs, SlowHandovers     int
 	TopicChanges, TopicReads, Parts, PartsRefused, PartsUnknown int
 	Deliveries, Confirmed, Outputs, DeadLetters, Overtaken      int
 	Leases, RefusedLeases, Inherited, Adopted, Expiries         int

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -29,9 +30,13 @@ type simOptions struct {
 	configureHost func(*simHost) // called for each host, before it starts
 	trace         *traceFile     // nil: a new one
 
+	script func(*world) // if set, it replaces the clients and the faults
+	voters int          // 0: the seed decides
+
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
 	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
 	stalls    bool // leaders stall, and nothing else goes wrong
+	slowNodes bool // nodes are starved of CPU or have slow disks, and may crash while a slow leader hands over
 	failovers bool // with consumers: queues are busy, leaders change often, and nothing else goes wrong
 	packs     bool // records live long, and faults aim at packs
 	consumers bool // clients use cursors and queues too
@@ -84,6 +89,9 @@ type simHost struct {
 	checkpoint         uint64
 	syncTime, flushAge time.Duration
 
+	cpu          simCPU
+	keepsLeading atomic.Bool // its setting keep_slow_leader
+
 	limits replica.TopicLimits // in its configuration
 
 	leaving atomic.Bool // the node may find itself removed, in this incarnation or a later one
@@ -106,6 +114,9 @@ type simNode struct {
 	faulty           atomic.Bool // its disk was made to fail: it may stop
 	cancel           context.CancelFunc
 	ended            chan struct{}
+
+	cpuUsed   time.Duration // until cpuReadAt; only the replica's calls of cpuUsage use both
+	cpuReadAt time.Time
 
 	metrics    nodeMetrics
 	store      atomic.Pointer[raftstore.Store] // nil until Raft has started
@@ -191,7 +202,7 @@ func (h *simHost) start() {
 	if w.running(h) != nil || w.o.hasFailed() {
 		return
 	}
-	n := &simNode{id: h.id, host: h, ended: make(chan struct{})}
+	n := &simNode{id: h.id, host: h, cpuReadAt: time.Now(), ended: make(chan struct{})}
 	w.mu.Lock()
 	mem, busy := h.mem, h.starting || h.node != nil
 	h.starting = h.starting || !busy
@@ -211,6 +222,7 @@ func (h *simHost) start() {
 		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.o.file.logger(h.id), AnnounceInterval: 3 * time.Second,
 		TopicLimits: h.limits, FlushAge: h.flushAge, Reserve: simReserve, Bucket: w.bucketOf(n),
 		Clock: h.wall, ClockOf: w.clockOf, Registerer: &n.metrics,
+		CPU: n.cpuUsage, KeepsSlowLeader: h.keepsLeading.Load,
 		Dial:      func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
 		ReadIndex: func(ctx context.Context, id string) (record.Position, error) { return w.net.readIndex(ctx, n, id) },
 	})
@@ -389,9 +401,13 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		if opt.rollbacks && opt.seed%2 == 1 {
 			voters = 5
 		}
-		w.boot(voters)
+		w.boot(cmp.Or(opt.voters, voters))
 		w.spawn(w.readWhileRecordsMove)
 		switch {
+		case opt.script != nil:
+			opt.script(w)
+		case opt.slowNodes:
+			w.playSlowNodes()
 		case opt.packs:
 			w.playPacks()
 		case opt.rollbacks:
