@@ -63,7 +63,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		cpuWait: gauge("cpu_wait_seconds", "How long this node has recently waited for a CPU when it had work. 0 with fewer than three voters."),
 		slow:    gauge("leader_slow", "1 while this node leads and has been far slower than a follower for some time."),
 		slowHandovers: prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("slow_handovers_total",
-			"Transfers of leadership that this node started because it was slow, by cause: cpu or disk.")), []string{"cause"}),
+			"Transfers of leadership that this node started because it was slow, by what it lacked: cpu or disk.")), []string{"reason"}),
 		requestIDs: gauge("request_ids", "Request ids that the cluster keeps by age."),
 		requestIDWindow: gauge("request_id_window_seconds",
 			"Shortest time for which a principal's request ids are kept: the configured age, or less while the limit evicts ids. NaN while the node starts."),

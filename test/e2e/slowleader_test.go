@@ -31,7 +31,7 @@ const (
 )
 
 func slowHandoversMetric(cause string) string {
-	return fmt.Sprintf("logd_replica_slow_handovers_total{cause=%q}", cause)
+	return fmt.Sprintf("logd_replica_slow_handovers_total{reason=%q}", cause)
 }
 
 // starve lets nodes run for only 10 ms in every 160, until the test ends or calls feed.

@@ -50,7 +50,7 @@ func Node() Dashboard {
 				query{`sum by (instance) (increase(logd_raft_heartbeat_timeouts_total{@}[$__rate_interval]))`, "heartbeat timeouts " + perNode}),
 			graph("Slow leader", "none", "1 while the leader is far slower than a follower, and the transfers that it started for that reason, per interval.",
 				query{`logd_replica_leader_slow{@}`, "slow " + perNode},
-				query{`sum by (instance, cause) (increase(logd_replica_slow_handovers_total{@}[$__rate_interval]))`, "{{cause}} " + perNode}),
+				query{`sum by (instance, reason) (increase(logd_replica_slow_handovers_total{@}[$__rate_interval]))`, "{{reason}} " + perNode}),
 			graph("Wait for a CPU", "s", "How late each node's timers wake it.",
 				query{`logd_replica_cpu_wait_seconds{@}`, perNode}),
 			graph("Peers healthy", "none", "As the leader's autopilot sees them.",
