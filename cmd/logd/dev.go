@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
+	"os/exec"
 	"os/signal"
 	"syscall"
 	"time"
@@ -30,8 +32,9 @@ Otherwise the command runs until SIGTERM.
 The proxy serves the web console at /ui/. To have something to look at, -sample adds the topics,
 cursors and queues of an invented web shop. It fills a -data-dir only once.
 
-Node i uses 127.0.0.i with the default ports, and the proxy 127.0.0.1:8410. On systems
-without 127.0.0.2, -port-base puts all of them on 127.0.0.1.`,
+The proxy listens at 127.0.0.1:8410, and node i at 127.0.0.i:8400. On a system without those
+addresses, such as macOS, node 2 listens at 127.0.0.1:8430, node 3 at 127.0.0.1:8440, and so on.
+If ports are taken, -port-base chooses others.`,
 		Examples: `dev
 dev -sample
 dev -kafka 127.0.0.1:9092
@@ -109,17 +112,29 @@ func writeDevIntro(w io.Writer, c *devcluster.Cluster, dir string) error {
 	}
 	admin := c.Files(tlsconf.RoleAdmin)
 	_, err := fmt.Fprintf(w, `
-  echo hello | logd produce%[1]s
-  logd consume%[1]s -follow -from earliest
+  echo hello | %[9]s produce%[1]s
+  %[9]s consume%[1]s -follow -from earliest
   curl -d hello http://%[2]s/v1/topics/default/records
-  grpcurl -plaintext -d '{"record": {"value": "aGVsbG8="}}' %[2]s log.v1.Log/Produce
+  grpcurl -plaintext -emit-defaults -d '{"record": {"value": "aGVsbG8="}}' %[2]s log.v1.Log/Produce
   grpcurl -plaintext -d '{"offset": 0}' %[2]s log.v1.Log/Consume
   curl http://%[3]s/readyz
-  logd members%[8]s
-  logd operator raft list-peers -address %[4]s -ca-cert %[5]s -cert %[6]s -key %[7]s
+  %[9]s members%[8]s
+  %[9]s operator raft list-peers -address %[4]s -ca-cert %[5]s -cert %[6]s -key %[7]s
 
-`, address, c.Proxy(), c.ProxyAdmin(), c.Nodes()[0].Addr(), cli.ShellQuote(admin.CA), cli.ShellQuote(admin.Cert), cli.ShellQuote(admin.Key), adminFlag)
+`, address, c.Proxy(), c.ProxyAdmin(), c.Nodes()[0].Addr(), cli.ShellQuote(admin.CA), cli.ShellQuote(admin.Cert), cli.ShellQuote(admin.Key), adminFlag, logdCommand())
 	return err
+}
+
+// logdCommand returns how a user starts this program in another terminal. After make build, it is not in PATH.
+func logdCommand() string {
+	if _, err := exec.LookPath("logd"); err == nil {
+		return "logd"
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return "logd"
+	}
+	return cli.ShellQuote(self)
 }
 
 // crlfWriter writes a carriage return before each line feed.

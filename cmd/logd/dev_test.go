@@ -140,6 +140,8 @@ func TestDevConsole(t *testing.T) {
 	first := waitLeader()
 	press('k', "Killed "+first.Name)
 	require.False(t, first.Running())
+	until(func() bool { return strings.Contains(out.String(), " leads now\n") })
+	require.NotContains(t, out.String(), first.Name+" leads now")
 	second := waitLeader()
 	press('p', "Cut "+second.Name)
 	require.Contains(t, out.String(), "1 of 3 nodes are up, which is not a majority")
@@ -214,6 +216,9 @@ func TestDevPrintsAbsolutePaths(t *testing.T) {
 	var out, errs testutil.Log
 	opt := devOptions(t)
 	opt.Dir, opt.Nodes = "kept", 1
+	t.Setenv("PATH", "")
+	self, err := os.Executable()
+	require.NoError(t, err)
 	require.NoError(t, os.MkdirAll("kept/node1", 0o700))
 	require.NoError(t, os.Mkdir("kept/node2", 0o700))
 	done := make(chan error, 1) // 1: dev's result
@@ -222,6 +227,7 @@ func TestDevPrintsAbsolutePaths(t *testing.T) {
 	}()
 	require.Eventually(t, func() bool { return strings.Contains(out.String(), "list-peers") || len(done) > 0 }, testTimeout, 10*time.Millisecond)
 	require.Contains(t, out.String(), " -ca-cert "+cwd+"/kept/tls/ca.pem")
+	require.Contains(t, out.String(), "| "+cli.ShellQuote(self)+" produce", "logd is not in PATH")
 	require.Equal(t, "Warning: "+cwd+"/kept has the data of 2 nodes, and a leader needs a majority of them: use -nodes 2\n", errs.String())
 	cancel()
 	require.NoError(t, <-done)

@@ -145,7 +145,7 @@ func TestAClusterRestartsFromItsDirectory(t *testing.T) {
 	produce(t, proxyClient(t, c), 5)
 	require.NoError(t, c.Close())
 
-	c = start(t, devcluster.Options{Dir: dir, Nodes: 1})
+	c = start(t, devcluster.Options{Dir: dir, Nodes: 1, Configure: func(n *config.Node) { n.Ports = config.Ports{} }})
 	require.Equal(t, addr, c.Nodes()[0].Addr())
 	require.Equal(t, []uint64{5}, produce(t, proxyClient(t, c), 1))
 }

@@ -23,9 +23,10 @@ type Options struct {
 	// starts again. Empty: a temporary directory, which Close removes.
 	Dir   string
 	Nodes int // 0: 3
-	// PortBase is the first port. If it is 0, node i uses the default ports on 127.0.0.i, and the
-	// proxy those on 127.0.0.1. Otherwise, all processes are on 127.0.0.1 with ten ports each,
-	// for systems without the rest of 127/8.
+	// PortBase puts all processes on 127.0.0.1 with ten ports each: the proxy from PortBase, and
+	// node i from PortBase + 10i. If it is 0, the proxy and node 1 use the default ports on
+	// 127.0.0.1, and node i those on 127.0.0.i. On a system without these addresses, such as macOS,
+	// node 2 uses 127.0.0.1 and the ports from 8430, node 3 those from 8440, and so on.
 	PortBase int
 	// AnyPort lets the system choose all ports on 127.0.0.1, for tests.
 	AnyPort bool
@@ -63,6 +64,7 @@ const (
 	defaultNodes = 3
 	maxNodes     = 9
 	portStep     = 10
+	proxyPort    = 8410 // the first of the proxy's default ports
 )
 
 // check sets the defaults and returns an error if the options are invalid.
@@ -104,10 +106,28 @@ func (o *Options) nodeAddr(i int) (host string, ports config.Ports) {
 	case o.AnyPort:
 		return "127.0.0.1", config.Ports{}
 	case o.PortBase > 0:
-		base := o.PortBase + portStep*i
-		return "127.0.0.1", config.Ports{RPC: base, Gossip: base + 1, Admin: base + 2}
+		return "127.0.0.1", portsFrom(o.PortBase + portStep*i)
 	}
-	return net.IPv4(127, 0, 0, byte(i)).String(), config.DefaultNode().Ports
+	// Node 1 always has the default addresses, so commands such as logd status find it without flags.
+	host = net.IPv4(127, 0, 0, byte(i)).String()
+	if i == 1 || hasAddress(host) {
+		return host, config.DefaultNode().Ports
+	}
+	return "127.0.0.1", portsFrom(proxyPort + portStep*i)
+}
+
+func portsFrom(first int) config.Ports {
+	return config.Ports{RPC: first, Gossip: first + 1, Admin: first + 2}
+}
+
+// hasAddress reports whether this system can listen at the IP address host.
+func hasAddress(host string) bool {
+	probe, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return false
+	}
+	_ = probe.Close() // unused
+	return true
 }
 
 // proxyAddrs returns the addresses of the proxy.
@@ -119,5 +139,5 @@ func (o *Options) proxyAddrs() (listener, gossip, admin string) {
 	case o.PortBase > 0:
 		return at(o.PortBase), at(o.PortBase + 1), at(o.PortBase + 2)
 	}
-	return at(8410), at(8411), at(8412)
+	return at(proxyPort), at(proxyPort + 1), at(proxyPort + 2)
 }

@@ -49,6 +49,10 @@ func TestSystemManual(t *testing.T) {
 				return
 			}
 			require.NoError(t, harness.IP("link set lo up"))
+			if doc == "README.md" { // as on macOS; the tutorial runs logd dev with all of 127.0.0.0/8
+				require.NoError(t, harness.IP("address flush dev lo"))
+				require.NoError(t, harness.IP("address add 127.0.0.1/32 dev lo"))
+			}
 			d := newDesk(t, slices.ContainsFunc(blocks, func(b docBlock) bool { return b.info == "sh dev server" }))
 			for i, b := range blocks {
 				var shown []string

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 
 	"golang.org/x/term"
 
@@ -66,8 +67,28 @@ func (d *Console) Run(ctx context.Context, keys <-chan byte) error {
 	if keys != nil {
 		fmt.Fprintln(d.Out, keysHelp)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	defer cancel()
+	var elected chan *devcluster.Node // nil unless a key has removed the leader, and no successor is known yet
+	watchElection := func() {
+		if elected != nil {
+			return
+		}
+		result := make(chan *devcluster.Node, 1) // 1: Run may end without reading it
+		elected = result
+		watchers.Go(func() {
+			if leader, err := d.Cluster.WaitLeader(ctx); err == nil {
+				result <- leader
+			}
+		})
+	}
 	for {
 		select {
+		case leader := <-elected:
+			elected = nil
+			fmt.Fprintf(d.Out, "==> %s leads now\n", leader.Name)
 		case key, ok := <-keys:
 			if !ok {
 				keys = nil // the terminal is gone; a signal will follow
@@ -76,10 +97,12 @@ func (d *Console) Run(ctx context.Context, keys <-chan byte) error {
 			switch key {
 			case 'k':
 				d.kill()
+				watchElection()
 			case 'r':
 				d.revive()
 			case 'p':
 				d.partition()
+				watchElection()
 			case 'q', ctrlC, ctrlD:
 				return nil
 			default:
