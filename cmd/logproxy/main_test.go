@@ -278,7 +278,7 @@ upstream {
   }
 }`, testutil.UnusedAddr(t), cert.CA, cert.Cert, cert.Key), 0o600))
 
-	socket := filepath.Join(dir, "notify")
+	socket := filepath.Join(testutil.SocketDir(t), "notify")
 	manager := clitest.ListenNotify(t, socket)
 
 	ctx, cancel := context.WithCancel(t.Context())

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -100,10 +101,14 @@ func journal(t *testing.T) (r, w *os.File, environ string) {
 func TestAServiceDoesNotBlockOnItsOutput(t *testing.T) {
 	reader, brokenPipe := pipe(t)
 	require.NoError(t, reader.Close())
-	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
-	require.NoError(t, err)
-	defer full.Close()
-	for name, out := range map[string]*os.File{"the reader hangs": fullPipe(t), "the reader has exited": brokenPipe, "the disk is full": full} {
+	outputs := map[string]*os.File{"the reader hangs": fullPipe(t), "the reader has exited": brokenPipe}
+	if runtime.GOOS == "linux" { // macOS has no /dev/full
+		full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
+		require.NoError(t, err)
+		defer full.Close()
+		outputs["the disk is full"] = full
+	}
+	for name, out := range outputs {
 		require.Equal(t, cli.ExitFailure, runToExit(t, "serve", out, out).ExitCode(), name)
 	}
 	// Neither descriptor is open.
@@ -149,6 +154,9 @@ func TestFinalOutputIsWrittenBeforeExit(t *testing.T) {
 
 // A process that crashes must exit, whether or not its last output is read.
 func TestACrashDoesNotBlockOnItsOutput(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only on Linux does a service get a standard error that cannot block")
+	}
 	require.Equal(t, 2, runToExit(t, "crash", nil, fullPipe(t)).ExitCode())
 	_, w, environ := journal(t)
 	testutil.FillPipe(t, w)

@@ -15,7 +15,7 @@ import (
 // The service's user can read the files that root writes for it.
 func TestFilesWrittenByRootBelongToTheDirectorysOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can write for others")
+		t.Skip("the test needs root, since only root can write for others")
 	}
 	const user, group = 65534, 65533
 	home := t.TempDir()

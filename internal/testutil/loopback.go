@@ -39,7 +39,7 @@ func NeedLoopback(t testing.TB, ip string) {
 	t.Helper()
 	lis, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
 	if err != nil {
-		t.Skipf("the test needs several loopback addresses, and this system lacks %s", ip)
+		t.Skipf("the test needs several addresses, and this system lacks %s", ip)
 	}
 	_ = lis.Close()
 }

@@ -30,7 +30,7 @@ func nonLoopbackIP(t *testing.T) string {
 			return n.IP.String()
 		}
 	}
-	t.Skip("this machine has loopback only")
+	t.Skip("the test needs several addresses, and this machine has only loopback")
 	return ""
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -64,7 +65,7 @@ type notifySocket struct {
 
 func newNotifySocket(t *testing.T) *notifySocket {
 	t.Helper()
-	return &notifySocket{clitest.ListenNotify(t, filepath.Join(t.TempDir(), "notify")), t}
+	return &notifySocket{clitest.ListenNotify(t, filepath.Join(testutil.SocketDir(t), "notify")), t}
 }
 
 // next returns the next message, one string per line.

@@ -93,7 +93,7 @@ func TestAwaitHostEndsWithItsContext(t *testing.T) {
 // AwaitHost asks the service manager for more time while it waits for a name. It sends nothing if the
 // name resolves at once.
 func TestAwaitHostTellsTheServiceManager(t *testing.T) {
-	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
+	m := newManager(t, filepath.Join(testutil.SocketDir(t), "notify"))
 	quiet := func(string, ...any) {}
 	lookupErr := func() error { return errors.New("no such host") }
 	for _, host := range []string{"", "10.0.0.1", "node0.example"} {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,6 +31,9 @@ type manager struct {
 
 func newManager(t *testing.T, socket string) *manager {
 	t.Helper()
+	if runtime.GOOS != "linux" { // macOS lacks abstract sockets and systemd's clock, and has smaller datagrams
+		t.Skip("systemd runs only on Linux")
+	}
 	return &manager{clitest.ListenNotify(t, socket), t}
 }
 
@@ -108,7 +112,7 @@ func startService(t *testing.T, env cli.Env, s daemon.Service) (end func(), ende
 }
 
 func TestNotifyTheServiceManager(t *testing.T) {
-	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
+	m := newManager(t, filepath.Join(testutil.SocketDir(t), "notify"))
 	p := newFakeProcess("in no cluster yet: waiting for 3 nodes")
 	end, ended := startService(t, m.env(), daemon.Service{Process: p, Reload: p.reload, DrainTimeout: 30 * time.Second})
 
@@ -165,14 +169,14 @@ func TestNotifyDelaysReadyUntilTheProcessCanServe(t *testing.T) {
 }
 
 func TestNotifyWhileOpening(t *testing.T) {
-	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
+	m := newManager(t, filepath.Join(testutil.SocketDir(t), "notify"))
 	stop := daemon.ExtendStartTimeout(m.env(), "reading the log")
 	require.Equal(t, map[string]string{"STATUS": "reading the log", "EXTEND_TIMEOUT_USEC": "30000000"}, m.next())
 	stop()
 }
 
 func TestNotifyTheWatchdog(t *testing.T) {
-	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
+	m := newManager(t, filepath.Join(testutil.SocketDir(t), "notify"))
 	for _, pid := range []int{os.Getpid(), os.Getpid() + 1} {
 		p := newFakeProcess()
 		end, ended := startService(t, m.env("WATCHDOG_USEC=2000", "WATCHDOG_PID="+strconv.Itoa(pid)), daemon.Service{Process: p})
