@@ -97,10 +97,17 @@ func (j *Judge) Observe(o Observation) Verdict {
 	}
 	j.compare(o)
 	j.learnCooldown(o.Followers)
-	v := j.diagnose(o)
-	if v.Cause != "" {
-		v.Successor, v.Obstacle = j.choose(o)
+	v := j.diagnose(o.Leader, o.Followers)
+	if v.Cause == "" {
+		return v
 	}
+	successor, obstacle := j.choose(o)
+	if obstacle != "" {
+		v.Obstacle = obstacle
+		return v
+	}
+	v = j.diagnose(o.Leader, []Follower{successor}) // so that the evidence is about the successor
+	v.Successor = successor.ID
 	return v
 }
 
@@ -151,15 +158,15 @@ func (j *Judge) extendCooldown(until time.Time) {
 }
 
 // diagnose returns the cause and the evidence if the leader has been far slower than some follower for long enough.
-func (j *Judge) diagnose(o Observation) (v Verdict) {
-	for _, f := range o.Followers {
+func (j *Judge) diagnose(leader Reading, followers []Follower) (v Verdict) {
+	for _, f := range followers {
 		switch h := j.histories[f.ID]; {
 		case f.Report == nil:
 		case h.cpu.isLasting():
-			evidence := fmt.Sprintf("it waits %v for a CPU, and %s %v", rounded(o.Leader.Late), f.ID, rounded(f.Report.Late))
+			evidence := fmt.Sprintf("it waits %v for a CPU, and %s %v", rounded(leader.Late), f.ID, rounded(f.Report.Late))
 			return Verdict{Cause: Starved, Evidence: evidence}
 		case h.disk.isLasting():
-			evidence := fmt.Sprintf("it takes %v for a sync, and %s %v", rounded(o.Leader.Sync), f.ID, rounded(f.Report.Sync))
+			evidence := fmt.Sprintf("it takes %v for a sync, and %s %v", rounded(leader.Sync), f.ID, rounded(f.Report.Sync))
 			v = Verdict{Cause: SlowDisk, Evidence: evidence}
 		}
 	}
@@ -177,7 +184,7 @@ const (
 )
 
 // choose returns the successor of a slow leader, or else the reason why there is none.
-func (j *Judge) choose(o Observation) (successor, obstacle string) {
+func (j *Judge) choose(o Observation) (successor Follower, obstacle string) {
 	var candidates []Follower
 	fast := 0
 	for _, f := range o.Followers {
@@ -194,20 +201,20 @@ func (j *Judge) choose(o Observation) (successor, obstacle string) {
 	}
 	switch {
 	case o.Now.Before(j.cooldownUntil):
-		return "", InCooldown
+		return Follower{}, InCooldown
 	case o.Now.Before(j.retryAt):
-		return "", AwaitsRetry
+		return Follower{}, AwaitsRetry
 	case fast < election.Quorum(len(o.Followers)+1):
 		// Each commit would still wait for a slow node. Worse, a leader survives its own slow disk, but loses its
 		// lease if it depends on a follower that has one.
-		return "", NoMajority
+		return Follower{}, NoMajority
 	case len(candidates) == 0:
-		return "", NoSuccessor
+		return Follower{}, NoSuccessor
 	}
 	slices.SortStableFunc(candidates, func(a, b Follower) int {
 		return cmp.Compare(delayAsLeader(o.Leader.Speed, a.Report.Speed), delayAsLeader(o.Leader.Speed, b.Report.Speed))
 	})
-	return candidates[j.attempts%len(candidates)].ID, "" // the fastest, and after a failure the next one
+	return candidates[j.attempts%len(candidates)], "" // the fastest, and after a failure the next one
 }
 
 // Attempt records that the leader starts a transfer. Call it before the transfer, whose outcome the caller may never

@@ -179,7 +179,7 @@ func TestOnlySecondsWithSyncsJudgeTheDisk(t *testing.T) {
 		l.run(1, slowDisk)
 		require.Zero(t, l.read(60, slowness.Reading{Speed: slowDisk, IsSettled: true}))
 	}
-	require.Equal(t, slowness.Verdict{Cause: slowness.SlowDisk, Evidence: "it takes 50ms for a sync, and c 1ms", Successor: "b"}, l.run(1, slowDisk))
+	require.Equal(t, slowness.Verdict{Cause: slowness.SlowDisk, Evidence: "it takes 50ms for a sync, and b 1ms", Successor: "b"}, l.run(1, slowDisk))
 }
 
 func TestTheCooldownPassesFromNodeToNode(t *testing.T) {
