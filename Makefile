@@ -81,8 +81,9 @@ help: ## list the targets
 build: ## build the static programs bin/logd and bin/logproxy
 	$(GO) build -buildvcs=$(if $(GIT),auto,false) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/...
 
+# A container runs Linux on any system, so the images get programs of their own. deploy/docker/up uses those of build.
 images: build ## build the docker images logd:dev, with both programs, and logd-client:dev (IMAGE, CLIENT_IMAGE)
-	$(GO) build -buildvcs=false -ldflags '-s -w' -o $(BIN)/image/client ./examples/client
+	GOOS=linux $(GO) build -buildvcs=$(if $(GIT),auto,false) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/image/ ./cmd/... ./examples/client
 	docker build $(IMAGE_FLAGS) --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) --target logd -t $(IMAGE) -f deploy/docker/Dockerfile .
 	docker build $(IMAGE_FLAGS) --target client -t $(CLIENT_IMAGE) -f deploy/docker/Dockerfile .
 

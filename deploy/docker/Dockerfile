@@ -20,7 +20,7 @@ LABEL org.opencontainers.image.title="logd-client" \
       org.opencontainers.image.licenses="Apache-2.0"
 
 FROM scratch AS logd
-COPY bin/logd bin/logproxy /usr/local/bin/
+COPY bin/image/logd bin/image/logproxy /usr/local/bin/
 COPY --chown=65532:65532 deploy/docker/empty /var/lib/logd
 COPY --chown=65532:65532 deploy/docker/empty /etc/logd/tls
 ENV PATH=/usr/local/bin
