@@ -145,7 +145,7 @@ func TestOtherDirectoriesAreRefused(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, "")
 	dev := f.data
-	c, err := devcluster.Start(devcluster.Options{Dir: dev, Nodes: 1})
+	c, err := devcluster.Start(devcluster.Options{Dir: dev, Nodes: 1, AnyPort: true})
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(c.Ready(testutil.Context(t, timeout)), c.Close()))
 	refused := func(data, why string) {
