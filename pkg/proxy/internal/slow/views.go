@@ -30,7 +30,7 @@ type View struct {
 	BucketWaits *uint64
 }
 
-// sample is a view, with the proxy's counters for the follower at that time. All counters only grow.
+// sample is a view, with the proxy's counters for the follower at that time.
 type sample struct {
 	View
 	responses int64 // the reads to which it has responded
@@ -95,7 +95,7 @@ func (j *judge) judgeLag(f *follower, v View, now time.Time) {
 func (j *judge) judgeReads(f *follower, before, after sample, now time.Time) {
 	outrun := after.outrun - before.outrun
 	reads := outrun + after.responses - before.responses
-	if reads == 0 || f.isAvoided() {
+	if reads <= 0 || f.isAvoided() { // the counters begin anew with a new connection
 		return
 	}
 	// The other follower may have won only because it had the records in its cache of the bucket.
