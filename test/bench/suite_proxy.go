@@ -36,7 +36,8 @@ var proxySuite = suite{
 			c := b.up(ctx, harness.Options{})
 			b.produceStream(ctx, b.proxiesTo(ctx, c, c.leader), small, large)
 		}},
-		{"consume-stream", proxyReads}, {"slow-follower", slowFollower}, {"memory", proxyMemory}, {"http", httpCalls}, {"http-tails", httpTails},
+		{"consume-stream", proxyReads}, {"slow-follower", slowFollower}, {"healthy-followers", healthyFollowers},
+		{"memory", proxyMemory}, {"http", httpCalls}, {"http-tails", httpTails},
 	},
 	extras: []scenario{{"old", oldProxy}},
 }

@@ -58,9 +58,8 @@ func freeze(ctx context.Context, follower *harness.Node) error {
 	return follower.Signal(syscall.SIGCONT)
 }
 
-// slowFollower measures reads of single records while one of two followers is slow, and what the protection costs while
-// none is.
-func slowFollower(ctx context.Context, b *bench) {
+// upWithTwoProxies starts a cluster with one record, and returns its logproxy and another with avoid_slow = false.
+func (b *bench) upWithTwoProxies(ctx context.Context) (*cluster, []balancer) {
 	c := b.up(ctx, harness.Options{Heartbeat: patientHeartbeat})
 	plain := must(c.AddProxy("consume { avoid_slow = false }"))
 	check(errors.Join(plain.Start(), c.Ready(ctx)))
@@ -69,6 +68,12 @@ func slowFollower(ctx context.Context, b *bench) {
 		{plainProxy, logv1.NewLogClient(b.connect(ctx, plaintext(plain.Addr))), plain.Admin},
 	}
 	check(balancers[0].produce(ctx))
+	return c, balancers
+}
+
+// slowFollower measures reads of single records while one of two followers is slow.
+func slowFollower(ctx context.Context, b *bench) {
+	c, balancers := b.upWithTwoProxies(ctx)
 	for _, name := range b.targets {
 		if name == nginx || name == haproxy {
 			for _, leastBusy := range []bool{false, true} {
@@ -88,10 +93,14 @@ func slowFollower(ctx context.Context, b *bench) {
 		}
 		printTable(f.title+", 500 reads/s", b.takeTurns(ctx, contenders)...)
 	}
+}
 
+// healthyFollowers measures what avoid_slow costs while no follower is slow.
+func healthyFollowers(ctx context.Context, b *bench) {
+	_, balancers := b.upWithTwoProxies(ctx)
 	for _, writers := range []int{0, 8} {
 		var contenders []contender
-		for _, via := range balancers[:2] {
+		for _, via := range balancers {
 			contenders = append(contenders, contender{name: via.name, measure: func(d time.Duration) figures { return via.readFlatOut(ctx, writers, d) }})
 		}
 		contenders[0].versus = []string{plainProxy}
