@@ -115,6 +115,15 @@ groups:
           summary: The 99th percentile of fdatasync is {{ $value | humanizeDuration }} at {{ $labels.instance }}.
           description: That is over a third of the default heartbeat timeout. Writes can be slow, because each waits for a sync on a majority. Still slower syncs cause leader changes.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdsyncslow
+      - alert: LogdLeaderSlow
+        expr: logd_replica_leader_slow == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The leader {{ $labels.instance }} is far slower than a follower, and keeps leading.
+          description: It is starved of CPU or has a slow disk, and cannot hand over. Every write waits for it.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderslow
       - alert: LogdDiskLow
         expr: logd_replica_disk_low == 1
         for: 1m

@@ -115,6 +115,11 @@ func nodeAlerts() []Rule {
 			`instance:logd_sync_seconds:p99_rate5m > 0.1`,
 			"The 99th percentile of fdatasync is {{ $value | humanizeDuration }} at {{ $labels.instance }}.",
 			"That is over a third of the default heartbeat timeout. Writes can be slow, because each waits for a sync on a majority. Still slower syncs cause leader changes."),
+		// The delay exceeds the cooldown of ten minutes, after which the leader may hand over by itself.
+		alert(warning, "LogdLeaderSlow", "15m",
+			`logd_replica_leader_slow == 1`,
+			"The leader {{ $labels.instance }} is far slower than a follower, and keeps leading.",
+			"It is starved of CPU or has a slow disk, and cannot hand over. Every write waits for it."),
 		alert(critical, "LogdDiskLow", "1m",
 			`logd_replica_disk_low == 1`,
 			"The disk of {{ $labels.instance }} is below its reserve.",

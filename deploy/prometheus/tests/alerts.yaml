@@ -147,6 +147,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdTwoLeaders"}', value: 1}
 
+  # A slow leader that waits for the cooldown raises no alert.
+  - name: LogdLeaderSlow
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader_slow{cluster="c",job="logd",instance="n1"}', values: '1x10 0x4 1x25'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="LogdLeaderSlow"}', value: 1}
+
   # A planned restart changes the leader once or twice.
   - name: LogdLeaderFlaps
     interval: 1m
