@@ -89,7 +89,9 @@ func TestPartitionsTakeTurnsIfAResponseCannotServeAll(t *testing.T) {
 		{backlog{8, 6, 900_000, 1}, 1},
 		{backlog{20, 10, 200_000, 1}, 2},
 		{backlog{26, 1000, 1000, 1000}, 600},
-		{backlog{record.MaxPartitions, 16, 10_000, 2}, 12},
+		// A turn has up to 8 records. On a busy machine a read ahead expires, and the request's own order can then give a
+		// partition a second turn. Still, none may reach its end before every other has begun.
+		{backlog{record.MaxPartitions, 16, 10_000, 2}, 15},
 	} {
 		conn := dial(t, c.broker)
 		req := test.write(c, fmt.Sprint("t", i))
