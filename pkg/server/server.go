@@ -125,7 +125,7 @@ func (s *Server) register(cfg *Config) (*services.Table, error) {
 			return nil, err
 		}
 	}
-	healthv1.RegisterHealthServer(table, s.health)
+	healthv1.RegisterHealthServer(table, probedHealth{s.health, s.progress})
 	reflection.Register(table)
 	return table, nil
 }

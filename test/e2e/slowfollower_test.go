@@ -66,6 +66,26 @@ func TestAStarvedFollowerIsAvoided(t *testing.T) {
 	readers.awaitProgress()
 }
 
+// A follower whose syncs are slow responds to probes at once, but gets every record late.
+func TestLongAFollowerWithASlowDiskIsAvoided(t *testing.T) {
+	long(t)
+	t.Parallel()
+	w := prepare(t, nil, func(o *harness.Options) { o.Heartbeat = 3 * time.Second })
+	kafkaAddr := w.Addr(101, 9092)
+	w.proxy.Args = append(w.proxy.Args, "-kafka", kafkaAddr)
+	w.up()
+	slow := w.follower()
+	avoided := fmt.Sprintf(`logproxy_upstream_avoided{reason="lag",upstream=%q}`, w.stats(slow).GetNodeId())
+	readers := w.readInEveryProtocol(kafkaAddr)
+	t.Run("while the disk is slow", func(t *testing.T) {
+		w := w.in(t)
+		w.delaySyncs(slow, 300*time.Millisecond)
+		w.until("the proxy avoids the follower", func() error { return w.hasMetric(w.proxy.Admin, avoided, 1) })
+	})
+	w.until("the follower returns", func() error { return w.hasMetric(w.proxy.Admin, avoided, 0) })
+	readers.awaitProgress()
+}
+
 // inBackground repeats step until the returned function is called, or the test ends.
 func (w *world) inBackground(step func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(w.ctx)

@@ -161,8 +161,8 @@ func TestLongASlowLeaderIsKeptOnRequest(t *testing.T) {
 	w.awaitSlowHandover(slow, "cpu")
 }
 
-// delaySyncs makes each fdatasync of a running node take 50 ms longer, until the test ends.
-func (w *world) delaySyncs(n *harness.Node) {
+// delaySyncs makes each fdatasync of a running node take longer, until the test ends.
+func (w *world) delaySyncs(n *harness.Node, by time.Duration) {
 	w.t.Helper()
 	path, err := exec.LookPath("strace")
 	if err != nil || os.Geteuid() != 0 {
@@ -170,7 +170,7 @@ func (w *world) delaySyncs(n *harness.Node) {
 	}
 	tracer := &harness.Process{
 		Name: "strace", Path: path, Log: filepath.Join(w.t.TempDir(), "strace.log"),
-		Args: []string{"-f", "-o", os.DevNull, "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_exit=50000", "-p", strconv.Itoa(n.PID())},
+		Args: []string{"-f", "-o", os.DevNull, "-e", "trace=fdatasync", "-e", fmt.Sprint("inject=fdatasync:delay_exit=", by.Microseconds()), "-p", strconv.Itoa(n.PID())},
 	}
 	require.NoError(w.t, tracer.Start())
 	w.t.Cleanup(func() { require.NoError(w.t, tracer.Kill()) })
@@ -184,12 +184,12 @@ func TestLongALeaderWithASlowDiskHandsOver(t *testing.T) {
 	w := startStable(t)
 	load := w.load()
 	slow := w.leader()
-	w.delaySyncs(slow)
+	w.delaySyncs(slow, 50*time.Millisecond)
 	t.Run("all disks are slow", func(t *testing.T) {
 		w := w.in(t)
 		for _, n := range w.Nodes {
 			if n != slow {
-				w.delaySyncs(n)
+				w.delaySyncs(n, 50*time.Millisecond)
 			}
 		}
 		w.requireNoSlowLeader(verdictTime)

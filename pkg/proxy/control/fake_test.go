@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -115,6 +116,7 @@ func (f *fakeNode) start() {
 	f.addr = lis.Addr().String()
 	srv := grpc.NewServer()
 	nodev1.RegisterNodeServer(srv, f)
+	healthv1.RegisterHealthServer(srv, fakeHealth{node: f})
 	f.stop = testutil.Serve(f.t, srv, lis)
 }
 

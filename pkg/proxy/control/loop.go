@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -37,6 +38,8 @@ type loop struct {
 
 	lastLeaderAt time.Time // when a table last had a leader, or Run began
 	leader       string    // lead.current() when reconcile ran last
+
+	lastKnownLeader string // the leader, or during an election the one before
 
 	usage usage
 
@@ -131,6 +134,9 @@ func (l *loop) onWatchEnd(k *link, err error) {
 		k.emptyWatches++
 	}
 	k.retryAt = time.Now().Add(watchRetryDelay(k.emptyWatches))
+	if wasLive && errors.Is(err, errStalled) {
+		l.log.Warn("a node has stopped sending its view; reads go to other followers until it continues", "node", k.node.ID(), "addr", k.node.Addr())
+	}
 	reason := reasonOf(err)
 	l.c.metrics.watchEnds.WithLabelValues(reason).Inc()
 	l.log.Debug("watch ended", "node", k.node.ID(), "addr", k.node.Addr(), "reason", reason, "err", err)

@@ -1,12 +1,15 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strconv"
+	"strings"
 
-	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/pkg/proxy/internal/slow"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -27,9 +30,15 @@ type probedNode struct{ *upstream.Node }
 
 // Probe makes a health check. Nodes of every release serve that without a permission, a rate limit or memory. The status
 // does not matter, since views say whether the node is ready.
-func (n probedNode) Probe(ctx context.Context) bool {
-	_, err := healthv1.NewHealthClient(n.Conn()).Check(ctx, &healthv1.HealthCheckRequest{})
-	return status.Code(err) == codes.OK
+func (n probedNode) Probe(ctx context.Context) (_ slow.Response, ok bool) {
+	var trailer metadata.MD
+	if _, err := healthv1.NewHealthClient(n.Conn()).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.Trailer(&trailer)); err != nil {
+		return slow.Response{}, false
+	}
+	// The trailer is <cluster>:<position>. Views have identified the node's cluster already.
+	_, digits, _ := strings.Cut(strings.Join(trailer[record.MetadataPosition], ""), ":")
+	position, err := strconv.ParseUint(digits, 10, 64)
+	return slow.Response{Position: record.Position(position), HasPosition: err == nil}, true
 }
 
 // withoutSlow returns the usable followers that are not slow, or all of them if that would leave none (X4). It tells the
@@ -38,9 +47,12 @@ func (l *loop) withoutSlow(ms []*member, leader string, usable []route.Upstream)
 	if !l.c.cfg.AvoidSlow {
 		return usable
 	}
+	// During an election the former leader counts as a follower. It has served few reads, and would make loaded followers
+	// look slow until it leads again.
+	l.lastKnownLeader = cmp.Or(leader, l.lastKnownLeader)
 	var probed []slow.Follower
 	for _, m := range ms {
-		if m.id != leader && m.canServeReads() {
+		if m.id != l.lastKnownLeader && m.canServeReads() {
 			probed = append(probed, l.describeFollower(m, slices.Contains(usable, route.Upstream(m.node))))
 		}
 	}

@@ -58,7 +58,8 @@ type standing struct {
 type follower struct {
 	standing
 	probes probeHistory
-	views  viewHistory
+	reads  readHistory
+	lag    lagHistory
 
 	verdict    Verdict   // its Reason is empty unless the follower is avoided
 	pauseEnd   time.Time // it does not return earlier
@@ -133,7 +134,7 @@ func (j *judge) avoid(f, faster *follower, v Verdict, now time.Time) {
 // follower gets no reads, so whether these are still slow shows only after its return.
 func (j *judge) endPauses(now time.Time) {
 	for _, f := range j.followers {
-		hasRecovered := f.probes.score == 0 && f.views.lagStrikes == 0
+		hasRecovered := f.probes.score == 0 && f.lag.strikes == 0
 		if f.isAvoided() && hasRecovered && !now.Before(f.pauseEnd) {
 			f.comeBack(now)
 		}
@@ -148,8 +149,8 @@ func (f *follower) comeBack(now time.Time) {
 
 func (f *follower) forgetEvidence() {
 	f.probes.score = 0
-	f.views.lagStrikes = 0
-	f.views.readStrikes = 0
+	f.lag.strikes = 0
+	f.reads.strikes = 0
 }
 
 // verdicts returns the verdicts on the avoided followers, by their ids.

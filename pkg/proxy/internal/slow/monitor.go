@@ -27,8 +27,8 @@ const (
 
 // Node is the connection to a follower. Its counters only grow.
 type Node interface {
-	// Probe makes a call that needs no work, and returns whether the node has responded.
-	Probe(ctx context.Context) bool
+	// Probe makes a call that needs no work. ok is false unless the node has responded.
+	Probe(ctx context.Context) (_ Response, ok bool)
 	// Calls counts the clients' calls and streams that have begun, and InFlight those that are open.
 	Calls() int64
 	InFlight() int64
@@ -36,6 +36,12 @@ type Node interface {
 	Answers() int64
 	// Received counts bytes.
 	Received() int64
+}
+
+// Response is a node's response to a probe.
+type Response struct {
+	Position    record.Position
+	HasPosition bool // false for a node of an earlier release
 }
 
 // Follower is a follower that responds to reads, by its own description.
@@ -119,7 +125,7 @@ func (m *Monitor) Run(ctx context.Context, changed func()) {
 		}
 		p.idle(ctx, began.Add(quickInterval), nil)
 		if !p.judge.hasSuspect() || len(followers) < 2 {
-			p.idle(ctx, began.Add(regularInterval), m.overdue)
+			p.idle(ctx, p.judge.nextRound(began), m.overdue)
 		}
 		if ctx.Err() != nil {
 			return

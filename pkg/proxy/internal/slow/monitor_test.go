@@ -51,7 +51,7 @@ type node struct {
 	name     string
 	isLocal  bool
 	rate     int64 // the bytes that it sends in a second
-	isOld    bool  // its views lack BucketWaits
+	isOld    bool  // it reports neither BucketWaits nor a position in a probe
 	began    time.Time
 	probes   atomic.Int64
 	open     atomic.Int64 // probes in flight
@@ -70,14 +70,20 @@ func (n *node) setSpeed(s speed) {
 	n.speed = s
 }
 
-func (n *node) Probe(ctx context.Context) bool {
+func (n *node) Probe(ctx context.Context) (slow.Response, bool) {
 	n.probes.Add(1)
 	n.open.Add(1)
 	defer n.open.Add(-1)
 	n.mu.Lock()
 	took := n.speed(time.Since(n.began))
 	n.mu.Unlock()
-	return wait.Sleep(ctx, took) == nil
+	if wait.Sleep(ctx, took) != nil {
+		return slow.Response{}, false
+	}
+	if n.isOld {
+		return slow.Response{}, true
+	}
+	return slow.Response{Position: n.view().Position, HasPosition: true}, true
 }
 
 func (n *node) Calls() int64    { return 0 }
@@ -206,6 +212,15 @@ func TestASlowFollowerIsAvoidedUntilItRecovers(t *testing.T) {
 	}
 }
 
+func TestTrafficIsNoExcuseIfTheFasterFollowerHasItToo(t *testing.T) {
+	scenario(t, "a slow network", func(t *testing.T, a, b *node) {
+		a.rate, b.rate = 10<<20, 10<<20
+		r := start(t, a, b)
+		a.setSpeed(steady(50 * time.Millisecond))
+		r.after(1500*time.Millisecond, "a")
+	})
+}
+
 func TestAnOverdueReadSpeedsUpTheVerdict(t *testing.T) {
 	scenario(t, "frozen", func(t *testing.T, a, b *node) {
 		r := start(t, a, b)
@@ -230,10 +245,11 @@ func TestHealthyFollowersAreNeverAvoided(t *testing.T) {
 			a.speed = starved(20*time.Millisecond, 420*time.Millisecond, 0)
 			b.speed = starved(20*time.Millisecond, 330*time.Millisecond, 0)
 		},
-		"a pause of 100 ms each second":     func(a, _ *node) { a.speed = starved(910*time.Millisecond, 1010*time.Millisecond, 0) },
-		"a link that a stream fills":        func(a, _ *node) { a.speed, a.rate = steady(800*time.Millisecond), 1<<20 },
-		"far away, but in another zone":     func(a, b *node) { a.speed, b.isLocal = steady(80*time.Millisecond), true },
-		"half a second behind with records": func(a, _ *node) { a.trail.Store(int64(500 * time.Millisecond)) },
+		"a pause of 100 ms each second":                       func(a, _ *node) { a.speed = starved(910*time.Millisecond, 1010*time.Millisecond, 0) },
+		"a link that a stream fills":                          func(a, _ *node) { a.speed, a.rate = steady(800*time.Millisecond), 1<<20 },
+		"far away, but in another zone":                       func(a, b *node) { a.speed, b.isLocal = steady(80*time.Millisecond), true },
+		"50 ms behind with records":                           func(a, _ *node) { a.trail.Store(int64(50 * time.Millisecond)) },
+		"a stream fills its link, beside short reads at both": func(a, b *node) { a.speed, a.rate, b.rate = steady(40*time.Millisecond), 100<<20, 1<<20 },
 	} {
 		for _, hasOverdueReads := range []bool{false, true} {
 			scenario(t, name, func(t *testing.T, a, b *node) {
@@ -299,15 +315,30 @@ func TestTheOnlyFastFollowerTurnsSlow(t *testing.T) {
 }
 
 func TestAFollowerThatGetsRecordsLate(t *testing.T) {
-	scenario(t, "three seconds", func(t *testing.T, a, b *node) {
+	for _, trail := range []time.Duration{150 * time.Millisecond, 3 * time.Second} {
+		scenario(t, "by "+trail.String(), func(t *testing.T, a, b *node) {
+			r := start(t, a, b)
+			a.trail.Store(int64(trail))
+			r.after(3*time.Second, "a")
+			require.Equal(t, slow.Verdict{Reason: slow.Lag, Evidence: "it gets new records more than 100 ms later than b"}, r.Verdicts()["a"])
+			probes := a.probes.Load()
+			r.after(time.Minute, "a")
+			require.LessOrEqual(t, a.probes.Load()-probes, int64(4*60))
+			a.trail.Store(0)
+			r.after(4 * time.Second)
+			require.Equal(t, 1, r.countAvoidances())
+		})
+	}
+	scenario(t, "but only now and then", func(t *testing.T, a, b *node) {
 		r := start(t, a, b)
-		a.trail.Store(int64(3 * time.Second))
-		r.after(3*time.Second, "a")
-		require.Equal(t, slow.Verdict{Reason: slow.Lag, Evidence: "it gets new records more than 1s later than b"}, r.Verdicts()["a"])
-		r.after(time.Minute, "a")
-		a.trail.Store(0)
-		r.after(2 * time.Second)
-		require.Equal(t, 1, r.countAvoidances())
+		r.every(20*time.Millisecond, r.Overdue)
+		for range 50 {
+			a.trail.Store(int64(time.Second))
+			time.Sleep(1500 * time.Millisecond)
+			a.trail.Store(0)
+			time.Sleep(time.Second)
+		}
+		require.Zero(t, r.countAvoidances())
 	})
 }
 

@@ -18,6 +18,7 @@ type probe struct {
 
 	// Its goroutine sets these before it reports the end.
 	took         time.Duration
+	response     Response
 	hasResponded bool
 }
 
@@ -28,6 +29,7 @@ type probe struct {
 type prober struct {
 	judge    judge
 	inFlight map[string]*probe // by the follower's id
+	received map[string]int64  // Node.Received at the end of the last round, by the follower's id
 	ended    chan *probe
 	running  sync.WaitGroup
 }
@@ -60,15 +62,28 @@ func (p *prober) runRound(ctx context.Context, followers []Follower) {
 		case ended := <-p.ended:
 			p.collect(ended)
 			if ended.hasResponded {
-				results[ended.id] = probeState{age: ended.took, hasResponded: true, isLinkBusy: ended.measureLink()}
+				results[ended.id] = probeState{Response: ended.response, hasResponded: true, sentAt: ended.sentAt, age: ended.took, isLinkBusy: ended.measureLink()}
 			}
 			timer.Reset(time.Until(p.roundEnd(results, began)))
 		}
 	}
 	for id, open := range p.inFlight {
-		results[id] = probeState{age: time.Since(open.sentAt), isLinkBusy: open.measureLink()}
+		results[id] = probeState{sentAt: open.sentAt, age: time.Since(open.sentAt), isLinkBusy: open.measureLink()}
 	}
+	p.addTraffic(results, followers)
 	p.judge.judgeRound(results, time.Now())
+}
+
+// addTraffic notes in results how many bytes each follower has sent since the end of the last round.
+func (p *prober) addTraffic(results round, followers []Follower) {
+	received := make(map[string]int64, len(followers))
+	for _, f := range followers {
+		received[f.ID] = f.Node.Received()
+		state := results[f.ID]
+		state.traffic = received[f.ID] - p.received[f.ID]
+		results[f.ID] = state
+	}
+	p.received = received
 }
 
 // roundEnd returns when every probe in flight that matters is late, given the responses so far.
@@ -99,7 +114,7 @@ func (p *prober) send(ctx context.Context, f Follower) {
 	p.running.Go(func() {
 		bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
-		sent.hasResponded = f.Node.Probe(bounded)
+		sent.response, sent.hasResponded = f.Node.Probe(bounded)
 		sent.took = time.Since(now)
 		select {
 		case p.ended <- sent:

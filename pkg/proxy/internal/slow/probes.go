@@ -13,12 +13,14 @@ const (
 	slowMargin = 10 * time.Millisecond
 )
 
-// Each late probe adds latePoints to a follower's score, and each other probe takes one point away. So the score grows
-// if more than a third of the probes are late. The follower is avoided at maxScore, which takes six late probes in a
-// row, and may return at 0, which takes twelve good ones.
+// A late probe adds twice the points to a follower's score that a punctual one takes away. So the score grows if more than
+// a third of the probes are late. The follower is avoided at maxScore, which takes six late probes in a row, and may
+// return at 0, which takes twelve punctual ones. A probe that says nothing only lets old points fade.
 const (
-	latePoints = 2
-	maxScore   = 12
+	latePoints     = 8
+	punctualPoints = 4
+	fadingPoints   = 1
+	maxScore       = 6 * latePoints
 )
 
 // rememberedProbes is how many of a follower's probes make up its usual duration.
@@ -50,11 +52,18 @@ func (h *probeHistory) usual() time.Duration {
 // probeState is where a follower's probe stands in a round. The zero value means that the probe has failed, which says
 // nothing about speed.
 type probeState struct {
-	age          time.Duration // how long it has taken, or has been in flight so far
+	Response     // empty unless it has responded
 	hasResponded bool
-	// isLinkBusy is true if other data kept arriving from the follower. The response then waits behind that data, and
-	// would do so at any follower that took over the streams.
-	isLinkBusy bool
+	sentAt       time.Time
+	age          time.Duration // how long it has taken, or has been in flight so far
+	isLinkBusy   bool          // other data kept arriving from the follower meanwhile
+	traffic      int64         // the bytes that have come from the follower since the last round
+}
+
+// mayBeQueued reports whether the probe may only be waiting behind other data from its follower. It would do so at any
+// follower that took over the streams, so it says nothing. Traffic is no excuse if the faster follower has as much.
+func (p probeState) mayBeQueued(faster probeState) bool {
+	return p.isLinkBusy && p.traffic > 2*faster.traffic
 }
 
 // round has the probes that went to all followers at the same time, by the follower's id.
@@ -82,15 +91,18 @@ func (j *judge) judgeRound(r round, now time.Time) {
 	for _, f := range j.followers {
 		probe := r[f.id]
 		faster, limit := j.fastestAlternative(f, r)
-		isLate := faster != nil && j.isJudged(f) && probe.age > limit && !probe.isLinkBusy
+		isLate := faster != nil && j.isJudged(f) && probe.age > limit
 		switch {
-		case isLate:
+		case isLate && !probe.mayBeQueued(r[faster.id]):
 			j.countLateProbe(f, faster, probe, now)
 		case f.isAvoided() && !probe.hasResponded:
 			// Only a response shows that it has recovered.
+		case isLate:
+			f.probes.score = max(f.probes.score-fadingPoints, 0)
 		default:
-			f.probes.score = max(f.probes.score-1, 0)
+			f.probes.score = max(f.probes.score-punctualPoints, 0)
 		}
+		j.judgeLag(f, r, now)
 	}
 }
 
