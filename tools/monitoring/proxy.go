@@ -96,7 +96,7 @@ func Proxy() Dashboard {
 			graph("Healthy", "none", "Proxies that send requests to the node.",
 				query{`sum by (upstream) (logproxy_upstream_healthy{@})`, "{{upstream}}"}),
 			graph("Avoided", "none", "Proxies that avoid the follower as slow, by what shows it.",
-				query{`sum by (upstream, reason) (logproxy_upstream_avoided{@}) > 0`, "{{upstream}}: {{reason}}"}),
+				query{`sum by (upstream, reason) (logproxy_upstream_avoided{@})`, "{{upstream}}: {{reason}}"}),
 			graph("Leader", "none", "Proxies that send produces to the node.",
 				query{`sum by (upstream) (logproxy_upstream_is_leader{@})`, "{{upstream}}"}),
 			graph("In flight", "none", "Calls open to the node.",

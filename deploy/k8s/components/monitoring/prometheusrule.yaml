@@ -175,6 +175,17 @@ spec:
       for: 10m
       labels:
         severity: warning
+    - alert: LogdLeaderSlow
+      annotations:
+        description: It is starved of CPU or has a slow disk, and cannot hand over.
+          Every write waits for it.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderslow
+        summary: The leader {{ $labels.instance }} is far slower than a follower, and
+          keeps leading.
+      expr: logd_replica_leader_slow == 1
+      for: 15m
+      labels:
+        severity: warning
     - alert: LogdDiskLow
       annotations:
         description: Writes fail with OVERLOADED while this is true of the leader or
@@ -844,6 +855,19 @@ spec:
           }}.
       expr: logproxy_upstream_healthy == 0
       for: 10m
+      labels:
+        severity: warning
+    - alert: LogproxyFollowerSlow
+      annotations:
+        description: It is much slower than another follower. Clients notice little.
+          The other followers serve its reads, and writes will be slow if one of them
+          fails.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyfollowerslow
+        summary: '{{ $value }} proxies avoid node {{ $labels.upstream }} as slow: {{
+          $labels.reason }}.'
+      expr: count by (cluster, namespace, job, upstream, reason) (avg_over_time(logproxy_upstream_avoided[5m])
+        > 0.5)
+      for: 5m
       labels:
         severity: warning
     - alert: LogproxyFollowerLags
