@@ -108,9 +108,9 @@ func TestSmokeComposeUpReplacesNoNodeUnasked(t *testing.T) {
 	c.requireCalls("NO_IMAGES=1 ./up", buildImages, startNodes, replaceOthers)
 	c.requireCalls("./up --no-start", "up --no-start --no-recreate --remove-orphans node1 node2 node3 gateway")
 
-	calls, out, err := c.run("./up --upgarde")
+	calls, out, err := c.run("./up --replace")
 	require.Error(t, err)
-	require.Contains(t, out, "unknown option --upgarde")
+	require.Contains(t, out, "unknown option --replace")
 	require.Empty(t, calls)
 }
 

@@ -84,7 +84,7 @@ func newDesk(t *testing.T, fromCheckout bool) *desk {
 	d := &desk{machine: newMachine(t), scratch: t.TempDir(), terminals: map[string]*terminal{}}
 	d.dir = t.TempDir()
 	if fromCheckout {
-		d.path = os.Getenv("PATH")
+		d.path = filepath.Dir(clientTool(t, "grpcurl")) + ":" + os.Getenv("PATH") // it lacks the programs, which the page builds
 		for _, file := range repoFiles(t, "") {
 			to := filepath.Join(d.dir, file)
 			require.NoError(t, os.MkdirAll(filepath.Dir(to), 0o700))
