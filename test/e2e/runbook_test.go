@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -35,9 +36,9 @@ func (s *site) applyDirective(what string) {
 		s.hostNumbers[place] += 50
 		s.writeSCPShim()
 	case "fill": // simulate a full disk with a reserve of 1.5 times the free space
-		var fs syscall.Statfs_t
-		require.NoError(s.t, syscall.Statfs(s.dir, &fs))
-		s.env[place] = append(s.env[place], fmt.Sprintf("LOGD_LOG_RESERVE=%dMiB", fs.Bavail*uint64(fs.Bsize)*3/2>>20))
+		var disk syscall.Statfs_t
+		require.NoError(s.t, syscall.Statfs(s.dir, &disk))
+		s.env[place] = append(s.env[place], fmt.Sprintf("LOGD_LOG_RESERVE=%dMiB", disk.Bavail*uint64(disk.Bsize)*3/2>>20))
 		require.NoError(s.t, s.systemctl(place, "restart", "logd"))
 		s.awaitReady(place)
 	case "free":
@@ -96,18 +97,23 @@ func (s *site) runChapter(chapter string) {
 	s.t.Helper()
 	blocks := slices.DeleteFunc(docBlocks(s.t, s.doc), func(b docBlock) bool { return b.chapter != chapter })
 	require.NotEmpty(s.t, blocks, "%s: there is no chapter %q with commands", s.doc, chapter)
-	output := "" // the output of the last commands
+	output := ""     // the output of the last commands
+	skipped := false // whether the last commands belong to another test, or to none
 	for i, b := range blocks {
 		if b.info == "test" {
 			s.applyDirective(b.body[0])
 			continue
 		}
-		if b.info == "text" {
+		if b.info == "text" && !skipped {
 			require.NoError(s.t, matchOutput(b.body, output), "%s:%d", s.doc, b.line)
 			continue
 		}
 		place, isShell := b.shell()
-		if !isShell || strings.HasPrefix(place, "not run: ") {
+		if !isShell {
+			continue
+		}
+		skipped = !machineMarker.MatchString(place)
+		if skipped {
 			continue
 		}
 		if place == "credentials" || place == "workstation" { // in cluster.md, "operator" is another test's marker
@@ -157,43 +163,49 @@ func (s *site) runChapter(chapter string) {
 	}
 }
 
-// TestLongClusterRunbook runs the procedures of the runbook pages. A reader may begin at any chapter, so each one
-// gets a new cluster and a new shell, prepared only by its own page's chapter "What you need".
+// TestLongClusterRunbook runs the procedures of the runbooks, which are the pages with commands for the machines of a
+// cluster. A reader may begin at any chapter, so each one gets a new cluster and a new shell. They are prepared only by
+// the page's first chapter with such commands, which is usually "What you need".
 //
-//docs:run docs/ops/cluster.md credentials, workstation, node1 node2 node3, proxy1
-//docs:run docs/ops/backup.md
-//docs:run docs/ops/certificates.md
-//docs:run docs/ops/recovery.md
-//docs:run docs/ops/resize.md
-//docs:run docs/ops/topics.md
-//docs:run docs/ops/troubleshooting.md
-//docs:run docs/ops/upgrade.md
+//docs:run docs/ops/cluster.md credentials, workstation
+//docs:run docs/*/*.md operator, operator until, operator fails, proxy1
+//docs:run docs/*/*.md node1, node1 until, node2, node2 until, node2 fails, node3, node3 until, node3 fails
+//docs:run docs/*/*.md node1 node2, node1 node2 node3, node4 node5
 func TestLongClusterRunbook(t *testing.T) {
 	t.Parallel()
 	long(t)
-	const preparation = "What you need"
-	for _, page := range []string{"backup", "certificates", "recovery", "resize", "topics", "troubleshooting", "upgrade"} {
-		doc := "docs/ops/" + page + ".md"
-		chapters := chaptersWithCommands(t, doc)
-		require.Greater(t, len(chapters), 1, doc)
-		require.Equal(t, preparation, chapters[0], doc)
+	const setup = "docs/ops/cluster.md"
+	const single = "docs/ops/serve.md" // it begins without a cluster, and has its own test
+	pages, err := fs.Glob(os.DirFS(repo), "docs/*/*.md")
+	require.NoError(t, err)
+	require.Contains(t, pages, setup)
+	for _, doc := range pages {
+		chapters := runbookChapters(t, doc)
+		if len(chapters) == 0 || doc == setup || doc == single {
+			continue
+		}
+		require.Greater(t, len(chapters), 1, "%s: a runbook has a chapter that prepares, and at least one procedure", doc)
 		for _, chapter := range chapters[1:] {
 			t.Run(chapter, func(t *testing.T) {
 				t.Parallel()
-				s := newSite(t, "docs/ops/cluster.md", 4*time.Minute)
+				s := newSite(t, setup, 4*time.Minute)
 				s.runChapter("Set up the cluster")
 				s.doc = doc
-				s.runChapter(preparation)
+				s.runChapter(chapters[0])
 				s.runChapter(chapter)
 			})
 		}
 	}
 }
 
-func chaptersWithCommands(t *testing.T, doc string) (chapters []string) {
+// machineMarker matches the marker of a shell block that runs on the machines of a cluster.
+var machineMarker = regexp.MustCompile(`^(credentials|workstation|operator|node\d|proxy\d)( |$)`)
+
+// runbookChapters returns the chapters of a page that have commands for the machines of a cluster.
+func runbookChapters(t *testing.T, doc string) (chapters []string) {
 	t.Helper()
 	for _, b := range docBlocks(t, doc) {
-		if place, isShell := b.shell(); isShell && !strings.HasPrefix(place, "not run: ") {
+		if marker, isShell := b.shell(); isShell && machineMarker.MatchString(marker) {
 			chapters = append(chapters, b.chapter)
 		}
 	}
