@@ -22,15 +22,15 @@ import (
 func TestTheManualShowsTestedCode(t *testing.T) {
 	fragment := regexp.MustCompile("(?s)```(?:go|python)\n(.*?)```")
 	for page, files := range map[string]string{
-		"README.md":                      "hello/main.go",
-		"docs/tutorial.md":               "hello/main.go",
-		"docs/guides/other-languages.md": "hello/hello.py",
-		"docs/guides/scheduling.md":      "jobs/mailer.go",
-		"docs/guides/queues.md":          "jobs/mailer.go",
-		"docs/guides/keys.md":            "bank/bank.go bank/balances.go",
-		"docs/guides/audit.md":           "audit/shop.go",
-		"docs/guides/go-client.md":       "guide_test.go",
-		"docs/guides/exactly-once.md":    "guide_test.go",
+		"README.md":                   "hello/main.go",
+		"docs/tutorial.md":            "hello/main.go",
+		"docs/sidecar/clients.md":     "hello/hello.py",
+		"docs/guides/scheduling.md":   "jobs/mailer.go",
+		"docs/guides/queues.md":       "jobs/mailer.go",
+		"docs/guides/keys.md":         "bank/bank.go bank/balances.go",
+		"docs/guides/audit.md":        "audit/shop.go",
+		"docs/guides/go-client.md":    "guide_test.go",
+		"docs/guides/exactly-once.md": "guide_test.go",
 	} {
 		var program string
 		for file := range strings.FieldsSeq(files) {

@@ -1,6 +1,6 @@
 """Appends a record and reads the log from its beginning.
 
-The stub is made from pkg/api/log/v1/log.proto, see docs/guides/other-languages.md.
+The stub is made from pkg/api/log/v1/log.proto, see docs/sidecar/clients.md.
 """
 
 import grpc

@@ -1,4 +1,4 @@
-"""Moves one topic's rows from a PostgreSQL outbox to logd. See docs/guides/outbox.md."""
+"""Moves one topic's rows from a PostgreSQL outbox to logd. See examples/outbox/README.md."""
 
 import json
 import logging

@@ -1,5 +1,5 @@
 // Command plain appends a record to the topic "orders", and reads it back. It uses only gRPC and the generated
-// stubs: the sidecar on localhost finds the nodes and holds the certificate. docs/ops/sidecar.md shows its calls.
+// stubs: the sidecar on localhost finds the nodes and holds the certificate. docs/sidecar/README.md shows its calls.
 package main
 
 import (

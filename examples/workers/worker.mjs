@@ -1,4 +1,4 @@
-// Runs the jobs of a logd queue. Put your code in handle. See docs/guides/workers.md.
+// Runs the jobs of a logd queue. Put your code in handle. See examples/workers/README.md.
 
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";

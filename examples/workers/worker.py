@@ -1,4 +1,4 @@
-"""Runs the jobs of a logd queue. Put your code in handle. See docs/guides/workers.md."""
+"""Runs the jobs of a logd queue. Put your code in handle. See examples/workers/README.md."""
 
 import base64
 import json

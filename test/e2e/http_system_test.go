@@ -52,7 +52,7 @@ func (u httpUser) localize(text string) string {
 	return strings.ReplaceAll(text, "localhost:8410", u.w.proxy.Addr)
 }
 
-//docs:run docs/guides/other-languages.md program
+//docs:run docs/sidecar/clients.md program
 //docs:run docs/ops/security.md token
 func TestSystemHTTP(t *testing.T) {
 	t.Parallel()
@@ -129,7 +129,7 @@ func TestSystemHTTP(t *testing.T) {
 // topic of its own, through a restart of the proxy and a rewind.
 func (u httpUser) runPrograms() {
 	var topics []string
-	for _, b := range append(docBlocks(u.T, "docs/guides/other-languages.md"), docBlocks(u.T, "docs/guides/go-client.md")...) {
+	for _, b := range append(docBlocks(u.T, "docs/sidecar/clients.md"), docBlocks(u.T, "docs/guides/go-client.md")...) {
 		language, ok := strings.CutSuffix(b.info, " program")
 		if !ok {
 			continue

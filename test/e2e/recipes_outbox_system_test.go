@@ -28,7 +28,7 @@ func TestSystemRecipeOutbox(t *testing.T) {
 	t.Parallel()
 	o := &outboxRecipe{recipeUser: newRecipeUser(t, findInitdb+"; python3 -c 'import psycopg'")}
 	o.startPostgres()
-	o.relay = o.follow("docs/guides/outbox.md", "examples/outbox/schema.sql", "Run it", "Refused rows")
+	o.relay = o.follow("examples/outbox/README.md", "examples/outbox/schema.sql", "Run it", "Refused rows")
 	o.awaitRelayed()
 	o.checkCrashBeforeTheCommit()
 	o.checkRefusedRows()

@@ -101,8 +101,8 @@ func (u *recipeUser) awaitLog(p *harness.Process, text string, times int) {
 
 // follow runs chapters of a guide, and returns the program that they start. The code that they show must be in source.
 //
-//docs:run docs/guides/outbox.md recipe, recipe background, recipe until
-//docs:run docs/guides/workers.md recipe, recipe background
+//docs:run examples/outbox/README.md recipe, recipe background, recipe until
+//docs:run examples/workers/README.md recipe, recipe background
 func (u *recipeUser) follow(doc, source string, chapters ...string) (program *harness.Process) {
 	var watch string // the script whose output the next text block shows
 	for _, b := range docBlocks(u.T, doc) {

@@ -18,7 +18,7 @@ func TestSystemRecipeWorkers(t *testing.T) {
 		t.Run(language.chapter, func(t *testing.T) {
 			t.Parallel()
 			u := newRecipeUser(t, "command -v "+language.program)
-			w := workerRecipe{u, u.follow("docs/guides/workers.md", "examples/workers/"+language.file, "Add a job", language.chapter)}
+			w := workerRecipe{u, u.follow("examples/workers/README.md", "examples/workers/"+language.file, "Add a job", language.chapter)}
 			w.run("logd queue set -topic mail -lease 4s -backoff 100ms -max-attempts 2 send")
 			w.checkFailures()
 			w.checkLongJobsThroughARestart()

@@ -105,13 +105,13 @@ func newMachine(t *testing.T) *machine {
 // files that logd init has written for it. A block's marker says where it runs.
 //
 //docs:run docs/ops/cluster.md local, credentials, node, operator
-//docs:run docs/ops/sidecar.md sidecar
+//docs:run docs/sidecar/README.md sidecar
 func TestSystemClusterSetup(t *testing.T) {
 	t.Parallel()
 	if !inOwnNetwork(t, toolsMark+"="+filepath.Dir(clientTool(t, "grpcurl"))) {
 		return
 	}
-	const clusterPage, sidecarPage = "docs/ops/cluster.md", "docs/ops/sidecar.md"
+	const clusterPage, sidecarPage = "docs/ops/cluster.md", "docs/sidecar/README.md"
 	commands := map[string][]string{"sidecar": docCommands(t, sidecarPage, "sidecar")}
 	for _, marker := range []string{"local", "credentials", "node", "operator"} {
 		commands[marker] = docCommands(t, clusterPage, marker)

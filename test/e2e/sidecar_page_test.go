@@ -19,10 +19,10 @@ import (
 // The test types the first part of the sidecar's page into one shell, in a fresh checkout: from the build to the first
 // call and the first scrape.
 //
-//docs:run docs/ops/sidecar.md local
+//docs:run docs/sidecar/README.md local
 func TestSystemSidecarPage(t *testing.T) {
 	t.Parallel()
-	const page = "docs/ops/sidecar.md"
+	const page = "docs/sidecar/README.md"
 	tools := filepath.Dir(clientTool(t, "grpcurl"))
 	_, toolsErr := exec.LookPath(filepath.Join(tools, "prometheus")) // .ci/run unpacks it there
 	_, pathErr := exec.LookPath("prometheus")

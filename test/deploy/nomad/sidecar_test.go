@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// A copiedJob is the job that the reader of docs/ops/sidecar.md runs.
+// A copiedJob is the job that the reader of docs/sidecar/README.md runs.
 type copiedJob struct {
 	file    string
 	vars    []string                     // the job's variables, as name=value
@@ -27,7 +27,7 @@ func followTheSidecarPage(t *testing.T) copiedJob {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS(folder)))
 	lines := []string{regexp.MustCompile(`(?m)^logd init .*$`).FindString(testutil.ReadFile(t, repo+"/docs/ops/nomad.md"))}
-	page := testutil.ReadFile(t, repo+"/docs/ops/sidecar.md")
+	page := testutil.ReadFile(t, repo+"/docs/sidecar/README.md")
 	for _, block := range regexp.MustCompile("(?s)\n```sh nomad\n(.*?)\n```").FindAllStringSubmatch(page, -1) {
 		lines = append(lines, strings.Split(block[1], "\n")...)
 	}
@@ -55,7 +55,7 @@ func followTheSidecarPage(t *testing.T) copiedJob {
 	return job
 }
 
-//docs:run docs/ops/sidecar.md nomad
+//docs:run docs/sidecar/README.md nomad
 func TestTheSidecarPagesJobHasItsSecretsAndPermissions(t *testing.T) {
 	copied := followTheSidecarPage(t)
 	job, err := parse(copied.file, copied.vars...)

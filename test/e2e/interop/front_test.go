@@ -37,7 +37,7 @@ func startProxy(t *testing.T) *harness.Proxy {
 
 // documented returns the manual's block whose opening fence has the given text.
 func documented(t *testing.T, fence string) string {
-	_, rest, ok := strings.Cut(testutil.ReadFile(t, "../../../docs/ops/reverse-proxies.md"), "```"+fence+"\n")
+	_, rest, ok := strings.Cut(testutil.ReadFile(t, "../../../docs/sidecar/reverse-proxies.md"), "```"+fence+"\n")
 	require.True(t, ok)
 	block, _, _ := strings.Cut(rest, "```")
 	return block

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// This checks the section "HTTP behind nginx" of docs/ops/reverse-proxies.md.
+// This checks the section "HTTP behind nginx" of docs/sidecar/reverse-proxies.md.
 func TestSystemHTTPBehindNginx(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t)

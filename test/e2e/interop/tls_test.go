@@ -25,7 +25,7 @@ import (
 
 // HTTP and gRPC reach logd serve through one TLS port of a balancer, and only with the token.
 //
-//docs:run docs/ops/reverse-proxies.md serve, client
+//docs:run docs/sidecar/reverse-proxies.md serve, client
 func TestSystemTLSBalancer(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"nginx", "haproxy"} {
