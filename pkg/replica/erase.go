@@ -11,7 +11,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
-	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/replica/packer"
 )
 
@@ -98,28 +97,3 @@ func (r *Replica) Unpurged(ctx context.Context, purge uint64) (map[string]string
 
 // AwaitsBackup reports whether a reason of Unpurged names a running backup.
 func AwaitsBackup(reason string) bool { return packer.AwaitsBackup(reason) }
-
-// voidErasedRedrive makes the state machine refuse the redrive of an erased letter. The machine itself knows an erasure only
-// until its purge, and a client may take longer to send the letter back. Its error is a *pack.BucketError.
-func (r *Replica) voidErasedRedrive(done *record.Mark) error {
-	if !done.IsRedrive() || r.topics.View().Urgent == 0 {
-		return nil
-	}
-	t, err := r.topics.Find(done.Topic)
-	if err != nil {
-		return nil //nolint:nilerr // the machine refuses it
-	}
-	batches, err := r.topics.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) })
-	if pack.InBucket(err) != nil {
-		return err // the letter may be erased, and its redrive would store the value again
-	}
-	if len(batches) == 0 {
-		return nil
-	}
-	b := &batches[0]
-	letter, _, _ := record.Cut(record.Slice(b.Records, uint64(done.Offset-1-b.First), uint64(b.Count)))
-	if b.IsHole() || record.IsPlaceholder(letter) {
-		done.Offset = 0 // every cursor has passed it
-	}
-	return nil
-}

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
+	"github.com/logd-io/logd/pkg/replica/internal/admit"
 )
 
 // A batch can end with these errors of package batcher.
@@ -21,6 +22,20 @@ type (
 	ReusedError          = batcher.ReusedError
 	PartialRetryError    = batcher.PartialRetryError
 )
+
+// The errors of a part with a condition on its key.
+type (
+	KeyConflictError = batcher.KeyConflictError
+	LookupError      = batcher.LookupError
+)
+
+// GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic. Its fields are the
+// Topic, and the bytes that the headers add PerRecord.
+type GrowthError = admit.GrowthError
+
+// LeftOutError refuses the redrive of a dead letter that would undo a later change of its key. Its fields are the
+// redrive's Cursor, and Why the dead letter is left out. It wraps a *dispatch.RefusedError with the verdict AlreadyDone.
+type LeftOutError = admit.LeftOutError
 
 var (
 	// ErrDraining refuses a call while the node transfers leadership or shuts down.

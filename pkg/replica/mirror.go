@@ -3,10 +3,8 @@ package replica
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
-	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -81,7 +79,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.checkEmptyLog(); err != nil {
 		return err
 	}
-	if err := r.awaitKeySpace(ctx); err != nil {
+	if err := r.submitter.AwaitKeySpace(ctx); err != nil {
 		return err
 	}
 	if err := e.space.check(); err != nil {
@@ -106,17 +104,6 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 		}
 	}
 	return nil
-}
-
-// awaitKeySpace keeps a mirror from outrunning the flushes that bound the index in memory.
-func (r *Replica) awaitKeySpace(ctx context.Context) error {
-	for {
-		if rows, _ := r.topics.UnpackedKeys(); rows < catalog.MaxUnpackedKeys {
-			return nil
-		} else if err := wait.Sleep(ctx, keysRetryAfter); err != nil {
-			return err
-		}
-	}
 }
 
 // writableEngine returns the engine if this node may propose entries.

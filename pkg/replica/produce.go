@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -10,8 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/replica/internal/admit"
 )
 
 // BorrowBytes is the size from which Batch.IsBorrowed pays.
@@ -21,13 +19,19 @@ const BorrowBytes = batcher.BorrowBytes
 // After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError, *GrowthError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
 // reports every later outcome.
-func (r *Replica) Submit(b Batch) (*PendingBatch, error) { return r.submit(b, maxKeyRetries) }
+func (r *Replica) Submit(b Batch) (*PendingBatch, error) { return r.submitter.Submit(b) }
 
-// submit is Submit for a batch whose groups may be submitted again so many times. See guardKeys.
-func (r *Replica) submit(b Batch, keyRetries int) (*PendingBatch, error) {
-	if err := b.Check(); err != nil {
-		return nil, err
-	}
+func (r *Replica) newSubmitter() *admit.Submitter {
+	return admit.New(admit.Config{
+		Leader:        r.leaderForBatches,
+		HasAppliedLog: func() bool { return r.View().IsLeader },
+		Stamp:         func() int64 { return r.clock.Read().Stamp.UnixNano() },
+		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger,
+	})
+}
+
+// leaderForBatches implements admit.Config.Leader.
+func (r *Replica) leaderForBatches() (admit.Leader, error) {
 	e := r.engine.Load()
 	if e == nil {
 		return nil, &NotLeaderError{}
@@ -39,55 +43,29 @@ func (r *Replica) submit(b Batch, keyRetries int) (*PendingBatch, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	if err := e.gateBatch(&b); err != nil {
-		return nil, err
-	}
-	if err := e.checkEmptyLog(); err != nil {
-		return nil, err
-	}
-	checkSpace := e.space.check
-	// On a low disk, consumers must still finish their records, or each would be delivered again and again.
-	if b.Marks != nil || b.Offsets != nil {
-		checkSpace = e.space.checkForConsumers
-	}
-	if err := checkSpace(); err != nil {
-		return nil, err
-	}
-	if e.detector.IsInDoubt() {
-		return nil, ErrDraining // this node's state may be the wrong one
-	}
-	if err := r.admitKeys(&b); err != nil {
-		return nil, err
-	}
-	for at, group := range record.Groups(b.Parts) {
-		if done := group[0].Done; done != nil {
-			resolveErr := r.consumers.ResolveOutput(done)
-			voidErr := r.voidErasedRedrive(done)
-			if err := cmp.Or(resolveErr, voidErr); pack.InBucket(err) != nil {
-				b.Refuse(at, len(group), err) // the other groups may be from other clients
-			} else if err != nil {
-				return nil, err
-			}
-		}
-	}
-	if err := r.guardKeys(&b, keyRetries); err != nil {
-		return nil, err
-	}
-	r.earlyWriters.mu.RLock()
-	defer r.earlyWriters.mu.RUnlock()
-	if b.IsKafka() {
-		r.prepareKafka(&b)
-	} else if err := r.addWriters(&b); err != nil {
-		return nil, err
-	}
-	b.Spread(r.topics)
-	if err := r.addEchoes(&b); err != nil {
-		return nil, err
-	}
-	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
-	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
-	return e.batch.Submit(b)
+	return admitLeader{e}, nil
 }
+
+// admitLeader adapts an engine to admit.Leader.
+type admitLeader struct{ e *engine }
+
+func (l admitLeader) Gate(b Batch) (Batch, error) {
+	err := l.e.gateBatch(&b)
+	return b, err
+}
+
+func (l admitLeader) CheckEmptyLog() error { return l.e.checkEmptyLog() }
+
+func (l admitLeader) CheckSpace(isForConsumers bool) error {
+	if isForConsumers {
+		return l.e.space.checkForConsumers()
+	}
+	return l.e.space.check()
+}
+
+func (l admitLeader) IsInDoubt() bool { return l.e.detector.IsInDoubt() }
+
+func (l admitLeader) Queue(b Batch) (*PendingBatch, error) { return l.e.batch.Submit(b) }
 
 // roundTime returns how long a large round may take (I39). A follower responds to no heartbeat while it stores one, and
 // its request times out after two seconds.

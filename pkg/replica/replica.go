@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -28,6 +27,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/internal/admit"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/reserve"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -51,9 +51,7 @@ type Replica struct {
 
 	restarts      chan struct{} // capacity 1: "start Raft again"; to Run
 	ops           *vfs.Ops      // filesystem operations in progress
-	keyBrake      keyBrake
-	earlyWriters  earlyWriters
-	leftOutLines  loglimit.Limiter[struct{}]
+	submitter     *admit.Submitter
 	scrubbedPacks atomic.Uint64 // bytes
 }
 
@@ -123,6 +121,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r.openClock()
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.consumers.Clock = r.clock
+	r.submitter = r.newSubmitter()
 	r.groups = coordinator.New(dispatchRaft{r}.Refusal, r.logger.With("node", cfg.ID), cfg.Registerer)
 	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newestEntry, r.logger)

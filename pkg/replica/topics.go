@@ -151,8 +151,8 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		}
 	}
 	if r.beginsAppendOnly(&c) {
-		r.earlyWriters.add(c.Name)
-		defer r.earlyWriters.remove(c.Name)
+		stop := r.submitter.AddWritersEarly(c.Name)
+		defer stop()
 		// The entry does not pass the batcher, so it would overtake the queued batches that lack the headers.
 		if err := e.batch.WaitSubmitted(ctx); err != nil {
 			return err
@@ -199,4 +199,21 @@ func (r *Replica) RaiseTopic(ctx context.Context, name string, wanted record.Top
 		return err
 	})
 	return isRaised, err
+}
+
+// beginsAppendOnly reports whether c is likely to make a topic append-only.
+func (r *Replica) beginsAppendOnly(c *entry.TopicChange) bool {
+	if !c.Config.AppendOnly {
+		return false
+	}
+	if c.Op == entry.Create {
+		_, err := r.topics.Find(c.Name)
+		return err != nil // a refused creation must not touch the records of the existing topic
+	}
+	return c.Fields&record.SetsAppendOnly != 0
+}
+
+func (r *Replica) isAppendOnly(topic string) bool {
+	t, _ := r.topics.Find(topic)
+	return t.Config.AppendOnly
 }

@@ -1,10 +1,12 @@
-package replica
+package admit
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -34,31 +36,33 @@ func (k *keyBrake) admits(records, rows int64, now time.Time) bool {
 	return true
 }
 
-// The errors of a part with a condition on its key.
-type (
-	KeyConflictError = batcher.KeyConflictError
-	LookupError      = batcher.LookupError
-)
-
-// admitKeys delays a batch that would let the index of unpacked keys outgrow its memory.
-func (r *Replica) admitKeys(b *Batch) error {
+// brakeKeys refuses a batch for the moment if it would let the index of unpacked keys outgrow its memory.
+func (s *Submitter) brakeKeys(b *batcher.Batch) error {
+	rows, _ := s.cfg.Catalog.UnpackedKeys()
+	if rows < catalog.MaxUnpackedKeys {
+		return nil
+	}
 	var withKeys int64
-	rows, _ := r.topics.UnpackedKeys()
 	for i := range b.Parts {
 		p := &b.Parts[i]
-		if p.If != nil && p.If.NotErased && !r.View().IsLeader {
-			return ErrDraining // it has yet to apply its log, which may have an erasure that its lookup would miss
-		}
-		if rows < catalog.MaxUnpackedKeys {
-			continue
-		}
-		if t, _ := r.topics.Find(p.Topic); t.HasKeys() {
+		if t, _ := s.cfg.Catalog.Find(p.Topic); t.HasKeys() {
 			withKeys += int64(p.Count)
 		}
 	}
-	if withKeys > 0 && !r.keyBrake.admits(withKeys, rows, time.Now()) {
-		return &OverloadedError{RetryAfter: keysRetryAfter, Why: fmt.Sprintf(
+	if withKeys > 0 && !s.keyBrake.admits(withKeys, rows, time.Now()) {
+		return &batcher.OverloadedError{RetryAfter: keysRetryAfter, Why: fmt.Sprintf(
 			"%d records with keys await packing, and produces slow down from %d; if this lasts, see logd_packs_failing and the free disk space", rows, catalog.MaxUnpackedKeys)}
 	}
 	return nil
+}
+
+// AwaitKeySpace keeps a mirror from outrunning the flushes that bound the index in memory.
+func (s *Submitter) AwaitKeySpace(ctx context.Context) error {
+	for {
+		if rows, _ := s.cfg.Catalog.UnpackedKeys(); rows < catalog.MaxUnpackedKeys {
+			return nil
+		} else if err := wait.Sleep(ctx, keysRetryAfter); err != nil {
+			return err
+		}
+	}
 }

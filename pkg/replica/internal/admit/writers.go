@@ -1,4 +1,4 @@
-package replica
+package admit
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -42,31 +43,27 @@ func (w *earlyWriters) remove(topic string) {
 	w.topics = slices.Delete(w.topics, i, i+1)
 }
 
-// beginsAppendOnly reports whether c is likely to make a topic append-only.
-func (r *Replica) beginsAppendOnly(c *entry.TopicChange) bool {
-	if !c.Config.AppendOnly {
-		return false
-	}
-	if c.Op == entry.Create {
-		_, err := r.topics.Find(c.Name)
-		return err != nil // a refused creation must not touch the records of the existing topic
-	}
-	return c.Fields&record.SetsAppendOnly != 0
-}
-
-func (r *Replica) isAppendOnly(topic string) bool {
-	t, _ := r.topics.Find(topic)
-	return t.Config.AppendOnly
+// AddWritersEarly gives a topic's records the headers of an append-only topic, until stop is called.
+func (s *Submitter) AddWritersEarly(topic string) (stop func()) {
+	s.earlyWriters.add(topic)
+	return func() { s.earlyWriters.remove(topic) }
 }
 
 // needsWriter reports whether a topic is append-only, or about to be. earlyWriters.mu is held.
-func (r *Replica) needsWriter(topic string) bool {
-	return slices.Contains(r.earlyWriters.topics, topic) || r.isAppendOnly(topic)
+func (s *Submitter) needsWriter(topic string) bool {
+	if slices.Contains(s.earlyWriters.topics, topic) {
+		return true
+	}
+	t, _ := s.cfg.Catalog.Find(topic)
+	return t.Config.AppendOnly
 }
 
 // addWriters prepares the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
-func (r *Replica) addWriters(b *Batch) error {
-	if r.topics.Format() < entry.FormatExtended {
+func (s *Submitter) addWriters(b *batcher.Batch) error {
+	if b.IsKafka() {
+		return nil // prepareKafka has added them
+	}
+	if s.cfg.Catalog.Format() < entry.FormatExtended {
 		return nil // no topic has the property
 	}
 	selected := make([]int, 0, record.MaxParts)
@@ -76,7 +73,7 @@ func (r *Replica) addWriters(b *Batch) error {
 		if p.Refused || p.IsExempt {
 			continue
 		}
-		if r.needsWriter(p.Topic) {
+		if s.needsWriter(p.Topic) {
 			selected = append(selected, i)
 			records += int(p.Count)
 		}

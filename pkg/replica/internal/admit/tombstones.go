@@ -1,4 +1,4 @@
-package replica
+package admit
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
@@ -17,19 +18,19 @@ const (
 	maxEchoBytes = 128 << 10
 )
 
-// addEchoes extends each deletion by a bare name to the other partitions that have its key, or refuses its group.
-func (r *Replica) addEchoes(b *Batch) error {
+// copyTombstones extends each deletion by a bare name to the other partitions that have its key, or refuses its group.
+func (s *Submitter) copyTombstones(b *batcher.Batch) error {
 	if !slices.ContainsFunc(b.Parts, isSpreadDeletion) {
 		return nil
 	}
-	if !r.View().IsLeader {
-		return ErrDraining // it has yet to apply its log, which may have the key in further partitions
+	if !s.cfg.HasAppliedLog() {
+		return batcher.ErrDraining // it has yet to apply its log, which may have the key in further partitions
 	}
 	for from, group := range record.Groups(b.Parts) {
-		echoes, err := r.echoesOf(b.Parts, from, from+len(group))
+		echoes, err := s.echoesOf(b.Parts, from, from+len(group))
 		if err == nil && checkEchoes(append(b.Echoes, echoes...)) != nil {
 			// The other groups may be from other clients, so a retry can succeed.
-			err = &LookupError{Topic: group[0].Topic}
+			err = &batcher.LookupError{Topic: group[0].Topic}
 		}
 		if err != nil {
 			b.Refuse(from, len(group), err)
@@ -46,7 +47,7 @@ func isSpreadDeletion(p record.Part) bool {
 }
 
 // echoesOf returns the echoes of the group parts[from:to].
-func (r *Replica) echoesOf(parts []record.Part, from, to int) (echoes []entry.Echo, _ error) {
+func (s *Submitter) echoesOf(parts []record.Part, from, to int) (echoes []entry.Echo, _ error) {
 	for i := from; i < to; i++ {
 		p := &parts[i]
 		key := p.FirstKey()
@@ -55,12 +56,12 @@ func (r *Replica) echoesOf(parts []record.Part, from, to int) (echoes []entry.Ec
 			continue
 		}
 		count := int(p.Spread.Partitions)
-		holders, err := r.topics.PartitionsWithKey(p.Topic, key, record.PartitionOfKey(key, count))
+		holders, err := s.cfg.Catalog.PartitionsWithKey(p.Topic, key, record.PartitionOfKey(key, count))
 		if errors.Is(err, catalog.ErrNoKeys) {
 			continue // the state machine refuses the deletion
 		}
 		if err != nil {
-			return nil, &LookupError{Topic: p.Topic, Cause: err}
+			return nil, &batcher.LookupError{Topic: p.Topic, Cause: err}
 		}
 		for _, partition := range holders {
 			if partition < count { // the part's verdict covers no later partition

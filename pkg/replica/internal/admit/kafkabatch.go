@@ -1,4 +1,4 @@
-package replica
+package admit
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -14,10 +15,13 @@ const crowdedRetryAfter = 50 * time.Millisecond
 
 // prepareKafka gives the groups of Kafka's clients their final form, and refuses those that are then too large. It never
 // refuses the whole batch, since the other groups may be from other clients. earlyWriters.mu is held.
-func (r *Replica) prepareKafka(b *Batch) {
+func (s *Submitter) prepareKafka(b *batcher.Batch) {
+	if !b.IsKafka() {
+		return
+	}
 	b.Parts = slices.Clone(b.Parts) // they are the caller's
 	principal := b.HashPrincipal()
-	limit := r.reserve.MaxKafkaBytes()
+	limit := s.cfg.Reserve.MaxKafkaBytes()
 	bytesLeft := limit
 	for at, group := range record.Groups(b.Parts) {
 		first := &group[0]
@@ -26,19 +30,19 @@ func (r *Replica) prepareKafka(b *Batch) {
 		}
 		first.Kafka = new(*first.Kafka)
 		first.Kafka.Principal = principal
-		if t, _ := r.topics.Find(first.Topic); t.Config.Keys == record.KeysNewest {
+		if t, _ := s.cfg.Catalog.Find(first.Topic); t.Config.Keys == record.KeysNewest {
 			// If the mode changes before the commit, the state machine refuses these tombstones.
 			for i := range group {
 				group[i].MakeTombstones()
 			}
 		}
 		growth := 0
-		if r.needsWriter(first.Topic) {
+		if s.needsWriter(first.Topic) {
 			growth = record.WriterBytes(b.Principal)
 		}
 		size, err := measureKafka(group, growth, limit)
 		if err == nil && size > bytesLeft {
-			err = &OverloadedError{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
+			err = &batcher.OverloadedError{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
 		}
 		if err != nil {
 			b.Refuse(at, len(group), err)

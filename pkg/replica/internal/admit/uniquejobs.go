@@ -1,4 +1,4 @@
-package replica
+package admit
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -25,7 +26,7 @@ func mayFreeKey(p *record.Part, receipt *record.Mark) bool {
 // guardFinish returns the refusal of a group that has a receipt and a deletion, or nil if the group stays in its batch.
 func (g *guardedGroup) guardFinish() error {
 	done := g.parts[0].Done
-	view, _ := g.r.topics.Consumer(done.Consumer)
+	view, _ := g.s.cfg.Catalog.Consumer(done.Consumer)
 	if !view.Topic.HasKeys() || view.Topic.Config.AppendOnly {
 		return nil // the state machine refuses the deletion
 	}
@@ -38,12 +39,12 @@ func (g *guardedGroup) guardFinish() error {
 		return nil
 	}
 	key := g.parts[first].FirstKey()
-	versions, seen, err := g.r.topics.VersionsOfKey(done.Topic, key, 0)
+	versions, seen, err := g.s.cfg.Catalog.VersionsOfKey(done.Topic, key, 0)
 	if err != nil {
-		return &LookupError{Topic: done.Topic, Cause: err}
+		return &batcher.LookupError{Topic: done.Topic, Cause: err}
 	}
 	newer := newerValues(versions, &view.Topic, done.Offset)
-	omitted := make(map[int]PartResult) // by part
+	omitted := make(map[int]batcher.PartResult) // by part
 	for i, p := range g.parts {
 		if !freesKey(p) {
 			continue
@@ -90,22 +91,22 @@ func comparablePosition(t *catalog.Topic, offset record.Offset, position record.
 }
 
 // resultIfOmitted reports whether a deletion covers one of the newer values. Its client then gets the place of that value.
-func (g *guardedGroup) resultIfOmitted(deletion *record.Part, newer []catalog.KeyVersion) (_ PartResult, ok bool) {
-	isWhole := !deletion.HasPartitionName() && g.r.topics.Partitions(deletion.Topic) > 1
+func (g *guardedGroup) resultIfOmitted(deletion *record.Part, newer []catalog.KeyVersion) (_ batcher.PartResult, ok bool) {
+	isWhole := !deletion.HasPartitionName() && g.s.cfg.Catalog.Partitions(deletion.Topic) > 1
 	for _, v := range newer {
 		if isWhole {
 			_, partition, _ := record.SplitPartition(v.Topic)
-			return PartResult{Offset: v.Offset, Locations: []record.Location{{Partition: uint32(partition), Offset: v.Offset}}}, true
+			return batcher.PartResult{Offset: v.Offset, Locations: []record.Location{{Partition: uint32(partition), Offset: v.Offset}}}, true
 		}
 		if v.Topic == deletion.Topic {
-			return PartResult{Offset: v.Offset}, true
+			return batcher.PartResult{Offset: v.Offset}, true
 		}
 	}
-	return PartResult{}, false
+	return batcher.PartResult{}, false
 }
 
 // finishWithout returns the substitute that finishes the group's job, and appends its other parts in the same step.
-func (g *guardedGroup) finishWithout(omitted map[int]PartResult) error {
+func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult) error {
 	done := *g.parts[0].Done
 	var kept []record.Part
 	for i, p := range g.parts {
@@ -116,12 +117,12 @@ func (g *guardedGroup) finishWithout(omitted map[int]PartResult) error {
 			kept = append(kept, p)
 		}
 	}
-	rest := Batch{Marks: []record.Mark{done}}
+	rest := batcher.Batch{Marks: []record.Mark{done}}
 	if len(kept) > 0 {
 		rest = g.ownBatch(kept)
 	}
-	return g.substitute(func() ([]PartResult, record.Position, error) {
-		res, err := g.r.commitOwn(rest, done.Topic, g.retries)
+	return g.substitute(func() ([]batcher.PartResult, record.Position, error) {
+		res, err := g.s.commitOwn(rest, done.Topic, g.retries)
 		if err != nil {
 			return nil, res.Position, err
 		}

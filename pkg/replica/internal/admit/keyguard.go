@@ -1,4 +1,4 @@
-package replica
+package admit
 
 import (
 	"errors"
@@ -17,8 +17,8 @@ const maxKeyRetries = 3
 
 // guardedGroup is a group with a Done mark in a batch that is being submitted.
 type guardedGroup struct {
-	r       *Replica
-	client  Batch // has only the fields that describe the client
+	s       *Submitter
+	client  batcher.Batch // has only the fields that describe the client
 	parts   []record.Part
 	retries int // how many it has left
 
@@ -26,7 +26,7 @@ type guardedGroup struct {
 }
 
 // guardKeys watches, replaces or refuses the groups that could undo a later change of their key. Their tokens are resolved.
-func (r *Replica) guardKeys(b *Batch, retries int) error {
+func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
 	for at, parts := range record.Groups(b.Parts) {
 		done := parts[0].Done
 		if done == nil || done.Action != record.Done {
@@ -41,11 +41,11 @@ func (r *Replica) guardKeys(b *Batch, retries int) error {
 		default:
 			continue
 		}
-		if !r.View().IsLeader {
-			return ErrDraining // it has yet to apply its log, which may have the job or the key's newest record
+		if !s.cfg.HasAppliedLog() {
+			return batcher.ErrDraining // it has yet to apply its log, which may have the job or the key's newest record
 		}
-		client := Batch{Creator: b.Creator, Principal: b.Principal, ReadsLocations: b.ReadsLocations}
-		g := &guardedGroup{r: r, client: client, parts: parts, retries: retries}
+		client := batcher.Batch{Creator: b.Creator, Principal: b.Principal, ReadsLocations: b.ReadsLocations}
+		g := &guardedGroup{s: s, client: client, parts: parts, retries: retries}
 		if err := guard(g); err != nil {
 			b.Refuse(at, len(parts), err) // the other groups may be from other clients
 		} else if g.watched != nil {
@@ -59,24 +59,24 @@ func (r *Replica) guardKeys(b *Batch, retries int) error {
 // watch lets the group pass unless its key gets a record from a position on. In that case the leader decides anew.
 func (g *guardedGroup) watch(topic string, key []byte, since record.Position) {
 	topic = record.BaseTopic(topic)
-	var refusal error = &LookupError{Topic: topic}
+	var refusal error = &batcher.LookupError{Topic: topic}
 	if g.retries > 0 {
 		again := g.ownBatch(g.parts)
-		refusal = g.substitute(func() ([]PartResult, record.Position, error) {
-			res, err := g.r.commitOwn(again, topic, g.retries-1)
+		refusal = g.substitute(func() ([]batcher.PartResult, record.Position, error) {
+			res, err := g.s.commitOwn(again, topic, g.retries-1)
 			return res.Parts, res.Position, err
 		})
 	}
 	g.watched = &batcher.KeyWatch{Parts: len(g.parts), Topic: topic, Key: string(key), Since: since, Refusal: refusal}
 }
 
-func (g *guardedGroup) substitute(run func() ([]PartResult, record.Position, error)) error {
+func (g *guardedGroup) substitute(run func() ([]batcher.PartResult, record.Position, error)) error {
 	return &batcher.Substitute{Parts: len(g.parts), Run: run}
 }
 
 // ownBatch returns a batch in which the leader appends parts for the group's client. It copies them, since the client's memory is
 // reused after Submit.
-func (g *guardedGroup) ownBatch(parts []record.Part) Batch {
+func (g *guardedGroup) ownBatch(parts []record.Part) batcher.Batch {
 	b := g.client
 	b.Parts = slices.Clone(parts)
 	for i := range b.Parts {
@@ -90,10 +90,10 @@ func (g *guardedGroup) ownBatch(parts []record.Part) Batch {
 }
 
 // commitOwn commits a batch of one group, or of marks, in the place of a client's group. Its error is fit for that group.
-func (r *Replica) commitOwn(b Batch, topic string, retries int) (Result, error) {
-	b.Timestamp = r.clock.Read().Stamp.UnixNano()
-	var res Result
-	p, err := r.submit(b, retries)
+func (s *Submitter) commitOwn(b batcher.Batch, topic string, retries int) (batcher.Result, error) {
+	b.Timestamp = s.cfg.Stamp()
+	var res batcher.Result
+	p, err := s.submit(b, retries)
 	if err == nil {
 		res, err = p.Result()
 	}
@@ -101,9 +101,9 @@ func (r *Replica) commitOwn(b Batch, topic string, retries int) (Result, error) 
 	switch {
 	case err == nil && len(res.Parts) > 0:
 		return res, res.Parts[0].Err
-	case err == nil, isInvalid, errors.Is(err, ErrOutcomeUnknown):
+	case err == nil, isInvalid, errors.Is(err, batcher.ErrOutcomeUnknown):
 		return res, err
 	}
 	// Nothing was appended. A proxy would pass an error like NOT_LEADER in a part on to its client, so it gets one to retry.
-	return res, &LookupError{Topic: topic, Cause: err}
+	return res, &batcher.LookupError{Topic: topic, Cause: err}
 }

@@ -1,4 +1,4 @@
-package replica
+package admit
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/jobs"
@@ -78,10 +79,10 @@ func (g *guardedGroup) guardRedrive() error {
 		return lookupFailure(g.parts[0].Topic, err)
 	}
 	// The versions come first, so the watch covers every write that the later reads may miss.
-	versions, seen, err := g.r.topics.VersionsOfKey(l.topic.Name, l.key, 0)
+	versions, seen, err := g.s.cfg.Catalog.VersionsOfKey(l.topic.Name, l.key, 0)
 	var why string
 	if err == nil {
-		why, err = l.objection(g.r.topics, versions)
+		why, err = l.objection(g.s.cfg.Catalog, versions)
 	}
 	switch {
 	case err != nil:
@@ -97,7 +98,7 @@ func (g *guardedGroup) guardRedrive() error {
 			Why:   keyInDoubt + "; run logd queue redrive with -in-doubt send to append such letters, or with -in-doubt skip to pass them",
 		}
 	}
-	return g.r.leaveOut(g.parts[0].Done, why)
+	return g.s.leaveOut(g.parts[0].Done, why)
 }
 
 // acceptsDoubt reports whether a part's only record is to be appended even if its key may have been deleted.
@@ -111,7 +112,7 @@ func lookupFailure(topic string, err error) error {
 	if err == nil || pack.InBucket(err) != nil {
 		return err
 	}
-	return &LookupError{Topic: topic, Cause: err}
+	return &batcher.LookupError{Topic: topic, Cause: err}
 }
 
 // findLetter returns the letter that the group sends back to a topic with keys. It returns nil for any other group, and for one
@@ -119,19 +120,19 @@ func lookupFailure(topic string, err error) error {
 func (g *guardedGroup) findLetter() (*redrivenLetter, error) {
 	p := &g.parts[0]
 	done := p.Done
-	t, _ := g.r.topics.Find(strings.TrimSuffix(done.Topic, record.DeadSuffix))
+	t, _ := g.s.cfg.Catalog.Find(strings.TrimSuffix(done.Topic, record.DeadSuffix))
 	// After the refusal of a batch's token, its client would skip the batch's other letters too.
 	isOneRecord := len(g.parts) == 1 && p.Count == 1 && done.Span <= 1
 	isValue := len(p.FirstKey()) > 0 && !p.NeedsKeys()
 	if !t.HasKeys() || !isOneRecord || !isValue || record.BaseTopic(p.Topic) != record.BaseTopic(t.Name) {
 		return nil, nil
 	}
-	cursor, _ := g.r.topics.Consumer(done.Consumer)
+	cursor, _ := g.s.cfg.Catalog.Consumer(done.Consumer)
 	if cursor.Consumer.Judge(done, cursor.Topic.Next) != machine.Accepted {
 		return nil, nil
 	}
 	l := &redrivenLetter{key: p.FirstKey(), topic: t}
-	letter, err := readRecord(g.r.topics, cursor.Topic, done.Offset-1)
+	letter, err := readRecord(g.s.cfg.Catalog, cursor.Topic, done.Offset-1)
 	if err != nil || letter.data == nil { // without the letter, any record of the key may be later than its job
 		return l, err
 	}
@@ -141,7 +142,7 @@ func (g *guardedGroup) findLetter() (*redrivenLetter, error) {
 	offset, err := strconv.ParseUint(string(record.Header(letter.data, record.HeaderDeadOffset)), 10, 64)
 	l.offset = record.Offset(offset)
 	l.isOwn = err == nil && l.offset < t.Next
-	for _, queue := range g.r.topics.QueuesOf(t.Name) {
+	for _, queue := range g.s.cfg.Catalog.QueuesOf(t.Name) {
 		if queue.Jobs == nil || record.RedriveCursor(queue.Name) != done.Name {
 			continue
 		}
@@ -251,27 +252,27 @@ func (l *redrivenLetter) checkLaterRecords(topics *catalog.Catalog, from record.
 // permission for that, but could have made the job run by its append.
 func (g *guardedGroup) redriveInPlace(l *redrivenLetter, why string) error {
 	done := *g.parts[0].Done
-	return g.substitute(func() ([]PartResult, record.Position, error) {
+	return g.substitute(func() ([]batcher.PartResult, record.Position, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), inPlaceTimeout)
 		defer cancel()
-		count, err := g.r.consumers.Redrive(ctx, l.listed.Consumer, []record.Offset{l.offset})
+		count, err := g.s.cfg.Consumers.Redrive(ctx, l.listed.Consumer, []record.Offset{l.offset})
 		if err != nil {
-			return nil, 0, &LookupError{Topic: l.topic.Name, Cause: err}
+			return nil, 0, &batcher.LookupError{Topic: l.topic.Name, Cause: err}
 		}
 		if count == 0 { // another call was faster, or the queue has just forgotten the job
-			return nil, 0, g.r.leaveOut(&done, why)
+			return nil, 0, g.s.leaveOut(&done, why)
 		}
 		// The cursor moves last, or a failure would leave the job dead behind it.
-		res, err := g.r.commitOwn(Batch{Marks: []record.Mark{done}}, l.topic.Name, 0)
-		return []PartResult{{Offset: l.offset}}, res.Position, err
+		res, err := g.s.commitOwn(batcher.Batch{Marks: []record.Mark{done}}, l.topic.Name, 0)
+		return []batcher.PartResult{{Offset: l.offset}}, res.Position, err
 	})
 }
 
 // leaveOut returns the refusal of a letter. It also logs it, since older clients do not tell their users.
-func (r *Replica) leaveOut(done *record.Mark, why string) error {
-	if dropped, ok := r.leftOutLines.Allow(leftOutLines, struct{}{}); ok {
+func (s *Submitter) leaveOut(done *record.Mark, why string) error {
+	if dropped, ok := s.leftOutLines.Allow(leftOutLines, struct{}{}); ok {
 		pairs := []any{"topic", done.Topic, "offset", done.Offset - 1, "cursor", done.Name, "why", why}
-		r.logger.Warn("a redrive does not send a dead letter back", loglimit.WithDropped(pairs, dropped)...)
+		s.cfg.Logger.Warn("a redrive does not send a dead letter back", loglimit.WithDropped(pairs, dropped)...)
 	}
 	return &LeftOutError{Cursor: done.Consumer, Why: why}
 }

@@ -1,0 +1,52 @@
+package admit
+
+import (
+	"cmp"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// resolveTokens completes the `done` token of each group that has one.
+func (s *Submitter) resolveTokens(b *batcher.Batch) error {
+	for at, group := range record.Groups(b.Parts) {
+		done := group[0].Done
+		if done == nil {
+			continue
+		}
+		resolveErr := s.cfg.Consumers.ResolveOutput(done)
+		voidErr := s.voidErasedRedrive(done)
+		if err := cmp.Or(resolveErr, voidErr); pack.InBucket(err) != nil {
+			b.Refuse(at, len(group), err) // the other groups may be from other clients
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// voidErasedRedrive makes the state machine refuse the redrive of an erased letter. The machine itself knows an erasure only
+// until its purge, and a client may take longer to send the letter back. Its error is a *pack.BucketError.
+func (s *Submitter) voidErasedRedrive(done *record.Mark) error {
+	if !done.IsRedrive() || s.cfg.Catalog.View().Urgent == 0 {
+		return nil
+	}
+	t, err := s.cfg.Catalog.Find(done.Topic)
+	if err != nil {
+		return nil //nolint:nilerr // the machine refuses it
+	}
+	batches, err := s.cfg.Catalog.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) })
+	if pack.InBucket(err) != nil {
+		return err // the letter may be erased, and its redrive would store the value again
+	}
+	if len(batches) == 0 {
+		return nil
+	}
+	b := &batches[0]
+	letter, _, _ := record.Cut(record.Slice(b.Records, uint64(done.Offset-1-b.First), uint64(b.Count)))
+	if b.IsHole() || record.IsPlaceholder(letter) {
+		done.Offset = 0 // every cursor has passed it
+	}
+	return nil
+}
