@@ -24,7 +24,7 @@ import (
 func TestAClusterRunsOnStandardSPIFFEIDs(t *testing.T) {
 	t.Parallel()
 	const ns = "spiffe://example.org/ns/"
-	page, err := os.ReadFile("../../docs/ops/security.md")
+	page, err := os.ReadFile("../../docs/reference/permissions.md")
 	require.NoError(t, err)
 	manual := regexp.MustCompile("(?s)## SPIFFE ids.*?```hcl\n(.*?)```.*?```csv\n(.*?)```").FindStringSubmatch(string(page))
 	require.NotNil(t, manual)
