@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file says what Kafka's settings mean. The quotes are from docs/guides/kafka.md.
+// This file says what Kafka's settings mean. The quotes are from docs/reference/kafka.md.
 
 const (
 	cleanupPolicy  = "cleanup.policy"

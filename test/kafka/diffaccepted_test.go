@@ -7,7 +7,7 @@ type diffRule struct {
 	lines  []*regexp.Regexp
 }
 
-// diffAccepted lists every accepted difference from Apache Kafka. Those that users notice belong into docs/guides/kafka.md too.
+// diffAccepted lists every accepted difference from Apache Kafka. Those that users notice belong into docs/reference/kafka.md too.
 // The patterns match lines like
 //
 //	Produce v9 (notes) /Topics:t0/Partitions:1/ErrorCode kafka=3 logd=17
