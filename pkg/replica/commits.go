@@ -81,7 +81,7 @@ func (e *engine) proposeForGroup(ctx context.Context, data []byte, op string) (m
 	if e.detector.IsInDoubt() {
 		return 0, ErrDraining
 	}
-	if err := e.space.checkForConsumers(); err != nil {
+	if err := e.space.CheckForConsumers(); err != nil {
 		return 0, err
 	}
 	// Between two measurements of the disk, large groups could otherwise use up the whole reserve.

@@ -26,7 +26,7 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 	if e == nil || e.detector.IsInDoubt() {
 		return 0, r.Refusal()
 	}
-	if err := e.space.checkForConsumers(); err != nil {
+	if err := e.space.CheckForConsumers(); err != nil {
 		return 0, err
 	}
 	c.Time = r.stamp()

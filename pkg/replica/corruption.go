@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -148,7 +147,7 @@ func (n *repairNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, i
 	}
 	// The state may exist only in memory, and the stop of Raft below would lose it.
 	if d.Checkpoint != nil {
-		e.saveState(ctx)
+		e.maintainer.SaveState(ctx)
 	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted
@@ -168,14 +167,4 @@ func (n *repairNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, i
 		n.stopEngine()
 	}
 	return true
-}
-
-// saveState wakes the maintenance goroutine to replace the lost checkpoints, and waits briefly for that. Until then the
-// state exists only in memory, and stopping Raft would discard it.
-func (e *engine) saveState(ctx context.Context) {
-	wait.Wake(e.maintainer.wake)
-	ctx, cancel := context.WithTimeout(ctx, 2*maintenanceRetry)
-	defer cancel()
-	for e.store.Damage().Checkpoint != nil && wait.Sleep(ctx, 10*time.Millisecond) == nil {
-	}
 }

@@ -17,7 +17,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/followers"
-	"github.com/logd-io/logd/pkg/replica/internal/slowness"
+	"github.com/logd-io/logd/pkg/replica/internal/handover"
+	"github.com/logd-io/logd/pkg/replica/internal/maintenance"
+	"github.com/logd-io/logd/pkg/replica/internal/space"
 	"github.com/logd-io/logd/pkg/replica/internal/upkeep"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/packer"
@@ -37,15 +39,15 @@ type engine struct {
 	ticks *upkeep.Ticks
 
 	packer     *packer.Packer
-	maintainer *maintainer
-	space      spaceGate
+	maintainer *maintenance.Maintainer
+	handover   *handover.Rules
+	space      *space.Guard
 
 	detector  *divergence.Detector
 	migration atomic.Pointer[string] // why the switch of an old format waits; see View.Migration
 
 	followers *followers.Table // the followers' responses to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader
-	speed     slowness.Meter   // how long this node waits for its CPU and its disk
 
 	changed chan struct{} // capacity 1: "something a View shows may have changed"
 	done    chan struct{} // closed when Raft's goroutines have ended
@@ -94,13 +96,11 @@ func newEngine(s *shared) *engine {
 	if s.probe != nil && s.probe.OnMachine != nil {
 		s.probe.OnMachine(e.fsm.m, 0)
 	}
-	e.space = spaceGate{shared: s, followers: e.followers, packer: e.packer, peers: e.peers}
-	e.maintainer = &maintainer{
-		shared: s, fsm: e.fsm, followers: e.followers, packer: e.packer, wake: make(chan struct{}, 1),
-		checkpoint: e.checkpoint, isRaftLeader: e.isRaftLeader, hasCaughtUp: e.ready.Load,
-	}
+	e.space = e.newSpaceGuard()
+	e.maintainer = e.newMaintainer()
+	e.handover = e.newHandoverRules()
 	e.ticks = &upkeep.Ticks{
-		HasSpace: func() bool { return e.space.lowError() == nil },
+		HasSpace: func() bool { return !e.space.IsShort() },
 		IDs:      s.metrics.requestIDs, Window: s.metrics.requestIDWindow, Logger: s.logger,
 	}
 	return e
@@ -156,18 +156,17 @@ func (e *engine) startLoops() {
 	e.wg.Go(e.runVotes)
 	e.wg.Go(e.explainMigration)
 	e.wg.Go(func() { e.topics.IndexKeys(e.stop) })
-	e.wg.Go(func() { e.maintainer.run(ctx) })
+	e.wg.Go(func() { e.maintainer.Run(ctx) })
 	e.wg.Go(func() { e.packer.Run(ctx) })
 	e.wg.Go(func() { e.groups.Run(ctx, coordinatorNode{e}) })
 
-	h := handover{shared: e.shared, followers: e.followers, transfer: e.transfer}
-	e.wg.Go(func() { h.run(ctx) })
-	s := slowLeaderWatch{e: e}
-	e.wg.Go(func() { s.run(ctx) })
+	e.wg.Go(func() { e.handover.WatchFollowers(ctx) })
+	e.wg.Go(func() { e.handover.WatchSpeed(ctx) })
 	p := heartbeatPacer{shared: e.shared, raft: e.raft, followers: e.followers, transferring: e.transferring}
 	e.wg.Go(func() { p.run(ctx) })
-	c := reachCheck{shared: e.shared, trans: e.trans, outbox: &e.outbox, peers: e.peers, changed: e.changed}
-	e.wg.Go(func() { c.run(ctx) })
+	if e.cfg.Dial != nil {
+		e.wg.Go(func() { e.handover.WatchReach(ctx) })
+	}
 
 	// In case no entry follows the restored checkpoint. It must not block: the machine may be locked by a write that hangs.
 	e.wg.Go(func() {
@@ -215,7 +214,7 @@ func (e *engine) newRaft(conf *raft.Config, snaps *raftstore.Snapshots) (*raft.R
 	if p != nil && p.Stores != nil {
 		logs, stable = p.Stores(e.store)
 	}
-	logs = timedLog{logs, &e.speed}
+	logs = e.handover.TimeSyncs(logs)
 	// In a copy that was made file by file, the term can be older than the log. Raft would then obey a deposed leader,
 	// and let it replace committed entries of a later term.
 	if newest := e.newestEntry(); newest.Term > e.store.Term() {
@@ -265,7 +264,7 @@ func (e *engine) onApplied(d dueWork) {
 		e.trans.Committed(d.visibleChanges)
 	}
 	if d.checkpoint || d.retain {
-		wait.Wake(e.maintainer.wake)
+		e.maintainer.Wake()
 	}
 	if d.packs {
 		e.packer.Wake()

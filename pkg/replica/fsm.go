@@ -256,7 +256,11 @@ func (f *fsm) LockMachine() *machine.Machine {
 // UnlockMachine implements batcher.State.
 func (f *fsm) UnlockMachine() { f.mu.Unlock() }
 
-func (f *fsm) logFloor() record.Position {
+// Applied implements maintenance.State.
+func (f *fsm) Applied() uint64 { return f.applied.Load() }
+
+// LogFloor implements maintenance.State.
+func (f *fsm) LogFloor() record.Position {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.m.LogFloor()
@@ -293,21 +297,21 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (s *fsmSnapshot) Release() {}
 
-// isCheckpointDue reports whether the state machine is far enough ahead.
-func (f *fsm) isCheckpointDue() bool {
+// IsCheckpointDue reports whether the state machine is far enough ahead.
+func (f *fsm) IsCheckpointDue() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.isCheckpointDueLocked()
 }
 
-// isRetainedBeyondCheckpoint reports whether records above the newest checkpoint are deleted or packed.
-func (f *fsm) isRetainedBeyondCheckpoint() bool {
+// IsRetainedBeyondCheckpoint reports whether records above the newest checkpoint are deleted or packed.
+func (f *fsm) IsRetainedBeyondCheckpoint() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.m.LogFloor() > f.ckpt.next
 }
 
-// isCheckpointDueLocked is isCheckpointDue with mu held. The log can start only at a checkpoint, so
+// isCheckpointDueLocked is IsCheckpointDue with mu held. The log can start only at a checkpoint, so
 // retention beyond the newest one makes another due.
 //
 // A large checkpoint also waits for the log to grow by four times its size, which bounds its share of the disk's writes.

@@ -30,7 +30,7 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 		return 0, err
 	}
 	if c.Op == entry.Bind || c.NeedsTables() {
-		if err := e.space.checkForConsumers(); err != nil {
+		if err := e.space.CheckForConsumers(); err != nil {
 			return 0, err
 		}
 	}
@@ -82,7 +82,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := r.submitter.AwaitKeySpace(ctx); err != nil {
 		return err
 	}
-	if err := e.space.check(); err != nil {
+	if err := e.space.Check(); err != nil {
 		return err
 	}
 	r.reserve.Note(int64(len(data)))

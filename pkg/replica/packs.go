@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/internal/lead"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -90,7 +89,7 @@ func (e *engine) checkPacks(ctx context.Context, id string, isAdded bool) error 
 // and moves files between the nodes.
 type packerNode struct{ *engine }
 
-func (n packerNode) Applied() uint64 { return n.fsm.applied.Load() }
+func (n packerNode) Applied() uint64 { return n.fsm.Applied() }
 
 func (n packerNode) Rule(topic uint64) manifest.Rule {
 	defer n.fsm.UnlockMachine()
@@ -112,7 +111,7 @@ func (n packerNode) Disk() packer.Disk {
 	_, reserved, isLow := n.reserve.State()
 	d := packer.Disk{Reserve: int64(reserved), IsLow: isLow}
 	d.Free, d.Surplus = n.reserve.ForPacks()
-	_, d.IsShort = n.space.disks()
+	d.IsShort = n.space.IsShort()
 	return d
 }
 
@@ -152,10 +151,7 @@ func (n packerNode) commitSwap(ctx context.Context, s *manifest.Swap) error {
 }
 
 func (n packerNode) ShortenLog() (purged uint64, needsFlush bool) {
-	if n.topics.View().LogFloor() > 0 || n.maintainer.isPurging() {
-		wait.Wake(n.maintainer.wake)
-	}
-	return n.maintainer.start.purged.Load(), n.maintainer.start.needsFlush.Load()
+	return n.maintainer.ShortenLog()
 }
 
 func (n packerNode) SetBucket(ctx context.Context, b *manifest.Bucket) error {

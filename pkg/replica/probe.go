@@ -27,3 +27,10 @@ func (e *engine) probeEngine(started *raft.Raft) *probe.Engine {
 		},
 	}
 }
+
+// awaitCPU implements handover.Config.AwaitCPU.
+func (s *shared) awaitCPU() {
+	if s.probe != nil && s.probe.AwaitCPU != nil {
+		s.probe.AwaitCPU()
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/internal/admit"
+	"github.com/logd-io/logd/pkg/replica/internal/space"
 )
 
 // BorrowBytes is the size from which Batch.IsBorrowed pays.
@@ -58,14 +59,33 @@ func (l admitLeader) CheckEmptyLog() error { return l.e.checkEmptyLog() }
 
 func (l admitLeader) CheckSpace(isForConsumers bool) error {
 	if isForConsumers {
-		return l.e.space.checkForConsumers()
+		return l.e.space.CheckForConsumers()
 	}
-	return l.e.space.check()
+	return l.e.space.Check()
 }
 
 func (l admitLeader) IsInDoubt() bool { return l.e.detector.IsInDoubt() }
 
 func (l admitLeader) Queue(b Batch) (*PendingBatch, error) { return l.e.batch.Submit(b) }
+
+func (e *engine) newSpaceGuard() *space.Guard {
+	return &space.Guard{
+		Reserve: e.reserve, Followers: e.followers, Catalog: e.topics, Shortage: e.packer.Shortage, Refused: e.metrics.diskRefused,
+		Voters:     func() []string { return votersOf(e.peers()) },
+		IsEvicting: e.cfg.Bucket.Store != nil && e.cfg.Bucket.LocalBytes > 0,
+	}
+}
+
+// AwaitPacking delays a producer while packing is so far behind that the log would fill the disks. It waits for at
+// most a second, or until ctx ends. Submit never waits, so acknowledgements, commits and the leader's own records are exempt.
+func (r *Replica) AwaitPacking(ctx context.Context, bytes int) {
+	if p := r.Packer(); p != nil && bytes > 0 {
+		p.Throttle(ctx, bytes)
+	}
+}
+
+// ThrottledBytes returns the size of parts for AwaitPacking. Deletions do not count, since they free space.
+func ThrottledBytes(parts []record.Part) (bytes int) { return space.ThrottledBytes(parts) }
 
 // roundTime returns how long a large round may take (I39). A follower responds to no heartbeat while it stores one, and
 // its request times out after two seconds.

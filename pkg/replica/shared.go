@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/coordinator"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/internal/handover"
 	"github.com/logd-io/logd/pkg/replica/internal/lead"
 	"github.com/logd-io/logd/pkg/replica/internal/probe"
 	"github.com/logd-io/logd/pkg/replica/packer"
@@ -45,12 +46,11 @@ type shared struct {
 	limits    atomic.Pointer[TopicLimits]
 	confMu    chan struct{} // capacity 1: holds a token while locked; see lockConfiguration
 
-	goal            goal // what a follower needs to be ready
-	candidacy       candidacy
-	slowLeader      slowLeaderState
-	noHandoverUntil atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
-	draining        atomic.Bool  // Drain was called
-	transfers       atomic.Int32 // transfers of leadership in flight
+	goal           goal // what a follower needs to be ready
+	candidacy      candidacy
+	handoverMemory handover.Memory
+	draining       atomic.Bool  // Drain was called
+	transfers      atomic.Int32 // transfers of leadership in flight
 
 	installs  chan *raftstore.Sink // unbuffered: to Run
 	stopped   chan struct{}        // capacity 1: Raft stopped by itself

@@ -21,9 +21,7 @@ func (r *Replica) Stats() Stats {
 		Next:           record.Position(log.Visible()), Lowest: r.topics.View().Lowest, LogBytes: ls.Bytes + r.topics.Packs.Size(), Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub, Frontiers: r.votes.Frontiers.Wire(),
 	}
-	if notice := r.slowLeader.notice.Load(); notice != nil {
-		s.SlowLeader = *notice
-	}
+	s.SlowLeader = r.handoverMemory.Notice()
 	s.Packs = r.packReport()
 	s.Scrub.Bytes += r.scrubbedPacks.Load()
 	if start := log.Start(); s.LastIndex == start.Index {

@@ -146,7 +146,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		return ErrDraining
 	}
 	if c.Op == entry.Create { // the other changes free disk space
-		if err := e.space.check(); err != nil {
+		if err := e.space.Check(); err != nil {
 			return err
 		}
 	}

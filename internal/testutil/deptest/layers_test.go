@@ -21,7 +21,10 @@ var layers = []struct {
 	{"state", inReplica("entry", "machine", "jobs", "requestid", "kafkaconf", "manifest", "table", "row", "identity")},
 	{"store", inReplica("pack", "bucket/...", "catalog", "datadir")},
 	{"consensus", append(inReplica("raftnet", "election", "followers", "divergence", "repair", "raftlog", "future", "internal/slowness"), "pkg/raftstore")},
-	{"leader", inReplica("batcher", "dispatch", "coordinator", "retention", "packer", "reserve", "internal/admit", "internal/lead", "internal/upkeep")},
+	{"leader", inReplica(
+		"batcher", "dispatch", "coordinator", "retention", "packer", "reserve",
+		"internal/admit", "internal/space", "internal/handover", "internal/maintenance", "internal/lead", "internal/upkeep",
+	)},
 }
 
 func inReplica(names ...string) (packages []string) {

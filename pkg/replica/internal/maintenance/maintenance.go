@@ -1,44 +1,24 @@
-package replica
+package maintenance
 
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/pkg/replica/followers"
-	"github.com/logd-io/logd/pkg/replica/future"
-	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
 // idlePeriod is how often maintenance looks for segments to remove while there are none.
 const idlePeriod = 5 * time.Second
 
-// maintenanceRetry is the pause before a failed checkpoint or retention is retried, for example on a full
+// retryPause is the pause before a failed checkpoint or retention is retried, for example on a full
 // disk.
-const maintenanceRetry = time.Second
+const retryPause = time.Second
 
-// maintainer takes checkpoints, moves the start of the log and removes the data
-// below it. A fatal fault of the store ends it.
-type maintainer struct {
-	*shared
-	fsm          *fsm
-	followers    *followers.Table
-	packer       *packer.Packer
-	checkpoint   func() error
-	isRaftLeader func() bool
-	hasCaughtUp  func() bool
-
-	wake  chan struct{} // capacity 1: "a checkpoint or retention may be due"
-	start logStart
-
-	lacksRecords atomic.Bool // the log started above the lowest retained position at the last check
-}
-
-func (m *maintainer) run(ctx context.Context) {
+// Run blocks until ctx ends. A fatal fault of the store ends its goroutine.
+func (m *Maintainer) Run(ctx context.Context) {
 	tick := time.NewTimer(retention.SweepPeriod)
 	defer tick.Stop()
 	var pace retention.SweepPacer
@@ -53,18 +33,18 @@ func (m *maintainer) run(ctx context.Context) {
 			}
 		case now := <-tick.C:
 			late.check(m, now)
-			st := m.store.Log().Stats()
+			st := m.cfg.Store.Log().Stats()
 			n := 0
 			if st.GoingBytes > 0 {
 				n = pace.Due(now, st.Going)
 				// At the usual pace, refused producers and an erasure would wait, and packed records would be stored twice.
-				isUrgent := m.reserve.IsLow() || m.isPurging() || m.topics.View().Packed > 0
+				isUrgent := m.cfg.Reserve.IsLow() || m.isPurging() || m.cfg.Catalog.View().Packed > 0
 				if n == 0 && isUrgent {
 					n = 1
 				}
 			}
 			for range n {
-				m.store.Sweep()
+				m.cfg.Store.Sweep()
 			}
 			isIdle = st.GoingBytes == 0 && retryAt.IsZero() && !m.isPurgeFresh()
 			if !isIdle {
@@ -80,7 +60,7 @@ func (m *maintainer) run(ctx context.Context) {
 		}
 		began := time.Now()
 		err := m.maintainOnce(ctx)
-		hasWork := err != nil || m.store.Log().Stats().GoingBytes > 0 || m.isPurgeFresh()
+		hasWork := err != nil || m.cfg.Store.Log().Stats().GoingBytes > 0 || m.isPurgeFresh()
 		if isIdle && hasWork {
 			isIdle = false
 			tick.Reset(retention.SweepPeriod)
@@ -91,11 +71,11 @@ func (m *maintainer) run(ctx context.Context) {
 			continue
 		}
 		// A large checkpoint that does not fit must not keep the disk busy and full.
-		retryAt = time.Now().Add(max(maintenanceRetry, 4*time.Since(began)))
+		retryAt = time.Now().Add(max(retryPause, 4*time.Since(began)))
 		// A single failure may only mean that a configuration is committed but not applied yet.
 		failures++
 		if failures == 2 {
-			m.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
+			m.cfg.Logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
 	}
 }
@@ -103,7 +83,7 @@ func (m *maintainer) run(ctx context.Context) {
 // isPurgeFresh reports whether a purge has recently begun to wait for this node's log. No event announces that a segment has
 // gone, or that the followers have caught up, so each such step would otherwise wait for the packer's tick. A longer wait is
 // for a backup or an outage.
-func (m *maintainer) isPurgeFresh() bool {
+func (m *Maintainer) isPurgeFresh() bool {
 	return m.isPurging() && time.Since(m.start.goalAt) < idlePeriod
 }
 
@@ -116,71 +96,58 @@ type lateStart struct {
 
 // check logs an error once the log has started above the lowest retained position for a minute. A shorter time is
 // normal: a node that has just installed a checkpoint has yet to apply the entry that deleted the records below it.
-func (l *lateStart) check(m *maintainer, now time.Time) {
-	if m.lastView().IsLeader {
-		m.topics.AcceptLateStart()
+func (l *lateStart) check(m *Maintainer, now time.Time) {
+	if m.cfg.HasAppliedLog() {
+		m.cfg.Catalog.AcceptLateStart()
 	}
 	lacking := m.missingRecords()
 	m.lacksRecords.Store(lacking > 0)
 	switch {
 	case lacking == 0:
 		*l = lateStart{}
-		m.metrics.lacking.Set(0)
+		m.cfg.Lacking.Set(0)
 	case l.since.IsZero():
 		l.since = now
 	case now.Sub(l.since) > time.Minute:
-		m.metrics.lacking.Set(float64(lacking))
+		m.cfg.Lacking.Set(float64(lacking))
 		if !l.isReported {
 			l.isReported = true
-			m.logger.Error("this node lacks records that the cluster retains", "node", m.cfg.ID, "records", lacking)
+			m.cfg.Logger.Error("this node lacks records that the cluster retains", "node", m.cfg.ID, "records", lacking)
 		}
 	}
 }
 
 // missingRecords returns how many positions lie between the lowest retained one and the start of the log. It returns 0
 // until the node has caught up.
-func (m *maintainer) missingRecords() uint64 {
-	if !m.hasCaughtUp() {
+func (m *Maintainer) missingRecords() uint64 {
+	if !m.cfg.HasCaughtUp() {
 		return 0
 	}
-	start := m.store.Log().Start().Offset
-	return start - min(start, uint64(m.fsm.logFloor()))
+	start := m.cfg.Store.Log().Start().Offset
+	return start - min(start, uint64(m.cfg.State.LogFloor()))
 }
 
 // maintainOnce takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it
 // takes space from the ballast file, but only for writes that are needed before a restart or before segments can be
 // deleted.
-func (m *maintainer) maintainOnce(ctx context.Context) error {
+func (m *Maintainer) maintainOnce(ctx context.Context) error {
 	moveStart := func() error { return m.moveStart(ctx) }
 	run := func(isUrgent bool, write func() error) error {
-		if isUrgent && m.store.Log().BytesBelow(uint64(m.fsm.logFloor())) > 0 {
-			return m.reserve.WithBallast(write)
+		if isUrgent && m.cfg.Store.Log().BytesBelow(uint64(m.cfg.State.LogFloor())) > 0 {
+			return m.cfg.Reserve.WithBallast(write)
 		}
 		return write()
 	}
 	var errs []error
-	if m.reserve.IsLow() && m.topics.View().Packed > 0 { // there may be space for only one checkpoint
+	if m.cfg.Reserve.IsLow() && m.cfg.Catalog.View().Packed > 0 { // there may be space for only one checkpoint
 		errs = append(errs, run(true, moveStart))
 	}
-	if m.store.Damage().Checkpoint != nil {
-		errs = append(errs, m.reserve.WithBallast(m.checkpoint))
+	if m.cfg.Store.Damage().Checkpoint != nil {
+		errs = append(errs, m.cfg.Reserve.WithBallast(m.cfg.Checkpoint))
 	} else if m.advancePurge() {
-		errs = append(errs, m.reserve.WithBallast(m.checkpoint))
-	} else if m.fsm.isCheckpointDue() {
-		errs = append(errs, run(m.fsm.isRetainedBeyondCheckpoint(), m.checkpoint))
+		errs = append(errs, m.cfg.Reserve.WithBallast(m.cfg.Checkpoint))
+	} else if m.cfg.State.IsCheckpointDue() {
+		errs = append(errs, run(m.cfg.State.IsRetainedBeyondCheckpoint(), m.cfg.Checkpoint))
 	}
 	return errors.Join(append(errs, run(true, moveStart))...)
-}
-
-// checkpoint takes a checkpoint. It may fail while a configuration is committed but not applied, or the
-// disk is full.
-func (e *engine) checkpoint() error {
-	f := e.raft.Snapshot()
-	future.EndWith(f, e.done)
-	err := f.Error()
-	if err == nil {
-		e.fsm.markCheckpointed()
-		e.metrics.checkpoints.Inc()
-	}
-	return err
 }

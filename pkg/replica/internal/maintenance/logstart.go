@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"context"
@@ -43,12 +43,12 @@ type logStart struct {
 	needsFlush atomic.Bool     // the purge needs a further entry, or further records packed
 }
 
-func (m *maintainer) isPurging() bool { return m.topics.View().Purged > m.start.purged.Load() }
+func (m *Maintainer) isPurging() bool { return m.cfg.Catalog.View().Purged > m.start.purged.Load() }
 
 // moveStart starts the log at the newest checkpoint that no reader, follower or hold needs to precede (S3).
-func (m *maintainer) moveStart(ctx context.Context) error {
-	v, holds := m.topics.Holds()
-	isLow := m.reserve.IsLow()
+func (m *Maintainer) moveStart(ctx context.Context) error {
+	v, holds := m.cfg.Catalog.Holds()
+	isLow := m.cfg.Reserve.IsLow()
 	isPurging := m.isPurging()
 	isErasing := isPurging && v.Urgent > m.start.purged.Load()
 	deleted := v.Lowest
@@ -68,11 +68,11 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 		}
 	}
 	if deleted > 0 {
-		if _, err := m.store.Retain(deleted); err != nil {
+		if _, err := m.cfg.Store.Retain(deleted); err != nil {
 			return err
 		}
 	}
-	if m.topics.Format() < entry.FormatTables {
+	if m.cfg.Catalog.Format() < entry.FormatTables {
 		return nil // nothing is packed, and the older release must still open the log
 	}
 	// Until its packs arrive, the log is this node's only copy of those records (S1).
@@ -80,7 +80,7 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 		packed = min(packed, m.firstUnfetched(v))
 	}
 	last := m.lastEntryBelow(packed)
-	isTight := m.reserve.IsTight()
+	isTight := m.cfg.Reserve.IsTight()
 	if !isTight {
 		// Without these entries, a follower that is a little behind would have to drop its log for a checkpoint.
 		forFollowers := m.beforeFollowers(last)
@@ -89,12 +89,12 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 		}
 		last = min(last, forFollowers)
 	}
-	if _, err := m.store.RetainAfter(packed, last); err != nil {
+	if _, err := m.cfg.Store.RetainAfter(packed, last); err != nil {
 		return err
 	}
 	if isLow { // spare checkpoints save replays, so small ones stay for as long as tasks have their space
-		if free, _ := m.reserve.ForPacks(); free < m.cfg.SegmentBytes || m.store.StateBytes() > raftstore.SmallBytes {
-			m.store.DropSpareCheckpoints()
+		if free, _ := m.cfg.Reserve.ForPacks(); free < m.cfg.SegmentBytes || m.cfg.Store.StateBytes() > raftstore.SmallBytes {
+			m.cfg.Store.DropSpareCheckpoints()
 		}
 	}
 	// The checkpoints of a long log lie far apart. Until the start reaches the next, packed records would take their space twice.
@@ -104,22 +104,22 @@ func (m *maintainer) moveStart(ctx context.Context) error {
 	if freed < 1 || !isTight && !isWorthAReplay {
 		return nil
 	}
-	if err := m.repair.ComputeCheckpoint(ctx, starts[min(len(starts)-1, replaySegments+m.stateSegments())]-1); err != nil {
+	if err := m.cfg.ComputeCheckpoint(ctx, starts[min(len(starts)-1, replaySegments+m.stateSegments())]-1); err != nil {
 		return err
 	}
-	_, err := m.store.RetainAfter(packed, last)
+	_, err := m.cfg.Store.RetainAfter(packed, last)
 	return err
 }
 
 // stateSegments returns how many segments are worth writing or sending a checkpoint.
-func (m *maintainer) stateSegments() int {
-	return int(4 * int64(m.store.StateBytes()) / m.cfg.SegmentBytes)
+func (m *Maintainer) stateSegments() int {
+	return int(4 * int64(m.cfg.Store.StateBytes()) / m.cfg.SegmentBytes)
 }
 
 // lastEntryBelow returns the last applied entry before the record at a position, or 0 if that is unknown.
-func (m *maintainer) lastEntryBelow(position record.Position) uint64 {
-	log := m.store.Log()
-	applied := m.fsm.applied.Load()
+func (m *Maintainer) lastEntryBelow(position record.Position) uint64 {
+	log := m.cfg.Store.Log()
+	applied := m.cfg.State.Applied()
 	if uint64(position) >= log.Visible() {
 		return applied
 	}
@@ -130,16 +130,16 @@ func (m *maintainer) lastEntryBelow(position record.Position) uint64 {
 }
 
 // startsUpTo returns the first entries of the segments that could begin the log if it needed no entry up to last.
-func (m *maintainer) startsUpTo(last uint64) []uint64 {
-	return slices.DeleteFunc(m.store.Log().SegmentStarts(), func(index uint64) bool { return index > last+1 })
+func (m *Maintainer) startsUpTo(last uint64) []uint64 {
+	return slices.DeleteFunc(m.cfg.Store.Log().SegmentStarts(), func(index uint64) bool { return index > last+1 })
 }
 
 // beforeFollowers lowers last to what the followers of a leader have. One that lags too far starts over from a checkpoint.
-func (m *maintainer) beforeFollowers(last uint64) uint64 {
-	if !m.isRaftLeader() {
+func (m *Maintainer) beforeFollowers(last uint64) uint64 {
+	if !m.cfg.IsRaftLeader() {
 		return last
 	}
-	slowest := min(last, m.followers.Slowest(followerPatience+time.Duration(m.store.StateBytes()/slowLinkRate)*time.Second))
+	slowest := min(last, m.cfg.Followers.Slowest(followerPatience+time.Duration(m.cfg.Store.StateBytes()/slowLinkRate)*time.Second))
 	if len(m.startsUpTo(last))-len(m.startsUpTo(slowest)) > followerSegments+m.stateSegments() {
 		return last
 	}
@@ -147,9 +147,9 @@ func (m *maintainer) beforeFollowers(last uint64) uint64 {
 }
 
 // firstUnfetched returns the position from which the log has records whose packs this node has yet to fetch (S1).
-func (m *maintainer) firstUnfetched(v *catalog.View) record.Position {
-	packs := m.topics.Packs
-	runs := v.Runs.Between(record.Position(m.store.Log().Start().Offset), v.Packed)
+func (m *Maintainer) firstUnfetched(v *catalog.View) record.Position {
+	packs := m.cfg.Catalog.Packs
+	runs := v.Runs.Between(record.Position(m.cfg.Store.Log().Start().Offset), v.Packed)
 	for i := range runs {
 		if slices.ContainsFunc(packs.Missing(runs[i:i+1]), func(f manifest.File) bool { return !packs.IsCorrupt(f) }) {
 			return runs[i].From
@@ -159,7 +159,7 @@ func (m *maintainer) firstUnfetched(v *catalog.View) record.Position {
 }
 
 // beforeSlack lowers last by the entries that stay for followers. It returns 0 if that would free no segment.
-func (m *maintainer) beforeSlack(last uint64) uint64 {
+func (m *Maintainer) beforeSlack(last uint64) uint64 {
 	s := &m.start
 	if time.Since(s.sampledAt) >= slackPeriod {
 		s.older = s.newer
@@ -179,10 +179,10 @@ func (m *maintainer) beforeSlack(last uint64) uint64 {
 
 // advancePurge works towards the removal of the segments with purged records (S8). The last of them must be ended, and
 // followed by a checkpoint whose records are all packed. The result says whether that checkpoint is due.
-func (m *maintainer) advancePurge() (needsCheckpoint bool) {
-	log := m.store.Log()
+func (m *Maintainer) advancePurge() (needsCheckpoint bool) {
+	log := m.cfg.Store.Log()
 	s := &m.start
-	v := m.topics.View()
+	v := m.cfg.Catalog.View()
 	s.goalFloor = 0
 	if s.goal == s.purged.Load() {
 		s.goal = v.Purged
@@ -199,20 +199,20 @@ func (m *maintainer) advancePurge() (needsCheckpoint bool) {
 		// A segment that awaits its removal still has the erased values on disk.
 		if log.Stats().GoingBytes == 0 {
 			s.purged.Store(s.goal)
-			m.packer.Wake()
+			m.cfg.WakePacker()
 		}
-	case n == len(starts) || m.fsm.applied.Load() < max(starts[n]-1, later):
+	case n == len(starts) || m.cfg.State.Applied() < max(starts[n]-1, later):
 		log.EndSegment(s.goal)
-		free, _, _ := m.reserve.State() // without space for a new segment, further entries would not help
-		needsFlush = n < len(starts) || !m.reserve.IsLow() || free >= uint64(m.cfg.SegmentBytes)
+		free, _, _ := m.cfg.Reserve.State() // without space for a new segment, further entries would not help
+		needsFlush = n < len(starts) || !m.cfg.Reserve.IsLow() || free >= uint64(m.cfg.SegmentBytes)
 	default:
-		next, ok := m.store.CheckpointFrom(max(starts[n]-1, later))
+		next, ok := m.cfg.Store.CheckpointFrom(max(starts[n]-1, later))
 		needsCheckpoint = !ok
 		needsFlush = next > v.LogFloor()
 		s.goalFloor = next
 	}
 	if s.needsFlush.Swap(needsFlush) != needsFlush {
-		m.packer.Wake()
+		m.cfg.WakePacker()
 	}
 	return needsCheckpoint
 }

@@ -3,25 +3,15 @@ package replica
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-const (
-	// connectPeriod is how often a follower tries to connect to its leader, and reconnectPeriod how often after a
-	// failure. Each try costs a TLS handshake, which delays the records in flight.
-	connectPeriod   = 5 * time.Second
-	reconnectPeriod = time.Second
-	// maxConnectFailures is how many attempts in a row must fail before the follower tells the leader.
-	maxConnectFailures = 2
-	// passTransferTimeout bounds a transfer that a follower asks its leader for.
-	passTransferTimeout = 10 * time.Second
-)
+// passTransferTimeout bounds a transfer that a follower asks its leader for.
+const passTransferTimeout = 10 * time.Second
 
 // remarksOutbox holds the remarks (status and requests) that a follower attaches to its AppendEntries responses.
 type remarksOutbox struct {
@@ -61,74 +51,6 @@ func (s *remarksOutbox) unreached() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.remarks.Unreached
-}
-
-// reachCheck periodically tries to connect to the leader. A leader that accepts no connections keeps leading
-// over the connections that it opened itself, so only its clients would notice.
-type reachCheck struct {
-	*shared
-	trans   *raftnet.Transport
-	outbox  *remarksOutbox
-	peers   func() []Peer
-	changed chan struct{} // the engine's
-}
-
-func (c *reachCheck) run(ctx context.Context) {
-	if c.cfg.Dial == nil {
-		return
-	}
-	leader, failed := "", 0
-	for pause := reconnectPeriod; wait.SleepUnless(pause, ctx.Done()); {
-		if current := c.lastView().LeaderID; current != leader {
-			leader, failed = current, 0
-		}
-		var unreached []string
-		if leader != "" && leader != c.cfg.ID {
-			err := c.trans.Probe(leader)
-			if err == nil {
-				failed = 0
-			} else {
-				failed++
-			}
-			if failed >= maxConnectFailures { // one lost packet must not move the leader
-				unreached = append(c.unreachableVoters(leader), leader)
-				slices.Sort(unreached)
-				if failed == maxConnectFailures {
-					c.logger.Warn("this node hears its leader and cannot connect to it; clients may not be able to either",
-						"node", c.cfg.ID, "leader", leader, "err", err)
-				}
-			}
-		}
-		pause = connectPeriod
-		if failed > 0 {
-			pause = reconnectPeriod
-		}
-		if !slices.Equal(unreached, c.outbox.unreached()) {
-			c.outbox.update(func(r *raftnet.Remarks) { r.Unreached = unreached })
-			c.metrics.unreached.Set(float64(min(len(unreached), 1)))
-			wait.Wake(c.changed)
-		}
-	}
-}
-
-// unreachableVoters returns the voters besides the leader that this node cannot connect to.
-func (c *reachCheck) unreachableVoters(leader string) (unreached []string) {
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, p := range c.peers() {
-		if !p.Voter || p.ID == leader || p.ID == c.cfg.ID {
-			continue
-		}
-		wg.Go(func() {
-			if c.trans.Probe(p.ID) != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				unreached = append(unreached, p.ID)
-			}
-		})
-	}
-	wg.Wait()
-	return unreached
 }
 
 // PassTransfer asks the leader to transfer leadership to target, or to any suitable voter if target is "", and returns

@@ -1,4 +1,4 @@
-package replica
+package handover
 
 import (
 	"context"
@@ -19,18 +19,22 @@ const (
 	handoverRetry    = 5 * time.Second
 )
 
-// handover transfers leadership in three cases: only this node's low disk keeps the cluster from accepting records (a
-// follower's low disk would not), other nodes cannot connect to this node, or a follower asks for a transfer.
-// slowleader.go has a fourth case.
-type handover struct {
-	*shared
-	followers *followers.Table
-	transfer  func(ctx context.Context, target string) error
+// WatchFollowers transfers leadership in three cases: only this node's low disk keeps the cluster from accepting
+// records (a follower's low disk would not), other nodes cannot connect to this node, or a follower asks for a
+// transfer. It blocks until ctx ends.
+func (r *Rules) WatchFollowers(ctx context.Context) {
+	h := followerWatch{Config: r.cfg}
+	h.run(ctx)
+}
+
+// followerWatch is the state of WatchFollowers.
+type followerWatch struct {
+	Config
 
 	loggedUnreached string // the nodes that cannot connect to this one, as last logged
 }
 
-func (h *handover) run(ctx context.Context) {
+func (h *followerWatch) run(ctx context.Context) {
 	tick := wait.NewTicker(handoverPeriod)
 	defer tick.Stop()
 	hadSuccessors := false
@@ -45,7 +49,7 @@ func (h *handover) run(ctx context.Context) {
 			}
 			hadSuccessors = len(successors) > 0
 			h.transferIfUnreachable()
-		case req := <-h.followers.Transfers():
+		case req := <-h.Followers.Transfers():
 			h.transferOnRequest(req)
 		case <-ctx.Done():
 			return
@@ -54,13 +58,13 @@ func (h *handover) run(ctx context.Context) {
 }
 
 // transferToFirst transfers leadership to the first of the successors that accepts it, and reports whether one did.
-func (h *handover) transferToFirst(message string, successors []string) bool {
+func (h *followerWatch) transferToFirst(message string, successors []string) bool {
 	for _, id := range successors {
 		// Wait at most as long as an election takes: a slower successor would be no better.
-		ctx, cancel := context.WithTimeout(context.Background(), h.transferTimeout())
-		err := h.transfer(ctx, id)
+		ctx, cancel := context.WithTimeout(context.Background(), h.TransferTimeout)
+		err := h.Node.Transfer(ctx, id)
 		cancel()
-		h.logger.Info(message, "node", h.cfg.ID, "to", id, "err", err)
+		h.Logger.Info(message, "node", h.ID, "to", id, "err", err)
 		if err == nil {
 			return true
 		}
@@ -70,15 +74,15 @@ func (h *handover) transferToFirst(message string, successors []string) bool {
 
 // successors returns the voters above their reserve, if this node leads, is below its own reserve, and those
 // voters are a majority.
-func (h *handover) successors() []string {
-	if !h.reserve.IsLow() {
+func (h *followerWatch) successors() []string {
+	if !h.Node.IsDiskLow() {
 		return nil
 	}
-	v := h.lastView()
-	if !v.IsLeader || v.Draining {
+	v := h.Node.Cluster()
+	if !v.IsLeader || v.IsDraining {
 		return nil
 	}
-	if d := h.followers.Disks(votersOf(v.Peers), true); d.IsMajorityAbove() {
+	if d := h.Followers.Disks(v.Voters, true); d.IsMajorityAbove() {
 		return d.Above
 	}
 	return nil
@@ -86,21 +90,21 @@ func (h *handover) successors() []string {
 
 // transferIfUnreachable starts a handover when a majority cannot connect to this node and another voter is better
 // connected. It starts none while this node repairs its log.
-func (h *handover) transferIfUnreachable() {
+func (h *followerWatch) transferIfUnreachable() {
 	now := time.Now()
-	if now.UnixNano() < h.noHandoverUntil.Load() {
+	if now.UnixNano() < h.Memory.noHandoverUntil.Load() {
 		return
 	}
 	var successors, complaints []string
-	isRepairing := h.repair.WaitsFor() != "" && h.store.Damage().Base == nil // a lost base checkpoint may never be repaired
-	if v := h.lastView(); v.IsLeader && !v.Draining && !isRepairing {
-		successors, complaints = h.followers.BetterConnected(votersOf(v.Peers))
+	isRepairing := h.Node.IsRepairing()
+	if v := h.Node.Cluster(); v.IsLeader && !v.IsDraining && !isRepairing {
+		successors, complaints = h.Followers.BetterConnected(v.Voters)
 	}
 	if names := strings.Join(complaints, ", "); names != h.loggedUnreached {
 		h.loggedUnreached = names
 		if names != "" {
-			h.logger.Warn("this node is the leader, but other nodes cannot connect to it; clients may not be able to either",
-				"node", h.cfg.ID, "others", names, "better", strings.Join(successors, ", "))
+			h.Logger.Warn("this node is the leader, but other nodes cannot connect to it; clients may not be able to either",
+				"node", h.ID, "others", names, "better", strings.Join(successors, ", "))
 		}
 	}
 	if len(successors) == 0 {
@@ -110,13 +114,13 @@ func (h *handover) transferIfUnreachable() {
 	if h.transferToFirst("other nodes cannot connect to this leader; it transfers leadership", successors) {
 		pause = handoverCooldown
 	}
-	h.noHandoverUntil.Store(now.Add(pause).UnixNano())
+	h.Memory.noHandoverUntil.Store(now.Add(pause).UnixNano())
 }
 
 // transferOnRequest transfers leadership because a follower asks for it.
-func (h *handover) transferOnRequest(req followers.Transfer) {
-	v := h.lastView()
-	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {
+func (h *followerWatch) transferOnRequest(req followers.Transfer) {
+	v := h.Node.Cluster()
+	if !v.IsLeader || v.Term != req.Term || !slices.Contains(v.Voters, req.By) {
 		return // the request was for an earlier leader
 	}
 	h.transferToFirst(req.By+" forwarded a request to transfer leadership", []string{req.Target})

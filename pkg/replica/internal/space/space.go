@@ -1,0 +1,132 @@
+// Package space decides whether the cluster's disks have the free space for a write. Each node watches its own disk
+// (package reserve) and reports to its leader (package followers). This package combines the reports, and tells the
+// operator what to free. It belongs to the replica's leader layer.
+package space
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/followers"
+	"github.com/logd-io/logd/pkg/replica/packer"
+	"github.com/logd-io/logd/pkg/replica/reserve"
+)
+
+// diskRetryAfter is the retry hint for a producer that is refused for low disk space.
+const diskRetryAfter = time.Second
+
+// partOverhead is about what a part takes in the log besides its records.
+const partOverhead = 64
+
+// ThrottledBytes returns the size by which parts count while producers are slowed because packing is behind. Deletions
+// do not count, since they free space.
+func ThrottledBytes(parts []record.Part) (bytes int) {
+	for i := range parts {
+		if !onlyDeletes(parts[i].Records) {
+			bytes += len(parts[i].Records) + partOverhead
+		}
+	}
+	return bytes
+}
+
+// onlyDeletes reports whether each stored record deletes its key: as a tombstone, or with Kafka's null value.
+func onlyDeletes(records []byte) bool {
+	for len(records) > 0 {
+		rec, rest, _ := record.Cut(records)
+		if !record.IsTombstone(rec) && !record.NullsIn(records[:len(records)-len(rest)]).HasDeletion {
+			return false
+		}
+		records = rest
+	}
+	return true
+}
+
+// Guard refuses a leader's writes unless its own disk and those of a majority of voters are above their reserve (I22).
+// Its fields are set before the first use, and its methods may be called concurrently.
+type Guard struct {
+	Reserve    *reserve.Disk
+	Followers  *followers.Table
+	Catalog    *catalog.Catalog
+	Voters     func() []string        // returns the voters of Raft's newest configuration
+	Shortage   func() packer.Shortage // returns what packing lacks to free any space
+	IsEvicting bool                   // the node deletes its oldest packs once the bucket has them
+	Refused    prometheus.Counter
+}
+
+// Check returns a *DiskLowError unless this node and a majority of voters are above their reserve. While no
+// voter is known to be low, Check refuses nothing, and leaves nodes that are down to Raft. Once one is low,
+// a silent voter does not count towards the majority.
+func (g *Guard) Check() error { return g.countRefusal(g.lowError()) }
+
+// CheckForConsumers is like Check, for the small entries of cursors and queues. It accepts them even below
+// the reserve, as long as this node and a majority of voters would still have free space for an entry that frees space.
+func (g *Guard) CheckForConsumers() error {
+	err := g.lowError()
+	if err != nil && !g.Reserve.IsExhausted() && g.Followers.CanMajorityFreeSpace(g.Voters()) {
+		return nil
+	}
+	return g.countRefusal(err)
+}
+
+// countRefusal returns its argument, a refusal for lack of disk space. It counts the refusal in the metrics unless it
+// is nil.
+func (g *Guard) countRefusal(refusal error) error {
+	if refusal != nil {
+		g.Refused.Inc()
+	}
+	return refusal
+}
+
+// lowError returns the same error as Check, but does not count it in the metrics.
+func (g *Guard) lowError() error {
+	d, isShort := g.disks()
+	if !isShort {
+		return nil
+	}
+	shortage := g.Shortage()
+	refusal := &DiskLowError{
+		Low: d.Low, Silent: d.Silent, RetryAfter: diskRetryAfter, Missing: g.Reserve.Missing(), PackingLacks: uint64(shortage.Bytes),
+	}
+	// The leader does not know what a follower lacks, but a low disk needs at least an eighth of its reserve to recover.
+	_, reserved, _ := g.Reserve.State()
+	refusal.Holder = g.topicToTrim(shortage.Topic, max(refusal.Missing, refusal.PackingLacks, reserved/8))
+	return refusal
+}
+
+// topicToTrim returns the topic that blocks packing or else the largest, but only one that holds the missing bytes. Otherwise it returns "".
+func (g *Guard) topicToTrim(blocking, missing uint64) string {
+	if g.IsEvicting { // a trim would begin with records that only the bucket has, which frees nothing here
+		return ""
+	}
+	topics := g.Catalog
+	holdsEnough := func(t catalog.Topic) bool {
+		extent, _ := topics.Extent(t) // an estimate suffices
+		return extent.Stored >= missing
+	}
+	if t, err := topics.FindID(blocking); blocking != 0 && err == nil && holdsEnough(t) {
+		return t.Name
+	}
+	if t, ok := topics.Holder(); ok && holdsEnough(t) {
+		return t.Name
+	}
+	return ""
+}
+
+// IsShort reports whether Check would refuse a write. It counts nothing in the metrics.
+func (g *Guard) IsShort() bool {
+	_, isShort := g.disks()
+	return isShort
+}
+
+// disks reports whether too few voters are above their reserve, and then also which.
+func (g *Guard) disks() (d followers.Disks, isShort bool) {
+	isLow := g.Reserve.IsLow()
+	if !isLow && !g.Followers.IsAnyLow() {
+		return d, false
+	}
+	d = g.Followers.Disks(g.Voters(), isLow)
+	return d, isLow || len(d.Low) > 0 && !d.IsMajorityAbove()
+}
