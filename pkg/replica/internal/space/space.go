@@ -8,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/followers"
 	"github.com/logd-io/logd/pkg/replica/packer"
@@ -17,32 +16,6 @@ import (
 
 // diskRetryAfter is the retry hint for a producer that is refused for low disk space.
 const diskRetryAfter = time.Second
-
-// partOverhead is about what a part takes in the log besides its records.
-const partOverhead = 64
-
-// ThrottledBytes returns the size by which parts count while producers are slowed because packing is behind. Deletions
-// do not count, since they free space.
-func ThrottledBytes(parts []record.Part) (bytes int) {
-	for i := range parts {
-		if !onlyDeletes(parts[i].Records) {
-			bytes += len(parts[i].Records) + partOverhead
-		}
-	}
-	return bytes
-}
-
-// onlyDeletes reports whether each stored record deletes its key: as a tombstone, or with Kafka's null value.
-func onlyDeletes(records []byte) bool {
-	for len(records) > 0 {
-		rec, rest, _ := record.Cut(records)
-		if !record.IsTombstone(rec) && !record.NullsIn(records[:len(records)-len(rest)]).HasDeletion {
-			return false
-		}
-		records = rest
-	}
-	return true
-}
 
 // Guard refuses a leader's writes unless its own disk and those of a majority of voters are above their reserve (I22).
 // Its fields are set before the first use, and its methods may be called concurrently.
@@ -96,7 +69,8 @@ func (g *Guard) lowError() error {
 	return refusal
 }
 
-// topicToTrim returns the topic that blocks packing or else the largest, but only one that holds the missing bytes. Otherwise it returns "".
+// topicToTrim returns a topic whose trim would free the missing bytes, or "". It prefers the topic with the id blocking,
+// which keeps packing from going on, and otherwise takes the largest.
 func (g *Guard) topicToTrim(blocking, missing uint64) string {
 	if g.IsEvicting { // a trim would begin with records that only the bucket has, which frees nothing here
 		return ""
