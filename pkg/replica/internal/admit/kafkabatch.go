@@ -13,13 +13,16 @@ import (
 // crowdedRetryAfter is the retry hint for a group that fits into an entry, but not beside the other groups of its batch.
 const crowdedRetryAfter = 50 * time.Millisecond
 
-// prepareKafka gives the groups of Kafka's clients their final form, and refuses those that are then too large. It never
-// refuses the whole batch, since the other groups may be from other clients. earlyWriters.mu is held.
+// prepareKafka gives the batches of Kafka's clients their final form. Each is one atomic group. It notes the principal,
+// turns null values into tombstones, adds the headers of append-only topics, and refuses the groups that are then too
+// large. It never refuses the whole batch, since the other groups may be from other clients.
+//
+// earlyWriters.mu is held.
 func (s *Submitter) prepareKafka(b *batcher.Batch) {
 	if !b.IsKafka() {
 		return
 	}
-	b.Parts = slices.Clone(b.Parts) // they are the caller's
+	b.Parts = slices.Clone(b.Parts) // the caller's parts must not change
 	principal := b.HashPrincipal()
 	limit := s.cfg.Reserve.MaxKafkaBytes()
 	bytesLeft := limit
@@ -31,7 +34,7 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		first.Kafka = new(*first.Kafka)
 		first.Kafka.Principal = principal
 		if t, _ := s.cfg.Catalog.Find(first.Topic); t.Config.Keys == record.KeysNewest {
-			// If the mode changes before the commit, the state machine refuses these tombstones.
+			// If the topic's mode of keys changes before the commit, the state machine refuses these tombstones.
 			for i := range group {
 				group[i].MakeTombstones()
 			}

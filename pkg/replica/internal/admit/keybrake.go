@@ -12,18 +12,24 @@ import (
 )
 
 const (
-	// While packing lags, topics with keys take at most slowKeyRate records a second, in bursts of keysRetryAfter.
-	slowKeyRate    = 20_000
+	// slowKeyRate is how many records a second the topics with keys take when the brake begins to act.
+	slowKeyRate = 20_000
+	// keysRetryAfter is the retry hint for a refused batch, and how far producers may run ahead of the rate.
 	keysRetryAfter = 250 * time.Millisecond
 )
 
-// keyBrake limits the index of unpacked keys. It slows produces instead of stopping them, since a flush may have to wait for a long
-// task, and a proxy holds a produce only for seconds. The rate falls to 0 at twice catalog.MaxUnpackedKeys.
+// keyBrake bounds the memory of the index of keys. Each node keeps a row in memory for each record with a key until the
+// record is packed. If packing lags, the brake slows produces instead of stopping them: packing may have to wait for a
+// long task, and a proxy holds a produce only for seconds.
+//
+// The rate is slowKeyRate at catalog.MaxUnpackedKeys rows, and falls evenly to 0 at twice as many. For example, it is
+// 20,000 records a second at 1,000,000 rows, and 10,000 at 1,500,000.
 type keyBrake struct {
 	mu     sync.Mutex
-	paidAt time.Time // when the rate has covered the admitted records; guarded by mu
+	paidAt time.Time // when the admitted records will be within the rate; guarded by mu
 }
 
+// admits reports whether so many records may pass while the index has so many rows. If so, it charges them to the rate.
 func (k *keyBrake) admits(records, rows int64, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -56,7 +62,8 @@ func (s *Submitter) brakeKeys(b *batcher.Batch) error {
 	return nil
 }
 
-// AwaitKeySpace keeps a mirror from outrunning the flushes that bound the index in memory.
+// AwaitKeySpace waits until the index of keys is below its limit, or ctx ends. It is the brake for a mirror, whose
+// batches do not come through Submit.
 func (s *Submitter) AwaitKeySpace(ctx context.Context) error {
 	for {
 		if rows, _ := s.cfg.Catalog.UnpackedKeys(); rows < catalog.MaxUnpackedKeys {

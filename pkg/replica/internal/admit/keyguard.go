@@ -8,24 +8,31 @@ import (
 	"github.com/logd-io/logd/pkg/replica/batcher"
 )
 
-// Two kinds of groups act on a key for an old record: the deletion that finishes a unique job (uniquejobs.go), and the append that
-// redrives a dead letter (redrive.go). Neither may undo what has happened to the key since. The state machine has no index of
-// keys, so the leader decides, and the batcher makes sure that the decision still holds when the group is proposed.
+// Two kinds of atomic groups change a key on behalf of an old record: the deletion that finishes a unique job
+// (uniquejobs.go), and the append that redrives a dead letter (redrive.go). Neither may undo what has happened to the
+// key since. The state machine has no index of keys, so the leader looks the key up, and does one of three things:
+//
+//   - It lets the group pass with a watch (batcher.KeyWatch). If a write of the key gets between the lookup and the
+//     group, the batcher refuses the group, and the leader submits a copy for a new decision.
+//   - It replaces the group by a substitute (batcher.Substitute): an action that leaves the key alone, and whose result
+//     the client gets.
+//   - It refuses the group.
 
 // maxKeyRetries is how often the leader submits a group again because a write of its key has overtaken it.
 const maxKeyRetries = 3
 
-// guardedGroup is a group with a Done mark in a batch that is being submitted.
+// guardedGroup is an atomic group with a `done` token, in a batch that is being submitted.
 type guardedGroup struct {
 	s       *Submitter
 	client  batcher.Batch // has only the fields that describe the client
 	parts   []record.Part
-	retries int // how many it has left
+	retries int // how many more times the leader may submit it again
 
 	watched *batcher.KeyWatch // set if the group passes only while its key is unchanged
 }
 
-// guardKeys watches, replaces or refuses the groups that could undo a later change of their key. Their tokens are resolved.
+// guardKeys watches, replaces or refuses the groups that could undo a later change of their key. It needs the tokens
+// as resolveTokens leaves them.
 func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
 	for at, parts := range record.Groups(b.Parts) {
 		done := parts[0].Done
@@ -42,7 +49,7 @@ func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
 			continue
 		}
 		if !s.cfg.HasAppliedLog() {
-			return batcher.ErrDraining // it has yet to apply its log, which may have the job or the key's newest record
+			return batcher.ErrDraining // the rest of the log may have the job, or the key's newest record
 		}
 		client := batcher.Batch{Creator: b.Creator, Principal: b.Principal, ReadsLocations: b.ReadsLocations}
 		g := &guardedGroup{s: s, client: client, parts: parts, retries: retries}
@@ -56,7 +63,8 @@ func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
 	return nil
 }
 
-// watch lets the group pass unless its key gets a record from a position on. In that case the leader decides anew.
+// watch lets the group pass unless its key gets a record at the position since, or later. In that case the leader
+// submits a copy of the group. When no retries are left, the client gets an error that it can retry.
 func (g *guardedGroup) watch(topic string, key []byte, since record.Position) {
 	topic = record.BaseTopic(topic)
 	var refusal error = &batcher.LookupError{Topic: topic}
@@ -70,6 +78,7 @@ func (g *guardedGroup) watch(topic string, key []byte, since record.Position) {
 	g.watched = &batcher.KeyWatch{Parts: len(g.parts), Topic: topic, Key: string(key), Since: since, Refusal: refusal}
 }
 
+// substitute returns the refusal that makes the batcher call run in the group's place, after the batch's commit.
 func (g *guardedGroup) substitute(run func() ([]batcher.PartResult, record.Position, error)) error {
 	return &batcher.Substitute{Parts: len(g.parts), Run: run}
 }
@@ -89,7 +98,8 @@ func (g *guardedGroup) ownBatch(parts []record.Part) batcher.Batch {
 	return b
 }
 
-// commitOwn commits a batch of one group, or of marks, in the place of a client's group. Its error is fit for that group.
+// commitOwn submits a batch of one group, or of marks, in the place of a client's group, and waits for its commit. The
+// client can be given its error as the result of that group.
 func (s *Submitter) commitOwn(b batcher.Batch, topic string, retries int) (batcher.Result, error) {
 	b.Timestamp = s.cfg.Stamp()
 	var res batcher.Result
@@ -104,6 +114,7 @@ func (s *Submitter) commitOwn(b batcher.Batch, topic string, retries int) (batch
 	case err == nil, isInvalid, errors.Is(err, batcher.ErrOutcomeUnknown):
 		return res, err
 	}
-	// Nothing was appended. A proxy would pass an error like NOT_LEADER in a part on to its client, so it gets one to retry.
+	// Nothing was appended. If a part's result were an error like NOT_LEADER, the proxy would pass it on to the client.
+	// After a LookupError, the proxy retries.
 	return res, &batcher.LookupError{Topic: topic, Cause: err}
 }

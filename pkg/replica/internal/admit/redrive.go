@@ -21,14 +21,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// A client redrives a forgotten job by appending its dead letter, which then is the newest record of its key. If the key was deleted
-// or written since the job's record, that would bring back old data. So the leader leaves such a letter out.
+// A client redrives a job that its queue has forgotten by appending the job's dead letter to the topic again. That copy
+// becomes the newest record of its key. If the key was deleted or written since the job's record, the copy would bring
+// back old data. So the leader leaves such a dead letter out.
 //
-// Sometimes the leader cannot tell, since retention has deleted the job's record and perhaps a tombstone after it. That is normal in
-// a topic of unique jobs, where every finished job leaves a tombstone. To leave those letters out would drop good jobs, and to append
-// them could revive a key. So the leader refuses them, and the user decides.
+// Sometimes the leader cannot tell, since retention has deleted the job's record and perhaps a tombstone after it. That
+// is normal in a topic of unique jobs, where every finished job leaves a tombstone. Leaving those dead letters out would
+// drop good jobs, and appending them could revive a key. So the leader refuses them, and the user decides.
 
-// The objections to a letter.
+// The reasons not to append a dead letter. Users read them in errors and in the log.
 const (
 	keyDeleted  = "its key was deleted"
 	keyReplaced = "its key has a newer value"
@@ -37,16 +38,17 @@ const (
 )
 
 const (
-	// inPlaceTimeout bounds a redrive in place that stands in for an append. Its client waits meanwhile.
+	// inPlaceTimeout bounds the work of redriveInPlace. The client waits meanwhile.
 	inPlaceTimeout = 2 * time.Second
 	// laterRecordsPage is how many records of a key one read returns. Usually the first decides.
 	laterRecordsPage = 16
 )
 
+// leftOutLines limits the log lines of leaveOut, since one redrive can leave out thousands of dead letters.
 var leftOutLines = loglimit.Rule{Period: time.Minute, Burst: 20}
 
-// LeftOutError refuses the append of a dead letter. It wraps the verdict AlreadyDone, at which clients of every version go on with
-// the next letter.
+// LeftOutError refuses the append of a dead letter. It wraps the verdict AlreadyDone, so that clients of every version
+// go on with the next dead letter.
 type LeftOutError struct {
 	Cursor record.Consumer
 	Why    string
@@ -60,25 +62,27 @@ func (e *LeftOutError) Unwrap() error {
 	return &dispatch.RefusedError{Consumer: e.Cursor, Verdict: machine.AlreadyDone}
 }
 
-// redrivenLetter is a dead letter that a client is sending back.
-type redrivenLetter struct {
+// deadLetter is what the leader knows of a dead letter that a client is sending back, and of its job's record.
+type deadLetter struct {
 	key    []byte
-	topic  catalog.Topic     // the partition of its job; with the pins if the queue lists the job
+	topic  catalog.Topic     // the partition of its job; it shows pinned records if the queue lists the job
 	listed *machine.Consumer // the queue, if it still lists the job as dead
 
 	offset   record.Offset   // of the job's record
-	isOwn    bool            // the topic has or had that record. The letter may be from an earlier topic of the same name
+	isOwn    bool            // the topic has or had that record. The dead letter may be from an earlier topic of the same name
 	isStored bool            // the topic still has it
 	position record.Position // of the stored record, for comparisons with other partitions; 0: unknown
 }
 
-// guardRedrive returns the refusal of a group that has the token of a redrive cursor, or nil if the group stays in its batch.
+// guardRedrive decides about a group that has the `done` token of a redrive cursor. It returns nil if the group stays as
+// it is, and otherwise the error for Batch.Refuse, which may be a substitute.
 func (g *guardedGroup) guardRedrive() error {
-	l, err := g.findLetter()
+	l, err := g.findDeadLetter()
 	if l == nil || err != nil {
 		return lookupFailure(g.parts[0].Topic, err)
 	}
-	// The versions come first, so the watch covers every write that the later reads may miss.
+	// This lookup comes first, since the watch begins where it ends. So the watch covers any write that the reads in
+	// objection miss.
 	versions, seen, err := g.s.cfg.Catalog.VersionsOfKey(l.topic.Name, l.key, 0)
 	var why string
 	if err == nil {
@@ -115,13 +119,13 @@ func lookupFailure(topic string, err error) error {
 	return &batcher.LookupError{Topic: topic, Cause: err}
 }
 
-// findLetter returns the letter that the group sends back to a topic with keys. It returns nil for any other group, and for one
-// that the state machine refuses anyway.
-func (g *guardedGroup) findLetter() (*redrivenLetter, error) {
+// findDeadLetter returns the dead letter that the group sends back to a topic with keys. It returns nil for any other
+// group, and for one that the state machine refuses anyway.
+func (g *guardedGroup) findDeadLetter() (*deadLetter, error) {
 	p := &g.parts[0]
 	done := p.Done
 	t, _ := g.s.cfg.Catalog.Find(strings.TrimSuffix(done.Topic, record.DeadSuffix))
-	// After the refusal of a batch's token, its client would skip the batch's other letters too.
+	// Only a token for a single dead letter is guarded. If a token for several were refused, the client would skip them all.
 	isOneRecord := len(g.parts) == 1 && p.Count == 1 && done.Span <= 1
 	isValue := len(p.FirstKey()) > 0 && !p.NeedsKeys()
 	if !t.HasKeys() || !isOneRecord || !isValue || record.BaseTopic(p.Topic) != record.BaseTopic(t.Name) {
@@ -131,13 +135,13 @@ func (g *guardedGroup) findLetter() (*redrivenLetter, error) {
 	if cursor.Consumer.Judge(done, cursor.Topic.Next) != machine.Accepted {
 		return nil, nil
 	}
-	l := &redrivenLetter{key: p.FirstKey(), topic: t}
+	l := &deadLetter{key: p.FirstKey(), topic: t}
 	letter, err := readRecord(g.s.cfg.Catalog, cursor.Topic, done.Offset-1)
-	if err != nil || letter.data == nil { // without the letter, any record of the key may be later than its job
+	if err != nil || letter.data == nil { // without the dead letter, any record of the key may be later than its job
 		return l, err
 	}
 	if !bytes.Equal(record.KeyField(letter.data), l.key) {
-		return nil, nil // a program has made a new record of the letter
+		return nil, nil // the client has changed the key, so this is a new record
 	}
 	offset, err := strconv.ParseUint(string(record.Header(letter.data, record.HeaderDeadOffset)), 10, 64)
 	l.offset = record.Offset(offset)
@@ -157,8 +161,8 @@ func (g *guardedGroup) findLetter() (*redrivenLetter, error) {
 	return l, nil
 }
 
-// objection returns why the letter must not be appended, or "".
-func (l *redrivenLetter) objection(topics *catalog.Catalog, versions []catalog.KeyVersion) (string, error) {
+// objection returns why the dead letter must not be appended, or "".
+func (l *deadLetter) objection(topics *catalog.Catalog, versions []catalog.KeyVersion) (string, error) {
 	if why, err := l.checkRecord(topics); why != "" || err != nil {
 		return why, err
 	}
@@ -183,7 +187,8 @@ func (l *redrivenLetter) objection(topics *catalog.Catalog, versions []catalog.K
 	if why, err := l.checkRecord(topics); why != "" || err != nil {
 		return why, err
 	}
-	// A backup or a mirror has no expired tombstones. Its horizon still shows that there were some.
+	// A restored backup or a mirror never got the tombstones that had expired. The topic's horizon still shows that there
+	// were some.
 	keys := topics.KeysOf(l.topic.ID)
 	mayLackTombstone := !l.isStored && cmp.Or(keys.TombstoneEnd, keys.Horizon) > from
 	if mayLackTombstone || topics.MayLackTombstone(&l.topic, l.position) {
@@ -192,8 +197,8 @@ func (l *redrivenLetter) objection(topics *catalog.Catalog, versions []catalog.K
 	return "", nil
 }
 
-// checkRecord looks for the job's record, and notes what it finds. It returns an objection, or "".
-func (l *redrivenLetter) checkRecord(topics *catalog.Catalog) (string, error) {
+// checkRecord looks for the job's record, and updates isOwn, isStored and position. It returns an objection, or "".
+func (l *deadLetter) checkRecord(topics *catalog.Catalog) (string, error) {
 	l.isStored = false
 	l.position = 0
 	if !l.isOwn {
@@ -224,9 +229,10 @@ func (l *redrivenLetter) checkRecord(topics *catalog.Catalog) (string, error) {
 	return "", nil
 }
 
-// checkLaterRecords reads the key's records in the job's partition from an offset on, and returns an objection, or "". The copies
-// that earlier redrives have appended are no newer values. Otherwise only one of a topic's queues could redrive a record.
-func (l *redrivenLetter) checkLaterRecords(topics *catalog.Catalog, from record.Offset) (string, error) {
+// checkLaterRecords reads the key's records in the job's partition from an offset on, and returns an objection, or "". A copy
+// that an earlier redrive has appended does not count as a newer value. Otherwise only one of a topic's queues could
+// redrive a record.
+func (l *deadLetter) checkLaterRecords(topics *catalog.Catalog, from record.Offset) (string, error) {
 	q := catalog.KeyQuery{Key: l.key, WithDeleted: true, From: from, MaxRecords: laterRecordsPage, MaxBytes: 1 << 20, Patience: pack.NoWait}
 	for {
 		page, err := topics.ReadKey(l.topic.ID, q)
@@ -248,9 +254,10 @@ func (l *redrivenLetter) checkLaterRecords(topics *catalog.Catalog, from record.
 	}
 }
 
-// redriveInPlace returns the substitute that runs a listed job again at its offset, which changes no key. The client may lack the
-// permission for that, but could have made the job run by its append.
-func (g *guardedGroup) redriveInPlace(l *redrivenLetter, why string) error {
+// redriveInPlace returns the substitute that runs a job again at its own offset, which changes no key. The queue must
+// still list the job as dead. The client may lack the permission for such a redrive, but its append would have made the
+// job run too.
+func (g *guardedGroup) redriveInPlace(l *deadLetter, why string) error {
 	done := *g.parts[0].Done
 	return g.substitute(func() ([]batcher.PartResult, record.Position, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), inPlaceTimeout)
@@ -268,7 +275,7 @@ func (g *guardedGroup) redriveInPlace(l *redrivenLetter, why string) error {
 	})
 }
 
-// leaveOut returns the refusal of a letter. It also logs it, since older clients do not tell their users.
+// leaveOut returns the refusal of a dead letter. It also logs the refusal, since older clients do not tell their users.
 func (s *Submitter) leaveOut(done *record.Mark, why string) error {
 	if dropped, ok := s.leftOutLines.Allow(leftOutLines, struct{}{}); ok {
 		pairs := []any{"topic", done.Topic, "offset", done.Offset - 1, "cursor", done.Name, "why", why}
@@ -284,7 +291,7 @@ type foundRecord struct {
 	isHole   bool
 }
 
-// readRecord does not wait for the bucket.
+// readRecord returns what t has at an offset. It does not wait for the bucket, and returns a *pack.BucketError instead.
 func readRecord(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (foundRecord, error) {
 	batches, err := topics.Read(t.NoWait(), offset, 1, func(n int) []byte { return make([]byte, n) })
 	if _, isGone := errors.AsType[*commitlog.OutOfRangeError](err); isGone {

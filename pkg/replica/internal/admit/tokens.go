@@ -8,7 +8,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// resolveTokens completes the `done` token of each group that has one.
+// resolveTokens checks the `done` token of each group against its cursor or queue, and completes it for the state
+// machine. A token whose check has to wait for the bucket refuses only its group. Any other failure refuses the batch.
 func (s *Submitter) resolveTokens(b *batcher.Batch) error {
 	for at, group := range record.Groups(b.Parts) {
 		done := group[0].Done
@@ -26,11 +27,15 @@ func (s *Submitter) resolveTokens(b *batcher.Batch) error {
 	return nil
 }
 
-// voidErasedRedrive makes the state machine refuse the redrive of an erased letter. The machine itself knows an erasure only
-// until its purge, and a client may take longer to send the letter back. Its error is a *pack.BucketError.
+// voidErasedRedrive changes the token of a redrive whose dead letter is erased, so that the state machine refuses the
+// group. Otherwise a client that read the dead letter before the erasure would store its value again. The machine cannot
+// check that itself, since it forgets an erasure after the purge. The error is a *pack.BucketError.
 func (s *Submitter) voidErasedRedrive(done *record.Mark) error {
-	if !done.IsRedrive() || s.cfg.Catalog.View().Urgent == 0 {
+	if !done.IsRedrive() {
 		return nil
+	}
+	if s.cfg.Catalog.View().Urgent == 0 {
+		return nil // this cluster has never erased anything
 	}
 	t, err := s.cfg.Catalog.Find(done.Topic)
 	if err != nil {
@@ -38,7 +43,7 @@ func (s *Submitter) voidErasedRedrive(done *record.Mark) error {
 	}
 	batches, err := s.cfg.Catalog.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) })
 	if pack.InBucket(err) != nil {
-		return err // the letter may be erased, and its redrive would store the value again
+		return err // the dead letter may be erased, and its redrive would store the value again
 	}
 	if len(batches) == 0 {
 		return nil
@@ -46,7 +51,7 @@ func (s *Submitter) voidErasedRedrive(done *record.Mark) error {
 	b := &batches[0]
 	letter, _, _ := record.Cut(record.Slice(b.Records, uint64(done.Offset-1-b.First), uint64(b.Count)))
 	if b.IsHole() || record.IsPlaceholder(letter) {
-		done.Offset = 0 // every cursor has passed it
+		done.Offset = 0 // every cursor has passed offset 0, so the token counts as already done
 	}
 	return nil
 }

@@ -12,46 +12,53 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// A mirror copies a batch in one request, where each echo also takes its topic's name. These limits leave space for the parts.
+// A key can have records in several partitions: the topic has grown, or a client has chosen the partition itself. A
+// deletion in the whole topic goes to the key's usual partition, so readers of the others would keep an old value. The
+// leader therefore copies the tombstone to each of them. An entry.Echo is such a copied tombstone.
+
+// The limits on the copied tombstones of one batch. A mirror sends a batch in one request, in which each copy also has
+// its topic's name. The limits leave space there for the batch's parts.
 const (
-	maxEchoes    = record.MaxPartitions
-	maxEchoBytes = 128 << 10
+	maxCopies    = record.MaxPartitions
+	maxCopyBytes = 128 << 10
 )
 
-// copyTombstones extends each deletion by a bare name to the other partitions that have its key, or refuses its group.
+// copyTombstones extends each deletion in a whole topic to the other partitions that have its key, or refuses its group.
 func (s *Submitter) copyTombstones(b *batcher.Batch) error {
 	if !slices.ContainsFunc(b.Parts, isSpreadDeletion) {
 		return nil
 	}
 	if !s.cfg.HasAppliedLog() {
-		return batcher.ErrDraining // it has yet to apply its log, which may have the key in further partitions
+		return batcher.ErrDraining // the rest of the log may have the key in further partitions
 	}
 	for from, group := range record.Groups(b.Parts) {
-		echoes, err := s.echoesOf(b.Parts, from, from+len(group))
-		if err == nil && checkEchoes(append(b.Echoes, echoes...)) != nil {
-			// The other groups may be from other clients, so a retry can succeed.
+		copies, err := s.copiesOf(b.Parts, from, from+len(group))
+		if err == nil && checkCopies(append(b.Echoes, copies...)) != nil {
+			// The copies exceed the limit only together with those of other groups, which may be from other clients. So a
+			// retry can succeed.
 			err = &batcher.LookupError{Topic: group[0].Topic}
 		}
 		if err != nil {
 			b.Refuse(from, len(group), err)
 			continue
 		}
-		b.Echoes = append(b.Echoes, echoes...)
+		b.Echoes = append(b.Echoes, copies...)
 	}
 	return nil
 }
 
-// isSpreadDeletion relies on a client's deletion being a part of its own.
+// isSpreadDeletion reports whether a part deletes a key in a whole topic with several partitions. A client's deletion
+// is always a part of its own.
 func isSpreadDeletion(p record.Part) bool {
 	return p.IsSpread() && p.Count == 1 && record.TombstoneEnd(p.Records) > 0
 }
 
-// echoesOf returns the echoes of the group parts[from:to].
-func (s *Submitter) echoesOf(parts []record.Part, from, to int) (echoes []entry.Echo, _ error) {
+// copiesOf returns the copied tombstones for the group parts[from:to].
+func (s *Submitter) copiesOf(parts []record.Part, from, to int) (copies []entry.Echo, _ error) {
 	for i := from; i < to; i++ {
 		p := &parts[i]
 		key := p.FirstKey()
-		// Echoes come last in their batch, where they would delete the later write too.
+		// Copies come last in their batch, where they would also delete a later write of the key.
 		if !isSpreadDeletion(*p) || writesKey(parts[i+1:], p.Topic, key) {
 			continue
 		}
@@ -64,18 +71,20 @@ func (s *Submitter) echoesOf(parts []record.Part, from, to int) (echoes []entry.
 			return nil, &batcher.LookupError{Topic: p.Topic, Cause: err}
 		}
 		for _, partition := range holders {
-			if partition < count { // the part's verdict covers no later partition
-				echoes = append(echoes, entry.Echo{Part: uint8(i), Partition: uint32(partition), Records: p.Records})
+			// The topic may have grown since Spread. The state machine judges the part only for the partitions that it had then.
+			if partition < count {
+				copies = append(copies, entry.Echo{Part: uint8(i), Partition: uint32(partition), Records: p.Records})
 			}
 		}
 	}
-	return echoes, checkEchoes(echoes)
+	return copies, checkCopies(copies)
 }
 
-func checkEchoes(echoes []entry.Echo) error {
-	if size := entry.EchoesSize(echoes); len(echoes) > maxEchoes || size > maxEchoBytes {
+// checkCopies returns a *record.InvalidError if one batch cannot have so many copied tombstones.
+func checkCopies(copies []entry.Echo) error {
+	if size := entry.EchoesSize(copies); len(copies) > maxCopies || size > maxCopyBytes {
 		return &record.InvalidError{Field: "key", Why: fmt.Sprintf("other partitions need %d tombstones with %d bytes, and a batch may have %d with %d; "+
-			"delete fewer keys at a time, or name each partition", len(echoes), size, maxEchoes, maxEchoBytes)}
+			"delete fewer keys at a time, or name each partition", len(copies), size, maxCopies, maxCopyBytes)}
 	}
 	return nil
 }

@@ -12,18 +12,21 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// A worker finishes a unique job by deleting its key, with the receipt as done. If the key was written again while the job ran,
-// that tombstone would make compaction end the newer job too. So the leader then leaves the deletion out. The key stays taken
-// until the newer job finishes.
+// A worker finishes a unique job by deleting its key, with the job's receipt as the `done` token. Suppose the job is at
+// offset 5, and a producer writes the key again at offset 9 while it runs. The worker's tombstone would land at 10, and
+// compaction would then remove the job at 9 before it has run. So the leader finishes the job, and leaves the deletion
+// out. The key stays taken until the newer job finishes.
 
-// mayFreeKey reports whether a part deletes a key in the topic of a receipt, whichever record that key has.
+// mayFreeKey reports whether a part deletes a key in the topic of a receipt, without saying which record of the key it
+// expects. A deletion that names an offset cannot remove a newer job, so it needs no guard.
 func mayFreeKey(p *record.Part, receipt *record.Mark) bool {
 	isDeletion := p.Count == 1 && record.TombstoneEnd(p.Records) > 0 // a client's deletion is a part of its own
 	namesVersion := p.Conditional || p.If != nil && p.If.Expect != record.ExpectPresent
 	return isDeletion && !namesVersion && record.BaseTopic(p.Topic) == record.BaseTopic(receipt.Topic)
 }
 
-// guardFinish returns the refusal of a group that has a receipt and a deletion, or nil if the group stays in its batch.
+// guardFinish decides about a group that has a receipt and a deletion. It returns nil if the group stays as it is, and
+// otherwise the error for Batch.Refuse, which may be a substitute.
 func (g *guardedGroup) guardFinish() error {
 	done := g.parts[0].Done
 	view, _ := g.s.cfg.Catalog.Consumer(done.Consumer)
@@ -60,7 +63,8 @@ func (g *guardedGroup) guardFinish() error {
 	return nil
 }
 
-// newerValues returns those versions of a key that are values, and later than the job at an offset of t. The latest comes first.
+// newerValues returns the versions of a key that are later than the job at an offset of t, without tombstones. The
+// latest comes first. Within t, offsets give the order, and between partitions, positions do.
 func newerValues(versions []catalog.KeyVersion, t *catalog.Topic, job record.Offset) (newer []catalog.KeyVersion) {
 	var position record.Position // if it is unknown, any value in another partition may be later
 	for _, v := range versions {
@@ -81,8 +85,8 @@ func newerValues(versions []catalog.KeyVersion, t *catalog.Topic, job record.Off
 	return newer
 }
 
-// comparablePosition returns the position of a record of t, or 0 if a mirror may have copied it after newer records of other
-// partitions.
+// comparablePosition returns the position of a record of t, or 0 if that says nothing about its age. A mirror may have
+// copied the record after newer records of other partitions. With 0, all of those count as later.
 func comparablePosition(t *catalog.Topic, offset record.Offset, position record.Position) record.Position {
 	if offset < t.Keys.Partition.LateBefore {
 		return 0
@@ -90,7 +94,8 @@ func comparablePosition(t *catalog.Topic, offset record.Offset, position record.
 	return position
 }
 
-// resultIfOmitted reports whether a deletion covers one of the newer values. Its client then gets the place of that value.
+// resultIfOmitted reports whether a deletion would remove one of the newer values, and so must be left out. The client
+// then gets the offset and the partition of that value as the deletion's result.
 func (g *guardedGroup) resultIfOmitted(deletion *record.Part, newer []catalog.KeyVersion) (_ batcher.PartResult, ok bool) {
 	isWhole := !deletion.HasPartitionName() && g.s.cfg.Catalog.Partitions(deletion.Topic) > 1
 	for _, v := range newer {
@@ -105,7 +110,8 @@ func (g *guardedGroup) resultIfOmitted(deletion *record.Part, newer []catalog.Ke
 	return batcher.PartResult{}, false
 }
 
-// finishWithout returns the substitute that finishes the group's job, and appends its other parts in the same step.
+// finishWithout returns the substitute that finishes the group's job without the omitted parts. It appends the other
+// parts in the same step.
 func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult) error {
 	done := *g.parts[0].Done
 	var kept []record.Part
@@ -137,7 +143,7 @@ func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult) error {
 	})
 }
 
-// refusalOfDone returns the error that a group would have got for the verdict on its mark.
+// refusalOfDone returns the error that a group would have got for the verdict on its `done` token.
 func refusalOfDone(done *record.Mark, v machine.Verdict) error {
 	if v == machine.Stale { // the queue was rewound
 		v = machine.AlreadyDone

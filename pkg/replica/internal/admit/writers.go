@@ -10,7 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// Every write passes Submit, so that is where the records of append-only topics get their writer and their salt.
+// Each record of an append-only topic gets two headers: the principal that wrote it, and a random salt. The leader adds
+// them here, so that no client can forge them, and marks the part. The state machine refuses a part without that mark.
 
 // GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic.
 type GrowthError struct {
@@ -43,7 +44,9 @@ func (w *earlyWriters) remove(topic string) {
 	w.topics = slices.Delete(w.topics, i, i+1)
 }
 
-// AddWritersEarly gives a topic's records the headers of an append-only topic, until stop is called.
+// AddWritersEarly gives a topic's records the headers of an append-only topic, until stop is called. Call it before
+// proposing the change that makes the topic append-only. When it returns, every batch without the headers is queued, so
+// the caller can wait for those.
 func (s *Submitter) AddWritersEarly(topic string) (stop func()) {
 	s.earlyWriters.add(topic)
 	return func() { s.earlyWriters.remove(topic) }
@@ -58,13 +61,13 @@ func (s *Submitter) needsWriter(topic string) bool {
 	return t.Config.AppendOnly
 }
 
-// addWriters prepares the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
+// addWriters adds the headers to the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
 func (s *Submitter) addWriters(b *batcher.Batch) error {
 	if b.IsKafka() {
 		return nil // prepareKafka has added them
 	}
 	if s.cfg.Catalog.Format() < entry.FormatExtended {
-		return nil // no topic has the property
+		return nil // this format has no append-only topics
 	}
 	selected := make([]int, 0, record.MaxParts)
 	records := 0
@@ -87,9 +90,10 @@ func (s *Submitter) addWriters(b *batcher.Batch) error {
 		// a proxy of any version resends its requests one by one, in order.
 		return &GrowthError{Topic: b.Parts[selected[0]].Topic, PerRecord: growth}
 	}
-	// A retry gets another salt, or none if the property has changed.
+	// The digests of request ids must cover the records as the client sent them. A retry gets another salt, or none if the
+	// topic has changed, and would look like other records with the same id.
 	b.AddDigests()
-	b.Parts = slices.Clone(b.Parts) // they are the caller's
+	b.Parts = slices.Clone(b.Parts) // the caller's parts must not change
 	for _, i := range selected {
 		b.Parts[i].AddWriter(b.Principal)
 	}

@@ -187,7 +187,8 @@ func (w *slowLeaderWatch) handOver(ctx context.Context, v slowness.Verdict, read
 	w.Logger.Warn("this leader is far slower than a follower; it transfers leadership", "node", w.ID, "cause", v.Cause, "evidence", v.Evidence, "to", v.Successor)
 	w.Memory.notice.Store(new(fmt.Sprintf("is a slow leader: %s. It transfers leadership to %s", v.Evidence, v.Successor)))
 
-	// Replication runs over old connections. Clients could not use a successor that accepts no new ones (I26).
+	// Replication runs over old connections. Clients could not use a successor that accepts no new ones, and it
+	// would soon give leadership up again (I26).
 	err := w.Node.Probe(v.Successor)
 	if err == nil {
 		// The batches in flight need a few more rounds at this node's own pace.

@@ -31,21 +31,23 @@ const (
 // replaySegments is the most segments that one computed checkpoint frees. Unless space is tight, it is also the least.
 const replaySegments = 16
 
-// logStart is what maintenance remembers to move the start of the log. Only the atomic fields are shared.
+// logStart is what the Maintainer remembers to move the start of the log. Only Run uses the fields that are not atomic.
 type logStart struct {
 	older, newer uint64 // the last packed entry, at the last two samples
 	sampledAt    time.Time
 
-	goal       uint64          // the purge in progress; later ones do not prolong it
+	goal       uint64          // the entry up to which the purge in progress removes segments; later purges do not prolong it
 	goalAt     time.Time       // when it became the goal
 	goalFloor  record.Position // the log must start here to reach the goal; 0: not known yet
 	purged     atomic.Uint64   // no segment has an entry up to this index
 	needsFlush atomic.Bool     // the purge needs a further entry, or further records packed
 }
 
+// isPurging reports whether the log may still have records that a purge has removed from the packs.
 func (m *Maintainer) isPurging() bool { return m.cfg.Catalog.View().Purged > m.start.purged.Load() }
 
-// moveStart starts the log at the newest checkpoint that no reader, follower or hold needs to precede (S3).
+// moveStart starts the log at the newest checkpoint before which nothing is needed any more: not by a reader, a
+// follower that is catching up, or a hold, such as that of a backup (S3).
 func (m *Maintainer) moveStart(ctx context.Context) error {
 	v, holds := m.cfg.Catalog.Holds()
 	isLow := m.cfg.Reserve.IsLow()
@@ -111,7 +113,8 @@ func (m *Maintainer) moveStart(ctx context.Context) error {
 	return err
 }
 
-// stateSegments returns how many segments are worth writing or sending a checkpoint.
+// stateSegments returns how many segments have four times the size of a checkpoint. To free fewer is not worth writing
+// or sending one.
 func (m *Maintainer) stateSegments() int {
 	return int(4 * int64(m.cfg.Store.StateBytes()) / m.cfg.SegmentBytes)
 }
@@ -134,7 +137,8 @@ func (m *Maintainer) startsUpTo(last uint64) []uint64 {
 	return slices.DeleteFunc(m.cfg.Store.Log().SegmentStarts(), func(index uint64) bool { return index > last+1 })
 }
 
-// beforeFollowers lowers last to what the followers of a leader have. One that lags too far starts over from a checkpoint.
+// beforeFollowers lowers last, the last entry that may be removed, to the last one that all followers have. It leaves
+// last alone if a follower lags too far. That follower then starts over from a checkpoint.
 func (m *Maintainer) beforeFollowers(last uint64) uint64 {
 	if !m.cfg.IsRaftLeader() {
 		return last
@@ -177,8 +181,9 @@ func (m *Maintainer) beforeSlack(last uint64) uint64 {
 	return last
 }
 
-// advancePurge works towards the removal of the segments with purged records (S8). The last of them must be ended, and
-// followed by a checkpoint whose records are all packed. The result says whether that checkpoint is due.
+// advancePurge works towards the removal of the segments with purged records, since an erasure is complete only when no
+// file has its values (S8). The log must end the last of these segments, and then needs a later checkpoint whose records
+// are all packed. The result says whether that checkpoint is due.
 func (m *Maintainer) advancePurge() (needsCheckpoint bool) {
 	log := m.cfg.Store.Log()
 	s := &m.start

@@ -87,8 +87,8 @@ func (m *Maintainer) isPurgeFresh() bool {
 	return m.isPurging() && time.Since(m.start.goalAt) < idlePeriod
 }
 
-// lateStart detects a log that starts above the lowest retained position, which violates invariant I34. The repair code
-// of earlier versions could leave such a log.
+// lateStart detects a log that starts above the lowest retained position, although a log may start only where
+// all earlier records are deleted or packed (I34). The repair code of earlier versions could leave such a log.
 type lateStart struct {
 	since      time.Time // zero: the start is not late
 	isReported bool
