@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// This file has the calls of docs/guides/jobs-by-key.md, each with its effect on the model.
+// This file has the calls of "Cancel and move jobs by key" in docs/guides/scheduling.md, each with its effect on the model.
 
 func (q *queue) withKey(key string) []*job {
 	return filter(sorted(q.jobs), func(j *job) bool { return j.record.key == key })

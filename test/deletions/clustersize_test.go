@@ -2,7 +2,7 @@ package deletions
 
 import "strings"
 
-// This file has the rule of the cluster's size in docs/guides/retention.md: "the largest ones lose their oldest records, down
+// This file has the rule of the cluster's size in docs/guides/topics.md: "the largest ones lose their oldest records, down
 // to a common level". A topic counts as one, however many partitions it has.
 
 // mayExceed reports whether the cluster's size can cost t the record r.

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file has the rules of "Partitions" in docs/guides/keys.md (K4).
+// This file has the rules of "Keys in several partitions" in docs/reference/limits.md (K4).
 
 // wholeKey is the result of reading a key by its topic's bare name.
 type wholeKey struct {

@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file has the rules of "Partitions" in docs/guides/topics.md. All other rules treat a partition as a topic.
+// This file has the rules of docs/guides/partitions.md. All other rules treat a partition as a topic.
 
 func modelName(shown string) string { return strings.Replace(shown, ":0", "", 1) }
 

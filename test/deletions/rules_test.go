@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file says what the cluster may and must delete by itself. The quotes are from retention.md, keys.md and queues.md
-// in docs/guides.
+// This file says what the cluster may and must delete by itself. The quotes give the rules of topics.md, keys.md and
+// queues.md in docs/guides, and of docs/reference/limits.md, though not always word for word.
 
 // cause is a kind of deletion.
 type cause string

@@ -182,7 +182,7 @@ func (c change) queueSettings() *logv1.QueueSettings {
 	}
 }
 
-// withDefaults fills in the defaults of docs/guides/queues.md.
+// withDefaults fills in the defaults that the help of logd queue create gives.
 func withDefaults(c record.QueueConfig) record.QueueConfig {
 	c.Lease = cmp.Or(c.Lease, 30*time.Second)
 	c.MaxAttempts = cmp.Or(c.MaxAttempts, 5)

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file has the calls and rules of docs/guides/unique-jobs.md, and what a redrive may do to a key.
+// This file has the calls and rules of "Unique jobs" in docs/guides/scheduling.md, and what a redrive may do to a key.
 
 // addUnique appends a job only if its key is absent from the partition.
 func (w *world) addUnique(t *topic, key string) {
