@@ -125,7 +125,7 @@ func (a *Agent) openAdmin() (err error) {
 		Ready:    a.readiness.NotReady,
 		Voter:    a.readiness.NotVoter,
 		Status:   status,
-		Page:     a.page,
+		Page:     a.withRestPage(a.page),
 		Reload:   reload,
 
 		Profiling: a.cfg.Admin.PProf,

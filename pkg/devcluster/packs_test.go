@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/resttest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -83,9 +84,7 @@ func startPacked(t *testing.T, nodes int) *packedCluster {
 		_, err := c.topic.ProduceOnce(t.Context(), fmt.Sprint("id", i), numbered(i))
 		require.NoError(t, err)
 	}
-	for _, n := range c.Nodes() {
-		c.awaitPage(n.Agent().AdminAddr(), "/api/status", `"missing_files": 0`)
-	}
+	resttest.Cluster(t, c.Nodes())
 	return c
 }
 

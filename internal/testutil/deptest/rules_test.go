@@ -113,7 +113,7 @@ var importTable = deptest.May{
 // to packages that assemble a program or implement a transport.
 var alwaysAllowed = []string{
 	"pkg/tlsconf", "pkg/telemetry", "internal/clock", "internal/cron", "internal/files", "internal/limits/...", "internal/net/...", "internal/observe/...", "internal/rpc/...",
-	"internal/settings/...", "internal/syntax", "internal/testutil/...", "internal/wait",
+	"internal/atrest", "internal/settings/...", "internal/syntax", "internal/testutil/...", "internal/wait",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.

@@ -55,9 +55,9 @@ func (h *health) note(logger hclog.Logger, work string, err error) {
 func (p *Packer) runBucket(ctx context.Context) {
 	retries := wait.Backoff{Min: tickInterval / 2, Max: min(30*time.Second, p.Bucket.PointInterval)}
 	var wg sync.WaitGroup
-	wg.Go(func() { repeat(ctx, nil, newEvictor(p, retries).step) })
+	wg.Go(func() { repeat(ctx, nil, counted(&p.rounds.evictions, newEvictor(p, retries).step, nil)) })
 	u := &uploader{Packer: p, retries: retries}
-	repeat(ctx, p.upload, u.step)
+	repeat(ctx, p.upload, counted(&p.rounds.uploads, u.step, u.hasWork))
 	u.endRequest()
 	wg.Wait()
 }

@@ -67,6 +67,8 @@ type leader struct {
 	fitAt   time.Time // when there was last no shortage
 	// needsSwap is set if a failed task may have left files, or a member needs an entry.
 	needsSwap bool
+	// hasPutOffWork is set if the last step has left a task that is due, or has not looked for all kinds of tasks.
+	hasPutOffWork bool
 }
 
 func (l *leader) step(ctx context.Context) (again bool) {
@@ -101,6 +103,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 		return true
 	}
 	l.beginPurgePass(hold.View, disk)
+	l.hasPutOffWork = time.Now().Before(l.keys.surveyAt) // the survey pauses
 	l.survey(hold.View, disk)
 	return l.runNextTask(ctx, hold.View, disk, c.Voters)
 }
@@ -137,6 +140,7 @@ func (l *leader) runNextTask(ctx context.Context, v *catalog.View, disk Disk, vo
 	var least Shortage
 	for t, lacking := range l.tasks(ctx, v, disk, voters) {
 		isIdle = false
+		l.hasPutOffWork = true
 		switch {
 		case t.kind == kindFlush && time.Now().Before(l.flushAt):
 			// The nodes have yet to remove the last flush's segment, so this one would take the ballast.

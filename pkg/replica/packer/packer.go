@@ -99,6 +99,7 @@ type Packer struct {
 	packs     *pack.Store
 	startedAt time.Time
 	throttle  throttle
+	rounds    rounds
 
 	plan, tend chan struct{} // capacity 1: wake the leader's loop, and the loop of every node
 	files      chan struct{} // capacity 1: holds a token while a file is fetched, or files are removed
@@ -143,15 +144,16 @@ func (p *Packer) Run(ctx context.Context) {
 	}
 	l := &leader{Packer: p}
 	k := newKeeper(p)
-	wg.Go(func() { repeat(ctx, p.plan, l.step) })
-	wg.Go(func() { repeat(ctx, p.tend, k.step) })
+	r := &reporter{Packer: p}
+	wg.Go(func() { repeat(ctx, p.plan, counted(&p.rounds.tasks, l.step, l.hasWork)) })
+	wg.Go(func() { repeat(ctx, p.tend, counted(&p.rounds.files, k.step, k.hasWork)) })
 	wg.Go(func() { p.runThrottle(ctx) })
 	wg.Go(func() { repeat(ctx, nil, p.rescan) })
-	wg.Go(func() { repeat(ctx, nil, (&reporter{Packer: p}).step) })
+	wg.Go(func() { repeat(ctx, nil, counted(&p.rounds.sizes, r.step, r.hasWork)) })
 	if p.Bucket.Store != nil {
 		wg.Go(func() { p.runBucket(ctx) })
 	}
-	repeat(ctx, nil, p.measure)
+	repeat(ctx, nil, counted(&p.rounds.usage, p.measure, nil))
 }
 
 // awaitManifest waits until the node has replayed the entries of older formats, which have no manifest to judge files by.

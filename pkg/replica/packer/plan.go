@@ -93,6 +93,7 @@ func (p *planner) offerAll(ctx context.Context) {
 
 	// Merges precede an ordinary flush, or steady flushes would let the number of runs grow without a limit.
 	flush, isBurst := p.nextFlush()
+	p.hasPutOffWork = p.hasPutOffWork || isBurst
 	if !isBurst && !p.disk.IsShort && v.Packed >= p.flushes.urgentTo {
 		p.offerMerges(flush != nil && flush.isUrgent)
 	}

@@ -58,15 +58,16 @@ func (e *Enforcer) logBytesFrom(position record.Position) int64 {
 	return max(log.BytesBelow(math.MaxUint64)-log.BytesBelow(max(uint64(position), log.Lowest())), 0) + e.cfg.SegmentBytes
 }
 
-// round makes a plan, and commits it. After a failure the next round, or the next leader, decides anew.
-func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
+// round makes a plan, and commits it. After a failure the next round, or the next leader, decides anew. It reports
+// whether it has made a whole plan, and committed all of it.
+func (c *cutter) round(ctx context.Context, b basis, now clock.Time) (isComplete bool) {
 	limits := b.limits
 	if now.IsInDoubt {
 		limits.Age = 0 // a wrong clock would expire young dead letters (I37)
 	}
 	began := time.Now()
 	if began.Before(c.nextAt) {
-		return
+		return false
 	}
 	plan, outdated := c.plan(ctx, basis{b.term, limits}, now)
 	// The partitions that wait are planned again in the next round, like all those that have had a cut.
@@ -84,7 +85,7 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
 		if err := c.commitCuts(ctx, b, &plan, cuts, outdated); err != nil {
 			c.cfg.Logger.Debug("the leader could not raise the floors of topics", "err", err)
-			return
+			return false
 		}
 		c.metrics.moves.Inc()
 		if time.Since(c.loggedAt) >= time.Minute {
@@ -96,7 +97,9 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) {
 	if c.needsFlush(&plan) {
 		log := c.cfg.Log
 		c.cfg.FlushTo(record.Position(log.OffsetWithin(c.logBytesFrom(0) - plan.Excess)))
+		return false
 	}
+	return plan.Err == nil
 }
 
 func (c *cutter) needsFlush(plan *Plan) bool {

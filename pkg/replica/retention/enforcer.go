@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/logd-io/logd/internal/atrest"
 	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -60,6 +61,8 @@ type Enforcer struct {
 	metrics    metrics
 	refusalLog rate.Sometimes
 	starts     *starts
+	// The rounds of Run, and those of the keepers.
+	limitRounds, keeperRounds atrest.Loop
 
 	followedAt atomic.Int64 // when this node was last seen not to lead, in unix ns
 	termMu     sync.Mutex
@@ -111,11 +114,13 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	singly := &ageCuts{leader: l}
 	cuts := newCutter(l)
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
+		e.limitRounds.Begin()
 		e.starts.sweep()
 		term, isLeader := n.Term()
 		if !isLeader {
 			byAge.reset(basis{})
 			e.noteFollowing()
+			e.limitRounds.End(true)
 			return
 		}
 		b := basis{term: term, limits: e.agreedLimits()}
@@ -124,8 +129,15 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 		e.starts.divide(e.spareBytes())
 		blocked := byAge.round(ctx, b, now)
 		singly.round(ctx, b, now, blocked)
-		cuts.round(ctx, b, now)
+		isComplete := cuts.round(ctx, b, now)
+		awaitsClock := now.IsInDoubt && e.LongestAge() > 0
+		e.limitRounds.End(isComplete && !awaitsClock)
 	})
+}
+
+// Loops returns the loops that a test awaits until retention is at rest.
+func (e *Enforcer) Loops() atrest.Loops {
+	return atrest.Loops{"retention": &e.limitRounds, "retention with keep_unfinished": &e.keeperRounds}
 }
 
 func (e *Enforcer) spareBytes() uint64 {

@@ -30,14 +30,17 @@ func (l leader) keepUnfinished(ctx context.Context) {
 	all := &keepers{leader: l, byName: make(map[string]*keeper), agenda: catalog.NewAgenda(l.cfg.Catalog, catalog.WithKeep)}
 	defer all.begin(0)
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
+		l.keeperRounds.Begin()
 		term, isLeader := l.node.Term()
 		if !isLeader {
 			all.begin(0)
+			l.keeperRounds.End(true)
 			return
 		}
 		all.begin(term)
 		l.beginTerm(term, l.node.Now().Now)
-		all.round(ctx)
+		isComplete := all.round(ctx)
+		l.keeperRounds.End(isComplete)
 	})
 }
 
@@ -62,8 +65,8 @@ func (ks *keepers) drop(name string) {
 	delete(ks.byName, name)
 }
 
-// round checks the topics that have changed, or whose time has come.
-func (ks *keepers) round(ctx context.Context) {
+// round checks the topics that have changed, or whose time has come. It reports whether no check has failed or paused.
+func (ks *keepers) round(ctx context.Context) (isComplete bool) {
 	now := ks.node.Now()
 	var due []*keeper
 	for _, name := range ks.agenda.Due(now.Now, maps.Keys(ks.byName)) {
@@ -72,7 +75,7 @@ func (ks *keepers) round(ctx context.Context) {
 		}
 	}
 	if len(due) == 0 {
-		return
+		return true
 	}
 	var g errgroup.Group
 	g.SetLimit(keepParallel)
@@ -89,11 +92,14 @@ func (ks *keepers) round(ctx context.Context) {
 	if err := g.Wait(); err != nil { // the next round decides anew
 		ks.cfg.Logger.Debug("the leader could not apply retention to a topic with keep_unfinished", "err", err)
 	}
+	isComplete = true
 	for _, k := range due {
+		isComplete = isComplete && k.isSettled
 		if at, isNeeded := k.nextCheck(now); isNeeded {
 			ks.agenda.At(k.topic.Name, at)
 		}
 	}
+	return isComplete
 }
 
 // update returns a topic's keeper with the topic's current state, or nil if there is nothing to check.
