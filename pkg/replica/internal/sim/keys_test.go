@@ -220,7 +220,7 @@ func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, r
 		case b.IsHole() || rec.hiddenBy != 0:
 		case rec.isDeletedBelow(clean):
 			r.fail(ruleTombstones, "record %d has outlived tombstone %d, and the clean offset is %d", at, rec.tombstone, clean)
-		case rec.isTombstone || r.want.isObsolete(rec):
+		case rec.isTombstone && !r.want.hidesValue(rec), r.want.isObsolete(rec):
 			r.uncompacted = append(r.uncompacted, at)
 		}
 	}
@@ -228,7 +228,7 @@ func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, r
 
 // compactionProblem returns "" if a node of an idle cluster stores no obsolete record and no tombstone, and still has each key.
 func (w *world) compactionProblem(n *simNode) string {
-	for _, name := range append([]string{simJobs}, simNames...) {
+	for _, name := range slices.Concat([]string{simJobs}, simNames, simPartitionNames()) {
 		r := w.newReader(n, name)
 		if r == nil || !r.t.HasKeys() {
 			continue

@@ -33,6 +33,17 @@ type simConsumer struct {
 	hasChangedRules bool
 }
 
+// simEpoch identifies a simConsumer. The cursors that one entry creates in several partitions have the same number.
+type simEpoch struct {
+	partition int
+	number    uint64
+}
+
+func epochIn(topic string, number uint64) simEpoch {
+	_, partition, _ := record.SplitPartition(topic)
+	return simEpoch{partition, number}
+}
+
 // simInput identifies one record of one consumer.
 type simInput struct {
 	*simConsumer
@@ -74,7 +85,9 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 	t, c := m.topic(change.Topic), m.consumers[change.Consumer]
 	switch {
 	case t == nil, change.TopicID != 0 && change.TopicID != t.id, int(change.Next) > len(t.records):
-	case c == nil && !m.admitsConsumer(change.Queue, change.Creator):
+	case change.IsWhole:
+		m.changeWholeCursor(t.whole, change)
+	case c == nil && !m.admitsConsumers(change.Queue, change.Creator):
 	case c != nil && change.Op == entry.Rewind:
 		m.beginEpoch(c.name, change.Next, c.settings, c.creator)
 		c.isRewound, m.consumers[c.name].dead, m.consumers[c.name].skipped = change.Queue, c.dead, c.skipped
@@ -181,10 +194,10 @@ func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ err
 			return "consumers", fmt.Errorf("%s exists", got.Consumer)
 		}
 		if c.epoch == 0 {
-			if m.epochs[got.Epoch] != nil {
+			if m.epochs[epochIn(c.name.Topic, got.Epoch)] != nil {
 				return ruleNoSkips, fmt.Errorf("older tokens can move %s", c.name)
 			}
-			c.epoch, m.epochs[got.Epoch] = got.Epoch, c
+			c.epoch, m.epochs[epochIn(c.name.Topic, got.Epoch)] = got.Epoch, c
 		}
 		if rule, err := c.compare(got); err != nil {
 			return rule, err

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"time"
 
@@ -187,7 +188,7 @@ func (o *oracle) checkConditions(parts []record.Part, got, want []machine.PartOu
 	for i := range min(len(got), len(want)) {
 		switch p, v := &parts[i], want[i].Verdict; {
 		case p.If == nil:
-		case got[i] != want[i]:
+		case !reflect.DeepEqual(got[i], want[i]):
 			o.violateLocked(ruleConditions, "entry %d decides %+v about %+v on key %q of %s; want %+v", o.applied, got[i], *p.If, p.FirstKey(), p.Topic, want[i])
 		case v == machine.Accepted:
 			o.counts.Conditions++

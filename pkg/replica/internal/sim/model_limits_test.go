@@ -57,20 +57,25 @@ func (m *simModel) admitTopics(n uint32, creator uint64) machine.Verdict {
 	return machine.Accepted
 }
 
-// admitsConsumer reports whether a creator may add a queue, or a cursor.
-func (m *simModel) admitsConsumer(isQueue bool, creator uint64) bool {
-	var all, own uint32
+// admitsConsumers reports whether the limits allow a further queue, or cursor, for each of the creators. They may repeat.
+func (m *simModel) admitsConsumers(isQueue bool, creators ...uint64) bool {
+	all, own := uint32(0), map[uint64]uint32{}
 	for name, c := range m.consumers {
 		if name.Queue == isQueue {
 			all++
-			if c.creator == creator {
-				own++
-			}
+			own[c.creator]++
 		}
 	}
 	limit, share := m.limits.Cursors, m.limits.Share.Cursors
 	if isQueue {
 		limit, share = m.limits.Queues, m.limits.Share.Queues
 	}
-	return all < limit && (creator == 0 || own < share)
+	for _, creator := range creators {
+		all++
+		own[creator]++
+		if all > limit || creator != 0 && own[creator] > share {
+			return false
+		}
+	}
+	return true
 }

@@ -17,6 +17,7 @@ type simRequestID struct {
 	topic     *simTopic
 	part      int // the part's index among its group's parts for the topic
 	offset    record.Offset
+	spread    *simSpread // set if the leader had divided the part among partitions
 	digest    uint32
 	principal uint64
 	isDated   bool
@@ -34,15 +35,22 @@ func (m *simModel) requestIDOf(h *entry.Batch, from, i int) simRequestID {
 func (m *simModel) findID(want simRequestID) (machine.PartOutcome, bool) {
 	for _, keys := range [][]simRequestID{m.keys, m.ids} {
 		for _, k := range keys {
-			switch {
-			case k.key != want.key || k.topic != want.topic || k.part != want.part:
-			case k.digest == 0 || want.digest == 0:
-				return machine.PartOutcome{Verdict: machine.Duplicate, Offset: k.offset}, true
-			case k.digest == want.digest:
-				return machine.PartOutcome{Verdict: machine.Duplicate, Offset: k.offset, Verified: true}, true
-			default:
-				return machine.PartOutcome{Verdict: machine.OtherRecords, Offset: k.offset}, true
+			isSamePart := k.key == want.key && k.topic == want.topic && k.part == want.part
+			if !isSamePart || (k.spread == nil) != (want.spread == nil) {
+				continue
 			}
+			o := machine.PartOutcome{Verdict: machine.Duplicate, Offset: k.offset}
+			switch {
+			case k.digest == 0 || want.digest == 0:
+			case k.digest == want.digest:
+				o.Verified = true
+			default:
+				o.Verdict = machine.OtherRecords
+			}
+			if k.spread != nil {
+				k.spread.describe(&o)
+			}
+			return o, true
 		}
 	}
 	return machine.PartOutcome{}, false

@@ -11,7 +11,8 @@ import (
 // simModel predicts the state machine's decisions. It is a second implementation, as simple as possible, with
 // lists and linear searches.
 type simModel struct {
-	entry            simEntry // of the current batch
+	entry            simEntry    // of the current batch
+	appends          []simAppend // of the current batch
 	next             record.Position
 	topics           []*simTopic   // all that ever existed, by id
 	log              []simLocation // by position
@@ -34,7 +35,7 @@ type simModel struct {
 	onExpiry   func(simRequestID) // may be nil
 
 	consumers map[record.Consumer]*simConsumer
-	epochs    map[uint64]*simConsumer                                 // all that ever existed
+	epochs    map[simEpoch]*simConsumer                               // all that ever existed
 	onFinish  func(in simInput, by *record.Mark, output *record.Part) // may be nil
 
 	onJobChange   func(in simInput, by *record.Mark) // may be nil
@@ -52,12 +53,12 @@ type simBatch struct {
 	firstSeq  uint64
 	offset    record.Offset
 	count     uint32
-	positions map[int]record.Position // the position of each accepted part, by its index in the batch
+	positions map[int]simPlacement // of each accepted part, by its index in the batch
 }
 
 func newSimModel(maxProducers, maxNewestIDs int) *simModel {
 	m := &simModel{maxProducers: maxProducers, maxNewestIDs: maxNewestIDs, evictedProducers: map[[16]byte]uint64{}, forgottenIDs: map[[16]byte]uint64{}}
-	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[uint64]*simConsumer{}
+	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[simEpoch]*simConsumer{}
 	m.tagged = map[string][]simLocation{}
 	m.create(record.DefaultTopic, record.TopicConfig{}, 0)
 	return m
@@ -65,6 +66,7 @@ func newSimModel(maxProducers, maxNewestIDs int) *simModel {
 
 func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 	m.entry = simEntry(index)
+	m.appends = nil
 	var p *simProducer
 	at := -1
 	for i, x := range m.producers {
@@ -79,7 +81,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 		}
 	}
 	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count}
-	var positions map[int]record.Position
+	var positions map[int]simPlacement
 	var offset record.Offset
 	switch {
 	case h.Marks != nil:
@@ -96,6 +98,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 			part.Offset = record.Offset(len(m.topics[0].records))
 			m.remember(index, m.requestIDOf(h, 0, 0))
 			m.append(m.topics[0], &h.Parts[0], h.Timestamp)
+			m.appends = []simAppend{{topic: m.topics[0], records: h.Parts[0].Records, first: &h.Parts[0]}}
 		}
 		o.Parts, offset = []machine.PartOutcome{part}, part.Offset
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// simTopic is a topic of the model: the list of all records that it ever got.
+// simTopic is a topic of the model, or one partition of it: the list of all records that it ever got.
 type simTopic struct {
 	simIndex
 	id      uint64
@@ -26,6 +26,9 @@ type simTopic struct {
 	pinned []record.Offset // the records below lowest that stay for queues
 	pins   machine.Pins    // the range that may have any, as the state machine has it
 	isFull bool
+
+	whole        *simWhole
+	kafkaBatches []simKafkaBatch
 }
 
 type simRecord struct {
@@ -74,8 +77,7 @@ func (m *simModel) topic(name string) *simTopic {
 }
 
 func (m *simModel) create(name string, config record.TopicConfig, creator uint64) {
-	m.topics = append(m.topics, &simTopic{id: uint64(len(m.topics) + 1), name: name, creator: creator})
-	m.topic(name).configure(config)
+	m.addPartitions(&simWhole{createdAt: m.next}, name, config.PartitionCount(), config, creator)
 }
 
 func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
@@ -113,21 +115,20 @@ func (m *simModel) control(index uint64, c entry.Control) {
 		return
 	}
 	switch t := m.topic(c.Topic.Name); {
-	case t == nil && c.Topic.Op == entry.Create && m.admitTopics(1, c.Topic.Creator) == machine.Accepted:
+	case t == nil && c.Topic.Op == entry.Create && m.admitTopics(uint32(c.Topic.Config.PartitionCount()), c.Topic.Creator) == machine.Accepted:
 		m.create(c.Topic.Name, c.Topic.Config, c.Topic.Creator)
 	case t != nil && c.Topic.Op == entry.Update:
-		if to := t.config.With(c.Topic.Config, c.Topic.Fields); !to.KeepUnfinished || to.RetainSize > 0 {
-			t.configure(to)
-			t.isFull = t.isFull && to.KeepUnfinished
-		}
+		m.update(t, t.config.With(c.Topic.Config, c.Topic.Fields))
 	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id:
 		t.raiseFloor(index, c.Topic.Floor)
 		t.unpin(index, func(offset record.Offset) bool { return offset < c.Topic.First })
 	case t != nil && c.Topic.Op == entry.Delete:
-		m.deleteTopic(t, c.Topic.Time)
-		if t.deleted != nil {
-			t.raiseFloor(index, m.next)
-			t.unpin(index, func(record.Offset) bool { return true })
+		for _, partition := range t.whole.partitions {
+			m.deleteTopic(partition, c.Topic.Time)
+			if partition.deleted != nil {
+				partition.raiseFloor(index, m.next)
+				partition.unpin(index, func(record.Offset) bool { return true })
+			}
 		}
 	}
 }
@@ -148,8 +149,13 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 			return refusal(machine.Refused, i, 0)
 		}
 	}
+	if group[0].Kafka != nil {
+		if outcomes := m.judgeKafka(group, from); outcomes != nil {
+			return outcomes
+		}
+	}
 	for i := range group {
-		if o, ok := m.findID(m.requestIDOf(h, from, from+i)); o.Verdict == machine.OtherRecords {
+		if o, ok := m.findPart(h, from, from+i); o.Verdict == machine.OtherRecords {
 			return refusal(o.Verdict, i, o.Offset)
 		} else if ok {
 			out, last = append(out, o), i
@@ -170,36 +176,22 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 			return refusal(v, 0, 0)
 		}
 	}
-	next, created, rows := map[string]record.Offset{}, uint32(0), 0
 	for i, p := range group {
-		switch t := m.newest(p.Topic); {
-		case m.topic(p.Topic) == nil && p.NeedsKeys():
-			return refusal(machine.NoKeys, i, next[p.Topic])
-		case next[p.Topic] > 0:
-		case t != nil && t.deleted == nil && t.isFull && group[0].Done == nil:
-			return refusal(machine.TopicFull, i, 0)
-		case t != nil && t.deleted == nil:
-			next[p.Topic] = record.Offset(len(t.records))
-		case t != nil && h.Timestamp < *t.deleted+int64(time.Hour):
-			return refusal(machine.Deleted, i, 0)
-		default:
-			created++
-			if v := m.admitTopics(created, h.Creator); v != machine.Accepted {
-				return refusal(v, i, 0)
+		if count := int(p.Spread.Partitions); count > 0 && !m.takesCount(p.Topic, count) {
+			return refusal(machine.OtherPartitions, i, 0)
+		}
+	}
+	var plan simPlan
+	for i := range group {
+		var offsets []record.Offset
+		for _, piece := range piecesOf(&group[i]) {
+			v, offset := m.judgePiece(h, group[0].Done, &plan, piece)
+			if v != machine.Accepted {
+				return refusal(v, i, offset)
 			}
+			offsets = append(offsets, offset)
 		}
-		if p.Conditional && p.Expected != next[p.Topic] {
-			return refusal(machine.Conflict, i, next[p.Topic])
-		}
-		if v, end := m.judgeKey(&p); v != machine.Accepted {
-			return refusal(v, i, end)
-		}
-		rows += len(m.scheduledIn(&p)) * int(p.Count+1)
-		if rows > 0 && !m.canWait(rows) && !m.fitsShares(m.scheduledBy(group[:i+1])) {
-			return refusal(machine.TooManyJobs, i, next[p.Topic])
-		}
-		out = append(out, machine.PartOutcome{Offset: next[p.Topic]})
-		next[p.Topic] += record.Offset(p.Count)
+		out = append(out, m.accepted(&group[i], offsets))
 	}
 	if done := group[0].Done; done != nil && done.Span > 0 && m.consumers[done.Consumer].isFinished(done.Offset-record.Offset(done.Span)) {
 		return refusal(machine.Moved, 0, 0)
@@ -207,9 +199,76 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 	return out
 }
 
-// decideParts applies a new batch with parts. It returns each part's outcome, and the positions of the accepted parts.
-func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.PartOutcome, placed map[int]record.Position) {
-	placed = map[int]record.Position{}
+// simPlan is what a group would do, as far as it has been judged.
+type simPlan struct {
+	pieces  []record.Part
+	created uint32 // topics
+	jobRows int
+}
+
+// judgePiece returns the verdict on the next piece of a group, and the offset that goes with it. It adds the piece to the plan.
+// done is the group's.
+func (m *simModel) judgePiece(h *entry.Batch, done *record.Mark, plan *simPlan, p record.Part) (machine.Verdict, record.Offset) {
+	var next record.Offset
+	for _, earlier := range plan.pieces {
+		if earlier.Topic == p.Topic {
+			next += record.Offset(earlier.Count)
+		}
+	}
+	plan.pieces = append(plan.pieces, p)
+	t, former := m.topic(p.Topic), m.newest(p.Topic)
+	needsOnePartition := p.Conditional || p.If != nil || p.Kafka != nil || p.Spread.IsDeclined
+	switch {
+	case m.isForSeveral(&p) && needsOnePartition:
+		return machine.Partitioned, record.Offset(len(t.whole.partitions))
+	case m.isForSeveral(&p) && !m.takesCount(p.Topic, 1):
+		return machine.OtherPartitions, next
+	case t != nil && t.isFull && done == nil:
+		return machine.TopicFull, next
+	case t != nil:
+		next += record.Offset(len(t.records))
+	case namesPartition(&p):
+		return machine.NotFound, next
+	case p.NeedsKeys():
+		return machine.NoKeys, next
+	case next > 0: // an earlier part creates the topic
+	case former != nil && h.Timestamp < *former.deleted+int64(time.Hour):
+		return machine.Deleted, next
+	default:
+		plan.created++
+		if v := m.admitTopics(plan.created, h.Creator); v != machine.Accepted {
+			return v, next
+		}
+	}
+	if p.Conditional && p.Expected != next {
+		return machine.Conflict, next
+	}
+	if v, end := m.judgeKey(&p); v != machine.Accepted {
+		return v, end
+	}
+	plan.jobRows += len(m.scheduledIn(&p)) * int(p.Count+1)
+	if plan.jobRows > 0 && !m.canWait(plan.jobRows) && !m.fitsShares(m.scheduledBy(plan.pieces)) {
+		return machine.TooManyJobs, next
+	}
+	return machine.Accepted, next
+}
+
+// simPlacement says where an accepted part has gone.
+type simPlacement struct {
+	position   record.Position
+	partitions uint16 // among which the leader had divided it; 0: it had not
+}
+
+// simAppend is records that a batch has appended to one partition.
+type simAppend struct {
+	topic   *simTopic
+	records []byte
+	first   *record.Part // of their group; nil for a copied tombstone
+}
+
+// decideParts applies a new batch with parts. It returns each part's outcome, and where the accepted parts have gone.
+func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.PartOutcome, placed map[int]simPlacement) {
+	placed = map[int]simPlacement{}
 	for from := 0; from < len(h.Parts); from = len(out) {
 		out = append(out, m.judge(h, from)...)
 		if p, v := &h.Parts[from], out[from].Verdict; p.Done != nil && (v == machine.Accepted || v == machine.Duplicate) {
@@ -220,16 +279,27 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 			if m.topic(p.Topic) == nil {
 				m.create(p.Topic, record.TopicConfig{}, h.Creator)
 			}
-			placed[i] = m.next
-			m.remember(index, m.requestIDOf(h, from, i))
-			m.append(m.topic(p.Topic), &p, h.Timestamp)
+			placed[i] = simPlacement{m.next, p.Spread.Partitions}
+			id := m.requestIDOf(h, from, i)
+			if p.Spread.Partitions > 0 {
+				id.spread = &simSpread{*out[i].Spread, m.next}
+			}
+			m.remember(index, id)
+			if p.Kafka != nil { // only a group's first part has it
+				m.topic(p.Topic).rememberKafka(h.Parts[from:len(out)])
+			}
+			for _, piece := range piecesOf(&p) {
+				m.append(m.topic(piece.Topic), &piece, h.Timestamp)
+				m.appends = append(m.appends, simAppend{topic: m.topic(piece.Topic), records: piece.Records, first: &h.Parts[from]})
+			}
 		}
 	}
+	m.appendCopiedTombstones(h, out)
 	return out, placed
 }
 
 // repeatParts returns the outcomes of the parts of a repeated batch.
-func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (out []machine.PartOutcome) {
+func (m *simModel) repeatParts(h *entry.Batch, placed map[int]simPlacement) (out []machine.PartOutcome) {
 	for from := 0; from < len(h.Parts); from = len(out) {
 		isOpen := false
 		if done := h.Parts[from].Done; done != nil {
@@ -238,7 +308,10 @@ func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (
 		}
 		for _, o := range m.judge(h, from) {
 			if at, ok := placed[len(out)]; ok {
-				o = machine.PartOutcome{Verdict: machine.Repeated, Position: at}
+				o = machine.PartOutcome{Verdict: machine.Repeated, Position: at.position}
+				if at.partitions > 0 || m.isForSeveral(&h.Parts[len(out)]) {
+					o.Spread = &machine.SpreadOutcome{Partitions: max(at.partitions, 1)}
+				}
 			} else if o.Verdict == machine.Accepted || o.Verdict == machine.Duplicate && isOpen {
 				o = machine.PartOutcome{Verdict: machine.RefusedBefore, Cause: from}
 			}

@@ -37,11 +37,11 @@ func (o *oracle) inputOf(token record.Mark) simInput {
 		token.Offset--
 	}
 	for epoch, c := range o.model.epochs {
-		if records := c.topic.records; int(token.Offset) < len(records) && token.Epoch == epoch^record.CheckOf(records[token.Offset].appended) {
+		if records := c.topic.records; int(token.Offset) < len(records) && epoch == epochIn(token.Topic, token.Epoch^record.CheckOf(records[token.Offset].appended)) {
 			return simInput{c, token.Offset}
 		}
 	}
-	return simInput{o.model.epochs[token.Epoch], token.Offset}
+	return simInput{o.model.epochs[epochIn(token.Topic, token.Epoch)], token.Offset}
 }
 
 // isGone reports whether the consumer can no longer get the record; mu is held.

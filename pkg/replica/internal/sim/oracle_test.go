@@ -47,6 +47,8 @@ type oracle struct {
 	unknown      map[string]int // anonymous records whose outcome a producer did not learn
 	acked        uint64         // the highest acknowledged offset plus one
 
+	ackedPosition record.Position // the highest that a client of partitions has got with an acknowledgement
+
 	packs    packHistory
 	consumed consumerHistory
 	counts   counts
@@ -201,6 +203,7 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 		o.traceBatch(id, h, position, want)
 		if i < len(outcomes) {
 			o.checkConditions(h.Parts, outcomes[i].Parts, want.Parts)
+			o.checkPartitionVerdicts(h.Parts, outcomes[i].Parts, want.Parts)
 		}
 		if i >= len(outcomes) || !reflect.DeepEqual(outcomes[i], want) {
 			o.violateLocked("once", "%s decides %+v about batch %d of entry %d, producer %x, sequence %d; want %+v",
@@ -211,29 +214,29 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 			o.counts.Refused++
 			return
 		}
-		var key record.Key // these two are the group's
-		var done *record.Mark
-		for j, p := range h.Parts {
-			if !p.Joined {
-				key, done = p.Key, p.Done
-			}
-			if want.Parts[j].Verdict != machine.Accepted {
-				continue
-			}
-			if len(pub) == 0 || pub[0].FirstOffset != uint64(len(o.content)) || pub[0].Count != p.Count || pub[0].Index != l.Index {
-				o.violateLocked("offsets", "%s publishes %+v for %d records at position %d", id, pub, p.Count, len(o.content))
+		o.countVerdicts(h, want.Parts)
+		for _, a := range o.model.appends {
+			records := texts(a.records)
+			if len(pub) == 0 || pub[0].FirstOffset != uint64(len(o.content)) || int(pub[0].Count) != len(records) || pub[0].Index != l.Index {
+				o.violateLocked("offsets", "%s publishes %+v for %d records at position %d", id, pub, len(records), len(o.content))
 				return
 			}
 			pub = pub[1:]
-			for _, msg := range texts(p.Records) {
-				if key != (record.Key{}) && o.positions[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
-					delete(o.positions, msg) // a request id does not count for a later topic of the same name
+			for _, msg := range records {
+				if a.first == nil {
+					o.addCopiedTombstone(a.topic, l.Index, msg)
+					continue
 				}
-				// A redriven job may die again. And the token of a deleted record also counts after a rewind.
-				if done != nil && !strings.HasPrefix(msg, fmt.Sprintf("output %x/", done.Epoch)) {
+				// Neither a request id nor Kafka's sequence counts for a later topic of the same name.
+				isKnownByTopic := a.first.Key != record.Key{} || a.first.Kafka != nil
+				if isKnownByTopic && o.positions[msg] < uint64(a.topic.whole.createdAt) {
 					delete(o.positions, msg)
 				}
-				o.addRecord(id, h, key, l.Index, msg)
+				// A redriven job may die again. And the token of a deleted record also counts after a rewind.
+				if done := a.first.Done; done != nil && !strings.HasPrefix(msg, fmt.Sprintf("output %x/", done.Epoch)) {
+					delete(o.positions, msg)
+				}
+				o.addRecord(id, h, a.first.Key, l.Index, msg)
 			}
 		}
 	})

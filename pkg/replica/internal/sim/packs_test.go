@@ -24,7 +24,7 @@ func TestPacksThroughFaults(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, oldLogs: seed > 0, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2})
+			res := simulate(t, simOptions{seed: seed, oldLogs: seed > 0, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2, partitions: seed == 0})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			if res.found != nil {
 				t.Fatal(res.report(seed))
@@ -45,7 +45,7 @@ func (w *world) playPacks() {
 	w.spawn(w.advanceRetention)
 	w.pause(w.opt.length)
 	w.await("a kind of task is missing", func(c *counts) bool { // compaction leaves few runs of similar size
-		return min(c.Flushes, c.Rewrites, c.Erasures, c.Purges) > 0 && (c.Merges > 0 || w.opt.keys)
+		return min(c.Flushes, c.Rewrites, c.Erasures, c.Purges) > 0 && (c.Merges > 0 || w.opt.hasKeys())
 	})
 	if w.opt.bucket {
 		w.await("the bucket is not fully used", func(c *counts) bool { return min(c.Points, c.Evictions, c.Swept) > 0 })

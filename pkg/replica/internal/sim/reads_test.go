@@ -89,7 +89,7 @@ func (r *simReader) try(call func() error, check func()) bool {
 		return r.found == nil
 	case errors.As(err, new(*commitlog.OutOfRangeError)):
 		r.fail(ruleReadable, "%v", err)
-	case errors.As(err, new(*pack.BucketError)), errors.Is(err, catalog.ErrRestoring) && (isBehind || r.want.deleted != nil || isApplying && r.want.lowest > 0):
+	case errors.As(err, new(*pack.BucketError)), errors.Is(err, catalog.ErrRestoring) && (isBehind || r.want.deleted != nil || isApplying && r.want.whole.hasLostRecords()):
 		r.counts.Behind++
 	case errors.As(err, new(*commitlog.CorruptError)) && len(r.packs.harmed[r.n.id]) > 0:
 	case !hasRestarted && !r.n.faulty.Load():
@@ -291,7 +291,12 @@ func (w *world) readWhileRecordsMove(rng *rand.Rand) {
 }
 
 func (w *world) readRandomly(rng *rand.Rand, n *simNode, between func()) {
-	r := w.newReader(n, []string{simName(rng), simJobs}[rng.IntN(4)/3])
+	w.readPartition(rng, n, []string{simName(rng), simJobs}[rng.IntN(4)/3], between)
+}
+
+// readPartition makes a few random reads of one snapshot.
+func (w *world) readPartition(rng *rand.Rand, n *simNode, name string, between func()) {
+	r := w.newReader(n, name)
 	if r == nil || r.t.Next == 0 {
 		return
 	}
@@ -316,7 +321,7 @@ func (w *world) readRandomly(rng *rand.Rand, n *simNode, between func()) {
 
 // readAllTopics checks that a node has exactly the topics of the model, and reports whether it has served all their records.
 func (w *world) readAllTopics(n *simNode) bool {
-	for _, name := range append([]string{simJobs, simJobs + record.DeadSuffix}, simNames...) {
+	for _, name := range slices.Concat([]string{simJobs, simJobs + record.DeadSuffix}, simNames, simPartitionNames()) {
 		r := w.newReader(n, name)
 		w.o.mu.Lock()
 		if want := w.o.model.topic(name); (want == nil) != (r == nil) || want != nil && want != r.want {

@@ -137,13 +137,14 @@ func simulateInChild(t *testing.T, seed uint64) {
 	require.NoError(t, out.Encode(simLine{Seed: seed, Trace: trace.Name()}))
 	// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, half as
 	// many about slow ones, and some of the others about busy queues. Two in eleven are about packs instead, one of them with a bucket.
-	// About half have keys.
+	// About half have keys, and about half have partitions.
 	opt := simOptions{seed: seed, trace: trace, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
 	if !opt.packs {
 		opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
 		opt.slowNodes = seed%24 == 11
 	}
 	opt.keys = seed%13%2 == 1
+	opt.partitions = seed%19%2 == 1
 	opt.oldLogs = beginsOnOldLogs(seed)
 	opt.bucket = seed%11 == 10
 	res := simulate(t, opt)

@@ -57,6 +57,7 @@ func (w *world) settle() {
 	w.drain()
 	w.awaitOnMembers(w.storageProblem)
 	w.awaitOnMembers(w.compactionProblem)
+	w.awaitOnMembers(w.wholeTopicProblem)
 }
 
 // awaitOnMembers waits until each member has been free of a problem.

@@ -28,6 +28,12 @@ type counts struct {
 	Points, Evictions, Swept, SwitchCrashes                     int
 	LateKeys, ModeChanges, LostKeyFiles                         int
 	Compactions, ExpiredTombstones, StoppedCursors              int
+
+	Growths, DeletedWholes, Divided, OvertakenParts, BareRefusals int
+	Located, Relocated, CopiedTombstones, WholeDeliveries         int
+	WholeKeyReads, SharedKeyReads, DoubtfulKeys, WholeKeyScans    int
+	KafkaAcks, KafkaJoined, KafkaLarge, KafkaRetries              int
+	KafkaDuplicates, KafkaGaps, KafkaFenced, KafkaTombstones      int
 }
 
 type event struct {
@@ -134,6 +140,15 @@ func (o *oracle) traceBatch(id string, b *entry.Batch, position record.Position,
 	var parts []byte
 	for i, p := range want.Parts {
 		parts = fmt.Appendf(parts, "; %d for %s at offset %d, verdict %v", b.Parts[i].Count, b.Parts[i].Topic, p.Offset, p.Verdict)
+		if p.Spread != nil {
+			parts = fmt.Appendf(parts, ", divided as %+v", *p.Spread)
+		}
+		if k := b.Parts[i].Kafka; k != nil {
+			parts = fmt.Appendf(parts, ", from Kafka's %+v", *k)
+		}
+	}
+	for _, e := range b.Echoes {
+		parts = fmt.Appendf(parts, "; a copy of part %d for partition %d", e.Part, e.Partition)
 	}
 	for i, verdict := range want.Marks {
 		mark := &b.Marks[i]

@@ -33,22 +33,26 @@ type simOptions struct {
 	script func(*world) // if set, it replaces the clients and the faults
 	voters int          // 0: the seed decides
 
-	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
-	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
-	stalls    bool // leaders stall, and nothing else goes wrong
-	slowNodes bool // nodes are starved of CPU or have slow disks, and may crash while a slow leader hands over
-	failovers bool // with consumers: queues are busy, leaders change often, and nothing else goes wrong
-	packs     bool // records live long, and faults aim at packs
-	consumers bool // clients use cursors and queues too
-	bucket    bool // with packs: nodes evict to a bucket that has faults
-	keys      bool // topics have keys
-	oldLogs   bool // the nodes begin on logs of format 1, and crash around the switch
+	rollbacks  bool // nodes come back on older disks, and nothing else goes wrong
+	restores   bool // with rollbacks: each stops all nodes, and restores one whole machine
+	stalls     bool // leaders stall, and nothing else goes wrong
+	slowNodes  bool // nodes are starved of CPU or have slow disks, and may crash while a slow leader hands over
+	failovers  bool // with consumers: queues are busy, leaders change often, and nothing else goes wrong
+	packs      bool // records live long, and faults aim at packs
+	consumers  bool // clients use cursors and queues too
+	bucket     bool // with packs: nodes evict to a bucket that has faults
+	keys       bool // topics have keys
+	partitions bool // further clients use topics with several partitions, some of them as Kafka's producers
+	oldLogs    bool // the nodes begin on logs of format 1, and crash around the switch
 
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
 }
 
 // hasRetainSize reports whether the nodes limit the size of the whole log.
 func (o simOptions) hasRetainSize() bool { return o.packs && o.seed%4 == 3 }
+
+// hasKeys reports whether any topic gets keys.
+func (o simOptions) hasKeys() bool { return o.keys || o.partitions }
 
 // world is one simulated cluster. Everything in it runs in one bubble of
 // testing/synctest.
@@ -152,12 +156,16 @@ func (w *world) add(id string) *simHost {
 	h.flushAge = 2 * time.Second << rng.IntN(3)
 	if w.opt.packs { // many small runs, which merges join
 		h.flushAge, h.segment, h.skew = time.Millisecond, 1024<<rng.IntN(2), 0
-		if w.opt.keys { // a merge limits its key file to a few segments
+		if w.opt.hasKeys() { // a merge limits its key file to a few segments
 			h.segment *= 4
 		}
 	}
 	if w.opt.consumers {
 		h.limits.Max += 2 // simJobs and its dead letters
+	}
+	if w.opt.partitions { // a few less than the clients ask for, so that some growths are refused
+		h.limits.Max += 2*simMaxPartitions - 1
+		h.limits.Cursors += 2*simMaxPartitions - 1
 	}
 	if w.opt.configureHost != nil {
 		w.opt.configureHost(h)
@@ -403,6 +411,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		}
 		w.boot(cmp.Or(opt.voters, voters))
 		w.spawn(w.readWhileRecordsMove)
+		if opt.partitions {
+			w.startPartitionClients()
+		}
 		switch {
 		case opt.script != nil:
 			opt.script(w)
@@ -418,6 +429,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 			w.playStalls()
 		default:
 			w.play()
+		}
+		if opt.partitions {
+			w.awaitPartitionEvents()
 		}
 		close(w.stop)
 		w.wg.Wait()
