@@ -117,12 +117,16 @@ func (c *kafkaClient) makeRecord(n *simNode, partition string) string {
 	key := keyFor(c.rng, n, partition)
 	switch k := c.rng.IntN(60); {
 	case k == 0:
-		return string(protowire.AppendString(protowire.AppendTag(nil, record.FieldValue, protowire.BytesType), c.text()))
+		return keylessRecord(c.text())
 	case k < 15:
 		rec := protowire.AppendString(protowire.AppendTag(nil, record.FieldKey, protowire.BytesType), key)
 		return string(protowire.AppendVarint(protowire.AppendTag(rec, record.FieldTimestamp, protowire.VarintType), c.unique())) + nullValue
 	}
 	return keyedRecord(key, c.text())
+}
+
+func keylessRecord(value string) string {
+	return string(protowire.AppendString(protowire.AppendTag(nil, record.FieldValue, protowire.BytesType), value))
 }
 
 // sendWindow adds batches to the window, and sends all of it without waiting. At times the proxy loses one. Those after it

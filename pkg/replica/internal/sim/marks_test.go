@@ -42,29 +42,11 @@ func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 		} else if index > 1 && seed%3 > 0 && rng.IntN(100) == 0 {
 			data = entry.SetFormat(model.format, tinyLimits(rng, 2+rng.Uint32N(2)))
 		}
-		m.LimitTables(model.maxProducers, model.maxNewestIDs)
-		var made machine.Result
-		_, err := m.Apply(index, 1, false, data, &made)
-		require.NoError(t, err)
-		var want []machine.Outcome
-		if entry.IsControl(data) {
-			c, _ := entry.DecodeControl(data) // the machine has applied it
-			model.control(index, c)
-		} else {
-			require.NoError(t, entry.Batches(data, func(b *entry.Batch) { want = append(want, model.decide(index, b)) }))
-			for _, v := range want[0].Marks {
-				seen[v]++
-			}
-			for _, p := range want[0].Parts {
-				seen[p.Verdict]++
-			}
-		}
-		if !reflect.DeepEqual(want, made.Outcomes) {
-			return fmt.Errorf("entry %d: the machine decides %+v, the model %+v", index, made.Outcomes, want)
+		if err := applyToBoth(t, m, model, index, data, seen); err != nil {
+			return err
 		}
 		if rng.IntN(50) == 0 {
-			m, err = machine.Decode(m.Encode())
-			require.NoError(t, err)
+			m = throughCheckpoint(t, m)
 		}
 		require.NoError(t, model.compareIDs(m), "seed %d, entry %d", seed, index)
 		if _, err := model.compareConsumers(m); err != nil {
@@ -72,6 +54,37 @@ func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 		}
 	}
 	return nil
+}
+
+// applyToBoth gives an entry to a machine and the model, and returns an error if their verdicts differ.
+func applyToBoth(t *testing.T, m *machine.Machine, model *simModel, index uint64, data []byte, seen map[machine.Verdict]int) error {
+	m.LimitTables(model.maxProducers, model.maxNewestIDs)
+	var made machine.Result
+	_, err := m.Apply(index, 1, false, data, &made)
+	require.NoError(t, err)
+	var want []machine.Outcome
+	if entry.IsControl(data) {
+		c, _ := entry.DecodeControl(data) // the machine has applied it
+		model.control(index, c)
+	} else {
+		require.NoError(t, entry.Batches(data, func(b *entry.Batch) { want = append(want, model.decide(index, b)) }))
+		for _, v := range want[0].Marks {
+			seen[v]++
+		}
+		for _, p := range want[0].Parts {
+			seen[p.Verdict]++
+		}
+	}
+	if !reflect.DeepEqual(want, made.Outcomes) {
+		return fmt.Errorf("entry %d: the machine decides %+v, the model %+v", index, made.Outcomes, want)
+	}
+	return nil
+}
+
+func throughCheckpoint(t *testing.T, m *machine.Machine) *machine.Machine {
+	restored, err := machine.Decode(m.Encode())
+	require.NoError(t, err)
+	return restored
 }
 
 // randomMark returns a mark near the first open record of a consumer, which need not exist.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -246,4 +247,21 @@ func (m *simModel) appendCopiedTombstones(h *entry.Batch, out []machine.PartOutc
 			m.appends = append(m.appends, simAppend{topic: t, records: e.Records})
 		}
 	}
+}
+
+// comparePartitions returns an error unless the state machine has the model's partitions, with their settings and offsets.
+func (m *simModel) comparePartitions(actual *machine.Machine) error {
+	for _, t := range m.topics {
+		got, exists := actual.TopicByID(t.id)
+		switch {
+		case exists != (t.deleted == nil):
+			return fmt.Errorf("%s with id %d exists: %t", t.name, t.id, exists)
+		case exists && (got.Name != t.name || got.Config != t.config || int(got.Next) != len(t.records)):
+			return fmt.Errorf("topic %d is %s (%v) with %d records; want %s (%v) with %d", t.id, got.Name, got.Config, got.Next, t.name, t.config, len(t.records))
+		}
+	}
+	if extra, exists := actual.TopicByID(uint64(len(m.topics) + 1)); exists {
+		return fmt.Errorf("%s exists", extra.Name)
+	}
+	return nil
 }

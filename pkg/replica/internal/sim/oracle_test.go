@@ -171,6 +171,9 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 	if o.found == nil && m.Next != o.model.next {
 		o.violateLocked("offsets", "%s ends at position %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
 	}
+	if err := o.model.comparePartitions(m); err != nil && m.HasTopics() {
+		o.violateLocked("topics", "%s after entry %d: %v", id, l.Index, err)
+	}
 	o.checkFloors(m)
 	o.traceDeletions()
 	o.checkNoPlanRefused(n)
