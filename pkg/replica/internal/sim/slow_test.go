@@ -200,7 +200,6 @@ type storyCase struct {
 }
 
 func tellAll(t *testing.T, cases map[string]storyCase) {
-	testutil.Heavy(t)
 	t.Parallel()
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -212,6 +211,7 @@ func tellAll(t *testing.T, cases map[string]storyCase) {
 
 // I41.
 func TestASlowLeaderHandsOver(t *testing.T) {
+	testutil.Heavy(t)
 	tellAll(t, map[string]storyCase{
 		"starved": {3, func(s *story) {
 			s.first.host.cpu.set(starved)
@@ -274,6 +274,7 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 
 // I41.
 func TestOrdinaryLoadMovesNoLeader(t *testing.T) {
+	testutil.Heavy(t)
 	const long = 90 * time.Second
 	tellAll(t, map[string]storyCase{
 		"all nodes are starved": {3, func(s *story) {
@@ -333,6 +334,7 @@ func TestOrdinaryLoadMovesNoLeader(t *testing.T) {
 
 // I41: a cause that follows the leader, and that the rule mistakes for a slow node, moves leadership rarely.
 func TestTheCooldownBoundsMistakes(t *testing.T) {
+	testutil.Heavy(t)
 	const almost = slowness.Cooldown - 30*time.Second
 	tellAll(t, map[string]storyCase{
 		"leadership does not go round": {3, func(s *story) {
