@@ -1,0 +1,258 @@
+package readers_test
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Each state gets topics of its own, with four records in the partition under test.
+const (
+	olderOffset   = 0 // an older value of the subject's key, which must not take the subject's place
+	subjectOffset = 1 // the record whose state the table describes
+	nextOffset    = 2 // another key, unless the state needs a successor. It shares the subject's batch where it can
+	lastOffset    = 3 // another key. A reader that has got this record has passed the subject
+	endOffset     = 4
+)
+
+const (
+	subjectKey = "ann"
+	// workQueue exists before any state does, and has the subject as an unfinished job.
+	workQueue = "work"
+)
+
+// A state is a row of the table.
+type state struct {
+	name string
+	keys logv1.KeyMode // the topic's setting at its creation
+
+	isTombstone bool      // the subject deletes its key
+	successor   successor // what follows the subject
+	isPinned    bool      // retention passes the subject, but its job keeps it
+
+	// change brings the state about, once the records are in their place and packs can no longer change. It may be nil.
+	change func(*site, *subject)
+}
+
+// A successor says what the record after the subject does to the subject's key.
+type successor int
+
+const (
+	leavesKey successor = iota
+	replacesKey
+	deletesKey
+)
+
+var states = []state{
+	{name: "plain"},
+	{name: "plain, keys", keys: client.KeysHistory},
+	{name: "trimmed", change: trim},
+	{name: "trimmed, keys", keys: client.KeysHistory, change: trim},
+	{name: "pinned", isPinned: true},
+	{name: "pinned, keys", keys: client.KeysHistory, isPinned: true},
+	{name: "erased", change: erase},
+	{name: "erased, keys", keys: client.KeysHistory, change: erase},
+	{name: "erased, then keys", change: eraseAndAddKeys},
+	{name: "replaced", keys: client.KeysNewest, successor: replacesKey},
+	{name: "replaced, compacted", keys: client.KeysNewest, successor: replacesKey, change: compact},
+	{name: "deleted", keys: client.KeysHistory, successor: deletesKey},
+	{name: "deleted, compacted", keys: client.KeysHistory, successor: deletesKey, change: compact},
+	{name: "tombstone", keys: client.KeysHistory, isTombstone: true},
+}
+
+func trim(s *site, sub *subject) {
+	_, err := s.proxy.Topic(sub.partitionName()).Trim(s.ctx, subjectOffset+1)
+	require.NoError(s.t, err)
+}
+
+func erase(s *site, sub *subject) {
+	_, err := s.proxy.Topic(sub.partitionName()).Erase(s.ctx, subjectOffset)
+	require.NoError(s.t, err)
+}
+
+// eraseAndAddKeys has the index built from files that still hold the erased key. That key must not get into the index.
+func eraseAndAddKeys(s *site, sub *subject) {
+	erase(s, sub)
+	s.set(sub, client.TopicSettings{Keys: new(client.KeysHistory), CompactionLag: new(compactionLag)})
+}
+
+// compact asks for a compaction, which can run only with the purge.
+func compact(s *site, sub *subject) {
+	s.set(sub, client.TopicSettings{CompactionLag: new(time.Duration(0))})
+	_, err := s.proxy.Topic(sub.topic).Compact(s.ctx)
+	require.NoError(s.t, err)
+}
+
+// compactionLag outlasts the test, so that no topic is compacted unless its state asks for that.
+const compactionLag = 24 * time.Hour
+
+// A subject is the record that has a state, in one topic.
+type subject struct {
+	*state
+	topic      string
+	partitions uint32
+	partition  uint32    // the subject's
+	appended   time.Time // the subject's append time
+}
+
+// newSubjects returns two subjects for each state: in a topic with one partition, and in the middle one of three.
+func newSubjects() (subjects []*subject) {
+	for i := range states {
+		name := strings.NewReplacer(", ", "-", " ", "-").Replace(states[i].name)
+		subjects = append(subjects,
+			&subject{state: &states[i], topic: name, partitions: 1},
+			&subject{state: &states[i], topic: name + "-3", partitions: 3, partition: 1})
+	}
+	return subjects
+}
+
+// partitionName returns the name that means only the subject's partition.
+func (sub *subject) partitionName() string {
+	if sub.partitions == 1 {
+		return sub.topic
+	}
+	return record.PartitionName(sub.topic, int(sub.partition))
+}
+
+// written returns the record that was appended at an offset of the subject's partition.
+func (sub *subject) written(offset uint64) *logv1.Record {
+	r := &logv1.Record{Key: []byte(subjectKey), Value: fmt.Appendf(nil, "value %d of %s", offset, sub.topic), Timestamp: timeOf(offset).UnixNano()}
+	isSuccessor := offset == nextOffset && sub.successor != leavesKey
+	if offset > subjectOffset && !isSuccessor {
+		r.Key = fmt.Append(nil, "other", offset)
+	}
+	if offset == subjectOffset && sub.isTombstone || isSuccessor && sub.successor == deletesKey {
+		r.Tombstone = true
+		r.Value = nil
+	}
+	return r
+}
+
+// timeOf returns the own time of the record at an offset. Kafka's clients search by it.
+func timeOf(offset uint64) time.Time {
+	return time.Date(2024, time.March, 1, int(offset), 0, 0, 0, time.UTC)
+}
+
+// create makes the subject's topic, with its records and its queue.
+func (s *site) create(sub *subject) {
+	settings := client.TopicSettings{Partitions: &sub.partitions}
+	if sub.keys != logv1.KeyMode_KEY_MODE_UNSPECIFIED {
+		settings.Keys = &sub.keys
+		settings.CompactionLag = new(compactionLag)
+	}
+	if sub.isPinned {
+		settings.KeepUnfinished = new(true)
+		settings.RetainSize = new(uint64(1 << 30))
+	}
+	_, err := s.proxy.Topic(sub.topic).CreateWith(s.ctx, settings)
+	require.NoError(s.t, err)
+	s.fillOtherPartitions(sub)
+	s.appendRecords(sub, olderOffset)
+	s.appendRecords(sub, subjectOffset, nextOffset)
+	s.appendRecords(sub, lastOffset)
+
+	// This read goes to a node. A proxy would remember the record for a second, also after its erasure.
+	stored, err := s.direct(s.Nodes()[0]).Topic(sub.partitionName()).WithTimes().ReadLinearizable(s.ctx, subjectOffset)
+	require.NoError(s.t, err)
+	sub.appended = time.Unix(0, stored.GetAppendTime())
+
+	if sub.keys != client.KeysNewest { // such a topic can have no queues
+		s.startWork(sub)
+	}
+}
+
+// fillOtherPartitions gives the other partitions the same offsets, so that a reader which confuses them gets a wrong value.
+func (s *site) fillOtherPartitions(sub *subject) {
+	var parts []*logv1.TopicRecords
+	for partition := range sub.partitions {
+		if partition == sub.partition {
+			continue
+		}
+		part := &logv1.TopicRecords{Topic: record.PartitionName(sub.topic, int(partition))}
+		for range endOffset {
+			part.Records = append(part.Records, &logv1.Record{Value: []byte(otherValue)})
+		}
+		parts = append(parts, part)
+	}
+	if parts != nil {
+		_, err := s.proxy.ProduceBatch(s.ctx, "others of "+sub.topic, parts...)
+		require.NoError(s.t, err)
+	}
+}
+
+// otherValue is the value of all records in the other partitions.
+const otherValue = "of another partition"
+
+// appendRecords appends the records of these offsets in one call. Values that follow each other share a batch.
+func (s *site) appendRecords(sub *subject, offsets ...uint64) {
+	var parts []*logv1.KeyRecords
+	for _, offset := range offsets {
+		r := sub.written(offset)
+		switch last := len(parts) - 1; {
+		case r.GetTombstone():
+			parts = append(parts, &logv1.KeyRecords{Topic: sub.partitionName(), Key: r.GetKey(), Delete: true, Timestamp: r.GetTimestamp()})
+		case last >= 0 && !parts[last].GetDelete():
+			parts[last].Records = append(parts[last].Records, r)
+		default:
+			parts = append(parts, &logv1.KeyRecords{Topic: sub.partitionName(), Records: []*logv1.Record{r}})
+		}
+	}
+	_, err := s.proxy.AppendKeys(s.ctx, fmt.Sprint(sub.topic, offsets), parts...)
+	require.NoError(s.t, err)
+}
+
+// startWork creates the queue, finishes the older record, and gives the following job back. That is the subject, unless
+// it is a tombstone. The leader has then read the subject for the queue, and must forget that when the state changes.
+func (s *site) startWork(sub *subject) {
+	_, err := s.proxy.Topic(sub.topic).Queue(workQueue).Ensure(s.ctx, longLeases())
+	require.NoError(s.t, err)
+	queue := s.proxy.Topic(sub.partitionName()).Queue(workQueue)
+	receive := func() string {
+		jobs, err := queue.Receive(s.ctx, client.ReceiveOptions{Max: 1, Wait: timeout})
+		require.NoError(s.t, err)
+		require.Len(s.t, jobs, 1)
+		return jobs[0].GetReceipt()
+	}
+	_, err = queue.Ack(s.ctx, receive())
+	require.NoError(s.t, err)
+	_, err = queue.Release(s.ctx, 0, receive())
+	require.NoError(s.t, err)
+}
+
+// longLeases returns settings with which no lease expires during the test.
+func longLeases() *logv1.QueueSettings {
+	return &logv1.QueueSettings{LeaseMs: new(uint32(time.Hour.Milliseconds()))}
+}
+
+// pin lets retention pass the subjects that are to be pinned. It stops at the next record, which the queue has yet to deliver.
+func (s *site) pin() {
+	var pinned []*subject
+	for _, sub := range s.subjects {
+		if sub.isPinned {
+			pinned = append(pinned, sub)
+			s.set(sub, client.TopicSettings{RetainAge: new(time.Second)})
+		}
+	}
+	for _, sub := range pinned {
+		s.await(func() error {
+			topic, err := s.proxy.Topic(sub.partitionName()).Describe(s.ctx)
+			if err != nil || topic.GetLowest() == nextOffset {
+				return err
+			}
+			return fmt.Errorf("retention has not pinned the subject: %v", topic)
+		})
+		// With the age, retention would also pass the later records once a reader has leased them.
+		s.set(sub, client.TopicSettings{RetainAge: new(time.Duration(0))})
+	}
+}
+
+func (s *site) set(sub *subject, settings client.TopicSettings) {
+	_, err := s.proxy.Topic(sub.topic).Set(s.ctx, settings)
+	require.NoError(s.t, err)
+}
