@@ -67,9 +67,9 @@ BEFORE_PACKS  := v0.2.0
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help build images deb dev demo soak soak-storage check test test-race test-e2e test-e2e-race test-long test-system test-packages \
+.PHONY: help build images deb dev demo soak soak-storage check test test-heavy test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
-	bench-bucket bench-proxy bench-cluster bench-kafka bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-check sbom licenses \
+	bench-bucket bench-proxy bench-cluster bench-kafka bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-proto gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile \
 	test-kafka test-kafka-quick test-kafka-differential test-kafka-franz test-kafka-move test-kafka-memory
 
@@ -130,10 +130,10 @@ soak-storage: build ## compare every retained record after deletions, kills, cor
 ## --- tests ---
 
 # -vet off: make lint runs vet.
-# -count 1: the cache of go test does not see changes to the programs that tests build and start.
 # With TEST_REPORTS, a folder, each run leaves its results there as JSON.
-TEST = $(if $(TEST_REPORTS),$(TOOLS)/gotestsum --format-hide-empty-pkg --jsonfile "$$(mktemp $(TEST_REPORTS)/$@.XXXXXX)" --,$(GO) test) \
-	-vet off -count 1 -timeout $(TEST_TIMEOUT)
+CACHED_TEST = $(if $(TEST_REPORTS),$(TOOLS)/gotestsum --format-hide-empty-pkg --jsonfile "$$(mktemp $(TEST_REPORTS)/$@.XXXXXX)" --,$(GO) test) \
+	-vet off -timeout $(TEST_TIMEOUT)
+TEST = $(CACHED_TEST) -count 1
 # -v shows skipped tests.
 SYSTEM_TEST = LOGD_TEST_TOOLS=$(TOOLS) $(TEST) -v -tags grpcnotrace,system -p 1
 
@@ -149,8 +149,27 @@ check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) vet ./...
 	$(GO) test -short -vet off -p 4 $$($(GO) list ./... | grep -Ev '$(SLOW)')
 
-test: ## run the tests that need only Go, with a few end-to-end tests (PKG, TEST_FLAGS)
-	$(TEST) -short -p $(or $(TEST_P),4) -parallel 8 $(TEST_FLAGS) $(if $(LONGEST),./test/e2e) $(LONGEST) $(PKG)
+# $(call TEST_CHANGED,flags,packages) uses the cache of go test, so a package is tested again only if its binary has changed,
+# or a file or variable that its tests read. That cache does not see the source of the programs that tests build. So the
+# packages whose tests link gobuild always run. internal/testutil/makefile_test.go checks that no others build programs.
+TEST_CHANGED = all=$$($(GO) list $(2)) || exit; \
+	builders=$$($(GO) list -test -f '{{.ImportPath}} {{.Deps}}' $$all | sed -n 's|^\([^ ]*\)\.test .*/testutil/gobuild.*|\1|p'); \
+	others=$$(echo "$$all" | grep -vxF "$${builders:-none}"); \
+	status=0; \
+	[ -z "$$others" ] || $(CACHED_TEST) -p $(or $(TEST_P),4) -parallel 8 $(1) $(TEST_FLAGS) $$others || status=1; \
+	[ -z "$$builders" ] || $(TEST) -p $(or $(TEST_P),4) -parallel 8 $(1) $(TEST_FLAGS) $$builders || status=1; \
+	exit $$status
+
+test: ## run the tests that need only Go, with a few end-to-end tests; skips unchanged packages (PKG, TEST_FLAGS)
+	@$(call TEST_CHANGED,-short,$(LONGEST) $(PKG))
+
+# This searches the source for the tests that call testutil.Heavy. internal/testutil/makefile_test.go checks that it finds all.
+test-heavy: ## run the sweeps, simulations and tests of size, which make test leaves out (PKG, TEST_FLAGS)
+	@folders=$$($(GO) list -find -f '{{.Dir}}' $(LONGEST) $(PKG)) || exit; \
+	files=$$(for folder in $$folders; do grep -ls 'testutil[.]Heavy(' "$$folder"/*_test.go; done); \
+	[ -n "$$files" ] || { echo "$(PKG) has no heavy tests"; exit; }; \
+	names=$$(awk -F '[ (]' '/^func / { name = $$2 } /testutil[.]Heavy[(]/ { print name }' $$files | sort -u | paste -sd '|' -); \
+	$(call TEST_CHANGED,-run "^($$names)$$",$$(echo "$$files" | sed 's|/[^/]*$$||' | uniq))
 
 test-race: TEST_TIMEOUT = 120m
 test-race: ## run all but the end-to-end tests with the race detector, which needs gcc (PKG, TEST_FLAGS)
@@ -377,7 +396,18 @@ fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 PROTO_CHECKED := tools/gen/checked.sum
 PROTO_SUM      = find buf.yaml buf.gen.yaml tools/gen/go.* pkg/api $(BASELINE)/proto -type f ! -name '*_test.go' | LC_ALL=C sort | xargs cksum | cksum
 
-gen: $(TOOLS)/gen.stamp ## generate pkg/api from its .proto files, and check it
+# Tests write most generated files when they get -update. The order matters: the references describe pkg/api, the alerts are
+# checked against the list of metrics, and the files for Kubernetes copy the alerts.
+UPDATE = $(GO) test -vet off -count 1
+gen: ## write all generated files: pkg/api, the manual's references, the alerts and the dashboards
+	@$(PROTO_SUM) | cmp -s - $(PROTO_CHECKED) || $(MAKE) --no-print-directory gen-proto
+	$(UPDATE) ./pkg/api/log/v1 ./config ./cmd/logd ./cmd/logproxy ./test/promises/metrics \
+		-run '^Test(Reference|RenderGolden|CommandReference|ThePageListsEveryMetric)' -update
+	$(UPDATE) ./tools/monitoring -run '^TestTheGeneratedFilesAreUpToDate$$' -update
+	cd test/deploy && $(UPDATE) ./k8s -run '^TestPrometheusRule' -update
+	@$(MAKE) --no-print-directory licenses
+
+gen-proto: $(TOOLS)/gen.stamp
 	$(BUF) lint
 	$(BUF) generate
 	@$(MAKE) --no-print-directory gen-check promises-proto
@@ -390,7 +420,7 @@ proto-check: ## run gen-check and promises-proto, unless make gen has checked th
 		$(MAKE) --no-print-directory gen-check promises-proto; \
 	fi
 
-gen-check: $(TOOLS)/gen.stamp ## fail if the generated code differs from the output of make gen
+gen-check: $(TOOLS)/gen.stamp ## fail if pkg/api differs from the output of make gen
 	$(BUF) lint
 	$(BUF) format -d --exit-code
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
@@ -404,7 +434,7 @@ gen-check: $(TOOLS)/gen.stamp ## fail if the generated code differs from the out
 CHECK_TIDY = for module in $(1); do (cd "$$module" && $(GO) mod tidy -diff) || { echo "$$module: run go mod tidy there" >&2; exit 1; }; done
 modules: ## check that go.mod and go.sum of our modules are tidy, and test the benchmark driver
 	@$(call CHECK_TIDY,$(OURS))
-	cd test/bench && $(GO) test -vet off ./...
+	cd test/bench && $(GO) test -vet off -count 1 ./...
 
 ## --- compatibility promises (docs/promises.md) ---
 
@@ -418,7 +448,7 @@ BASELINE := test/promises/released
 promises: promises-go promises-proto ## check that the Go and gRPC APIs are compatible with the last release
 
 promises-go: $(TOOLS)/promises.stamp
-	cd tools/promises && $(GO) test -vet off ./...
+	cd tools/promises && $(GO) test -vet off -count 1 ./...
 	@$(TOOLS)/goapi check $(BASELINE)/go.txtar $(FOR_APPLICATIONS) || { echo "$(BROKEN)" >&2; exit 1; }
 	@GOOS=windows $(TOOLS)/goapi typecheck $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
 
@@ -441,7 +471,7 @@ sbom: $(TOOLS)/supply.stamp ## write a CycloneDX bill of materials for each prog
 			-output $(BIN)/sbom/$$program.cdx.json -main cmd/$$program . || exit 1; \
 	done
 
-licenses: $(TOOLS)/supply.stamp ## write docs/dependencies.md: the modules of both programs and their licences
+licenses: $(TOOLS)/licenses ## write docs/dependencies.md: the modules of both programs and their licences
 	$(TOOLS)/licenses . ./cmd/... >$(BIN)/dependencies.md
 	sed '/^| module/,$$d' docs/dependencies.md | cat - $(BIN)/dependencies.md >$(BIN)/dependencies.new
 	mv $(BIN)/dependencies.new docs/dependencies.md
@@ -466,7 +496,7 @@ supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, an
 	done
 	$(TOOLS)/licenses . ./cmd/... >$(BIN)/dependencies.md
 	@if ! sed -n '/^| module/,$$p' docs/dependencies.md | diff -u - $(BIN)/dependencies.md; then \
-		echo "docs/dependencies.md does not match the modules: run make licenses" >&2; exit 1; \
+		echo "docs/dependencies.md does not match the modules: run make gen" >&2; exit 1; \
 	fi
 
 # go list -export compiles, and links nothing. The order is that in which .ci/run needs the results.
@@ -512,6 +542,11 @@ $(TOOLS)/ceph.stamp: tools/s3/unpack-ceph.sh
 	@touch $@
 
 $(TOOLS)/supply.stamp: $(wildcard tools/supply/licenses/*.go)
+
+# make gen needs only this tool of its module.
+$(TOOLS)/licenses: tools/supply/go.mod tools/supply/go.sum $(wildcard tools/supply/licenses/*.go)
+	cd tools/supply && $(GO) build -buildvcs=false -o $@ ./licenses
+	@touch $@
 
 $(TOOLS)/promises.stamp: tools/promises/go.mod tools/promises/go.sum $(wildcard tools/promises/goapi/*.go)
 	cd tools/promises && $(GO) build -buildvcs=false -o $(TOOLS)/ ./goapi

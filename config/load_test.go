@@ -290,7 +290,7 @@ func TestRenderGolden(t *testing.T) {
 	}
 	want, err := os.ReadFile(golden)
 	require.NoError(t, err)
-	require.Equal(t, string(want), out.String())
+	require.Equal(t, string(want), out.String(), "if the change is intended, run make gen")
 }
 
 // If a file is not a configuration at all, Render prints only the first 20 problems and counts the rest.

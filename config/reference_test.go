@@ -26,7 +26,7 @@ const referencePage = "../docs/ops/configuration.md"
 // referenceHead is the beginning of the page. Each ~ stands for a backquote, which a raw string cannot contain.
 const referenceHead = `# Every setting
 
-~go test ./config -run TestReference -update~ generates this page. [examples/hcl](../../examples/hcl) has complete files.
+~make gen~ generates this page. [examples/hcl](../../examples/hcl) has complete files.
 
 - **Files** are HCL or JSON, in UTF-8 or UTF-16, of at most 4 MiB and 300,000 words and symbols each. ~-config~ may be repeated, and may name a directory, whose ~*.hcl~ and ~*.json~ are read in lexical order.
 - **Durations** are like ~"300ms"~, ~"10s"~, ~"5m"~, ~"1d12h"~, ~"2w"~ or ~"1y"~. A day is 24 hours and a year is 365 days. **Sizes** are like ~"64MiB"~.
@@ -59,7 +59,7 @@ func TestReference(t *testing.T) {
 	}
 	page, err := os.ReadFile(referencePage)
 	require.NoError(t, err)
-	require.Equal(t, r.String(), string(page), "go test ./config -run TestReference -update writes it anew")
+	require.Equal(t, r.String(), string(page), "the page is stale; run make gen")
 }
 
 // comments returns the comments of the package's structs and their fields, with keys such as "Node" and "Node.Name".

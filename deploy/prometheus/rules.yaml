@@ -1,4 +1,4 @@
-# Made by `go test ./tools/monitoring -update`; not to be edited.
+# Made by `make gen`; not to be edited.
 groups:
   - name: logd.records
     rules:

@@ -2,11 +2,13 @@ package testutil
 
 import "testing"
 
-// Heavy marks a sweep, a simulation, or a test of much data or virtual time. The race detector makes those about ten times
-// slower, so make test-race-short skips them. make test and make test-race run them.
+// Heavy marks a sweep, a simulation, or a test of much data or virtual time. Such a test skips with -short, so make test
+// and make test-race-short leave it out. make test-heavy and make test-race run it.
+//
+// Call it from the Test function itself, not from a helper: make test-heavy finds the tests by that line.
 func Heavy(t testing.TB) {
 	t.Helper()
-	if Race && testing.Short() {
-		t.Skip("make test-race runs it with the race detector")
+	if testing.Short() {
+		t.Skip("make test-heavy runs it")
 	}
 }

@@ -37,7 +37,7 @@ func TestTheGeneratedFilesAreUpToDate(t *testing.T) {
 		if *update {
 			require.NoError(t, os.WriteFile(filepath.Join(repo, path), want, 0o644))
 		}
-		require.Equal(t, string(want), read(t, path), "%s: go test ./tools/monitoring -update writes it", path)
+		require.Equal(t, string(want), read(t, path), "%s is stale; run make gen", path)
 	}
 }
 

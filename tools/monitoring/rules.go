@@ -45,7 +45,7 @@ type Annotations struct {
 // RulesYAML returns the rule file for groups.
 func RulesYAML(groups []Group) ([]byte, error) {
 	var b bytes.Buffer
-	b.WriteString("# Made by `go test ./tools/monitoring -update`; not to be edited.\n")
+	b.WriteString("# Made by `make gen`; not to be edited.\n")
 	e := yaml.NewEncoder(&b)
 	e.SetIndent(2)
 	if err := e.Encode(map[string][]Group{"groups": groups}); err != nil {

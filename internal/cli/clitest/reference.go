@@ -31,7 +31,7 @@ func Reference(t *testing.T, program string, commands []cli.Command, update bool
 	if update {
 		require.NoError(t, os.WriteFile(page, []byte(before+begin+want+end+after), 0o644))
 	} else if got != want {
-		t.Fatal("docs/reference/commands.md is stale; run: go test ./cmd/logd ./cmd/logproxy -run TestCommandReference -update")
+		t.Fatal("docs/reference/commands.md is stale; run make gen")
 	}
 }
 

@@ -151,9 +151,9 @@ func TestPrometheusRuleObjectsMatchTheRuleFiles(t *testing.T) {
 		require.NoError(t, os.WriteFile(component, []byte(head+"\nspec:\n"+body+"\n"), 0o644))
 	}
 	rule := objectNamed[*monv1.PrometheusRule](t, rendered(t, "overlays/monitoring"), "logd")
-	require.Equal(t, want.Groups, rule.Spec.Groups, "run: go test ./k8s -run PrometheusRule -update")
+	require.Equal(t, want.Groups, rule.Spec.Groups, "the rules are stale; run make gen")
 	rule = objectNamed[*monv1.PrometheusRule](t, rendered(t, "helm, cert-manager"), "logd")
-	require.Equal(t, want.Groups, rule.Spec.Groups, "run: go test ./k8s -run PrometheusRule -update")
+	require.Equal(t, want.Groups, rule.Spec.Groups, "the rules are stale; run make gen")
 }
 
 // If the retention size does not fit the volume, the chart warns but still renders, because the real volume can be

@@ -221,7 +221,7 @@ func TestThePageListsEveryMetric(t *testing.T) {
 		require.NoError(t, os.WriteFile(page, []byte(want), 0o644))
 		text, _, listed = readPage(t)
 	}
-	require.Equal(t, want, text, "the page is stale; run go test ./test/promises/metrics -update")
+	require.Equal(t, want, text, "the page is stale; run make gen")
 	require.Equal(t, all, listed, "other tests take the metrics from the page")
 }
 

@@ -1,5 +1,5 @@
 # The groups are those of deploy/prometheus; a test keeps them equal, and
-# `go test ./k8s -run PrometheusRule -update` in test/deploy copies them here.
+# `make gen` copies them here.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -29,7 +29,7 @@ If the listener requires a token, send the metadata ~authorization: Bearer <toke
 
 See [other languages](../guides/other-languages.md) for examples, stubs and metadata, [errors](errors.md) for what to retry, and [limits](limits.md).
 
-~go test ./pkg/api/log/v1 -run TestReference -update~ generates this page from the .proto files.
+~make gen~ generates this page from the .proto files.
 `
 
 func TestReference(t *testing.T) {
@@ -46,7 +46,7 @@ func TestReference(t *testing.T) {
 	}
 	page, err := os.ReadFile(referencePage)
 	require.NoError(t, err)
-	require.Equal(t, r.String(), string(page), "run go test ./pkg/api/log/v1 -run TestReference -update")
+	require.Equal(t, r.String(), string(page), "the page is stale; run make gen")
 }
 
 // declaration captures the indentation and the name of a declaration, as buf formats it.
