@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// quickSeeds is how many seeds make test runs. Any run of as many must see all that wanted lists.
+// quickSeeds is how many seeds make test-heavy runs. Any run of as many must see all that wanted lists.
 const quickSeeds = 4
 
 var (
