@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
-	"github.com/logd-io/logd/pkg/replica/internal/admit"
-	"github.com/logd-io/logd/pkg/replica/internal/space"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // A batch can end with these errors of package batcher.
@@ -27,14 +30,6 @@ type (
 	KeyConflictError = batcher.KeyConflictError
 	LookupError      = batcher.LookupError
 )
-
-// GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic. Its fields are the
-// Topic, and the bytes that the headers add PerRecord.
-type GrowthError = admit.GrowthError
-
-// LeftOutError refuses the redrive of a dead letter that would undo a later change of its key. Its fields are the
-// redrive's Cursor, and Why the dead letter is left out. It wraps a *dispatch.RefusedError with the verdict AlreadyDone.
-type LeftOutError = admit.LeftOutError
 
 var (
 	// ErrDraining refuses a call while the node transfers leadership or shuts down.
@@ -79,9 +74,63 @@ func (e *NotLeaderError) Error() string {
 }
 
 // DiskLowError refuses a batch for lack of disk space. A batch needs free space above the reserve on a majority of the
-// voters that includes the leader. Nothing was appended. Its fields name the voters that are Low or Silent, the bytes
-// that are Missing on the leader, and the Holder: the topic whose trim would free them.
-type DiskLowError = space.DiskLowError
+// voters that includes the leader. Nothing was appended.
+type DiskLowError struct {
+	Low          []string // ids of voters below their reserve
+	Silent       []string // ids of voters that do not respond
+	Holder       string   // the topic to trim; "" unless one holds the missing bytes
+	Missing      uint64   // the bytes to free on the leader
+	PackingLacks uint64   // the bytes that packing lacks to free any space
+	NeedsUpgrade bool     // never set
+	RetryAfter   time.Duration
+}
+
+func (e *DiskLowError) Error() string {
+	msg := "disk below its reserve on " + strings.Join(e.Low, ", ")
+	if len(e.Silent) > 0 {
+		msg += ", and no response from " + strings.Join(e.Silent, ", ")
+	}
+	msg += ": enlarge the disk, free up space outside data_dir, or lower log.reserve"
+	if e.Missing > 0 {
+		msg += "; the leader lacks " + syntax.CompactSize(e.Missing)
+	}
+	if e.PackingLacks > 0 {
+		msg += fmt.Sprintf("; packing needs %s more before it can free space", syntax.CompactSize(e.PackingLacks))
+	}
+	switch {
+	case e.Holder == "":
+	case e.PackingLacks > 0:
+		msg += fmt.Sprintf("; otherwise trim or delete topic %q, which loses those records", e.Holder)
+	default:
+		msg += fmt.Sprintf("; topic %q holds most of the space: if you can lose its records, trim or delete it", e.Holder)
+	}
+	return msg
+}
+
+// GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic.
+type GrowthError struct {
+	Topic     string
+	PerRecord int // the bytes that each record gains
+}
+
+func (e *GrowthError) Error() string {
+	return fmt.Sprintf("each record gains %d bytes in topic %q, so the batch exceeds the limit of %d bytes", e.PerRecord, e.Topic, entry.MaxBatchBytes)
+}
+
+// LeftOutError refuses the append of a dead letter. It wraps the verdict AlreadyDone, so that clients of every version
+// go on with the next dead letter.
+type LeftOutError struct {
+	Cursor record.Consumer
+	Why    string
+}
+
+func (e *LeftOutError) Error() string {
+	return fmt.Sprintf("%s leaves a dead letter out: %s", e.Cursor, e.Why)
+}
+
+func (e *LeftOutError) Unwrap() error {
+	return &dispatch.RefusedError{Consumer: e.Cursor, Verdict: machine.AlreadyDone}
+}
 
 // BehindError reports that this node's log is not readable up to the asked
 // position yet. Next is the position that its next record gets.

@@ -27,6 +27,8 @@ func (r *Replica) newSubmitter() *admit.Submitter {
 		Leader:        r.leaderForBatches,
 		HasAppliedLog: func() bool { return r.View().IsLeader },
 		Stamp:         func() int64 { return r.clock.Read().Stamp.UnixNano() },
+		GrowthError:   func(topic string, perRecord int) error { return &GrowthError{Topic: topic, PerRecord: perRecord} },
+		LeftOutError:  func(cursor record.Consumer, why string) error { return &LeftOutError{Cursor: cursor, Why: why} },
 		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger,
 	})
 }
@@ -73,6 +75,16 @@ func (e *engine) newSpaceGuard() *space.Guard {
 		Reserve: e.reserve, Followers: e.followers, Catalog: e.topics, Shortage: e.packer.Shortage, Refused: e.metrics.diskRefused,
 		Voters:     func() []string { return votersOf(e.peers()) },
 		IsEvicting: e.cfg.Bucket.Store != nil && e.cfg.Bucket.LocalBytes > 0,
+		Refusal:    diskLowError,
+	}
+}
+
+// diskRetryAfter is the retry hint for a producer that is refused for low disk space.
+const diskRetryAfter = time.Second
+
+func diskLowError(s space.Shortfall) error {
+	return &DiskLowError{
+		Low: s.Low, Silent: s.Silent, Holder: s.TopicToTrim, Missing: s.Missing, PackingLacks: s.PackingLacks, RetryAfter: diskRetryAfter,
 	}
 }
 

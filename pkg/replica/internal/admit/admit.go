@@ -36,6 +36,12 @@ type Config struct {
 	// Stamp returns the timestamp for a batch that the leader makes itself, in unix ns.
 	Stamp func() int64
 
+	// These make two errors whose types belong to the API of package replica. GrowthError refuses a batch that would be
+	// too large once each record of an append-only topic has gained perRecord bytes. LeftOutError refuses a dead letter
+	// that a redrive must pass over.
+	GrowthError  func(topic string, perRecord int) error
+	LeftOutError func(cursor record.Consumer, why string) error
+
 	Catalog   *catalog.Catalog
 	Consumers Consumers
 	Reserve   Reserve

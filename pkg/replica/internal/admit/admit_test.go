@@ -39,7 +39,7 @@ func TestTheChecksRefuseInTheirOrder(t *testing.T) {
 	n.isInDoubt = false
 	require.ErrorIs(t, n.refusal(b), n.tokenErr)
 	n.tokenErr = nil
-	require.ErrorAs(t, n.refusal(b), new(*GrowthError))
+	require.ErrorIs(t, n.refusal(b), errGrowth)
 	b.Parts[0].Topic = "plain"
 	n.admitted(b)
 }

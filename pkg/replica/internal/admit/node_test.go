@@ -2,6 +2,7 @@ package admit
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -17,6 +18,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
+
+var errGrowth = errors.New("too large with the headers")
 
 // node is a Submitter with a real log, state machine and catalog. It plays the rest of the replica itself, and a test
 // sets its fields to say what that reports.
@@ -49,6 +52,7 @@ func newNode(t *testing.T) *node {
 		Leader:        func() (Leader, error) { return n, n.leaderErr },
 		HasAppliedLog: func() bool { return !n.isApplyingLog },
 		Stamp:         func() int64 { return 1 },
+		GrowthError:   func(string, int) error { return errGrowth },
 		Catalog:       n.catalog, Consumers: n, Reserve: n, Logger: hclog.NewNullLogger(),
 	})
 	n.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 99, PerMinute: 99}))

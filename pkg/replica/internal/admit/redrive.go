@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -46,21 +44,6 @@ const (
 
 // leftOutLines limits the log lines of leaveOut, since one redrive can leave out thousands of dead letters.
 var leftOutLines = loglimit.Rule{Period: time.Minute, Burst: 20}
-
-// LeftOutError refuses the append of a dead letter. It wraps the verdict AlreadyDone, so that clients of every version
-// go on with the next dead letter.
-type LeftOutError struct {
-	Cursor record.Consumer
-	Why    string
-}
-
-func (e *LeftOutError) Error() string {
-	return fmt.Sprintf("%s leaves a dead letter out: %s", e.Cursor, e.Why)
-}
-
-func (e *LeftOutError) Unwrap() error {
-	return &dispatch.RefusedError{Consumer: e.Cursor, Verdict: machine.AlreadyDone}
-}
 
 // deadLetter is what the leader knows of a dead letter that a client is sending back, and of its job's record.
 type deadLetter struct {
@@ -281,7 +264,7 @@ func (s *Submitter) leaveOut(done *record.Mark, why string) error {
 		pairs := []any{"topic", done.Topic, "offset", done.Offset - 1, "cursor", done.Name, "why", why}
 		s.cfg.Logger.Warn("a redrive does not send a dead letter back", loglimit.WithDropped(pairs, dropped)...)
 	}
-	return &LeftOutError{Cursor: done.Consumer, Why: why}
+	return s.cfg.LeftOutError(done.Consumer, why)
 }
 
 // foundRecord is what a topic has at an offset. It is zero if retention or a trim has deleted the record.

@@ -1,7 +1,6 @@
 package admit
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 
@@ -12,16 +11,6 @@ import (
 
 // Each record of an append-only topic gets two headers: the principal that wrote it, and a random salt. The leader adds
 // them here, so that no client can forge them, and marks the part. The state machine refuses a part without that mark.
-
-// GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic.
-type GrowthError struct {
-	Topic     string
-	PerRecord int // the bytes that each record gains
-}
-
-func (e *GrowthError) Error() string {
-	return fmt.Sprintf("each record gains %d bytes in topic %q, so the batch exceeds the limit of %d bytes", e.PerRecord, e.Topic, entry.MaxBatchBytes)
-}
 
 // earlyWriters lists the topics that are about to become append-only. Their records get the headers already. The state machine
 // would otherwise refuse those in flight, and a stream cannot resend a record once later ones are appended.
@@ -61,7 +50,7 @@ func (s *Submitter) needsWriter(topic string) bool {
 	return t.Config.AppendOnly
 }
 
-// addWriters adds the headers to the parts for append-only topics, or returns a *GrowthError. earlyWriters.mu is held.
+// addWriters adds the headers to the parts for append-only topics, or refuses the batch. earlyWriters.mu is held.
 func (s *Submitter) addWriters(b *batcher.Batch) error {
 	if b.IsKafka() {
 		return nil // prepareKafka has added them
@@ -88,7 +77,7 @@ func (s *Submitter) addWriters(b *batcher.Batch) error {
 	if growth := record.WriterBytes(b.Principal); b.RecordBytes()+records*growth > entry.MaxBatchBytes {
 		// A part may have the records of many clients, and later batches would overtake it. If the whole batch is refused,
 		// a proxy of any version resends its requests one by one, in order.
-		return &GrowthError{Topic: b.Parts[selected[0]].Topic, PerRecord: growth}
+		return s.cfg.GrowthError(b.Parts[selected[0]].Topic, growth)
 	}
 	// The digests of request ids must cover the records as the client sent them. A retry gets another salt, or none if the
 	// topic has changed, and would look like other records with the same id.

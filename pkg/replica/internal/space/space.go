@@ -4,8 +4,6 @@
 package space
 
 import (
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -14,8 +12,14 @@ import (
 	"github.com/logd-io/logd/pkg/replica/reserve"
 )
 
-// diskRetryAfter is the retry hint for a producer that is refused for low disk space.
-const diskRetryAfter = time.Second
+// Shortfall says which disks lack free space, and what would free it.
+type Shortfall struct {
+	Low          []string // ids of voters below their reserve
+	Silent       []string // ids of voters that do not respond
+	TopicToTrim  string   // "" unless one topic holds the missing bytes
+	Missing      uint64   // the bytes to free on the leader
+	PackingLacks uint64   // the bytes that packing lacks to free any space
+}
 
 // Guard refuses a leader's writes unless its own disk and those of a majority of voters are above their reserve (I22).
 // Its fields are set before the first use, and its methods may be called concurrently.
@@ -26,10 +30,11 @@ type Guard struct {
 	Voters     func() []string        // returns the voters of Raft's newest configuration
 	Shortage   func() packer.Shortage // returns what packing lacks to free any space
 	IsEvicting bool                   // the node deletes its oldest packs once the bucket has them
+	Refusal    func(Shortfall) error  // makes the error that callers get
 	Refused    prometheus.Counter
 }
 
-// Check returns a *DiskLowError unless this node and a majority of voters are above their reserve. While no
+// Check returns a refusal unless this node and a majority of voters are above their reserve. While no
 // voter is known to be low, Check refuses nothing, and leaves nodes that are down to Raft. Once one is low,
 // a silent voter does not count towards the majority.
 func (g *Guard) Check() error { return g.countRefusal(g.lowError()) }
@@ -60,13 +65,11 @@ func (g *Guard) lowError() error {
 		return nil
 	}
 	shortage := g.Shortage()
-	refusal := &DiskLowError{
-		Low: d.Low, Silent: d.Silent, RetryAfter: diskRetryAfter, Missing: g.Reserve.Missing(), PackingLacks: uint64(shortage.Bytes),
-	}
+	s := Shortfall{Low: d.Low, Silent: d.Silent, Missing: g.Reserve.Missing(), PackingLacks: uint64(shortage.Bytes)}
 	// The leader does not know what a follower lacks, but a low disk needs at least an eighth of its reserve to recover.
 	_, reserved, _ := g.Reserve.State()
-	refusal.Holder = g.topicToTrim(shortage.Topic, max(refusal.Missing, refusal.PackingLacks, reserved/8))
-	return refusal
+	s.TopicToTrim = g.topicToTrim(shortage.Topic, max(s.Missing, s.PackingLacks, reserved/8))
+	return g.Refusal(s)
 }
 
 // topicToTrim returns a topic whose trim would free the missing bytes, or "". It prefers the topic with the id blocking,
