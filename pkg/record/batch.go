@@ -29,6 +29,24 @@ func (b Batch) Has(offset Offset) bool {
 	return offset >= b.First && offset-b.First < Offset(b.Count)
 }
 
+// Within returns the part of a batch or a hole that has the offsets [from, to), which must overlap it. The result shares
+// the memory of b.
+func (b Batch) Within(from, to Offset) Batch {
+	from = max(from, b.First)
+	to = min(to, b.Next())
+	part := Batch{First: from, Position: b.PositionOf(from), Count: uint32(to - from), Records: b.Records, Timestamp: b.Timestamp}
+	if b.IsHole() {
+		return part
+	}
+	for range from - b.First {
+		_, part.Records, _ = Cut(part.Records)
+	}
+	if to < b.Next() {
+		part.Records = Slice(part.Records, 0, uint64(part.Count))
+	}
+	return part
+}
+
 // CheckBatch returns an *InvalidError unless the bytes hold exactly the given number of records. It checks only their
 // length prefixes.
 func CheckBatch(records []byte, count uint32) error {

@@ -4,7 +4,7 @@ import "google.golang.org/protobuf/encoding/protowire"
 
 // CleanState is how far a topic's compaction had got during one read. It is zero for a topic without keys.
 type CleanState struct {
-	HasKeys bool
+	HasKeys bool   // the node allows holes and tombstones in the topic. Without it, a proxy treats a hole as malformed
 	Clean   Offset // from before the read: the tombstones below it had taken effect
 	Horizon Offset // from after the read: the tombstones from it on still existed
 }

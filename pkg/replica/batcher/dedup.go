@@ -284,7 +284,7 @@ func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end rec
 	if !isStored {
 		return nil
 	}
-	if t.HasKeys() && (stored[0].IsHole() || part.Count != 1) {
+	if t.AllowsHoles() && stored[0].IsHole() || t.HasKeys() && part.Count != 1 {
 		// Packs split the batches of a topic with keys, and compaction removes records. A true retry could look different.
 		return nil
 	}

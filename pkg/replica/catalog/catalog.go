@@ -1,5 +1,5 @@
 // Package catalog shows the topics of one node to its readers. It finds a topic by name, reads it by
-// offset, and wakes the readers that wait at its end. It belongs to the replica's store layer.
+// offset, by position ([Reader]) or by key, and wakes the readers that wait at its end. It belongs to the replica's store layer.
 //
 // The state machine knows where each topic ends, and the log knows which records are readable. The catalog
 // copies the machine's topics and shows them only as far as the log is readable, so a reader waits neither
@@ -92,6 +92,7 @@ type Catalog struct {
 	summary      machine.Summary
 	shares       shares
 	owners       machine.Owners // of the queues below
+	applied      uint64         // the index of the newest staged entry
 	bytes        uint64         // total size of the applied entries
 	links        []machine.Link
 	nextID       uint64 // summary.NextID, as of the last Wake
@@ -262,7 +263,7 @@ func (c *Catalog) poll(t *Topic, offset record.Offset) (current Topic, event <-c
 	switch {
 	case c.closed:
 		return current, nil, commitlog.ErrClosed
-	case current.ID == t.ID && offset < current.Next:
+	case current.ID == t.ID && offset < current.ReadEnd():
 		return current, nil, nil
 	case s != nil && s.staged.ID == t.ID:
 		return current, s.grew.Next(), nil

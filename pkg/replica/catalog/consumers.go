@@ -208,7 +208,7 @@ func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
 	first, count := consumer.Unfinished(lowest, t.Next)
 	_, all := consumer.Unfinished(0, t.Next)
 	gone := all - count
-	for passed := 0; err == nil && count > 0 && t.HasKeys() && passed < maxLagHoles; passed++ {
+	for passed := 0; err == nil && count > 0 && t.AllowsHoles() && passed < maxLagHoles; passed++ {
 		_, holeEnd, _ := c.Probe(t, first) // an error recurs below
 		if holeEnd == 0 {
 			break

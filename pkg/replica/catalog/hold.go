@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/replica/manifest"
-	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 // MaxErasureDelay is how long a backup may keep files that an erasure is to remove.
@@ -88,9 +87,10 @@ func (c *Catalog) keepErasures(purged uint64) {
 	}
 }
 
-// hidePurged hides the records of b that were purged after the hold began. The hold may be nil.
-func (h *Hold) hidePurged(b *pack.Batch) {
-	if h != nil {
-		h.purged.Load().Hide(b.Topic, &b.Batch)
+// purgedErasures returns the erasures that were purged after the hold began. It returns nil for a nil hold.
+func (h *Hold) purgedErasures() *manifest.PurgedErasures {
+	if h == nil {
+		return nil
 	}
+	return h.purged.Load()
 }

@@ -84,6 +84,13 @@ type topicKeys struct {
 	whole *wholeKeys // nil unless the read covers all partitions
 }
 
+func (k *topicKeys) visibility() manifest.Visibility { return k.view.visibilityOf(&k.Topic) }
+
+// includes reports whether the record of an index's row exists for this read.
+func (k *topicKeys) includes(r *pack.KeyRow) bool {
+	return k.visibility().Includes(r.Offset, r.Position)
+}
+
 func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogFloor()) }
 
 // tailFloor returns the position at which the index in memory begins. It covers pinned records, which only OffsetsOfKey sees.
@@ -197,7 +204,7 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 		}
 	}
 	// Key files keep the rows of deleted and pinned records, which would otherwise bring an expired key back.
-	return found, ok && found.Position >= k.Floor, cmp.Or(err, k.file.Err)
+	return found, ok && k.includes(&found), cmp.Or(err, k.file.Err)
 }
 
 // Lookup finds the newest record of a key for a condition, and can do so again cheaply.
@@ -346,7 +353,7 @@ func (k *topicKeys) appendRows(rows []pack.KeyRow, id pack.KeyID, from record.Of
 		return rows
 	}
 	for r := k.file.Seek(id, from); r != nil && r.KeyID == id && n > 0; r = k.file.Next() {
-		if r.Position >= k.Floor {
+		if k.includes(r) {
 			rows = append(rows, *r)
 			n--
 		}
@@ -391,7 +398,6 @@ func (k *topicKeys) load(r *pack.KeyRow, rest *record.Batch, key []byte) (_ reco
 		return record.Batch{}, fmt.Errorf("the index of topic %s has another key for offset %d than the record", k.Name, r.Offset)
 	}
 	one := record.Batch{First: r.Offset, Position: r.Position, Count: 1, Timestamp: rest.Timestamp, Records: record.AppendToBatch(nil, rec)}
-	// Files keep an erased value until the purge.
-	k.view.Erasures.Hide(k.ID, &one)
+	k.visibility().Show(&one)
 	return one, nil
 }

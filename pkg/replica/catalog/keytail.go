@@ -171,7 +171,7 @@ func (k *topicKeys) extend() error {
 			return cmp.Or(err, ErrRestoring)
 		}
 		for i := range batches {
-			k.view.Erasures.Hide(t.ID, &batches[i])
+			k.visibility().Show(&batches[i]) // an erasure may have taken the key too
 			k.c.tails.rows.Add(x.add(&batches[i]))
 		}
 	}
@@ -204,10 +204,11 @@ func (k *topicKeys) unpacked(hash record.KeyHash, take func(pack.KeyRow) bool) e
 	if x.from > k.logFloor() { // a newer view has trimmed it
 		return ErrRestoring
 	}
+	visible := k.visibility()
 	for i := x.newest[hash]; i > 0 && x.rows[i-1].position >= k.logFloor(); i = x.rows[i-1].previous {
 		r := &x.rows[i-1]
 		// Another lookup may have extended the index beyond the moment of this one.
-		if r.offset < k.Next && !take(pack.KeyRow{KeyID: pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: r.isTombstone}, Offset: r.offset, Position: r.position}) {
+		if visible.Includes(r.offset, r.position) && !take(pack.KeyRow{KeyID: pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: r.isTombstone}, Offset: r.offset, Position: r.position}) {
 			break
 		}
 	}

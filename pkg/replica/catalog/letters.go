@@ -42,7 +42,7 @@ func (c *Catalog) lettersAfterFirstRecord(t, dead Topic) (_ OwnLetters, ok bool)
 		return OwnLetters{}, false
 	}
 	offset, err := c.OffsetFrom(t, 0)
-	if err != nil || offset >= t.Next {
+	if err != nil || offset >= t.ReadEnd() {
 		return OwnLetters{}, false
 	}
 	batches, err := c.Read(t, offset, 1, func(n int) []byte { return make([]byte, n) })

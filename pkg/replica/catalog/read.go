@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"sort"
 
@@ -28,6 +29,35 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, buffer func(
 	return c.read(&t, offset, maxBytes, buffer, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, buffer) })
 }
 
+// ReadFrom is Read for a reader that continues after the last batch. The first batch begins exactly at the offset.
+func (c *Catalog) ReadFrom(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	batches, err := c.Read(t, offset, maxBytes, buffer)
+	if err != nil {
+		return nil, err
+	}
+	if len(batches) == 0 || !batches[0].Has(offset) {
+		return nil, fmt.Errorf("read from %d: no batch has that offset", offset)
+	}
+	if first := &batches[0]; first.First < offset {
+		wasHole := first.IsHole()
+		*first = first.Within(offset, first.Next())
+		if first.IsHole() && !wasHole { // the reader would skip these offsets
+			return nil, fmt.Errorf("read from %d: the batch has fewer records than its count", offset)
+		}
+	}
+	bytes := len(batches[0].Records) // the first batch passes at any size, or a reader could never get past a large one
+	for i := 1; i < len(batches); i++ {
+		bytes += len(batches[i].Records)
+		if bytes > maxBytes {
+			return batches[:i], nil
+		}
+		if next := batches[i-1].Next(); batches[i].First != next { // the reader would skip or repeat records unnoticed
+			return nil, fmt.Errorf("read from %d: batch at %d does not follow %d", offset, batches[i].First, next)
+		}
+	}
+	return batches, nil
+}
+
 // Locate returns the position of the record of t at offset, and when it was appended, in unix ns. In a hole both are made up. That
 // position still divides the topic's records at the offset.
 func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appended int64, _ error) {
@@ -42,7 +72,7 @@ func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appe
 // Another hole may follow.
 func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd record.Offset, _ error) {
 	b, isHole, err := c.locate(&t, offset)
-	if isHole && t.HasKeys() {
+	if isHole && t.AllowsHoles() {
 		return 0, b.Next(), nil
 	}
 	return b.Timestamp, 0, err
@@ -76,15 +106,16 @@ func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 	read()
 	// Clean is from before the read, and Horizon from after it. Otherwise a compaction during the read could go
 	// unnoticed.
-	after := c.KeysOf(t.ID)
-	s.HasKeys = t.HasKeys() || after.Since > 0
-	s.Horizon = after.Horizon
+	after := t.Topic
+	after.Keys = c.KeysOf(t.ID)
+	s.HasKeys = after.AllowsHoles()
+	s.Horizon = after.Keys.Horizon
 	return s
 }
 
 // read looks for an offset in the log, and then in the packs.
 func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
-	if offset >= t.Next || offset < t.Pins.From {
+	if offset >= t.ReadEnd() || offset < t.Pins.From {
 		return nil, c.OutOfRange(*t, offset)
 	}
 	err := c.withView(t, func(v *View) (err error) {
@@ -95,10 +126,7 @@ func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, buffer func
 		if !isInLog || isOutOfRange(err) {
 			batches, err = c.readPacks(v, t, offset, maxBytes, buffer)
 		}
-		// Files keep an erased value until the purge.
-		for i := 0; i < len(batches) && len(v.Erasures) > 0; i++ {
-			v.Erasures.Hide(t.ID, &batches[i])
-		}
+		batches = v.visibilityOf(t).ShowAll(batches)
 		return err
 	})
 	return batches, err
@@ -141,7 +169,7 @@ func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int,
 // readPacks reads an offset that the log lacks. It is out of range only if it lies below the topic's floor (S3).
 func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
 	read := c.packsOf(t).ReadInto
-	isSparse := c.KeysOf(t.ID).Through > 0
+	isSparse := c.Visibility(t).IsSparse()
 	if isSparse {
 		read = c.packsOf(t).ReadSparse
 	}
@@ -149,7 +177,7 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 	if isSparse && batches == nil && err == nil {
 		batches, err = c.lastHole(v, t, offset)
 	}
-	// The view may be newer than t, and the reader's session would not cover the later records.
+	// The view may be newer than t. A hole among the later records must not count below.
 	batches = batches[:sort.Search(len(batches), func(i int) bool { return batches[i].First >= t.Next })]
 	isFound := len(batches) > 0 && batches[0].PositionOf(offset) >= max(t.Floor, v.Lowest)
 	if isFound && (!isSparse || !slices.ContainsFunc(batches, record.Batch.IsHole)) {
@@ -164,8 +192,6 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 	}
 	lowest, lowestErr := c.ReadableFrom(current, offset)
 	if isFound && cmp.Or(findErr, lowestErr) == nil && offset >= lowest { // so retention has made none of the holes
-		last := &batches[len(batches)-1]
-		last.Count = uint32(min(last.Next(), t.Next) - last.First)
 		return batches, nil
 	}
 	// The cluster retains the record, so OUT_OF_RANGE would make the reader skip it. Another node may have it (S3).

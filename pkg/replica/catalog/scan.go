@@ -38,7 +38,7 @@ func (s *Scanner) Position() record.Position { return s.position }
 func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 	for {
 		if v := s.currentView(); v != s.view {
-			if s.view != nil && v.Purged != s.view.Purged { // the erasures of pending batches may be gone
+			if s.view != nil && !v.CanShow(&s.view.Manifest) {
 				s.pending = nil
 				s.packs = nil
 				s.after = s.position
@@ -51,9 +51,7 @@ func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 				s.position = max(s.position, end)
 				return nil, nil
 			}
-			s.view.Erasures.Hide(b.Topic, &b.Batch)
-			s.c.View().Erasures.Hide(b.Topic, &b.Batch)
-			s.hold.hidePurged(b) // after the current view, from which erasures move to the hold
+			s.visibility(b.Topic).Show(&b.Batch)
 			return b, nil
 		}
 		s.position = max(s.position, s.after, s.view.Lowest)
@@ -68,6 +66,14 @@ func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 			return nil, asBehind(err)
 		}
 	}
+}
+
+// visibility returns what the scanner's files show of a topic now. With a hold, those files may be hours old.
+func (s *Scanner) visibility(topic uint64) manifest.Visibility {
+	// A purge moves erasures from the current view to the hold. Asking the hold first could miss them in both places.
+	current := s.c.View()
+	purged := s.hold.purgedErasures()
+	return current.Visibility(manifest.Stored(topic)).InOlderFiles(&s.view.Manifest, purged)
 }
 
 // Advance moves past the batch that Peek has returned.

@@ -11,7 +11,7 @@ import (
 // BytesFrom returns the size of t's readable records from a position on, before compression. It counts whole batches.
 func (c *Catalog) BytesFrom(t Topic, position record.Position) (_ uint64, err error) {
 	position = max(position, t.Floor)
-	if t.HasKeys() && position < c.View().Packed && c.KeysOf(t.ID).Through > 0 {
+	if t.AllowsHoles() && position < c.View().Packed && c.Visibility(&t).IsSparse() {
 		return c.compactedBytesFrom(&t, position)
 	}
 	var p point

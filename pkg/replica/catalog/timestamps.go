@@ -12,7 +12,7 @@ func (c *Catalog) SkipOlder(t Topic, from record.Offset, unixNano int64) (record
 	err := c.withView(&t, func(v *View) error {
 		canSkip := func(k *pack.Chunk) bool {
 			// The placeholder of a record that awaits its purge has the append time.
-			hasLaterPlaceholder := k.Newest >= unixNano && len(v.Erasures.In(t.ID, k.First, k.Next)) > 0
+			hasLaterPlaceholder := k.Newest >= unixNano && v.visibilityOf(&t).Hides(k.First, k.Next)
 			isOlder := k.MaxTimestamp != 0 && k.MaxTimestamp < unixNano && !hasLaterPlaceholder
 			return isOlder || k.Next <= from
 		}
@@ -51,5 +51,5 @@ func (c *Catalog) LatestChunk(t Topic) (from, to record.Offset, _ error) {
 		}
 		return nil
 	})
-	return latest.First, min(latest.Next, t.Next), err
+	return latest.First, min(latest.Next, t.ReadEnd()), err
 }

@@ -23,6 +23,18 @@ func (v *View) LogFloor() record.Position { return max(v.Lowest, v.Packed) }
 // View returns the current view. It takes no lock.
 func (c *Catalog) View() *View { return c.view.Load() }
 
+// Visibility returns what a reader may see of t now. Its end and its floor are those of t. Its erasures and its compaction
+// are the current ones, so they cover every read that has finished.
+func (c *Catalog) Visibility(t *Topic) manifest.Visibility {
+	v := c.View()
+	current := t.Topic
+	current.Keys = c.KeysOf(t.ID)
+	return current.Visibility(&v.Manifest)
+}
+
+// visibilityOf returns what a reader may see of t in the files of v. It takes no lock.
+func (v *View) visibilityOf(t *Topic) manifest.Visibility { return t.Visibility(&v.Manifest) }
+
 // showView publishes the view of m. It must precede the log's SetLowest; mu is held.
 func (c *Catalog) showView(m *machine.Machine) {
 	v := c.View()

@@ -163,7 +163,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	s.Done.Offset = max(s.Done.Offset, next)
 	s.Position = r.Topic.Position
 	s.BatchTokens = r.Format >= entry.FormatExtended
-	for s.Done.Offset < r.Topic.Next {
+	for s.Done.Offset < r.Topic.ReadEnd() {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
 		if lowest, gone := lostToRetention(err); gone {
 			s.Skipped += uint64(lowest - s.Done.Offset)

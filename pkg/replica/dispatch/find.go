@@ -56,7 +56,7 @@ func (in *inspection) findByKey(ctx context.Context, q *JobQuery) (JobPage, erro
 	read := 0
 	for _, offset := range index.Offsets {
 		switch {
-		case offset >= in.Topic.Next: // the index is newer than the inspection
+		case offset >= in.Topic.ReadEnd(): // the index is newer than the inspection
 			return JobPage{Jobs: list}, nil
 		case in.table.Get(offset).State == jobs.Finished:
 			continue

@@ -272,7 +272,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBy
 
 // endOfNoJobs returns where a listing continues after a hole or a tombstone, or 0 if it has a job at that offset.
 func (in *inspection) endOfNoJobs(offset record.Offset) record.Offset {
-	if row := in.table.Get(offset); in.Topic.HasKeys() && row.State != jobs.Leased {
+	if row := in.table.Get(offset); in.Topic.AllowsHoles() && row.State != jobs.Leased {
 		if rec, _ := in.records.read(in.t.topics, in.Topic, offset); rec.isNoJob() { // get reports an error
 			return min(rec.next, row.End())
 		}
@@ -284,7 +284,7 @@ func (in *inspection) endOfNoJobs(offset record.Offset) record.Offset {
 func (in *inspection) find(from record.Offset, n int, states []jobs.State) (offsets []record.Offset) {
 	isWanted := func(s jobs.State) bool { return len(states) == 0 || slices.Contains(states, s) }
 	add := func(j *jobs.Job, limit int) bool {
-		for offset := max(j.Offset, from); offset < min(j.End(), in.Topic.Next) && len(offsets) < limit && isWanted(in.stateOf(j)); offset++ {
+		for offset := max(j.Offset, from); offset < min(j.End(), in.Topic.ReadEnd()) && len(offsets) < limit && isWanted(in.stateOf(j)); offset++ {
 			offsets = append(offsets, offset)
 		}
 		return len(offsets) < limit

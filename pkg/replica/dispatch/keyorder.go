@@ -49,7 +49,7 @@ func (c *cursorCall) takeIfBefore(ctx context.Context, partition int, before rec
 	from = max(from, at.Offset)
 	head := cur.head.Load()
 	isLater := head != nil && head.epoch == at.Epoch && head.offset <= from && head.position >= before
-	if isLater || from >= r.Topic.Next {
+	if isLater || from >= r.Topic.ReadEnd() {
 		return nil
 	}
 	s := Step{Done: at}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // pageBytes is how much a reader reads ahead.
@@ -24,7 +25,7 @@ const readBytes = 3 * maxResponseBytes
 
 // page holds consecutive records of a topic, and the holes among them.
 type page struct {
-	version pageVersion
+	version manifest.Version
 	first   record.Offset
 	records []stored // at least one
 }
@@ -35,13 +36,6 @@ func (p *page) find(offset record.Offset) (stored, bool) {
 		return stored{}, false
 	}
 	return p.records[sort.Search(len(p.records), func(i int) bool { return p.records[i].next > offset })], true
-}
-
-// pageVersion changes when records may have been deleted, erased or compacted.
-type pageVersion struct {
-	floor          catalog.FloorVersion
-	erasure        uint64
-	through, clean record.Offset
 }
 
 // stored is a record or a hole in a page.
@@ -69,12 +63,7 @@ func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Of
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// The version is taken before the read. A later one could make a page with an erased record look current.
-	version := pageVersion{floor: t.FloorVersion(), erasure: topics.View().Urgent}
-	if t.HasKeys() {
-		keys := topics.KeysOf(t.ID)
-		version.through = keys.Through
-		version.clean = keys.Clean
-	}
+	version := topics.Visibility(&t).Version()
 	for i, cached := range r.pages {
 		if p := cached.Value(); p != nil && p.version == version {
 			if rec, ok := p.find(offset); ok {
@@ -103,7 +92,7 @@ func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*
 	}
 	p := &page{first: offset}
 	switch hole := slices.IndexFunc(batches, record.Batch.IsHole); {
-	case hole < 0 || topics.KeysOf(t.ID).Since > 0:
+	case hole < 0 || topics.Visibility(&t).AllowsHoles():
 	case hole == 0: // a mirror was promoted before it had copied the queue's newest state
 		p.records = []stored{{data: record.Placeholder, next: offset + 1}}
 		return p, nil

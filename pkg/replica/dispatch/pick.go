@@ -216,7 +216,7 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 			if j.State != jobs.Blocked { // blocked jobs come by offset, so a later one may be due
 				return due
 			}
-		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog
+		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.ReadEnd(): // the table may be ahead of the catalog
 		case hasIsolated && p.needsIsolation(j):
 			suspects++
 			p.leavesJobs = true
@@ -252,7 +252,7 @@ func (p *pick) pickFresh() {
 	for p.wantsMore() {
 		j, _ := p.table.First(jobs.Fresh, p.nextFresh)
 		switch {
-		case j.Offset >= p.Topic.Next:
+		case j.Offset >= p.Topic.ReadEnd():
 			return
 		case p.pending[j.Offset] > 0:
 			// Another round has taken the job, and precedes this one in the log.

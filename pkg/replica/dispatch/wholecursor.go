@@ -180,7 +180,7 @@ func (c *cursorCall) visit(ctx context.Context, partition int) (from record.Offs
 	isOwn := at.Consumer == c.at.Consumer
 	if isOwn {
 		at = c.at
-	} else if from >= r.Topic.Next {
+	} else if from >= r.Topic.ReadEnd() {
 		return from, nil
 	}
 	s := Step{Done: at}

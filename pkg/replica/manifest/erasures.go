@@ -62,7 +62,7 @@ func (x Erasures) In(topic uint64, from, to record.Offset) Erasures {
 	return x[:sort.Search(len(x), func(i int) bool { return x[i].Topic > topic || x[i].From >= to })]
 }
 
-// Hide replaces b.Records by a copy with placeholders, if any of them is erased.
+// Hide replaces b.Records by a copy with placeholders, if any of them is erased. Readers call Visibility.Show instead.
 func (x Erasures) Hide(topic uint64, b *record.Batch) {
 	x = x.In(topic, b.First, b.Next())
 	if len(x) == 0 {

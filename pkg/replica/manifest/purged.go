@@ -21,10 +21,14 @@ func (p *PurgedErasures) With(more Erasures) *PurgedErasures {
 	return &PurgedErasures{union(p.withKeys, more, true), union(p.withoutKeys, more, false)}
 }
 
-// Hide is like Erasures.Hide.
+// Hide is like Erasures.Hide. Readers call Visibility.Show instead.
 func (p *PurgedErasures) Hide(topic uint64, b *record.Batch) {
 	p.withKeys.Hide(topic, b)
 	p.withoutKeys.Hide(topic, b)
+}
+
+func (p *PurgedErasures) overlap(topic uint64, from, to record.Offset) bool {
+	return len(p.withKeys.In(topic, from, to)) > 0 || len(p.withoutKeys.In(topic, from, to)) > 0
 }
 
 // union joins the erasures of one kind.

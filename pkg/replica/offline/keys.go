@@ -22,7 +22,7 @@ func includeFirstHoles(topics []Topic) {
 // compactedEnd returns the offset below which intact packs may lack records of a topic. Compaction also drops a copy's
 // stored holes, which may lie beyond Through.
 func (r *records) compactedEnd(topic uint64) record.Offset {
-	if t, _ := r.m.TopicByID(topic); t.Keys.Through > 0 {
+	if t, _ := r.m.TopicByID(topic); t.Visibility(new(r.m.Manifest())).IsSparse() {
 		return t.Next
 	}
 	return 0

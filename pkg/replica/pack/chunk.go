@@ -79,7 +79,7 @@ func (f *filter) each(b *Batch, rule *manifest.Rule, take func(*Batch)) {
 			p.Records = p.Records[:len(p.Records)-len(rest)]
 		}
 		// An erased record leaves a placeholder, or the later records of its batch would get other offsets (S7).
-		rule.Erased.Hide(b.Topic, &p.Batch)
+		rule.Visibility(b.Topic).Show(&p.Batch)
 		if rule.Keys == record.NoKeys || len(p.Records) <= smallChunkBytes {
 			take(p)
 		} else {
@@ -152,7 +152,7 @@ func (s *Span) retained(rule manifest.Rule) (count uint64, isWhole bool) {
 		count = min(rule.CountPinned(manifest.Range{From: s.First, To: s.Next}), s.Count)
 		isWhole = count == s.Count
 	}
-	return count, isWhole && len(rule.Erased.In(s.Topic, s.First, s.Next)) == 0 && compacted == 0
+	return count, isWhole && !rule.Visibility(s.Topic).Hides(s.First, s.Next) && compacted == 0
 }
 
 // deltas holds the values from which a header's differences count, besides those of a Span.

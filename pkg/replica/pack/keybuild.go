@@ -98,7 +98,7 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 		for i := range batches {
 			// The pack may still have an erased record. If the erasure takes its key too, the key file must not get the
 			// hash.
-			rule.Erased.Hide(k.Topic, &batches[i].Batch)
+			rule.Visibility(k.Topic).Show(&batches[i].Batch)
 			for r = range KeyRows(k.Topic, &batches[i].Batch) {
 				isInFile := rule.HasKeysAt(after) && retained.keeps(&r, after)
 				if !isInFile && retained.keeps(&r, upTo) {

@@ -201,7 +201,7 @@ func (c *surveyedConsumer) inherit(was *surveyedConsumer, t *catalog.Topic, noti
 		c.lastDead = noticed
 	}
 	// A job may age from its due time, and compaction may remove the first record.
-	goesByOffset := isSame && c.JobRows+was.JobRows == 0 && !t.HasKeys()
+	goesByOffset := isSame && c.JobRows+was.JobRows == 0 && !t.AllowsHoles()
 	if goesByOffset && was.first == c.first && c.Records > 0 {
 		c.since = was.since
 		c.isExact = was.isExact

@@ -143,7 +143,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		if t.HasKeys() {
 			row.Clean = uint64(cleans[t.ID])
 			row.Horizon = uint64(s.Catalog.KeysOf(t.ID).Horizon)
-			row.Through = uint64(t.Next)
+			row.Through = uint64(t.ReadEnd())
 			doubtful, err := s.Catalog.DoubtfulBefore(t)
 			if err != nil {
 				return snap, err

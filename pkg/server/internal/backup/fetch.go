@@ -310,7 +310,7 @@ func (b *backupStream) explainGap(id uint64) error {
 	if err != nil {
 		return err
 	}
-	if lowest, err := b.s.Catalog.Lowest(t); err != nil || want.GetFirst() < uint64(lowest) || t.HasKeys() {
+	if lowest, err := b.s.Catalog.Lowest(t); err != nil || want.GetFirst() < uint64(lowest) || t.AllowsHoles() {
 		return b.s.Catalog.OutOfRange(t, record.Offset(want.GetFirst()))
 	}
 	return apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}

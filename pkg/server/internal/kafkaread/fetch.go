@@ -179,7 +179,7 @@ func (f *fetch) renewGrants() {
 func (p *partition) hasFailed() bool { return p.refusal != nil || p.fault != nil }
 
 func (p *partition) hasUnread() bool {
-	return !p.hasFailed() && p.req.GetOffset() < int64(p.topic.Next)
+	return !p.hasFailed() && p.req.GetOffset() < int64(p.topic.ReadEnd())
 }
 
 // isWorthReading guesses from the stored sizes whether a response would be ready.

@@ -89,7 +89,7 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 	got := &p.last
 	got.start = r.batches.Len()
 	asked := gapStart{p.topic.ID, record.Offset(p.req.GetOffset())}
-	from := min(r.gaps.skip(asked), p.topic.Next)
+	from := min(r.gaps.skip(asked), p.topic.ReadEnd())
 	got.next = from
 	got.afterRecord = asked.offset
 	err := r.readPartition(ctx, p)
@@ -105,7 +105,7 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 		r.passGap(p)
 	}
 	got.size = len(r.batches.EndBatch()) - got.start
-	r.hasMore = r.hasMore || got.next < p.topic.Next
+	r.hasMore = r.hasMore || got.next < p.topic.ReadEnd()
 	_, isOutOfRange := errors.AsType[*commitlog.OutOfRangeError](err)
 	switch {
 	case err == nil, got.size > 0: // the next fetch meets the error again
@@ -120,7 +120,7 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 
 // readPartition adds records until the partition ends, or a limit is reached.
 func (r *response) readPartition(ctx context.Context, p *partition) error {
-	for p.last.next < p.topic.Next && !r.isFull && !p.last.isAtLimit {
+	for p.last.next < p.topic.ReadEnd() && !r.isFull && !p.last.isAtLimit {
 		if r.allowance.isSpent() || ctx.Err() != nil {
 			r.isFull = true
 			r.isCut = true

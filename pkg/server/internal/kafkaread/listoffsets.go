@@ -152,7 +152,7 @@ func (s *search) run() error {
 		// No record has a time beyond what nanoseconds can express.
 		unixNano := min(s.threshold(from), math.MaxInt64/int64(time.Millisecond)) * int64(time.Millisecond)
 		from, err := s.catalog.SkipOlder(s.topic, from, unixNano)
-		if err != nil || from >= s.topic.Next {
+		if err != nil || from >= s.topic.ReadEnd() {
 			return err
 		}
 		if s.allowance.isSpent() {

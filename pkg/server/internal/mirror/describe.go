@@ -226,7 +226,7 @@ func (s *Service) appendedAt(t catalog.Topic, lowest, offset record.Offset) (_ i
 	if offset < lowest || offset >= t.Next {
 		return 0, 0
 	}
-	if t.HasKeys() {
+	if t.AllowsHoles() {
 		switch found, _ := s.Catalog.Read(t, offset, 0, func(n int) []byte { return make([]byte, n) }); {
 		case len(found) == 0:
 			return 0, 0

@@ -131,7 +131,7 @@ func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse, since record.Posi
 		if err != nil {
 			return err
 		}
-		takesHoles := r.fills[id] != nil || r.wanted[id] != nil && t.HasKeys()
+		takesHoles := r.fills[id] != nil || r.wanted[id] != nil && t.AllowsHoles()
 		// While records of the topic lie ahead of the scanner, a hole up to its end would replace them.
 		if !takesHoles || t.PositionAfter > at {
 			continue
@@ -159,8 +159,8 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 	switch isFill := w.gaps == nodev1.GapRule_GAP_RULE_HOLES; {
 	case err != nil:
 		return err
-	case isFill && to > lowest && !t.HasKeys():
-		// Without keys, every record above the floor exists. A hole would drop it from the copy permanently.
+	case isFill && to > lowest && !t.AllowsHoles():
+		// In this topic, every record above the floor exists. A hole would drop it from the copy permanently.
 		return catalog.ErrRestoring
 	case w.next < lowest && !isFill, to > lowest && !w.hasKeys:
 		return r.refuseKeys(&t, w)

@@ -2,7 +2,6 @@ package read
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"google.golang.org/grpc/mem"
@@ -85,54 +84,5 @@ func recordBytes(batches []record.Batch) (n int) {
 // Read returns batches of t, starting exactly at the given offset. Their total size stays within the limit, unless the
 // first batch alone is larger. Their records may point into the memory of r.
 func (r *Buffer) Read(from *catalog.Catalog, t catalog.Topic, off record.Offset, limit int) ([]record.Batch, error) {
-	got, err := from.Read(t, off, limit, r.Get)
-	if err != nil {
-		return nil, err
-	}
-	batches := got[:0]
-	bytes := 0
-	for _, g := range got {
-		b, err := trimBefore(g, off)
-		if err != nil {
-			return nil, err
-		}
-		bytes += len(b.Records)
-		// The first batch passes at any size, or a reader could never get past a large one.
-		if len(batches) > 0 && bytes > limit {
-			break
-		}
-		if len(batches) > 0 && b.First != batches[len(batches)-1].Next() {
-			// Readers continue after the last batch, so they would skip or repeat records unnoticed.
-			return nil, fmt.Errorf("read from %d: batch at %d does not follow %d", off, b.First, batches[len(batches)-1].Next())
-		}
-		batches = append(batches, b)
-	}
-	if len(batches) == 0 {
-		return nil, fmt.Errorf("read from %d: no batch", off)
-	}
-	return batches, nil
-}
-
-// trimBefore returns the batch without the records before the given offset.
-func trimBefore(g record.Batch, off record.Offset) (record.Batch, error) {
-	b := g
-	if b.IsHole() && b.Has(off) {
-		b.First = off
-		b.Position = g.PositionOf(off)
-		b.Count = uint32(g.Next() - off)
-	}
-	for b.First < off && b.Count > 0 {
-		_, rest, err := record.Cut(b.Records)
-		if err != nil {
-			return b, err
-		}
-		b.First++
-		b.Position++
-		b.Count--
-		b.Records = rest
-	}
-	if b.Count == 0 {
-		return b, fmt.Errorf("batch at %d ends before %d", g.First, off)
-	}
-	return b, nil
+	return from.ReadFrom(t, off, limit, r.Get)
 }

@@ -171,7 +171,7 @@ func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
 // sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate, memory or the bucket
 // allows none within the heartbeat interval.
 func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCall, heartbeat time.Duration) (err error) {
-	canSend := f.offset < f.topic.Next
+	canSend := f.offset < f.topic.ReadEnd()
 	if canSend {
 		canSend, err = f.by.Rates.WaitRead(ctx, f.by.Principal, heartbeat)
 		if err != nil {

@@ -230,9 +230,9 @@ func (q *readCall) wait(ctx context.Context, off record.Offset) error {
 }
 
 // waitFor waits until the record at the given offset is readable, or until the time limit expires. A timeout is not an
-// error: the caller compares the offset with q.topic.Next.
+// error: the caller compares the offset with q.topic.ReadEnd.
 func (q *readCall) waitFor(ctx context.Context, off record.Offset, timeout time.Duration) error {
-	if q.lookupLocal() == nil && off < q.topic.Next {
+	if q.lookupLocal() == nil && off < q.topic.ReadEnd() {
 		return nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, timeout)
@@ -279,7 +279,7 @@ func (q *readCall) checkPastEnd(ctx context.Context, off record.Offset) error {
 // does not wait for the topic's next record, but responds at once that it does not exist yet.
 func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leaderWaits bool) error {
 	off := q.offset
-	if off < q.topic.Next {
+	if off < q.topic.ReadEnd() {
 		return nil
 	}
 	ctx, release := q.by.UntilPartitioned(ctx)
@@ -290,10 +290,10 @@ func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leade
 			return err
 		}
 	}
-	if err := q.waitFor(ctx, off, timeout); err != nil || off < q.topic.Next {
+	if err := q.waitFor(ctx, off, timeout); err != nil || off < q.topic.ReadEnd() {
 		return err
 	}
-	if err := q.checkPastEnd(ctx, off); err != nil || off < q.topic.Next {
+	if err := q.checkPastEnd(ctx, off); err != nil || off < q.topic.ReadEnd() {
 		return err
 	}
 	return q.s.Progress.BehindError() // the topic has grown up to this offset, but has no record there yet

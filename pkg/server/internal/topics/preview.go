@@ -124,7 +124,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	p.RetainSeconds = uint64((age + time.Second - 1) / time.Second)
 	p.Records = uint64(max(end, lowest) - lowest)
-	hasHolesOrPins := t.HasKeys() || next.KeepUnfinished && queues.Has(lowest, end)
+	hasHolesOrPins := t.AllowsHoles() || next.KeepUnfinished && queues.Has(lowest, end)
 	p.AtMost = e.hasGuessed || p.Records > 0 && hasHolesOrPins
 	return p
 }

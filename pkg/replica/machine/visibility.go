@@ -1,0 +1,23 @@
+package machine
+
+import (
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// Visibility returns what a reader may see of t in the files that m names, and in the log that follows them.
+func (t *Topic) Visibility(m *manifest.Manifest) manifest.Visibility {
+	return m.Visibility(manifest.Partition{
+		ID: t.ID, Next: t.Next, Floor: t.Floor, FirstPin: t.Pins.From,
+		HasKeys: t.HasKeys() || t.Keys.Since > 0, Through: t.Keys.Through, Clean: t.Keys.Clean,
+	})
+}
+
+// noFiles serves the two questions below, which concern only offsets, and so do not depend on any file.
+var noFiles manifest.Manifest
+
+// ReadEnd returns the offset at which the readers of t stop and wait. See [manifest.Visibility.End].
+func (t *Topic) ReadEnd() record.Offset { return t.Visibility(&noFiles).End() }
+
+// AllowsHoles reports whether offsets above the floor of t may lack a record. See [manifest.Visibility.AllowsHoles].
+func (t *Topic) AllowsHoles() bool { return t.Visibility(&noFiles).AllowsHoles() }

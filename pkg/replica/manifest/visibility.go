@@ -1,0 +1,139 @@
+package manifest
+
+import (
+	"math"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Visibility says what a reader may see of one partition. It is immutable.
+//
+// Files can hold more than a reader may see. For example, an erased value stays in its pack until the next purge. So all
+// code that takes records from files asks this type: reads by offset and by key, backups, mirrors, packing, and the tools for
+// a stopped node. It answers four questions:
+//
+//	what does a stored batch show?        Show, ShowAll, Hides and Includes
+//	where do readers stop?                End
+//	can an offset lack a record?          AllowsHoles and IsSparse
+//	are cached records still valid?       Version
+//
+// Each protocol decides for itself how it presents a placeholder or a hole.
+type Visibility struct {
+	partition   Partition
+	erased      Erasures
+	lastErasure uint64 // the index of the newest entry that has erased records of any topic
+
+	// These two are set only for a reader of older files. See InOlderFiles.
+	erasedEarlier Erasures
+	purged        *PurgedErasures
+}
+
+// Partition is what Visibility needs to know of a partition's replicated state.
+type Partition struct {
+	ID       uint64
+	Next     record.Offset   // the offset of its next append
+	Floor    record.Position // the reader's floor. For a queue, it lies below the pinned records
+	FirstPin record.Offset
+	HasKeys  bool
+	// Through and Clean are those of Compaction.
+	Through, Clean record.Offset
+}
+
+// Stored returns the Partition for a pass over files, which takes whatever offsets it finds there.
+func Stored(id uint64) Partition { return Partition{ID: id, Next: math.MaxUint64} }
+
+// Visibility returns the visibility of a partition in the files that m names, and in the log that follows them.
+func (m *Manifest) Visibility(p Partition) Visibility {
+	return Visibility{partition: p, erased: m.Erasures, lastErasure: m.Urgent}
+}
+
+// Visibility returns what the batches that r retains show. topic is the id of the partition that r belongs to.
+func (r *Rule) Visibility(topic uint64) Visibility {
+	return Visibility{partition: Stored(topic), erased: r.Erased}
+}
+
+// CanShow reports whether the visibilities of m are valid for records that were read under an older manifest. They are not
+// after a purge, which removes the erased values from the files and then forgets the erasures. The reader must then read
+// those records again, or use InOlderFiles.
+func (m *Manifest) CanShow(older *Manifest) bool { return m.Purged == older.Purged }
+
+// InOlderFiles returns v for a reader that keeps the files of an older manifest, as a backup does. Those files still have
+// values that were purged since. purged lists the erasures that came after the older manifest and were purged too. It may be nil.
+func (v Visibility) InOlderFiles(older *Manifest, purged *PurgedErasures) Visibility {
+	v.erasedEarlier = older.Erasures
+	v.purged = purged
+	return v
+}
+
+// Show changes a stored batch into what a reader sees: each erased record becomes a placeholder. It does not write to the
+// memory of b.Records, which other readers may share. Showing a batch again changes nothing.
+func (v Visibility) Show(b *record.Batch) {
+	id := v.partition.ID
+	if len(v.erasedEarlier) > 0 {
+		v.erasedEarlier.Hide(id, b)
+	}
+	if len(v.erased) > 0 {
+		v.erased.Hide(id, b)
+	}
+	if v.purged != nil {
+		v.purged.Hide(id, b)
+	}
+}
+
+// ShowAll is Show for the consecutive batches of one read. It also drops the offsets from End on, since the files may be
+// newer than the partition's state. It reuses the slice.
+func (v Visibility) ShowAll(batches []record.Batch) []record.Batch {
+	for i := range batches {
+		b := &batches[i]
+		if b.First >= v.End() {
+			return batches[:i]
+		}
+		if b.Next() > v.End() {
+			*b = b.Within(b.First, v.End())
+		}
+		v.Show(b)
+	}
+	return batches
+}
+
+// Hides reports whether Show changes any of the offsets [from, to). If it does not, a caller may trust what an index says
+// about them, or copy their files unread.
+func (v Visibility) Hides(from, to record.Offset) bool {
+	id := v.partition.ID
+	if v.purged != nil && v.purged.overlap(id, from, to) {
+		return true
+	}
+	return len(v.erased.In(id, from, to)) > 0 || len(v.erasedEarlier.In(id, from, to)) > 0
+}
+
+// Includes reports whether a record that an index lists exists for the reader. Indexes keep the entries of records that
+// retention has deleted, and another reader may have extended an index beyond the moment of this one.
+func (v Visibility) Includes(offset record.Offset, position record.Position) bool {
+	return position >= v.partition.Floor && offset < v.partition.Next
+}
+
+// End returns the offset at which readers stop and wait. Code that means where the next append goes, such as a condition or
+// a consumer's lag, uses the partition's Next instead.
+func (v Visibility) End() record.Offset { return v.partition.Next }
+
+// AllowsHoles reports whether offsets above the floor may lack a record. If not, a missing record there is a fault, and a
+// reader must fail instead of skipping it.
+func (v Visibility) AllowsHoles() bool { return v.partition.HasKeys }
+
+// IsSparse reports whether the packs may simply leave out offsets, as they do once compaction has removed records. A read
+// must then make up the holes.
+func (v Visibility) IsSparse() bool { return v.partition.Through > 0 }
+
+// Version changes whenever records of the partition may have been deleted, erased or compacted. An append leaves it as it is.
+// A cache takes it before it reads: a later one could make a value look current that was erased during the read.
+func (v Visibility) Version() Version {
+	p := v.partition
+	return Version{id: p.ID, floor: p.Floor, firstPin: p.FirstPin, through: p.Through, clean: p.Clean, lastErasure: v.lastErasure}
+}
+
+// Version is the result of Visibility.Version. Compare two with ==. No partition has the zero value.
+type Version struct {
+	id, lastErasure          uint64
+	floor                    record.Position
+	firstPin, through, clean record.Offset
+}

@@ -1,0 +1,78 @@
+package manifest_test
+
+import (
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+var plain = []byte{0x0a, 1, 'x'}
+
+func batchOf(first record.Offset, records ...[]byte) record.Batch {
+	b := record.Batch{First: first, Position: 100 + record.Position(first), Count: uint32(len(records))}
+	for _, rec := range records {
+		b.Records = record.AppendToBatch(b.Records, rec)
+	}
+	return b
+}
+
+func erasureOf(topic uint64, offset record.Offset) manifest.Erasures {
+	return manifest.Erasures{{Range: manifest.Range{From: offset, To: offset + 1}, Topic: topic}}
+}
+
+// A reader that hid erasures by itself would miss the next reason to hide a record.
+func TestOnlyVisibilityHidesRecords(t *testing.T) {
+	pkg := os.DirFS("../..")
+	require.NoError(t, fs.WalkDir(pkg, ".", func(path string, _ fs.DirEntry, err error) error {
+		isProduct := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go")
+		if err != nil || !isProduct || strings.HasPrefix(path, "replica/manifest/") {
+			return err
+		}
+		source, err := fs.ReadFile(pkg, path)
+		require.False(t, strings.Contains(string(source), ".Hide("), "pkg/%s calls Hide; use Visibility.Show", path)
+		return err
+	}))
+}
+
+func TestAReadEndsAtTheEndAndHidesErasedRecords(t *testing.T) {
+	m := manifest.Manifest{Erasures: append(erasureOf(1, 1), erasureOf(2, 0)...)}
+	stored := batchOf(0, plain, plain)
+	shown := m.Visibility(manifest.Partition{ID: 1, Next: 3}).ShowAll([]record.Batch{stored, batchOf(2, plain, plain), batchOf(4, plain)})
+	require.Equal(t, []record.Batch{batchOf(0, plain, record.Placeholder), batchOf(2, plain)}, shown)
+	require.Equal(t, batchOf(0, plain, plain), stored, "other readers may share the stored records")
+
+	hole := record.Batch{First: 2, Position: 102, Count: 9}
+	require.Equal(t, []record.Batch{{First: 2, Position: 102, Count: 1}}, m.Visibility(manifest.Partition{ID: 1, Next: 3}).ShowAll([]record.Batch{hole}))
+}
+
+func TestOlderFilesHideTheErasuresOfAllTimes(t *testing.T) {
+	older := manifest.Manifest{Erasures: erasureOf(1, 0)}
+	purged := new(manifest.PurgedErasures).With(erasureOf(1, 1))
+	current := manifest.Manifest{Head: manifest.Head{Purged: 7}, Erasures: erasureOf(1, 2)}
+	require.False(t, current.CanShow(&older))
+
+	v := current.Visibility(manifest.Stored(1)).InOlderFiles(&older, purged)
+	b := batchOf(0, plain, plain, plain, plain)
+	v.Show(&b)
+	require.Equal(t, batchOf(0, record.Placeholder, record.Placeholder, record.Placeholder, plain), b)
+	for offset := range record.Offset(4) {
+		require.Equal(t, offset < 3, v.Hides(offset, offset+1), "offset %d", offset)
+	}
+}
+
+func TestAVersionChangesWithAllButAnAppend(t *testing.T) {
+	var m manifest.Manifest
+	before := m.Visibility(manifest.Partition{ID: 1}).Version()
+	require.Equal(t, before, m.Visibility(manifest.Partition{ID: 1, Next: 9}).Version())
+	for _, p := range []manifest.Partition{{ID: 2}, {ID: 1, Floor: 1}, {ID: 1, FirstPin: 1}, {ID: 1, Through: 1}, {ID: 1, Clean: 1}} {
+		require.NotEqual(t, before, m.Visibility(p).Version(), "%+v", p)
+	}
+	require.True(t, m.Erase(&manifest.Erase{Topic: 1, Ranges: []manifest.Range{{From: 0, To: 1}}}, 5, 9))
+	require.NotEqual(t, before, m.Visibility(manifest.Partition{ID: 1}).Version())
+}
