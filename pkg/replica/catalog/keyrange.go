@@ -88,7 +88,7 @@ func (k *topicKeys) findBackward(hash record.KeyHash, from, until record.Offset,
 			below := until
 			for range limit {
 				r, ok := k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: isTombstone}, below)
-				if !ok || r.Offset < from || r.Position < k.Floor {
+				if !ok || r.Offset < from || !k.includes(&r) {
 					break
 				}
 				rows = append(rows, r)
@@ -132,60 +132,32 @@ func (c *Catalog) scanKeyBackward(id uint64, q *KeyRange) (KeyPage, error) {
 		return KeyPage{}, err
 	}
 	s := keyScan{KeyPage: KeyPage{Topic: t.with(q.Patience)}, c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
-	err = s.historyBackward(max(lowest, q.From), min(q.Until, t.Next), &q.KeyQuery)
-	if c.KeysOf(id).Through > 0 { // compaction may have removed a record for one that the scan does not reach
+	err = s.historyBackward(max(lowest, q.From), min(q.Until, t.ReadEnd()), &q.KeyQuery)
+	if c.Visibility(&t).IsSparse() { // compaction may have removed a record for one that the scan does not reach
 		err = ErrNotIndexed
 	}
 	return s.KeyPage, err
 }
 
-// historyBackward fills the page from [lowest, end), newest first. Topics can only be read forwards, so it goes back in growing
-// windows.
-func (s *keyScan) historyBackward(lowest, end record.Offset, q *KeyQuery) (err error) {
-	var window []record.Batch // the newest matches of the current window that fit the page, oldest first
-	size := 0                 // of the page and the window
-	isFull := func(inWindow, bytes int) bool {
-		return inWindow > 0 && (len(s.Records)+inWindow >= q.MaxRecords || bytes >= q.MaxBytes)
+// historyBackward fills the page from [lowest, end), newest first.
+func (s *keyScan) historyBackward(lowest, end record.Offset, q *KeyQuery) error {
+	m, p := s.backwardIn(lowest, end)
+	size := 0
+	isFull := false
+	isUnfinished, err := s.search(m, func(b pooledBatch) bool {
+		s.Records = append(s.Records, b.Batch)
+		size += len(b.Records)
+		isFull = len(s.Records) >= q.MaxRecords || size >= q.MaxBytes
+		return !isFull
+	})
+	switch {
+	case isFull:
+		s.Next = s.Records[len(s.Records)-1].First
+	case isUnfinished:
+		s.Next = p.offset
+	default:
+		s.Next = min(lowest, end)
 	}
-	take := func(one record.Batch) bool {
-		window = append(window, one)
-		size += len(one.Records)
-		for isFull(len(window)-1, size-len(window[0].Records)) {
-			size -= len(window[0].Records)
-			window[0] = record.Batch{} // frees its memory
-			window = window[1:]
-		}
-		return true
-	}
-	s.Next = end
-	s.More = lowest < end
-	for width, isLast := record.Offset(firstWindow), false; s.More && !isLast; {
-		begin := s.Next - min(width, s.Next-lowest)
-		hasProgress := s.Next < end
-		before := s.Scanned
-		for at := begin; at < s.Next; {
-			if hasProgress && s.isSpent() {
-				return nil
-			}
-			at, err = s.step(at, s.Next, take)
-			if hasProgress && pack.IsPending(err) {
-				return nil
-			} else if err != nil {
-				return err
-			}
-		}
-		isLast = isFull(len(window), size)
-		if isLast {
-			begin = window[0].First // take may have dropped older matches, which belong to the next page
-		}
-		slices.Reverse(window)
-		s.Records = append(s.Records, window...)
-		window = nil
-		s.Next = begin
-		s.More = lowest < begin
-		if s.Scanned-before < keyScanBytes/8 {
-			width = min(2*width, begin)
-		}
-	}
-	return nil
+	s.More = lowest < s.Next
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -15,10 +16,6 @@ const (
 	// A scan returns at one of these limits. A proxy leaves a node that is silent for a second.
 	keyScanBytes = 16 << 20
 	keyScanTime  = 200 * time.Millisecond
-
-	keyScanStep = 256 << 10
-	// firstWindow is how many records a scan for the newest one reads whatever they cost, so that each call makes progress.
-	firstWindow = 16
 )
 
 // ReadOrScanKey is ReadKey, but scans a limited part of a topic that has no index. It returns ErrNotIndexed if that could
@@ -38,13 +35,13 @@ func (c *Catalog) ReadOrScanKey(id uint64, q KeyQuery) (KeyPage, error) {
 	switch t := &s.Topic; {
 	case err != nil:
 	case q.OnlyNewest:
-		err = s.newest(lowest, min(cmp.Or(q.ScanBefore, t.Next), t.Next))
+		err = s.newest(lowest, min(cmp.Or(q.ScanBefore, t.ReadEnd()), t.ReadEnd()))
 	case !q.WithDeleted && (t.Keys.TombstoneEnd > 0 || t.Config.Keys == record.KeysNewest):
 		err = ErrNotIndexed
 	default:
 		err = s.history(max(lowest, q.From), &q)
 	}
-	if c.KeysOf(id).Through > 0 { // compaction may have removed a record for one that the scan does not reach
+	if c.Visibility(&s.Topic).IsSparse() { // compaction may have removed a record for one that the scan does not reach
 		err = ErrNotIndexed
 	}
 	return s.KeyPage, err
@@ -64,14 +61,15 @@ func (s *keyScan) isSpent() bool { return s.Scanned >= keyScanBytes || time.Now(
 func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 	size, isFull := 0, false
 	s.Next = from
-	for s.Next < s.Topic.Next && err == nil && !s.More {
-		s.Next, err = s.step(s.Next, s.Topic.Next, func(one record.Batch) bool {
+	end := s.Topic.ReadEnd()
+	for s.Next < end && err == nil && !s.More {
+		s.Next, err = s.step(s.Next, func(one record.Batch) bool {
 			s.Records = append(s.Records, one)
 			size += len(one.Records)
 			isFull = len(s.Records) >= q.MaxRecords || size >= q.MaxBytes
 			return !isFull
 		})
-		s.More = s.Next < s.Topic.Next && (isFull || s.isSpent())
+		s.More = s.Next < end && (isFull || s.isSpent())
 	}
 	if pack.IsPending(err) && s.Next > from {
 		s.More = true
@@ -80,55 +78,102 @@ func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 	return err
 }
 
-// newest searches [lowest, end). Topics can only be read forwards, so it goes back in growing windows.
-func (s *keyScan) newest(lowest, end record.Offset) (err error) {
-	var found record.Batch
-	for width, isFirst := record.Offset(firstWindow), true; end > lowest && found.Count == 0; isFirst = false {
-		begin := end - min(width, end-lowest)
-		before := s.Scanned
-		for at := begin; at < end; {
-			if !isFirst && s.isSpent() {
-				s.ScanBefore = end
-				return nil
-			}
-			at, err = s.step(at, end, func(one record.Batch) bool { found = one; return true })
-			if pack.IsPending(err) && !isFirst {
-				s.ScanBefore = end
-				return nil
-			} else if err != nil {
-				return err
-			}
-		}
-		end = begin
-		if s.Scanned-before < keyScanBytes/8 {
-			width = min(2*width, end)
-		}
-	}
-	if found.Count > 0 && record.TombstoneEnd(found.Records) == 0 {
-		s.Records = []record.Batch{found}
-	}
-	return nil
-}
-
-// step reads once from [at, end), and passes on copies of the key's records while take returns true. It returns where to continue.
-func (s *keyScan) step(at, end record.Offset, take func(record.Batch) bool) (record.Offset, error) {
+// step reads once from an offset, and passes on copies of the key's records while take returns true. It returns where to continue.
+func (s *keyScan) step(at record.Offset, take func(record.Batch) bool) (record.Offset, error) {
 	s.memory = s.memory[:0]
-	batches, err := s.c.Read(s.Topic, at, keyScanStep, growing(&s.memory))
+	batches, err := s.c.ReadFrom(s.Topic, at, maxStepBytes, growing(&s.memory))
 	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(at) < e.Lowest { // retention has overtaken the scan
 		return record.Offset(e.Lowest), nil
-	} else if err != nil || len(batches) == 0 {
-		return at, cmp.Or(err, ErrRestoring)
+	} else if err != nil {
+		return at, err
 	}
-	for _, b := range batches {
-		s.Scanned += len(b.Records)
-		for offset, rest := b.First, b.Records; len(rest) > 0 && offset < end; offset++ {
-			var rec []byte
-			rec, rest, _ = record.Cut(rest)
-			if offset >= at && bytes.Equal(record.KeyField(rec), s.key) &&
-				!take(record.Batch{First: offset, Position: b.PositionOf(offset), Count: 1, Timestamp: b.Timestamp, Records: record.AppendToBatch(nil, rec)}) {
-				return offset + 1, nil
+	for i := range batches {
+		s.Scanned += len(batches[i].Records)
+		for one := range recordsWithKey(&batches[i], s.key) {
+			if !take(one) {
+				return one.Next(), nil
 			}
 		}
 	}
-	return min(batches[len(batches)-1].Next(), end), nil
+	return batches[len(batches)-1].Next(), nil
+}
+
+// recordsWithKey yields a copy of each record of b that has the key.
+func recordsWithKey(b *record.Batch, key []byte) iter.Seq[record.Batch] {
+	return func(yield func(record.Batch) bool) {
+		for offset, rest := b.First, b.Records; len(rest) > 0; offset++ {
+			var rec []byte
+			rec, rest, _ = record.Cut(rest)
+			if !bytes.Equal(record.KeyField(rec), key) {
+				continue
+			}
+			one := record.Batch{First: offset, Position: b.PositionOf(offset), Count: 1, Timestamp: b.Timestamp, Records: record.AppendToBatch(nil, rec)}
+			if !yield(one) {
+				return
+			}
+		}
+	}
+}
+
+// backward returns the merge for a scan from newer records to older ones. It collects only the key's records.
+func (s *keyScan) backward() *merge {
+	m := newMerge(s.c, true)
+	m.key = s.key
+	return m
+}
+
+// backwardIn is backward for the offsets [lowest, end) of s.Topic.
+func (s *keyScan) backwardIn(lowest, end record.Offset) (*merge, *mergedPartition) {
+	m := s.backward()
+	p := m.addAtOffset(s.Topic, end, s.Topic.PositionAfter)
+	p.lowest = lowest
+	m.move(p, p.offset, p.head)
+	return m, p
+}
+
+// search passes the key's records to take, newest first, while it returns true. It reports whether it has stopped at the scan's
+// limits instead, or for the bucket. It does so only after some progress, or a client would repeat the same call forever.
+func (s *keyScan) search(m *merge, take func(pooledBatch) bool) (isUnfinished bool, _ error) {
+	start := m.frontier()
+	partitions := max(m.waiting.Len(), 1)
+	for {
+		for b, ok := m.takeFinal(); ok; b, ok = m.takeFinal() {
+			if !take(b) {
+				return false, nil
+			}
+		}
+		p, ok := m.waiting.Min()
+		if !ok {
+			return false, nil
+		}
+		hasProgress := p.head > start
+		if hasProgress && s.isSpent() {
+			return true, nil
+		}
+		// The key is often near the end, so the steps begin small. They double with each round over the partitions.
+		stepBytes := min(max(m.readBytes/partitions, minStepBytes), maxStepBytes)
+		err := m.step(p, stepBytes, noRank)
+		s.Scanned = m.readBytes
+		if hasProgress && pack.IsPending(err) {
+			return true, nil
+		} else if err != nil {
+			return false, err
+		}
+		m.shrinkPool(maxStepBytes)
+	}
+}
+
+// newest searches [lowest, end) for the key's last record.
+func (s *keyScan) newest(lowest, end record.Offset) error {
+	m, p := s.backwardIn(lowest, end)
+	isUnfinished, err := s.search(m, func(b pooledBatch) bool {
+		if record.TombstoneEnd(b.Records) == 0 {
+			s.Records = []record.Batch{b.Batch}
+		}
+		return false
+	})
+	if isUnfinished {
+		s.ScanBefore = p.offset
+	}
+	return err
 }

@@ -49,8 +49,12 @@ func (c *Catalog) Rows(base string) ([]Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	var rows []Topic
-	for _, name := range c.rowNames(base) {
+	names := c.rowNames(base)
+	if names == nil {
+		return nil, ErrNotFound
+	}
+	rows := make([]Topic, 0, len(names))
+	for _, name := range names {
 		t, err := c.topicAt(name, position)
 		if err != nil && name == base {
 			return nil, err
@@ -60,9 +64,6 @@ func (c *Catalog) Rows(base string) ([]Topic, error) {
 			t = Topic{Topic: machine.Topic{ID: staged.ID, Name: name, Config: staged.Config}, Position: position}
 		}
 		rows = append(rows, t)
-	}
-	if rows == nil {
-		return nil, ErrNotFound
 	}
 	return rows, nil
 }

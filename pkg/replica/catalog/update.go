@@ -118,6 +118,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	}
 	firstNewID := c.summary.NextID
 	c.staged = m.Next
+	c.applied = m.Applied
 	c.summary = m.Summary()
 	c.bytes = m.Bytes
 	c.links = m.Links()

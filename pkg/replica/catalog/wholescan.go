@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 // scansPositions marks a ScanBefore that is a position. One without it is an offset from before the topic grew.
@@ -30,85 +29,34 @@ func (c *Catalog) ReadOrScanKeyOfAll(id uint64, q KeyQuery) (KeyPage, error) {
 	if err != nil || partitions[0].ID != id {
 		return page, cmp.Or(err, ErrNotFound)
 	}
-	s := wholeScan{keyScan{c: c, key: q.Key, until: time.Now().Add(keyScanTime)}, partitions}
-	err = s.run(&q)
+	s := keyScan{c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
+	err = s.newestOfAll(partitions, &q)
 	if c.KeysOf(id).Since > 0 { // the topic has just got keys, so it may have tombstones
 		err = ErrNotIndexed
 	}
 	return s.KeyPage, err
 }
 
-// wholeScan searches all partitions backwards, in growing windows of positions.
-type wholeScan struct {
-	keyScan
-	partitions []Topic
-}
-
-func (s *wholeScan) run(q *KeyQuery) error {
-	whole := s.partitions[0]
-	floor := whole.Position
-	for i := range s.partitions {
-		t := &s.partitions[i]
-		t.patience = q.Patience
-		whole.PositionAfter = max(whole.PositionAfter, t.PositionAfter)
-		if t.HasRecords() {
-			floor = min(floor, t.Floor)
-		}
-	}
-	end := whole.PositionAfter
+// newestOfAll searches all partitions backwards for the key's last record.
+func (s *keyScan) newestOfAll(partitions []Topic, q *KeyQuery) error {
+	s.Topic = partitions[0]
+	end := s.Topic.Position
 	if q.ScanBefore >= scansPositions {
 		end = min(end, record.Position(q.ScanBefore-scansPositions))
 	}
-	width := record.Position(firstWindow * len(s.partitions))
-	for isFirst := true; end > floor && s.Records == nil; isFirst = false {
-		begin := end - min(width, end-floor)
-		before := s.Scanned
-		err := s.search(begin, end, !isFirst)
-		if errors.Is(err, errScanSpent) || pack.IsPending(err) && !isFirst {
-			s.Records = nil // an unsearched partition may have a later record
-			s.ScanBefore = scansPositions + record.Offset(end)
-			break
-		}
-		if err != nil {
-			return err
-		}
-		end = begin
-		if s.Scanned-before < keyScanBytes/2 {
-			width *= 4
-		}
+	m := s.backward()
+	for _, t := range partitions {
+		m.addAtPosition(t.with(q.Patience), end)
+		// The caller's session must cover every partition, or a slower node could return an older record next.
+		s.Topic.PositionAfter = max(s.Topic.PositionAfter, t.PositionAfter)
 	}
-	s.Topic = whole
-	return nil
-}
-
-var errScanSpent = errors.New("the scan has reached its limit")
-
-// search puts the key's last record among the positions [begin, end) into the page.
-func (s *wholeScan) search(begin, end record.Position, mayStop bool) error {
-	take := func(one record.Batch) bool {
-		if s.Records == nil || one.Position > s.Records[0].Position {
-			s.Records = []record.Batch{one}
-			s.Partitions = []KeyPartition{{partitionOf(s.Topic.Name), s.Topic.ID}}
-		}
-		return true
+	isUnfinished, err := s.search(m, func(b pooledBatch) bool {
+		s.Records = []record.Batch{b.Batch}
+		s.Partitions = []KeyPartition{{b.partition.number, b.partition.ID}}
+		return false
+	})
+	if isUnfinished {
+		s.ScanBefore = scansPositions + record.Offset(m.positionAt(m.frontier()))
 	}
-	for _, t := range s.partitions {
-		if max(begin, t.Floor) >= min(end, t.PositionAfter) {
-			continue
-		}
-		s.Topic = t
-		at, beginErr := s.c.OffsetFrom(t, begin)
-		to, endErr := s.c.OffsetFrom(t, end)
-		err := cmp.Or(beginErr, endErr)
-		for at < to && err == nil {
-			if mayStop && s.isSpent() {
-				return errScanSpent
-			}
-			at, err = s.step(at, to, take)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }

@@ -1,0 +1,399 @@
+package catalog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// A forward Reader never skips a record silently. It fails with one of the first two errors instead.
+var (
+	// ErrRecordsMissed reports that a trim or retention has deleted records that the reader had yet to read.
+	ErrRecordsMissed = errors.New("records were deleted before they were read")
+	// ErrTombstonesMissed reports that compaction may have removed a tombstone for a record that the reader has got (K2).
+	ErrTombstonesMissed = errors.New("tombstones expired before they were read")
+	// ErrBookmark refuses a bookmark that is malformed, or comes from another cluster or another query.
+	ErrBookmark = errors.New("invalid bookmark")
+)
+
+// AllPartitions is the Partition of a Query for a whole topic.
+const AllPartitions = -1
+
+// Query says what a Reader reads.
+type Query struct {
+	Cluster   string // the cluster's id. Positions mean other records in another cluster, such as a mirror's target
+	Topic     string // without a partition's suffix
+	Partition int    // a number, or AllPartitions
+
+	// Backward reverses the order of the batches. The records within a batch stay in ascending order.
+	Backward bool
+
+	// The reader begins at a Position or at Offsets. Forward, it reads the records from there on. Backward, it reads those
+	// before it, so math.MaxUint64 begins with the newest record.
+	Position record.Position
+	// Offsets has an offset for some partitions, by number. The others are read whole. If it is not nil, Position is ignored.
+	Offsets map[int]record.Offset
+	// Bookmark, if not empty, continues an earlier reader. The other fields must be as they were for that one, apart from
+	// Position and Patience. The offsets of 1,000 partitions would not fit into a bookmark.
+	Bookmark string
+
+	Patience pack.Patience
+}
+
+// PartitionBatch is a batch of a Reader.
+type PartitionBatch struct {
+	record.Batch
+	Partition   int
+	PartitionID uint64
+}
+
+// Reader reads one partition or a whole topic in the order of positions, and follows the topic as it gets more partitions. It
+// returns no holes, and erased records as placeholders. One goroutine uses it. It needs no Close.
+//
+// Callers may rely on the order of each partition and of each key. The order between different keys of different partitions
+// is no promise, since partitions may one day lie in several logs.
+type Reader struct {
+	c     *Catalog
+	query Query
+	merge *merge
+
+	topicID    uint64 // the lowest id among the partitions; 0 until the first lookup
+	partitions map[int]*readPartition
+	logEnd     record.Position // the moment of the last lookup
+	view       *View           // from before the oldest batch in the pool was read
+
+	// position divides the records that Read has returned from those that it has not.
+	position record.Position
+	resumed  *readerBookmark // it is nil once the reader is known to have missed nothing since that bookmark
+	bookmark readerBookmark  // after the last page
+}
+
+// readPartition is what a Reader knows of a partition besides the merge's progress.
+type readPartition struct {
+	*mergedPartition
+	// returned is the offset up to which Read has returned the records. The merge may be ahead of it.
+	returned record.Offset
+	// lowestClean is the lowest clean offset that was in force during the reads (K2).
+	lowestClean record.Offset
+}
+
+// NewReader returns a reader. It reads nothing yet, and its only error is ErrBookmark.
+func (c *Catalog) NewReader(q Query) (*Reader, error) {
+	r := &Reader{c: c, query: q, merge: newMerge(c, q.Backward), partitions: make(map[int]*readPartition), position: q.Position}
+	if q.Offsets != nil {
+		r.position = 0
+		if q.Backward {
+			r.position = math.MaxUint64
+		}
+	}
+	if q.Bookmark == "" {
+		return r, nil
+	}
+	b, err := parseBookmark(q.Bookmark, &q)
+	if err != nil {
+		return nil, err
+	}
+	r.resumed = &b
+	r.bookmark = b
+	r.topicID = b.topicID
+	r.position = b.position
+	return r, nil
+}
+
+// Bookmark returns an opaque text with which another reader continues after the last page, on any node of the cluster. It has
+// at most 100 characters, all safe in a URL. Before the first successful Read, it is the bookmark of the query.
+func (r *Reader) Bookmark() string {
+	if r.bookmark.topicID == 0 {
+		return ""
+	}
+	return r.bookmark.encode(&r.query)
+}
+
+// Read returns the next batches: as many as fit in maxBytes, but at least one. It returns none at the end of the topic, and
+// does not wait for more. The buffer function may provide the memory, as in Catalog.Read.
+//
+// Besides the errors above, it returns those of Catalog.Read, and ErrNotFound once the topic is deleted. After an error, Read
+// may be called again, and skips nothing. It keeps what it has read so far, so with pack.NoWait it gets further each time.
+func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
+	for {
+		if err := r.lookUp(); err != nil {
+			return nil, err
+		}
+		if p := r.soleSource(); p != nil {
+			page, err := r.readDirectly(p, maxBytes, buffer)
+			if len(page) > 0 || err != nil {
+				return page, err
+			}
+			continue // it has passed only holes
+		}
+		fillErr := r.fill(maxBytes)
+		view := r.c.View()
+		if !view.CanShow(&r.view.Manifest) {
+			r.merge.emptyPool() // the pool may have a value whose erasure is forgotten by now
+			continue
+		}
+		return r.takePage(view, fillErr)
+	}
+}
+
+// lookUp updates the partitions to the current moment, and adds new ones.
+func (r *Reader) lookUp() error {
+	// A node that lags has lower floors and horizons, so its sums could cancel out a loss.
+	if r.resumed != nil && r.c.Version() < r.resumed.index {
+		return ErrRestoring
+	}
+	if r.merge.pool.Len() == 0 {
+		r.view = r.c.View()
+	}
+	topics, err := r.findPartitions()
+	if err != nil {
+		return err
+	}
+	r.logEnd = topics[0].Position
+	if r.query.Backward && r.position == math.MaxUint64 {
+		r.position = r.logEnd
+	}
+	if r.logEnd < r.position { // the records up to the position have yet to come, and would be taken for later ones
+		return ErrRestoring
+	}
+	isFirst := len(r.partitions) == 0
+	if isFirst {
+		if err := r.checkOffsets(topics); err != nil {
+			return err
+		}
+	}
+	for _, t := range topics {
+		t = t.with(r.query.Patience)
+		switch p := r.partitions[partitionOf(t.Name)]; {
+		case p == nil:
+			r.add(t, isFirst)
+		case p.ID != t.ID:
+			return ErrNotFound
+		default:
+			p.Topic = t
+			p.lowestClean = min(p.lowestClean, t.Keys.Clean)
+			r.merge.move(p.mergedPartition, p.offset, p.head) // it may have new records
+		}
+	}
+	return nil
+}
+
+// findPartitions returns the partitions of the query at one moment.
+func (r *Reader) findPartitions() (topics []Topic, err error) {
+	if r.query.Partition == AllPartitions {
+		topics, err = r.c.Rows(r.query.Topic)
+	} else {
+		topics = make([]Topic, 1)
+		topics[0], err = r.c.Find(record.RowName(r.query.Topic, r.query.Partition))
+	}
+	if err != nil {
+		return nil, err
+	}
+	// Partition 0 cannot stand for the topic, since a topic of dead letters may get it after other partitions.
+	id := slices.MinFunc(topics, func(a, b Topic) int { return cmp.Compare(a.ID, b.ID) }).ID
+	r.topicID = cmp.Or(r.topicID, id)
+	if id != r.topicID { // the name belongs to a new topic
+		return nil, ErrNotFound
+	}
+	return topics, nil
+}
+
+// checkOffsets refuses a start beyond the end of a partition, or in a partition that does not exist.
+func (r *Reader) checkOffsets(topics []Topic) error {
+	for number, offset := range r.query.Offsets {
+		i, exists := slices.BinarySearchFunc(topics, number, func(t Topic, number int) int { return partitionOf(t.Name) - number })
+		switch {
+		case !exists && offset > 0:
+			return fmt.Errorf("partition %d: %w", number, ErrNotFound)
+		case exists && offset > topics[i].Next:
+			return fmt.Errorf("partition %d: %w", number, r.c.OutOfRange(topics[i], offset))
+		}
+	}
+	return nil
+}
+
+// add starts a partition. isFirst is false for one that the topic has got while the reader ran.
+func (r *Reader) add(t Topic, isFirst bool) {
+	p := &readPartition{lowestClean: t.Keys.Clean}
+	start, hasStart := r.query.Offsets[partitionOf(t.Name)]
+	switch {
+	case !isFirst:
+		// Forward, all its records are due, so a start by position could hide that retention has deleted some. Backward, none is.
+		p.mergedPartition = r.merge.addAtOffset(t, 0, r.position)
+	case hasStart && r.resumed == nil:
+		p.mergedPartition = r.merge.addAtOffset(t, start, r.position)
+	default:
+		p.mergedPartition = r.merge.addAtPosition(t, r.position)
+	}
+	r.partitions[p.number] = p
+	if p.isLocated {
+		r.noteStart(p)
+	}
+}
+
+// noteStart follows the search for a partition's first offset. A resumed reader may not yet have reached the start that the
+// query gives the partition.
+func (r *Reader) noteStart(p *readPartition) {
+	offset := p.offset
+	if start, ok := r.query.Offsets[p.number]; ok && r.query.Backward {
+		offset = min(offset, start)
+	} else if ok {
+		offset = max(offset, start)
+	}
+	r.merge.move(p.mergedPartition, offset, p.head)
+	p.returned = offset
+}
+
+// soleSource returns the only partition with unread records, if a forward reader has exactly one. There is nothing to merge then.
+func (r *Reader) soleSource() *readPartition {
+	m := r.merge
+	if m.isBackward || m.waiting.Len() != 1 || m.pool.Len() > 0 || r.resumed != nil {
+		return nil
+	}
+	if p, _ := m.waiting.Min(); p.isLocated {
+		return r.partitions[p.number]
+	}
+	return nil
+}
+
+// readDirectly reads a page from one partition into the caller's memory, without a copy.
+func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
+	batches, err := r.c.ReadFrom(p.Topic, p.offset, maxBytes, buffer)
+	if err != nil {
+		return nil, r.explain(p.mergedPartition, err)
+	}
+	horizons, err := r.checkNothingMissed()
+	if err != nil {
+		return nil, err
+	}
+	page := make([]PartitionBatch, 0, len(batches))
+	head := p.head
+	for _, b := range batches {
+		if !b.IsHole() {
+			page = append(page, PartitionBatch{b, p.number, p.ID})
+			head = r.merge.rankAt(b.PositionAfter())
+		}
+	}
+	r.merge.move(p.mergedPartition, batches[len(batches)-1].Next(), head)
+	r.finishPage(page, horizons)
+	return page, nil
+}
+
+const (
+	// A step of a merge reads between these sizes. Smaller steps would cost more in system calls than they save in bytes.
+	minStepBytes = 4 << 10
+	maxStepBytes = 256 << 10
+)
+
+// fill collects batches until the pool has the next maxBytes of the topic, or all that is left.
+func (r *Reader) fill(maxBytes int) error {
+	m := r.merge
+	// At the end, each partition may have read one step too far. Together that wastes about half a page.
+	stepBytes := min(max(maxBytes/(2*max(m.waiting.Len(), 1)), minStepBytes), maxStepBytes)
+	bound := m.shrinkPool(maxBytes) // the batches from this rank on are known not to fit
+	var pending []*mergedPartition  // they wait for the bucket
+	var pendingErr error
+	defer func() {
+		m.scratch = nil // an idle reader keeps no memory
+		for _, p := range pending {
+			m.move(p, p.offset, p.head)
+		}
+	}()
+	for m.frontier() < bound && len(pending) < parallelReads {
+		p, _ := m.waiting.Min()
+		wasLocated := p.isLocated
+		switch err := m.step(p, stepBytes, bound); {
+		case pack.IsPending(err):
+			// Go on with the other partitions, so that the requests to the bucket run in parallel.
+			pendingErr = cmp.Or(pendingErr, err)
+			pending = append(pending, p)
+			m.waiting.Delete(p)
+			continue
+		case err != nil:
+			return r.explain(p, err)
+		case !wasLocated:
+			r.noteStart(r.partitions[p.number])
+		}
+		bound = min(bound, m.shrinkPool(maxBytes))
+	}
+	return pendingErr
+}
+
+// explain names the cause of a partition's failed read.
+func (r *Reader) explain(p *mergedPartition, err error) error {
+	if _, findErr := r.c.FindID(p.ID); errors.Is(findErr, ErrNotFound) {
+		return findErr
+	}
+	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && e.Offset < e.Lowest {
+		return fmt.Errorf("partition %d: %w: %w", p.number, ErrRecordsMissed, err)
+	}
+	return err
+}
+
+// takePage returns the final batches of the pool. If fill has failed, those precede the failure, and the next call meets it again.
+func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
+	first, ok := r.merge.pool.Min()
+	hasFinal := ok && first.rank <= r.merge.frontier()
+	if fillErr != nil && (!hasFinal || !r.areAllLocated()) {
+		return nil, fillErr
+	}
+	horizons, err := r.checkNothingMissed()
+	if err != nil {
+		return nil, err
+	}
+	page := make([]PartitionBatch, 0, r.merge.pool.Len())
+	for b, ok := r.merge.takeFinal(); ok; b, ok = r.merge.takeFinal() {
+		view.visibilityOf(&b.partition.Topic).Show(&b.Batch) // it may have been erased while it was in the pool
+		page = append(page, PartitionBatch{b.Batch, b.partition.number, b.partition.ID})
+	}
+	r.finishPage(page, horizons)
+	return page, nil
+}
+
+func (r *Reader) areAllLocated() bool {
+	for _, p := range r.partitions {
+		if !p.isLocated {
+			return false
+		}
+	}
+	return true
+}
+
+// finishPage notes that the caller gets a page, and makes the bookmark that follows it.
+func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
+	m := r.merge
+	reached := m.rankAt(r.position)
+	if len(page) > 0 {
+		_, reached = m.span(&page[len(page)-1].Batch)
+	}
+	// No unread record lies before the frontier. A bookmark that has passed the gap is not disturbed by a floor within it.
+	end := m.rankAt(r.logEnd)
+	if m.isBackward {
+		end = m.rankAt(0)
+	}
+	r.position = m.positionAt(max(reached, min(m.frontier(), end)))
+
+	// A hole does not move returned. A resumed reader finds its offsets by position, and may then stand before that hole again.
+	for i := range page {
+		r.partitions[page[i].Partition].returned = page[i].Next()
+	}
+	for _, p := range r.partitions {
+		if p.PositionAfter <= r.position {
+			p.returned = p.ReadEnd()
+		}
+	}
+	r.bookmark = readerBookmark{topicID: r.topicID, position: r.position, index: r.c.stagedIndex(), offsetSum: r.offsetSum(), horizonSum: horizonSum}
+}
+
+func (r *Reader) offsetSum() (sum uint64) {
+	for _, p := range r.partitions {
+		sum += uint64(p.returned)
+	}
+	return sum
+}
