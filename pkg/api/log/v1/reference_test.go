@@ -27,7 +27,7 @@ The package ~log.v1~ has four services: [Topics](#topics) for topics, cursors an
 A proxy serves them on port 8410. A method's full name is like ~log.v1.Topics/Produce~.
 If the listener requires a token, send the metadata ~authorization: Bearer <token>~.
 
-See [other languages](../guides/other-languages.md) for examples, stubs and metadata, [errors](errors.md) for what to retry, and [limits](limits.md).
+See [other languages](../sidecar/clients.md) for examples, stubs and metadata, [errors](errors.md) for what to retry, and [limits](limits.md).
 
 ~make gen~ generates this page from the .proto files.
 `
