@@ -24,6 +24,7 @@ const (
 )
 
 func TestMembersAreListedAsFailedOrLeft(t *testing.T) {
+	t.Parallel()
 	first := config("n1", membership.RoleStorage)
 	first.Tags = membership.Tags{RPCAddr: "n1.example:8400", Expect: 3, HasState: true, Version: "v1", Cluster: uuidA}
 	n1 := start(t, first)
@@ -63,6 +64,7 @@ func TestMembersAreListedAsFailedOrLeft(t *testing.T) {
 }
 
 func TestTagsSpread(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("n2", membership.RoleStorage)
 	cfg.RetryJoin = []string{n1.Addr()}
@@ -87,6 +89,7 @@ func TestTagsSpread(t *testing.T) {
 }
 
 func TestAWrongKeyOrLabelIsRefused(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	for name, change := range map[string]func(*membership.Config){
 		"wrong key":     func(c *membership.Config) { c.Key = []byte("another-key-16by") },
@@ -115,6 +118,7 @@ func TestAWrongKeyOrLabelIsRefused(t *testing.T) {
 }
 
 func TestMembersOfAnotherClusterAreKeptOut(t *testing.T) {
+	t.Parallel()
 	a := config("a1", membership.RoleStorage)
 	a.Tags.Cluster = uuidA
 	b := config("b1", membership.RoleStorage)
@@ -146,6 +150,7 @@ func TestMembersOfAnotherClusterAreKeptOut(t *testing.T) {
 
 // A member of another program, with the right key, is not listed and does no harm.
 func TestMembersWithoutARoleAreKeptOut(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	c := serf.DefaultConfig()
 	c.NodeName, c.Tags, c.LogOutput = "stranger", map[string]string{"role": "king"}, io.Discard
@@ -164,6 +169,7 @@ func TestMembersWithoutARoleAreKeptOut(t *testing.T) {
 }
 
 func TestRestartRejoinsFromTheSnapshot(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("n2", membership.RoleStorage)
 	cfg.SnapshotPath = snapshot(t)
@@ -191,6 +197,7 @@ func TestRestartRejoinsFromTheSnapshot(t *testing.T) {
 
 // All members forget a removed member. Forgetting a live member by mistake does no harm.
 func TestForget(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	join := func(id string, role membership.Role) *testMember {
 		cfg := config(id, role)
@@ -217,6 +224,7 @@ func TestForget(t *testing.T) {
 // All nodes come back at other addresses, and find each other. The proxy knows only their old addresses,
 // but they remember the proxy's.
 func TestRememberedMembersAreContactedAfterAJoin(t *testing.T) {
+	t.Parallel()
 	p1 := start(t, config("p1", membership.RoleProxy))
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.RetryJoin = snapshot(t), []string{p1.Addr()}
@@ -234,6 +242,7 @@ func TestRememberedMembersAreContactedAfterAJoin(t *testing.T) {
 
 // A proxy that was moved to another cluster must forget the old cluster's members.
 func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
+	t.Parallel()
 	blue, green := start(t, config("blue", membership.RoleStorage)), start(t, config("green", membership.RoleStorage))
 	cfg := config("p1", membership.RoleProxy)
 	cfg.SnapshotPath, cfg.RetryJoin = snapshot(t), []string{blue.Addr()}
@@ -256,6 +265,7 @@ func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
 }
 
 func TestRunJoinsAMemberThatStartsLater(t *testing.T) {
+	t.Parallel()
 	later := testutil.UnusedAddr(t)
 	cfg := config("n1", membership.RoleStorage)
 	cfg.RetryJoin = []string{later, "host.invalid:1"}
@@ -332,6 +342,7 @@ func TestLeaveEndsASlowJoin(t *testing.T) {
 }
 
 func TestOpenRefuses(t *testing.T) {
+	t.Parallel()
 	taken := start(t, config("n1", membership.RoleStorage))
 	for name, tc := range map[string]struct {
 		change  func(*membership.Config)
@@ -358,6 +369,7 @@ func TestOpenRefuses(t *testing.T) {
 }
 
 func TestAddresses(t *testing.T) {
+	t.Parallel()
 	cfg := config("n1", membership.RoleStorage)
 	cfg.BindAddr, cfg.AdvertiseAddr = "localhost:0", "127.0.0.2:7000"
 	n1 := start(t, cfg)

@@ -15,6 +15,7 @@ import (
 
 // A member finds the others before its join of a frozen node has timed out.
 func TestASilentAddressDoesNotDelayTheOthers(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct{ configured, remembered string }{ // s: a silent address, l: the live one
 		"configured":                        {"sl", ""},
 		"remembered":                        {"", "sl"},

@@ -30,6 +30,7 @@ func openWithKeys(t *testing.T, cfg Config, letters string) *Gossip {
 }
 
 func TestWhenTheKeyFileIsTaken(t *testing.T) {
+	t.Parallel()
 	// Each letter is a key. The file had only key "a" at the start.
 	for name, tc := range map[string]struct {
 		saved, file, peer, want string

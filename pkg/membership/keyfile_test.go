@@ -8,6 +8,7 @@ import (
 
 // Proxies with the same outdated key keep each other alive, which must not stop them from looking for the nodes.
 func TestARunningProxyTakesACorrectedKey(t *testing.T) {
+	t.Parallel()
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Key = newKey
 	n1 := start(t, cfg)

@@ -47,6 +47,7 @@ func requireRefused(t *testing.T, err error, want string) {
 }
 
 func TestKeysAreRotated(t *testing.T) {
+	t.Parallel()
 	n1, n2, p1, n2conf := startEncryptedCluster(t)
 	before, after := membership.KeyID(key), membership.KeyID(newKey)
 	ring, err := n1.Keyring()
@@ -109,6 +110,7 @@ func TestKeysAreRotated(t *testing.T) {
 
 // A node that is down has only the old keys.
 func TestKeysWaitForNodesThatAreDown(t *testing.T) {
+	t.Parallel()
 	n1, n2, p1, _ := startEncryptedCluster(t)
 	require.NoError(t, p1.stop()) // a stopped proxy restarts with the keys of its configuration
 	awaitMembers(t, n1, "n1:alive", "n2:alive", "p1:failed")
@@ -130,6 +132,7 @@ func TestKeysWaitForNodesThatAreDown(t *testing.T) {
 
 // A removed node does not come back, so changes of keys do not wait for it.
 func TestKeysDoNotWaitForNodesThatAreGone(t *testing.T) {
+	t.Parallel()
 	conf := config("n1", membership.RoleStorage)
 	conf.IsGone = func(id string) bool { return id == "n2" }
 	n1 := start(t, conf)
@@ -155,6 +158,7 @@ func TestKeysDoNotWaitForNodesThatAreGone(t *testing.T) {
 }
 
 func TestKeysAreBounded(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	for i := range byte(7) {
 		_, err := n1.InstallKey(bytes.Repeat([]byte{i}, membership.KeyBytes))
@@ -167,6 +171,7 @@ func TestKeysAreBounded(t *testing.T) {
 }
 
 func TestKeysWithoutEncryption(t *testing.T) {
+	t.Parallel()
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Key = nil
 	_, err := start(t, cfg).Keyring()
@@ -176,6 +181,7 @@ func TestKeysWithoutEncryption(t *testing.T) {
 // Serf writes the file in place. A file that a power loss has corrupted must not keep the node down, and
 // its keys must not get into the log.
 func TestKeyringThatIsCorrupt(t *testing.T) {
+	t.Parallel()
 	for name, text := range map[string]string{"empty": "", "half": `["MDEyMzQ1`, "no list": "{}", "no keys": "[]", "no key": `["a"]`} {
 		t.Run(name, func(t *testing.T) {
 			n1 := start(t, config("n1", membership.RoleStorage))

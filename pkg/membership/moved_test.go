@@ -14,6 +14,7 @@ import (
 // A node that comes back at another address before the others have missed it keeps running, and all
 // members find it there.
 func TestANodeMoves(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	join := func(id string) *testMember {
 		cfg := config(id, membership.RoleStorage)
@@ -43,6 +44,7 @@ func TestANodeMoves(t *testing.T) {
 
 // Two processes have the same id. Config.Ask decides which of them ends, whether or not UDP works.
 func TestTwoProcessesWithOneID(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		response membership.Answer
 		ends     bool

@@ -15,6 +15,7 @@ import (
 
 // Members join by host name. Afterwards the addresses of their nodes are known without a nameserver.
 func TestJoiningByName(t *testing.T) {
+	t.Parallel()
 	s := dnstest.New(t)
 	s.Set("n1.test.", "127.0.0.1", "::1") // nothing listens at the latter
 	s.Set("n2.test.", "::1", "127.0.0.1")

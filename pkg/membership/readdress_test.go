@@ -13,6 +13,7 @@ import (
 )
 
 func TestAMemberFollowsItsAdvertisedName(t *testing.T) {
+	t.Parallel()
 	for _, role := range []membership.Role{membership.RoleStorage, membership.RoleProxy} {
 		t.Run(string(role), func(t *testing.T) {
 			t.Parallel()

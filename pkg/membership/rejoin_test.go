@@ -9,6 +9,7 @@ import (
 // A proxy joins the addresses of a new list whether it is alone or not. After all nodes have moved, it still sees the
 // other proxies.
 func TestANewJoinListIsJoined(t *testing.T) {
+	t.Parallel()
 	p, q := start(t, config("p", membership.RoleProxy)), start(t, config("q", membership.RoleProxy))
 	p.SetRetryJoin([]string{q.Addr()})
 	awaitMembers(t, p, "p:alive", "q:alive")

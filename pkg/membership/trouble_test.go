@@ -31,6 +31,7 @@ func (l *logBuffer) logger() hclog.Logger {
 
 // A member does not read Serf's events, so its channel overflows. Once it reads them, its member list matches Serf's.
 func TestEventsOverflow(t *testing.T) {
+	t.Parallel()
 	g, release, err := membership.OpenHeld(config("n1", membership.RoleStorage))
 	require.NoError(t, err)
 	released := sync.OnceFunc(release)
@@ -51,6 +52,7 @@ func TestEventsOverflow(t *testing.T) {
 // Without UDP, the members still find each other and see one fail and come back. They report when UDP is
 // blocked and when it works again.
 func TestUDPBlocked(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("make test-e2e runs it")
 	}
@@ -102,6 +104,7 @@ func TestUDPBlocked(t *testing.T) {
 
 // A snapshot that is cut short or corrupt is used as far as it goes.
 func TestCorruptSnapshot(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	alive := "alive: n1 " + n1.Addr() + "\n"
 	made := 1
@@ -148,6 +151,7 @@ func TestCorruptSnapshot(t *testing.T) {
 
 // An oversized file, which Serf would read whole, is discarded.
 func TestSnapshotIsBounded(t *testing.T) {
+	t.Parallel()
 	var out logBuffer
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
@@ -164,6 +168,7 @@ func TestSnapshotIsBounded(t *testing.T) {
 
 // The snapshot is written without waiting for another change, and omits members that have left.
 func TestSnapshotIsWrittenAtOnce(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("n2", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.RetryJoin = snapshot(t), []string{n1.Addr()}
@@ -207,6 +212,7 @@ func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 
 // A snapshot that cannot be written is reported once, and has no other effect.
 func TestSnapshotCannotBeWritten(t *testing.T) {
+	t.Parallel()
 	var out logBuffer
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
@@ -227,6 +233,7 @@ func TestSnapshotCannotBeWritten(t *testing.T) {
 // All members stop in turn, so that the last one remembers no live member. It is also the last to start
 // again. The others find it without any address to join.
 func TestAllRejoinFromSnapshots(t *testing.T) {
+	t.Parallel()
 	const members = 3
 	cfgs := make([]membership.Config, members)
 	gs := make([]*testMember, members)
@@ -269,6 +276,7 @@ func TestAllRejoinFromSnapshots(t *testing.T) {
 // A proxy comes back under another id at its old address, which is in its snapshot. It does not mistake
 // itself for another member.
 func TestAMemberIgnoresItsOwnAddressInTheSnapshot(t *testing.T) {
+	t.Parallel()
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("p1", membership.RoleProxy)
 	cfg.SnapshotPath = snapshot(t)
@@ -343,6 +351,7 @@ func FuzzTagsAreTaken(f *testing.F) {
 
 // A health check opens a connection to the port and closes it, or resets it.
 func TestHealthChecksAreNotLoggedAsErrors(t *testing.T) {
+	t.Parallel()
 	var out logBuffer
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out})

@@ -41,6 +41,7 @@ func delays(slow string, d time.Duration) buckettest.Fault {
 }
 
 func TestBucketOutageFillsTheDisksAndEvictionFreesThem(t *testing.T) {
+	t.Parallel()
 	for nodes, hang := range map[int]time.Duration{3: 0, 1: time.Minute} {
 		withHistory(t, nodes, nil, func(t *testing.T, b *bucketCluster) {
 			b.setFault(failsAfter(hang))
@@ -61,6 +62,7 @@ func TestBucketOutageFillsTheDisksAndEvictionFreesThem(t *testing.T) {
 }
 
 func TestBucketFreesAFullFollower(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 3, nil, func(t *testing.T, b *bucketCluster) {
 		full := b.followers()[0]
 		b.setFault(failsAfter(0))
@@ -83,6 +85,7 @@ func TestBucketFreesAFullFollower(t *testing.T) {
 }
 
 func TestBucketThrottlingOnlySlowsUploads(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(_ *testing.T, b *bucketCluster) {
 		var tokens atomic.Int64
 		b.setFault(func(_ context.Context, op, _ string, effect func() error) error {
@@ -104,6 +107,7 @@ func TestBucketThrottlingOnlySlowsUploads(t *testing.T) {
 }
 
 func TestBucketThatIsSlowGetsPointsUnderSteadyChanges(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, func(c *replica.Config) { c.FlushAge = time.Millisecond }, func(t *testing.T, b *bucketCluster) {
 		b.setFault(delays("put", 2*time.Second))
 		points := map[time.Time]bool{}
@@ -122,6 +126,7 @@ func TestBucketThatIsSlowGetsPointsUnderSteadyChanges(t *testing.T) {
 }
 
 func TestBucketThatIsSlowBrakesNoKeys(t *testing.T) {
+	t.Parallel()
 	if testutil.Race {
 		t.Skip("it needs most of a million keys")
 	}
@@ -148,6 +153,7 @@ func TestBucketThatIsSlowBrakesNoKeys(t *testing.T) {
 }
 
 func TestBucketWithCutListingsStillGetsPoints(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		l := b.leader()
 		b.clients[l.id].CutListings.Store(1)
@@ -187,6 +193,7 @@ func (n *node) readFirst(topic string) error {
 }
 
 func TestBucketObjectIsRepairedBeforeEviction(t *testing.T) {
+	t.Parallel()
 	withDamage(t, 1, evictsNothing, func(t *testing.T, b *bucketCluster, damage func(string)) {
 		damage(b.oldestPack())
 		b.restartWith(nil, b.up()...)
@@ -198,6 +205,7 @@ func TestBucketObjectIsRepairedBeforeEviction(t *testing.T) {
 }
 
 func TestBucketObjectIsRepairedFromAPeer(t *testing.T) {
+	t.Parallel()
 	withDamage(t, 2, evictsNothing, func(t *testing.T, b *bucketCluster, damage func(string)) {
 		n := b.followers()[0]
 		b.restartWith(nil, n)
@@ -210,6 +218,7 @@ func TestBucketObjectIsRepairedFromAPeer(t *testing.T) {
 }
 
 func TestBucketObjectWithoutACopyIsPutBackOrTrimmed(t *testing.T) {
+	t.Parallel()
 	for _, isPutBack := range []bool{true, false} {
 		withDamage(t, 1, nil, func(t *testing.T, b *bucketCluster, damage func(string)) {
 			l, name, before := b.leader(), b.oldestPack(), b.store.Objects()
@@ -233,6 +242,7 @@ func TestBucketObjectWithoutACopyIsPutBackOrTrimmed(t *testing.T) {
 }
 
 func TestBucketKeepsItsPointIfANewFileIsLost(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, evictsNothing, func(t *testing.T, b *bucketCluster) {
 		l, old := b.leader(), b.oldestPack()
 		b.setFault(failsAfter(0))
@@ -249,6 +259,7 @@ func TestBucketKeepsItsPointIfANewFileIsLost(t *testing.T) {
 }
 
 func TestBucketHeadIsWrittenAgain(t *testing.T) {
+	t.Parallel()
 	withDamage(t, 1, nil, func(_ *testing.T, b *bucketCluster, damage func(string)) {
 		damage(bucket.HeadName)
 		if b.has(bucket.HeadName) {
@@ -261,6 +272,7 @@ func TestBucketHeadIsWrittenAgain(t *testing.T) {
 }
 
 func TestBucketPointOfAnIdleClusterIsWrittenAgain(t *testing.T) {
+	t.Parallel()
 	for _, blob := range []string{"-manifest-", "-state-"} {
 		withDamage(t, 1, nil, func(_ *testing.T, b *bucketCluster, damage func(string)) {
 			purge := b.erase(0)
@@ -278,6 +290,7 @@ func TestBucketPointOfAnIdleClusterIsWrittenAgain(t *testing.T) {
 }
 
 func TestBucketThatWasEmptiedIsNotClaimed(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		for name := range b.store.Objects() {
 			b.store.Set(name, nil)
@@ -290,6 +303,7 @@ func TestBucketThatWasEmptiedIsNotClaimed(t *testing.T) {
 
 // The simulation checks the same for each point, also with pinned jobs.
 func TestBucketPointHasWhatItsStateRetains(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		b.setFault(delays("put", time.Second))
 		l := b.leader().r

@@ -53,6 +53,7 @@ func (b *bucketCluster) requireEmptyLogError(text string) {
 }
 
 func TestBucketStopsEmptyDisks(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(*buckettest.Memory){
 		"intact head":  func(*buckettest.Memory) {},
 		"no head":      func(m *buckettest.Memory) { m.Set(bucket.HeadName, nil) },
@@ -81,6 +82,7 @@ func TestBucketStopsEmptyDisks(t *testing.T) {
 }
 
 func TestBucketStopsADiskFromBeforeTheFirstRecord(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		b := bootBucket(t, 1, buckettest.New("s3://b/logd"), nil)
 		b.awaitSaved()
@@ -96,6 +98,7 @@ func TestBucketStopsADiskFromBeforeTheFirstRecord(t *testing.T) {
 }
 
 func TestBucketOutageDelaysOnlyAnEmptyLog(t *testing.T) {
+	t.Parallel()
 	for _, hang := range []time.Duration{0, time.Hour} {
 		testutil.Bubble(t, func(t *testing.T) {
 			away := func(c *replica.Config) { c.Bucket.Store.(*buckettest.Memory).SetFault(failsAfter(hang)) }
@@ -114,6 +117,7 @@ func TestBucketOutageDelaysOnlyAnEmptyLog(t *testing.T) {
 }
 
 func TestBucketSurvivesAnOlderDiskAndTheLossOfItsHead(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		old := b.copyOfDisk(t)
 		b.grow()
@@ -138,6 +142,7 @@ func TestBucketSurvivesAnOlderDiskAndTheLossOfItsHead(t *testing.T) {
 }
 
 func TestBucketIsClaimedAgainAfterFailedWritesOfTheHead(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(_ *testing.T, b *bucketCluster) {
 		late := make(chan func() error, 1000)
 		b.setFault(withholds("replace", bucket.HeadName, late))
@@ -151,6 +156,7 @@ func TestBucketIsClaimedAgainAfterFailedWritesOfTheHead(t *testing.T) {
 }
 
 func TestBucketCopyWithoutAnEvictedPackIsNotClaimed(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		name := b.oldestPack()
 		data := b.store.Objects()[name]

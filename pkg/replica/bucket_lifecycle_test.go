@@ -88,6 +88,7 @@ func (b *ruledCluster) requireSurvivesRule() {
 }
 
 func TestBucketLifecycleRuleAllowsEvictionOnlyAfterRetention(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		topic      record.TopicConfig
 		clusterAge time.Duration
@@ -123,6 +124,7 @@ func TestBucketLifecycleRuleAllowsEvictionOnlyAfterRetention(t *testing.T) {
 }
 
 func TestBucketLifecycleRuleBringsEvictedPacksBack(t *testing.T) {
+	t.Parallel()
 	update := func(c record.TopicConfig, fields record.TopicFields) func(*ruledCluster) {
 		return func(b *ruledCluster) { require.NoError(b.t, b.leader().r.UpdateTopic(b.t.Context(), "a", c, fields)) }
 	}
@@ -149,6 +151,7 @@ func TestBucketLifecycleRuleBringsEvictedPacksBack(t *testing.T) {
 }
 
 func TestBucketLifecycleRuleIsAddedAndRemoved(t *testing.T) {
+	t.Parallel()
 	withLifecycleRule(t, 1, func(t *testing.T, b *ruledCluster) {
 		b.removeRule()
 		for range 6 {
@@ -179,6 +182,7 @@ func TestBucketLifecycleRuleIsAddedAndRemoved(t *testing.T) {
 
 // The next sample is minutes away, so only the request before the eviction can find the rule.
 func TestBucketLifecycleRuleIsCheckedAtEachEviction(t *testing.T) {
+	t.Parallel()
 	withLifecycleRule(t, 1, func(t *testing.T, b *ruledCluster) {
 		ruled := b.adjust
 		b.removeRule()

@@ -196,6 +196,7 @@ func (b *bucketCluster) awaitPurged(purge uint64) {
 }
 
 func TestABucketHoldsTheHistory(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 3, nil, func(t *testing.T, b *bucketCluster) {
 		l, joiner := b.leader().r, b.startBound(nodeID(4), testCluster)
 		require.NoError(t, l.AddNonvoter(t.Context(), joiner.id))
@@ -212,6 +213,7 @@ func TestABucketHoldsTheHistory(t *testing.T) {
 }
 
 func TestBucketErasureWaitsForABackupOnAnyNode(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 3, nil, func(t *testing.T, b *bucketCluster) {
 		secret := b.written["a"][0]
 		hold := b.followers()[0].r.Topics().HoldForBackup("the nightly backup")
@@ -225,6 +227,7 @@ func TestBucketErasureWaitsForABackupOnAnyNode(t *testing.T) {
 }
 
 func TestBucketErasureTakesTheDelayWhateverTheClockDoes(t *testing.T) {
+	t.Parallel()
 	for _, jump := range []time.Duration{0, 24 * time.Hour, -24 * time.Hour} {
 		var skew atomic.Int64
 		withHistory(t, 1, func(c *replica.Config) {
@@ -247,6 +250,7 @@ func TestBucketErasureTakesTheDelayWhateverTheClockDoes(t *testing.T) {
 }
 
 func TestBucketOutageDoesNotProlongThePauseBetweenPurges(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		l := b.leader().r
 		b.setFault(func(context.Context, string, string, func() error) error { return errBucketAway })
@@ -263,6 +267,7 @@ func TestBucketOutageDoesNotProlongThePauseBetweenPurges(t *testing.T) {
 }
 
 func TestBucketPacksAreIndexedCompactedAndExpire(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		l, oldest := b.leader().r, b.oldestPack()
 		for _, value := range []string{"<replaced>", "<current>"} {
@@ -283,6 +288,7 @@ func TestBucketPacksAreIndexedCompactedAndExpire(t *testing.T) {
 }
 
 func TestBucketIsAddedLeftAndMoved(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		none := func(c *replica.Config) { c.Bucket = bucket.Config{} }
 		b := bootBucket(t, 3, buckettest.New("s3://b/logd"), none)

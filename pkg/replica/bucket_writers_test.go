@@ -27,6 +27,7 @@ func withholds(held, prefix string, late chan<- func() error) buckettest.Fault {
 }
 
 func TestBucketHeadSurvivesLostResponsesAndLateWrites(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		b.setFault(func(_ context.Context, op, _ string, effect func() error) error {
 			if err := effect(); op != "replace" {
@@ -52,6 +53,7 @@ func TestBucketHeadSurvivesLostResponsesAndLateWrites(t *testing.T) {
 }
 
 func TestBucketToleratesADeposedLeader(t *testing.T) {
+	t.Parallel()
 	for op, prefix := range map[string]string{"put": bucket.PacksDir, "replace": bucket.HeadName, "load": bucket.HeadName} {
 		withHistory(t, 3, nil, func(t *testing.T, b *bucketCluster) {
 			old, stalled, resume := b.leader(), make(chan bool, 100), make(chan struct{})
@@ -85,6 +87,7 @@ func TestBucketToleratesADeposedLeader(t *testing.T) {
 }
 
 func TestBucketRefusesAStranger(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		before, stranger := b.store.Objects(), bootBucket(t, 1, b.store, func(c *replica.Config) { c.Bucket = bucket.Config{} })
 		stranger.grow()
@@ -101,6 +104,7 @@ func TestBucketRefusesAStranger(t *testing.T) {
 }
 
 func TestBucketStopsForAClonedDisk(t *testing.T) {
+	t.Parallel()
 	for survivor := range 2 {
 		withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 			clone := newBucketCluster(t, b.store, nil)
@@ -132,6 +136,7 @@ func TestBucketStopsForAClonedDisk(t *testing.T) {
 }
 
 func TestBucketThatIgnoresConditionsIsRefused(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		b := bootBucket(t, 1, buckettest.New("s3://b/logd"), nil)
 		b.setFault(func(_ context.Context, _, _ string, effect func() error) error {

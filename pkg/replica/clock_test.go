@@ -101,6 +101,7 @@ func (c skewedCluster) requireFullAge() {
 }
 
 func TestAClockThatIsAheadChangesNoAge(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		nodes        int
 		whileStopped func(*node)
@@ -123,6 +124,7 @@ func TestAClockThatIsAheadChangesNoAge(t *testing.T) {
 }
 
 func TestAClockThatWasBehindChangesNoAge(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		withSkew(t, nodes, func(_ *testing.T, c skewedCluster) {
 			c.restartSkewed(-wrongBy, nil)
@@ -134,6 +136,7 @@ func TestAClockThatWasBehindChangesNoAge(t *testing.T) {
 }
 
 func TestStampsFromTheFutureExpireWithTheNextOnes(t *testing.T) {
+	t.Parallel()
 	withSkew(t, 1, func(t *testing.T, c skewedCluster) {
 		c.restartSkewed(wrongBy, nil)
 		c.writeAging()
@@ -147,6 +150,7 @@ func TestStampsFromTheFutureExpireWithTheNextOnes(t *testing.T) {
 }
 
 func TestAWrongLeaderRunsJobsOnTime(t *testing.T) {
+	t.Parallel()
 	for _, skew := range []time.Duration{wrongBy, -wrongBy} {
 		withSkew(t, 3, func(t *testing.T, c skewedCluster) {
 			const delay = 20 * time.Second

@@ -13,6 +13,7 @@ import (
 )
 
 func TestGroupsCommitWhileDisksAreLow(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()
@@ -41,6 +42,7 @@ func TestGroupsCommitWhileDisksAreLow(t *testing.T) {
 
 // A restore brings a group's cursors without the group, and so without the time that the state machine needs to check their owner.
 func TestDeletingARestoredGroupSparesANativeCursor(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()

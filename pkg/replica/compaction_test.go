@@ -59,6 +59,7 @@ func (c sizedCluster) liveKeys(topic string, n int) (live int) {
 }
 
 func TestCompactedSizeCountsOnlyCurrentRecords(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("k", record.TopicConfig{Keys: record.KeysNewest, RetainSize: 30 << 10})
 		c.setKeys("k", 0, 30)
@@ -81,6 +82,7 @@ func TestCompactedSizeCountsOnlyCurrentRecords(t *testing.T) {
 }
 
 func TestCompactedTopicsFollowOnlyTheirOwnRetention(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) { c.Retain = replica.Retain{Age: 15 * time.Second, Bytes: 10 << 10} }, func(t *testing.T, c sizedCluster) {
 		c.create("k", keepsHistory)
 		c.create("k.dead", keepsHistory)
@@ -103,6 +105,7 @@ func TestCompactedTopicsFollowOnlyTheirOwnRetention(t *testing.T) {
 }
 
 func TestCompactedOffsetsCanBeTrimmedExactly(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("k", keepsHistory)
 		for range 4 {
@@ -121,6 +124,7 @@ func TestCompactedOffsetsCanBeTrimmedExactly(t *testing.T) {
 }
 
 func TestCompactedJobsLeaveTheSizeOfAQueue(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("k", record.TopicConfig{Keys: record.KeysHistory, RetainSize: 20 << 10, KeepUnfinished: true})
 		c.ensureQueue("k", "q", time.Minute)
@@ -138,6 +142,7 @@ func TestCompactedJobsLeaveTheSizeOfAQueue(t *testing.T) {
 }
 
 func TestCompactionWaitsWhileABlockDeclaresHistory(t *testing.T) {
+	t.Parallel()
 	var isSettled atomic.Bool
 	withSizes(t, 1, func(c *replica.Config) {
 		c.OutdatedTopics = func() map[string]record.TopicConfig {
@@ -159,6 +164,7 @@ func TestCompactionWaitsWhileABlockDeclaresHistory(t *testing.T) {
 }
 
 func TestCompactionPassesALostPack(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("lost", keepsNewest)
 		c.create("sound", keepsNewest)
@@ -243,6 +249,7 @@ func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
 
 func TestCompactionReachesMoreTopicsThanOnePassTakes(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	const topics = manifest.MaxCompacted + 16
 	withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes = 4 << 20 }, func(t *testing.T, c sizedCluster) {
 		var parts []record.Part
@@ -262,6 +269,7 @@ func TestCompactionReachesMoreTopicsThanOnePassTakes(t *testing.T) {
 }
 
 func TestAScrubFindsCorruptKeyFiles(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 3, func(c *replica.Config) { c.ScrubRate = 1 << 20 }, func(t *testing.T, c sizedCluster) {
 		c.create("k", keepsHistory)
 		c.setKeys("k", 0, 10)

@@ -20,6 +20,7 @@ func (c slowCluster) writePacked(values ...string) {
 }
 
 func TestCompactionSparesRecordsWithinTheLag(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: time.Second, CompactionLag: time.Minute})
 		c.writePacked("1", "2")
@@ -38,6 +39,7 @@ func TestCompactionSparesRecordsWithinTheLag(t *testing.T) {
 
 // I36: the leader builds the swap while the change is in flight.
 func TestALagInFlightKeepsReplacedRecords(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: time.Second, CompactionLag: oldAge})
 		written := time.Now()
@@ -53,6 +55,7 @@ func TestALagInFlightKeepsReplacedRecords(t *testing.T) {
 }
 
 func TestARaisedLagKeepsAgingTombstones(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: oldAge})
 		c.writePacked("1", "")

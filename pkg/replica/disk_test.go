@@ -61,6 +61,7 @@ func diskFaults(more map[string]diskFault) map[string]diskFault {
 // I14: the leader stops if any part of a write fails, and the others continue. On a healthy disk it comes back
 // with all records.
 func TestALeadersDiskFails(t *testing.T) {
+	t.Parallel()
 	for name, tc := range diskFaults(map[string]diskFault{
 		"full during a write":    {faultfs.All(faultfs.Is(faultfs.Write), isSegment), faultfs.Fail(syscall.ENOSPC)},
 		"checkpoint":             {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.ckp.tmp")), faultfs.Fail(syscall.EIO)},
@@ -90,6 +91,7 @@ func TestALeadersDiskFails(t *testing.T) {
 
 // A leader whose disk is full gives up leadership but keeps running. Once it has space again, it catches up.
 func TestALeadersDiskIsFull(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, n, on := bootWithFaultyLeader(t, faultfs.Is(faultfs.Create, faultfs.Allocate), faultfs.Fail(syscall.ENOSPC))
 		on.Set(true)

@@ -97,6 +97,7 @@ func (s *sim) requireDiverged(n *node, votes int) {
 }
 
 func TestEqualNodesAgree(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(30 * unit)
 		for _, n := range s.ordered() {
@@ -121,6 +122,7 @@ func TestEqualNodesAgree(t *testing.T) {
 
 // I17: if a bit flips anywhere in a follower's state, the follower stops and the others continue.
 func TestADivergedFollowerStops(t *testing.T) {
+	t.Parallel()
 	for _, what := range []string{"hash", "sequence", "window", "principal", "bytes", "key"} {
 		t.Run(what, func(t *testing.T) {
 			withDivergenceCluster(t, nil, func(s *sim) {
@@ -139,6 +141,7 @@ func TestADivergedFollowerStops(t *testing.T) {
 
 // A leader that diverged hands over and stops.
 func TestADivergedLeaderStops(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(6 * unit)
 		l := s.leader()
@@ -165,6 +168,7 @@ func TestADivergedLeaderStops(t *testing.T) {
 
 // Without the detector a diverged node goes on for ever.
 func TestWithoutTheDetectorADivergedNodeGoesOn(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, func(cfg *replica.Config) { cfg.AnnounceInterval = -1 }, func(s *sim) {
 		s.produceFor(6 * unit)
 		n := s.follower()
@@ -177,6 +181,7 @@ func TestWithoutTheDetectorADivergedNodeGoesOn(t *testing.T) {
 
 // If no two of three nodes agree, there is no majority, and all stop.
 func TestAllNodesStopIfAllStatesDiffer(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(6 * unit)
 		all := s.ordered()
@@ -215,6 +220,7 @@ func (s *sim) tryProduceFor(d time.Duration) (accepted, refused int) {
 // An unreachable voter delays the verdict. Until then the two nodes that differ take no batches and are not
 // ready.
 func TestAPartitionDelaysTheVerdict(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(6 * unit)
 		l, diverged := s.leader(), s.follower()
@@ -258,6 +264,7 @@ func TestAPartitionDelaysTheVerdict(t *testing.T) {
 // A node may be restored past an announced entry, from its own checkpoint or another's. It skips the comparison
 // at that entry, and agrees from then on.
 func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries = 40 }, func(s *sim) {
 		s.produceFor(6 * unit)
 		n := s.follower()
@@ -288,6 +295,7 @@ func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
 // Divergence in a checkpoint is found too, even if the node has just started from it and has no fingerprint to
 // compare yet.
 func TestADivergedCheckpointIsFound(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(6 * unit)
 		n := s.follower()
@@ -304,6 +312,7 @@ func TestADivergedCheckpointIsFound(t *testing.T) {
 // CompareHash ignores the fingerprint of a stranger, does not take one voter for a majority, and gives no
 // answer about a future entry.
 func TestCompareHash(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(12 * unit)
 		l, other := s.leader(), s.follower()
@@ -356,6 +365,7 @@ func (n *node) lastFingerprintIndex() uint64 {
 // A leader that is in doubt about an entry which the voters have forgotten asks again at the next entry that it
 // announces. Nothing else would end its doubt.
 func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(12 * time.Second)
 		l, reporter := s.leader(), s.follower()
@@ -386,6 +396,7 @@ func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
 // A doubt ends when its cause is gone, even though the voter that would decide it is away, and a leader
 // receives no announcements but its own.
 func TestADoubtEndsWithItsCause(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(6 * unit)
 		l, diverged := s.leader(), s.follower()
@@ -414,6 +425,7 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 // A follower whose doubt no voter can resolve becomes ready again, even on an idle log. Its request for a comparison
 // makes the leader announce its state.
 func TestADoubtEndsOnAnIdleLog(t *testing.T) {
+	t.Parallel()
 	withDivergenceCluster(t, nil, func(s *sim) {
 		s.produceFor(6 * unit)
 		time.Sleep(40 * unit) // the announcements have ended

@@ -38,6 +38,7 @@ func (c *cluster) confirmsPurge(purge uint64, texts ...string) bool {
 }
 
 func TestErasingRecordsOfOlderFormats(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, inFormat1), written{"default": {"<first>", "<second>"}}
 		c.produce([16]byte{1}, 0, w["default"]...)
@@ -68,6 +69,7 @@ func TestErasingRecordsOfOlderFormats(t *testing.T) {
 
 func TestPurgesFinishWhileErasuresAndFailoversContinue(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, nil), written{}
 		var purges []uint64
@@ -93,6 +95,7 @@ func TestPurgesFinishWhileErasuresAndFailoversContinue(t *testing.T) {
 }
 
 func TestErasuresBeyondTheLimitWaitForAPurge(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		l := bootPacked(t, 1, func(c *replica.Config) { c.SegmentBytes = 2 << 20 }).leader()
 		eraseNewRecords := func() error {

@@ -13,6 +13,7 @@ import (
 )
 
 func TestATombstoneDoesNotBlockAnErasureOnLowDisks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d, ctx := bootDisks(t), t.Context()
 		defer d.close()

@@ -56,6 +56,7 @@ func (c sizedCluster) setLag(lag time.Duration) {
 }
 
 func TestAnErasureSparesTheVersionsWithinTheLag(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []record.KeyMode{record.KeysNewest, record.KeysHistory} {
 		for _, losesLeader := range []bool{false, true} {
 			t.Run(fmt.Sprint(mode, "/", losesLeader), func(t *testing.T) {
@@ -82,6 +83,7 @@ func TestAnErasureSparesTheVersionsWithinTheLag(t *testing.T) {
 }
 
 func TestCompactingNowReachesExactlyTheRecordsBeyondTheLag(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, inNewestFormat, func(t *testing.T, c sizedCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, CompactionLag: userLag})
 		began := time.Now()
@@ -106,6 +108,7 @@ func TestCompactingNowReachesExactlyTheRecordsBeyondTheLag(t *testing.T) {
 }
 
 func TestAPurgeEndsIfTheLagRisesBeforeItsPass(t *testing.T) {
+	t.Parallel()
 	var isDisputed atomic.Bool
 	withSizes(t, 1, func(c *replica.Config) {
 		inNewestFormat(c)
@@ -137,6 +140,7 @@ func TestAPurgeEndsIfTheLagRisesBeforeItsPass(t *testing.T) {
 
 // A pass commits one run at a time. When the lag rises, the remaining runs keep their records.
 func TestALagThatRisesDuringThePassOfAnErasure(t *testing.T) {
+	t.Parallel()
 	const runs = 4
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysHistory})
@@ -164,6 +168,7 @@ func TestALagThatRisesDuringThePassOfAnErasure(t *testing.T) {
 }
 
 func TestAnErasureSparesTheVersionsInTheBucket(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		c := sizedCluster{b.cluster, b.random}
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, CompactionLag: time.Hour})

@@ -31,6 +31,7 @@ func (n *node) scanHeldValues(hold *catalog.Hold, end record.Position) (values [
 }
 
 func TestErasuresWaitForABackupAndGiveItPlaceholders(t *testing.T) {
+	t.Parallel()
 	for place, pause := range map[string]time.Duration{"log": time.Second, "packs": 10 * time.Second} {
 		t.Run(place, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -64,6 +65,7 @@ func TestErasuresWaitForABackupAndGiveItPlaceholders(t *testing.T) {
 }
 
 func TestABackupDelaysAnErasureByTwoHoursAtMost(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 1, nil), written{}
 		topics := c.leader().r.Topics()
@@ -89,6 +91,7 @@ func TestABackupDelaysAnErasureByTwoHoursAtMost(t *testing.T) {
 }
 
 func TestALowDiskEndsABackupThatDelaysAnErasure(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f, w := bootFull(t, 1, replica.Format), written{}
 		w.write(f.cluster, 10, "a")
@@ -116,6 +119,7 @@ func (s slowPackingFS) Create(name string) (vfs.File, error) {
 }
 
 func TestAnErasureOvertakesTheCompactionOfOtherTopics(t *testing.T) {
+	t.Parallel()
 	const others, rounds = 8, 24
 	for name, tc := range map[string]struct {
 		keys      record.KeyMode

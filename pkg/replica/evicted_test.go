@@ -94,6 +94,7 @@ func (e *evictedRig) next(name record.Consumer, done string) (dispatch.Step, err
 }
 
 func TestAHangingBucketDelaysNothingLocal(t *testing.T) {
+	t.Parallel()
 	withEvicted(t, func(t *testing.T, e *evictedRig) {
 		queue, late, tail := record.Consumer{Topic: "a", Name: "q", Queue: true}, record.Consumer{Topic: "a", Name: "late"}, record.Consumer{Topic: "a", Name: "tail"}
 		e.evict()
@@ -151,6 +152,7 @@ func TestAHangingBucketDelaysNothingLocal(t *testing.T) {
 }
 
 func TestASlowBucketServesConsumers(t *testing.T) {
+	t.Parallel()
 	withEvicted(t, func(t *testing.T, e *evictedRig) {
 		queue, cursor := record.Consumer{Topic: "a", Name: "q", Queue: true}, record.Consumer{Topic: "b", Name: "c"}
 		e.evict()
@@ -174,6 +176,7 @@ func TestASlowBucketServesConsumers(t *testing.T) {
 }
 
 func TestASizeLimitNeedsNoBucket(t *testing.T) {
+	t.Parallel()
 	withEvicted(t, func(t *testing.T, e *evictedRig) {
 		const size = 30_000
 		e.evict()
@@ -187,6 +190,7 @@ func TestASizeLimitNeedsNoBucket(t *testing.T) {
 }
 
 func TestACorruptRangeGivesNoRecords(t *testing.T) {
+	t.Parallel()
 	withEvicted(t, func(t *testing.T, e *evictedRig) {
 		e.evict()
 		e.restart(0)
@@ -204,6 +208,7 @@ func TestACorruptRangeGivesNoRecords(t *testing.T) {
 }
 
 func TestAnEvictedScheduledJobHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	withEvicted(t, func(t *testing.T, e *evictedRig) {
 		queue := record.Consumer{Topic: "a", Name: "q", Queue: true}
 		e.create(queue, 600)
@@ -222,6 +227,7 @@ func TestAnEvictedScheduledJobHoldsUpNoOther(t *testing.T) {
 }
 
 func TestEvictedFloorsAreLearntTogether(t *testing.T) {
+	t.Parallel()
 	withEvicted(t, func(t *testing.T, e *evictedRig) {
 		e.evict()
 		e.w.write(e.cluster, 200, "c", "d")

@@ -37,6 +37,7 @@ func beforeTheSwitch(conf func(*replica.Config)) func(*replica.Config) {
 
 // I29.
 func TestUpgradeNeedsEveryMember(t *testing.T) {
+	t.Parallel()
 	var format atomic.Uint32
 	withRetention(t, 1, replica.Retain{}, beforeTheSwitch(reporting(&format)), func(s *retentionSim) {
 		t, r, ctx := s.t, s.leader().r, s.t.Context()
@@ -76,6 +77,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 
 // I29.
 func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
+	t.Parallel()
 	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.SwitchToFormat2())
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
@@ -86,6 +88,7 @@ func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
 }
 
 func TestANewClusterNeverBeginsInAnOldFormat(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		var format atomic.Uint32
 		c := newCluster(t, reporting(&format))
@@ -105,6 +108,7 @@ func TestANewClusterNeverBeginsInAnOldFormat(t *testing.T) {
 }
 
 func TestUpgradeWorksOnLowDisks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisksIn(t, entry.FormatLog)
 		defer d.close()

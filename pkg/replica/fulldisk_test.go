@@ -145,6 +145,7 @@ func TestDeletingFreesAFullDisk(t *testing.T) {
 
 // Each shared pack loses less than a tenth.
 func TestTrimmingSmallTopicsFreesAFullDisk(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 1, replica.Format)
 		require.ErrorContains(t, f.fill(manyTopics()...), "the leader lacks ")
@@ -158,6 +159,7 @@ func TestTrimmingSmallTopicsFreesAFullDisk(t *testing.T) {
 
 // The log is ten times as large as the free space, and has no checkpoint. A follower misses the first flushes.
 func TestAFullDiskMigratesSegmentBySegment(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 3, entry.FormatTopics)
 		_ = f.fill("big")
@@ -183,6 +185,7 @@ func TestAFullDiskMigratesSegmentBySegment(t *testing.T) {
 
 // The followers can take less than a segment, so the leader packs nothing, though it has the space.
 func TestTheErrorNamesWhatPackingLacks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 3, entry.FormatTopics)
 		l := f.leader().r
@@ -208,6 +211,7 @@ func TestTheErrorNamesWhatPackingLacks(t *testing.T) {
 
 // The follower has no space for the records before the swap. The leader's log is held, so no checkpoint helps it.
 func TestAFullFollowerRemovesPacksBeforeItReachesTheSwap(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 3, replica.Format)
 		l, full := f.leader(), f.followers()[0]
@@ -234,6 +238,7 @@ func TestAFullFollowerRemovesPacksBeforeItReachesTheSwap(t *testing.T) {
 }
 
 func TestASmallFollowerIsNotFilledAndStopsNoMerge(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 3, replica.Format)
 		for _, q := range f.quota {

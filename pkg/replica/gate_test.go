@@ -12,6 +12,7 @@ import (
 
 // I29.
 func TestTheGateRefusesFormat4UntilTheSwitch(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, func(cfg *replica.Config) { cfg.FirstFormat = entry.FormatTables }, func(s *retentionSim) {
 		t, r, ctx := s.t, s.leader().r, s.t.Context()
 		appendOnly := record.TopicConfig{AppendOnly: true}
@@ -34,6 +35,7 @@ func TestTheGateRefusesFormat4UntilTheSwitch(t *testing.T) {
 
 // The release before this one has left its clusters in format 4. They keep its features until they switch.
 func TestFormat4KeepsItsFeaturesAndSwitchesOnlyOnRequest(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, func(cfg *replica.Config) { cfg.FirstFormat = entry.FormatExtended }, func(s *retentionSim) {
 		t, r, ctx := s.t, s.leader().r, s.t.Context()
 		require.NoError(t, r.CreateTopic(ctx, "orders", record.TopicConfig{Partitions: 2}, 0))

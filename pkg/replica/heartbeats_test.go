@@ -30,6 +30,7 @@ func withQuietLeader(t *testing.T, f func(t *testing.T, c *cluster, l *node, hea
 }
 
 func TestAQuietLeaderSendsHalfTheHeartbeats(t *testing.T) {
+	t.Parallel()
 	withQuietLeader(t, func(t *testing.T, c *cluster, l *node, heartbeats *atomic.Int64) {
 		const seconds = 20
 		perFollowerAndSecond := func(eachSecond func()) float64 {
@@ -56,6 +57,7 @@ func TestAQuietLeaderSendsHalfTheHeartbeats(t *testing.T) {
 }
 
 func TestAQuietLeaderThatIsCutOffStepsDownInTime(t *testing.T) {
+	t.Parallel()
 	withQuietLeader(t, func(t *testing.T, c *cluster, l *node, _ *atomic.Int64) {
 		c.partition(l)
 		time.Sleep(defaults.HeartbeatTimeout + 20*time.Millisecond)
@@ -66,6 +68,7 @@ func TestAQuietLeaderThatIsCutOffStepsDownInTime(t *testing.T) {
 }
 
 func TestALeaderIsNotQuietWhileAFollowerIsSilent(t *testing.T) {
+	t.Parallel()
 	withQuietLeader(t, func(t *testing.T, c *cluster, l *node, _ *atomic.Int64) {
 		c.partition(c.followers()[0])
 		time.Sleep(2 * time.Second)
@@ -77,6 +80,7 @@ func TestALeaderIsNotQuietWhileAFollowerIsSilent(t *testing.T) {
 }
 
 func TestALeaderIsNotQuietDuringATransfer(t *testing.T) {
+	t.Parallel()
 	withQuietLeader(t, func(t *testing.T, _ *cluster, l *node, _ *atomic.Int64) {
 		done := make(chan error, 1)
 		go func() { done <- l.r.Transfer(t.Context(), "") }()

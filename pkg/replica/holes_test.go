@@ -122,6 +122,7 @@ func (s *sparseTopic) ack(a dispatch.Action, receipts ...string) machine.Verdict
 }
 
 func TestACursorMissesNoTombstoneSilently(t *testing.T) {
+	t.Parallel()
 	withSparseTopic(t, 3, record.TopicConfig{}, func(t *testing.T, s *sparseTopic) {
 		s.put("a a b c a -a")
 		done := s.next("", 0)
@@ -151,6 +152,7 @@ func TestACursorMissesNoTombstoneSilently(t *testing.T) {
 }
 
 func TestCompactedJobsReleaseTheirKeys(t *testing.T) {
+	t.Parallel()
 	withSparseTopic(t, 3, record.TopicConfig{}, func(t *testing.T, s *sparseTopic) {
 		s.change(s.queue, dispatch.Change{Op: entry.Ensure, Fields: record.SetsByKey | record.SetsLease, QueueConfig: record.QueueConfig{ByKey: true, Lease: time.Hour}})
 		s.put("delayed dead done failed buried done")
@@ -179,6 +181,7 @@ func TestCompactedJobsReleaseTheirKeys(t *testing.T) {
 }
 
 func TestPinnedJobsAndFloorsAmongHoles(t *testing.T) {
+	t.Parallel()
 	withSparseTopic(t, 1, record.TopicConfig{KeepUnfinished: true, RetainSize: 1 << 30, RetainAge: 8 * time.Second}, func(t *testing.T, s *sparseTopic) {
 		s.put("a b a")
 		r := s.receive(0, 1, 2)
@@ -199,6 +202,7 @@ func TestPinnedJobsAndFloorsAmongHoles(t *testing.T) {
 }
 
 func TestATrimInsideAHole(t *testing.T) {
+	t.Parallel()
 	withSparseTopic(t, 1, record.TopicConfig{}, func(t *testing.T, s *sparseTopic) {
 		s.put("a b a a a a c a a -a")
 		s.compact()
@@ -221,6 +225,7 @@ func TestATrimInsideAHole(t *testing.T) {
 }
 
 func TestAMissingPackIsNoHole(t *testing.T) {
+	t.Parallel()
 	for _, lost := range []func(manifest.Run) manifest.File{
 		func(r manifest.Run) manifest.File { return r.Index },
 		func(r manifest.Run) manifest.File { return r.Packs[0] },
@@ -243,6 +248,7 @@ func TestAMissingPackIsNoHole(t *testing.T) {
 }
 
 func TestTheDefaultTopicIsCompactedAcrossFormats(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := &sparseTopic{cluster: boot(t, 1, inFormat1), name: record.DefaultTopic, cursor: record.Consumer{Topic: record.DefaultTopic, Name: "c"}}
 		r := s.leader().r

@@ -39,6 +39,7 @@ func (c *cluster) requireAppendedAt(offset int, b replica.Batch) {
 
 // KF1, KF3: large entries reach a follower from the leader's disk, and survive a power loss and packing.
 func TestLargeKafkaBatchesStayWhole(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.SegmentBytes = 32 << 20
@@ -71,6 +72,7 @@ func TestLargeKafkaBatchesStayWhole(t *testing.T) {
 }
 
 func TestTombstonesWithinAKafkaBatchAreCompactedAndErased(t *testing.T) {
+	t.Parallel()
 	const emptyKey, nullValue = "\xd8\x7f\x01", "\xe0\x7f\x01"
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("k", record.TopicConfig{Keys: record.KeysNewest, Partitions: 2})
@@ -101,6 +103,7 @@ func TestTombstonesWithinAKafkaBatchAreCompactedAndErased(t *testing.T) {
 
 // I29.
 func TestTheGateRefusesACopiedTombstoneWithHeaders(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		r := boot(t, 1, func(cfg *replica.Config) { cfg.FirstFormat = entry.FormatTables }).leader().r
 		tombstone := record.AppendHeader(record.Tombstone([]byte("k"), 1), "by", "ann")
@@ -111,6 +114,7 @@ func TestTheGateRefusesACopiedTombstoneWithHeaders(t *testing.T) {
 }
 
 func TestTheLeaderWritesTicksForKafkaProducers(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 1, func(cfg *replica.Config) { cfg.Heartbeat = 5 * time.Second })
 		require.NoError(t, c.leader().r.CreateTopic(t.Context(), "k", record.TopicConfig{}, 0))

@@ -101,6 +101,7 @@ func (c keepCluster) requireJobs(lost uint64, want ...record.Offset) {
 }
 
 func TestAJobDueNextYearKeepsOneRecord(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 3, 10*time.Second, 1<<30)
 		c.add(20, 4000, 0)
@@ -149,6 +150,7 @@ func TestAJobDueNextYearKeepsOneRecord(t *testing.T) {
 }
 
 func TestOnlyUnfinishedJobsFillATopic(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 1, 0, 100_000)
 		dead := func() uint64 { return c.leader().r.Topics().QueuesOf("mail")[0].Jobs.Summary().Counts[jobs.Dead] }
@@ -182,6 +184,7 @@ func TestOnlyUnfinishedJobsFillATopic(t *testing.T) {
 }
 
 func TestTrimmingAndErasureOverridePins(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 1, time.Second, 1<<20)
 		r := c.leader().r
@@ -212,6 +215,7 @@ func TestTrimmingAndErasureOverridePins(t *testing.T) {
 }
 
 func TestALeaderWithoutAPackSkipsNoJob(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 3, time.Second, 1<<20)
 		c.add(1, 10, 20*time.Second)

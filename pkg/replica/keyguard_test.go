@@ -106,6 +106,7 @@ func requireAlreadyDone(t *testing.T, err error) {
 }
 
 func TestFinishingAJobSparesANewerOneOfItsKey(t *testing.T) {
+	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		receipt := c.lease("docs")
@@ -128,6 +129,7 @@ func TestFinishingAJobSparesANewerOneOfItsKey(t *testing.T) {
 }
 
 func TestFinishingAJobSparesAWriteInFlight(t *testing.T) {
+	t.Parallel()
 	for _, sharesEntry := range []bool{false, true} {
 		for _, partition := range []string{"docs", "docs:1"} {
 			withKeyedJobs(t, record.TopicConfig{Partitions: 2}, func(t *testing.T, c keyedJobs) {
@@ -143,6 +145,7 @@ func TestFinishingAJobSparesAWriteInFlight(t *testing.T) {
 }
 
 func TestFinishingAJobStillDeletes(t *testing.T) {
+	t.Parallel()
 	absent := &record.KeyCondition{Expect: record.ExpectAbsent}
 	for name, finish := range map[string]func(c keyedJobs, receipt record.Mark) []replica.PartResult{
 		"behind a refused duplicate": func(c keyedJobs, receipt record.Mark) []replica.PartResult {
@@ -176,6 +179,7 @@ func TestFinishingAJobStillDeletes(t *testing.T) {
 }
 
 func TestFinishingACompactedJobSparesTheKeysNextJob(t *testing.T) {
+	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		receipt := c.lease("docs")
@@ -188,6 +192,7 @@ func TestFinishingACompactedJobSparesTheKeysNextJob(t *testing.T) {
 }
 
 func TestFinishingAJobSparesAPinnedOne(t *testing.T) {
+	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{KeepUnfinished: true, RetainAge: time.Second, RetainSize: 1 << 30}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		receipt := c.lease("docs")
@@ -201,6 +206,7 @@ func TestFinishingAJobSparesAPinnedOne(t *testing.T) {
 
 // The leader may fail after the client's batch is committed, and before it has submitted the substitute.
 func TestAResentBatchFinishesItsJobOnce(t *testing.T) {
+	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		receipt := c.lease("docs")
@@ -261,6 +267,7 @@ func requireLeftOut(t *testing.T, why string, got replica.PartResult) {
 }
 
 func TestARedriveUndoesNoChangeOfItsKey(t *testing.T) {
+	t.Parallel()
 	const deleted, replaced, inDoubt = "was deleted", "newer value", "may have been deleted"
 	for name, x := range map[string]struct {
 		change func(c keyedJobs)
@@ -315,6 +322,7 @@ func TestARedriveUndoesNoChangeOfItsKey(t *testing.T) {
 }
 
 func TestARedriveNoticesADeletionInFlight(t *testing.T) {
+	t.Parallel()
 	for _, sharesEntry := range []bool{false, true} {
 		withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 			c.put("docs", "a", "v1")
@@ -326,6 +334,7 @@ func TestARedriveNoticesADeletionInFlight(t *testing.T) {
 }
 
 func TestARedrivenCopyIsNoNewerValue(t *testing.T) {
+	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		for range 2 {
 			c.put("docs", "a", "v1")
@@ -339,6 +348,7 @@ func TestARedrivenCopyIsNoNewerValue(t *testing.T) {
 }
 
 func TestAListedJobOfAReplacedKeyIsRedrivenInPlace(t *testing.T) {
+	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		c.kill()

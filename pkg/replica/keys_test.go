@@ -105,6 +105,7 @@ func (h histories) requireOn(c *cluster, topic string) {
 }
 
 func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []record.KeyMode{record.KeysHistory, record.KeysNewest} {
 		testutil.Bubble(t, func(t *testing.T) {
 			c, h, random := bootPacked(t, 3, func(c *replica.Config) { c.FlushAge = time.Second }), histories{}, rand.New(rand.NewPCG(1, 2))
@@ -147,6 +148,7 @@ func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
 }
 
 func TestOneOfManyWritersInFlightCreatesEachKey(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		leader := bootPacked(t, 3, nil).leader()
 		require.NoError(t, leader.r.CreateTopic(t.Context(), "k", record.TopicConfig{Keys: record.KeysHistory}, 0))
@@ -170,6 +172,7 @@ func TestOneOfManyWritersInFlightCreatesEachKey(t *testing.T) {
 }
 
 func TestATopicGetsKeysLateAndSurvivesTheLossOfEveryKeyFile(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, h := bootPacked(t, 3, nil), histories{}
 		for i := range 50 {
@@ -202,6 +205,7 @@ func TestATopicGetsKeysLateAndSurvivesTheLossOfEveryKeyFile(t *testing.T) {
 }
 
 func TestAnErasureKeepsTheKeyAndForcesCompaction(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootPacked(t, 3, nil)
 		require.NoError(t, c.leader().r.CreateTopic(t.Context(), "k", record.TopicConfig{Keys: record.KeysNewest}, 0))

@@ -28,6 +28,7 @@ func (c narrowConn) Write(p []byte) (int, error) {
 }
 
 func TestTheLeaderKeepsItsLogForAnInstallWithinLimits(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		segments int
 		pause    time.Duration
@@ -65,6 +66,7 @@ func TestTheLeaderKeepsItsLogForAnInstallWithinLimits(t *testing.T) {
 
 // The oldest records of a long log always expire within the hour. That must not put off the others.
 func TestMigrationBeginsThoughTheOldestRecordsExpireSoon(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootPacked(t, 1, func(cfg *replica.Config) {
 			cfg.FirstFormat, cfg.Retain.Age = entry.FormatLog, 24*time.Hour

@@ -84,6 +84,7 @@ func (o *pausableLeader) finish(call func() error) error {
 }
 
 func TestAPromotionSeesAnAbandonedRemoval(t *testing.T) {
+	t.Parallel()
 	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(4)))
 		o.abandon(o.RemovePeer, nodeID(4))
@@ -93,6 +94,7 @@ func TestAPromotionSeesAnAbandonedRemoval(t *testing.T) {
 }
 
 func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
+	t.Parallel()
 	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		o.abandon(o.AddNonvoter, nodeID(4))
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), "n4.ffffffff") })
@@ -101,6 +103,7 @@ func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
 }
 
 func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
+	t.Parallel()
 	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		first := o.begin(func() error { return o.AddNonvoter(t.Context(), nodeID(4)) })
 		o.abandon(o.AddNonvoter, nodeID(5))
@@ -112,6 +115,7 @@ func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
 
 // I29.
 func TestTheFormatStaysWhileAnOldNodeIsJoining(t *testing.T) {
+	t.Parallel()
 	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
 		joined := o.begin(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
@@ -124,6 +128,7 @@ func TestTheFormatStaysWhileAnOldNodeIsJoining(t *testing.T) {
 
 // Only a cluster that can still switch its format commits a barrier before a join.
 func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
+	t.Parallel()
 	for _, format := range []int{entry.FormatLog, replica.Format} {
 		withPausableLeaderIn(t, format, func(t *testing.T, o *pausableLeader) {
 			last := o.Stats().LastIndex
@@ -135,6 +140,7 @@ func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
 }
 
 func TestARemovalNeedsTheConfigurationThatItsCallerSaw(t *testing.T) {
+	t.Parallel()
 	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(4)))
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(5)))

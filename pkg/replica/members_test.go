@@ -206,6 +206,7 @@ func TestTheDirectoryIsLocked(t *testing.T) {
 // I24: a leader drops a configuration that its full disk refused. Raft alone would keep it, because Raft
 // applies a configuration before storing it.
 func TestARefusedConfigurationIsForgotten(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		for records := 0; ; records++ { // until the configuration is the entry that needs a new segment
 			if refusedConfiguration(t, records) {

@@ -122,6 +122,7 @@ func (o *oldCluster) requireNotServing(n *node, why string) {
 
 // I38.
 func TestTheFirstLeaderSwitchesWhileAMemberIsDown(t *testing.T) {
+	t.Parallel()
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		down := o.followers()[0]
 		require.NoError(t, down.stop())
@@ -134,6 +135,7 @@ func TestTheFirstLeaderSwitchesWhileAMemberIsDown(t *testing.T) {
 
 // I38.
 func TestANewNodeAmongOlderMembersChangesNothing(t *testing.T) {
+	t.Parallel()
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		older := o.leader()
 		newer := o.followers()
@@ -156,6 +158,7 @@ func TestANewNodeAmongOlderMembersChangesNothing(t *testing.T) {
 }
 
 func TestANewNodeServesOnceAnOlderLeaderHasSwitched(t *testing.T) {
+	t.Parallel()
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		o.upgrade(o.followers()[0])
 		time.Sleep(10 * time.Second)
@@ -166,6 +169,7 @@ func TestANewNodeServesOnceAnOlderLeaderHasSwitched(t *testing.T) {
 }
 
 func TestSilentMembersAreNotTakenForUpgraded(t *testing.T) {
+	t.Parallel()
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		o.isMute.Store(true)
 		n := o.followers()[0]
@@ -213,6 +217,7 @@ func TestTheSwitchSurvivesAPowerLossAtEveryWrite(t *testing.T) {
 }
 
 func TestACheckThatOutlastsItsTermSwitchesNothing(t *testing.T) {
+	t.Parallel()
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		var log testutil.Log
 		responds := make(chan struct{})

@@ -35,6 +35,7 @@ func bootWithPromotion(t *testing.T) (c *cluster, lead, lagging, newVoter *node,
 
 // A voter that missed another node's promotion elects that node, although it does not know it as a voter.
 func TestANewVoterIsElected(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, lead, lagging, newVoter, _ := bootWithPromotion(t)
 		_ = lead.stop() // permanently
@@ -47,6 +48,7 @@ func TestANewVoterIsElected(t *testing.T) {
 
 // A node whose disk goes back to before another node's promotion asks the promoted node too.
 func TestANodeFromBeforeAPromotion(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, restored, lagging, newVoter, restoreDisk := bootWithPromotion(t)
 		_ = restored.stop()
@@ -64,6 +66,7 @@ func TestANodeFromBeforeAPromotion(t *testing.T) {
 // A node that comes back, and that its leader cannot reach for a while, does not make the leader
 // step down.
 func TestAReturningNodeDoesNotDeposeTheLeader(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = defaults.HeartbeatTimeout })
 		net := newLossyNet(c)
@@ -117,6 +120,7 @@ func replacedAndRestored(t *testing.T, c *cluster) (restored, newVoter, lead *no
 }
 
 func TestANodeFromBeforeAReplacementAsksAWitness(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		net := newLossyNet(c)
@@ -137,6 +141,7 @@ func TestANodeFromBeforeAReplacementAsksAWitness(t *testing.T) {
 
 // Gossip may take longer to find the new voter than the node waits at its start.
 func TestANodeFromBeforeAReplacementHeedsANewerCandidate(t *testing.T) {
+	t.Parallel()
 	for range 20 { // the timers decide which candidate comes first
 		testutil.Bubble(t, func(t *testing.T) {
 			c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = defaults.HeartbeatTimeout })

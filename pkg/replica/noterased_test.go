@@ -12,6 +12,7 @@ import (
 )
 
 func TestNotErasedOutlastsThePurgeAndTheLeader(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootPacked(t, 3, nil)
 		require.NoError(t, c.leader().r.CreateTopic(t.Context(), "k", record.TopicConfig{Keys: record.KeysHistory}, 0))

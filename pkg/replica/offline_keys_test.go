@@ -107,6 +107,7 @@ func TestOfflineToolsTellCompactionFromLoss(t *testing.T) {
 }
 
 func TestAnExportKeepsErasedKeysAndMayBeginAndEndInHoles(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		n, _ := startCompactedNode(t)
 		_, err := n.r.Erase(t.Context(), "k", manifest.Erase{Ranges: []manifest.Range{{From: 5, To: 6}}})
@@ -122,6 +123,7 @@ func TestAnExportKeepsErasedKeysAndMayBeginAndEndInHoles(t *testing.T) {
 }
 
 func TestARebuildFromAReplacedPackWarnsOfDeletedKeys(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		n, _ := startCompactedNode(t)
 		replaced := n.r.Topics().View().Runs[1].Packs[0]

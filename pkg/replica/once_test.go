@@ -250,6 +250,7 @@ func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
 
 // A leader that is still storing its first entry cannot count the producers in its predecessor's last entries.
 func TestOnlyALeaderThatAppliedItsTermTakesAResend(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		resend := sequenced(1, 0, 0, "first")
 		resend.SentAt = new(record.Position)

@@ -25,6 +25,7 @@ func (d slowPacks) Create(name string) (vfs.File, error) {
 }
 
 func TestASlowNodeIsPromotedUnderSteadyWrites(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, func(c *replica.Config) {
 			if c.ID == nodeID(4) {
@@ -58,6 +59,7 @@ func TestASlowNodeIsPromotedUnderSteadyWrites(t *testing.T) {
 }
 
 func TestAResentBatchGetsItsOffsetsFromPacks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootPacked(t, 1, nil)
 		written{}.write(c, 1, "b")
@@ -78,6 +80,7 @@ func TestAResentBatchGetsItsOffsetsFromPacks(t *testing.T) {
 }
 
 func TestTheLargestTopicHoldsMost(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 1, nil), written{}
 		l := c.leader().r

@@ -95,6 +95,7 @@ func (n *node) hasOnDisk(text string) bool {
 }
 
 func TestPacksReplaceTheLog(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, nil), written{}
 		for range 20 {
@@ -129,6 +130,7 @@ func TestPacksReplaceTheLog(t *testing.T) {
 }
 
 func TestAPurgeRemovesDeletedRecordsFromAllFiles(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, nil), written{}
 		w.write(c, 100, "erased", "trimmed", "deleted")

@@ -54,6 +54,7 @@ func (n *node) replacePack(f manifest.File, data []byte) {
 }
 
 func TestPeersRepairThePacksThatAScrubFinds(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootScrubbed(t, 3, 1<<20)
 		runs, intact := c.leader().r.Topics().View().Runs, map[manifest.File][]byte{}
@@ -77,6 +78,7 @@ func TestPeersRepairThePacksThatAScrubFinds(t *testing.T) {
 }
 
 func TestASingleNodeNamesRemediesForALostFile(t *testing.T) {
+	t.Parallel()
 	for name, harm := range packHarms {
 		for _, isIndex := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " index=", isIndex), func(t *testing.T) {
@@ -118,6 +120,7 @@ func TestASingleNodeNamesRemediesForALostFile(t *testing.T) {
 }
 
 func TestAScrubOfPacksKeepsItsRateAndResumes(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		const rate = 512
 		c, _ := bootScrubbed(t, 1, rate)

@@ -12,6 +12,7 @@ import (
 
 // K4
 func TestATombstoneStaysOnlyWhileItHidesARecordOfAnotherPartition(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: time.Second, Partitions: 3})
 		write := func(parts ...record.Part) {

@@ -58,6 +58,7 @@ func catchUpTime(t *testing.T, down time.Duration, cut bool) (took time.Duration
 
 // I15: the leader replicates at once to a node that comes back after a minute.
 func TestReplicationToANodeThatWasAway(t *testing.T) {
+	t.Parallel()
 	for name, cut := range map[string]bool{"down": false, "cut off": true} {
 		t.Run(name, func(t *testing.T) {
 			took := catchUpTime(t, 60*time.Second, cut)

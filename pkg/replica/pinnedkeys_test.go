@@ -101,6 +101,7 @@ func (s reminders) requireRows(want ...record.Offset) {
 }
 
 func TestPinnedJobsEndWithTheirKey(t *testing.T) {
+	t.Parallel()
 	withReminders(t, 3, replica.Format, record.KeysHistory, func(t *testing.T, s reminders) {
 		s.schedule("ann bob ann cy ann")
 		s.pin()
@@ -128,6 +129,7 @@ func TestPinnedJobsEndWithTheirKey(t *testing.T) {
 }
 
 func TestPinnedJobsFromFormat3AreIndexedAfterTheSwitch(t *testing.T) {
+	t.Parallel()
 	withReminders(t, 3, entry.FormatTables, record.KeysHistory, func(t *testing.T, s reminders) {
 		s.schedule("ann bob")
 		s.requireFound("ann", 0)
@@ -154,6 +156,7 @@ func TestPinnedJobsFromFormat3AreIndexedAfterTheSwitch(t *testing.T) {
 }
 
 func TestPinnedJobsAreIndexedLateAndAfterALoss(t *testing.T) {
+	t.Parallel()
 	withReminders(t, 1, replica.Format, record.NoKeys, func(t *testing.T, s reminders) {
 		n := s.leader()
 		s.schedule("ann bob")
@@ -175,6 +178,7 @@ func TestPinnedJobsAreIndexedLateAndAfterALoss(t *testing.T) {
 
 // The switch comes at a random moment of the packer's work. Before it, tombstones only cause passes.
 func TestPinnedJobsFollowAModelAcrossTheSwitch(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(3) {
 		withReminders(t, 3, entry.FormatTables, record.KeysHistory, func(t *testing.T, s reminders) {
 			random := rand.New(rand.NewPCG(seed, 1))
@@ -215,6 +219,7 @@ func TestPinnedJobsFollowAModelAcrossTheSwitch(t *testing.T) {
 }
 
 func TestPinnedAndFreshJobsOfALargeKeyAreFoundAcrossAFailover(t *testing.T) {
+	t.Parallel()
 	withReminders(t, 3, replica.Format, record.KeysHistory, func(t *testing.T, s reminders) {
 		const key = "\x00\xff"
 		s.schedule(key)

@@ -201,6 +201,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 
 // I13: a leadership transfer leaves no batch with an unknown outcome.
 func TestTransferDrainsFirst(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		for round := range 3 {

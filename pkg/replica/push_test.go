@@ -44,6 +44,7 @@ func bootWithSlowStores(t *testing.T, leaderDelay, followerDelay time.Duration) 
 
 // The leader and its followers store a record at the same time (I28).
 func TestACommitTakesOneSync(t *testing.T) {
+	t.Parallel()
 	const sync = 100 * time.Millisecond
 	testutil.Bubble(t, func(t *testing.T) {
 		s, l := bootWithSlowStores(t, sync, sync)
@@ -64,6 +65,7 @@ func TestACommitTakesOneSync(t *testing.T) {
 
 // Followers show a record at once, and an idle leader sends little but heartbeats.
 func TestACommitIsAnnouncedOnce(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		var sent atomic.Int64
@@ -94,6 +96,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 
 // Only a follower with readers costs the leader a request for each commit. The other one shows the last record soon.
 func TestOnlyAFollowerWithReadersLearnsOfACommitAtOnce(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name       string
 		gap, delay time.Duration // between two records, and until the follower with readers shows one
@@ -139,6 +142,7 @@ func TestOnlyAFollowerWithReadersLearnsOfACommitAtOnce(t *testing.T) {
 // A follower that loses power forgets the last commit. The leader repeats it after the next heartbeat that arrives, and
 // does not wait for the library's repetition.
 func TestARestartedFollowerLearnsTheLastCommitSoon(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.boot(3)
@@ -161,6 +165,7 @@ func TestARestartedFollowerLearnsTheLastCommitSoon(t *testing.T) {
 
 // While no follower has readers, the next entry announces a commit. Followers still show the last record soon.
 func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		var read atomic.Bool
 		c := newCluster(t, func(cfg *replica.Config) { cfg.HasReaders = read.Load })
@@ -209,6 +214,7 @@ func (c slowConn) Write(b []byte) (int, error) {
 
 // A record that follows a commit does not wait until the followers have heard of that commit.
 func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		const roundTrip = 10 * time.Millisecond // a round trip
 		c := newCluster(t, nil)
@@ -234,6 +240,7 @@ func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 // A leader dies while it stores an entry that a follower has acknowledged. The follower comes back on an older
 // disk, so no disk has the entry. These two of the three nodes still elect a leader.
 func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s, l := bootWithSlowStores(t, 2*time.Second, 0)
 		f, away := s.followers()[0], s.followers()[1]
@@ -258,6 +265,7 @@ func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
 // corrupt. It does not cut them off, since the leader will count them. Without the rule an acknowledged record
 // is on only one disk.
 func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s, l := bootWithSlowStores(t, 2*time.Second, 0)
 		f, away := s.followers()[0], s.followers()[1]

@@ -24,6 +24,7 @@ func bootWithLeader(t *testing.T) (c *cluster, lead *node, others []*node) {
 // A leader that no node can connect to keeps leading over its own connections, but clients cannot reach it. It
 // transfers leadership (I26), and the next leader keeps it.
 func TestALeaderThatOthersCannotConnectToHandsOver(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, old, others := bootWithLeader(t)
 		c.blockDials(old, others...)
@@ -42,6 +43,7 @@ func TestALeaderThatOthersCannotConnectToHandsOver(t *testing.T) {
 
 // Leadership stays where no other node would do better.
 func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
+	t.Parallel()
 	for name, cut := range map[string]func(*cluster, *node, []*node){
 		"one follower cannot connect to it": func(c *cluster, lead *node, others []*node) { c.blockDials(lead, others[0]) },
 		"only the leader can connect to another": func(c *cluster, _ *node, others []*node) {
@@ -69,6 +71,7 @@ func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
 // An operator who cannot connect to the leader asks a follower, which tells the leader in
 // its responses.
 func TestAFollowerPassesATransferOn(t *testing.T) {
+	t.Parallel()
 	for name, target := range map[string]func([]*node) string{
 		"to any node":     func([]*node) string { return "" },
 		"to a named node": func(others []*node) string { return others[1].id },

@@ -177,6 +177,7 @@ func (c *cluster) leaderOtherThan(old *node) *node {
 // requests from before the read arrive late. If they counted, they would make a majority, and the read would
 // miss an acknowledged record. raft.VerifyLeader by itself does count them.
 func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		ctx := context.Background()
 		// By default, an idle leader sends too seldom for one of its requests to be held.
@@ -247,6 +248,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 // A leader that has not applied an entry of its own term yet does not know
 // what was acknowledged before it. It waits.
 func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = 10 * time.Second })
 		defer c.close()
@@ -292,6 +294,7 @@ func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
 
 // Only voters confirm a read. A leader that loses leadership during the read returns NotLeaderError.
 func TestNonVotersConfirmNoRead(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		defer c.close()

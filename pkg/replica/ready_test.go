@@ -83,6 +83,7 @@ func isReady(v replica.View) bool { return v.Ready }
 // When a node comes back, the leader repeats the call that the node missed, with the old commit index. That
 // does not make the node ready.
 func TestAReadyFollowerHasAllRecordsCommittedBeforeItsStart(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		_, n, _, _, records := bootWithLaggingFollower(t, &readIndexCalls{})
 		n.start()
@@ -93,6 +94,7 @@ func TestAReadyFollowerHasAllRecordsCommittedBeforeItsStart(t *testing.T) {
 
 // If the leader stops before it has responded, the follower asks the next one.
 func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		q := &readIndexCalls{}
 		_, n, lead, third, records := bootWithLaggingFollower(t, q)
@@ -113,6 +115,7 @@ func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 
 // If Raft restarts in a process that was ready, the node does not ask its leader again.
 func TestARestartOfRaftNeedsNoNewReadIndex(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		q := &readIndexCalls{}
 		_, n, lead, _, records := bootWithLaggingFollower(t, q)
@@ -131,6 +134,7 @@ func TestARestartOfRaftNeedsNoNewReadIndex(t *testing.T) {
 // A follower that never comes near the end of the log under full load becomes ready eventually, but only once
 // it has the entries that were committed at its start.
 func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		var behind string
 		c := boot(t, 3, func(cfg *replica.Config) {
@@ -164,6 +168,7 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 
 // A follower that cannot connect to its leader is not ready, and lists the leader as unreached.
 func TestAFollowerThatCannotAskIsNotReady(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, n, lead, _, records := bootWithLaggingFollower(t, &readIndexCalls{})
 		c.blockDials(lead, n)

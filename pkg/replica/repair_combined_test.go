@@ -18,6 +18,7 @@ import (
 
 // I27: the only node with all records is repairing its vote, and pauses between its attempts, when the others start.
 func TestARestoredNodeWaitsForARepairingVoter(t *testing.T) {
+	t.Parallel()
 	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
 		testutil.Bubble(t, func(t *testing.T) {
 			c, complete, restored, lagging := clusterWithRollback(t)
@@ -36,6 +37,7 @@ func TestARestoredNodeWaitsForARepairingVoter(t *testing.T) {
 // I27: the only copy of 30 records has one corrupt record. No node may lead, because the other 29 are intact and an
 // operator can save them.
 func TestARestoredNodeElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)
 		defer c.close()
@@ -49,6 +51,7 @@ func TestARestoredNodeElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
 }
 
 func TestADamagedNodeReportsRecordsThatTheClusterHasLost(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)
 		defer c.close()
@@ -65,6 +68,7 @@ func TestADamagedNodeReportsRecordsThatTheClusterHasLost(t *testing.T) {
 }
 
 func TestALostVoteIsRepairedInAClusterThatHasGrown(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 10, nil)
 		defer s.close()
@@ -81,6 +85,7 @@ func TestALostVoteIsRepairedInAClusterThatHasGrown(t *testing.T) {
 }
 
 func TestRecreatingALostIndexReportsAFullDisk(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		var isFull atomic.Bool
 		s := bootFilled(t, 100, func(cfg *replica.Config) {
@@ -103,6 +108,7 @@ func TestRecreatingALostIndexReportsAFullDisk(t *testing.T) {
 }
 
 func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
+	t.Parallel()
 	var fails atomic.Bool
 	failing := func(cfg *replica.Config) {
 		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(func(op faultfs.Op) bool {
@@ -122,6 +128,7 @@ func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 
 // I27: the restored node knows that it is outdated, and the corrupt voter starts while the node waits for it.
 func TestARestoredNodeAsksARepairingVoterThatStartsLater(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		defer c.close()
@@ -149,6 +156,7 @@ func TestARestoredNodeAsksARepairingVoterThatStartsLater(t *testing.T) {
 
 // I27: the restored node knows the repairing voter only as a non-voter.
 func TestANodeFromBeforeAPromotionAsksARepairingVoter(t *testing.T) {
+	t.Parallel()
 	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
 		testutil.Bubble(t, func(t *testing.T) {
 			c, restored, lagging, newVoter, restoreDisk := bootWithPromotion(t)
@@ -168,6 +176,7 @@ func TestANodeFromBeforeAPromotionAsksARepairingVoter(t *testing.T) {
 
 // I27: only gossip tells the restored node of the repairing voter.
 func TestANodeFromBeforeAReplacementAsksARepairingWitness(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		defer c.close()
@@ -182,6 +191,7 @@ func TestANodeFromBeforeAReplacementAsksARepairingWitness(t *testing.T) {
 
 // I27: the restored node led, and stopped before a heartbeat had spread its frontier.
 func TestARestoredLeaderWaitsForARepairingVoter(t *testing.T) {
+	t.Parallel()
 	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := boot(t, 3, nil)
@@ -209,6 +219,7 @@ func TestARestoredLeaderWaitsForARepairingVoter(t *testing.T) {
 
 // I27: the corrupt node stopped before it had stored that the entry is committed, and both other voters lack the entry.
 func TestARepairCutsNoEntryThatARestoredVoterHadAcknowledged(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)
 		defer c.close()

@@ -61,6 +61,7 @@ func (s *sim) followers() []*node {
 // A leader that reads a corrupt record transfers leadership before it repairs. Until then it answers reads of
 // that record only with DataLoss, and serves the other records.
 func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
+	t.Parallel()
 	for _, header := range []bool{false, true} {
 		t.Run(fmt.Sprintf("header %t", header), func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -95,6 +96,7 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 // A follower needs an entry that is corrupt on the leader. The leader keeps running, and the follower catches
 // up.
 func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 20, smallConfig)
 		behind := s.followers()[0]
@@ -117,6 +119,7 @@ func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 
 // Two nodes with corruption in different places repair each other, with the third away.
 func TestDamagedNodesRepairEachOther(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 150, func(cfg *replica.Config) {
 			smallConfig(cfg)
@@ -174,6 +177,7 @@ func (p staleSource) Entries(ctx context.Context, id string, first, last uint64,
 // A node takes a peer's entries only with a proof. Trusting the first peer that responds would put entries into
 // the log that were never committed.
 func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 150, smallConfig)
 		n, stalePeer := s.followers()[0], s.followers()[1]
@@ -216,6 +220,7 @@ func (p staleFirstSource) Entries(ctx context.Context, id string, first, last ui
 // An old leader has corruption in a tail that no other node got. It cuts the tail off only after the others have
 // shown that they do not have it.
 func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 50, smallConfig)
 		old := s.leader()
@@ -250,6 +255,7 @@ func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 // A node that lost its term and vote stays idle until the others have reported their terms. It then continues
 // in a term above them all.
 func TestAForgottenVote(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 50, smallConfig)
 		n := s.followers()[0]
@@ -292,6 +298,7 @@ func TestDamageOfASingleNode(t *testing.T) {
 // A node that found corruption delays its candidacy for two election timeouts, and no longer. Once in several hundred runs
 // the others need more time because their vote is split, so the test tolerates one win of the corrupt node.
 func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
+	t.Parallel()
 	damaged := 0
 	for seed := range 6 {
 		testutil.Bubble(t, func(t *testing.T) {
@@ -315,6 +322,7 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 
 // The delay ends when no other node can lead.
 func TestACandidacyDelayIsBounded(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootFilled(t, 100, smallConfig)
 		n, other, l := s.followers()[0], s.followers()[1], s.leader()

@@ -175,6 +175,7 @@ func (s *retentionSim) joinUnder(n *node) *node {
 
 // The others' logs start at entry 1, so the node computes its lost base from their entries.
 func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
+	t.Parallel()
 	rare := func(cfg *replica.Config) {
 		keepUnpacked(cfg)
 		if cfg.ID != nodeID(2) {
@@ -205,6 +206,7 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 
 func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	var log testutil.Log
 	logged := func(cfg *replica.Config) {
 		keepUnpacked(cfg)
@@ -225,6 +227,7 @@ func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 
 // The state in memory is the last copy, so the nodes keep running and write new checkpoints from it.
 func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		s.loseCheckpoints(s.up()...)
@@ -262,6 +265,7 @@ func (n *node) offlineDoubt() string {
 }
 
 func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, keepUnpacked, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		late, damaged := s.node(nodeID(1)), s.node(nodeID(3))
@@ -283,6 +287,7 @@ func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
 
 // I34: the node has the last copy of some records, and needs no base to start Raft.
 func TestALostBaseCostsNoRecordWhileOtherDamageStopsRaft(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, keepUnpacked, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		late, gone, n := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))

@@ -27,6 +27,7 @@ func (c *cluster) hasLeaderWithin(d time.Duration) bool {
 // A node goes back to a disk whose last entry was never committed. The leader's entries replace that entry, and
 // the node still waits for the later entries that it had acknowledged.
 func TestAnOldTailIsReplaced(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := newLossyNet(c)
@@ -64,6 +65,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 
 // As in TestAnOldTailIsReplaced, but a checkpoint replaces the node's whole log.
 func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries, cfg.SegmentBytes = 8, 4096 })
 		net := newLossyNet(c)

@@ -40,6 +40,7 @@ func (d *diskCluster) requireShortLogs() {
 
 // Another program takes the last byte of every disk, and then all that a first deletion frees.
 func TestTheBallastServesASecondDeletion(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()
@@ -63,6 +64,7 @@ func TestTheBallastServesASecondDeletion(t *testing.T) {
 
 // Another program takes the last byte of every disk, twice.
 func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()
@@ -82,6 +84,7 @@ func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
 }
 
 func TestACheckpointReachesACompletelyFullFollower(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()

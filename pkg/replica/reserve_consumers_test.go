@@ -19,6 +19,7 @@ import (
 
 // Consumers keep finishing records while all disks are below their reserve. Only a dead letter has to wait.
 func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()
@@ -91,6 +92,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 
 // The leader has room, and a consumer repeats a call for ever. Another program takes the space that packing frees.
 func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()

@@ -85,6 +85,7 @@ func (d *diskCluster) requireRefused(low ...*node) {
 // Produces are refused unless a majority of disks, the leader's included, is
 // above the reserve; everything else goes on.
 func TestAMajorityOfDisksIsLow(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
@@ -155,6 +156,7 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 // Half of the reserve stays free however fast records come. The leader refuses them without waiting for the
 // periodic disk check, since the clock hardly moves here.
 func TestFastProducesLeaveTheReserve(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		l := d.leader()
@@ -188,6 +190,7 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 // If only the leader is below its reserve, it transfers leadership so that the others can take records. It
 // leads again only when it has to.
 func TestALeaderWithALowDiskHandsOver(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
@@ -213,6 +216,7 @@ func TestALeaderWithALowDiskHandsOver(t *testing.T) {
 
 // Produces fill equal disks together, but each node notices that at its own time.
 func TestALeaderThatIsLowFirstGoesOnLeading(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		defer d.close()
@@ -239,6 +243,7 @@ func TestALeaderThatIsLowFirstGoesOnLeading(t *testing.T) {
 
 // A new leader learns at once whether its voters' disks are low, and takes records until it knows.
 func TestANewLeaderLearnsWhichDisksAreLow(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		d.produce([16]byte{1}, 0, "record 0")
@@ -267,6 +272,7 @@ func TestANewLeaderLearnsWhichDisksAreLow(t *testing.T) {
 // I22: produces alone never fill a disk. The reserve stays available to retention, which frees space. Without
 // the reserve the disks get full.
 func TestProducesNeverFillADisk(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		refusals, next := 0, 0
@@ -311,6 +317,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 // Followers still take the records that were in flight when the disks of a majority filled up. Otherwise the
 // retention entry behind those records could never commit.
 func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		for i := range 40 {
@@ -353,6 +360,7 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 // A node whose disk is almost full falls behind, and the others continue without it. It resumes within moments
 // of having space, and needs nothing else for that. The term never changes.
 func TestAnAlmostFullNodeFallsBehindAndCatchesUp(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
@@ -390,6 +398,7 @@ func TestAnAlmostFullNodeFallsBehindAndCatchesUp(t *testing.T) {
 // A node whose disk is low but not almost full keeps up. Each segment of records is followed by a retention
 // entry that frees a segment.
 func TestRetentionLetsANodeWithALowDiskKeepUp(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}

@@ -52,6 +52,7 @@ func TestTopicsAtRestCostNoWork(t *testing.T) {
 }
 
 func TestFinishedJobsAtRestExpireOnTime(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 1, 200*time.Second, 1<<20)
 		for range 2 {
@@ -69,6 +70,7 @@ func TestFinishedJobsAtRestExpireOnTime(t *testing.T) {
 }
 
 func TestAnErasureWaitsForNoTick(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, nil), written{}
 		w.write(c, 10, "a")

@@ -13,6 +13,7 @@ import (
 )
 
 func TestALeaderWithAWrongClockExpiresNothingEarly(t *testing.T) {
+	t.Parallel()
 	retain := replica.Retain{Age: 90 * time.Second}
 	withRetention(t, 1, retain, nil, func(s *retentionSim) {
 		for range 100 {
@@ -49,6 +50,7 @@ func TestALeaderWithAWrongClockExpiresNothingEarly(t *testing.T) {
 // I18: the stamps of a leader whose clock is behind would look old once the clock is right.
 func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
@@ -65,6 +67,7 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 
 func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
@@ -81,6 +84,7 @@ func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T)
 
 func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		l := s.leader()
 		up := s.up()
@@ -93,6 +97,7 @@ func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
 }
 
 func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		l := s.leader()
 		require.NoError(s.t, l.r.CreateTopic(s.t.Context(), "a", record.TopicConfig{}, 0))

@@ -21,6 +21,7 @@ import (
 // I18: the configuration declares a retention age of an hour for a topic. An entry that lowers this age is in flight
 // when the leader raises the floor of the lower age for another topic. The declared topic must keep its records.
 func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
+	t.Parallel()
 	const source, short = "00000000-0000-4000-8000-000000000001", 5 * time.Second
 	bind := func(ctx context.Context, r *replica.Replica, age time.Duration) error {
 		_, err := r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Bind, Peer: source, Bindings: []entry.Binding{
@@ -104,6 +105,7 @@ func slowWriter(t *testing.T, write time.Duration) (c *cluster, r *replica.Repli
 }
 
 func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, r := slowWriter(t, 50*time.Millisecond)
 		require.NoError(t, r.CreateTopic(t.Context(), "busy", record.TopicConfig{RetainAge: time.Hour}, 0))
@@ -129,6 +131,7 @@ func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
 }
 
 func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
+	t.Parallel()
 	type change func(context.Context, *replica.Replica) error
 	set := func(age time.Duration) change {
 		return func(ctx context.Context, r *replica.Replica) error {

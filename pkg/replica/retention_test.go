@@ -141,6 +141,7 @@ func maxLogBytes(id string, retain replica.Retain) int64 {
 
 // I18: retention by size, with followers that are slow or cut off, and leaders that die.
 func TestRetentionUnderFaults(t *testing.T) {
+	t.Parallel()
 	seed := simSeed(t)
 	retain := replica.Retain{Bytes: 24 << 10}
 	withRetention(t, seed, retain, nil, func(s *retentionSim) {
@@ -239,6 +240,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 
 // The retention settings can be changed, and changed back, while the log is in use.
 func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		s.padding = 100
 		fill := func() {
@@ -288,6 +290,7 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 }
 
 func TestLossPredictsWhatAnAgeDeletes(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		s.write(150)
 		time.Sleep(2 * time.Second)
@@ -316,6 +319,7 @@ func TestLossPredictsWhatAnAgeDeletes(t *testing.T) {
 // Retention repeatedly overtakes a follower with a slow disk while it receives entries. The follower still
 // catches up once its disk is fast.
 func TestRetentionOvertakesASlowFollower(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	pause := time.Duration(0)
 	startIndex := func(n *node) uint64 { return n.r.Log().Start().Index }
@@ -365,6 +369,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 
 // Records expire by age under any leader, on an idle cluster too. The next offset keeps counting.
 func TestRetentionByAge(t *testing.T) {
+	t.Parallel()
 	retain := replica.Retain{Age: 90 * time.Second}
 	quiet := func(cfg *replica.Config) { cfg.AnnounceInterval = -1 }
 	withRetention(t, 1, retain, quiet, func(s *retentionSim) {

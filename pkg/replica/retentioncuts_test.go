@@ -87,6 +87,7 @@ func (c sizedCluster) kept(topics ...string) (records int) {
 }
 
 func TestATopicKeepsItsOwnSize(t *testing.T) {
+	t.Parallel()
 	var isOutdated atomic.Bool
 	withSizes(t, 3, func(c *replica.Config) {
 		c.OutdatedTopics = func() map[string]record.TopicConfig {
@@ -117,6 +118,7 @@ func TestATopicKeepsItsOwnSize(t *testing.T) {
 }
 
 func TestTheLargestTopicsPayForTheClustersSize(t *testing.T) {
+	t.Parallel()
 	const chunk = 75
 	for _, isPacked := range []bool{false, true} {
 		withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes, c.FlushAge = 2<<20, time.Hour }, func(t *testing.T, c sizedCluster) {
@@ -147,6 +149,7 @@ func TestTheLargestTopicsPayForTheClustersSize(t *testing.T) {
 }
 
 func TestIdleTopicsLeaveABusyOneHalfOfTheSize(t *testing.T) {
+	t.Parallel()
 	for _, isPacked := range []bool{false, true} {
 		withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 			var idle []string
@@ -173,6 +176,7 @@ func TestIdleTopicsLeaveABusyOneHalfOfTheSize(t *testing.T) {
 }
 
 func TestAMissingRunMakesRetentionDeleteLess(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("sized", record.TopicConfig{})
 		var ends []record.Position
@@ -198,6 +202,7 @@ func TestAMissingRunMakesRetentionDeleteLess(t *testing.T) {
 }
 
 func TestEntriesWithoutRecordsCostNoRecordsAndFillNoDisk(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) {
 		c.SegmentBytes, c.CheckpointEntries, c.Retain = 8<<10, 50, replica.Retain{Bytes: 64 << 10}
 	}, func(t *testing.T, c sizedCluster) {
@@ -215,6 +220,7 @@ func TestEntriesWithoutRecordsCostNoRecordsAndFillNoDisk(t *testing.T) {
 }
 
 func TestDeadLettersOutliveTheClustersAge(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) { c.Retain.Age = 20 * time.Second }, func(t *testing.T, c sizedCluster) {
 		c.create("sized", record.TopicConfig{RetainSize: 1 << 30})
 		c.create("b.dead", record.TopicConfig{RetainAge: 10 * time.Second})
@@ -239,6 +245,7 @@ func TestDeadLettersOutliveTheClustersAge(t *testing.T) {
 // Whichever batches are packed, one from a clock that is ahead expires with the next, and one from a clock that is behind takes no
 // younger one with it.
 func TestRecordsExpireAlikeInPacksAndInTheLog(t *testing.T) {
+	t.Parallel()
 	const day, step = 24 * time.Hour, 10 * time.Second
 	skews, want := []time.Duration{0, day, 0, -day, day, 0}, []int{60, 50, 50, 20, 20, 20, 0}
 	for packed := range len(skews) + 1 {
@@ -261,6 +268,7 @@ func TestRecordsExpireAlikeInPacksAndInTheLog(t *testing.T) {
 }
 
 func TestKeepingUnfinishedJobsNeedsASize(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		r, keep := c.leader().r, record.TopicConfig{KeepUnfinished: true}
 		c.create("a", record.TopicConfig{})
@@ -273,6 +281,7 @@ func TestKeepingUnfinishedJobsNeedsASize(t *testing.T) {
 
 // A change of the settings may be applied between the leader's decision and its entry.
 func TestACutYieldsToAChangeOfTheSettings(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		for _, topic := range []string{"raised", "same"} {
 			c.create(topic, record.TopicConfig{RetainSize: 1})
@@ -288,6 +297,7 @@ func TestACutYieldsToAChangeOfTheSettings(t *testing.T) {
 }
 
 func TestFewEntriesCutManyTopics(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes = 4 << 20 }, func(t *testing.T, c sizedCluster) {
 		r, w := c.leader().r, written{}
 		names := make([]string, entry.MaxCuts+1000)

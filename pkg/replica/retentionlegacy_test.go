@@ -11,6 +11,7 @@ import (
 )
 
 func TestAPlanSaysWhetherATopicHasItsOwnSize(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, func(*replica.Config) {}, func(t *testing.T, c sizedCluster) {
 		planner := retention.Planner{
 			Catalog:  c.leader().r.Topics(),

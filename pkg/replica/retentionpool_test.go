@@ -48,6 +48,7 @@ func (c sizedCluster) fillEach(partitions []string, records int) {
 }
 
 func TestTheClustersSizeLevelsWholeTopics(t *testing.T) {
+	t.Parallel()
 	inLogAndPacks(t, func(t *testing.T, c sizedCluster, store func()) {
 		clicks := partitionsOf("clicks", 20)
 		c.create("clicks", record.TopicConfig{Partitions: 20})
@@ -77,6 +78,7 @@ func TestTheClustersSizeLevelsWholeTopics(t *testing.T) {
 }
 
 func TestATopicLosesItsOldestRecordsInAnyPartition(t *testing.T) {
+	t.Parallel()
 	inLogAndPacks(t, func(t *testing.T, c sizedCluster, store func()) {
 		c.fill("grown", 300)
 		r := c.leader().r
@@ -100,6 +102,7 @@ func TestATopicLosesItsOldestRecordsInAnyPartition(t *testing.T) {
 }
 
 func TestTheDeadLettersOfAllPartitionsShareOneLevel(t *testing.T) {
+	t.Parallel()
 	inLogAndPacks(t, func(t *testing.T, c sizedCluster, store func()) {
 		c.create("wide", record.TopicConfig{Partitions: 10})
 		c.create("narrow", record.TopicConfig{})
@@ -122,6 +125,7 @@ func TestTheDeadLettersOfAllPartitionsShareOneLevel(t *testing.T) {
 }
 
 func TestExemptPartitionsDoNotCountTowardsTheClustersSize(t *testing.T) {
+	t.Parallel()
 	inLogAndPacks(t, func(t *testing.T, c sizedCluster, store func()) {
 		c.fill("orders", 200)
 		var exempt []string

@@ -13,6 +13,7 @@ import (
 )
 
 func TestPinsFromFormat3AreIndexedOnALowDisk(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		f := bootFull(t, 1, entry.FormatTables)
 		r := f.leader().r
@@ -36,6 +37,7 @@ func TestPinsFromFormat3AreIndexedOnALowDisk(t *testing.T) {
 }
 
 func TestAnOutdatedTopicKeepsNoOtherFromExpiring(t *testing.T) {
+	t.Parallel()
 	const age = 20 * time.Second
 	for _, settings := range []record.TopicConfig{{}, {RetainAge: age}} {
 		withSizes(t, 1, func(cfg *replica.Config) {

@@ -24,6 +24,7 @@ func packsOnRequest(c *replica.Config) {
 // I35: a topic gets an age that a younger topic already has. Its records lie below that topic's floor, and must still
 // reach the age.
 func TestATopicThatGetsAnAgeKeepsItsYoungRecords(t *testing.T) {
+	t.Parallel()
 	const age, size = time.Minute, 1 << 30
 	aged, followsCluster := record.TopicConfig{RetainAge: age}, record.TopicConfig{}
 	for name, change := range map[string]struct {
@@ -71,6 +72,7 @@ func TestATopicThatGetsAnAgeKeepsItsYoungRecords(t *testing.T) {
 
 // The leader remembers which records seemed old while its clock was ahead, although it deleted none of them.
 func TestACorrectedClockDiscardsTheSearchesOfRetention(t *testing.T) {
+	t.Parallel()
 	var skew atomic.Int64
 	withSizes(t, 1, func(c *replica.Config) {
 		packsOnRequest(c)
@@ -93,6 +95,7 @@ func TestACorrectedClockDiscardsTheSearchesOfRetention(t *testing.T) {
 // Flushes and merges round times up, while the leader keeps a result that it has yet to propose.
 func TestRetentionKeepsItsAgeWhileRunsMerge(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	const age = 10 * time.Minute
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.fill("forever", 10)
@@ -115,6 +118,7 @@ func TestRetentionKeepsItsAgeWhileRunsMerge(t *testing.T) {
 }
 
 func TestTheSecondCheckRefusesExactlyTheYoungRecords(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, packsOnRequest, func(t *testing.T, c sizedCluster) {
 		topics, now := c.leader().r.Topics(), time.Now()
 		c.fillAt(now.Add(-2*time.Hour), "orders", 10)

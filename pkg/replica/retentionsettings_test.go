@@ -60,6 +60,7 @@ func (c slowCluster) deadJobs() int {
 }
 
 func TestADeadAgeInFlightKeepsDeadJobs(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("mail", record.TopicConfig{})
 		c.ensureQueue("mail", "send", oldAge)
@@ -75,6 +76,7 @@ func TestADeadAgeInFlightKeepsDeadJobs(t *testing.T) {
 }
 
 func TestADeadAgeInFlightKeepsLetters(t *testing.T) {
+	t.Parallel()
 	for _, queue := range []string{"send", "new"} {
 		t.Run(queue, func(t *testing.T) {
 			withSlowEntries(t, replica.Retain{Age: time.Second}, func(t *testing.T, c slowCluster) {
@@ -93,6 +95,7 @@ func TestADeadAgeInFlightKeepsLetters(t *testing.T) {
 }
 
 func TestALimitOnJobsInFlightKeepsDeadJobs(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		r := c.leader().r
 		r.SetTopicLimits(replica.TopicLimits{Jobs: 12})
@@ -110,6 +113,7 @@ func TestALimitOnJobsInFlightKeepsDeadJobs(t *testing.T) {
 }
 
 func TestASizeInFlightKeepsDeadJobs(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		setSize := func(size int64) {
 			require.NoError(t, c.leader().r.UpdateTopic(t.Context(), "mail", record.TopicConfig{RetainSize: size}, record.SetsRetainSize))
@@ -127,6 +131,7 @@ func TestASizeInFlightKeepsDeadJobs(t *testing.T) {
 }
 
 func TestATombstoneAgeInFlightKeepsTombstones(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: oldAge})
 		_, err := c.appendGroup(keyedPart("users", "ann", "1", nil), keyedPart("users", "ann", "", nil), keyedPart("users", "bob", "1", nil))
@@ -145,6 +150,7 @@ func TestATombstoneAgeInFlightKeepsTombstones(t *testing.T) {
 }
 
 func TestAReloadEndsThePlansOfTheOldLimits(t *testing.T) {
+	t.Parallel()
 	for name, limits := range map[string]replica.Retain{"age": {Age: time.Second}, "size": {Bytes: 20 << 10}} {
 		t.Run(name, func(t *testing.T) {
 			withSlowEntries(t, limits, func(t *testing.T, c slowCluster) {
@@ -164,6 +170,7 @@ func TestAReloadEndsThePlansOfTheOldLimits(t *testing.T) {
 }
 
 func TestAReloadWaitsForADeletionInFlight(t *testing.T) {
+	t.Parallel()
 	withSlowEntries(t, replica.Retain{Age: time.Second}, func(t *testing.T, c slowCluster) {
 		c.create("orders", record.TopicConfig{})
 		time.Sleep(oldAge)
@@ -178,6 +185,7 @@ func TestAReloadWaitsForADeletionInFlight(t *testing.T) {
 }
 
 func TestCompactionWaitsForTheVotersAgreement(t *testing.T) {
+	t.Parallel()
 	// The dispute begins at the nth question, so it meets each step of the pass.
 	for n, hasWaited := int64(0), true; hasWaited; n++ {
 		var agreeing atomic.Int64

@@ -99,6 +99,7 @@ func TestAMonitorOfTheStartDoesNotStopRetention(t *testing.T) {
 }
 
 func TestAnIdleTopicIsCutWhenItsReportEnds(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) { c.Heartbeat = time.Second }, func(t *testing.T, c sizedCluster) {
 		c.create("sized", record.TopicConfig{RetainSize: 105 << 10})
 		c.create("aged", record.TopicConfig{RetainAge: 24 * time.Hour}) // its floor moves only every ten minutes
@@ -143,6 +144,7 @@ func TestATrimDoesNotWaitForAReportedStart(t *testing.T) {
 }
 
 func TestFinishedJobsWaitForAReportedStart(t *testing.T) {
+	t.Parallel()
 	for name, limits := range map[string]replica.Retain{"age": {Age: 20 * time.Second, Bytes: 1 << 30}, "size": {Bytes: 20 << 10}} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -166,6 +168,7 @@ func TestFinishedJobsWaitForAReportedStart(t *testing.T) {
 }
 
 func TestANewLeaderKeepsTheStartsThatKafkasClientsMayKnow(t *testing.T) {
+	t.Parallel()
 	withSizes(t, 3, func(c *replica.Config) { c.FirstFormat = replica.Format }, func(t *testing.T, c sizedCluster) {
 		config := record.TopicConfig{RetainSize: 105 << 10}
 		c.create("committed", config)
@@ -199,6 +202,7 @@ func TestANewLeaderKeepsTheStartsThatKafkasClientsMayKnow(t *testing.T) {
 }
 
 func TestRecordsWaitOnlyWhileTheDisksHaveFreeSpace(t *testing.T) {
+	t.Parallel()
 	for name, press := range map[string]func(*diskCluster){
 		"the leader nears its reserve": func(d *diskCluster) { d.setFree(d.leader(), diskReserve+diskReserve/2) },
 		"a follower is low":            func(d *diskCluster) { d.setFree(d.followers()[0], diskReserve/2+diskSegment) },

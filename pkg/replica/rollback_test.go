@@ -49,6 +49,7 @@ func clusterWithRollback(t *testing.T) (c *cluster, complete, restored, lagging 
 // A node that comes back on an older disk elects no leader that lacks entries which the node had acknowledged.
 // If all nodes start together and none leads yet, it waits for the one that has everything.
 func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)
 		restored.start()
@@ -63,6 +64,7 @@ func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
 
 // In an older term, the node would accept the delayed entries of that term's leader.
 func TestANodeStartsInNoTermBeforeThatOfItsLog(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		const name = "data/raft-state"
 		c := boot(t, 3, nil)
@@ -105,6 +107,7 @@ func clusterWithKnownRollback(t *testing.T) (c *cluster, complete, restored, lag
 
 // A node that learns that its data is old waits without limit for the voter that may have more.
 func TestANodeThatDetectsItsRollbackWaitsForASilentVoter(t *testing.T) {
+	t.Parallel()
 	for name, start := range map[string]func(c *cluster, restored, lagging *node){
 		"both start together": func(_ *cluster, restored, lagging *node) {
 			restored.start()
@@ -148,6 +151,7 @@ func TestANodeThatDetectsItsRollbackWaitsForASilentVoter(t *testing.T) {
 
 // A restored node that has caught up with a leader votes again, although a voter stays down.
 func TestALeaderEndsTheWaitOfARestoredNode(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 5, nil)
 		c.produce([16]byte{1}, 0, numbered(0, 10)...)
@@ -167,6 +171,7 @@ func TestALeaderEndsTheWaitOfARestoredNode(t *testing.T) {
 }
 
 func TestForceVoteGivesUpTheRecordsOfASilentVoter(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithKnownRollback(t)
 		restored.start()
@@ -199,6 +204,7 @@ func TestForceVoteGivesUpTheRecordsOfASilentVoter(t *testing.T) {
 // The restored node and the silent voter have elected a leader in a term that no survivor knows. A second leader of
 // that term would write other entries with the same index and term, which Raft takes for equal.
 func TestForceVoteSkipsTheTermsOfASilentVoter(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		complete := c.leader()
@@ -231,6 +237,7 @@ func TestForceVoteSkipsTheTermsOfASilentVoter(t *testing.T) {
 // Both survivors know of acknowledged entries that neither has. The restored one has the longer log, so the other must
 // accept it as a candidate, even if both restart right after the override.
 func TestForceVoteGivesUpAFrontierThatNoSurvivorReaches(t *testing.T) {
+	t.Parallel()
 	for _, restarts := range []bool{false, true} {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := newCluster(t, nil)
@@ -269,6 +276,7 @@ func TestForceVoteGivesUpAFrontierThatNoSurvivorReaches(t *testing.T) {
 // A rolled-back node remembers across a restart that it has lost entries. The node with all records stops again before
 // the rolled-back node has fetched any, and no node leads until it is back.
 func TestARolledBackNodeRemembersItsLossAcrossARestart(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)
 		restored.start()
@@ -290,6 +298,7 @@ func TestARolledBackNodeRemembersItsLossAcrossARestart(t *testing.T) {
 // Every machine is restored, each from another moment. Records that no disk has are lost, and the cluster
 // continues with the rest.
 func TestAClusterContinuesAfterEveryNodeIsRestored(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		p := [16]byte{1}
@@ -331,6 +340,7 @@ func TestAClusterContinuesAfterEveryNodeIsRestored(t *testing.T) {
 // The cluster loses records if the only node that has them is away, and no other knows of the rollback. That node
 // reports the loss, keeps the records, and does not start on its data again.
 func TestANodeKeepsRecordsThatTheClusterLost(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)
 		restored.start()
@@ -367,6 +377,7 @@ func TestANodeKeepsRecordsThatTheClusterLost(t *testing.T) {
 
 // Nodes of a version without frontiers can elect leaders together with nodes that have frontiers.
 func TestFrontiersBesideAnOlderVersion(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		p := [16]byte{1}
@@ -388,6 +399,7 @@ func TestFrontiersBesideAnOlderVersion(t *testing.T) {
 
 // The file of frontiers is only a safeguard: the node starts even if the file is corrupt or missing.
 func TestADamagedFileOfFrontiers(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(fsys *memfs.FS, file string) error{
 		"gone":  func(fsys *memfs.FS, file string) error { return fsys.Remove(file) },
 		"cut":   func(fsys *memfs.FS, file string) error { return truncate(fsys, file, 100) },

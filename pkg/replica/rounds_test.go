@@ -45,6 +45,7 @@ func withSlowSegments(fs vfs.FS, kind faultfs.Kind, delay func(bytes int) time.D
 
 // I39: a round of 4 MiB would keep followers that write 7 MiB a second from responding to heartbeats.
 func TestBulkWritesDeposeNoLeaderOfSlowDisks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
@@ -66,6 +67,7 @@ func TestBulkWritesDeposeNoLeaderOfSlowDisks(t *testing.T) {
 
 // I10: the leader loses power within a full round, and a follower later gets the entries from a disk.
 func TestAPowerLossInAFullRound(t *testing.T) {
+	t.Parallel()
 	// Virtual time stands still while a goroutine waits for a lock. So no sync is slow at a start, or while packing trims the log.
 	for segment, delay := range map[int64]time.Duration{64 << 10: 0, 16 << 20: 10 * time.Millisecond} {
 		testutil.Bubble(t, func(t *testing.T) {

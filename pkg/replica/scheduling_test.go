@@ -76,6 +76,7 @@ func (c *cluster) replaceLeader(round int) {
 }
 
 func TestNoTickRepeatsThroughLeaderKills(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		c.leader().setSchedule(t, scheduledQueue, record.QueueConfig{Cron: "@every 1s"})
@@ -97,6 +98,7 @@ func TestNoTickRepeatsThroughLeaderKills(t *testing.T) {
 }
 
 func TestTheRateHoldsThroughLeaderKills(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		const perSecond = 10
 		c := boot(t, 3, nil)

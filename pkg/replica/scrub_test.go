@@ -55,6 +55,7 @@ func readScrubNote(t *testing.T, fs vfs.FS) (*datadir.ScrubNote, *offline.Node) 
 // A node that is stopped during a pass resumes it, so even a node that restarts often eventually reads all of a
 // long log.
 func TestAScrubGoesOnAfterARestart(t *testing.T) {
+	t.Parallel()
 	withScrubbingNode(t, func(n *node, _ *faultfs.Switch) {
 		first := time.Now()
 		time.Sleep(70 * time.Second)
@@ -88,6 +89,7 @@ func TestAScrubGoesOnAfterARestart(t *testing.T) {
 
 // A crash loses a minute of a pass at most.
 func TestAScrubGoesOnAfterACrash(t *testing.T) {
+	t.Parallel()
 	withScrubbingNode(t, func(n *node, _ *faultfs.Switch) {
 		time.Sleep(63 * time.Second)
 		n.losePower(1)
@@ -102,6 +104,7 @@ func TestAScrubGoesOnAfterACrash(t *testing.T) {
 // The note only saves time. A corrupt note is detected, and the pass begins again. A failure to write the note
 // does no harm.
 func TestAScrubWithoutItsNote(t *testing.T) {
+	t.Parallel()
 	withScrubbingNode(t, func(n *node, refuseNotes *faultfs.Switch) {
 		time.Sleep(70 * time.Second)
 		require.NoError(t, n.stop())
@@ -120,6 +123,7 @@ func TestAScrubWithoutItsNote(t *testing.T) {
 
 // An unreadable segment ends each pass, but each pass still reads the data before it.
 func TestAScrubRestartsAfterAReadError(t *testing.T) {
+	t.Parallel()
 	var failReads faultfs.Switch
 	var bad atomic.Pointer[string]
 	withScrubbingNode(t, func(n *node, _ *faultfs.Switch) {

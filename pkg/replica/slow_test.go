@@ -57,6 +57,7 @@ func produceWithSlowSyncs(t *testing.T, heartbeat, sync time.Duration, leader bo
 // heartbeat has to be longer.
 func TestSlowSyncs(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		heartbeat, sync time.Duration
 		leader          bool
@@ -86,6 +87,7 @@ func TestSlowSyncs(t *testing.T) {
 // I14: a follower whose disk fails stops, and on a healthy disk comes back with all records. Its leader notices
 // only its absence.
 func TestAFollowersDiskFails(t *testing.T) {
+	t.Parallel()
 	for name, tc := range diskFaults(map[string]diskFault{
 		"preallocation": {faultfs.All(faultfs.Is(faultfs.Allocate), isSegment), faultfs.Fail(syscall.EIO)},
 		"durable end":   {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("durable-end")), faultfs.Fail(syscall.EIO)},

@@ -24,6 +24,7 @@ func (f *fullCluster) refusalWithFree(bytes int64, nodes ...*node) *replica.Disk
 }
 
 func TestALowDiskNamesOnlyATopicThatHoldsTheMissingBytes(t *testing.T) {
+	t.Parallel()
 	for _, isLeaderLow := range []bool{true, false} {
 		for records, holder := range map[int]string{0: "", 30: "big"} {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -49,6 +50,7 @@ func TestALowDiskNamesOnlyATopicThatHoldsTheMissingBytes(t *testing.T) {
 }
 
 func TestALowDiskNamesNoEvictedTopic(t *testing.T) {
+	t.Parallel()
 	withHistory(t, 1, nil, func(t *testing.T, b *bucketCluster) {
 		for range 30 {
 			b.grow()

@@ -27,6 +27,7 @@ func (c sizedCluster) spreadKeys(producer, id byte, from, to int) replica.PartRe
 }
 
 func TestARetryToABareNameOutlastsItsRecords(t *testing.T) {
+	t.Parallel()
 	for name, by := range map[string]struct{ producer, id byte }{"sequence": {1, 0}, "request id": {0, 1}} {
 		t.Run(name, func(t *testing.T) {
 			withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) { testSpreadRetry(t, c, by.producer, by.id) })

@@ -73,6 +73,7 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 // A node that lacks the segments up to its checkpoint mistakes a deposed leader's entries for entries that it received
 // after it installed the checkpoint. Those stale entries must never be committed.
 func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
+	t.Parallel()
 	for name, applyDamage := range map[string]func(*memfs.FS, string) error{
 		"intact":   func(*memfs.FS, string) error { return nil },
 		"headless": func(fs *memfs.FS, p string) error { return fs.Corrupt(p, 20, 1) },

@@ -78,6 +78,7 @@ func (s *slowPacking) produceUntilThrottled() {
 }
 
 func TestTheThrottleKeepsABacklogFromFillingTheDisks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		// One member is down, and the other follower has far less space than the leader.
 		s := bootSlowPacking(t, 3, 10*diskBytes)
@@ -96,6 +97,7 @@ func TestTheThrottleKeepsABacklogFromFillingTheDisks(t *testing.T) {
 }
 
 func TestPackingBeginsBeforeABurstFillsTheFollowers(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		const leaderDisk, followerDisk = 1 << 30, 96 << 20
 		quotas := make(map[string]*faultfs.Quota)
@@ -125,6 +127,7 @@ func TestPackingBeginsBeforeABurstFillsTheFollowers(t *testing.T) {
 }
 
 func TestTheThrottleWarnsWithoutFloodingTheLog(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootSlowPacking(t, 1, diskBytes)
 		s.produceUntilThrottled()
@@ -134,6 +137,7 @@ func TestTheThrottleWarnsWithoutFloodingTheLog(t *testing.T) {
 }
 
 func TestTheThrottleSparesABurstThatFits(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootSlowPacking(t, 1, 4*diskBytes)
 		require.NoError(t, s.produce(2*diskBytes))
@@ -142,6 +146,7 @@ func TestTheThrottleSparesABurstThatFits(t *testing.T) {
 }
 
 func TestTheThrottleSparesDeletions(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootSlowPacking(t, 1, diskBytes)
 		s.produceUntilThrottled()
@@ -156,6 +161,7 @@ func TestTheThrottleSparesDeletions(t *testing.T) {
 }
 
 func TestTheThrottleEndsIfFlushesFail(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		s := bootSlowPacking(t, 1, diskBytes)
 		s.produceUntilThrottled()

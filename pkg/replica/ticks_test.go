@@ -23,6 +23,7 @@ func (c *cluster) produceWithID(id byte) replica.Result {
 
 // No leader lasts for the time between two ticks, and the clocks jump by days.
 func TestRequestIDsExpireOnTimeThroughElections(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		const age = 3 * time.Minute
 		var jump atomic.Int64
@@ -62,6 +63,7 @@ func TestRequestIDsExpireOnTimeThroughElections(t *testing.T) {
 }
 
 func TestALowDiskGetsNoTicks(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		d.produceWithID(1)

@@ -44,6 +44,7 @@ func (s *retentionSim) requireRange(name string, lowest, next record.Offset) {
 
 // I32: a new leader that is still storing its first entry may not know its predecessor's last request ids.
 func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		b := forTopic("a", "x")
 		b.Parts[0].Key = record.Key{1}
@@ -88,6 +89,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 
 // I30.
 func TestTheLeadersLimitsAreInForce(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
 		r.SetTopicLimits(replica.TopicLimits{Max: 1})
@@ -103,6 +105,7 @@ func TestTheLeadersLimitsAreInForce(t *testing.T) {
 }
 
 func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: time.Minute}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "short", record.TopicConfig{RetainAge: 20 * time.Second}, 0))
@@ -126,6 +129,7 @@ func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 // Retention pauses for a hundredth of its period after each step. A step that it may not take does not count.
 func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
 	testutil.Heavy(t)
+	t.Parallel()
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {
 		cfg.OutdatedTopics = func() map[string]record.TopicConfig {
@@ -148,6 +152,7 @@ func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
 }
 
 func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
+	t.Parallel()
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {
 		cfg.OutdatedTopics = func() map[string]record.TopicConfig {
@@ -175,6 +180,7 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 }
 
 func TestAResentPartOfADeletedTopicIsNotReportedAsRefused(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "audit", record.TopicConfig{RetainAge: time.Hour}, 0))
@@ -197,6 +203,7 @@ func TestAResentPartOfADeletedTopicIsNotReportedAsRefused(t *testing.T) {
 }
 
 func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
 		names := strings.Split(strings.Repeat("aaabb", 40), "")
@@ -222,6 +229,7 @@ func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 
 // I29.
 func TestANodeThatJoinsDuringTheFormatCheckIsCheckedToo(t *testing.T) {
+	t.Parallel()
 	const old = "old.0000000a"
 	conf := func(cfg *replica.Config) {
 		cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {

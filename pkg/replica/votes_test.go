@@ -72,6 +72,7 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 // A new leader's entries replace entries that a node had acknowledged. That leader stops permanently before the
 // node has an entry as new as the replaced ones. The remaining nodes still elect a leader.
 func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := newLossyNet(c)
@@ -116,6 +117,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 // A node restarts on an old disk, whose configuration lacks a voter that joined later. Only that voter has all records,
 // and the nodes elect no leader until it is back.
 func TestANodeFromBeforeAVoterJoined(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := newLossyNet(c)
@@ -161,6 +163,7 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 // A node may have voted in terms far ahead of the others, because its own term was repaired or it heard of such
 // a node. The others elect a leader beyond those terms at once.
 func TestTermsThatAreFarAhead(t *testing.T) {
+	t.Parallel()
 	for _, ahead := range []uint64{1, 20, 1 << 20} {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := boot(t, 3, nil)

@@ -14,6 +14,7 @@ import (
 )
 
 func TestATopicBecomesAppendOnlyUnderLoad(t *testing.T) {
+	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.onOpen = func(_ string, r *replica.Replica) { r.BeforeStoring(func() { time.Sleep(5 * time.Millisecond) }) }

@@ -19,6 +19,7 @@ import (
 
 // pkg/server tests each method of a node. This test follows a principal from each of a proxy's protocols to the node's log.
 func TestTheAuditLogNamesEveryDeletionOfEveryProtocol(t *testing.T) {
+	t.Parallel()
 	lines := new(testutil.Log)
 	c := start(t, oneNode, withRules(t, "p, shop, *, manage", "p, shop, *, consume", "p, shop, *, produce"), func(o *devcluster.Options) {
 		o.Logger = hclog.New(&hclog.LoggerOptions{Output: lines})

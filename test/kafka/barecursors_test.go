@@ -13,6 +13,7 @@ import (
 
 // KF10, D8
 func TestABareCursorAndAScanReadThroughAGrowthAndAFailover(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -49,6 +50,7 @@ func TestABareCursorAndAScanReadThroughAGrowthAndAFailover(t *testing.T) {
 
 // A client that knows nothing of partitions compares an error's topic with its own.
 func TestARefusedTokenNamesTheBareTopic(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	c.createTopic("orders", 2)
@@ -71,6 +73,7 @@ func TestARefusedTokenNamesTheBareTopic(t *testing.T) {
 }
 
 func TestEachBatchOfPartitionsEndsWithItsClient(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()

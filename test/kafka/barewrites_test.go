@@ -89,6 +89,7 @@ func (c *cluster) setPartitionCount(topic string, count uint32) {
 }
 
 func TestWritesToABareName(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	cert, err := tlsconf.Load(c.Files(tlsconf.RoleClient))
 	require.NoError(t, err)
@@ -199,6 +200,7 @@ func testBareStream(t *testing.T, c *cluster, via *client.Client) {
 }
 
 func TestAStreamToABareNameOutlastsAGrowthAndAFailover(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	w := newBareWriter(t, c, c.log, 3)
 	w.streamThrough(func() { c.setPartitionCount(w.name, 7) }, func() { c.killLeader() })

@@ -50,6 +50,7 @@ func firstOffsetDelete(group, topic string) *kmsg.OffsetDeleteRequest {
 
 // KF7.
 func TestTheConsumerProtocolSpansProxiesAndAFailover(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	c.createTopic("orders", 4)
 	second := c.addProxy()
@@ -80,6 +81,7 @@ func TestTheConsumerProtocolSpansProxiesAndAFailover(t *testing.T) {
 }
 
 func TestTheConsumerProtocolOnTheWire(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode, withRules(t, "p, billing, bill*, consume", "p, billing, audit, produce"))
 	for _, topic := range []string{"bills", "audit", "secret"} {
 		c.createTopic(topic, 2)

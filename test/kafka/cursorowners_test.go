@@ -37,6 +37,7 @@ func (c *cluster) rewindCursor(partition, name string, offset uint64) {
 
 // KF12
 func TestKafkaDeletesOnlyItsOwnCursors(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	c.createTopic("orders", 2)
 	c.createTopic("payments", 1)

@@ -84,6 +84,7 @@ func requireGroupShares(t *testing.T, topic, value string, members ...*groupCons
 }
 
 func TestGroupsSpanProxies(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	second := c.addProxy()
 	for name, tc := range map[string]struct {
@@ -128,6 +129,7 @@ func TestGroupsSpanProxies(t *testing.T) {
 
 // KF7.
 func TestAFailoverRebalancesNoStableGroup(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	c.createTopic("orders", 4)
 	a := newGroupConsumer(t, c.broker, "orders")

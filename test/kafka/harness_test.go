@@ -59,6 +59,14 @@ func start(t testing.TB, changes ...func(*devcluster.Options)) *cluster {
 	c.Cluster = clustertest.Start(t, append(changes, func(o *devcluster.Options) {
 		o.Kafka = []string{"127.0.0.1:0"}
 		c.dir = o.Dir
+		configure := o.Configure
+		o.Configure = func(n *config.Node) {
+			// A parallel test could take a port that the system has chosen, while its node is down.
+			n.Ports.RPC, n.Ports.Gossip, n.Ports.Admin = testutil.NodePorts(t)
+			if configure != nil {
+				configure(n)
+			}
+		}
 	})...)
 	// A follower that has never caught up serves no reads, and some tests leave it no leader to catch up with.
 	for _, n := range c.Nodes() {

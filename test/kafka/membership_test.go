@@ -103,6 +103,7 @@ func (m *wireMember) list(states ...string) (groups []string) {
 }
 
 func TestMembership(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode, withRules(t, "p, billing, bill*, consume.group"))
 
 	t.Run("every version", func(t *testing.T) {
@@ -195,6 +196,7 @@ func TestMembership(t *testing.T) {
 }
 
 func TestAWaitingJoinFollowsTheLeader(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	a := newWireMember(t, c.broker, "g", 9)
 	a.lead(nil)

@@ -16,6 +16,7 @@ import (
 )
 
 func TestMetadata(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	a := topicAdmin{dial(t, c.broker)}
 	c.createTopic("orders", 3)
@@ -62,6 +63,7 @@ func TestMetadata(t *testing.T) {
 
 // KF4, KF13: the last node has heard of neither the growth nor the new topic.
 func TestMetadataNeverGoesBack(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	impatient := func(p *config.Proxy) { p.Produce.HoldTimeout = 2 * time.Second }
 	c.createTopic("orders", 2)

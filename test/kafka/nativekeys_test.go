@@ -18,6 +18,7 @@ import (
 
 // K4
 func TestATrimMakesKeysDoubtfulOnlyIfPartitionsMayShareThem(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	fnv1a := func(key []byte) uint32 {
@@ -69,6 +70,7 @@ func TestATrimMakesKeysDoubtfulOnlyIfPartitionsMayShareThem(t *testing.T) {
 
 // KF10
 func TestAScanForAKeyContinuesAcrossPartitions(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	_, err := c.log.Topic("plain").CreateWith(ctx, client.TopicSettings{Partitions: new(uint32(3))})
@@ -101,6 +103,7 @@ func TestAScanForAKeyContinuesAcrossPartitions(t *testing.T) {
 
 // KF10
 func TestADeletionReachesEachPartitionThatHasTheKeyOnce(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	const count, holders = 100, 70 // more than a batch has parts

@@ -13,6 +13,7 @@ import (
 )
 
 func TestNativeConsumersUsePartitionsThroughAProxy(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -51,6 +52,7 @@ func TestNativeConsumersUsePartitionsThroughAProxy(t *testing.T) {
 
 // KF10
 func TestGrowingEndsANativeStreamThroughAProxy(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -69,6 +71,7 @@ func TestGrowingEndsANativeStreamThroughAProxy(t *testing.T) {
 }
 
 func TestRetentionDeletesFromEachPartition(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	c.createTopic("orders", 3, "retention.ms=1000")
 	for _, name := range []string{"orders:0", "orders:2"} {

@@ -107,6 +107,7 @@ func (k *committer) join() {
 }
 
 func TestCommittedOffsets(t *testing.T) {
+	t.Parallel()
 	audit := new(lockedBuffer)
 	c := start(t, oneNode, func(o *devcluster.Options) { o.Logger = hclog.New(&hclog.LoggerOptions{Output: audit}) },
 		withRules(t, "p, shop, shop*, consume.group", "p, shop, orders, consume.commit", "p, shop, wide, consume.read", "p, bulk, *, consume"))
@@ -267,6 +268,7 @@ func offsetsInBulk(t *testing.T, c *cluster) {
 
 // KF4: a node that no majority confirms returns no offset.
 func TestACommitIsRepeatedAtTheNextLeaderAndReadOnlyFromOne(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	k := newCommitter(t, c.addProxy(func(p *config.Proxy) { p.Produce.HoldTimeout = testTimeout }).broker, "g", "default")
 	reader := newCommitter(t, c.addProxy(func(p *config.Proxy) { p.Produce.HoldTimeout = time.Second }).broker, "g", "default")

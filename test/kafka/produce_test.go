@@ -61,6 +61,7 @@ func (c *cluster) requireProducedPairs(t *testing.T, topic string, count int) {
 }
 
 func TestProduce(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	run := func(name string, test func(t *testing.T, conn *rawConn, topic string)) {
 		t.Run(name, func(t *testing.T) {
@@ -225,6 +226,7 @@ func TestProduce(t *testing.T) {
 
 // KF1, KF3: requests are in flight at each failure.
 func TestProducesAreAppendedOnceThroughFailures(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	patient := func(p *config.Proxy) { p.Produce.HoldTimeout = testTimeout }
 	first := c.addProxy(patient)

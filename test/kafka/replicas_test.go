@@ -37,6 +37,7 @@ func (a topicAdmin) reassign(name string, replicas ...[]int32) int16 {
 }
 
 func TestATopicShowsItsReplicationFactor(t *testing.T) {
+	t.Parallel()
 	c := start(t, withRules(t, "p, shop, *, produce"))
 	a := topicAdmin{dial(t, c.addProxy(func(p *config.Proxy) { p.Produce.HoldTimeout = testTimeout }).broker)}
 	create := func(name string, factor int16, settings ...string) int16 {

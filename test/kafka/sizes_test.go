@@ -11,6 +11,7 @@ import (
 )
 
 func TestATopicWithoutASizeLimitLeavesTheClusters(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode, func(o *devcluster.Options) {
 		o.Configure = func(n *config.Node) { n.Retain.Size = config.GiB }
 	})

@@ -14,6 +14,7 @@ import (
 
 // The test acts as a proxy that has lost the response to each change.
 func TestTopicChangesCanBeRepeatedAtTheLeader(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	a := topicAdmin{dial(t, c.broker)}
 	n := c.Nodes()[0]

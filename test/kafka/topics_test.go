@@ -16,6 +16,7 @@ import (
 )
 
 func TestCreateTopicsValidatesAsItCreates(t *testing.T) {
+	t.Parallel()
 	a := topicAdmin{dial(t, start(t, oneNode).broker)}
 	assigned := func(name string, partitions ...int32) kmsg.CreateTopicsRequestTopic {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
@@ -50,6 +51,7 @@ func TestCreateTopicsValidatesAsItCreates(t *testing.T) {
 }
 
 func TestTopicSettingsAgreeInBothProtocols(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	a := topicAdmin{dial(t, c.broker)}
 	users := c.log.Topic("users")
@@ -100,6 +102,7 @@ func TestTopicSettingsAgreeInBothProtocols(t *testing.T) {
 }
 
 func TestGrowingAndTrimmingATopic(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	a := topicAdmin{dial(t, c.broker)}
 	c.createTopic("orders", 1, "segment.ms=5")
@@ -128,6 +131,7 @@ func TestGrowingAndTrimmingATopic(t *testing.T) {
 }
 
 func TestTopicCallsObeyNativeProtections(t *testing.T) {
+	t.Parallel()
 	lines := new(lockedBuffer)
 	c := start(t, oneNode, func(o *devcluster.Options) {
 		o.Logger = hclog.New(&hclog.LoggerOptions{Output: lines})
@@ -155,6 +159,7 @@ func TestTopicCallsObeyNativeProtections(t *testing.T) {
 }
 
 func TestTopicCallsNeedPermissions(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode, withRules(t, "p, shop, shop.*, produce", "p, shop, news, consume"))
 	c.createTopic("secret", 1)
 	as := func(principal string) topicAdmin {

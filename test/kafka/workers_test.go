@@ -78,6 +78,7 @@ func (c *cluster) produceJobs(prefix string, partitions, n int32) (values []stri
 
 // KF10
 func TestAnHTTPWorkerTakesKafkasJobsThroughAGrowthAndAFailover(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	c.createTopic("orders", 1)
 	topic := c.log.Topic("orders")
@@ -131,6 +132,7 @@ func TestAnHTTPWorkerTakesKafkasJobsThroughAGrowthAndAFailover(t *testing.T) {
 }
 
 func TestWorkRunsTheSameOffsetOfSeveralPartitionsAtOnce(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	c.createTopic("orders", 4)
 	c.produceJobs("a", 4, 1)
@@ -151,6 +153,7 @@ func TestWorkRunsTheSameOffsetOfSeveralPartitionsAtOnce(t *testing.T) {
 }
 
 func TestAQueueOfPartitionsIsFinishedByAnOutput(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	c.createTopic("orders", 3)
@@ -168,6 +171,7 @@ func TestAQueueOfPartitionsIsFinishedByAnOutput(t *testing.T) {
 }
 
 func TestAQueueStopsAGrowthThatLeavesItsLettersNoName(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	name := strings.Repeat("x", 249)
 	c.createTopic(name, 1)
@@ -178,6 +182,7 @@ func TestAQueueStopsAGrowthThatLeavesItsLettersNoName(t *testing.T) {
 }
 
 func TestAQueueTakesTimesWithAndWithoutPartitions(t *testing.T) {
+	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	c.createTopic("orders", 2)
