@@ -276,7 +276,7 @@ func TestAScrubFindsCorruptKeyFiles(t *testing.T) {
 		c.leader().packAll()
 		keyFile := func() manifest.File { return c.leader().r.Topics().View().Runs[0].Keys }
 		for _, harmed := range [][]*node{c.followers(), c.up()} {
-			time.Sleep(2 * time.Second)
+			c.awaitRest()
 			before := keyFile()
 			for _, n := range harmed {
 				n.replacePack(before, packHarms["corrupt"](n.packContents(before)))

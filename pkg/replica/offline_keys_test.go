@@ -35,7 +35,7 @@ func startCompactedNode(t *testing.T) (*node, histories) {
 		time.Sleep(time.Second)
 	}
 	c.eventually(func() bool { return slices.Equal(n.storedOffsets("k"), []record.Offset{1, 3, 5, 6, 8}) }, "compaction")
-	time.Sleep(3 * time.Second)
+	c.awaitRest()
 	return n, histories{"a": {1, 5}, "b": {3, 8}, "c": {6}, "x": nil}
 }
 

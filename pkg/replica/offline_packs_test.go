@@ -85,7 +85,7 @@ func TestOfflineToolsFindEveryRecordWhileItMoves(t *testing.T) {
 		acknowledged := p.fs.Ops()
 		p.packAll()
 		require.NoError(t, p.r.TrimTopic(t.Context(), "only", 0, 24))
-		time.Sleep(5 * time.Second)
+		p.c.awaitRest()
 		require.NoError(t, p.stop())
 		for op := acknowledged; op <= p.fs.Ops(); op++ {
 			v, got := verifyAndExport(t, p.fs.CrashAt(op, uint64(op)))
@@ -174,7 +174,7 @@ func TestRebuildReplacesDamagedRuns(t *testing.T) {
 				p := startPackedNode(t)
 				p.w.write(p.c, 2, "a")
 				p.r.Packer().FlushSoon()
-				time.Sleep(time.Second)
+				p.c.awaitRest()
 				runs := p.r.Topics().View().Runs
 				require.Len(t, runs, 4)
 				require.NoError(t, p.stop())
@@ -223,7 +223,7 @@ func (p packedNode) requireUsable(t *testing.T, lowest map[string]record.Offset)
 	c.startBound(nodeID(9), otherCluster)
 	require.NoError(t, n.r.AddNonvoter(t.Context(), nodeID(9)))
 	c.eventually(func() bool { return n.r.Promote(t.Context(), nodeID(9)) == nil }, "promoted")
-	time.Sleep(time.Second)
+	c.awaitRest()
 	left := 0
 	for topic := range p.w {
 		p.w.requireOn(c, topic, lowest[topic])

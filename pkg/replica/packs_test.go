@@ -114,7 +114,7 @@ func TestPacksReplaceTheLog(t *testing.T) {
 		require.NoError(t, c.leader().r.AddNonvoter(t.Context(), nodeID(4)))
 		c.eventually(func() bool { return c.leader().r.Promote(t.Context(), nodeID(4)) == nil }, "promoted")
 		w.write(c, 1, "a")
-		time.Sleep(time.Second)
+		c.awaitRest()
 		for topic := range w {
 			w.requireOn(c, topic, 0)
 		}

@@ -88,7 +88,7 @@ func (s reminders) requireRows(want ...record.Offset) {
 		}
 		return slices.Equal(want, got)
 	}, "the jobs %v", want)
-	time.Sleep(3 * time.Second)
+	s.awaitRest()
 	for _, n := range s.up() {
 		topic, err := n.r.Topics().Find(s.name)
 		require.NoError(s.t, err)

@@ -212,7 +212,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 			}
 		}
 		s.put(producers[0])
-		time.Sleep(time.Minute) // let slow background work finish
+		s.awaitRest()
 		s.check()
 		require.NotZero(s.t, lowest)
 		for _, n := range s.up() {
@@ -272,7 +272,7 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 		predicted := floorWith(replica.Retain{Bytes: 8 << 10})
 
 		keep(replica.Retain{Bytes: 8 << 10})
-		time.Sleep(10 * time.Second)
+		s.awaitRest()
 		raised := lowest()
 		require.NotZero(s.t, raised, "a new limit applies without a new record or an election")
 		require.Equal(s.t, raised, predicted)

@@ -105,26 +105,19 @@ func TestRetentionBySize(t *testing.T) {
 		return nil
 	})
 
-	var logStart uint64
-	w.until("GetOffsets and the error report the same lowest offset", func() error { // retention may still advance, at a different time on each node
-		off, err := log.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
-		require.NoError(t, err)
-		lowest := off.GetLowest()
-		require.EqualValues(t, count, off.GetNext())
-		require.Greater(t, lowest, uint64(count/2))
-		s, err := log.ConsumeStream(w.ctx, &logv1.ConsumeRequest{})
-		require.NoError(t, err)
-		_, err = s.Recv()
-		info, _ := apierr.From(err)
-		require.Equal(t, apierr.ReasonOutOfRange, info.Reason, "%v", err)
-		var ok bool
-		logStart, ok = info.Uint(apierr.KeyLowest)
-		require.True(t, ok)
-		if lowest != logStart {
-			return fmt.Errorf("GetOffsets reports %d, the error %d", lowest, logStart)
-		}
-		return nil
-	})
+	w.awaitRest() // until then, retention advances at a different time on each node
+	offsets, err := log.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
+	require.NoError(t, err)
+	require.EqualValues(t, count, offsets.GetNext())
+	require.Greater(t, offsets.GetLowest(), uint64(count/2))
+	fromZero, err := log.ConsumeStream(w.ctx, &logv1.ConsumeRequest{})
+	require.NoError(t, err)
+	_, err = fromZero.Recv()
+	info, _ := apierr.From(err)
+	require.Equal(t, apierr.ReasonOutOfRange, info.Reason, "%v", err)
+	logStart, ok := info.Uint(apierr.KeyLowest)
+	require.True(t, ok)
+	require.Equal(t, offsets.GetLowest(), logStart, "GetOffsets and the error report the same lowest offset")
 	logStart, recs := w.readRetained(conn, logStart, count)
 	require.Len(t, recs, int(count-logStart))
 
