@@ -126,6 +126,7 @@ func TestBucketThatIsSlowGetsPointsUnderSteadyChanges(t *testing.T) {
 }
 
 func TestBucketThatIsSlowBrakesNoKeys(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	if testutil.Race {
 		t.Skip("it needs most of a million keys")

@@ -119,6 +119,7 @@ func (s slowPackingFS) Create(name string) (vfs.File, error) {
 }
 
 func TestAnErasureOvertakesTheCompactionOfOtherTopics(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	const others, rounds = 8, 24
 	for name, tc := range map[string]struct {

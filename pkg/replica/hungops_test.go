@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
@@ -36,6 +37,7 @@ func (n *node) awaitDeposed(hung <-chan struct{}) {
 // test takes real time: a goroutine that waits for the lock of a hung goroutine keeps virtual time from
 // passing.
 func TestAnyHungOperationEndsTheNode(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	is := func(kind faultfs.Kind, name string) faultfs.Predicate {
 		return faultfs.All(faultfs.Is(kind), faultfs.Name(name))

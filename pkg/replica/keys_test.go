@@ -105,6 +105,7 @@ func (h histories) requireOn(c *cluster, topic string) {
 }
 
 func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for _, mode := range []record.KeyMode{record.KeysHistory, record.KeysNewest} {
 		testutil.Bubble(t, func(t *testing.T) {

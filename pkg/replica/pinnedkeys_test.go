@@ -178,6 +178,7 @@ func TestPinnedJobsAreIndexedLateAndAfterALoss(t *testing.T) {
 
 // The switch comes at a random moment of the packer's work. Before it, tombstones only cause passes.
 func TestPinnedJobsFollowAModelAcrossTheSwitch(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	for seed := range uint64(3) {
 		withReminders(t, 3, entry.FormatTables, record.KeysHistory, func(t *testing.T, s reminders) {

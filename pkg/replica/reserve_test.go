@@ -272,6 +272,7 @@ func TestANewLeaderLearnsWhichDisksAreLow(t *testing.T) {
 // I22: produces alone never fill a disk. The reserve stays available to retention, which frees space. Without
 // the reserve the disks get full.
 func TestProducesNeverFillADisk(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)

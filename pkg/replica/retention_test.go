@@ -141,6 +141,7 @@ func maxLogBytes(id string, retain replica.Retain) int64 {
 
 // I18: retention by size, with followers that are slow or cut off, and leaders that die.
 func TestRetentionUnderFaults(t *testing.T) {
+	testutil.Heavy(t)
 	t.Parallel()
 	seed := simSeed(t)
 	retain := replica.Retain{Bytes: 24 << 10}

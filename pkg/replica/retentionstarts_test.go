@@ -86,6 +86,7 @@ func TestAReportedStartStaysReadableForFiveMinutes(t *testing.T) {
 }
 
 func TestAMonitorOfTheStartDoesNotStopRetention(t *testing.T) {
+	testutil.Heavy(t)
 	underEachLimit(t, func(t *testing.T, c sizedCluster) {
 		var starts []int // one in each 10 seconds
 		c.trickle(12*time.Minute, func() {

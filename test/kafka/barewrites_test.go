@@ -200,7 +200,7 @@ func testBareStream(t *testing.T, c *cluster, via *client.Client) {
 }
 
 func TestAStreamToABareNameOutlastsAGrowthAndAFailover(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it retries nothing, so a further election on a busy machine would fail it.
 	c := start(t)
 	w := newBareWriter(t, c, c.log, 3)
 	w.streamThrough(func() { c.setPartitionCount(w.name, 7) }, func() { c.killLeader() })

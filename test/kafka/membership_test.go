@@ -196,7 +196,7 @@ func TestMembership(t *testing.T) {
 }
 
 func TestAWaitingJoinFollowsTheLeader(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it retries nothing, so a further election on a busy machine would fail it.
 	c := start(t)
 	a := newWireMember(t, c.broker, "g", 9)
 	a.lead(nil)

@@ -78,7 +78,7 @@ func (c *cluster) produceJobs(prefix string, partitions, n int32) (values []stri
 
 // KF10
 func TestAnHTTPWorkerTakesKafkasJobsThroughAGrowthAndAFailover(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it retries nothing, so a further election on a busy machine would fail it.
 	c := start(t)
 	c.createTopic("orders", 1)
 	topic := c.log.Topic("orders")
