@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/atrest"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
@@ -68,6 +69,9 @@ type Maintainer struct {
 	start logStart
 
 	lacksRecords atomic.Bool // see LacksRecords
+
+	// Rounds lets a test wait until the maintenance is at rest.
+	Rounds atrest.Loop
 }
 
 // New returns a Maintainer, which does nothing before Run.

@@ -59,8 +59,10 @@ func (m *Maintainer) Run(ctx context.Context) {
 			return
 		}
 		began := time.Now()
+		m.Rounds.Begin()
 		err := m.maintainOnce(ctx)
 		hasWork := err != nil || m.cfg.Store.Log().Stats().GoingBytes > 0 || m.isPurgeFresh()
+		m.Rounds.End(!hasWork)
 		if isIdle && hasWork {
 			isIdle = false
 			tick.Reset(retention.SweepPeriod)
