@@ -57,7 +57,7 @@ func keyOf(text string) string { return string(record.KeyField([]byte(text))) }
 // addPartitions gives a topic count partitions.
 func (m *simModel) addPartitions(w *simWhole, name string, count int, config record.TopicConfig, creator uint64) {
 	for len(w.partitions) < count {
-		t := &simTopic{id: uint64(len(m.topics) + 1), name: record.RowName(name, len(w.partitions)), creator: creator, whole: w}
+		t := &simTopic{id: uint64(len(m.topics) + 1), name: record.RowName(name, len(w.partitions)), creator: creator, whole: w, createdBy: m.entry}
 		t.configure(config)
 		w.partitions = append(w.partitions, t)
 		m.topics = append(m.topics, t)

@@ -11,7 +11,7 @@ import (
 // simModel predicts the state machine's decisions. It is a second implementation, as simple as possible, with
 // lists and linear searches.
 type simModel struct {
-	entry            simEntry    // of the current batch
+	entry            simEntry    // the current one
 	appends          []simAppend // of the current batch
 	next             record.Position
 	topics           []*simTopic   // all that ever existed, by id

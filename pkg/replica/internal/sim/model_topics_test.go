@@ -28,6 +28,7 @@ type simTopic struct {
 	isFull bool
 
 	whole        *simWhole
+	createdBy    simEntry
 	kafkaBatches []simKafkaBatch
 }
 
@@ -101,6 +102,7 @@ func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
 
 // control carries out a control entry.
 func (m *simModel) control(index uint64, c entry.Control) {
+	m.entry = simEntry(index)
 	if c.Limits != nil {
 		m.setLimits(c.Format, *c.Limits)
 	}

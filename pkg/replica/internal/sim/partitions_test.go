@@ -65,6 +65,7 @@ func (w *world) startPartitionClients() {
 		w.spawn(func(rng *rand.Rand) { newWriter(w, rng, number).administer(name) })
 		w.spawn(func(rng *rand.Rand) { newWriter(w, rng, 10+number).run() })
 		w.spawn(func(rng *rand.Rand) { newKafkaClient(w, rng, 20+number).run() })
+		w.spawn(func(rng *rand.Rand) { w.follow(rng, name) })
 		w.startClient(record.Consumer{Topic: name, Name: "whole"}, 500*time.Millisecond, (*simClient).nextOfAll)
 	}
 	w.spawn(w.readPartitions)
@@ -75,7 +76,8 @@ func (w *world) awaitPartitionEvents() {
 	w.await("partitions are not fully used", func(c *counts) bool {
 		writes := min(c.Growths, c.DeletedWholes, c.Divided, c.OvertakenParts, c.BareRefusals, c.Located, c.Relocated, c.CopiedTombstones)
 		reads := min(c.WholeDeliveries, c.WholeKeyReads, c.SharedKeyReads, c.DoubtfulKeys, c.WholeKeyScans)
-		return min(writes, reads) > 0
+		follows := min(c.WholePages, c.Bookmarks, c.FollowedGrowths, c.StoppedFollowers)
+		return min(writes, reads, follows) > 0
 	})
 	w.await("Kafka's batches are not fully used", func(c *counts) bool {
 		return min(c.KafkaAcks, c.KafkaJoined, c.KafkaDuplicates, c.KafkaGaps, c.KafkaFenced, c.KafkaTombstones) > 0

@@ -32,6 +32,7 @@ type counts struct {
 	Growths, DeletedWholes, Divided, OvertakenParts, BareRefusals int
 	Located, Relocated, CopiedTombstones, WholeDeliveries         int
 	WholeKeyReads, SharedKeyReads, DoubtfulKeys, WholeKeyScans    int
+	WholePages, Bookmarks, FollowedGrowths, StoppedFollowers      int
 	KafkaAcks, KafkaJoined, KafkaLarge, KafkaRetries              int
 	KafkaDuplicates, KafkaGaps, KafkaFenced, KafkaTombstones      int
 }

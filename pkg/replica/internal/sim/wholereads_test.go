@@ -138,10 +138,13 @@ func (r *simReader) checkScan(key string, page *catalog.KeyPage) {
 	}
 }
 
-// wholeTopicProblem returns "" if a node of an idle cluster gives a result for each key of the topics with partitions. All
-// tombstones that may expire have done so by then.
+// wholeTopicProblem returns "" if a node of an idle cluster serves the topics with partitions whole, and gives a result for
+// each of their keys. All tombstones that may expire have done so by then.
 func (w *world) wholeTopicProblem(n *simNode) string {
 	for _, name := range simWholeNames {
+		if !w.readsWhole(n, name, false) || !w.readsWhole(n, name, true) {
+			return fmt.Sprintf("%s does not serve all records of %s", n.id, name)
+		}
 		r := w.newReader(n, name)
 		for key := 0; r != nil && r.t.HasKeys() && key < 1<<simKeyBits; key++ {
 			if !r.readNewestOfAll(fmt.Sprint(key)) {
