@@ -258,7 +258,8 @@ func (f *simFollower) checkStop(r *simReader, err error) {
 	r.fail(ruleFollows, "%+v is stopped at position %d without a reason: %v", f.query, f.next, err)
 }
 
-// readsWhole reports whether a node has served all records of a topic in one direction, with a new reader for each page.
+// readsWhole reports whether a node has served all records of a topic in one direction. It uses one
+// reader, since a bookmark may be refused in a compacted topic; see checkStop.
 func (w *world) readsWhole(n *simNode, name string, isBackward bool) bool {
 	r := w.newReader(n, name)
 	if r == nil {
@@ -271,7 +272,6 @@ func (w *world) readsWhole(n *simNode, name string, isBackward bool) bool {
 	f := newFollower(q)
 	step := followerAdvanced
 	for step == followerAdvanced {
-		f.node = nil
 		step = f.readPage(r, 1<<12)
 	}
 	return step == followerAtEnd
