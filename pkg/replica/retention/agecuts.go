@@ -14,21 +14,26 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// ageCuts expires topics one by one, where the floor of their age would reach a topic that must keep its records. That is an
-// outdated topic, whose block may stay unapplied for months, or a partition with a reported start.
+// ageCuts expires topics one by one, when the common floor of their age cannot move because it would also delete
+// records that must stay. Those records belong to an outdated topic (see Config.Outdated), which may stay outdated for
+// months, or to a partition with a reported start (see starts).
+//
+// For example, orders and clicks both keep 7 days, and a Kafka client has just asked where orders starts. The floor of
+// 7 days then stays, and ageCuts gives clicks a cut to the position that this floor would have reached.
 type ageCuts struct {
 	leader
 	basis    basis
 	policies map[time.Duration]*Policy // by the topics' age, as in ages
 
-	// The partitions whose floors wait for readers, and the floors of the ages at their last steps. The next step may be
+	// waiting has the ids of the partitions whose floors wait for readers, and floors has the position that each age
+	// reached at its last step. With these, every round can try the partitions again. The next step of an age may be
 	// ten minutes away, which is too long for a disk that fills.
 	waiting []uint64
 	floors  map[time.Duration]record.Position
 }
 
-// round cuts the topics of the ages that are due for a step, and the partitions that have waited. blocked holds the
-// floors that ages could not propose in this round.
+// round cuts each topic whose age is due for a step but cannot use its common floor. It also tries again the partitions
+// that wait for readers. blocked holds the common floors that ages.round has held back in this round.
 func (a *ageCuts) round(ctx context.Context, b basis, now clock.Time, blocked []entry.Floor) {
 	a.keepValidFloors(b, now)
 	outdated := a.cfg.Outdated()
@@ -61,7 +66,8 @@ func (a *ageCuts) round(ctx context.Context, b basis, now clock.Time, blocked []
 	}
 }
 
-// followsFloorOfAge reports whether the floor of the age in t.FloorKey deletes records of t. The cutter applies dead_age.
+// followsFloorOfAge reports whether the common floor of t's age deletes records of t. It does not if t is empty, has
+// keep_unfinished, or is a dead-letter topic under the cluster's age, to which the cutter applies dead_age.
 func followsFloorOfAge(c *catalog.Catalog, t *catalog.Topic) bool {
 	age := t.FloorKey().Age
 	return t.HasRecords() && (age > 0 || age == 0 && DeadAge(c, t.Name) == 0)
@@ -76,8 +82,9 @@ func (a *ageCuts) waitingTopics(yield func(catalog.Topic, error) bool) {
 	}
 }
 
-// keepValidFloors drops the floors of earlier rounds, except those that a partition may still wait for. It checks these
-// again, since the records may seem young after the clock was set back (I35).
+// keepValidFloors drops the floors of earlier rounds, unless a partition still waits to reach them. It checks the
+// remaining floors again: every record below a floor must have reached its age (I35), and that may no longer be true
+// after the clock was set back.
 func (a *ageCuts) keepValidFloors(b basis, now clock.Time) {
 	if b != a.basis || now.IsInDoubt || len(a.waiting) == 0 {
 		a.floors = make(map[time.Duration]record.Position)
@@ -88,7 +95,8 @@ func (a *ageCuts) keepValidFloors(b basis, now clock.Time) {
 	})
 }
 
-// nextFloors returns the floors of those of the held ages that are due for a step.
+// nextFloors returns a new floor for each age in held that is due for a step. held lists the ages whose common floors
+// cannot move because of an outdated topic.
 func (a *ageCuts) nextFloors(b basis, held []time.Duration, now clock.Time) map[time.Duration]record.Position {
 	earlier := a.policies
 	if b != a.basis {

@@ -15,7 +15,8 @@ import (
 // clockGrace is how long the time may be in doubt before a leader reports the pause.
 const clockGrace = 10 * time.Second
 
-// ages raises one floor for all topics that have the same age. The age 0 stands for the topics that follow the cluster's.
+// ages raises one common floor for all topics that have the same retention age. So a step costs one entry, even for
+// 100,000 topics. The age 0 stands for the topics that have no retention of their own, and follow the cluster's age.
 type ages struct {
 	leader
 	basis    basis
@@ -24,14 +25,17 @@ type ages struct {
 	certainAt time.Time // when this node began to lead, or when the time was last certain
 	isPaused  bool
 
-	// The last floor of the age 0, and Catalog.Changes before it. Dead letters stay below it, and must not make it repeat.
+	// last is the floor that was last committed for the cluster's age, and lastChanges is Catalog.Changes before that
+	// commit. That floor skips dead-letter topics, so the catalog may go on reporting a lower one. Without last, the
+	// leader would propose the same floor again at every step.
 	last        record.Position
 	lastChanges uint64
 
 	blocked []entry.Floor // the floors of this round that would have passed a reported start
 }
 
-// reset forgets the searches. Their results rest on the old limits, and on a time that only a leader guards.
+// reset forgets the results of earlier searches. They depend on the old limits, and on the time in an earlier term:
+// while a node does not lead, it does not notice that the clock was in doubt.
 func (a *ages) reset(b basis) {
 	a.basis = b
 	a.policies = map[time.Duration]*Policy{0: {Limits: b.limits}}
@@ -40,7 +44,8 @@ func (a *ages) reset(b basis) {
 	a.metrics.paused.Set(0)
 }
 
-// round raises the floors that are due for a step. It returns those that it has left to ageCuts.
+// round raises the common floors that are due for a step. It returns the floors that it has not proposed because they
+// would pass a reported start. ageCuts applies those topic by topic.
 func (a *ages) round(ctx context.Context, b basis, now clock.Time) (blocked []entry.Floor) {
 	a.starts.withdrawAgeFloors()
 	a.blocked = nil
@@ -77,12 +82,14 @@ func (a *ages) reportPause(isWaiting bool, now clock.Time) {
 
 // raiseClusterFloor applies the cluster's age to the topics without a retention of their own.
 func (a *ages) raiseClusterFloor(ctx context.Context, floor record.Position, now clock.Time) {
-	// The policy pauses after each floor that it returns. A floor that commit refuses would so delay the next one.
+	// commit would refuse this floor. Do not even ask the policy, which pauses for a step after each floor that it
+	// returns, and would so delay the first floor that can be committed.
 	if slices.Contains(a.outdatedAges(), 0) {
 		return
 	}
 	if changes := a.cfg.Catalog.Changes(); changes != a.lastChanges {
-		// A topic may have joined the age 0 with records below the last floor.
+		// A topic may have lost its own retention, and now follow the cluster's age. Its records below the last floor
+		// go only if that floor is proposed again.
 		a.last = 0
 		a.lastChanges = changes
 	}
@@ -126,7 +133,7 @@ func (a *ages) raiseTopicFloors(ctx context.Context, floors map[time.Duration]re
 	}
 }
 
-// outdatedAges returns the ages whose floors would affect a topic that is about to keep more.
+// outdatedAges returns the ages whose common floors must not move, because an outdated topic still has that age.
 func (a *ages) outdatedAges() []time.Duration { return agesOf(a.cfg.Outdated()) }
 
 func agesOf(topics map[string]record.TopicConfig) (outdated []time.Duration) {

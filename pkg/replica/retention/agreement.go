@@ -64,8 +64,8 @@ func (r *Reports) Note(id string, s *Settings) (changed bool) {
 	return !known || !prev.settings.equals(s)
 }
 
-// Agreement compares the leader's settings with the settings that the voters have reported. The first two arguments are the
-// leader's id and settings. A voter whose version of logd reports no settings counts as agreeing with the leader.
+// Agreement compares the leader's settings with those that the voters have reported. self is the leader's id, and own
+// has its settings. A voter whose version of logd reports no settings counts as agreeing with the leader.
 func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreement {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,7 +103,8 @@ func (a Agreement) Limits() Limits {
 	}
 }
 
-// Topic returns the settings that the leader may give a topic. Each is zero unless a majority has one for it.
+// Topic returns the settings that the leader may give a topic from its topic block. A setting is zero unless the blocks
+// of the leader and of a majority of voters set it.
 func (a Agreement) Topic(name string) record.TopicConfig {
 	key := TopicKey(name)
 	return record.TopicConfig{
@@ -117,7 +118,8 @@ func (a Agreement) Topic(name string) record.TopicConfig {
 	}
 }
 
-// partitions returns the count in the leader's block, if a majority asks for at least as many.
+// partitions returns the number of partitions in the leader's topic block, if a majority of voters asks for at least as
+// many. Otherwise it returns 0.
 func (a Agreement) partitions(key uint64) uint32 {
 	own := a.own.Topics[key].Partitions
 	if !a.hasMajority(func(s *Settings) bool { return s.Topics[key].Partitions >= own }) {
@@ -136,7 +138,8 @@ func (a Agreement) hasMajority(agrees func(*Settings) bool) bool {
 	return agreeing >= a.majority
 }
 
-// keyLimits orders the modes like limits: none, and then from the one that keeps least.
+// keyLimits numbers the modes of keys so that agreed can treat them as limits: 0 is "not set", and a higher number
+// keeps more records.
 var keyLimits = []record.KeyMode{record.NoKeys, record.KeysNewest, record.KeysHistory}
 
 // KeepsMore reports whether a topic block may keep records that the topic's current configuration deletes.
@@ -170,8 +173,10 @@ func (a Agreement) SharesTopics() bool {
 	return a.hasMajorityWithLimits(func(s *Settings) bool { return maps.Equal(s.Topics, a.own.Topics) })
 }
 
-// hasMajorityWithLimits counts, for each of the cluster's limits, only the voters that accept it. Otherwise one majority could
-// accept the limit and another the topic, while only the leader would delete its records.
+// hasMajorityWithLimits reports whether, for each of the cluster's limits, a majority of voters both accepts that limit
+// and satisfies agrees. Two separate majorities would not do. Say that A leads, B has a longer age for the cluster, and
+// C has a block that keeps the topic. A and C accept the age, and A and B have no such block, but only A would delete
+// the records.
 func (a Agreement) hasMajorityWithLimits(agrees func(*Settings) bool) bool {
 	limits := a.Limits()
 	accepts := func(own, agreed int64) bool { return agreed == 0 || 0 < own && own <= agreed }
@@ -181,6 +186,9 @@ func (a Agreement) hasMajorityWithLimits(agrees func(*Settings) bool) bool {
 }
 
 // agreed returns the strictest limit that a majority accepts, or the leader's own if that is milder. 0 is no limit.
+//
+// For example, three voters keep 1, 7 and 30 days. A majority would delete what is older than 7 days, so the first two
+// apply 7 days when they lead. The third applies its own 30 days.
 func (a Agreement) agreed(limitOf func(*Settings) int64) int64 {
 	var limits []int64
 	for _, s := range a.all {

@@ -12,9 +12,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// A planner searches for the position of a time or a size. The checks in this file go the other way: they look up the time
-// of a planned floor, or measure what it leaves. They remember nothing. Keep them apart from the planners, so that one bug
-// cannot mislead both (I35).
+// This file has the second check of each deletion. A planner starts from a time or a size, and searches for a floor. A
+// check starts from that floor, and looks up the age of the newest record below it, or measures what stays above it.
+// Checks cache nothing. Keep them apart from the planners, so that one bug cannot mislead both, and delete records that
+// are too young (I35).
 
 // TooYoungError says that a planned deletion by age would take a record that has not reached the age.
 type TooYoungError struct {
@@ -64,7 +65,7 @@ func (e *withinSizeError) Error() string {
 	return fmt.Sprintf("with a lower floor, %s would keep %d bytes, which is within the limit of %d", e.what, e.bytes, e.limit)
 }
 
-// checkExcess returns nil if t would keep more than a limit with any lower floor.
+// checkExcess returns nil if a floor is necessary: with any lower one, t would keep more than limit bytes.
 func checkExcess(c *catalog.Catalog, t catalog.Topic, floor record.Position, limit uint64) error {
 	bytes, err := c.MostBytesFrom(t, floor-1)
 	if err != nil || bytes > limit {
@@ -73,11 +74,12 @@ func checkExcess(c *catalog.Catalog, t catalog.Topic, floor record.Position, lim
 	return &withinSizeError{what: fmt.Sprintf("topic %q", t.Name), bytes: bytes, limit: limit}
 }
 
-// checkTopicSize returns nil if the retain_size of t calls for a floor.
+// checkTopicSize returns nil if t needs this floor to stay within its retain_size.
 func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) error {
 	limit := uint64(t.Config.RetainSize)
 	if t.Config.Keys == record.KeysNewest && t.Keys.Clean < t.Next {
-		// The records that await compaction come on top of the size.
+		// The records from the clean offset on have not been compacted yet. They do not count towards retain_size, so
+		// the limit rises by their size.
 		clean, _, err := c.Locate(t, t.Keys.Clean)
 		if err != nil {
 			return err
@@ -91,12 +93,16 @@ func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) 
 	return checkExcess(c, t, floor, limit)
 }
 
-// checkClusterSize returns nil if the cluster's size calls for some cuts. shared holds the partitions that count towards it.
+// checkClusterSize returns nil if the cuts are necessary to stay within the cluster's size. shared holds the partitions
+// that count towards that size.
 //
-// It measures what the topics would keep if each cut left one more batch or chunk. That must exceed the size, or the cuts
-// delete too much. The smallest topic with a cut then gives the level. If all topics were cut to that level, they must
-// still fill the part of the size that is not set aside for the newest records and for dead letters. Otherwise a small
-// topic would pay for a large one. Under 24 GiB, for example, a level of 1 GiB needs more than 13 topics of that size.
+// It measures what the topics would keep if each cut left one more batch or chunk, and makes two checks. First, that
+// total must exceed the cluster's size, or the cuts delete too much.
+//
+// Second, no small topic may lose records in place of a large one. The size of the smallest topic with a cut is taken
+// as the level (see pool). If all topics were cut to that level, they must still fill the part of the cluster's size
+// that is not set aside for the newest records and for dead letters. For example, with a size of 24 GiB, a cut down to
+// 1 GiB passes only if about 13 topics are that large, since the newest records may take 11 GiB more.
 func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut) error {
 	size := x.Bytes
 	floors := make(map[uint64]record.Position, len(shared))
@@ -129,7 +135,8 @@ func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut) e
 		}
 	}
 	setAside := max(size/2-level, 0) + min(lettersAbove, max(size/4-level, 0))
-	// Each chunk's share of its index is rounded, and not in the same way in every count.
+	// A chunk's size includes its share of the run's index. The plan and this check round that share differently, so
+	// allow for a difference of a 64th.
 	limit := size - size/64
 	if total > limit && levelled+setAside > limit {
 		return nil
@@ -142,7 +149,8 @@ func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut) e
 	return cmp.Or[error](unreadable, refusal)
 }
 
-// measureTopics returns the stored bytes above some floors, by the bare names of the topics. What is unreadable counts as empty.
+// measureTopics returns how many stored bytes each whole topic would keep with the given floors of its partitions. The
+// result goes by the topics' bare names. Records that cannot be read count as 0 bytes.
 func measureTopics(c *catalog.Catalog, v *catalog.View, partitions []*catalog.Topic, floors map[uint64]record.Position) (_ map[string]int64, unreadable error) {
 	packed := c.Packs.Measure(v.Runs, func(id uint64) manifest.Rule {
 		if floor, isCounted := floors[id]; isCounted {

@@ -18,13 +18,14 @@ import (
 // a broken worker fails every job, so dead_age alone could fill the disk.
 const maxLateLetters = 1 << 30
 
-// Planner decides the floors that depend on more than a retention age. It keeps nothing between plans, and
-// counts what stays from each topic's end. So whatever it cannot read makes it delete less, never more.
+// Planner decides the floors of single topics: for a topic's size, for the cluster's size, and for the age of dead
+// letters. It remembers nothing between plans. It adds up the records that stay, from a topic's newest to its oldest,
+// so a record that it cannot read makes it delete less, never more.
 type Planner struct {
 	Catalog *catalog.Catalog
-	// Limits are the cluster's. Their age concerns only dead letters here.
+	// Limits are the cluster's. A Planner applies their age only to dead-letter topics.
 	Limits
-	// LogBytes returns the size of the segments from the one with a position on.
+	// LogBytes returns the size of the segment that has a position, plus that of all later segments.
 	LogBytes func(from record.Position) int64
 	// Expired returns the position below which records are older than an age.
 	Expired func(age time.Duration) (record.Position, error)
@@ -35,7 +36,8 @@ type Planner struct {
 // Plan is a Planner's decision.
 type Plan struct {
 	Cuts []entry.Cut
-	// Excess is how far the log takes the disk beyond the cluster's size with what is no retained record. Only a flush frees that.
+	// Excess is how many bytes the disk holds beyond the cluster's size even after the cuts, because the log's segments
+	// also contain deleted records and entries such as leases. No cut frees those bytes; only a flush does.
 	Excess int64
 	Err    error // the first thing that was unreadable; the cuts are still safe
 	// HasOwnSizes says that some topic has a retain_size.
@@ -44,7 +46,8 @@ type Plan struct {
 	HasOwnSizes bool
 
 	deadAges map[uint64]time.Duration // what DeadAge was for the topics that share the cluster's limits, by id
-	// unsettled names the topics whose own limits may call for a cut in the next plan, even if they do not change.
+	// unsettled names the topics that the next plan must visit again even if they do not change, since their own limits
+	// may then need a cut.
 	unsettled []string
 	refusal   error // why the second check has kept some cuts out of the plan
 }
@@ -122,7 +125,7 @@ func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, er
 	return x.Plan
 }
 
-// applyOwnLimits cuts t by its size or its dead_age, and reports whether it shares the cluster's size.
+// applyOwnLimits cuts t by its retain_size or its dead_age. It reports whether t counts towards the cluster's size.
 func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 	floor := t.Floor
 	isUnsettled := false
@@ -136,7 +139,8 @@ func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 		if to > t.Floor && x.passes(checkTopicSize(x.Catalog, *t, to)) {
 			x.cut(t, to)
 		}
-		// With keys, the result rests on the packer's measurement, which follows later.
+		// The size of a topic with keys comes from the packer's last measurement. The packer may measure more later,
+		// without any change of the topic.
 		isUnsettled = to > floor || t.HasKeys() && t.Bytes > uint64(t.Config.RetainSize)
 	case !t.Config.HasOwnRetention():
 		if age := DeadAge(x.Catalog, t.Name); age > 0 {
@@ -154,7 +158,8 @@ func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 
 func (x *planning) note(err error) { x.Err = cmp.Or(x.Err, err) }
 
-// passes reports whether the second check of some cuts has found nothing. It notes why they are left out otherwise.
+// passes takes the result of a second check, and reports whether the checked cuts may enter the plan. If not, it
+// records the reason in the plan.
 func (x *planning) passes(check error) bool {
 	switch {
 	case check == nil:
@@ -170,7 +175,7 @@ func (x *planning) passes(check error) bool {
 	return false
 }
 
-// cut raises the floor of t, unless it is that high.
+// cut adds a cut to the plan, and raises the floor in t to match. It does nothing if the floor is already that high.
 func (x *planning) cut(t *catalog.Topic, floor record.Position) {
 	if floor > t.Floor {
 		t.Floor = floor
@@ -184,8 +189,11 @@ func (x *planning) bytesFrom(t *catalog.Topic, position record.Position) int64 {
 	return int64(n)
 }
 
-// floorForSize applies the size of t. With "newest" only the records below the clean offset count. They were all current at one
-// moment, so the updates of a busy key push no other key out.
+// floorForSize returns the floor with which t fits its retain_size.
+//
+// With keys = "newest", only the records below the clean offset count, since compaction has left one for each key
+// there. Otherwise a million updates of one key, which the next compaction removes anyway, would push the only records
+// of other keys out.
 func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 	size := uint64(t.Config.RetainSize)
 	if !t.HasKeys() {
@@ -245,7 +253,12 @@ func DeadAge(c *catalog.Catalog, name string) (age time.Duration) {
 	return age
 }
 
-// expireLetters applies the cluster's age to a topic of dead letters, since the floor of the age 0 passes those by.
+// expireLetters applies the cluster's age to a dead-letter topic, which the common floor of that age skips. A dead
+// letter stays until it has reached both the cluster's age and deadAge. But if the topic has more than maxLateLetters
+// bytes, its oldest dead letters go at the cluster's age.
+//
+// For example, the cluster keeps 1 day, and dead_age is 14 days. A dead letter then stays for 14 days, or, once 1 GiB
+// of newer ones follow it, for at least 1 day.
 func (x *planning) expireLetters(t *catalog.Topic, deadAge time.Duration) {
 	if x.Age <= 0 || x.expiredAt(x.Age) <= t.Floor {
 		return

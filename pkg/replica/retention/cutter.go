@@ -19,8 +19,8 @@ const (
 	// A plan may look at every topic. The next one waits planPauses times as long as that took, but at most maxPlanPause.
 	planPauses   = 20
 	maxPlanPause = 30 * time.Second
-	// excessSegments is how far the log may exceed the cluster's size before retention asks for a flush; or an eighth of the size, if
-	// that is more.
+	// Retention asks for a flush when Plan.Excess is more than excessSegments segments, and also more than an eighth of
+	// the cluster's size.
 	excessSegments = 4
 )
 
@@ -34,7 +34,8 @@ type cutter struct {
 	fitting poolInputs // with these, the cluster's size has needed nothing
 }
 
-// poolInputs is what the cuts for the cluster's size rest on, besides the basis.
+// poolInputs is the state that a plan for the cluster's size depends on, besides the term and the limits. While it
+// stays the same, another plan would have the same result.
 type poolInputs struct {
 	version  uint64
 	logBytes int64
@@ -70,7 +71,8 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) (isComplete
 		return false
 	}
 	plan, outdated := c.plan(ctx, basis{b.term, limits}, now)
-	// The partitions that wait are planned again in the next round, like all those that have had a cut.
+	// The ids of the waiting partitions are not needed here. The next round plans each partition again that had a cut
+	// in this plan, whether or not that cut was admitted.
 	plan.Cuts, _ = c.starts.admitAll(byCutter, plan.Cuts)
 	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
 	switch {
@@ -143,8 +145,11 @@ func (c *cutter) plan(ctx context.Context, b basis, now clock.Time) (plan Plan, 
 	return plan, outdated
 }
 
-// commitCuts commits some cuts of a plan that has left out the outdated topics. The state machine compares each topic's own
-// settings. It cannot compare the cluster's limits, topic blocks or dead_age, which the entry does not carry.
+// commitCuts commits some cuts of a plan. outdated has the topics that were outdated when the plan was made. It returns
+// lead.ErrOutdatedPlan if a setting has changed since, so that no deletion outlives its setting (I36).
+//
+// The state machine compares each topic's own settings, which a cut carries. The leader must compare the rest here: the
+// cluster's limits, the topic blocks and dead_age.
 func (l leader) commitCuts(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()

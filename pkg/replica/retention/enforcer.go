@@ -1,5 +1,6 @@
-// Package retention decides which records a cluster deletes, and proposes their deletion (I18 in replica's DESIGN.md).
-// It belongs to the replica's leader layer.
+// Package retention decides which records a cluster deletes, and proposes their deletion. It deletes by raising a
+// topic's floor: the position below which its records count as deleted. Only the leader decides floors, and a floor
+// never falls (I18 in replica's DESIGN.md). The package belongs to the replica's leader layer.
 //
 // It has three mechanisms: one floor for all topics of an age (ages.go), cuts of single topics (cutter.go), and floors that
 // spare unfinished jobs (keeper.go). Each node's maintenance then removes the files.
@@ -41,7 +42,9 @@ type Config struct {
 
 	// Agreed returns the limits that a majority of voters agrees to. It may be nil.
 	Agreed func() Limits
-	// Outdated returns the current configurations, by name, of the topics that are about to keep more.
+	// Outdated returns the current configurations of the outdated topics, by name. A topic is outdated while a topic
+	// block in a configuration file would keep more of its records than its current configuration does. Retention
+	// deletes nothing of such a topic.
 	Outdated func() map[string]record.TopicConfig
 	// ForgetDead drops up to n of a queue's oldest dead jobs, and returns how many.
 	ForgetDead func(ctx context.Context, queue *machine.Consumer, n int) (int, error)
@@ -61,7 +64,7 @@ type Enforcer struct {
 	metrics    metrics
 	refusalLog rate.Sometimes
 	starts     *starts
-	// The rounds of Run, and those of the keepers.
+	// limitRounds counts the rounds of Run, and keeperRounds those of keepUnfinished, so that tests can wait for them.
 	limitRounds, keeperRounds atrest.Loop
 
 	followedAt atomic.Int64 // when this node was last seen not to lead, in unix ns
@@ -106,7 +109,8 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	l := leader{Enforcer: e, node: n}
 	e.noteFollowing()
 	var wg sync.WaitGroup
-	// A plan of cuts may take seconds, and must not delay the flag of a full topic.
+	// Topics with keep_unfinished get their own goroutine. A plan of cuts may take seconds, and a topic that is full
+	// must begin to refuse produces sooner than that.
 	wg.Go(func() { l.keepUnfinished(ctx) })
 	defer wg.Wait()
 
@@ -162,13 +166,14 @@ type leader struct {
 	node lead.Node
 }
 
-// basis is what all plans of one round rest on.
+// basis is the term and the cluster's limits with which a round has planned. A plan is void once either changes.
 type basis struct {
 	term   uint64
 	limits Limits // from agreedLimits
 }
 
-// isCurrent compares the term too, since a leader in between may have changed any setting.
+// isCurrent reports whether this node still leads in the term of b, with the same limits. The term matters because
+// another leader may have changed any setting in between.
 func (l leader) isCurrent(b basis) bool {
 	term, isLeader := l.node.Term()
 	return isLeader && term == b.term && l.agreedLimits() == b.limits

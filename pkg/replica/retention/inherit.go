@@ -24,7 +24,8 @@ func (l leader) beginTerm(term uint64, now time.Time) {
 		if !t.HasRecords() {
 			continue
 		}
-		// A partition that has got its first record in this term has had no start for an earlier leader to report.
+		// Skip a partition whose first record was appended in this term. It was empty before, so no earlier leader can
+		// have reported a start that needs protection.
 		if appended, _, err := c.AppendedBefore(t.Floor + 1); err != nil || appended <= l.followedAt.Load() {
 			_, _ = l.ReportStart(t.ID) // a topic that was deleted meanwhile has no start
 		}
@@ -37,8 +38,9 @@ func (e *Enforcer) noteFollowing() {
 	e.starts.forgetDecisions()
 }
 
-// usedByKafka returns the partitions that a consumer group has been active in since a time, in unix ns. A reader
-// without a group leaves no trace, so it adds the partitions that were written since then and have Kafka's settings.
+// usedByKafka guesses which partitions Kafka's clients have read since a time, in unix ns. It returns those in which an
+// active consumer group has a cursor. A reader without a group leaves no trace, so it also returns the partitions that
+// have Kafka's settings and were written since that time.
 func usedByKafka(c *catalog.Catalog, since int64) (used []catalog.Topic) {
 	for g := range c.GroupsFrom("") {
 		if g.MemberCount == 0 && g.ActiveAt < since {

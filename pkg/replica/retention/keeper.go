@@ -17,16 +17,19 @@ import (
 )
 
 const (
-	// minFullTime is how long a topic stays full at least. Proxies pipeline a stream's records, and later ones must not
-	// overtake a refused one.
+	// minFullTime is the shortest time for which a full topic refuses produces. A proxy sends a stream's records
+	// without waiting for each response. If the topic accepted records again at once, a later record could be appended
+	// although an earlier one was refused.
 	minFullTime = 10 * time.Second
 	// maxKeepStep is the longest interval between two checks of a topic's age.
 	maxKeepStep = time.Minute
-	// keepRest is how many times as long as measuring a topic has taken the leader waits before it measures again.
+	// After measuring a topic, the leader waits keepRest times as long as that took before it measures the topic again.
 	keepRest = 10
 )
 
-// keeper is what a leader remembers of one topic. The state machine checks each of its floors again.
+// keeper applies retention to one topic with keep_unfinished, for one term. It raises the floor past finished jobs,
+// while unfinished and dead jobs pin their records below the floor. It also marks the topic as full when unfinished
+// jobs fill its retain_size. The state machine checks each proposed floor again.
 type keeper struct {
 	leader
 	topic                        catalog.Topic
@@ -43,7 +46,8 @@ type keeper struct {
 	expiresAt    time.Time // the record at the floor reaches its age no sooner; zero: unknown
 }
 
-// keepInputs is what a check rests on, besides the time.
+// keepInputs is the state that a check depends on, besides the time. While it stays the same, only a record's age can
+// make another check necessary.
 type keepInputs struct {
 	topic  machine.Topic
 	limits Limits
@@ -54,11 +58,14 @@ type keepInputs struct {
 type keepSurvey struct {
 	queues       jobs.Tables    // frozen
 	floor, limit entry.Boundary // the floor may rise up to limit
-	// Sizes of records. Retention cannot delete the held ones: those of unfinished jobs, and all from limit on.
+	// These are sizes of records, in bytes. held is what retention cannot delete: the records of unfinished jobs, and
+	// all records from limit on. dead is what only dead jobs keep below limit. pinned is what jobs keep below the
+	// floor, and readable is everything from the floor on.
 	held, dead, pinned, readable uint64
 }
 
-// check applies the limits in force, unless nothing can have changed.
+// check measures the topic and applies the limits. It does nothing if neither the topic nor its queues have changed,
+// and no check by age is due.
 func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error {
 	t := &k.topic
 	queues := k.cfg.Catalog.QueuesOf(k.topic.Name)
@@ -106,7 +113,8 @@ func (k *keeper) ownLimits() Limits {
 	return Limits{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
 }
 
-// nextCheck returns when to call check again if the topic and its queues stay as they are. Zero is the next round.
+// nextCheck returns when to call check again if the topic and its queues stay as they are. The zero time means the next
+// round. isNeeded is false if only a change can make a check necessary.
 func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
 	limits := k.ownLimits()
 	switch {
@@ -122,7 +130,8 @@ func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
 	return now.Now.Add(keepStep(limits.Age) - time.Since(k.agedAt)), true
 }
 
-// noteExpiry sets expiresAt by the record at the floor, which is young. No later record goes before it.
+// noteExpiry sets expiresAt to the time at which the record at the floor reaches the age. Records expire in order, so
+// the topic needs no check by age before then.
 func (k *keeper) noteExpiry(floor record.Offset, age time.Duration) {
 	if k.cfg.Catalog.TimeIfEvicted(k.topic, floor) != 0 {
 		return // not worth a request to the bucket
@@ -169,7 +178,8 @@ func (k *keeper) boundaryAt(offset record.Offset) (b entry.Boundary, err error) 
 	return b, err
 }
 
-// setFull reports how full the topic is, and changes its flag.
+// setFull marks the topic as full, or clears that mark, by comparing the bytes that retention cannot delete with
+// retain_size. It also updates the metrics.
 func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 	t := &k.topic
 	var ratio, full float64
@@ -194,7 +204,9 @@ func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 	return nil
 }
 
-// raiseFloor deletes the finished jobs beyond the limits. It also ends a range of pins whose last job is gone.
+// raiseFloor raises the floor as far as the limits on size and age ask, which deletes the records of finished jobs. If
+// no job is left in the topic's range of pinned records, it proposes an entry even for an unchanged floor, to clear
+// that range.
 func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, now clock.Time) error {
 	t := k.topic
 	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
@@ -205,7 +217,8 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 		return err
 	}
 	offset = min(offset, s.limit.Offset) // beyond the limit lie jobs that no queue could pin
-	// This limit is no part of the survey, where a wait for compaction would count towards a full topic.
+	// The floor must not pass a tombstone that has yet to end a job (K3). That bound is applied here and not in the
+	// survey. There, the records that only wait for compaction would count as held, and could make the topic full.
 	offset = min(offset, t.TombstoneLimit(s.queues, s.floor.Offset))
 	offset, err = k.admit(s, offset)
 	if err != nil {
@@ -249,7 +262,7 @@ func (k *keeper) admit(s *keepSurvey, offset record.Offset) (record.Offset, erro
 	return min(admitted, offset), err
 }
 
-// offsetByAge returns the next floor for a limit on age, but at least from.
+// offsetByAge returns the offset to which a limit on age raises the floor, or from if that is higher.
 func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
 	young, err := k.cfg.Catalog.OffsetAt(k.topic, now.Cutoff(age).UnixNano())
 	if err != nil {
@@ -280,7 +293,8 @@ func (k *keeper) isFromFuture(offset record.Offset, now clock.Time) bool {
 	return err == nil && appended > now.Future().UnixNano()
 }
 
-// offsetPastFuture lets records with stamps from a wrong clock expire with the next record of any topic. It returns at least from.
+// offsetPastFuture returns the offset to which the floor may rise when the oldest record has a stamp from the future.
+// Such a record counts as old once a later record of any topic has reached the age. The result is at least from.
 func (k *keeper) offsetPastFuture(from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
 	if k.byAge.Age != age {
 		k.byAge = Policy{Limits: Limits{Age: age}}
@@ -293,7 +307,9 @@ func (k *keeper) offsetPastFuture(from record.Offset, age time.Duration, now clo
 	return max(from, to), err
 }
 
-// offsetWithin returns the next floor for a limit on size. The jobs that it passes free nothing, so later checks go further.
+// offsetWithin returns the offset to which a limit on size raises the floor. The topic may still be too large
+// afterwards, because the floor frees nothing where it passes an unfinished job. The next check counts those records as
+// pinned, and raises the floor further.
 func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error) {
 	switch {
 	case size == 0 || s.pinned+s.readable <= size:
@@ -301,7 +317,7 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 	case s.held >= size:
 		return s.limit.Offset, nil
 	}
-	// The margin bounds the number of those checks.
+	// Aim a 64th below the size. Without that margin, each check might free only a few records, and many would follow.
 	reserved := min(s.pinned+size/64, size)
 	view := k.cfg.Catalog.View()
 	position, err := k.cfg.Catalog.FloorWithin(k.topic, size-reserved)
@@ -318,7 +334,8 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 	return k.cfg.Catalog.OffsetFrom(k.topic, position)
 }
 
-// forgetDead drops dead jobs if the topic would be too large even without its finished ones. Their letters remain.
+// forgetDead drops the oldest dead jobs if the topic would exceed its size even without any finished job. That unpins
+// their records. Their dead letters stay in the dead-letter topic.
 func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, queues []*machine.Consumer) error {
 	isTooLarge := size > 0 && s.held+s.dead > size
 	if !isTooLarge || s.dead == 0 || k.topic.IsCopy() { // the jobs of a copy must stay equal to those of its source
@@ -344,7 +361,8 @@ func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, que
 	return nil
 }
 
-// forgetOldest drops a queue's n oldest dead jobs, unless the topic's settings have changed. A mark does not carry them.
+// forgetOldest drops a queue's n oldest dead jobs, unless the topic's settings have changed since the survey. The
+// leader must compare the settings here, because the entry does not carry them (I36).
 func (k *keeper) forgetOldest(ctx context.Context, q *machine.Consumer, n int) (count int, _ error) {
 	err := k.settled(ctx, func() error {
 		t, err := k.cfg.Catalog.FindID(k.topic.ID)
@@ -355,7 +373,8 @@ func (k *keeper) forgetOldest(ctx context.Context, q *machine.Consumer, n int) (
 		if isOutdated || t.Config != k.topic.Config {
 			return lead.ErrOutdatedPlan
 		}
-		// A mark that nobody awaits could still be queued when a change begins.
+		// Wait for the outcome even if ctx ends. Otherwise the lock would be released with the entry still queued, and
+		// the jobs could be dropped after a change of the settings that keeps them.
 		count, err = k.cfg.ForgetDead(context.WithoutCancel(ctx), q, n)
 		return err
 	})

@@ -39,8 +39,9 @@ func (e *Enforcer) Loss(to Limits) (Loss, error) {
 	return l, err
 }
 
-// TopicFloors is Loss for single topics. Its result gives a topic's floor under the new limits. isExempt names the topics that
-// get a retention of their own at the same time.
+// TopicFloors predicts what new limits would delete in single topics. It returns a function that gives a topic's floor
+// under those limits. isExempt names the topics that get a retention of their own in the same reload, and so lose
+// nothing.
 func (e *Enforcer) TopicFloors(ctx context.Context, to Limits, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error) {
 	whole, err := e.Loss(to)
 	cuts := make(map[uint64]record.Position)
@@ -60,7 +61,7 @@ func (e *Enforcer) TopicFloors(ctx context.Context, to Limits, isExempt func(nam
 	}, err
 }
 
-// changedLimits returns to without the limits that are already set.
+// changedLimits returns a copy of to in which each limit that equals the current one is 0.
 func (e *Enforcer) changedLimits(to Limits) Limits {
 	current := e.Limits()
 	if to.Age == current.Age {

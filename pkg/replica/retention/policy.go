@@ -27,7 +27,8 @@ type Limits struct {
 // Log is the part of the log that a Policy reads. Its numbers are positions, untyped as in commitlog.
 type Log interface {
 	Lowest() uint64
-	// Expired must hold for the records of all topics, also below Lowest.
+	// Expired returns the position below which all records were appended before cutoff. That must be true for the
+	// records of every topic, also for those below Lowest (I35).
 	Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error)
 }
 
@@ -71,7 +72,8 @@ func (p *Policy) DecideAt(log Log, now clock.Time) (lowest record.Position, err 
 	return lowest, err
 }
 
-// IsByAge reports whether the last result of Decide rests on the age.
+// IsByAge reports whether lowest, a result of Decide, comes from the search by age. Otherwise it is only the log's
+// current lowest position.
 func (p *Policy) IsByAge(lowest record.Position) bool {
 	return lowest <= record.Position(p.expiry.Below)
 }

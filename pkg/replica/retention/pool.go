@@ -14,8 +14,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// pool is the topics that share the cluster's size. The largest pay, down to a common level. The newest records are spared up to
-// half of the size, so that idle topics cannot squeeze out a busy one, and dead letters up to a quarter.
+// pool holds the topics that share the cluster's size. If they exceed it, the largest topics are cut down to a common
+// size, the level, and smaller topics lose nothing. For example, under a size of 100 GiB, topics of 80, 60 and 10 GiB
+// keep 45, 45 and 10.
+//
+// Two kinds of records are spared even above the level. The cluster's newest records may take half of the size, so that
+// idle topics cannot squeeze out a busy one. Dead letters may take a quarter.
 //
 // A topic counts as a whole. If each partition had a level, a topic with 50 partitions would get 50 times the share of
 // a topic with one.
@@ -36,7 +40,7 @@ type member struct {
 	size, spared   int64
 }
 
-// partition is one of a member.
+// partition is one partition of a member.
 type partition struct {
 	catalog.Topic
 	member *member
@@ -90,7 +94,7 @@ func (p *pool) topics() (all []*catalog.Topic) {
 	return all
 }
 
-// shrink returns the cuts with which the members fit.
+// shrink returns the cuts that bring the members within the cluster's size. It also sets the plan's Excess.
 func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
 	total := p.measure()
 	p.Excess = min(total, p.Bytes) + p.logBytes - p.unpacked - p.Bytes
@@ -103,7 +107,8 @@ func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
 		m.spared = m.keeps(level)
 	}
 	level = levelOf(p.members, p.Bytes)
-	// A cut takes whole chunks, and may free more than its share. The smaller topics then pay less, or nothing.
+	// Cut the largest topics first. A cut takes whole chunks, so it may free more than was asked. The smaller topics
+	// then lose less, or nothing.
 	slices.SortStableFunc(p.members, func(a, b *member) int { return cmp.Compare(b.size, a.size) })
 	for _, m := range p.members {
 		if keep := max(m.keeps(level), m.size-(total-p.Bytes)); keep < m.size && ctx.Err() == nil {
@@ -119,6 +124,7 @@ func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
 	return cuts
 }
 
+// keeps returns how many bytes m keeps at a level: the level or its spared bytes, whichever is more, up to its size.
 func (m *member) keeps(level int64) int64 { return min(m.size, max(m.spared, level)) }
 
 // levelOf returns the highest level at which the members keep at most limit.
@@ -132,7 +138,9 @@ func levelOf(members []*member, limit int64) int64 {
 	}))
 }
 
-// measure sets the members' size and spared, and returns their total size. It goes from the log to the oldest run.
+// measure sets each member's size and spared bytes, and returns the total size. It goes from the newest records to the
+// oldest, first through the log and then through the runs, and spares records until they fill half of the cluster's
+// size.
 func (p *pool) measure() (total int64) {
 	add := func(from, to record.Position, after func(record.Position) usage) {
 		all := after(from)
@@ -151,7 +159,8 @@ func (p *pool) measure() (total int64) {
 	return total
 }
 
-// newest returns the usage of the newest records in [from, to) that nearly fill a budget. all is after(from).
+// newest returns the usage of the newest records in the positions [from, to) that fit a budget of bytes. Its binary
+// search stops once they fill 15/16 of the budget. after returns the usage from a position on, and all is after(from).
 func newest(all usage, budget int64, from, to record.Position, after func(record.Position) usage) (found usage) {
 	if all.total() <= budget {
 		return all
@@ -197,9 +206,11 @@ func (p *pool) packsAfter(runs manifest.Runs, from record.Position) usage {
 	return u.Topics
 }
 
-// floorsOf returns a floor for each partition of m, so that m keeps at most that many stored bytes, and how many it keeps.
-// The topic loses its oldest records, wherever they lie. So a busy partition keeps more than a quiet one, and new partitions
-// lose nothing before the records from before the growth are gone.
+// floorsOf returns a floor for each partition of m, so that m keeps at most the given stored bytes. It also returns how
+// many bytes m then keeps.
+//
+// The whole topic loses its oldest records, in whichever partition they lie. So a busy partition keeps more than a
+// quiet one. A partition that was added later loses nothing until the topic's older records are gone.
 func (p *pool) floorsOf(m *member, bytes int64) (floors []pack.Floor, kept int64) {
 	var end record.Position
 	for _, t := range m.partitions {

@@ -11,12 +11,14 @@ import (
 const (
 	// maxWaitingBytes is how many bytes of records, in all partitions together, may wait for readers beyond their limits.
 	maxWaitingBytes = 1 << 30
-	// spareShare is the part of the spare disk space that they may take. Freeing it may need the rewrite of a pack.
+	// The waiting records may also take at most 1/spareShare of the spare disk space. The rest stays free, since
+	// deleting them later may need space to rewrite a pack.
 	spareShare = 4
 )
 
-// admitAll replaces all decisions of a mechanism. It returns the cuts that may be proposed now, and the ids of the partitions
-// whose floors wait. The mechanism must decide on those again in its next round.
+// admitAll calls admit for each of a mechanism's cuts, and forgets that mechanism's decisions for all other partitions.
+// It returns the cuts that may be proposed now, lowered where a reader needs that, and the ids of the partitions whose
+// floors wait. The mechanism must decide on those partitions again in its next round.
 func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut, waiting []uint64) {
 	highest := make(map[uint64]record.Position, len(cuts)) // dead letters may have a cut for their age and one for the cluster's size
 	for _, cut := range cuts {
@@ -41,7 +43,11 @@ func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut,
 	return admitted, waiting
 }
 
-// admit notes a mechanism's decision for one partition, and returns how far the floor may rise now. That is 0 if it must stay.
+// admit notes the floor that a mechanism has decided for one partition, and returns how far the floor may rise now. It
+// returns 0 if the floor must stay where it is.
+//
+// For example, the floor is 100, the cut asks for 150, and a reader was told to start at 120. The result is 120. But if
+// the records from 120 to 150 exceed the partition's share of the waiting bytes, the floor rises until the rest fits.
 func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
 	s.mu.Lock()
 	last := s.decided[by][cut.Topic]
@@ -69,7 +75,8 @@ func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
 		}
 		d.waitingBytes = withWaiting - min(kept, withWaiting)
 		if d.waitingBytes > share {
-			// The oldest reports give way. With an error the floor is too low, and the next round tries again.
+			// Too many bytes would wait, so the floor passes the oldest reported starts after all. If the search fails,
+			// the floor stays too low, and the next round tries again.
 			within, _ := s.catalog.FloorWithin(t, kept+share)
 			floor = min(max(within, floor), cut.Floor)
 		}
@@ -83,8 +90,9 @@ func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
 	return floor
 }
 
-// divide sets how many bytes may wait in each partition, given the spare disk space. If too many bytes waited in the last
-// round, the partitions with most of them give way. Under 100 MiB, those with 80, 60 and 10 MiB keep 45, 45 and 10.
+// divide sets how many bytes may wait for readers in each partition, given the spare disk space. If too many bytes
+// waited in the last round, the partitions with the most lose some. For example, with a budget of 100 MiB, partitions
+// with 80, 60 and 10 MiB keep 45, 45 and 10.
 func (s *starts) divide(spare uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

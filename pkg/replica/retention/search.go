@@ -20,8 +20,11 @@ type flooredLog struct {
 
 func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
 
-// Expired searches the packs, and then the log. It must not begin at f.floor (I35): the caller keeps the result, and a
-// topic with young records below that floor may get this age later.
+// Expired returns the position below which all records were appended before cutoff. It searches the packs, and then the
+// log.
+//
+// The search must not begin at f.floor. The caller keeps the result, and a topic with young records below that floor
+// may get this age later. Those records would then be deleted too early (I35).
 func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error) {
 	v := f.topics.View()
 	from := resumeAt(v, record.Position(prev.Below))
@@ -31,7 +34,8 @@ func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commit
 		return inPacks, err
 	}
 	inLog, err := f.Log.Expired(cutoff, future, prev)
-	// The log counts all that is below its lowest position as expired, also the records that are only packed.
+	// The log's search treats everything below the log's start as expired, although packs may hold young records there.
+	// So its result counts only if it lies beyond the packed position.
 	switch {
 	case f.topics.View().Packed != v.Packed:
 		return inPacks, err // neither search has seen the records of the new run
@@ -42,8 +46,9 @@ func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commit
 	return inPacks, err
 }
 
-// resumeAt returns where a search continues after an earlier result. It repeats the run of that result: flushes and merges
-// round times up, so CheckFloor might refuse a result from before them.
+// resumeAt returns where a search continues after an earlier result. It goes back to the start of the run that has that
+// result. A flush or a merge may have rounded the times in that run up since, and CheckFloor would then refuse the
+// earlier result as too young.
 func resumeAt(v *catalog.View, earlier record.Position) record.Position {
 	if earlier <= v.Lowest {
 		return v.Lowest
@@ -71,8 +76,8 @@ func (e *Enforcer) checkedFloor(p *Policy, floor record.Position, now clock.Time
 	if next <= floor || !p.IsByAge(next) {
 		return next, searchErr
 	}
-	// The search rests on cached results. Without a lookup that shares none of them, one bug would delete young
-	// records (I35).
+	// The search builds on cached results. Check it with a lookup that uses none of them, or one bug there would delete
+	// records that have not reached the age (I35).
 	err := CheckFloor(e.cfg.Catalog, entry.Floor{Age: p.Age, Position: next}, now.WithoutGap(p.Age))
 	if err == nil {
 		return next, searchErr

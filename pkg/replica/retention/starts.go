@@ -13,7 +13,8 @@ import (
 const (
 	// startLifetime is how long a reported start stays readable at least. Kafka deletes old segments that often.
 	startLifetime = 5 * time.Minute
-	// reportStep is the period whose reports end together. It bounds the reports of a partition that is polled often.
+	// The reports within one reportStep all end at the same time. So a partition needs one stored report for each step,
+	// however often clients ask.
 	reportStep = 30 * time.Second
 )
 
@@ -57,7 +58,8 @@ type reportedStart struct {
 // decision is a floor that retention has decided for a partition.
 type decision struct {
 	entry.Cut
-	// The records from waitsAt until the floor wait for readers, and have that size. It is 0 if none do.
+	// The records from waitsAt up to Cut.Floor wait for readers, and waitingBytes is their size. Both are 0 if no
+	// record waits.
 	waitsAt      record.Position
 	waitingBytes uint64
 }
@@ -74,7 +76,8 @@ func (e *Enforcer) ReportStart(id uint64) (record.Position, error) {
 	s := e.starts
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The caller's copy of the topic could be from before a decision that is already applied and forgotten.
+	// Look the topic up under the lock. A copy from the caller could have an old floor, while the decision that raised
+	// it is already applied and forgotten. The report would then name deleted records.
 	t, err := s.catalog.FindID(id)
 	if err != nil {
 		return 0, err
@@ -123,7 +126,8 @@ func (s *starts) sweep() {
 	}
 }
 
-// forgetDecisions is for a node that does not lead. Its reports stay, since it may be elected again.
+// forgetDecisions drops all decided floors, which are void once this node's term has ended. The reports stay, since the
+// node may be elected again while they last.
 func (s *starts) forgetDecisions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,15 +146,15 @@ func (s *starts) withdraw(by mechanism, id uint64) {
 	delete(s.decided[by], id)
 }
 
-// withdrawAgeFloors drops the floors of ages, which are applied or have failed.
+// withdrawAgeFloors forgets the common floors that the last round proposed. By now they are applied, or have failed.
 func (s *starts) withdrawAgeFloors() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ageFloors = nil
 }
 
-// admitAgeFloors separates the floors of ages that may be proposed from those that would pass a reported start. The topics
-// with the latter ages need cuts of their own, so that only the reported partitions wait.
+// admitAgeFloors divides common floors into those that may be proposed, and those that would pass a reported start. For
+// a blocked floor, ageCuts cuts the topics of that age one by one, so that only the reported partitions wait.
 func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry.Floor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

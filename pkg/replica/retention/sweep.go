@@ -5,10 +5,9 @@ import "time"
 const (
 	// SweepPeriod is how often maintenance looks for segments to remove.
 	SweepPeriod = 100 * time.Millisecond
-	// removalInterval is how often maintenance removes one segment, because a filesystem that frees large files
-	// keeps writers waiting. A full disk is worse. So if more than sweepBacklog segments wait, it removes
-	// 1/sweepBacklog of them every SweepPeriod. The backlog then never exceeds about two seconds of the log's
-	// growth.
+	// Maintenance normally removes one segment in each removalInterval, because writers must wait while a filesystem
+	// frees large files. But a full disk is worse. So if more than sweepBacklog segments wait, it removes
+	// 1/sweepBacklog of them in each SweepPeriod. The backlog then never exceeds about two seconds of the log's growth.
 	removalInterval = time.Second
 	sweepBacklog    = 16
 )
