@@ -1,6 +1,8 @@
 package examples_test
 
 import (
+	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -24,4 +26,32 @@ func TestArchitectureNamesExistingFiles(t *testing.T) {
 			assert.NotEmpty(t, found, "%s names %s", page, span[1])
 		}
 	}
+}
+
+var (
+	invariantLabel = regexp.MustCompile(`(?m)^- \*\*([A-Z]+)\d+\b`)
+	glossaryPrefix = regexp.MustCompile(`(?m)^\| ([A-Z]+) \|.*\]\((.+/DESIGN\.md)#`)
+)
+
+// A reader who meets a label such as S4 finds its page in the glossary.
+func TestGlossaryListsThePrefixesOfInvariants(t *testing.T) {
+	listed := make(map[string]bool)
+	for _, row := range glossaryPrefix.FindAllStringSubmatch(testutil.ReadFile(t, "../GLOSSARY.md"), -1) {
+		listed[row[1]+" in "+row[2]] = true
+	}
+	used := make(map[string]bool)
+	for _, root := range []string{"cmd", "internal", "pkg", "test"} {
+		err := fs.WalkDir(os.DirFS(".."), root, func(page string, file fs.DirEntry, err error) error {
+			if err != nil || file.Name() != "DESIGN.md" {
+				return err
+			}
+			for _, label := range invariantLabel.FindAllStringSubmatch(testutil.ReadFile(t, "../"+page), -1) {
+				used[label[1]+" in "+page] = true
+			}
+			return nil
+		})
+		require.NoError(t, err)
+	}
+	require.NotEmpty(t, used)
+	assert.Equal(t, used, listed)
 }
