@@ -79,6 +79,8 @@ type readPartition struct {
 	*mergedPartition
 	// returned is the offset up to which Read has returned the records. The merge may be ahead of it.
 	returned record.Offset
+	// startFloor was the floor when the reader found its first offset. No record that the reader is to get lies below it.
+	startFloor record.Position
 	// lowestClean is the lowest clean offset that was in force during the reads (K2).
 	lowestClean record.Offset
 }
@@ -107,7 +109,7 @@ func (c *Catalog) NewReader(q Query) (*Reader, error) {
 }
 
 // Bookmark returns an opaque text with which another reader continues after the last page, on any node of the cluster. It has
-// at most 100 characters, all safe in a URL. Before the first successful Read, it is the bookmark of the query.
+// at most 108 characters, all safe in a URL. Before the first successful Read, it is the bookmark of the query.
 func (r *Reader) Bookmark() string {
 	if r.bookmark.topicID == 0 {
 		return ""
@@ -204,18 +206,35 @@ func (r *Reader) findPartitions() (topics []Topic, err error) {
 	return topics, nil
 }
 
-// checkOffsets refuses a start beyond the end of a partition, or in a partition that does not exist.
+// checkOffsets refuses a start outside a partition, or in a partition that does not exist.
 func (r *Reader) checkOffsets(topics []Topic) error {
 	for number, offset := range r.query.Offsets {
 		i, exists := slices.BinarySearchFunc(topics, number, func(t Topic, number int) int { return partitionOf(t.Name) - number })
-		switch {
-		case !exists && offset > 0:
-			return fmt.Errorf("partition %d: %w", number, ErrNotFound)
-		case exists && offset > topics[i].Next:
-			return fmt.Errorf("partition %d: %w", number, r.c.OutOfRange(topics[i], offset))
+		var err error
+		if exists {
+			err = r.checkOffset(topics[i].with(r.query.Patience), offset)
+		} else if offset > 0 {
+			err = ErrNotFound
+		}
+		if err != nil {
+			return fmt.Errorf("partition %d: %w", number, err)
 		}
 	}
 	return nil
+}
+
+func (r *Reader) checkOffset(t Topic, offset record.Offset) error {
+	if offset > t.Next {
+		return r.c.OutOfRange(t, offset)
+	}
+	if r.query.Backward || r.resumed != nil { // neither needs the records from the offset on
+		return nil
+	}
+	readable, err := r.c.ReadableFrom(t, offset)
+	if err == nil && readable > offset {
+		return fmt.Errorf("%w: %w", ErrRecordsMissed, r.c.OutOfRange(t, offset))
+	}
+	return err
 }
 
 // add starts a partition. isFirst is false for one that the topic has got while the reader ran.
@@ -226,6 +245,8 @@ func (r *Reader) add(t Topic, isFirst bool) {
 	case !isFirst:
 		// Forward, all its records are due, so a start by position could hide that retention has deleted some. Backward, none is.
 		p.mergedPartition = r.merge.addAtOffset(t, 0, r.position)
+		r.partitions[p.number] = p
+		return
 	case hasStart && r.resumed == nil:
 		p.mergedPartition = r.merge.addAtOffset(t, start, r.position)
 	default:
@@ -248,6 +269,7 @@ func (r *Reader) noteStart(p *readPartition) {
 	}
 	r.merge.move(p.mergedPartition, offset, p.head)
 	p.returned = offset
+	p.startFloor = p.Floor
 }
 
 // soleSource returns the only partition with unread records, if a forward reader has exactly one. There is nothing to merge then.
@@ -388,12 +410,13 @@ func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
 			p.returned = p.ReadEnd()
 		}
 	}
-	r.bookmark = readerBookmark{topicID: r.topicID, position: r.position, index: r.c.stagedIndex(), offsetSum: r.offsetSum(), horizonSum: horizonSum}
+	r.bookmark = readerBookmark{topicID: r.topicID, position: r.position, index: r.c.stagedIndex(), horizonSum: horizonSum}
+	for _, p := range r.partitions {
+		r.bookmark.offsetSum += uint64(p.returned)
+		// With the current floor, the bookmark would vouch for a deletion that the reader has not met yet.
+		r.bookmark.floorSum += distance(r.position, p.startFloor)
+	}
 }
 
-func (r *Reader) offsetSum() (sum uint64) {
-	for _, p := range r.partitions {
-		sum += uint64(p.returned)
-	}
-	return sum
-}
+// distance returns how far a floor lies beyond a position, or 0.
+func distance(position, floor record.Position) uint64 { return uint64(max(floor, position) - position) }

@@ -30,10 +30,11 @@ func (w *written) isTombstone() bool { return record.IsTombstone(w.data) }
 // world changes a topic at random, and keeps a plain list of its records.
 type world struct {
 	*store
-	random  *rand.Rand
-	hasKeys bool
-	records []*written // by position
-	counts  map[string]int
+	random     *rand.Rand
+	hasKeys    bool
+	records    []*written // by position
+	floorMoves int
+	counts     map[string]int
 }
 
 func (w *world) in(partition int) (records []*written) {
@@ -48,6 +49,9 @@ func (w *world) in(partition int) (records []*written) {
 func (w *world) write(partition int) {
 	var batch [][]byte
 	next := w.partition(partition).Next
+	if next == 0 {
+		w.floorMoves++ // to the first record
+	}
 	for i := range 1 + w.random.IntN(1<<w.random.IntN(5)) {
 		r := &written{partition: partition, offset: next + record.Offset(i), position: w.m.Next + record.Position(i), key: fmt.Sprint("k", w.random.IntN(30))}
 		r.data = value(r.key, 1<<w.random.IntN(13))
@@ -92,6 +96,7 @@ func (w *world) change() {
 	case n < 11 && len(live) > 0:
 		before := live[w.random.IntN(1+len(live)/4)].offset
 		w.trim(partition, before)
+		w.floorMoves++
 		for _, r := range w.in(partition)[:before] {
 			r.isTrimmed = true
 		}
@@ -113,13 +118,14 @@ type follower struct {
 	query  catalog.Query
 	reader *catalog.Reader
 	// next is the index in world.records of the next record. Backward, it is the index after that.
-	next       int
-	isExcluded map[*written]bool // the records that were trimmed before the first page
-	values     map[string]bool   // the partitions and keys of which the reader has got a value, and no tombstone since
+	next             int
+	floorMovesBefore int               // world.floorMoves when it began
+	isExcluded       map[*written]bool // the records that were trimmed before the first page
+	values           map[string]bool   // the partitions and keys of which the reader has got a value, and no tombstone since
 }
 
 func (w *world) follow() *follower {
-	f := &follower{w: w, query: whole(w.random.IntN(3) == 0), values: map[string]bool{}}
+	f := &follower{w: w, query: whole(w.random.IntN(3) == 0), values: map[string]bool{}, floorMovesBefore: w.floorMoves}
 	f.query.Patience = pack.Wait // an interrupted page would keep records that the model deletes before the next
 	if w.random.IntN(4) == 0 {
 		f.query.Partition = w.random.IntN(w.Partitions(orders))
@@ -241,6 +247,7 @@ func (f *follower) checkRefusal(err error) {
 	switch {
 	case errors.Is(err, catalog.ErrRecordsMissed):
 		require.True(t, isGone, "%v", err)
+		require.Greater(t, f.w.floorMoves, f.floorMovesBefore, "no floor has moved since the reader began: %v", err)
 		f.w.counts["missed records"]++
 	case errors.Is(err, catalog.ErrTombstonesMissed):
 		require.True(t, f.w.hasKeys && len(unread) > 0, "%v", err)

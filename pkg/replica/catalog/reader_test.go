@@ -70,6 +70,32 @@ func TestABookmarkSurvivesATrimOfWhatWasRead(t *testing.T) {
 	s.requireFailure(s.resume(whole(false), r), catalog.ErrRecordsMissed)
 }
 
+// The first page ends before a hole, and the floor of partition 1 lies beyond it. Both look like a loss to the next reader.
+func TestAnOldTrimDoesNotStopThePagesOfACompactedTopic(t *testing.T) {
+	s := openStore(t, record.TopicConfig{Partitions: 2, Keys: record.KeysNewest})
+	for i, key := range []string{"a", "b", "b", "x", "y"} {
+		s.put(i/3, value(key, 10))
+	}
+	s.trim(1, 1)
+	s.compact(0, false)
+	r := s.reader(whole(false))
+	for _, want := range []string{"0:0", "0:2", "1:1", ""} {
+		require.Equal(t, want, s.next(r, 0))
+		r = s.resume(whole(false), r)
+	}
+}
+
+// A running reader meets a deletion only when the partition's turn comes. Its bookmarks until then must not excuse the deletion.
+func TestABookmarkFromAfterALossStillRevealsIt(t *testing.T) {
+	s := openStore(t, record.TopicConfig{Partitions: 2})
+	s.putOneIn(0, 0, 0, 1, 1)
+	r := s.reader(whole(false))
+	require.Equal(t, "0:0", s.next(r, 0))
+	s.trim(1, 1)
+	require.Equal(t, "0:1", s.next(r, 0))
+	s.requireFailure(s.resume(whole(false), r), catalog.ErrRecordsMissed)
+}
+
 func TestAResumedReaderLearnsOfAnExpiredTombstone(t *testing.T) {
 	s := openStore(t, record.TopicConfig{Partitions: 2, Keys: record.KeysNewest})
 	s.put(1, value("gone", 10))
@@ -159,7 +185,7 @@ func TestAStartOutsideAPartitionIsRefused(t *testing.T) {
 		return s.reader(q)
 	}
 	require.Equal(t, "0:0", s.next(from(map[int]record.Offset{1: 2}), 1<<20))
-	s.requireFailure(from(map[int]record.Offset{0: 1, 1: 0}), catalog.ErrRecordsMissed)
+	s.requireFailure(from(map[int]record.Offset{1: 0}), catalog.ErrRecordsMissed)
 	s.requireFailure(from(map[int]record.Offset{2: 1}), catalog.ErrNotFound)
 	_, err := s.page(from(map[int]record.Offset{1: 3}), 1<<20)
 	require.ErrorAs(t, err, new(*commitlog.OutOfRangeError))
@@ -290,7 +316,7 @@ func TestAReaderJoinsAThousandPartitions(t *testing.T) {
 	for _, place := range places {
 		place.move(s)
 		for _, backward := range []bool{false, true} {
-			count := s.readAll(whole(backward), 256<<10, true, func(r *catalog.Reader) { require.LessOrEqual(t, len(r.Bookmark()), 100) })
+			count := s.readAll(whole(backward), 256<<10, true, func(r *catalog.Reader) { require.LessOrEqual(t, len(r.Bookmark()), 108) })
 			require.Equal(t, s.m.Next, count, place.name)
 		}
 	}

@@ -17,23 +17,24 @@ import (
 //
 // The text is URL-safe base64, without padding, of these bytes. The numbers are uvarints.
 //
-//	version | hash of the cluster's id (8) | hash of the query (8) | the five numbers below | CRC-32 of all that (4)
+//	version | hash of the cluster's id (8) | hash of the query (8) | the six numbers below | CRC-32 of all that (4)
 type readerBookmark struct {
 	topicID    uint64
 	position   record.Position
 	index      uint64 // the node had applied no later entry
 	offsetSum  uint64 // over all partitions, of the first offset that the reader has not got
+	floorSum   uint64 // over all partitions, of how far the floor was beyond the position
 	horizonSum uint64 // over all partitions, of the horizon
 }
 
 const (
 	bookmarkVersion = 1
 	// maxBookmarkText is the length of the text if each number has ten bytes.
-	maxBookmarkText = 100
+	maxBookmarkText = 108
 )
 
 func (b *readerBookmark) numbers() []*uint64 {
-	return []*uint64{&b.topicID, (*uint64)(&b.position), &b.index, &b.offsetSum, &b.horizonSum}
+	return []*uint64{&b.topicID, (*uint64)(&b.position), &b.index, &b.offsetSum, &b.floorSum, &b.horizonSum}
 }
 
 func (b *readerBookmark) encode(q *Query) string {

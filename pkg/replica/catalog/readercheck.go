@@ -7,7 +7,7 @@ import (
 )
 
 // This file finds out whether a Reader has missed something. A running reader knows its offset in each partition. A bookmark
-// has only sums over all partitions, which suffice because offsets and horizons never fall.
+// has only sums over all partitions, which suffice because offsets, floors and horizons never fall.
 
 // checkNothingMissed runs after the reads of a page, since a deletion between an earlier check and a read would go unnoticed.
 // It returns the sum of the partitions' horizons, for the bookmark.
@@ -48,16 +48,14 @@ func (r *Reader) checkNothingMissed() (horizonSum uint64, _ error) {
 // For example, a bookmark at position 500 was made with the offsets 20 and 30, and has the sum 50. A trim then deletes the second
 // partition up to offset 34. The first records from position 500 on now have the offsets 20 and 34, so 4 offsets have vanished.
 func (r *Reader) checkResumed(horizonSum uint64) error {
-	sum := r.offsetSum()
-	vanished := record.Offset(sum - min(sum, r.resumed.offsetSum))
+	var offsetSum uint64
 	for _, p := range r.partitions {
-		t := &r.c.byID[p.ID].staged
-		// Compaction makes offsets vanish too, but loses nothing. Only a floor beyond the bookmark can have deleted a record.
-		// A partition's first record sets its floor too, so a partition that still begins at offset 0 does not count.
-		hasPassed := max(t.Floor, r.c.View().Lowest) > r.resumed.position
-		if vanished > 0 && hasPassed && t.Keys.LowestAt(t.Floor, p.returned) > 0 {
-			return fmt.Errorf("up to %d after the bookmark: %w", vanished, ErrRecordsMissed)
-		}
+		offsetSum += uint64(p.returned)
+	}
+	vanished := record.Offset(offsetSum - min(offsetSum, r.resumed.offsetSum))
+	// Compaction makes offsets vanish too, but loses nothing.
+	if vanished > 0 && r.hasFloorPassedBookmark() {
+		return fmt.Errorf("up to %d after the bookmark: %w", vanished, ErrRecordsMissed)
 	}
 	if horizonSum == r.resumed.horizonSum { // no tombstone has expired since
 		return nil
@@ -70,6 +68,20 @@ func (r *Reader) checkResumed(horizonSum uint64) error {
 		}
 	}
 	return nil
+}
+
+// hasFloorPassedBookmark reports whether a floor has moved over positions that follow the bookmark since that was made; mu is held.
+func (r *Reader) hasFloorPassedBookmark() bool {
+	position := r.resumed.position
+	var floorSum uint64
+	hasDeleted := false
+	for _, p := range r.partitions {
+		t := &r.c.byID[p.ID].staged
+		floorSum += distance(position, t.Floor)
+		// A partition's first record moves its floor too. One that still begins at offset 0 has deleted nothing.
+		hasDeleted = hasDeleted || t.Floor > position && t.Keys.LowestAt(t.Floor, p.returned) > 0
+	}
+	return hasDeleted && floorSum != r.resumed.floorSum || r.c.View().Lowest > position
 }
 
 // stagedIndex returns the index of the newest entry whose effect a finished read may have seen.

@@ -249,7 +249,7 @@ func (f *simFollower) checkStop(r *simReader, err error) {
 			return
 		case errors.Is(err, catalog.ErrRecordsMissed) && f.isResumed && t.compaction.Through > 0 && f.whole.hasLostRecords():
 			// A bookmark has only the sum of the offsets. So what compaction has removed from this partition looks like a
-			// loss if another one's floor lies beyond the bookmark, even if it did so before the reader began.
+			// loss if any floor has moved beyond the bookmark meanwhile. readsWhole checks that an idle topic is never refused.
 			return
 		case errors.Is(err, catalog.ErrTombstonesMissed) && t.compaction.Horizon > 0:
 			return
@@ -258,8 +258,7 @@ func (f *simFollower) checkStop(r *simReader, err error) {
 	r.fail(ruleFollows, "%+v is stopped at position %d without a reason: %v", f.query, f.next, err)
 }
 
-// readsWhole reports whether a node has served all records of a topic in one direction. It uses one
-// reader, since a bookmark may be refused in a compacted topic; see checkStop.
+// readsWhole reports whether a node has served all records of a topic in one direction, with a new reader for each page.
 func (w *world) readsWhole(n *simNode, name string, isBackward bool) bool {
 	r := w.newReader(n, name)
 	if r == nil {
@@ -272,6 +271,7 @@ func (w *world) readsWhole(n *simNode, name string, isBackward bool) bool {
 	f := newFollower(q)
 	step := followerAdvanced
 	for step == followerAdvanced {
+		f.node = nil
 		step = f.readPage(r, 1<<12)
 	}
 	return step == followerAtEnd
