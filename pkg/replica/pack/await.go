@@ -12,14 +12,14 @@ import (
 // Patience says what a read does about an evicted chunk that is not cached.
 type Patience uint8
 
-// The last two return a *BucketError at once.
+// With NoWait and NoRequest, the read returns a *BucketError at once.
 const (
 	Wait   Patience = iota
 	NoWait          // it starts the request, so that a retry succeeds
 	NoRequest
 )
 
-// With returns the same store with another patience.
+// With returns a view of the same store whose reads treat evicted chunks as p says.
 func (s *Store) With(p Patience) *Store {
 	if s == nil || s.remote == nil {
 		return s
@@ -27,7 +27,8 @@ func (s *Store) With(p Patience) *Store {
 	return &Store{s.shared, p}
 }
 
-// BucketError is an ErrMissing for an evicted pack. It is no fault of this node.
+// BucketError says that a read needs an evicted pack, and the bucket has not delivered it. It wraps ErrMissing. This
+// node's own files are not at fault.
 type BucketError struct {
 	Cause   error           // nil: the bucket has yet to respond
 	Done    <-chan struct{} // closed when a retry is worthwhile; nil without a request in flight
@@ -85,7 +86,8 @@ func Await[T any](ctx context.Context, limit time.Duration, call func() (T, erro
 	return got, err
 }
 
-// readAhead notes that a chunk was read.
+// readAhead notes that a chunk was read. If the reader goes through an evicted pack in order, it requests the following
+// ranges from the bucket.
 func (s *Store) readAhead(run *manifest.Run, k *Chunk) {
 	files := run.Packs[k.Pack:]
 	n := 0

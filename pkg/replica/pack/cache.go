@@ -40,7 +40,8 @@ func newCache[T Batch | Chunk]() *cache[T] {
 	return c
 }
 
-// noteRead notes a read that can do without the cache. It reports whether the frame is cached, or was noted a short while ago.
+// noteRead notes a read of a frame, and reports whether the frame is worth caching: it is already cached, or was also
+// read a short while ago.
 func (c *cache[T]) noteRead(f manifest.File, at Frame) (isPopular bool) {
 	id := frameID{f.Number, at.At}
 	c.mu.Lock()

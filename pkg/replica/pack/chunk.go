@@ -47,13 +47,15 @@ type Batch struct {
 	Done        string // the input that its atomic group finishes, as package catalog encodes it
 }
 
-// filter removes what rules no longer retain. One goroutine uses it.
+// filter removes from batches the records that a manifest.Rule no longer retains. One goroutine uses it.
 type filter struct {
 	ranges []manifest.Range
 	piece  Batch
 }
 
-// each passes the retained pieces of b on, with placeholders for erased records.
+// each calls take for each stretch of b that the rule retains, with placeholders for erased records. For example, if b
+// has the offsets 10 to 19 and compaction has removed 13, take gets 10 to 12 and then 14 to 19. In a topic with keys,
+// it also splits large stretches to fit a chunk. A piece is valid only during the call.
 func (f *filter) each(b *Batch, rule *manifest.Rule, take func(*Batch)) {
 	rest := b.Records
 	at := b.First
@@ -88,7 +90,8 @@ func (f *filter) each(b *Batch, rule *manifest.Rule, take func(*Batch)) {
 	}
 }
 
-// split passes b on in pieces that end with the record that reaches a size. It changes b.
+// split calls take with consecutive pieces of b. Each piece ends with the record that brings it to size bytes. It
+// overwrites b with each piece.
 func (b *Batch) split(size int, take func(*Batch)) {
 	rest := b.Records
 	for len(rest) > 0 {
@@ -105,7 +108,8 @@ func (b *Batch) split(size int, take func(*Batch)) {
 	}
 }
 
-// Span describes some records of one topic. It lacks the offsets that retention or compaction has removed.
+// Span describes some consecutive batches of one topic. Count is less than Next - First if retention or compaction has
+// removed offsets in between.
 type Span struct {
 	Topic         uint64
 	First, Next   record.Offset
@@ -139,7 +143,8 @@ func (s *Span) precedes(next Span) bool {
 	return s.Next <= next.First && s.End <= next.Position
 }
 
-// retained returns at most how many records of s a rule retains, and whether it leaves all of them as they are.
+// retained returns an upper bound on how many records of s the rule retains. isWhole reports that the rule neither
+// removes nor erases any, so that the chunk can be copied as it is.
 func (s *Span) retained(rule manifest.Rule) (count uint64, isWhole bool) {
 	compacted := rule.Compacted.Count(s.First, s.Next)
 	if compacted == uint64(s.Next-s.First) {
@@ -155,7 +160,8 @@ func (s *Span) retained(rule manifest.Rule) (count uint64, isWhole bool) {
 	return count, isWhole && !rule.Visibility(s.Topic).Hides(s.First, s.Next) && compacted == 0
 }
 
-// deltas holds the values from which a header's differences count, besides those of a Span.
+// deltas holds the previous batch's values, from which a header stores its differences. The previous offset and
+// position come from the Span.
 type deltas struct{ time, index, bytes uint64 }
 
 func (b *Batch) deltas() deltas {

@@ -6,11 +6,13 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// bulkBytes is the least limit of a read that is likely to use its chunks up.
+// bulkBytes is the size limit from which a read counts as a bulk read. Such a read takes whole chunks, so its reader is
+// unlikely to need them again.
 const bulkBytes = 2 * chunkBytes
 
-// chunkReader gets the chunks of one read. A bulk read, or one of a single batch, rarely needs a chunk again, so it decompresses
-// into its caller's memory. A chunk in the cache needs new memory, and pushes out chunks that others will read again.
+// chunkReader gets the chunks of one read. A bulk read, or a read of a single batch, rarely needs a chunk again. For
+// those, it decompresses into the caller's memory and bypasses the cache. Caching the chunk would allocate, and push
+// out chunks that other readers do need again.
 type chunkReader struct {
 	s      *Store
 	run    *manifest.Run

@@ -9,7 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// maxRemovedWords limits the memory of a Removal to about 32 MiB. Nodes must agree on it.
+// maxRemovedWords limits the bitmaps of a Removal to about 32 MiB. All nodes must use the same value, since it decides
+// where a partial removal ends, and each node computes the removal itself.
 var maxRemovedWords = 1 << 20
 
 // Removal is the records that compaction takes out of one run. It depends only on the key files and on the topics of the
@@ -18,7 +19,8 @@ type Removal struct {
 	// Topics are those that lose any record. Horizon is the offset after the last tombstone that goes, or 0.
 	Topics    []manifest.Compacted
 	IsPartial bool // the run may have further such records
-	// Hiding are the topics that keep an expired tombstone, since it hides a record of another partition.
+	// Hiding lists the partitions that must keep an expired tombstone, because another partition still has an older
+	// record of its key.
 	Hiding  []uint64
 	offsets map[uint64]*manifest.OffsetSet
 }
@@ -32,7 +34,8 @@ func (r *Removal) Apply(rules manifest.Rules) manifest.Rules {
 	}
 }
 
-// Siblings are the other partitions of a topic. A later state may have more of them and a higher End, which changes no Removal.
+// Siblings are the other partitions of a topic. Nodes may see them at different times. A later state may have more
+// partitions and a higher End, but that gives the same Removal.
 type Siblings struct {
 	Topics []uint64
 	End    record.Position // from here on, no two partitions have records with the same key
@@ -102,7 +105,8 @@ func (c *compactor) reader(i int) *KeyReader {
 	return &c.readers[i]
 }
 
-// rowsOf yields the topic's records or tombstones in a file, while there is memory to remove more.
+// rowsOf yields the rows of the current topic in a key file: those of its tombstones, or those of its other records. It
+// stops early after an error, or when the removal has reached its limit of memory.
 func (c *compactor) rowsOf(file *KeyReader, tombstones bool) iter.Seq[*KeyRow] {
 	return func(yield func(*KeyRow) bool) {
 		r := file.Seek(KeyID{Topic: c.Topic, IsTombstone: tombstones}, 0)
@@ -180,8 +184,11 @@ func (c *compactor) removeDeleted() {
 	}
 }
 
-// removeTombstones removes those below the horizon, and returns the offset after the last. A finished pass has removed their
-// records. It checks that all the same, since a wrong clean offset would bring a key back.
+// removeTombstones removes the tombstones below the horizon. It returns the offset after the last one removed, and
+// whether one had to stay for another partition.
+//
+// An earlier pass should have removed the records that these tombstones delete. It checks that again, because with a
+// wrong clean offset, removing a tombstone would bring its key back.
 func (c *compactor) removeTombstones() (end record.Offset, isHiding bool) {
 	for r := range c.rowsOf(&c.own, true) {
 		isNeeded := r.Offset >= c.Horizon
@@ -201,8 +208,11 @@ func (c *compactor) removeTombstones() (end record.Offset, isHiding bool) {
 	return end, isHiding
 }
 
-// hidesSibling reports whether a record of another partition could become the newest of its key without a tombstone (K4).
-// It ignores that partition's floor, which the nodes see at different times.
+// hidesSibling reports whether the tombstone must stay because another partition has an older record of its key.
+// Without the tombstone, a read of the whole topic would return that deleted record (K4).
+//
+// It also counts records below the other partition's floor. Nodes see a floor move at different times, and must all
+// compute the same removal.
 func (c *compactor) hidesSibling(tombstone *KeyRow) bool {
 	for i := 0; i <= c.at && c.runs[i].From < c.siblings.End; i++ {
 		for _, topic := range c.siblings.Topics {
@@ -215,7 +225,7 @@ func (c *compactor) hidesSibling(tombstone *KeyRow) bool {
 	return false
 }
 
-// isLastOfKey reports whether no later record or tombstone of the partition takes over from r.
+// isLastOfKey reports whether r is its key's last record or tombstone in this partition, below Through.
 func (c *compactor) isLastOfKey(r *KeyRow) bool {
 	return max(c.newestRow(KeyID{c.Topic, r.Hash, false}).Offset, c.newestRow(KeyID{c.Topic, r.Hash, true}).Offset) <= r.Offset
 }
@@ -244,8 +254,8 @@ func (s *Store) eachChunk(run *manifest.Run, r *Removal, take func(k *Chunk, rem
 	return nil
 }
 
-// Gains maps the packs that hold the records of a run's removal to about how many bytes those take. It also returns the topics
-// that have such records in a missing or corrupt pack.
+// Gains returns, for each pack with records that r removes, about how many bytes a rewrite would free. It also returns
+// the topics that have such records in a missing or corrupt pack.
 func (s *Store) Gains(run *manifest.Run, r *Removal) (gains map[manifest.Number]int64, unreadable map[uint64]bool, _ error) {
 	gains = make(map[manifest.Number]int64)
 	unreadable = make(map[uint64]bool)
@@ -259,7 +269,9 @@ func (s *Store) Gains(run *manifest.Run, r *Removal) (gains map[manifest.Number]
 	return gains, unreadable, err
 }
 
-// Spare takes the records in reused packs out of a run's removal. Any part of a removal is safe by itself.
+// Spare shrinks r so that it removes nothing from the packs that reuse accepts, which the task does not rewrite.
+// Removing only some of the records is safe, since a key's newest record always stays, and a tombstone outlasts the
+// records that it deletes.
 func (s *Store) Spare(run *manifest.Run, r *Removal, reuse func(manifest.File) bool) error {
 	return s.eachChunk(run, r, func(k *Chunk, _ uint64) {
 		if reuse(run.Packs[k.Pack]) {

@@ -9,7 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// digest stands for some batches. It is a sum of hashes, so their order does not matter.
+// digest is a checksum of some batches, by which a verification compares a task's input with its output. It is a sum of
+// hashes, so the log's order and a pack's order give the same result.
 type digest struct {
 	sum     uint64
 	isWrong bool // something is inconsistent, whatever the sum is
@@ -20,7 +21,7 @@ func (d *digest) add(other digest) {
 	d.isWrong = d.isWrong || other.isWrong
 }
 
-// addBatch adds a batch of which the rule retains all.
+// addBatch adds a batch that has already passed the rule's filter. In a topic with keys it hashes each record alone.
 func (d *digest) addBatch(b *Batch, rule *manifest.Rule) {
 	if b.Count == 1 || b.IsHole() || rule.Keys == record.NoKeys {
 		d.addHash(b)

@@ -19,7 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// EvictedFile, beside Dir, has the bucket's URL while the node relies on it for any pack.
+// EvictedFile is the name of a file beside Dir. It exists while the node has evicted any pack, and contains the
+// bucket's URL.
 const EvictedFile = "evicted"
 
 // ObjectOf returns the object of a file.
@@ -35,8 +36,11 @@ func FileOf(o bucket.Object) (_ manifest.File, ok bool) {
 	return f, ok && isPack
 }
 
-// UseBucket lets reads fall back on the bucket, which may be absent, for the packs up to the number that uploaded returns. It
-// refuses another bucket than the one to which packs are evicted. Call it before any other use, and CloseBucket in the end.
+// UseBucket lets reads get packs from the bucket if this node lacks them. uploaded returns the number up to which files
+// are in the bucket. c may be empty, for a node without one.
+//
+// If this node has evicted packs, UseBucket returns an error unless c is the bucket that has them. Call it before any
+// other method, and call CloseBucket in the end.
 func (s *Store) UseBucket(c bucket.Config, uploaded func() manifest.Number) error {
 	url, err := vfs.ReadFile(s.fs, s.evictedPath())
 	s.hasEvicted = err == nil
@@ -111,7 +115,8 @@ func (s *Store) IsEvicted(f manifest.File) bool {
 	return !f.IsIndex && !f.IsKeys && s.IsInBucket(f) && s.local(f) == nil
 }
 
-// numberFilter is a Bloom filter with one bit for each number. Most files of a long history are evicted, and it spares their lookups.
+// numberFilter is a Bloom filter of file numbers, with one bit for each. In a long history most files are evicted, and
+// the filter rules those out without a lookup under the store's lock.
 type numberFilter []uint64
 
 func (b numberFilter) word(n manifest.Number) *uint64 {
@@ -174,7 +179,7 @@ func (s *Store) reportBadObject(f manifest.File, cause error) error {
 	return &BucketError{Cause: cause}
 }
 
-// Suspect asks for a VerifyObject.
+// Suspect notes that the object of f may be missing or corrupt, so that the packer calls VerifyObject.
 func (s *Store) Suspect(f manifest.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -256,7 +261,8 @@ func (s *Store) Evict(f manifest.File) error {
 	return nil
 }
 
-// borrow asks for a local copy of a pack, for a reader that jumps around in it more than the cache can serve.
+// borrow asks the packer to keep a pack on this node's disk for a while. A scan of many topics jumps around in its
+// packs too much for the cache of the bucket's ranges.
 func (s *Store) borrow(f manifest.File) {
 	if s.remote != nil {
 		s.mu.Lock()

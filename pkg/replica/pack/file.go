@@ -102,7 +102,8 @@ func (w *newFile) publish() error {
 		return err
 	}
 	s.handles.drop(idOf(w.File)) // an open file would still be the replaced copy
-	// Once Has is true, the node confirms the file and may remove its inputs. So the name must survive a power loss (S1).
+	// Once Has is true, the node tells the leader that it has the file, and may remove the files that it replaces. So
+	// the new name must survive a power loss first (S1).
 	err := s.fs.SyncDir(s.dir)
 	if err != nil {
 		l.size = 0 // Has is false, but Remove finds it

@@ -25,8 +25,10 @@ func (p *pendingTopic) memory() int64 {
 	return 2*rowBytes*int64(1+len(p.chunks)) + int64(cap(p.headers)+cap(p.records)) + p.stored
 }
 
-// Flush packs the retained ones of the log's batches at the positions [from, to). A batch need only be valid until the next.
-// It ends early, before a new entry, once its output may reach maxBytes.
+// Flush packs the log's batches at the positions [from, to), without the records that t.Rules no longer retain. Each
+// batch needs to stay valid only until the next is yielded.
+//
+// Flush stops early, between two entries, once its output may reach maxBytes. The swap's To says how far it got.
 func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record.Position, maxBytes int64) (manifest.Swap, error) {
 	swap := manifest.Swap{From: from, To: to}
 	w, err := s.newWriter(t)
@@ -106,7 +108,8 @@ func (f *flusher) keep(k *outputChunk) {
 
 // hasReached reports whether the collected batches take that much memory once their full chunks are compressed.
 func (f *flusher) hasReached(limit int64) bool {
-	// With an estimate, the end of a flush would depend on the number of cores.
+	// Wait for the exact sizes. How many chunks are still being compressed depends on the number of cores, and the
+	// point at which a flush ends must not.
 	if f.memory+f.inFlight >= limit {
 		f.full.drain()
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// KeepOpen closes the files that the store keeps open between reads, and keeps up to limit from now on. A new store keeps none.
-// Call it with 0 in the end.
+// KeepOpen sets how many files the store keeps open between reads, and closes those that it has kept so far. A new
+// store keeps none. Call it with 0 when the store is no longer used.
 func (s *Store) KeepOpen(limit int) {
 	s.handles.mu.Lock()
 	s.handles.limit = limit
@@ -65,7 +65,8 @@ func (hs *handles) open(id fileID, open func() (vfs.File, error)) (*handle, erro
 	return h, nil
 }
 
-// keep offers a file that the caller uses to later reads.
+// keep leaves the caller's file open for later reads. If that exceeds the limit, it gives up the least recently used
+// one.
 func (hs *handles) keep(h *handle) {
 	var oldest *handle
 	hs.mu.Lock()

@@ -38,8 +38,9 @@ type Chunk struct {
 	Span
 	Pack    uint32 // its index in Run.Packs
 	Headers int64  // the part of Raw that is no record
-	// MaxTimestamp is the highest of the records' own timestamps, and at least 1. A record without one counts with Newest.
-	// It is 0 for a chunk from format 3. It is no part of the Span, since every read computes that again.
+	// MaxTimestamp is the highest of the records' own timestamps, and at least 1. A record without a timestamp counts
+	// as Newest. It is 0, for unknown, in a chunk from format 3. It is not in the Span because each read recomputes the
+	// Span to verify the chunk, and would then have to parse every record.
 	MaxTimestamp int64
 }
 
@@ -167,8 +168,10 @@ func (b bound) isBefore(s *Span) bool {
 	return b.offset < s.Next && b.position < s.End
 }
 
-// walk yields the immutable chunks of a run from a bound on, and ends with the first error. If canJoin accepts the total of
-// a block, walk yields that instead of reading the block. canJoin may be nil.
+// walk yields the chunks of a run from a bound on, and ends with the first error. Callers must not change them.
+//
+// If all chunks of a block have the same topic and pack, the footer describes them as one large chunk. If canJoin
+// accepts that total, walk yields it in their place, and need not read the block. canJoin may be nil.
 func (s *Store) walk(run *manifest.Run, from bound, canJoin func(*Chunk) bool) iter.Seq2[*Chunk, error] {
 	return func(yield func(*Chunk, error) bool) {
 		f, err := s.footer(run)

@@ -124,7 +124,8 @@ func (s *Store) decode(g *group[inputChunk], k *inputChunk) {
 	}
 }
 
-// explain returns why decode has failed. It reads the chunk as a client would, which also has the pack repaired.
+// explain returns the error for a chunk that decode has marked as corrupt. It reads the chunk again as a client's read
+// would, which also reports the pack, so that it gets repaired.
 func (s *Store) explain(k *inputChunk) error {
 	_, err := s.readChunk(new(buffers), k.run, k.Chunk)
 	return cmp.Or(err, errMalformed)

@@ -10,7 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// sortRows is how many rows a task sorts in memory. It writes more to files that no run names, so they go with its swap.
+// sortRows is how many rows of a key file a task sorts in memory. Beyond that, it writes sorted files and merges them.
+// No run names those files, so they become obsolete with the task's swap.
 var sortRows = 1 << 19
 
 // rowFilter removes the rows of records that rules no longer retain. It expects many rows of one topic in succession.
@@ -38,8 +39,10 @@ func (f *rowFilter) keeps(r *KeyRow, planned uint64) bool {
 // isIndexed reports whether a key file may have rows of the topic.
 func isIndexed(rule *manifest.Rule) bool { return rule.KeysSince > 0 || rule.PinsSince > 0 }
 
-// keySource is a key file, with the Index.Planned of its run. One from format 3 has the rows of only some pinned records. Those
-// count as absent, so that the packs can supply all without repeating any.
+// keySource is a key file, with the Index.Planned of its run, which says what the file covers.
+//
+// A key file from format 3 has rows for only some of the pinned records. A task ignores those rows, and reads all
+// pinned records from the packs instead. So none is missed, and none appears twice.
 type keySource struct {
 	file    manifest.File
 	planned uint64
@@ -47,8 +50,9 @@ type keySource struct {
 
 func keysOf(run *manifest.Run) keySource { return keySource{run.Keys, run.Index.Planned} }
 
-// collectKeys finds the rows for the output of a task. It returns this node's intact key files of the inputs, and passes
-// on the retained rows that they lack. Those come from the packs, so any task on a run rebuilds its lost key file.
+// collectKeys finds the rows for the key file of a task's output. It returns the inputs' key files that are intact on
+// this node. For each retained record that those files lack, it reads the packs and calls take. So any task on a run
+// also rebuilds a lost key file.
 func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run, take func(*KeyRow)) (files []keySource, _ error) {
 	if len(inputs) == 0 { // a flush
 		return nil, s.deriveKeys(t, output, 0, output.Index.Planned, take)
@@ -69,7 +73,9 @@ func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run,
 	return files, nil
 }
 
-// deriveKeys reads the rows that belong in a run planned at upTo, but not in one planned at after.
+// deriveKeys reads a run's packs, and calls take for each row that a key file planned at the entry upTo must have, and
+// one planned at the entry after lacks. For example, if a topic got keys at entry 50, then after = 40 and upTo = 60
+// yield all its rows. With after = 0, it yields the rows of all topics.
 func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take func(*KeyRow)) error {
 	isSkipped := func(k *Chunk) bool {
 		rule := t.Rules(k.Topic)
@@ -110,8 +116,8 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 	return nil
 }
 
-// scanKeys passes on the retained rows of a key file, and reports whether those are all. It returns ErrMismatch if a lookup
-// would miss any.
+// scanKeys calls take for each retained row of a key file, and reports whether all its rows are retained. It returns
+// ErrMismatch if a lookup would miss a row, because the rows are out of order or the Bloom filter lacks one.
 func (s *Store) scanKeys(t *Task, from keySource, take func(*KeyRow)) (isWhole bool, _ error) {
 	reader := new(KeyReader).Open(s, &from.file)
 	retained := rowFilter{rules: t.Rules}

@@ -47,7 +47,8 @@ type KeyRow struct {
 	Position record.Position
 }
 
-// compare puts all tombstones first, so that finding them takes no walk through long histories.
+// compare orders rows by topic, key hash and offset, but with all tombstones before all other records. So compaction
+// finds the tombstones without walking through long histories.
 func (r *KeyRow) compare(o *KeyRow) int {
 	switch {
 	case r.IsTombstone && !o.IsTombstone:
@@ -111,7 +112,7 @@ func (p *parser) keyRow(r *KeyRow) {
 	}
 }
 
-// fence locates the rows from first on.
+// fence locates a block or a section in a key file, and has its first row, by which a lookup chooses it.
 type fence struct {
 	first     KeyRow
 	at        int64
@@ -159,7 +160,8 @@ func (f bloom) mayHave(k *KeyID) bool {
 	return true
 }
 
-// seedOf tells a key file from another that was put in its place.
+// seedOf returns the seed of a key file's last checksum. It depends on the file's number, so another key file under
+// this name fails the check, even if it is intact.
 func seedOf(f *manifest.File) uint32 { return uint32(f.Term<<20 + f.Counter) }
 
 // keyWriter writes sorted rows. Its writer keeps the first error.

@@ -52,7 +52,8 @@ type KeyReader struct {
 	buf            []byte
 }
 
-// Open turns to a file, which is zero for a run without keys. It keeps the reader's memory and error.
+// Open points r at a key file, and returns r. f is zero for a run without keys, which then has no rows. r keeps its
+// buffers, and also an earlier error.
 func (r *KeyReader) Open(s *Store, f *manifest.File) *KeyReader {
 	r.s = s
 	r.file = f

@@ -60,14 +60,14 @@ type mergePlan struct {
 	withTimestamps bool
 }
 
-// copiedTopic is about how much of a topic goes into new packs.
+// copiedTopic estimates how many bytes and records of a topic a merge writes into new packs.
 type copiedTopic struct {
 	bytes   int64
 	records uint64
 }
 
-// chunkLimit is the function of that name for a merge. A Scanner needs a chunk of each topic at a time, so many topics
-// get smaller chunks.
+// chunkLimit returns the size at which a merge ends a chunk. A Scanner keeps one chunk of every topic in memory, so the
+// more topics the run has, the smaller its chunks are.
 func (p *mergePlan) chunkLimit(rule *manifest.Rule) int {
 	return min(max(4*scanBytes/max(len(p.topics), 1), chunkBytes/16), chunkLimit(*rule))
 }
@@ -157,7 +157,7 @@ func (m *merger) readTopic(r *runReader, topic uint64, rule *manifest.Rule) erro
 	return m.err
 }
 
-// decodeGroup is safe for concurrent use.
+// decodeGroup decodes the chunks that are to be repacked. It is safe for concurrent use.
 func (m *merger) decodeGroup(g *group[inputChunk]) {
 	for i := range g.items {
 		if k := &g.items[i]; k.handling == repacked {
@@ -168,7 +168,8 @@ func (m *merger) decodeGroup(g *group[inputChunk]) {
 
 // take passes a chunk on to the outputs, or its batches to the draft.
 func (m *merger) take(k *inputChunk) {
-	// A chunk has one topic. And the draft has earlier offsets than k, so the index must list it first.
+	// End the draft before a chunk of another topic, since a chunk holds only one. Also end it before a chunk that is
+	// reused or copied: the draft has earlier offsets, so the index must list it first.
 	if k.Topic != m.draft.Topic || k.handling != repacked {
 		m.endChunk()
 	}

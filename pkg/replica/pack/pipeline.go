@@ -3,7 +3,8 @@ package pack
 import "slices"
 
 const (
-	// groupBytes is about a millisecond of work. Less would not pay for its goroutine, and more would delay a task's pauses.
+	// groupBytes is the size of a group, and about a millisecond of work. A smaller group would not be worth a
+	// goroutine, and a larger one would keep a task from pausing in time.
 	groupBytes = 192 << 10
 	// itemBytes is what a chunk adds to the weight of a group besides its size.
 	itemBytes = 2 << 10

@@ -17,8 +17,11 @@ func (s *Store) cachedChunk(run *manifest.Run, k *Chunk) ([]Batch, error) {
 	return s.chunks.get(run.Packs[k.Pack], k.Frame, func() ([]Batch, error) { return s.readChunk(new(buffers), run, k) })
 }
 
-// findRun returns the run with a chunk that spans an offset, or nil. after is then the first run with a later chunk.
-// A binary search skips the runs that lack the topic, and also unreadable ones, so that those hide no other records.
+// findRun returns the run with a chunk that spans a topic's offset. If there is none, it returns nil, and after is the
+// first run with a later chunk of the topic.
+//
+// Its binary search steps over runs that lack the topic. It also steps over runs whose index is unreadable, so that one
+// bad index hides no other run's records, and returns the first such error as skipped.
 func (s *Store) findRun(runs manifest.Runs, topic uint64, offset record.Offset) (_, after *manifest.Run, skipped error) {
 	for len(runs) > 0 {
 		middle := len(runs) / 2
@@ -72,10 +75,12 @@ func (s *Store) ReadSparse(runs manifest.Runs, topic uint64, offset record.Offse
 	return s.readRun(run, topic, offset, maxBytes, buffer, true)
 }
 
-// holeBytes is what a hole counts towards the size of a read: about the headers of itself and of the batch that it cuts off.
+// holeBytes is how much a hole counts towards the size of a read. That is about two headers: the hole's own, and that
+// of the extra batch that follows it.
 const holeBytes = 80
 
-// Hole returns a hole from an offset towards a later record.
+// Hole returns a batch without records for the offsets [from, to). position and timestamp are those of the record at
+// to. The hole's own position is made up, by counting back from there.
 func Hole(from, to record.Offset, position record.Position, timestamp int64) record.Batch {
 	return record.Batch{First: from, Position: position - record.Position(to-from), Count: uint32(min(to-from, math.MaxUint32)), Timestamp: timestamp}
 }

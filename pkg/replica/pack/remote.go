@@ -19,15 +19,18 @@ import (
 
 const (
 	rangeBytes = 1 << 20
-	// After streakBytes of consecutive frames, a reader gets one further range ahead for each streakBytes, up to maxAhead.
+	// A reader that goes through a pack in order gets ranges fetched ahead: one for each streakBytes that it has read
+	// without a jump, and at most maxAhead.
 	streakBytes = 128 << 10
 	maxAhead    = 8
 	// rangeTimeout is the longest that a range may take. A failure is remembered for failurePause.
 	rangeTimeout = 20 * time.Second
 	failurePause = time.Second
-	// outageMemory is how long nobody waits for the bucket after a slow failure, unless a request succeeds.
+	// After a request has failed slowly, as by a timeout, reads that need the bucket fail at once for outageMemory, or
+	// until a request succeeds.
 	outageMemory = 30 * time.Second
-	// pickUpTime is how long a new range stays at least, unless it is read. Crowded readers would otherwise evict each other's.
+	// pickUpTime is how long a range that has arrived stays in the cache at least, unless it is read sooner. With many
+	// readers, each would otherwise push out the others' ranges before they are read.
 	pickUpTime = 250 * time.Millisecond
 )
 
@@ -100,8 +103,9 @@ func (r *ranges) read(buf []byte, f manifest.File, at int64, mayWait bool) error
 	return nil
 }
 
-// request returns the ranges with the bytes [from, to) if all have arrived. It starts either all missing ones or none, so that
-// readers do not block each other with halves.
+// request returns the ranges with the bytes [from, to), if all have arrived. Otherwise it requests the missing ones,
+// either all or none. If readers could each take some of the slots that they need, they could fill the cache and wait
+// for each other.
 func (r *ranges) request(f manifest.File, from, to int64) (parts []*cachedRange, _ *BucketError) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

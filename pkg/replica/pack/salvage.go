@@ -51,8 +51,9 @@ func Outage(err error) error {
 	return nil
 }
 
-// Carve finds the intact chunks of a pack without an index. It stops where a frame's size is unknown: a search for the
-// next frame could mistake the value of a record for one. The error is an Outage.
+// Carve finds the intact chunks of a pack whose index is lost, by going from one zstd frame to the next. It stops at a
+// frame whose size is unreadable. It does not search for the next frame, because a record's value could look like one.
+// It returns an error only if the bucket cannot be read.
 func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
 	var buf buffers
 	var next int64

@@ -12,8 +12,9 @@ import (
 // scanBytes is about the most that a Scanner keeps of decoded chunks.
 const scanBytes = 32 << 20
 
-// Scanner reads a run in the order of positions, by merging its topics. A topic whose chunk exceeds its share of the
-// memory has it decoded several times. One goroutine uses a Scanner.
+// Scanner reads a run in the order of positions. A run is sorted by topic, so it merges the topics, and keeps some
+// decoded batches of each. If a topic's chunk exceeds that topic's share of scanBytes, the Scanner keeps a part, and
+// decodes the chunk again for the rest. One goroutine uses a Scanner.
 type Scanner struct {
 	s      *Store
 	run    *manifest.Run

@@ -33,7 +33,8 @@ type paceWriter func(bytes int64) error
 
 func (pace paceWriter) Write(p []byte) (int, error) { return len(p), pace(int64(len(p))) }
 
-// Scrub verifies a file, and calls pace after each read. A corrupt or missing file is no error: Has denies it afterwards.
+// Scrub verifies a file's hash, and calls pace after each read. If the file is corrupt or missing, Scrub returns nil,
+// and Has returns false from then on, so that the packer fetches another copy.
 func (s *Store) Scrub(f manifest.File, pace func(bytes int64) error) error {
 	if !s.Has(f) { // Rescan watches it
 		return nil

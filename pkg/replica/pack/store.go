@@ -58,7 +58,7 @@ type Store struct {
 	patience Patience
 }
 
-// shared is the state of a store with any patience.
+// shared is the state that all results of Store.With have in common.
 type shared struct {
 	// OnFault is called when a read lacks a file, or is the first to find it corrupt. It must not block. Set it before any use.
 	OnFault func(manifest.File, error)
@@ -360,9 +360,12 @@ func (s *Store) CopyTo(w io.Writer, f manifest.File) error {
 	return nil
 }
 
-// Remove durably removes abandoned temporary files, and those files up to a number that none of the runs name (S4) and that mayGo
-// accepts. It returns how many such files are left. A removed or replaced file counts for as long as a read has it open, since the
-// disk keeps its records until then (S8). One goroutine at a time may call Remove.
+// Remove durably removes obsolete files (S4): those with a number up to last that no run in named has. It spares the
+// ones that mayGo refuses. It also removes abandoned temporary files.
+//
+// It returns how many obsolete files are left. A removed or replaced file counts as left while a read has it open,
+// since the disk keeps its records until then, and a purge must wait for that (S8). One goroutine at a time may call
+// Remove.
 func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(manifest.Number) bool) (left int, _ error) {
 	s.mu.Lock()
 	obsolete := maps.Clone(s.files)

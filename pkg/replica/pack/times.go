@@ -11,7 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// timeStep says that the records from the step before up to a position were appended no later than a time.
+// timeStep covers the records from the end of the previous step up to the position end. None of them was appended after
+// newest, in unix ns.
 type timeStep struct {
 	end    record.Position
 	newest int64
@@ -20,11 +21,15 @@ type timeStep struct {
 // times lets retention find the position of a time without reading chunks.
 type times []timeStep
 
-// maxFalls is how often the times of a flush may fall. Mirrored batches are old, and would otherwise get a step each.
+// maxFalls limits how many steps a flush may add because the time went back. Mirrored batches keep their old times, so
+// among local ones, each of them would otherwise begin a step.
 const maxFalls = 4
 
-// add notes the next batch of a flush, and counts the falls. A fall ends the step of a clock that was ahead: Expired ignores
-// that step, so it must not hide the records that follow.
+// add notes the next batch of a flush. It begins a new step with each new second, and also when the time falls by more
+// than a minute, which it counts in falls.
+//
+// Such a fall may mean that a clock was ahead. Expired ignores a step from the future, so the correctly stamped records
+// that follow need a step of their own.
 func (t *times) add(b *Batch, falls *int) {
 	const second = int64(time.Second)
 	switch n := len(*t) - 1; {
@@ -39,8 +44,9 @@ func (t *times) add(b *Batch, falls *int) {
 	*t = append(*t, timeStep{b.PositionAfter(), b.Timestamp})
 }
 
-// thinned joins steps. That delays a record's expiry by at most a 64th of its age, and by less than ten minutes. The
-// intervals are aligned powers of two, so repeated merges add no further delay.
+// thinned returns t with fewer steps, by joining neighbours. The older the records, the longer a step may be. A joined
+// step has the later time, which delays a record's expiry by at most a 64th of its age, and by less than ten minutes.
+// The steps' intervals are aligned powers of two, so thinning them again in a later merge adds no further delay.
 func (t times) thinned() (out times) {
 	for _, step := range t {
 		age := max(t[len(t)-1].newest-step.newest, 0)
@@ -59,13 +65,16 @@ func (t times) after(position record.Position) times {
 	return t[sort.Search(len(t), func(i int) bool { return t[i].end > position }):]
 }
 
-// covers reports whether t lets the record before step.end expire no earlier than the step does.
+// covers reports whether t gives the record before step.end a time at or after step.newest, so that the record does not
+// expire earlier by t than by the step.
 func (t times) covers(step timeStep) bool {
 	t = t.after(step.end - 1)
 	return len(t) > 0 && t[0].newest >= step.newest
 }
 
-// Expired is commitlog.Log.Expired for the records of runs from a position on. isFinal reports that it has found one that stays.
+// Expired is commitlog.Log.Expired for packs. It searches from a position on, and returns the position below which the
+// records were appended before cutoff. isFinal reports that the search has ended at a younger record or at an error, so
+// that the caller must not go on in the log.
 func (s *Store) Expired(runs manifest.Runs, from record.Position, cutoff, future int64) (below record.Position, isFinal bool, _ error) {
 	runs = runs.Between(from, math.MaxUint64)
 	below = from

@@ -74,7 +74,8 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 // keyRowBytes is what a row takes in a key file, with its share of the tables, if its key is new and its offset is large.
 const keyRowBytes = 32
 
-// rows returns at most how many of that many offsets have a key. Holes have offsets, but no bytes.
+// rows returns an upper bound on how many rows count offsets of the chunk have in a key file. The chunk's size bounds
+// it too, since a hole has many offsets but no records.
 func (k *Chunk) rows(count uint64) int64 { return min(int64(count), (k.Raw-k.Headers)/4) }
 
 // pinned returns at most how many of the chunk's records are pinned.
@@ -90,7 +91,8 @@ func NewKeysCost(rows int64) int64 {
 	return rows * keyRowBytes
 }
 
-// KeysCost returns the space that a task on a run may need for key files, if it covers the topics that had keys at an entry.
+// KeysCost returns how much space a task on a run may need for new key files. The task indexes the topics that had keys
+// at the entry asOf.
 func (s *Store) KeysCost(run *manifest.Run, rules manifest.Rules, asOf uint64) int64 {
 	var kept, added int64
 	file := new(KeyReader).Open(s, &run.Keys)

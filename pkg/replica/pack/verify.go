@@ -39,8 +39,8 @@ func (s *Store) Verify(t *Task, inputs manifest.Runs, batches iter.Seq2[*Batch, 
 	return v.compare(inputs, output)
 }
 
-// VerifyBuilt is Verify for the task that has just built the output. It reads all of that back, but not the inputs that
-// Flush or Merge has hashed.
+// VerifyBuilt is a cheaper Verify for the node that has just built the output with t. It reads the whole output back
+// from the files. For the inputs, it uses the hashes that Flush or Merge computed while reading them.
 func (s *Store) VerifyBuilt(t *Task, inputs, output manifest.Runs) error {
 	v := verifier{Task: t, s: s, in: t.hashed, merged: t.plan}
 	return v.compare(inputs, output)
@@ -76,7 +76,8 @@ func (v *verifier) compare(inputs, output manifest.Runs) error {
 		}
 	}
 	outputErr := v.addRuns(output, true)
-	// A corrupt frame of the output may be a copy. Unless the input's is found, nothing repairs it, and each retry fails.
+	// Read the inputs even if the output is corrupt. A merge copies frames unchecked, so the cause may be a corrupt
+	// input. Only reading that input gets it repaired; otherwise every retry would copy it again.
 	inputErr := v.addRuns(inputs, false)
 	if err := cmp.Or(inputErr, outputErr); err != nil {
 		return err
@@ -90,8 +91,8 @@ func (v *verifier) compare(inputs, output manifest.Runs) error {
 	return v.s.verifyKeys(v.Task, inputs, &output[0])
 }
 
-// checkTimes reads the output's times. The batches of reused packs are not decoded, so only the inputs' times keep them
-// from expiring early.
+// checkTimes loads the output's times, and checks that none is earlier than the inputs' time for the same records. The
+// batches of reused packs are not decoded, so this is the only check that keeps them from expiring early.
 func (v *verifier) checkTimes(inputs manifest.Runs, output *manifest.Run) error {
 	f, err := v.s.footer(output)
 	if err != nil {
@@ -172,7 +173,7 @@ func (v *side) addChunk(r *runReader, k *Chunk, isReused bool) error {
 	v.hasKeys = v.hasKeys || isIndexed(&rule)
 	switch count, _ := k.retained(rule); {
 	case isReused:
-		// The output must not keep what its swap calls removed.
+		// The swap says that compaction has removed some offsets. A reused chunk that still has one contradicts it.
 		if v.isOutput && rule.Compacted.Overlaps(k.First, k.Next) {
 			v.total.isWrong = true
 		}
@@ -183,12 +184,14 @@ func (v *side) addChunk(r *runReader, k *Chunk, isReused bool) error {
 		v.scratch = row.Append(append(v.scratch[:0], r.run.Packs[k.Pack].Hash...), &listed, (*Chunk).fields)
 		v.total.sum += xxhash.Sum64(v.scratch)
 	case count == 0:
-		// Above the floor only compaction empties a chunk.
+		// The rule retains nothing of this chunk. That is fine below the floor, which may have risen since the task
+		// began. Above the floor, compaction has removed its records, so the output must not have it.
 		if v.isOutput && k.End > rule.Floor {
 			v.total.isWrong = true
 		}
 	case !v.isOutput && v.merged != nil && v.merged.handlingOf(r.run, k, &rule) == repacked:
-		// The merge has subtracted this for each chunk that it hashed. So the sums differ if it has overlooked one.
+		// The merge has already hashed this chunk's records, and subtracted k.hash() as a receipt. Adding it here
+		// cancels that. If the merge has overlooked the chunk, nothing cancels, and the sums differ.
 		v.total.sum += k.hash()
 	default:
 		frame, err := r.frame(&v.scratch)

@@ -24,7 +24,8 @@ type Task struct {
 	NextNumber func() manifest.Number
 	PackBytes  int64 // the size at which a pack takes no more chunks
 	IsTrial    bool  // the files cannot be read, so there is no key file
-	// KeysAsOf, unless 0, is Index.Planned of the only input. The task then indexes no further topic, which would need space.
+	// KeysAsOf, unless 0, makes the output's key file cover only the topics that had keys at that entry. It is the
+	// Index.Planned of the only input. Indexing a topic that got keys later would need more space.
 	KeysAsOf uint64
 	// WithTimestamps gives new chunks a MaxTimestamp. It needs format 4, since older nodes refuse an index with that field.
 	WithTimestamps bool
@@ -86,7 +87,8 @@ func (w *writer) write(f **newFile, template manifest.File, p []byte) (at int64)
 	return at
 }
 
-// add writes a chunk of a topic that adds about topicBytes to the run.
+// add writes a chunk into a pack. topicBytes is about how much its topic adds to the run, and decides whether the topic
+// gets packs of its own.
 func (w *writer) add(k Chunk, frame []byte, topicBytes int64) {
 	f := &w.shared
 	template := manifest.File{}

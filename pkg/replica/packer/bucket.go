@@ -62,7 +62,8 @@ func (p *Packer) runBucket(ctx context.Context) {
 	wg.Wait()
 }
 
-// BucketState returns the newest committed state that this node knows of.
+// BucketState returns the newest committed state of the bucket that this node knows: its own, or a later one that the
+// leader has sent it.
 func (p *Packer) BucketState() *manifest.Bucket {
 	own := &p.Catalog.View().Bucket
 	// A full follower applies no further entries. By its own state, it could never evict the packs that were uploaded
@@ -84,7 +85,8 @@ type BucketReport struct {
 	Lifecycle       LifecycleReport
 
 	PointAt time.Time // of the newest restore point; zero: there is none
-	// PointAge is for how long the restore point has lacked changes, so it is 0 in an idle cluster. Without one, it counts from the node's start.
+	// PointAge is how long the cluster has had changes that the restore point lacks, so it is 0 in an idle cluster.
+	// Without any restore point, it counts from the node's start.
 	PointAge time.Duration
 }
 
@@ -133,7 +135,8 @@ func (p *Packer) reportBucket(v *catalog.View) (r BucketReport) {
 // BucketMember stands for the bucket among the members that have yet to confirm a purge.
 const BucketMember = "bucket"
 
-// whyBucketIsUnpurged is for a leader.
+// whyBucketIsUnpurged tells the caller of an erasure why the bucket may still have the erased records. Only the leader
+// calls it.
 func (p *Packer) whyBucketIsUnpurged(v *catalog.View) string {
 	switch failure := p.reportBucket(v).Failure; {
 	case p.Bucket.Store == nil:

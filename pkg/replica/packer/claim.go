@@ -12,7 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
-// claim writes the first head, unless the sweeps that follow would delete what this cluster lacks (B8).
+// claim makes this cluster the owner of a prefix that has no head, by writing the first one. The owner's sweeps delete
+// every object that it does not know. So claim refuses if the prefix has data that this cluster lacks, or lacks a pack
+// that this node has evicted (B8).
 func (u *uploader) claim(ctx context.Context) error {
 	v := u.Catalog.View()
 	found, err := u.listPacks(ctx, v.Runs)
@@ -27,8 +29,8 @@ func (u *uploader) claim(ctx context.Context) error {
 	if err := u.checkNoNewerPoint(ctx, &v.Bucket); err != nil {
 		return err
 	}
-	// Uploaded already covers the evicted packs, so nothing would upload them again, and each restore point would lack
-	// them.
+	// The manifest counts the evicted packs as uploaded, so nothing would upload them again. If the prefix lacks one,
+	// every later restore point would lack it too.
 	if found.lacking != nil {
 		return u.lackingError(v, &found)
 	}
@@ -36,7 +38,8 @@ func (u *uploader) claim(ctx context.Context) error {
 	return u.writeHead(ctx, bucket.Head{}, func(b *manifest.Bucket) {
 		b.PointIndex, b.PointAt = 0, 0
 		if !found.hasAny && b.Uploaded != (manifest.Number{}) {
-			// Uploaded no longer describes the former prefix. Without the tokens, no leader can continue there.
+			// The prefix is new and empty, so all files must be uploaded again. Dropping the tokens also keeps a leader
+			// that still has the old URL from continuing there.
 			b.Uploaded = manifest.Number{}
 			b.Tokens = ""
 		}
@@ -103,8 +106,11 @@ func (u *uploader) checkNoNewerPoint(ctx context.Context, state *manifest.Bucket
 	return nil
 }
 
-// knowsPoint reports whether the cluster still owned its prefix after that restore point. The applied index and the current term
-// would not tell, since an older disk overtakes both. But it commits no state of the bucket once the head is another's.
+// knowsPoint reports whether this cluster has committed a change of the bucket's state at or after a restore point, and
+// so still owned the prefix then.
+//
+// The applied index and the current term would not show that: a cluster that restarts on older disks soon passes both.
+// But such a cluster commits nothing about the bucket, because it does not recognise the head.
 func knowsPoint(state *manifest.Bucket, point manifest.Number) bool {
 	return state.Tokens != "" && point.Term <= state.Term && point.Counter <= state.Index
 }

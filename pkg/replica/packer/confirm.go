@@ -21,7 +21,8 @@ const catchUpTimeout = 30 * time.Second
 
 var errOutdated = errors.New("the task does not fit this node's manifest")
 
-// confirm returns nil once this node has the output of the leader's task durably, and has verified it (S1, S2).
+// confirm fetches the output of the leader's task, and compares it with this node's own records. It returns nil once
+// the files are both durable here (S1) and verified (S2).
 func (p *Packer) confirm(ctx context.Context, leader string, req *request) error {
 	bounded, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -37,7 +38,8 @@ func (p *Packer) confirm(ctx context.Context, leader string, req *request) error
 	if !ok {
 		return errOutdated
 	}
-	// A reused pack is as durable as before. If it were needed, one corrupt pack would stop all work on its run.
+	// Fetch only the task's new files. A pack that the task reuses is as durable as before. If this node had to have it
+	// too, one corrupt pack would stop all work on its run.
 	files := slices.DeleteFunc(p.packs.Missing(s.Output), func(f manifest.File) bool { return f.Compare(hold.Last) <= 0 })
 	if err := p.checkSpace(files, len(inputs) > 1); err != nil {
 		return err
@@ -80,13 +82,14 @@ func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, 
 	return p.packs.Verify(t, inputs, p.Catalog.Unpacked(v.LogFloor(), s.To, t.Rules), s.Output)
 }
 
-// newTask returns a task that ends with ctx, or when another has changed the manifest of v.
+// newTask returns a task that fails when ctx ends, or when another swap has replaced the manifest of v.
 func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *pack.Task {
-	// The index is read before any rule. Otherwise Planned could cover an erasure that the rules lack, and a purge would
-	// skip the new packs (S8).
+	// Read the applied index before any rule. Otherwise Planned could claim an erasure that the rules do not know. A
+	// purge would then skip the new packs, and leave the erased records on disk (S8).
 	applied := p.Node.Applied()
 	pacer := &pacer{applied: p.Node.Applied, seen: applied, since: time.Now(), isUrgent: func() bool {
-		// A pause would delay the flush that shortens the index of keys or the backlog, and thereby produces.
+		// Do not pause while producers wait for a flush, either because the index of keys is too large or because they
+		// are throttled. The flush cannot begin until this task has ended.
 		_, delaysFlush := p.Catalog.UnpackedKeys()
 		return isUrgent || delaysFlush || p.IsThrottling()
 	}}

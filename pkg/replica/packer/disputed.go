@@ -8,8 +8,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// isDisputed reports whether a topic block may keep the records that a pass over t would remove. outdated is the result of
-// Config.Outdated. The pass of an erasure goes ahead if it removes only deleted keys, and no lag can spare their records.
+// isDisputed reports whether t must not be compacted now, because a topic block may keep the records that a pass would
+// remove. outdated is the result of Config.Outdated.
+//
+// A pass for an erasure is the exception. It goes ahead if the topic keeps its history, so that only deleted keys lose
+// records, and if no compaction_lag could protect those records.
 func (p *Packer) isDisputed(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
 	_, isOutdated := outdated[t.Name]
 	isForced := !t.Keys.IsCleanTo(t.Keys.Due)
@@ -21,8 +24,8 @@ func (p *Packer) mayHaveLag(t *catalog.Topic) bool {
 	return t.Config.CompactionLag > 0 || p.DisputesLag != nil && p.DisputesLag(t.Name, t.Config)
 }
 
-// CompactsDisputed reports whether a swap compacts a topic whose history a topic block may keep. Node.Propose asks while no
-// reload is in flight.
+// CompactsDisputed reports whether a swap compacts a topic whose records a topic block may keep. Node.Propose calls it
+// while no reload is in flight, and then refuses such a swap.
 func (p *Packer) CompactsDisputed(s *manifest.Swap) bool {
 	outdated := p.Outdated()
 	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {

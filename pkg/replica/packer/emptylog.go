@@ -14,7 +14,9 @@ import (
 // headPatience is how long an empty log waits for a response of the bucket.
 const headPatience = 10 * time.Second
 
-// emptyLogGate keeps a cluster that has lost its disks from handing out the offsets of its backup again (B6). Its zero value is closed.
+// emptyLogGate refuses a cluster's first record while the bucket has a restore point that the cluster has not written
+// (B6). A cluster that has lost its disks would otherwise start again at offset 0, and reuse the offsets of the records
+// in its backup. The zero value is closed.
 type emptyLogGate struct {
 	mu        sync.Mutex // guards the rest
 	isDecided bool
@@ -22,7 +24,7 @@ type emptyLogGate struct {
 	changed   wait.Signal
 }
 
-// decide reports whether the refusal is a new one. An empty refusal opens the gate.
+// decide closes the gate with a refusal, or opens it if refusal is empty. It reports whether the refusal has changed.
 func (g *emptyLogGate) decide(refusal string) (isNew bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -33,7 +35,7 @@ func (g *emptyLogGate) decide(refusal string) (isNew bool) {
 	return isNew
 }
 
-// giveUp opens the gate unless there is a decision, and reports whether it has.
+// giveUp opens the gate if nothing is decided yet, and reports whether it has opened it.
 func (g *emptyLogGate) giveUp() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -99,7 +101,8 @@ func (p *Packer) guardEmptyLog(ctx context.Context) {
 	}
 }
 
-// findPoint reports whether the prefix has a restore point. A restore needs no head, so that may be zero.
+// findPoint reports whether the prefix has a restore point. A point can be restored without a head, so the returned
+// head may be zero although hasPoint is true.
 func findPoint(ctx context.Context, s bucket.Store) (_ bucket.Head, hasPoint bool, _ error) {
 	head, headErr := bucket.ReadHead(ctx, s)
 	if len(head.Points) > 0 {
@@ -116,7 +119,8 @@ func findPoint(ctx context.Context, s bucket.Store) (_ bucket.Head, hasPoint boo
 	return head, false, headErr
 }
 
-// isForeign waits until the state is current. It reports whether the log is still empty, and lacks the prefix's restore point.
+// isForeign reports whether the log is still empty, and the prefix's restore point is one that this cluster does not
+// know. It first waits until this node's state is current.
 func (p *Packer) isForeign(ctx context.Context, head *bucket.Head) bool {
 	// A node that joins or replays has an empty state at first, and would take its own cluster's point for another's.
 	err := wait.Poll(ctx, tickInterval/20, func() (bool, error) { return !p.isLogEmpty() || p.Node.Cluster().IsReady, nil })
@@ -132,7 +136,8 @@ func (p *Packer) isForeign(ctx context.Context, head *bucket.Head) bool {
 	case head.Cluster != p.ClusterID:
 		return true
 	}
-	// The disk may be a copy from before the first record. Only a confirmed leader can tell that from being behind.
+	// The head names this cluster, but has a token that this node does not know. Either this node is behind, or its
+	// disk is a copy from before the first record. Only a confirmed leader knows that it is not behind.
 	c := p.Node.Cluster()
 	isNewer := len(head.Points) > 0 && !knowsPoint(&state, numberOf(head.Points[len(head.Points)-1]))
 	return isNewer && c.IsLeader && p.Node.CheckLeader(ctx, c.Term) == nil

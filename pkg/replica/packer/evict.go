@@ -20,7 +20,8 @@ import (
 // recheckPause is how often a node looks whether an operator has put a bad object back.
 const recheckPause = time.Minute
 
-// evictor runs on every node. It keeps the newest packs on the disk, and repairs objects from them.
+// evictor runs on every node. It removes the local copies of old packs that the bucket has, so that only the newest
+// stay on the disk. It also downloads packs that the node should have, and replaces bad objects by local copies.
 type evictor struct {
 	*Packer
 	lifecycle
@@ -35,7 +36,7 @@ func newEvictor(p *Packer, retries wait.Backoff) *evictor {
 	}
 }
 
-// placement is what a node has to do with its files.
+// placement lists the files that a node should evict, download, or check in the bucket in one round.
 type placement struct {
 	evict, download, suspect []manifest.File
 	lacksAny                 bool // of the uploaded packs
@@ -92,7 +93,8 @@ func (e *evictor) planPlacement() (plan placement) {
 	e.planRepairs(&plan, inv, disk.Free)
 	budget := int64(math.MaxInt64)
 	if e.Bucket.LocalBytes != 0 {
-		// Endangered packs must stay (B7), so the other packs give way to them.
+		// Endangered packs must stay on the disk, since a lifecycle rule will delete their objects (B7). That leaves
+		// less space for the other packs.
 		budget = min(inv.spare+inv.localBytes-e.endangeredBytes, e.Bucket.LocalBytes)
 	}
 	e.planEndangered(&plan, inv)
@@ -167,7 +169,8 @@ func (e *evictor) planByAge(plan *placement, inv *inventory, budget int64) {
 				}
 				continue
 			}
-			// The gap between the limits for evicting and for downloading keeps a pack from going back and forth.
+			// Evict above the budget, but download only up to three quarters of it. With one limit, a pack at the edge
+			// would be evicted and downloaded again and again.
 			isWanted := total <= budget/4*3 || isBorrowed
 			fits := f.Size < inv.spare/2 && len(plan.download) < transfers
 			if isWanted && fits && !slices.Contains(plan.download, f) {
@@ -179,8 +182,8 @@ func (e *evictor) planByAge(plan *placement, inv *inventory, budget int64) {
 }
 
 func (e *evictor) carryOut(ctx context.Context, plan *placement) error {
-	// The mark precedes any eviction, or the node could restart without the bucket that has its packs. Only a ready node
-	// removes the mark, since an outdated manifest may lack the evicted packs.
+	// Write the file pack.EvictedFile before any eviction. Without it, the node could restart without the bucket that
+	// has its packs. Only a ready node removes that file, since an outdated manifest may not list the evicted packs.
 	relies := plan.lacksAny || len(plan.evict) > 0
 	if relies || e.Node.Cluster().IsReady {
 		if err := e.packs.MarkEvicted(relies); err != nil && !vfs.IsFull(err) { // evicting makes the space
@@ -219,7 +222,8 @@ func (e *evictor) download(ctx context.Context, f manifest.File) error {
 	return err
 }
 
-// evict checks the suspects, and removes packs whose objects it has just verified (B1, B7).
+// evict checks and repairs the suspect objects, and then removes local packs. It removes a pack only after it has read
+// the whole object and found it intact (B1), and only if no lifecycle rule deletes that object too early (B7).
 func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	before := e.BucketState()
 	head, err := bucket.ReadHead(ctx, e.Bucket.Store)
@@ -256,7 +260,8 @@ func (e *evictor) evict(ctx context.Context, plan *placement) error {
 	return cmp.Or(repairErr, evictErr)
 }
 
-// repair replaces a bad object by this node's copy. Without one, the keeper now asks the peers.
+// repair verifies the object of f, and replaces a bad one by this node's copy. If this node has no copy, the keeper
+// then asks the peers for one. isCurrent says that this node's manifest is new enough to upload by.
 func (e *evictor) repair(ctx context.Context, f manifest.File, isCurrent bool) error {
 	fault := e.packs.VerifyObject(ctx, f)
 	switch {

@@ -18,8 +18,9 @@ const (
 	surveyFiles = 512
 )
 
-// expiries is what a node knows about the lifecycle rules of its bucket. While it knows of none, it asks about a few packs
-// now and then. Otherwise it asks about each pack once, and again after any response has changed. One goroutine uses it.
+// expiries caches when the store's lifecycle rules will delete each pack's object. The store tells that for one object
+// at a time. While no rule is known, expiries only samples a few packs now and then. Once one is known, it asks about
+// every pack, and does so again whenever a response has changed. One goroutine uses it.
 type expiries struct {
 	store       bucket.Expirer // nil: the store has no rules
 	samplePause time.Duration
@@ -30,7 +31,8 @@ type expiries struct {
 	sampledAt time.Time
 }
 
-// knownExpiry is outdated after its survey, but counts until it is replaced.
+// knownExpiry is an object's expiry, with the value of expiries.survey when it was asked for. After the rules have
+// changed, it is due to be asked for again, but is used until then.
 type knownExpiry struct {
 	bucket.Expiry
 	survey int
@@ -50,7 +52,7 @@ func (x *expiries) isCurrent(f manifest.File) bool {
 	return ok && known.survey == x.survey
 }
 
-// uploadedPacks are the packs of some runs up to a number.
+// uploadedPacks are the packs of some runs that are in the bucket: those whose numbers are at most last.
 type uploadedPacks struct {
 	runs manifest.Runs
 	last manifest.Number
@@ -153,7 +155,8 @@ func (x *expiries) ask(ctx context.Context, packs []manifest.File) error {
 		defer mu.Unlock()
 		switch {
 		case bucket.IsBad(err):
-			// A sweep reports the bad object. The rule may have deleted it, and would apply to its replacement.
+			// The object is missing or corrupt, which a sweep reports. Keep its last known expiry: the rule may be what
+			// deleted it, and would delete a replacement too.
 			expiry = x.of(f)
 		case err != nil:
 			return err

@@ -14,7 +14,8 @@ const (
 	flushSegments = 4
 	// urgentSegments is the backlog from which tasks no longer pause for clients.
 	urgentSegments = 16
-	// doomHorizon is how soon retention must delete a record for packing not to be worth it.
+	// doomHorizon defines the doomed records: those that retention will delete within this time. Packing them is not
+	// worth the work.
 	doomHorizon = time.Hour
 	// burstRate is the growth of the log, in bytes a second, from which packing waits.
 	burstRate = 12 << 20
@@ -43,7 +44,8 @@ func (f *flushPolicy) isBurst(bytes uint64, limit time.Duration) bool {
 	return f.calmAt.Before(f.measuredAt) && time.Since(f.calmAt) < limit
 }
 
-// unpackedStarts returns the first entries of the segments after the first one with unpacked records.
+// unpackedStarts returns the first index of each segment that follows the oldest segment with unpacked records. So its
+// length is the number of full segments that await a flush.
 func (p *Packer) unpackedStarts(v *catalog.View) []uint64 {
 	first, err := p.Log.BatchAt(uint64(v.LogFloor()))
 	if err != nil {
@@ -86,7 +88,8 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 		isDoomed := o.doomed > o.staying
 		switch {
 		case isHalfDeleted && isDoomed:
-			// Only the deleted part is worth a flush. Retention will soon free the rest without any copying.
+			// Flush only as far as the deleted records reach, which lets their segments go. Retention will soon free
+			// the rest without any copying.
 			f.urgentTo = o.deletedTo
 			t.to = o.deletedTo
 			return t, false
@@ -108,13 +111,15 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	return t, false
 }
 
-// outlook weighs a range of the log by what retention does with its records.
+// outlook estimates how the bytes of a range of the log divide into records that are deleted, that are doomed (see
+// doomHorizon), and that stay for longer.
 type outlook struct {
 	deleted, doomed, staying float64
 	deletedTo                record.Position // the end of an entry, after most of the deleted records
 }
 
-// outlook samples the offset index. backlog is the size of the log from the range on.
+// outlook estimates the outlook of the positions [from, to) from samples of the offset index. backlog is the size of
+// the log from that range on.
 func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
 	cluster := l.Node.Retention()
 	now := l.Clock()
@@ -141,7 +146,9 @@ func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
 			o.deleted += weight
 			deletedIndex = b.Index
 		case t.Config.KeepUnfinished && age > l.FlushAge, age > min(limits.Age, doomHorizon)+doomHorizon:
-			// Retention spares it, has stalled, or follows a long log whose migration would otherwise never begin.
+			// The record should have gone by now, or is hours old, so do not wait for retention. An unfinished job may
+			// keep it, or retention may have stalled. Or this is a long log from before packs, whose oldest records are
+			// always about to expire, so that packing would never begin.
 			o.staying += weight
 		case limits.Age > 0 && age+doomHorizon > limits.Age,
 			limits.Bytes > 0 && since*(1+doomHorizon.Seconds()/age.Seconds()) > float64(limits.Bytes):

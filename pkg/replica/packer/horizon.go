@@ -8,7 +8,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// hasAgedTombstones reports whether the tombstones below t.Keys.Aging may go now. outdated is the result of Config.Outdated.
+// hasAgedTombstones reports whether the tombstones below the offset t.Keys.Aging have waited for tombstone_age since
+// they took effect, so that a pass may remove them. outdated is the result of Config.Outdated.
 func (p *Packer) hasAgedTombstones(t *catalog.Topic, outdated map[string]record.TopicConfig) bool {
 	if _, isOutdated := outdated[t.Name]; isOutdated {
 		return false // a topic block may have a longer tombstone_age
@@ -24,8 +25,9 @@ func (p *Packer) maxHorizon(t *catalog.Topic, outdated map[string]record.TopicCo
 	return t.Keys.Horizon
 }
 
-// RemovesYoungTombstones reports whether a swap removes a tombstone that the current settings keep. A task may take long,
-// so Node.Propose asks while no change of a topic is in flight.
+// RemovesYoungTombstones reports whether a swap removes a tombstone that the current settings keep. tombstone_age may
+// have been raised while the task ran. So Node.Propose calls this while no change of a topic is in flight, and refuses
+// such a swap.
 func (p *Packer) RemovesYoungTombstones(s *manifest.Swap) bool {
 	outdated := p.Outdated()
 	return slices.ContainsFunc(s.Compacted, func(c manifest.Compacted) bool {

@@ -28,8 +28,9 @@ type keeper struct {
 	shortAt  time.Time // when the leader last said that disks are short
 }
 
-// laterManifest is a committed manifest that this node has yet to reach. A full follower accepts no records, so it would never
-// reach the swap that frees its disk.
+// laterManifest lists the files of a manifest that the leader has committed, but this node has not applied yet. A
+// follower with a full disk accepts no records, so it would never reach the swap that lets it remove files. It removes
+// them by this list instead.
 type laterManifest struct {
 	last    manifest.Number   // zero: there is none
 	files   []manifest.Number // sorted
@@ -85,7 +86,8 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 		_, _ = k.call(ctx, c.Leader, &request{op: opFlush}) // the need outlasts a failure
 	}
 	k.lookAhead(ctx, c)
-	// The token excludes fetches. One that ended after the removal could bring purged records back (S8).
+	// Holding k.files keeps fetches out. A fetch that ended after the removal could bring back a file with records that
+	// this node has just reported as purged (S8).
 	err := withToken(ctx, k.files, func() error { return k.removeAndConfirm(c, logPurged) })
 	if err != nil && ctx.Err() == nil {
 		k.Logger.Warn("cannot remove an obsolete pack", "err", err)
@@ -96,7 +98,8 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 	return k.fetchMissing(ctx, c)
 }
 
-// removeAndConfirm removes obsolete files. It confirms a purge that the log satisfies, once no file can have its records (S8).
+// removeAndConfirm removes obsolete files. logPurged is the newest purge whose records have left this node's log. Once
+// no other file can have those records either, it records that this node has finished the purge (S8).
 func (k *keeper) removeAndConfirm(c Cluster, logPurged uint64) error {
 	// A deposed leader's task or a download may still add a file. Checking for them after the removal would miss a file
 	// that was finished in between.
@@ -115,12 +118,14 @@ func (k *keeper) removeAndConfirm(c Cluster, logPurged uint64) error {
 	return nil
 }
 
-// removeObsolete returns how many obsolete files have to stay for now, and may have records of the purge.
+// removeObsolete removes the files that the manifest no longer names. It returns how many of them must stay for now
+// although they may have records of the given purge.
 func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 	v, holds := k.Catalog.Holds()
 	disk := k.Node.Disk()
 	if disk.IsLow && k.ahead.last.Compare(v.Last) > 0 {
-		// By its own manifest, a full follower would stay full. The leader's is committed, so it can judge files too (S4).
+		// This node's own manifest still names the files that fill its disk. The leader's manifest is committed, so a
+		// file that is obsolete there will never be needed again (S4).
 		for _, h := range holds {
 			h.Release()
 		}
@@ -141,8 +146,9 @@ func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 	return left - clean, err
 }
 
-// heldFiles returns the files that readers or the next restore point still need. A file maps to true if it has outlasted
-// the purge. heldFiles ends the holds that must give way.
+// heldFiles returns the files that readers or the next restore point still need. A file maps to true if a manifest from
+// after the purge names it, so that it has no purged records. heldFiles also ends the holds that keep a low disk full,
+// or have delayed an erasure for too long.
 func (k *keeper) heldFiles(v *catalog.View, holds []*catalog.Hold, disk Disk, purge uint64) map[manifest.Number]bool {
 	held := make(map[manifest.Number]bool)
 	for _, h := range holds {
@@ -165,7 +171,8 @@ func (k *keeper) heldFiles(v *catalog.View, holds []*catalog.Hold, disk Disk, pu
 	if disk.IsLow {
 		return held
 	}
-	// Even an erasure waits for the upload of a point's files, or steady erasures would let no restore point finish (B2).
+	// Keep the files of the next restore point until they are uploaded, even if an erasure waits. A point needs all its
+	// files (B2), so under steady erasures none would ever be finished.
 	for f := range k.point.Load().runs().Files {
 		if f.Compare(v.Bucket.Uploaded) > 0 {
 			held[f.Number] = false
@@ -174,7 +181,8 @@ func (k *keeper) heldFiles(v *catalog.View, holds []*catalog.Hold, disk Disk, pu
 	return held
 }
 
-// newestAwaited returns the newest file that this node has yet to fetch. It is zero if obsolete files need not wait for any.
+// newestAwaited returns the number of the newest file that this node has yet to fetch. Obsolete files with lower
+// numbers must stay until it has arrived. The result is zero if they need not wait.
 func (k *keeper) newestAwaited(v *catalog.View, disk Disk) (awaited manifest.Number) {
 	for _, f := range k.packs.Missing(v.Runs) {
 		// Keeping the inputs beside their replacement would take the reserve. A majority has the replacement (S1).
@@ -188,7 +196,8 @@ func (k *keeper) newestAwaited(v *catalog.View, disk Disk) (awaited manifest.Num
 	return awaited
 }
 
-// delaysErasure reports whether a hold has a replaced run from before an erasure that this node has yet to confirm.
+// delaysErasure reports whether a hold keeps this node from finishing an erasure: the hold is older than the erasure's
+// purge, and has a run that was replaced since.
 func (k *keeper) delaysErasure(h *catalog.Hold, v *catalog.View) bool {
 	isReplaced := func(r manifest.Run) bool { return !v.Runs.Between(r.From, r.To).Names(r.Index) }
 	return min(v.Urgent, v.Purged) > max(h.Purged, k.purged.Load()) && slices.ContainsFunc(h.Runs, isReplaced)
@@ -221,7 +230,8 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 		if hasFetched && f.Size > disk.Surplus {
 			break // obsolete files go first
 		}
-		// Below half of its reserve, a follower would refuse records. Only files that may be needed to free space go that far.
+		// An ordinary fetch may use only a quarter of the reserve, because a follower refuses records once half of it
+		// is gone. Files that may be needed to free space can use all of it.
 		limit := min(disk.Free, disk.Surplus+disk.Reserve/4)
 		isLeadersInput := c.IsLeader && wanted != nil && f == *wanted
 		isIndexOrRepair := f.IsIndex || f.IsKeys || k.packs.IsCorrupt(f)
@@ -242,8 +252,8 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 	return hasFetched
 }
 
-// mustRestore reports whether the missing files may take the reserve. While the cluster accepts no records anyway, a voter
-// that has missed a task restores its copy, if all of that fits.
+// mustRestore reports whether fetching the missing files may use up the reserve. That is so for a voter that has missed
+// a task, if all its missing files fit, and the cluster refuses produces for lack of space anyway.
 func (k *keeper) mustRestore(c Cluster, missing []manifest.File) bool {
 	if len(missing) == 0 || !slices.Contains(c.Voters, k.ID) || k.checkSpace(missing, false) != nil {
 		return false

@@ -18,14 +18,15 @@ const (
 	rebuildDelay = 2 * tickInterval
 	// passInterval is the longest pause between two passes over a topic that has new records.
 	passInterval = 24 * time.Hour
-	// surveyPauses is how many times as long as a look at all topics with keys took, the next one waits.
+	// After a survey of all topics with keys, the next one waits surveyPauses times as long as it took.
 	surveyPauses = 50
-	// passAttempts is how often a pass tries a run before it goes on without the topics at fault. Their next pass waits
-	// stuckPauses times as long as this one took, and at least minStuckPause.
+	// A pass tries a run passAttempts times. Then it skips that run for the topics that caused the failure. The next
+	// pass of those topics waits stuckPauses times as long as this one took, and at least minStuckPause.
 	passAttempts  = 3
 	stuckPauses   = 4
 	minStuckPause = 5 * time.Second
-	// maxClockLead is how far in the future an earlier leader's time may lie. Beyond it, a pass replaces it.
+	// maxClockLead is how far in the future the stored time of a topic's last pass may lie. A later time comes from a
+	// leader with a wrong clock, and makes a pass due that replaces it.
 	maxClockLead = time.Hour
 	// floorFlushPause is the shortest time between two flushes for floors that await a pass.
 	floorFlushPause = 5 * time.Second
@@ -48,7 +49,9 @@ type keyWork struct {
 
 func (w *keyWork) isUnindexed(run manifest.Run) bool { return w.unindexed[run.Index.Number] }
 
-// pass compacts some topics in each run, oldest first. The next leader begins it again, and only reads the runs that are done.
+// pass is one round of compaction: it visits each run, oldest first, and removes the replaced and deleted records of
+// some topics. It lives only in the leader's memory. The next leader begins again, but finds nothing to rewrite in the
+// runs that are done.
 type pass struct {
 	topics   []passTopic // nil: there is no pass
 	from, to record.Position
@@ -58,6 +61,8 @@ type pass struct {
 	lastID   uint64
 }
 
+// passTopic is the plan of a pass for one topic. Records below through are compacted, and tombstones below horizon are
+// removed.
 type passTopic struct {
 	id               uint64
 	mode             record.KeyMode
@@ -116,8 +121,8 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 	w.surveyAt = time.Now().Add(min(surveyPauses*time.Since(began), time.Minute))
 }
 
-// flushForFloor packs the tombstones at which retention has stopped, since a pass sees only packs. An ordinary flush could
-// come long after the topic's age.
+// flushForFloor asks for a flush if the floor of t waits for tombstones to take effect (K3), and those are still in the
+// log. A pass sees only packs, and an ordinary flush might come long after the records should have expired.
 func (l *leader) flushForFloor(v *catalog.View, t *catalog.Topic) {
 	needsFlush := t.AwaitsPass() && t.PositionAfter > v.Packed && !l.waitsForLag(v, t)
 	if needsFlush && time.Now().After(l.keys.floorFlushAt) {
@@ -126,7 +131,7 @@ func (l *leader) flushForFloor(v *catalog.View, t *catalog.Topic) {
 	}
 }
 
-// planPass returns how far to compact t, if that is due.
+// planPass reports whether a pass over t is due, and returns how far it should compact.
 func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string]record.TopicConfig, disk Disk) (p passTopic, isDue bool) {
 	k := &t.Keys
 	age := t.Config.EffectiveTombstoneAge()
@@ -135,7 +140,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), lag: t.Config.CompactionLag, horizon: k.Horizon}
 	isAged := l.hasAgedTombstones(t, outdated) && !l.isResting(v, t)
 	mayHaveReplaced := p.mode == record.KeysNewest && (t.Next > k.Clean || k.PassedAt == 0)
-	// A copy inherits its clean offset and horizon, so before its first pass they say nothing of its own tombstones.
+	// A mirror's copy takes its clean offset and horizon from the source. Until its own first pass, they do not show
+	// whether its tombstones have taken effect here.
 	mayHaveDeleted := k.TombstoneEnd > k.Clean || k.PassedAt == 0 && k.TombstoneEnd > 0
 	isDirty := mayHaveReplaced || mayHaveDeleted
 	_, isAwaited := l.purge.passes[t.ID]
@@ -162,7 +168,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	}
 	if p.lag > 0 {
 		through, horizon := l.lagLimits(t)
-		// An unfinished pass with a shorter lag has set Through, which cannot fall. The other runs would lose young records.
+		// An unfinished pass with a shorter lag has already compacted some runs up to Through, and Through cannot fall.
+		// Wait until the records below it are old enough, or the other runs would lose young records.
 		if k.Through > through {
 			return p, false
 		}
@@ -176,7 +183,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		p.progress = l.progressOf(v, t)
 	}
 	p.through = max(end, k.Through)
-	// end must describe the runs of v, and must not take the clean offset back.
+	// Give up if a swap has changed the runs since v, because end may not fit them. Also give up if the pass would
+	// lower the clean offset.
 	if err != nil || l.Catalog.View().Last != v.Last || end < k.Clean {
 		return p, false
 	}
@@ -185,7 +193,8 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	return p, isAged || isAhead || advances
 }
 
-// passTask returns the next task of the pass, or nil. The last one has no run.
+// passTask returns the next task of the current pass, or nil if there is no pass. The last task has no run: it only
+// raises the clean offsets.
 func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task {
 	p := &l.keys.pass
 	if p.topics == nil {
@@ -198,14 +207,17 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 	return t
 }
 
-// passTopics yields the topics of the pass that no new mode, lag, format, topic block or mirror has overtaken, with their current progress.
+// passTopics yields the topics that are still in the pass, with their current state. A topic leaves the pass for good
+// if its plan no longer holds: its mode of keys or the format has changed, its lag has risen, a topic block disputes
+// it, or a mirror has raised its clean offset beyond the plan.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass
 	outdated := l.Outdated()
 	for i := range p.topics {
 		t, _ := l.Catalog.FindID(p.topics[i].id)
 		t.Keys = l.Catalog.KeysOf(t.ID)
-		// tombstone_age may have been raised. The horizon then stays low, or endPass would take the remaining tombstones for removed.
+		// If tombstone_age was raised during the pass, later runs keep their tombstones. Lower the planned horizon too,
+		// or endPass would treat those as removed.
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
 		hasNewRules := t.Config.Keys != p.topics[i].mode || t.Keys.CoversPins() != p.topics[i].coversPins || t.Config.CompactionLag > p.topics[i].lag
 		if hasNewRules || t.Keys.Clean > p.topics[i].through || l.isDisputed(&t, outdated) {
@@ -259,7 +271,8 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	}
 	replaced, cost := cheapest(run, gains, func() int64 { return l.budget(t.space()) })
 	reuse := func(f manifest.File) bool { return !slices.Contains(replaced, f) }
-	// Records in reused packs stay. If the rules removed them, the key file would lose their rows.
+	// The task does not rewrite the reused packs, so their records stay. Take them out of the removal, or the new key
+	// file would lack records that still exist.
 	if err := l.packs.Spare(run, removal, reuse); err != nil {
 		return s, err
 	}
@@ -270,7 +283,8 @@ func (l *leader) compact(v *catalog.View, t *task, work *pack.Task) (s manifest.
 	}
 	s, err = l.packs.Merge(work, t.runs, reuse)
 	for _, c := range removal.Topics {
-		// The removal knows only this run's tombstones. A lower horizon would hide earlier removals from readers (K2).
+		// The removal's horizon covers only this run's tombstones. Never lower the topic's horizon, or a slow reader
+		// would not learn that it has missed the tombstones of other runs (K2).
 		c.Horizon = max(c.Horizon, l.Catalog.KeysOf(c.Topic).Horizon)
 		s.Compacted = append(s.Compacted, c)
 	}
@@ -307,7 +321,8 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 	return l.packs.FindRemoval(v.Runs, len(v.Runs.Between(0, run.From)), topics, l.Catalog.Siblings, work.Pace)
 }
 
-// skipAfter notes a failure of the pass, and reports whether its suspects now skip the run. Later runs may free the space that it lacks.
+// skipAfter notes that a task of the pass has failed. After passAttempts failures, or at once for lack of space, it
+// makes the topics at fault skip this run, and returns true. The pass then goes on, and later runs may free the space.
 func (w *keyWork) skipAfter(run *manifest.Run, err error) bool {
 	p := &w.pass
 	p.failures++
@@ -324,7 +339,8 @@ func (w *keyWork) skipAfter(run *manifest.Run, err error) bool {
 	return true
 }
 
-// forgetPass makes way for the next one.
+// forgetPass drops the pass that has ended, and continues a paused one. It delays the next pass of each topic that has
+// skipped a run.
 func (w *keyWork) forgetPass() {
 	w.noteRests()
 	for _, t := range w.pass.topics {
@@ -340,8 +356,9 @@ func (w *keyWork) forgetPass() {
 	}
 }
 
-// endPass returns the swap that raises the clean offsets. The sizes leave out what was packed during the pass, or each pass would
-// wait longer than the last.
+// endPass returns the swap that ends a pass by raising the clean offsets. It also stores each topic's size, since the
+// next pass is due when that has doubled. The size leaves out what was packed during the pass. Otherwise uncompacted
+// records would count, and each pass would wait longer than the last.
 func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 	sizes := l.packs.Measure(v.Runs.Between(0, l.keys.pass.to), l.rules()).Topics
 	now := l.Guarded.Await().Stamp.UnixNano()
@@ -356,8 +373,9 @@ func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 		c.Clean = due.through
 		c.PassedAt = now
 		c.Size = sizes[due.id]
-		// The next tombstones begin to age only when the earlier ones are gone. Otherwise each pass would restart the
-		// wait. One that hides a record of another partition ages again, or no pass might look at it any more.
+		// A topic has one timer for its tombstones: those below Aging have waited since AgingSince. Restart it only
+		// when they are gone, or each pass would make them wait anew. A tombstone that had to stay, because it hides a
+		// record of another partition, also restarts the timer, so that a later pass looks at it again.
 		if due.horizon >= c.Aging {
 			c.Aging, c.AgingSince = 0, 0
 			if min(t.Keys.TombstoneEnd, c.Clean) > due.horizon || due.isHiding {

@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// lagPause returns the shortest time between two ordinary passes over a topic with that compaction_lag. Its records come of
-// age one by one, so there would always be some for another pass.
+// lagPause returns the shortest time between two ordinary passes over a topic with that compaction_lag. In a busy
+// topic, more records become old enough at every moment, so without a pause a pass would always be due.
 func lagPause(lag time.Duration) time.Duration { return min(lag/8, time.Hour) }
 
 // lagLimits returns the offsets up to which the compaction_lag of t lets a pass compact, and remove tombstones. They also hold
@@ -33,7 +33,8 @@ func (l *leader) firstAfter(t *catalog.Topic, cutoff time.Time) (record.Offset, 
 	return l.Catalog.OffsetAt(t.NoWait(), cutoff.UnixNano())
 }
 
-// waitsForLag reports whether t has a lag and packed records that no pass has reached, so that a flush would not help it.
+// waitsForLag reports whether t has a compaction_lag, and packed records above its clean offset. The lag then holds its
+// compaction back, and packing more records would not help.
 func (l *leader) waitsForLag(v *catalog.View, t *catalog.Topic) bool {
 	if t.Config.CompactionLag == 0 {
 		return false
@@ -42,7 +43,7 @@ func (l *leader) waitsForLag(v *catalog.View, t *catalog.Topic) bool {
 	return err == nil && end > t.Keys.Clean
 }
 
-// publishLags tells IgnoresRaisedLag by which lags the current pass was planned.
+// publishLags stores the compaction_lag with which each topic of the current pass was planned, for IgnoresRaisedLag.
 func (l *leader) publishLags() {
 	lags := make(map[uint64]time.Duration)
 	for _, t := range l.keys.pass.topics {

@@ -65,7 +65,8 @@ type leader struct {
 	keys    keyWork
 	flushAt time.Time // see task.isScarce
 	fitAt   time.Time // when there was last no shortage
-	// needsSwap is set if a failed task may have left files, or a member needs an entry.
+	// needsSwap asks for a swap even without a task. That makes the files of a failed task obsolete, and gives a member
+	// the entry that it needs to end its segment.
 	needsSwap bool
 	// hasPutOffWork is set if the last step has left a task that is due, or has not looked for all kinds of tasks.
 	hasPutOffWork bool
@@ -90,8 +91,9 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	disk := l.Node.Disk()
 	l.takeFlushRequests(hold.View)
 	purged := l.advancePurge(hold.View)
-	// The files of an unfinished task stay until a swap passes their numbers (S4). On short disks, an earlier leader's
-	// files could take the space that the next task needs, so an empty swap goes first.
+	// Nodes remove the files of an unfinished task only once a swap with a higher number is committed (S4). If disks
+	// are short, an earlier leader's leftovers may take the space that the next task needs. So commit an empty swap
+	// first.
 	mayHaveLeftovers := disk.IsShort && hold.Last.Term < c.Term
 	if purged > 0 || l.needsSwap || mayHaveLeftovers {
 		swap := manifest.Swap{Last: l.nextNumber(), Purged: purged}
@@ -164,13 +166,13 @@ func (l *leader) runNextTask(ctx context.Context, v *catalog.View, disk Disk, vo
 		l.lastFailure.Store(l.keys.failure)
 		clear(l.retries)
 	}
-	// No task is due or can run, so producers would wait for nothing (S9).
+	// No task is due or can run. Lift the throttle, since slowing producers helps only while flushes succeed (S9).
 	l.throttle.progress.Store(nil)
 	l.noteShortage(least)
 	return false
 }
 
-// takeTurn runs a task, and makes its kind give way afterwards.
+// takeTurn runs a task. For twice as long as that took, tasks of its kind then lose their priority; see hasTurn.
 func (l *leader) takeTurn(ctx context.Context, v *catalog.View, t *task) {
 	began := time.Now()
 	readsBucket := l.readsBucket(t) // afterwards, removed inputs would look evicted
@@ -201,7 +203,8 @@ func (l *leader) readsBucket(t *task) bool {
 	return slices.ContainsFunc(t.runs, func(r manifest.Run) bool { return slices.ContainsFunc(r.Packs, l.packs.IsEvicted) })
 }
 
-// isBrakeNear reports whether produces with keys will soon have to wait for a flush.
+// isBrakeNear reports whether the index of unpacked keys is close to its limit, at which produces to topics with keys
+// must wait for a flush.
 func (p *Packer) isBrakeNear() bool {
 	rows, _ := p.Catalog.UnpackedKeys()
 	return rows >= (catalog.KeysToFlush+catalog.MaxUnpackedKeys)/2
@@ -209,7 +212,8 @@ func (p *Packer) isBrakeNear() bool {
 
 var errGaveWay = errors.New("the bucket is too slow for the rate of new keys, so the task has given way to a flush")
 
-// giveWay ends a task that reads the bucket, before produces would wait for it (B5).
+// giveWay cancels a task that reads the bucket once the index of unpacked keys nears its limit. The flush that shortens
+// the index cannot run beside the task, and no produce may wait for the bucket (B5).
 func (p *Packer) giveWay(ctx context.Context, end context.CancelCauseFunc) {
 	for wait.Sleep(ctx, tickInterval/10) == nil {
 		if p.isBrakeNear() && !p.Node.Disk().IsShort {
@@ -222,7 +226,8 @@ func (l *leader) isFlushWaiting(v *catalog.View) bool {
 	return v.LogFloor() < l.flushes.urgentTo || len(l.unpackedStarts(v)) >= flushSegments
 }
 
-// hasTurn reports whether a kind of task may go ahead of the others. It gives way for twice as long as it took.
+// hasTurn reports whether a kind of task may go ahead of the others. After a task of 10 s, for example, its kind has no
+// turn for 20 s.
 func (l *leader) hasTurn(kind string) bool { return time.Now().After(l.turns[kind]) }
 
 func (l *leader) noteShortage(s Shortage) {
@@ -262,7 +267,8 @@ func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 	// The index is read after the build, so members verify with a state that has every deletion that the task has seen
 	// (S2).
 	req := &request{op: opConfirm, swap: s, applied: l.Node.Applied(), isUrgent: t.isUrgent || l.IsThrottling()}
-	// Compaction and restore points build by rules of their own, which the leader checks against its state as a follower does.
+	// The leader can normally verify with the hashes that it computed while it built. A compaction and a restore point
+	// build with other rules than the current state's, so the leader verifies those from scratch, as a follower does.
 	if t.kind != kindCompact && t.frozen == nil && len(s.Output) > 0 {
 		req.built = builder
 	}
@@ -290,7 +296,8 @@ func (l *leader) build(work *pack.Task, v *catalog.View, t *task) (manifest.Swap
 	l.isBuilding.Store(true)
 	defer l.isBuilding.Store(false)
 	work.NextNumber = l.nextNumber
-	// Indexing a further topic needs space, which could keep a rewrite from freeing a full disk.
+	// Index only the topics that the run's key file already covers. Adding a topic that got keys later needs space,
+	// which could keep a rewrite from freeing a full disk.
 	if len(t.runs) == 1 && t.kind != kindIndex {
 		work.KeysAsOf = t.runs[0].Index.Planned
 	}

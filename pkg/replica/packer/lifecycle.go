@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// expiryMargin is how long an object must outlast the age of its records. Retention is a little late, and clocks differ.
+	// expiryMargin is how much longer an object must live than retention keeps its records. The margin allows for
+	// retention being a little late, and for clocks that differ.
 	expiryMargin = time.Hour
 	// expiryLogPause is how often a node repeats that a rule endangers records.
 	expiryLogPause = time.Hour
@@ -40,7 +41,8 @@ func (r LifecycleReport) Warning() string {
 		r.First.Rule, syntax.Size(uint64(r.Endangered)), r.First.Date(), state)
 }
 
-// lifecycle finds the endangered packs, whose objects do not count as copies (B7). It belongs to the evictor's goroutine.
+// lifecycle finds the endangered packs: those whose objects a lifecycle rule of the store will delete while their
+// records are still retained. Such an object does not count as a copy (B7). Only the evictor's goroutine uses it.
 type lifecycle struct {
 	expiries expiries
 

@@ -59,7 +59,8 @@ func (p *Packer) rescan(ctx context.Context) bool {
 	return false
 }
 
-// lostFiles returns the files that every member reports as missing. A silent member may have them all.
+// lostFiles returns the files that every member reports as missing. If a member does not respond, no file counts as
+// lost, since that member may have them all.
 func (p *Packer) lostFiles(ctx context.Context, v *catalog.View) []manifest.File {
 	c := p.Node.Cluster()
 	// The leader rebuilds key files, and the evictor downloads what the bucket has.
@@ -106,7 +107,7 @@ func (p *Packer) trimCommands(v *catalog.View, lost []manifest.File) string {
 	return firstOf(commands)
 }
 
-// trimArgument returns how a command line names one row of a topic.
+// trimArgument returns how a command line names one partition.
 func (p *Packer) trimArgument(name string) string {
 	if record.BaseTopic(name) == name && p.Catalog.Partitions(name) > 1 {
 		name = record.PartitionName(name, 0)
@@ -124,7 +125,8 @@ func firstOf(list []string) string {
 	return fmt.Sprintf("%s; and %d more", strings.Join(list[:maxNamed], "; "), len(list)-maxNamed)
 }
 
-// trimsFor returns the offsets before which topics must be trimmed for the leader to drop lost files unread.
+// trimsFor returns, for each affected topic, the offset below which an operator must trim it to do without the lost
+// files. Once all records of a file are deleted, the leader drops it without reading it.
 func (p *Packer) trimsFor(v *catalog.View, lost []manifest.File) map[string]record.Offset {
 	trims := make(map[string]record.Offset)
 	rules := p.rules()

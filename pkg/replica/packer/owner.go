@@ -30,7 +30,8 @@ func (p *Packer) conflictError() error {
 		"Stop the other, or give it another prefix with a copy of packs/, since it would lose its evicted records. Then delete only the object conflict", p.Bucket.Store.URL())
 }
 
-// own reads the head, and returns nil if this cluster has written it (B3). It claims a prefix without one.
+// own reads the head, and returns nil if this cluster has written it. Only that cluster may write to the prefix (B3).
+// If there is no head, own claims the prefix.
 func (u *uploader) own(ctx context.Context) error {
 	// After any failure below, the next step must read the head again before it writes.
 	u.readAt = time.Time{}
@@ -48,7 +49,7 @@ func (u *uploader) own(ctx context.Context) error {
 	case head.Version == "":
 		return fmt.Errorf("%s has no head, though one was just written", u.Bucket.Store.URL())
 	case !u.Catalog.View().Bucket.Owns(head.Token):
-		// The cluster's uuid would not tell, since a cloned disk has it too.
+		// Only the token shows who wrote the head. The cluster's uuid does not, since a cloned disk has the same one.
 		return u.refuse(ctx, head.Cluster)
 	}
 	u.noteHead(head)
@@ -72,7 +73,8 @@ func (u *uploader) refuse(ctx context.Context, writer string) error {
 	}
 	u.uploads.isConflict.Store(true)
 	url := u.Bucket.Store.URL()
-	// This cluster has nothing there to protect. A conflict would stop the owner's evictions, and fill its disks.
+	// This cluster has uploaded nothing, so it has nothing to protect there. Writing the object conflict would only
+	// stop the owner's evictions, and fill the owner's disks.
 	if u.Catalog.View().Bucket.Uploaded == (manifest.Number{}) {
 		return fmt.Errorf("%s belongs to the cluster %.40s, so this one uploads nothing. Choose another prefix. "+
 			"Or, if that cluster's disks are lost, continue it with logd restore -take-over, which leaves out this one's records", url, writer)
@@ -85,7 +87,8 @@ func (u *uploader) refuse(ctx context.Context, writer string) error {
 	return errors.New(text)
 }
 
-// writeHead commits a new token along with a change, and then writes it.
+// writeHead commits a new random token through Raft, together with a change of the bucket's state. It then writes the
+// head with that token.
 func (u *uploader) writeHead(ctx context.Context, head bucket.Head, change func(*manifest.Bucket)) error {
 	current := head.Token
 	head.Cluster = u.ClusterID

@@ -34,7 +34,8 @@ func (p *pacer) pause(ctx context.Context) {
 	p.since = time.Now()
 }
 
-// cores is pack.Task.Cores. Even without produces, readers may need the other cores. GOMAXPROCS follows a container's CPU limit.
+// cores implements pack.Task.Cores. A task that is not urgent gets one core even while nobody produces, since readers
+// may need the others. GOMAXPROCS follows a container's CPU limit.
 func (p *pacer) cores() int {
 	if p.isUrgent() {
 		return runtime.GOMAXPROCS(0)

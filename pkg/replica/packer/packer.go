@@ -1,5 +1,8 @@
-// Package packer moves records from the log into packs, and keeps each node's files equal to the manifest. DESIGN.md has
-// the rules. It belongs to the replica's leader layer.
+// Package packer moves records from the log into packs, and keeps each node's files equal to the manifest, which is the
+// replicated list of packs. DESIGN.md has the rules. It belongs to the replica's leader layer.
+//
+// The leader runs one task at a time (leader.go, plan.go). A task writes new files, the members fetch and verify them
+// (confirm.go), and a swap entry puts them into the manifest. Each node then removes the replaced files (keeper.go).
 //
 // Not promised to importers outside this repository.
 package packer
@@ -45,8 +48,8 @@ type Node interface {
 	// Propose commits a swap. It fails unless the nodes that have confirmed it are a majority of the voters (S1).
 	// It also fails if Packer.RemovesYoungTombstones.
 	Propose(ctx context.Context, s *manifest.Swap, confirmed []string) error
-	// ShortenLog asks the node to remove the segments that it no longer needs, and does not wait. It returns the newest purge
-	// that the log satisfies, and whether the next one needs a flush by the leader.
+	// ShortenLog asks the node to remove the segments that it no longer needs, and does not wait. It returns the newest
+	// purge whose records have left the log, and whether the next purge needs a flush by the leader first.
 	ShortenLog() (purged uint64, needsFlush bool)
 
 	// SetBucket commits the state of the bucket.
@@ -84,7 +87,8 @@ type Config struct {
 	FlushAge     time.Duration    // how long records may stay unpacked while there are few
 	Clock        func() time.Time // for reports and estimates
 	Guarded      clock.Source     // for the age of tombstones
-	// Outdated returns the topics for which declared settings would keep more, with their current settings (I18).
+	// Outdated returns the current settings of the topics whose topic blocks would keep more records. Nothing of such a
+	// topic may be deleted until the voters agree (I18).
 	Outdated func() map[string]record.TopicConfig
 	// DisputesLag reports whether topic blocks may give an outdated topic a longer compaction_lag. It may be nil.
 	DisputesLag func(name string, current record.TopicConfig) bool
@@ -239,7 +243,7 @@ func (p *Packer) Measure() *Usage {
 	return u
 }
 
-// measure takes at most a fiftieth of a core.
+// measure renews Usage if an entry may have changed it. It then pauses, so that it takes at most a fiftieth of a core.
 func (p *Packer) measure(ctx context.Context) bool {
 	last := p.Usage()
 	applied := p.Node.Applied()

@@ -19,7 +19,8 @@ const (
 	// A merge joins about mergeRuns runs into one of at most runPacks full packs.
 	mergeRuns = 16
 	runPacks  = 16
-	// keyPacks limits the key file of a merge, in full packs. Freeing any of its records copies it, so it must fit in the reserve.
+	// keyPacks limits the size of a merged run's key file, in full packs. Freeing any record with a key copies that
+	// whole file, so it must fit in the disk's reserve.
 	keyPacks = 2
 	// rewritePacks is how many full packs one rewrite copies.
 	rewritePacks = 4
@@ -59,7 +60,7 @@ type planner struct {
 	isDone   bool
 }
 
-// offerAll has the priorities of all tasks.
+// offerAll offers all tasks that are due, in the order of their priority. The leader runs the first that it can.
 func (p *planner) offerAll(ctx context.Context) {
 	v := p.view
 	divisor := p.rewriteDivisor()
@@ -79,7 +80,8 @@ func (p *planner) offerAll(ctx context.Context) {
 		return
 	}
 
-	// Steady retention can make rewrites due as fast as they end, and a pass can take hours. An erasure waits for neither.
+	// The tasks of an erasure go first. Otherwise they could wait for hours behind a pass, or for ever behind the
+	// rewrites that steady retention keeps making due.
 	compaction := p.passTask(v, p.disk, p.space)
 	if min(p.purge.index, v.Urgent) > v.Purged && !p.disk.IsShort {
 		p.offerErasure(ctx, compaction)
@@ -141,7 +143,7 @@ func (p *planner) nextFlush() (_ *task, isBurst bool) {
 	return p.planFlush(p.view, p.disk)
 }
 
-// offerFlush accepts nil.
+// offerFlush fits a flush to the free space, and offers it. It does nothing if t is nil.
 func (p *planner) offerFlush(ctx context.Context, t *task) {
 	if t == nil || p.isDone {
 		return
@@ -220,7 +222,8 @@ func (p *planner) offerIndexing() {
 		switch reserved := p.space().Free - p.space().Surplus; {
 		case isLost:
 		case w.awaited[run.Index.Number]:
-			// Retention frees nothing of the topic without these rows. The other half is for the pass and the rewrites.
+			// The topic's floor waits for a pass, which needs this index. So the task may use half of the reserve. The
+			// other half is left for the pass and the rewrites.
 			t.cost += max(reserved-p.disk.Reserve/2, 0)
 		default: // new rows must fit above the reserve, since they would never give it back
 			t.cost += reserved
@@ -232,8 +235,9 @@ func (p *planner) offerIndexing() {
 	}
 }
 
-// rewrite returns the task that replaces the packs of a run which are deleted enough, or await a purge.
-// A divisor of 0 selects only the packs of the purge.
+// rewrite returns a task that rewrites some packs of the run v.Runs[i], or nil if none needs it. It selects the packs
+// that the current purge awaits, and those of which at least 1/divisor is deleted. A divisor of 0 selects only the
+// packs of the purge.
 func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget func() int64) *task {
 	run := &v.Runs[i]
 	gains := make(map[manifest.Number]int64)
@@ -263,7 +267,9 @@ func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget
 	return t
 }
 
-// cheapest chooses among the packs that would gain some bytes. It copies at most budget bytes, but at least one pack unless that is 0.
+// cheapest chooses which packs to rewrite, among those in gains, which says how many bytes each would free. It prefers
+// the packs with the least to copy, and returns how many bytes that is in all. It stays within the budget, except that
+// any budget above 0 allows one pack.
 func cheapest(run *manifest.Run, gains map[manifest.Number]int64, budget func() int64) (packs []manifest.File, cost int64) {
 	kept := func(f manifest.File) int64 { return f.Size - gains[f.Number] }
 	for _, f := range slices.SortedFunc(slices.Values(run.Packs), func(a, b manifest.File) int { return cmp.Compare(kept(a), kept(b)) }) {
@@ -280,7 +286,8 @@ func cheapest(run *manifest.Run, gains map[manifest.Number]int64, budget func() 
 	return packs, cost
 }
 
-// merges yields the merges that leave a majority well above its reserve. It calls common only if this node has the space for one.
+// merges yields the merges that would take at most half of the space above the reserve, on this node and on a majority.
+// common asks the voters, so merges calls it only if a merge fits on this node.
 func (l *leader) merges(v *catalog.View, own Space, common func() Space) iter.Seq[manifest.Runs] {
 	within := func(s Space) iter.Seq[manifest.Runs] {
 		return mergeable(v.Runs, min(runPacks*l.packBytes(), s.Surplus/2))

@@ -30,7 +30,8 @@ type pointRequest struct {
 // isReady accepts nil.
 func (r *pointRequest) isReady() bool { return r != nil && wait.IsClosed(r.ready) }
 
-// runs returns the runs of a prepared point, whose files the keeper spares. It accepts nil.
+// runs returns the runs of a restore point that is prepared, so that the keeper keeps their files. It returns nil if r
+// is nil, is not ready, or has failed.
 func (r *pointRequest) runs() manifest.Runs {
 	if !r.isReady() || r.err != nil {
 		return nil
@@ -38,7 +39,8 @@ func (r *pointRequest) runs() manifest.Runs {
 	return r.frozen.Manifest.Runs
 }
 
-// requestPoint asks for a restore point once it is due, and the files of that moment are uploaded.
+// requestPoint asks the leader's tasks to prepare a restore point when one is due. It first waits until the files that
+// existed at that moment are uploaded.
 func (u *uploader) requestPoint() {
 	v := u.Catalog.View()
 	isTime := time.Since(u.pointAt) >= u.Bucket.PointInterval || u.isSaving.Load()
@@ -81,7 +83,8 @@ func (u *uploader) endRequest() {
 	u.request = nil
 }
 
-// preparePoint works towards a requested restore point, and reports whether it has taken the step.
+// preparePoint freezes the state for a requested restore point, and packs the log up to there. It returns true if it
+// has done so, or has failed. It returns false if there is no request, or ordinary flushes must go first.
 func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []string) bool {
 	r := l.point.Load()
 	if r == nil || r.isReady() || r.term != l.last.Term {
@@ -110,8 +113,9 @@ func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []str
 	return true
 }
 
-// flushFrozen packs the log up to the end of a state, by that state's rules (B2). No other task runs meanwhile. The caller
-// has held a view since before that state.
+// flushFrozen packs the log up to the end of a frozen state. It keeps every record that this state retains, even one
+// that was deleted since, so that the restore point is whole (B2). No other task runs meanwhile. The caller must have
+// taken a hold before it froze the state.
 func (l *leader) flushFrozen(ctx context.Context, f *machine.Frozen, voters []string) error {
 	for v := l.Catalog.View(); max(v.Packed, f.LogFloor) < f.Next; v = l.Catalog.View() {
 		t := &task{kind: kindFlush, to: f.Next, frozen: f, isUrgent: true}
@@ -129,7 +133,8 @@ func (l *leader) flushFrozen(ctx context.Context, f *machine.Frozen, voters []st
 	return nil
 }
 
-// checkObjects refuses a point with a bad object that this node is about to repair, or that the head's point does without (B2).
+// checkObjects returns an error if a new restore point should wait because one of its objects may be bad (B2). It
+// should if this node can repair the object, or if the previous point does not need it, and so is still whole.
 func (u *uploader) checkObjects(ctx context.Context, m *manifest.Manifest) error {
 	suspects := u.packs.Suspects()
 	shared := m.Last

@@ -14,9 +14,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// A small topic lies in one pack of every run, so a purge can be costly. After each, the leader gathers further deletions
-// of topics for purgeSpacing times as long as its tasks ran, and at least for minPurgePause. Erasures wait only as long as it took,
-// within bounds. Without that pause, continuous erasures would leave no time for merges.
+// A purge can be costly, since even a small topic lies in one pack of every run. So the leader pauses between purges,
+// and the next one covers all requests that have arrived meanwhile.
+//
+// A deleted topic waits purgeSpacing times as long as the last purge's tasks ran, and at least minPurgePause. An
+// erasure waits as long as the last purge took, but between minErasePause and minPurgePause. Without that pause,
+// continuous erasures would leave no time for merges.
 const (
 	minErasePause = tickInterval / 2
 	purgeSpacing  = 10
@@ -27,7 +30,8 @@ const (
 // a purge. Without the wait, that would take two rounds, the pause between them, and two checkpoints on each node.
 const gatherTime = 100 * time.Millisecond
 
-// purgeRound is the leader's progress towards one request. Later requests do not prolong it.
+// purgeRound is the leader's progress in one purge, which removes all records that were erased or deleted up to one
+// entry. Later requests wait for the next round, so a round always ends.
 type purgeRound struct {
 	index  uint64 // of the request
 	end    record.Position
@@ -40,7 +44,8 @@ type purgeRound struct {
 	isGathering          bool      // an erasure waits for nextUrgentAt
 }
 
-// advancePurge returns the index of a request that the runs of v satisfy, if the manifest does not say so yet.
+// advancePurge begins or continues a purge. Once no run of v has any of its records, it returns the index of the
+// purge's request, which the caller commits to the manifest. Otherwise it returns 0.
 func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	// Until the next swap is committed, one with an unknown outcome may still add a pack that v lacks.
 	if l.needsSwap {
@@ -53,7 +58,8 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 			return 0
 		}
 		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now(), passes: l.forcedPasses(v)}
-		// The passes may stem from later requests, and compaction sees their tombstones only once those are packed.
+		// The awaited passes may belong to later erasures than the one in v. A pass sees their tombstones only in
+		// packs, so the flush must reach those too.
 		if len(r.passes) > 0 {
 			r.end = max(r.end, l.Catalog.View().RequestedAt)
 		}
@@ -78,7 +84,8 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	isDone := v.LogFloor() >= r.end && len(r.passes) == 0
 	for f := range v.Runs.Files {
 		_, isDirty := r.dirty[f.Number]
-		// A pack from after the request lacks its records. Rewriting it for later deletions would prolong the round.
+		// A pack that was planned after the request cannot have the purged records. It may have records that were
+		// deleted later, but rewriting it for those would prolong the round.
 		if f.Planned >= r.index {
 			delete(r.dirty, f.Number)
 		} else if isDirty {
@@ -115,8 +122,8 @@ func (l *leader) isPurgeDue(v *catalog.View) bool {
 	return isErasure || !time.Now().Before(l.purge.nextAt) || l.Node.Disk().IsShort
 }
 
-// AwaitHidden waits up to a second until the members that respond have applied an erasure. That takes no position, so a
-// session cannot make a follower wait for it.
+// AwaitHidden waits up to a second until the members that respond have applied an erasure, and so hide its records. A
+// client's session cannot ensure that: it goes by positions, and an erasure takes none.
 func (p *Packer) AwaitHidden(ctx context.Context, erasure uint64) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -17,7 +17,7 @@ type awaitedPass struct {
 	cutoff  time.Time     // with a compaction_lag, the records below through were appended before it; zero until that is checked
 }
 
-// forcedPasses returns the passes that erasures ask for, by topic.
+// forcedPasses returns the compactions that erasures of keys have asked for, and that are not finished, by topic.
 func (l *leader) forcedPasses(v *catalog.View) map[uint64]*awaitedPass {
 	passes := make(map[uint64]*awaitedPass)
 	for _, id := range l.Catalog.KeyedTopics() {
@@ -25,8 +25,9 @@ func (l *leader) forcedPasses(v *catalog.View) map[uint64]*awaitedPass {
 		if k.IsCleanTo(k.Due) {
 			continue
 		}
-		// A lag keeps a topic below Keys.Due long after its purge. Without this check, each purge of the next 30 days would
-		// wait for a pass over a topic with a lag of 30 days.
+		// With a compaction_lag, a topic's clean offset stays below Keys.Due long after the erasure's purge has ended.
+		// So only a new erasure counts. Otherwise, with a lag of 30 days, each purge in the next 30 days would wait for
+		// a pass over this topic.
 		if l.Catalog.MayHaveErasureAfter(id, v.Purged) {
 			passes[id] = &awaitedPass{through: k.Due}
 		}
@@ -44,8 +45,9 @@ func (l *leader) isPassOver(id uint64, awaited *awaitedPass) bool {
 	if t.Config.CompactionLag == 0 {
 		return t.Keys.IsCleanTo(awaited.through)
 	}
-	// The first cutoff counts, or a busy topic would always have further records for the purge. A raised lag or a clock in
-	// doubt gives an earlier one, and no pass would reach the former offset for a long time.
+	// Keep the cutoff of the first call. With a moving one, more records of a busy topic would keep becoming old
+	// enough, and the purge would never end. But take an earlier cutoff, as after a raised lag or with a clock in
+	// doubt, since no pass could reach the former offset for a long time.
 	cutoff := l.Guarded.Read().Cutoff(t.Config.CompactionLag)
 	if awaited.cutoff.IsZero() || cutoff.Before(awaited.cutoff) {
 		aged, err := l.firstAfter(&t, cutoff)
@@ -102,8 +104,8 @@ func isIndexed(v *catalog.View, t *catalog.Topic) bool {
 // isPurgePass reports whether the current pass is that of a purge.
 func (w *keyWork) isPurgePass() bool { return w.paused != nil }
 
-// interruptWith pauses the current pass, if any, until next has ended. The topics of next leave it: it would take their
-// progress back, which the state machine refuses.
+// interruptWith pauses the current pass, if any, until next has ended. It removes the topics of next from the paused
+// pass. That pass would later try to lower their clean offsets, which the state machine refuses.
 func (w *keyWork) interruptWith(next pass) {
 	isTaken := make(map[uint64]bool)
 	for _, t := range next.topics {

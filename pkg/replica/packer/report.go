@@ -37,7 +37,8 @@ type costlyReport struct {
 	expires time.Time
 }
 
-// Report does not wait for the disk. With a long history it is reused, for a second per 10,000 runs.
+// Report returns the current figures, and does not wait for the disk. With many runs that is costly, so it reuses its
+// last result for one second per 10,000 runs.
 func (p *Packer) Report() Report {
 	if last := p.lastReport.Load(); last != nil && time.Now().Before(last.expires) {
 		return last.Report
@@ -87,7 +88,7 @@ type reporter struct {
 	isBehind   bool   // the log has a message about a backlog, and none about its end
 }
 
-// step takes at most a fiftieth of a core.
+// step updates the topics' sizes and logs progress. It then pauses, so that it takes at most a fiftieth of a core.
 func (r *reporter) step(ctx context.Context) bool {
 	began := time.Now()
 	if u := r.Usage(); u != r.measured {

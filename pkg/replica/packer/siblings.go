@@ -9,8 +9,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
-// areSiblingsIndexed reports whether the key files have the records of the other partitions of t. Until then, a pass could
-// remove a tombstone that hides one of them (K4).
+// areSiblingsIndexed reports whether the key files cover the other partitions of t's topic. Until they do, a pass
+// cannot see that a deleted key has an older record in another partition. It could remove the tombstone, and the older
+// record would become the key's value again (K4).
 func (l *leader) areSiblingsIndexed(v *catalog.View, t *catalog.Topic) bool {
 	isOlderThanKeys := func(r manifest.Run) bool { return r.Index.Planned < t.Keys.Since }
 	if !t.HasPartitionedKeys() || t.Keys.TombstoneEnd == 0 || !slices.ContainsFunc(v.Runs, isOlderThanKeys) {
@@ -22,7 +23,7 @@ func (l *leader) areSiblingsIndexed(v *catalog.View, t *catalog.Topic) bool {
 	})
 }
 
-// noteHiding takes the Hiding of a pack.Removal.
+// noteHiding marks the topics that had to keep an expired tombstone, as listed in pack.Removal.Hiding.
 func (p *pass) noteHiding(ids []uint64) {
 	for i := range p.topics {
 		if slices.Contains(ids, p.topics[i].id) {
@@ -31,7 +32,9 @@ func (p *pass) noteHiding(ids []uint64) {
 	}
 }
 
-// rest spares a topic further passes while its only tombstones hide records, and nothing has removed any of those.
+// rest suspends the passes that would only remove a topic's expired tombstones, after a pass had to keep them because
+// they hide records of other partitions. Another pass would have the same result. The rest ends when progressOf
+// changes, as those records may then be gone, or at the time until.
 type rest struct {
 	progress uint64
 	until    time.Time
@@ -47,7 +50,7 @@ func (l *leader) isResting(v *catalog.View, t *catalog.Topic) bool {
 	return time.Now().Before(r.until) && r.progress == l.progressOf(v, t)
 }
 
-// noteRests follows the end of a pass.
+// noteRests begins a rest for each topic that has kept a hiding tombstone in the pass that has just ended.
 func (w *keyWork) noteRests() {
 	if w.rests == nil {
 		w.rests = make(map[uint64]rest)

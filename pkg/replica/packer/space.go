@@ -50,7 +50,8 @@ func (p *Packer) Shortage() Shortage {
 	return Shortage{}
 }
 
-// commonSpace returns the space that this node and a majority of the voters have. If too few respond, the task reports why.
+// commonSpace returns the space that both this node and a majority of the voters have. If too few voters respond, it
+// returns this node's own. The task then fails at its confirmation, with the reason.
 func (p *Packer) commonSpace(ctx context.Context, voters []string, own Space) Space {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -110,8 +111,9 @@ func (e lackError) Error() string {
 	return "the packs need " + syntax.CompactSize(uint64(e)) + " more free space in data_dir"
 }
 
-// sizeFlush ends a flush with its first segment if space is scarce, and gives it the cost of that whole segment. Packing a part
-// would free nothing, and take the space that a later deletion needs.
+// sizeFlush fits a flush to scarce space: it shortens the flush to one segment, and sets its cost to the packed size of
+// that whole segment. So a flush begins only if it can free the segment. Packing half of one would free nothing, and
+// use space that a later deletion needs.
 func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space Space) {
 	var keys int64 // small records take less space than their rows
 	if len(l.Catalog.KeyedTopics()) > 0 {
@@ -149,7 +151,8 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	}
 }
 
-// trial is the result of a flush that wrote nothing. Only compressing records tells their stored size.
+// trial is the result of a flush that compressed its records but wrote no file. That is the only way to learn how much
+// space the real flush needs.
 type trial struct {
 	from, to record.Position
 	applied  uint64

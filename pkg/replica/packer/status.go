@@ -17,7 +17,8 @@ import (
 // statusTimeout is how long a member may take to report its status.
 const statusTimeout = 2 * time.Second
 
-// Status returns this node's status. It does not count on the bucket for the bad files.
+// Status returns this node's status. An evicted pack does not count as missing, unless bad lists it: the caller has
+// found those objects missing or corrupt.
 func (p *Packer) Status(bad ...manifest.Number) Status {
 	v := p.Catalog.View()
 	s := Status{Last: v.Last, Purged: p.purged.Load(), Erased: v.Urgent, Space: p.Node.Disk().Space, hasBucket: p.Bucket.Store != nil}
@@ -73,8 +74,8 @@ func (p *Packer) askAll(ctx context.Context, ids []string, req *request) map[str
 	return statuses
 }
 
-// A busy cluster has always just written a file. So CheckVoters, which stops packing, waits up to catchUpPause for nodes that
-// lack at most nearlyDone files.
+// In a busy cluster, some node nearly always lacks the newest files. So CheckVoters waits up to catchUpPause for nodes
+// that lack at most nearlyDone files. The wait is short because no swap is committed meanwhile.
 const (
 	catchUpPause = 3 * time.Second
 	nearlyDone   = 8

@@ -16,8 +16,11 @@ const maxDeletes = 10_000
 
 func numberOf(p bucket.Point) manifest.Number { return manifest.Number{Term: p.Term, Counter: p.Index} }
 
-// noteHead starts the delay of new points. Clocks can be wrong and writes late, so their times count only after an election,
-// and for at most half of the delay.
+// noteHead remembers a head, and since when it has shown each restore point. delete_delay counts from then.
+//
+// For a point that this leader sees appear, that is now. For the points in the first head of a term, it uses their
+// stored times, so that an election does not restart the delay. Those count for at most half of the delay, since a
+// clock may have been wrong, or the write late.
 func (u *uploader) noteHead(head bucket.Head) {
 	shownAt := make(map[manifest.Number]time.Time)
 	for _, p := range head.Points {
@@ -35,7 +38,8 @@ func (u *uploader) noteHead(head bucket.Head) {
 	u.hasReadHead = true
 }
 
-// settledPoint returns the newest point that the head has shown for the delay, or the zero point.
+// settledPoint returns the newest restore point that the head has shown for delete_delay, or the zero point. A restore
+// that began within that time uses this point or a later one, so objects that only earlier points need may go.
 func (u *uploader) settledPoint() bucket.Point {
 	for _, p := range slices.Backward(u.head.Points) {
 		// Without the delay, objects would disappear under a running restore (B4). During a conflict, the other writer
@@ -111,7 +115,8 @@ func (u *uploader) isBackupAwaited(ctx context.Context) bool {
 	return false
 }
 
-// checkPoint verifies the parts of an idle cluster's restore point, which nothing else would replace.
+// checkPoint verifies the manifest and the state of the newest restore point, if the cluster is idle. A busy cluster
+// soon writes another point, but an idle one would keep a corrupt point for ever.
 func (u *uploader) checkPoint(ctx context.Context) error {
 	if len(u.head.Points) == 0 || u.Node.HasChanged() {
 		return nil
@@ -127,7 +132,8 @@ func (u *uploader) checkPoint(ctx context.Context) error {
 	return u.commit(ctx, func(b *manifest.Bucket) { b.PointIndex, b.PointAt = 0, 0 })
 }
 
-// list returns obsolete objects, and suspects the uploaded files of the current manifest that it has not seen.
+// list returns the names of the obsolete objects in the bucket. It also marks a file as suspect if the current manifest
+// counts it as uploaded, but the listing lacks it or has another size.
 func (u *uploader) list(ctx context.Context, current, settled *manifest.Manifest, point manifest.Number) (obsolete []string, _ error) {
 	needed := make(map[manifest.Number]string)
 	seen := make(map[manifest.Number]int64)

@@ -14,15 +14,17 @@ import (
 const (
 	// maxDelay is the longest wait of a batch. A proxy gives up on a leader that is silent for three seconds.
 	maxDelay = time.Second
-	// maxCredit is how much unused time later batches may make up for. Timers are too coarse for each small one to wait.
+	// maxCredit is how far producers may catch up after sending less than their rate. Timers are too coarse to delay
+	// each small batch exactly, so later batches make up for a wait that was too long.
 	maxCredit = 20 * time.Millisecond
 	// minShare is the part of packing's rate that producers always get.
 	minShare = 0.25
-	// fillTime is how soon producers may always fill the free space, however long the backlog is.
+	// Producers always get enough extra rate to fill the free space within fillTime, however long the backlog is.
 	fillTime = 5 * time.Minute
 	// flushPatience is how long after the last flush packing counts as stuck. It allows for a merge in between.
 	flushPatience = 2 * time.Minute
-	// decay is the weight that earlier flushes keep at each new one. They must cover a merge, which comes every 16.
+	// decay is the weight that earlier flushes keep in the measured rate at each new flush. The average must be long
+	// enough to include a merge, which comes after every 16 flushes.
 	decay = 0.9
 	// warningInterval spaces the warnings, since a limit can begin and end with each flush.
 	warningInterval = time.Minute
@@ -45,8 +47,12 @@ type throttle struct {
 	paidAt time.Time // when the rate has covered the admitted bytes; guarded by mu
 }
 
-// allowedRate returns the producers' bytes a second, or 0 for no limit. It falls without a step as the overdue part of the
-// log outgrows the free space, and reaches the rate of packing at about twice that space.
+// allowedRate returns how many bytes a second producers may append, or 0 for no limit. overdue is the part of the log
+// that should already be packed, and free is the space above the reserve.
+//
+// The limit falls smoothly as overdue outgrows free. With 10 GiB free, there is no limit up to 10 GiB overdue.
+// Producers get twice the rate of packing at 15 GiB, the same rate at 20 GiB, and a quarter from 50 GiB on, each plus
+// free/fillTime.
 func allowedRate(packingRate float64, overdue, free int64) int64 {
 	free = max(free, 0)
 	if overdue <= free {
@@ -124,7 +130,8 @@ func (l *leader) noteFlush(before *catalog.View, began time.Time, err error) {
 	if last == nil {
 		last = &progress{flushedAt: began}
 	}
-	// The size of the output would not do: passing deleted records shortens the log too.
+	// Measure how much of the log the flush has covered, and not the size of its output. A flush over deleted records
+	// writes little, but shortens the log just as much.
 	from := before.LogFloor()
 	share := float64(l.Catalog.View().LogFloor()-from) / float64(l.Catalog.NextPosition()-from)
 	l.throttle.progress.Store(&progress{

@@ -118,7 +118,8 @@ func (u *uploader) work(ctx context.Context) (again bool, _ error) {
 			return false, err
 		}
 	}
-	// The view comes first: one from after a point's flush could take Uploaded past files that only the point still needs.
+	// Take the view before looking at the request. A view from after the point's flushes may already lack files that
+	// only the point needs. Uploading by that view would raise Uploaded past them, and they would never be uploaded.
 	v := u.Catalog.View()
 	if u.request.isReady() {
 		err := u.publish(ctx)
@@ -142,7 +143,8 @@ func (u *uploader) work(ctx context.Context) (again bool, _ error) {
 	return again, nil
 }
 
-// commit changes the replicated state. An earlier commit of unknown outcome precedes it in the log, and nothing relies on that one.
+// commit changes the bucket's replicated state. If an earlier commit had an unknown outcome, this one follows it in the
+// log and overwrites it. That is safe, since nothing was done on the strength of the earlier one.
 func (u *uploader) commit(ctx context.Context, change func(*manifest.Bucket)) error {
 	b := u.Catalog.View().Bucket
 	b.Term = u.term
