@@ -20,10 +20,10 @@ func (r *Replica) ObserveRest(ctx context.Context) atrest.Observation {
 	before := e.restingState()
 	loops := e.packer.Loops()
 	maps.Copy(loops, e.retention.Loops())
-	o.Busy = loops.Await(ctx)
-	if o.Busy == "" && e.store.Log().Stats().GoingBytes > 0 {
-		o.Busy = "removing segments"
+	if before.view.LogFloor() > 0 { // until then the log keeps its start, and the packer does not wake the maintainer
+		loops["shortening the log"] = &e.maintainer.Rounds
 	}
+	o.Busy = loops.Await(ctx)
 	o.To = e.fsm.applied.Load()
 	o.IsLeader = before.isLeader
 	if o.Busy == "" && e.restingState() != before {
