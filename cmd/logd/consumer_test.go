@@ -244,6 +244,7 @@ func TestAQuestionStaysOutOfTheJSON(t *testing.T) {
 }
 
 func TestTheLargestRecordCanBeRedrivenRepeatedly(t *testing.T) {
+	t.Parallel()
 	ctx, c := t.Context(), clustertest.Dial(t, clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 }))
 	topic := c.Topic(strings.Repeat("t", record.MaxTopicName-len(record.DeadSuffix)))
 	queue := topic.Queue(strings.Repeat("q", record.MaxTopicName))

@@ -35,6 +35,7 @@ func waitClusterReady(t *testing.T, c *devcluster.Cluster) {
 
 // Each key has its documented effect, and the commands work against the running cluster.
 func TestDevConsole(t *testing.T) {
+	t.Parallel()
 	c, err := devcluster.Start(devOptions(t))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()

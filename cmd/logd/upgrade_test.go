@@ -15,6 +15,7 @@ import (
 )
 
 func TestUpgradeFindsADevCluster(t *testing.T) {
+	t.Parallel()
 	opt := devOptions(t)
 	opt.Dir, opt.Nodes = t.TempDir(), 1
 	c, err := devcluster.Start(opt)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -340,6 +341,7 @@ func TestDigestRefusesAnotherTopic(t *testing.T) {
 }
 
 func TestMemoryGrowsWithNeitherRecordsNorMismatches(t *testing.T) {
+	testutil.Heavy(t)
 	const n = 100_000
 	heap := func() int64 {
 		var m runtime.MemStats

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/authz"
 )
 
@@ -191,6 +192,7 @@ func TestAnotherModel(t *testing.T) {
 
 // The index decides as casbin would.
 func TestTheIndexDecidesAsTheModel(t *testing.T) {
+	testutil.Heavy(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	name := func() string { return string(rune('a' + rnd.IntN(8))) }
 	allowed := 0

@@ -24,6 +24,7 @@ func seedCount() uint64 {
 // Whichever nodes die and whichever messages are lost, one uuid is never bootstrapped with two different lists of
 // servers. Once all nodes are up and can reach each other, they form a cluster.
 func TestNeverTwoClusters(t *testing.T) {
+	testutil.Heavy(t)
 	seeds := seedCount()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", n), func(t *testing.T) {
@@ -89,6 +90,7 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 
 // The simulation finds the planted bugs that would put one server in two clusters.
 func TestPlantedBugsAreFound(t *testing.T) {
+	testutil.Heavy(t)
 	const maxSeeds = 400
 	for name, b := range map[string]bug{
 		"a crash loses the promise":                 losesPromise,

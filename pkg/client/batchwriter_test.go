@@ -96,6 +96,7 @@ func requireNumbers(t *testing.T, topic *client.Topic, n uint64, acked client.Ac
 }
 
 func TestAProducerSendsBatches(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes = 1
 		o.Configure = func(n *config.Node) { n.Log.MaxRecordSize = 200 }

@@ -67,6 +67,7 @@ func appendValues(t testing.TB, c *client.Client, topic string, count, size int)
 }
 
 func TestBatchesCarryWhatSingleResponsesDo(t *testing.T) {
+	t.Parallel()
 	w := startKeyWorld(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -106,6 +106,7 @@ func (d *deadQueue) refuse(refused string, err error) {
 }
 
 func TestRedriveDead(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
 	run := func(name string, n int, test func(*deadQueue)) {
 		t.Run(name, func(t *testing.T) { test(newDeadQueue(t, cluster, strings.ReplaceAll(name, " ", "-"), n)) })

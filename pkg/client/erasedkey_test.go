@@ -15,6 +15,7 @@ import (
 )
 
 func TestIfNewestDoesNotBringBackAnErasedValue(t *testing.T) {
+	t.Parallel()
 	c := clustertest.Dial(t, clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 }))
 	ctx := testutil.Context(t, 2*time.Minute)
 	topic := c.Topic("t")

@@ -16,6 +16,7 @@ import (
 )
 
 func TestKeysInACluster(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t)
 	c := clustertest.Dial(t, cluster)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -85,6 +85,7 @@ func sameRecords(a, b []*logv1.Record) bool {
 }
 
 func TestReadsByKey(t *testing.T) {
+	t.Parallel()
 	w := startKeyWorld(t)
 	for name, test := range map[string]func(keyWorld){
 		"the index agrees with scans": testTheIndexAgreesWithScans,

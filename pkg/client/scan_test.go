@@ -14,6 +14,7 @@ import (
 )
 
 func TestScanOfImportedHistory(t *testing.T) {
+	t.Parallel()
 	c := clustertest.Dial(t, clustertest.Start(t))
 	year := func(y int) time.Time { return time.Date(y, 1, 1, 0, 0, 0, 0, time.UTC) }
 	for _, topic := range []*client.Topic{c.Topic("history"), c.Log()} {

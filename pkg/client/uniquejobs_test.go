@@ -13,6 +13,7 @@ import (
 )
 
 func TestOldJobsLeaveTheirKeysAlone(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
 	c, err := client.Dial(cluster.Proxy(), nil)
 	require.NoError(t, err)

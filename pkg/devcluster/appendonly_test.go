@@ -25,6 +25,7 @@ func copiesFor(topic string, n int, r *logv1.Record) *logv1.ProduceBatchRequest 
 }
 
 func TestAppendOnlyTopicsBehindAProxy(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
 	c := clustertest.Dial(t, cluster)
 	conn := testutil.Dial(t, cluster.Proxy(), nil)
