@@ -132,7 +132,7 @@ func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, 
 			if len(page) > 0 || err != nil {
 				return page, err
 			}
-			continue // it has passed only holes
+			continue // it has only found the offset, or passed holes
 		}
 		fillErr := r.fill(maxBytes)
 		view := r.c.View()
@@ -258,6 +258,15 @@ func (r *Reader) add(t Topic, isFirst bool) {
 	}
 }
 
+// locate finds the first offset of a partition that begins at a position.
+func (r *Reader) locate(p *readPartition) error {
+	if err := r.merge.locate(p.mergedPartition); err != nil {
+		return err
+	}
+	r.noteStart(p)
+	return nil
+}
+
 // noteStart follows the search for a partition's first offset. A resumed reader may not yet have reached the start that the
 // query gives the partition.
 func (r *Reader) noteStart(p *readPartition) {
@@ -275,17 +284,18 @@ func (r *Reader) noteStart(p *readPartition) {
 // soleSource returns the only partition with unread records, if a forward reader has exactly one. There is nothing to merge then.
 func (r *Reader) soleSource() *readPartition {
 	m := r.merge
-	if m.isBackward || m.waiting.Len() != 1 || m.pool.Len() > 0 || r.resumed != nil {
+	if m.isBackward || m.waiting.Len() != 1 || m.pool.Len() > 0 {
 		return nil
 	}
-	if p, _ := m.waiting.Min(); p.isLocated {
-		return r.partitions[p.number]
-	}
-	return nil
+	p, _ := m.waiting.Min()
+	return r.partitions[p.number]
 }
 
 // readDirectly reads a page from one partition into the caller's memory, without a copy.
 func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
+	if !p.isLocated {
+		return nil, r.locate(p)
+	}
 	batches, err := r.c.ReadFrom(p.Topic, p.offset, maxBytes, buffer)
 	if err != nil {
 		return nil, r.explain(p.mergedPartition, err)
@@ -329,8 +339,13 @@ func (r *Reader) fill(maxBytes int) error {
 	}()
 	for m.frontier() < bound && len(pending) < parallelReads {
 		p, _ := m.waiting.Min()
-		wasLocated := p.isLocated
-		switch err := m.step(p, stepBytes, bound); {
+		var err error
+		if p.isLocated {
+			err = m.step(p, stepBytes, bound)
+		} else {
+			err = r.locate(r.partitions[p.number])
+		}
+		switch {
 		case pack.IsPending(err):
 			// Go on with the other partitions, so that the requests to the bucket run in parallel.
 			pendingErr = cmp.Or(pendingErr, err)
@@ -339,8 +354,6 @@ func (r *Reader) fill(maxBytes int) error {
 			continue
 		case err != nil:
 			return r.explain(p, err)
-		case !wasLocated:
-			r.noteStart(r.partitions[p.number])
 		}
 		bound = min(bound, m.shrinkPool(maxBytes))
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/url"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -287,8 +288,11 @@ func (s *store) spread(batches, recordsInBatch, recordBytes int) {
 
 // readAll checks that a reader gets each position once and in order, and calls each after every page. It returns the count.
 func (s *store) readAll(q catalog.Query, maxBytes int, isResumed bool, each func(*catalog.Reader)) (count record.Position) {
-	memory := make([]byte, 0, 2*maxBytes+1<<20)
-	buffer := func(n int) []byte { return memory[:n] }
+	var memory []byte
+	buffer := func(n int) []byte {
+		memory = slices.Grow(memory[:0], n)
+		return memory[:n]
+	}
 	for r := s.reader(q); ; {
 		page, err := pack.Await(s.t.Context(), 10*pack.MaxWait, func() ([]catalog.PartitionBatch, error) { return r.Read(maxBytes, buffer) })
 		require.NoError(s.t, err)
