@@ -117,8 +117,9 @@ func (r *Reader) Bookmark() string {
 	return r.bookmark.encode(&r.query)
 }
 
-// Read returns the next batches: as many as fit in maxBytes, but at least one. It returns none at the end of the topic, and
-// does not wait for more. The buffer function may provide the memory, as in Catalog.Read.
+// Read returns the next batches: at least one, and otherwise at most maxBytes. A page may be short, as where the packs end.
+// Read returns none only at the end of the topic, and does not wait for more.
+// The buffer function may provide the memory, as in Catalog.Read.
 //
 // Besides the errors above, it returns those of Catalog.Read, and ErrNotFound once the topic is deleted. After an error, Read
 // may be called again, and skips nothing. It keeps what it has read so far, so with pack.NoWait it gets further each time.

@@ -117,7 +117,7 @@ func TestAResumedReaderLearnsOfAnExpiredTombstone(t *testing.T) {
 	s.putOneIn(0)
 	late := s.reader(whole(false))
 	require.Equal(t, "1:2", s.next(late, 0))
-	require.Equal(t, "0:0 0:1", s.next(s.resume(whole(false), late), 1<<20))
+	require.Equal(t, "0:0", s.next(s.resume(whole(false), late), 0))
 }
 
 // A page that waits for the bucket keeps the records of other partitions in memory.
