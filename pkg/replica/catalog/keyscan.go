@@ -54,6 +54,8 @@ type keyScan struct {
 	key    []byte
 	until  time.Time
 	memory []byte
+	// backwardEnd is the offset at which a backward scan of one partition began. It is 0 in a scan of all.
+	backwardEnd record.Offset
 }
 
 func (s *keyScan) isSpent() bool { return s.Scanned >= keyScanBytes || time.Now().After(s.until) }
@@ -124,6 +126,7 @@ func (s *keyScan) backward() *merge {
 
 // backwardIn is backward for the offsets [lowest, end) of s.Topic.
 func (s *keyScan) backwardIn(lowest, end record.Offset) (*merge, *mergedPartition) {
+	s.backwardEnd = end
 	m := s.backward()
 	p := m.addAtOffset(s.Topic, end, s.Topic.PositionAfter)
 	p.lowest = lowest
@@ -147,6 +150,11 @@ func (s *keyScan) search(m *merge, take func(pooledBatch) bool) (isUnfinished bo
 			return false, nil
 		}
 		hasProgress := p.head > start
+		if s.backwardEnd > 0 {
+			// The client continues by offset. The head can rise without that moving, as when an index shows where an evicted
+			// record lies.
+			hasProgress = p.offset < s.backwardEnd
+		}
 		if hasProgress && s.isSpent() {
 			return true, nil
 		}

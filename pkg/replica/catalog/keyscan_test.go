@@ -1,6 +1,7 @@
 package catalog_test
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -47,6 +48,29 @@ func (s *store) scanHistory(key string, pageSize int) (found []record.Position) 
 		require.Less(s.t, page.Next, q.Until)
 		q.Until = page.Next
 	}
+}
+
+// A call that returned its own start would be repeated at once, and the client would spin until the bucket responds.
+func TestAResumedScanWaitsForTheBucket(t *testing.T) {
+	s := openStore(t, record.TopicConfig{Partitions: 1})
+	s.putOneIn(0, 0)
+	s.flush()
+	s.evict()
+	s.putOneIn(0)
+	release := make(chan struct{})
+	defer close(release)
+	s.bucket.SetFault(func(_ context.Context, _, _ string, effect func() error) error {
+		<-release
+		return effect()
+	})
+	q := catalog.KeyQuery{Key: []byte("absent"), OnlyNewest: true, Patience: pack.NoWait}
+	page, err := s.ReadOrScanKey(s.partition(0).ID, q)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, page.ScanBefore)
+
+	q.ScanBefore = page.ScanBefore
+	_, err = s.ReadOrScanKey(s.partition(0).ID, q)
+	require.True(t, pack.IsPending(err), "%v", err)
 }
 
 // A topic without keys has no index, so a read by key scans it backwards.

@@ -179,6 +179,9 @@ func (r *Reader) lookUp() error {
 		case p.ID != t.ID:
 			return ErrNotFound
 		default:
+			if t.Floor != p.Floor {
+				r.merge.emptyPool() // the pool may have records that are deleted by now
+			}
 			p.Topic = t
 			p.lowestClean = min(p.lowestClean, t.Keys.Clean)
 			r.merge.move(p.mergedPartition, p.offset, p.head) // it may have new records

@@ -148,6 +148,30 @@ func TestARecordThatIsErasedDuringAPageComesAsAPlaceholder(t *testing.T) {
 	}
 }
 
+func TestARecordThatIsTrimmedDuringAPageIsNotReturned(t *testing.T) {
+	s := openStore(t, record.TopicConfig{Partitions: 2})
+	s.putOneIn(0)
+	s.flush()
+	s.evict()
+	s.putOneIn(1)
+	release := make(chan struct{})
+	s.bucket.SetFault(func(_ context.Context, _, _ string, effect func() error) error {
+		<-release
+		return effect()
+	})
+	r := s.reader(whole(false))
+	_, err := r.Read(1<<20, allocate)
+	close(release)
+	require.True(t, pack.IsPending(err), "%v", err)
+	s.trim(1, 1)
+	for err = nil; err == nil; {
+		var page []catalog.PartitionBatch
+		page, err = s.page(r, 1<<20)
+		require.True(t, err != nil || len(page) == 1 && page[0].Partition == 0, "%v", page)
+	}
+	require.ErrorIs(t, err, catalog.ErrRecordsMissed)
+}
+
 func TestAnUnreadablePartitionStopsAReader(t *testing.T) {
 	s := openStore(t, record.TopicConfig{Partitions: 2})
 	s.putOneIn(0)
