@@ -113,7 +113,8 @@ func (i Info) Err() error {
 		if field != "" {
 			why = strings.TrimPrefix(why, field+": ")
 		}
-		return Invalid{Field: field, Why: why, IsTooLarge: i.Metadata[KeyTooLarge] != ""}
+		largeBytes, _ := i.Uint(KeyLargeBytes)
+		return Invalid{Field: field, Why: why, IsTooLarge: i.Metadata[KeyTooLarge] != "", LargeBytes: int(largeBytes)}
 	case ReasonRequestIDReused:
 		off, known := i.Uint(KeyOffset)
 		return RequestIDReused{Offset: off, UnderWay: !known}

@@ -185,6 +185,9 @@ type Invalid struct {
 	Field, Why string
 	// IsTooLarge is true if a record exceeds the size limit. Nodes and proxies of v0.3.0 do not set it.
 	IsTooLarge bool
+	// LargeBytes is set if a node refuses to send a record above 1 MiB to a proxy. It is the size of the response's records.
+	// The proxy reserves that memory and asks again, so only the clients of an older proxy see the error.
+	LargeBytes int
 }
 
 func (e Invalid) Error() string {
@@ -199,6 +202,9 @@ func (e Invalid) GRPCStatus() *status.Status {
 	md := map[string]string{KeyField: e.Field}
 	if e.IsTooLarge {
 		md[KeyTooLarge] = "true"
+	}
+	if e.LargeBytes > 0 {
+		md[KeyLargeBytes] = num(uint64(e.LargeBytes))
 	}
 	return build(codes.InvalidArgument, ReasonInvalid, e.Error(), md)
 }

@@ -59,6 +59,7 @@ const (
 	KeyEpoch        = "epoch"          // the producer's current epoch
 	KeyField        = "field"          // the request field that is wrong
 	KeyTooLarge     = "too_large"      // with INVALID: "true" if a record exceeds the size limit
+	KeyLargeBytes   = "large_bytes"    // with INVALID: the memory that a proxy needs for a record above 1 MiB
 	KeyRecordGrowth = "record_growth"  // with INVALID: a batch is too large because each record gains so many bytes
 	KeyRetryAfterMS = "retry_after_ms" // milliseconds
 	KeyLimit        = "limit"          // the name of the rate or other limit that the call has exceeded

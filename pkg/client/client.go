@@ -44,6 +44,9 @@ func (c *Client) redial(more ...grpc.DialOption) (*Client, error) {
 	return Dial(c.dialed.address, c.dialed.conf, slices.Concat(c.dialed.opts, more)...)
 }
 
+// maxResponseBytes replaces gRPC's limit of 4 MiB, at which a reader would stop before a large record of a Kafka client.
+const maxResponseBytes = 16 << 20
+
 // Target converts an address to a target for grpc.NewClient. The address is host:port, or a unix socket
 // as unix:///path or /path.
 func Target(address string) (string, error) {
@@ -80,6 +83,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 		grpc.WithUserAgent("logd-client"),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
 		// A server that restarts is back in a moment. By default, gRPC's pause between attempts grows to
 		// two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnectBackoff(), MinConnectTimeout: 20 * time.Second}),

@@ -31,6 +31,9 @@ type KafkaBatch struct {
 	// HasPredecessor says that the client's connection has an earlier batch of this producer, epoch and partition that has
 	// not succeeded.
 	HasPredecessor bool
+	// SentBytes is the size of the batch as the client has encoded and compressed it, or 0 if the proxy does not say.
+	// Only the leader needs it, so entries lack it.
+	SentBytes uint32
 	// Principal is the hash of the client's name. The leader sets it.
 	Principal uint64
 }
@@ -44,16 +47,18 @@ const (
 	kafkaEpoch
 	kafkaSequence
 	kafkaHasPredecessor
+	kafkaSentBytes
 )
 
-var kafkaSchema = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
+var kafkaSchema = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
 
 // append appends a node.v1.KafkaBatch with its length.
 func (k *KafkaBatch) append(b []byte) []byte {
-	msg := appendNumber(make([]byte, 0, 36), kafkaProducerID, uint64(k.ProducerID))
+	msg := appendNumber(make([]byte, 0, 42), kafkaProducerID, uint64(k.ProducerID))
 	msg = appendNumber(msg, kafkaEpoch, uint64(k.Epoch))
 	msg = appendNumber(msg, kafkaSequence, uint64(k.Sequence))
 	msg = appendNumber(msg, kafkaHasPredecessor, protowire.EncodeBool(k.HasPredecessor))
+	msg = appendNumber(msg, kafkaSentBytes, uint64(k.SentBytes))
 	return protowire.AppendBytes(b, msg)
 }
 
@@ -72,6 +77,8 @@ func (p *Part) mergeKafka(msg []byte) error {
 			p.Kafka.Sequence = int32(n)
 		case kafkaHasPredecessor:
 			p.Kafka.HasPredecessor = n != 0
+		case kafkaSentBytes:
+			p.Kafka.SentBytes = uint32(n)
 		}
 		return nil
 	})

@@ -6,7 +6,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// MaxBytes is the size of the largest record, with key and headers. It leaves 4 KiB of a batch of 1 MiB for all else.
+// MaxBytes is the size of the largest record of a native write, with key and headers. It leaves 4 KiB of a batch of 1 MiB
+// for all else. Kafka's clients may write up to MaxLargeBytes.
 const MaxBytes = 1<<20 - 4<<10
 
 // Field numbers of log.v1.Record and log.v1.Header.

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
@@ -56,7 +57,10 @@ func (r dispatchRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
 }
 
 func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
-	p, err := r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: r.clock.Read().Stamp.UnixNano()})
+	p, err := r.Submit(Batch{
+		Count: part.Count, Parts: []record.Part{part}, Timestamp: r.clock.Read().Stamp.UnixNano(),
+		IsDeadLetter: strings.HasSuffix(part.Topic, record.DeadSuffix),
+	})
 	if err != nil {
 		return nil, err
 	}

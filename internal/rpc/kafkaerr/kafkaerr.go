@@ -110,8 +110,17 @@ func isTemporary(info apierr.Info) bool {
 	}
 }
 
+// FieldFirstRecord is the field that a refusal names if the first of a batch's several records is too large.
+//
+// After MESSAGE_TOO_LARGE, Java splits a batch of several records and retries. That saves the records before a large one.
+// But those behind it may stay with it in every split, and Java would then retry until its delivery timeout. So this
+// refusal gets a code that Java does not retry.
+const FieldFirstRecord = "first_record"
+
 func (k Kind) invalid(info apierr.Info) *kerr.Error {
 	switch {
+	case info.Metadata[apierr.KeyField] == FieldFirstRecord:
+		return kerr.RecordListTooLarge
 	case info.Metadata[apierr.KeyTooLarge] != "", info.Metadata[apierr.KeyRecordGrowth] != "":
 		return kerr.MessageTooLarge
 	case info.Metadata[apierr.KeyField] == "topic":

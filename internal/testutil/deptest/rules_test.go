@@ -92,6 +92,7 @@ var importTable = deptest.May{
 	{Package: "internal/rpc/kafkaerr", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/rpc/placement", Imports: []string{"pkg/api/...", "pkg/record"}},
 	{Package: "internal/rpc/joberr", Imports: []string{"pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/rpc/largerecord", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/rpc/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/settings/reload", Imports: []string{"config"}},

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/largerecord"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -53,8 +54,9 @@ func (k *keyGatherer) fetch(ctx context.Context, up route.Upstream, principal st
 	}
 	inFlight := k.inFlight.Add(1)
 	defer k.inFlight.Add(-1)
-	isTraced := k.relay.Span(ctx) != nil // a shared call belongs to no trace
-	if inFlight <= fewReads || isTraced || len(req.GetRequest()) > maxGatheredRequest || k.isOld(up.ID()) {
+	// A shared call belongs to no trace, and carries no large record.
+	needsOwnCall := k.relay.Span(ctx) != nil || largerecord.IsAllowance(limit)
+	if inFlight <= fewReads || needsOwnCall || len(req.GetRequest()) > maxGatheredRequest || k.isOld(up.ID()) {
 		return alone()
 	}
 	read := newGatheredRead(ctx, req, limit)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/largerecord"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
@@ -17,6 +18,9 @@ const (
 	readBytes = 2 << 20
 	// fetchBytes is the memory of a fetch that takes large messages: one more may wait in gRPC's window.
 	fetchBytes = readBytes + 1<<20
+	// largeCopies is how often a record above 1 MiB is in memory, besides fetchBytes: first in frames and in one piece,
+	// then in one piece and in its chunk.
+	largeCopies = 2
 	// idleFeedBytes is the memory of a feed's goroutines and its gRPC stream.
 	idleFeedBytes = 32 << 10
 
@@ -42,6 +46,9 @@ func (p *fetch) sizeLimit() grpc.CallOption {
 		}
 	}
 	p.turnStart = time.Now()
+	if large := (p.memory.Size() - fetchBytes) / largeCopies; large > 0 {
+		return largerecord.Allow(large)
+	}
 	return relay.AnySize
 }
 
@@ -51,7 +58,7 @@ func (p *fetch) isReserved() bool { return p.memory.Size() > 0 }
 func (p *fetch) checkTurn(isHeartbeat bool) error {
 	switch {
 	case !p.isReserved() || time.Since(p.turnStart) < turnTime:
-	case isHeartbeat && !p.account.HasSpare(membudget.Streams):
+	case isHeartbeat && (p.memory.Size() > fetchBytes || !p.account.HasSpare(membudget.Streams)):
 		return errIdle
 	case p.account.IsShort(membudget.Streams):
 		return errNeedsTurn
@@ -95,13 +102,20 @@ func (p *fetch) reserveAfter(ctx context.Context, why error) bool {
 				break
 			}
 		}
+	case largerecord.Needed(why) > 0:
+		p.reserve(ctx, fetchBytes+largeCopies*largerecord.Needed(why))
 	case errors.Is(why, errNeedsTurn), !wasReserved && relay.IsTooLarge(why):
-		if !p.memory.Try(fetchBytes) {
-			p.dropRing()                       // or the rings of waiting fetches could hold the memory that they wait for
-			_ = p.memory.Wait(ctx, fetchBytes) // the next stream reports the end of ctx
-		}
+		p.reserve(ctx, fetchBytes)
 	default:
 		return false
 	}
 	return true
+}
+
+// reserve blocks until the fetch has size bytes, or ctx ends.
+func (p *fetch) reserve(ctx context.Context, size int) {
+	if !p.memory.Try(size) {
+		p.dropRing()                 // or the rings of waiting fetches could hold the memory that they wait for
+		_ = p.memory.Wait(ctx, size) // the next stream reports the end of ctx
+	}
 }

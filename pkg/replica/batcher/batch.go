@@ -28,6 +28,9 @@ type Batch struct {
 	// IsBorrowed says that the caller reuses the memory of the records once Submit has returned (I40). Such a batch usually gets
 	// an entry of its own, so it should have at least BorrowBytes.
 	IsBorrowed bool
+	// IsDeadLetter says that the batch is the leader's copy of a failed job. It may be as large as any record, with its new
+	// headers: otherwise the job could never end.
+	IsDeadLetter bool
 	// Legacy selects the layout from before topics (entry.CheckLegacy), in which the batch is refused as a whole. It cannot
 	// be derived from the parts: a resent batch is only recognized in the layout of its first attempt.
 	Legacy bool
@@ -145,8 +148,8 @@ func (b *Batch) Check() error {
 		return entry.CheckMarks(b.Marks...)
 	}
 	// The size of Kafka's batches depends on their topics and the disk, so the replica checks it for each group.
-	if err := entry.CheckBatchBytes(b.RecordBytes()); err != nil && !b.IsKafka() {
-		return err
+	if size := b.RecordBytes(); size > b.MaxBytes() && !b.IsKafka() {
+		return entry.CheckBatchBytes(size)
 	}
 	if b.Legacy {
 		if err := entry.CheckLegacy(b.Parts); err != nil {
@@ -164,6 +167,14 @@ func (b *Batch) Check() error {
 		}
 	}
 	return entry.CheckParts(b.Parts, b.Count)
+}
+
+// MaxBytes returns the limit for RecordBytes, unless the batch is from Kafka's clients.
+func (b *Batch) MaxBytes() int {
+	if b.IsDeadLetter {
+		return record.MaxLargePart
+	}
+	return entry.MaxBatchBytes
 }
 
 // RecordBytes returns the size of all records that the batch brings into the log.

@@ -21,7 +21,7 @@ type PendingBatch struct {
 	lookups   []lookup      // by part; nil: the batch has no condition on a key
 	submitted time.Time     // when it was submitted
 	size      int64         // the bytes that the batch counts against Config.MaxBytes
-	isLarge   bool          // its records exceed entry.MaxBatchBytes, as only those of a Kafka client can
+	isLarge   bool          // its records exceed entry.MaxBatchBytes, as only those of a Kafka client or a dead letter can
 	term      uint64        // the term in which the batch was checked against the log; 0: it needs no check
 	done      chan struct{} // its entry's; closed once res and err have the machine's verdict
 	verified  sync.Once     // makes res and err final

@@ -88,6 +88,8 @@ type Catalog struct {
 
 	bareCalls bareCalls
 
+	hasLargeParts atomic.Bool // largestParts has had an entry
+
 	mu           sync.RWMutex // guards all below; never held across a write to the disk
 	summary      machine.Summary
 	shares       shares
@@ -99,6 +101,7 @@ type Catalog struct {
 	slots        map[string]*slot
 	byID         map[uint64]*slot
 	withKeysByID map[uint64]struct{}   // the ids of the topics with keys
+	largestParts map[string]int        // by the bare name; see LargestPart
 	names        *btree.BTreeG[string] // the keys of slots
 	floors       machine.FloorIndex
 	consumers    *consumerTree // each has its topic in slots

@@ -66,6 +66,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	clear(c.slots)
 	clear(c.byID)
 	clear(c.withKeysByID)
+	clear(c.largestParts)
 	clear(c.tails.byTopic)
 	wait.Wake(c.tails.work)
 	c.names.Clear(false)
@@ -191,6 +192,7 @@ func (c *Catalog) put(t machine.Topic) {
 		added = t.Next
 	}
 	c.tails.note(&t, added, c.View())
+	c.noteLargePart(&t)
 	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
 		c.rules.Add(1)
 	}
@@ -214,6 +216,7 @@ func (c *Catalog) remove(s *slot) {
 	t := &s.staged
 	delete(c.slots, t.Name)
 	delete(c.byID, t.ID)
+	delete(c.largestParts, t.Name) // partition 0 has the bare name, and all partitions go together
 	if t.HasKeys() {
 		delete(c.withKeysByID, t.ID)
 		wait.Wake(c.tails.work)

@@ -97,7 +97,7 @@ func (t *term) awaitStep(ctx context.Context, at record.Mark, s *Step) (catalog.
 	return pack.Await(ctx, pack.MaxWait, func() (r catalog.ConsumerView, err error) {
 		memory := membudget.From(ctx).Reserve(membudget.Responses)
 		defer memory.Release()
-		if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+		if err := memory.WaitBriefly(ctx, t.readBytes(at.Topic)); err != nil {
 			return r, err
 		}
 		// The cursor may have been rewound or taken over during the wait. Its offset then no longer belongs to this

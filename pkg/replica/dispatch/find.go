@@ -45,7 +45,7 @@ func (d *Dispatcher) Find(ctx context.Context, name record.Consumer, q JobQuery)
 func (in *inspection) findByKey(ctx context.Context, q *JobQuery) (JobPage, error) {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+	if err := memory.WaitBriefly(ctx, in.t.readBytes(in.Topic.Name)); err != nil {
 		return JobPage{}, err
 	}
 	index, err := in.t.topics.OffsetsOfKey(in.Topic.ID, q.Key, in.firstJob(q.From), findRows)
@@ -64,7 +64,8 @@ func (in *inspection) findByKey(ctx context.Context, q *JobQuery) (JobPage, erro
 			return JobPage{list, true, offset}, nil
 		}
 		j, err := in.get(offset)
-		if pack.IsPending(err) && read > 0 {
+		isOwnPage := pack.IsPending(err) || record.IsLarge(len(j.Record))
+		if isOwnPage && read > 0 {
 			return JobPage{list, true, offset}, nil
 		} else if err != nil {
 			return JobPage{}, err

@@ -18,6 +18,8 @@ type Finish struct {
 	Receipts        []string
 	Next            int    // how many further records the worker wants
 	Worker, Process string // optional
+	// LargeLimit is as in ReceiveRequest. A larger job stays on offer for the worker's next Receive.
+	LargeLimit int
 
 	Verdicts   []machine.Verdict // as Ack returns them
 	Deliveries []Delivery
@@ -39,7 +41,7 @@ type Finish struct {
 func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
 	g := finishGroup{bytesLeft: maxResponseBytes}
 	var valid, whole []*Finish
-	wantsJobs := false
+	readBytes := 0 // stays 0 if no worker wants jobs
 	for _, f := range all {
 		if f.Err == nil {
 			f.Err = g.prepare(ctx, d, principal, f)
@@ -52,12 +54,14 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 		default:
 			valid = append(valid, f)
 		}
-		wantsJobs = wantsJobs || f.rc != nil
+		if f.rc != nil {
+			readBytes = max(readBytes, g.t.readBytes(f.Queue.Topic))
+		}
 	}
 	valid = append(valid, partsOf(whole)...)
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	if !wantsJobs {
+	if readBytes == 0 {
 		g.bytesLeft = 0
 	} else if !memory.Try(readBytes) {
 		// An ack never waits for memory, or its lease could expire meanwhile. The worker just gets no next jobs.
@@ -115,7 +119,7 @@ type finishGroup struct {
 }
 
 func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal string, f *Finish) (err error) {
-	ask := ReceiveRequest{Worker: f.Worker, Process: f.Process, Max: f.Next}
+	ask := ReceiveRequest{Worker: f.Worker, Process: f.Process, Max: f.Next, LargeLimit: f.LargeLimit}
 	if err := ask.check("next_records"); err != nil {
 		return err
 	}

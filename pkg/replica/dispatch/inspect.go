@@ -198,7 +198,7 @@ func (d *Dispatcher) Job(ctx context.Context, name record.Consumer, offset recor
 	return pack.Await(ctx, pack.MaxWait, func() (Job, error) {
 		memory := membudget.From(ctx).Reserve(membudget.Responses)
 		defer memory.Release()
-		if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+		if err := memory.WaitBriefly(ctx, in.t.readBytes(in.Topic.Name)); err != nil {
 			return Job{}, err
 		}
 		return in.get(offset)
@@ -236,7 +236,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBy
 	if err != nil {
 		return nil, false, err
 	}
-	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+	if err := memory.WaitBriefly(ctx, in.t.readBytes(in.Topic.Name)); err != nil {
 		return nil, false, err
 	}
 	var offsets []record.Offset
@@ -259,7 +259,8 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBy
 			return list, true, nil
 		}
 		j, err := in.get(offsets[0])
-		if pack.IsPending(err) && len(list) > 0 {
+		isOwnPage := pack.IsPending(err) || record.IsLarge(len(j.Record))
+		if isOwnPage && len(list) > 0 {
 			return list, true, nil
 		} else if err != nil {
 			return nil, false, err

@@ -19,9 +19,12 @@ import (
 // pageBytes is how much a reader reads ahead.
 const pageBytes = 16 << 10
 
-// readBytes is what a call reserves while it reads records: a page, and the largest response. It holds nothing while it
+// readBytes returns what a call reserves while it reads records: a page, and the largest response. It holds nothing while it
 // waits for records, and the transport counts the response.
-const readBytes = 3 * maxResponseBytes
+func (t *term) readBytes(topic string) int {
+	// A large record is in memory twice: in its page, and as a copy in the response.
+	return 3*maxResponseBytes + 2*t.topics.LargestPart(topic)
+}
 
 // page holds consecutive records of a topic, and the holes among them.
 type page struct {

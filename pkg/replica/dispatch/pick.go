@@ -302,6 +302,11 @@ func (p *pick) take(j *jobs.Job) bool {
 		return false
 	}
 	m := p.decide(j, rec)
+	if m.Action == record.Lease && len(p.deliveries) > 0 && record.IsLarge(len(rec.data)) {
+		// A large record travels alone. A worker may refuse its response, which would cost the other jobs an attempt too.
+		p.isClosed = true
+		return false
+	}
 	isNoticing := m.Action == record.Delay && hasUnnoticedPriority(j, rec)
 	if p.hasNoticed && !isNoticing {
 		// The noticed jobs can be leased only in the next round, and this job would overtake them.

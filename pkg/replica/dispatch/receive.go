@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/largerecord"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
@@ -33,6 +34,7 @@ type ReceiveRequest struct {
 	Max             int    // 0 means 1
 	Wait            time.Duration
 	SizeLimit       int // the largest response that the caller accepts; 0: any
+	LargeLimit      int // the largest record above 1 MiB that the caller accepts; 0: any
 }
 
 // Delivery is a leased record.
@@ -48,16 +50,17 @@ type Delivery struct {
 
 // receiver is a call that asks for records.
 type receiver struct {
-	t         *term
-	q         *lobby
-	caller    Caller
-	name      record.Consumer
-	epoch     uint64
-	worker    uint64 // worker and process are hashes of the names
-	process   uint32
-	max       int
-	maxBytes  int // the number of bytes at which the call gets no more records
-	sizeLimit int
+	t          *term
+	q          *lobby
+	caller     Caller
+	name       record.Consumer
+	epoch      uint64
+	worker     uint64 // worker and process are hashes of the names
+	process    uint32
+	max        int
+	maxBytes   int // the number of bytes at which the call gets no more records
+	sizeLimit  int
+	largeLimit int
 
 	successors  []*jobs.Job             // blocked jobs that get their keys from the Done marks of this call
 	lookAhead   int                     // how many due jobs a pick reads, once they turn out to be blocked
@@ -125,7 +128,7 @@ func (t *term) newReceiver(caller Caller, name record.Consumer, epoch uint64, as
 	return &receiver{
 		t: t, q: &t.queue(name).lobby, caller: caller, name: name, epoch: epoch,
 		worker: hashName(caller.Principal, ask.Worker), process: uint32(hashName(caller.Principal, ask.Process)),
-		max: max(ask.Max, 1), maxBytes: maxResponseBytes, sizeLimit: ask.SizeLimit,
+		max: max(ask.Max, 1), maxBytes: maxResponseBytes, sizeLimit: ask.SizeLimit, largeLimit: ask.LargeLimit,
 	}
 }
 
@@ -200,7 +203,7 @@ func (rc *receiver) takeOnce(ctx context.Context) (*pick, error) {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
 	// Wait for memory before the pick, so that no lease runs out meanwhile.
-	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+	if err := memory.WaitBriefly(ctx, rc.t.readBytes(rc.name.Topic)); err != nil {
 		return nil, err
 	}
 	p, expired, err := rc.propose()
@@ -289,9 +292,10 @@ func (p *pick) handOut(ctx context.Context) error {
 	case ctx.Err() != nil:
 		p.abandon()
 		return context.Cause(ctx)
-	case p.rc.sizeLimit > 0 && p.bytes+len(p.deliveries)*deliveryOverhead > p.rc.sizeLimit:
+	}
+	if err := p.checkSize(); err != nil {
 		// The leases stay on offer, so the proxy's next call gets the same jobs and they lose no attempt.
-		return ErrTooLarge
+		return err
 	}
 	p.q.mu.Lock()
 	defer p.q.mu.Unlock()
@@ -313,6 +317,20 @@ func (p *pick) handOut(ctx context.Context) error {
 		d.Lease = l.until.Sub(now)
 		d.lease = nil
 		p.deliveries = append(p.deliveries, d)
+	}
+	return nil
+}
+
+// checkSize refuses deliveries for which the caller has no memory.
+func (p *pick) checkSize() error {
+	for i := range p.deliveries {
+		d := &p.deliveries[i]
+		if err := largerecord.Check(p.rc.largeLimit, d.Receipt.Topic, d.Receipt.Offset, len(d.Record)); err != nil {
+			return err
+		}
+	}
+	if p.rc.sizeLimit > 0 && p.bytes+len(p.deliveries)*deliveryOverhead > p.rc.sizeLimit {
+		return ErrTooLarge
 	}
 	return nil
 }

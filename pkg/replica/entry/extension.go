@@ -28,10 +28,13 @@ const (
 	lagExtension        Extension = "compaction_lag"
 	kafkaExtension      Extension = "Kafka's protocol"
 	groupExtension      Extension = "a Kafka group"
+
+	// LargeExtension is a part above MaxBatchBytes. Older nodes could store it, but neither read, back up nor mirror it.
+	LargeExtension Extension = "a record above 1 MiB"
 )
 
 // format5Extensions lists the extensions that need format 5. All others need format 4.
-var format5Extensions = []Extension{}
+var format5Extensions = []Extension{LargeExtension}
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
 func (x Extension) Format() int {
@@ -192,6 +195,8 @@ func markExtension(m *record.Mark) Extension {
 func partExtension(p *record.Part) (_ Extension, topic string) {
 	switch x := extrasOf(p); {
 	case p.Refused:
+	case record.IsLarge(len(p.Records)) && p.Kafka == nil: // the leader refuses a Kafka client's itself, as too large
+		return LargeExtension, p.Topic
 	case p.Kafka != nil:
 		return kafkaExtension, p.Topic
 	case p.NamesPartition, p.Spread != record.Spread{}:

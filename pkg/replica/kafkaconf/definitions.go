@@ -35,10 +35,7 @@ const (
 // minInSync has no effect, but bounds the replication factor that a topic shows by default.
 const minInSync = "min.insync.replicas"
 
-const (
-	maxLong         = "9223372036854775807"
-	maxMessageBytes = "1048588"
-)
+const maxLong = "9223372036854775807"
 
 // domain is the set of a setting's values.
 type domain struct {
@@ -72,7 +69,7 @@ var definitions = []definition{
 	{"local.retention.ms", "-2", longFrom(-2)},
 	{maxCompactionMs, maxLong, longFrom(1)},
 	{"max.decompressed.message.bytes", "2147483639", between(typeInt, 1, 2147483639)},
-	{"max.message.bytes", maxMessageBytes, intFrom(0)},
+	{maxMessageSetting, strconv.Itoa(defaultMessageBytes), intFrom(0)},
 	{"message.timestamp.after.max.ms", "3600000", longFrom(0)},
 	{"message.timestamp.before.max.ms", maxLong, longFrom(0)},
 	{"message.timestamp.type", "CreateTime", oneOf("CreateTime")},

@@ -32,6 +32,9 @@ func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 		delete(given, retentionBytes) // a -1 from before the cluster had a size protects nothing
 		applied[retentionBytes] = Setting{Value: strconv.FormatInt(clusterSize, 10)}
 	}
+	if size := SizeLimitsOf(t.Pairs).LargeRecord; size > 0 {
+		given[maxMessageSetting] = strconv.Itoa(size) // the given value may be higher than any record can be
+	}
 	all := make([]Setting, len(definitions))
 	for i, d := range definitions {
 		s, isApplied := applied[d.name]
@@ -58,7 +61,7 @@ func DescribeBrokerOf(voters int, age time.Duration, createsTopics bool) []Setti
 		{Name: "delete.topic.enable", Value: "true", Type: typeBoolean},
 		{Name: "log.cleanup.policy", Value: "delete", Type: typeList},
 		{Name: "log.retention.ms", Value: formatAge(age), Type: typeLong},
-		{Name: "message.max.bytes", Value: maxMessageBytes, Type: typeInt},
+		{Name: "message.max.bytes", Value: strconv.Itoa(defaultMessageBytes), Type: typeInt},
 		{Name: "min.insync.replicas", Value: "1", Type: typeInt},
 		{Name: "num.partitions", Value: "1", Type: typeInt},
 	}

@@ -20,16 +20,11 @@ const FactorSetting = "logd.replication.factor"
 
 // lineValue returns the number in the line with a name, or 0. It is much faster than parse, since Metadata needs it for each topic.
 func lineValue(settings record.KafkaSettings, name string) int {
-	for line := range strings.SplitSeq(string(settings), "\n") {
-		if key, value, _ := strings.Cut(line, "="); key == name {
-			n, err := strconv.ParseInt(value, 10, 32)
-			if err != nil {
-				return 0
-			}
-			return max(int(n), 0)
-		}
+	n, _ := numberIn(settings, name)
+	if n < 0 || n > math.MaxInt32 {
+		return 0
 	}
-	return 0
+	return int(n)
 }
 
 // Factor returns the replication factor to show, for a cluster with that many voters.

@@ -316,6 +316,9 @@ func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	t.PositionAfter = at + record.Position(a.Count)
 	t.Bytes += uint64(len(records))
 	t.LastWrite = a.Timestamp
+	if record.IsLarge(len(records)) && s.Format >= entry.Format5 {
+		t.LargestPart = max(t.LargestPart, uint32(len(records)))
+	}
 	if first, _, err := record.Cut(records); err == nil && s.Format >= entry.FormatTables { // copies and imports lack Part.Due
 		due, _ := record.CutDue(first)
 		t.LastDue = max(t.LastDue, due)

@@ -83,6 +83,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Message(c, 14, &t.Keys, (*Keys).fields)
 		row.Int(c, 15, &t.AppendOnlyFrom)
 		c.String(16, (*string)(&t.KafkaSettings))
+		row.Int(c, 17, &t.LargestPart)
 	},
 }
 

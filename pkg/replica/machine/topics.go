@@ -39,6 +39,8 @@ type Topic struct {
 	// AppendOnlyFrom is the offset from which the records of an append-only topic name their true writer. Other topics have 0.
 	AppendOnlyFrom record.Offset
 	KafkaSettings  record.KafkaSettings // only partition 0 has them
+	// LargestPart is the size of the largest part that it ever got, if that is above 1 MiB. Readers reserve memory by it.
+	LargestPart uint32
 }
 
 // HasRecords reports whether the topic keeps any record above its floor.

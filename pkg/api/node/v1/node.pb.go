@@ -273,8 +273,10 @@ type KafkaBatch struct {
 	// The client's connection has an earlier batch of this producer, epoch and partition that has not
 	// succeeded. So this batch must not be the producer's first.
 	HasPredecessor bool `protobuf:"varint,4,opt,name=has_predecessor,json=hasPredecessor,proto3" json:"has_predecessor,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The size of the batch as the client sent it, for the topic's max.message.bytes. 0: unknown.
+	SentBytes     uint32 `protobuf:"varint,5,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KafkaBatch) Reset() {
@@ -333,6 +335,13 @@ func (x *KafkaBatch) GetHasPredecessor() bool {
 		return x.HasPredecessor
 	}
 	return false
+}
+
+func (x *KafkaBatch) GetSentBytes() uint32 {
+	if x != nil {
+		return x.SentBytes
+	}
+	return 0
 }
 
 // PartResult is the outcome of a part.
@@ -4915,14 +4924,16 @@ const file_node_v1_node_proto_rawDesc = "" +
 	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafkaB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +
-	"_condition\"\x88\x01\n" +
+	"_condition\"\xa7\x01\n" +
 	"\n" +
 	"KafkaBatch\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x05R\bsequence\x12'\n" +
-	"\x0fhas_predecessor\x18\x04 \x01(\bR\x0ehasPredecessor\"\xad\x01\n" +
+	"\x0fhas_predecessor\x18\x04 \x01(\bR\x0ehasPredecessor\x12\x1d\n" +
+	"\n" +
+	"sent_bytes\x18\x05 \x01(\rR\tsentBytes\"\xad\x01\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +

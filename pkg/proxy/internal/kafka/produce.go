@@ -72,7 +72,7 @@ func (r *request) produce(ctx context.Context) (finish, error) {
 	p := &produceRequest{
 		request: r, call: call,
 		frame:      produceFrame{body: &r.body, isFlexible: r.version >= 9},
-		limits:     ingest.Limits{Batch: r.MaxBatchBytes, Record: r.Produces.MaxRecordBytes()},
+		limits:     ingest.Limits{Batch: r.MaxBatchBytes, Record: r.maxRecordBytes()},
 		itemMemory: membudget.From(ctx).Reserve(membudget.Windows),
 	}
 	p.readOptions()
@@ -88,6 +88,14 @@ func (r *request) produce(ctx context.Context) (finish, error) {
 	}
 	p.frame.skipTags()
 	return p.respond, p.frame.err
+}
+
+// maxRecordBytes returns the size of the largest record that any topic could take through this proxy.
+func (r *request) maxRecordBytes() int {
+	if lowered := r.Produces.MaxRecordBytes(); lowered < record.MaxBytes {
+		return lowered
+	}
+	return record.MaxLargeBytes
 }
 
 func (p *produceRequest) readOptions() {
@@ -170,6 +178,7 @@ func (p *produceRequest) appendBatch(ctx context.Context, topic string, partitio
 	}
 	name := record.PartitionName(topic, int(partition.index))
 	producer := header.Producer()
+	producer.SentBytes = uint32(size)
 	// This precedes the refusals below, after which the client may send the same sequence again.
 	partition.ticket = p.conn.produces.begin(name, &producer, header.Count())
 	if err := p.admit(ctx, size-ingest.HeaderBytes); err != nil {

@@ -1,13 +1,11 @@
 package admit
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // crowdedRetryAfter is the retry hint for a group that fits into an entry, but not beside the other groups of its batch.
@@ -33,7 +31,9 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		}
 		first.Kafka = new(*first.Kafka)
 		first.Kafka.Principal = principal
-		if t, _ := s.cfg.Catalog.Find(first.Topic); t.Config.Keys == record.KeysNewest {
+		// All partitions have the same configuration, but only the first has Kafka's settings.
+		t, _ := s.cfg.Catalog.Find(record.BaseTopic(first.Topic))
+		if t.Config.Keys == record.KeysNewest {
 			// If the topic's mode of keys changes before the commit, the state machine refuses these tombstones.
 			for i := range group {
 				group[i].MakeTombstones()
@@ -43,7 +43,7 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		if s.needsWriter(first.Topic) {
 			growth = record.WriterBytes(b.Principal)
 		}
-		size, err := measureKafka(group, growth, limit)
+		size, err := sizesFor(t.KafkaSettings, s.cfg.Catalog.Format(), limit, growth).measure(group)
 		if err == nil && size > bytesLeft {
 			err = &batcher.OverloadedError{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
 		}
@@ -58,31 +58,4 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 			}
 		}
 	}
-}
-
-// measureKafka returns the size of a group once each record has gained growth bytes, or an error if that is too large.
-func measureKafka(group []record.Part, growth, limit int) (size int, err error) {
-	largest := 0
-	for i := range group {
-		n := len(group[i].Records) + int(group[i].Count)*growth
-		largest = max(largest, n)
-		size += n
-	}
-	var why string
-	switch {
-	case size > limit:
-		why = fmt.Sprintf("a batch of %d bytes exceeds the limit of %d; send smaller batches", size, limit)
-		if limit < record.MaxKafkaBatch {
-			why += ", or raise log.reserve to eight times their size"
-		}
-	case largest > entry.MaxBatchBytes:
-		// Backups and mirrors could not carry the part.
-		why = fmt.Sprintf("a part of the batch has %d bytes, which exceeds the limit of %d; send smaller batches", largest, entry.MaxBatchBytes)
-	default:
-		return size, nil
-	}
-	if growth > 0 {
-		why = fmt.Sprintf("each record gains %d bytes in an append-only topic, so %s", growth, why)
-	}
-	return 0, record.TooLarge("records", why)
 }

@@ -74,7 +74,7 @@ func (s *Submitter) addWriters(b *batcher.Batch) error {
 		return nil
 	}
 	// The check precedes the allocation, since tiny records grow to many times their size.
-	if growth := record.WriterBytes(b.Principal); b.RecordBytes()+records*growth > entry.MaxBatchBytes {
+	if growth := record.WriterBytes(b.Principal); b.RecordBytes()+records*growth > b.MaxBytes() {
 		// A part may have the records of many clients, and later batches would overtake it. If the whole batch is refused,
 		// a proxy of any version resends its requests one by one, in order.
 		return s.cfg.GrowthError(b.Parts[selected[0]].Topic, growth)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/rpc/largerecord"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -58,6 +59,9 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 		if record.IsTombstone(step.Record) && by.Identity.Role == tlsconf.RoleProxy && !req.GetWithHoles() {
 			// An older proxy's client would take the tombstone for an empty value.
 			return pollResult{}, read.RefuseOldReader(step.Done.Topic, step.Done.Offset-1)
+		}
+		if err := largerecord.Check(largeLimit(ctx), step.Done.Topic, step.Done.Offset-1, len(step.Record)); err != nil {
+			return pollResult{}, err
 		}
 		step.Times.IsWanted = req.GetWithTimes()
 		response := cursorResponse(&step)

@@ -32,7 +32,7 @@ func (s *Service) FindJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 		if err != nil {
 			return nil, explainFind(req.GetTopic(), err)
 		}
-		return &logv1.FindJobsResponse{Jobs: describeJobs(page.Jobs), More: page.More, Next: uint64(page.Next)}, nil
+		return &logv1.FindJobsResponse{Jobs: describeJobs(page.Jobs), More: page.More, Next: uint64(page.Next)}, checkLargeJobs(ctx, req.GetTopic(), page.Jobs...)
 	})
 }
 

@@ -70,7 +70,7 @@ func (s *Service) GetJob(ctx context.Context, in *call.Frame) (*call.Frame, erro
 	}
 	return s.readJobs(ctx, s.permitConsumer, queueOf(&req), func() (proto.Message, error) {
 		j, err := s.Replica.Consumers().Job(ctx, queueOf(&req).Consumer, record.Offset(req.GetOffset()))
-		return describeJob(&j), err
+		return describeJob(&j), cmp.Or(err, checkLargeJobs(ctx, req.GetTopic(), j))
 	})
 }
 
@@ -94,7 +94,7 @@ func (s *Service) ListJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 		} else {
 			page, more, err = s.Replica.Consumers().Jobs(ctx, name.Consumer, from, jobsPerPage(req.GetLimit()), states...)
 		}
-		return &logv1.ListJobsResponse{Jobs: describeJobs(page), More: more}, err
+		return &logv1.ListJobsResponse{Jobs: describeJobs(page), More: more}, cmp.Or(err, checkLargeJobs(ctx, req.GetTopic(), page...))
 	})
 }
 

@@ -14,10 +14,19 @@ import (
 const MaxKafkaMessage = record.MaxKafkaBatch + 1<<20
 
 // maxLengthBytes is the most that the length before a record takes. record.Overhead includes it.
-const maxLengthBytes = 3
+const maxLengthBytes = 4
 
 // AppendKafka handles Node.AppendKafka.
 func (s *Service) AppendKafka(stream grpc.ServerStream) error { return s.serveAppend(stream, true) }
+
+// recordLimit returns the size of the largest record that a group may have. For a Kafka client, the replica then applies the
+// limit of the topic. An operator who has lowered log.max_record_size means every protocol.
+func (s *Service) recordLimit(group []record.Part) int {
+	if group[0].Kafka == nil || s.MaxRecordBytes < record.MaxBytes {
+		return s.MaxRecordBytes
+	}
+	return record.MaxLargeBytes
+}
 
 // checkMethod refuses parts that do not belong on their method.
 func checkMethod(parts []record.Part, isKafka bool) error {

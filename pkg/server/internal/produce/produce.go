@@ -81,7 +81,7 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, to scratch, no
 		if _, err := by.Permit(p.Topic); err != nil {
 			return err
 		}
-		stored, err := to.store(p, s.MaxRecordBytes, now)
+		stored, err := to.store(p, s.recordLimit(group), now)
 		if err != nil {
 			return recorderr.Refusal("", err)
 		}

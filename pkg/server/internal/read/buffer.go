@@ -24,7 +24,7 @@ type Buffer struct {
 }
 
 // readCost returns the memory of a read with that limit: its records and their encoded copy. A read takes at least one
-// batch, which can have 1 MiB.
+// batch, which can have 1 MiB. For a topic with large records, the caller raises the limit to Catalog.LargestPart.
 func readCost(limit int) int { return 2 * max(limit, 1<<20) }
 
 // Reserve waits until a stream may read with that limit. Free ends the reservation.

@@ -88,7 +88,7 @@ func (s *Service) consumeOne(ctx context.Context, q *readCall) (*call.Frame, err
 	}
 	var r Buffer
 	defer r.Free() // the response is a copy
-	if err := r.reserveBriefly(ctx, 1); err != nil {
+	if err := r.reserveBriefly(ctx, q.largestPart()); err != nil {
 		return nil, err
 	}
 	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
@@ -198,7 +198,7 @@ func (s *Service) sendNextRecords(ctx context.Context, snd *call.Sender, q *read
 	var r Buffer
 	defer r.Free() // the responses hold copies
 	batches, err := pack.Await(ctx, pack.MaxWait, func() (batches []record.Batch, err error) {
-		if err = r.Reserve(ctx, consumeBytes); err == nil {
+		if err = r.Reserve(ctx, max(consumeBytes, q.largestPart())); err == nil {
 			batches, err = q.readForClient(ctx, &r, consumeBytes)
 		}
 		if err != nil {

@@ -41,6 +41,9 @@ type fetchCall struct {
 	cluster string // the cluster id, set for a backup
 }
 
+// readBytes returns the most that one read of the call takes from the disk.
+func (f *fetchCall) readBytes() int { return max(fetchBytes(f.req.GetMaxBytes()), f.largestPart()) }
+
 // parseFetch returns the read that a FetchRequest asks for.
 func (s *Service) parseFetch(by call.Caller, in []byte, named bool) (f *fetchCall, err error) {
 	f = &fetchCall{named: named}
@@ -83,20 +86,24 @@ func (s *Service) fetchOnce(ctx context.Context, f *fetchCall) (*call.Frame, err
 	}
 	var r Buffer
 	defer r.Free()
-	if err := r.reserveBriefly(ctx, fetchBytes(f.req.GetMaxBytes())); err != nil {
+	if err := r.reserveBriefly(ctx, f.readBytes()); err != nil {
 		return nil, err
 	}
 	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
 	if err := f.by.Recheck(); err != nil {
 		return nil, err
 	}
-	return s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeRead)
+	return s.nextFetchResponse(ctx, f, &r, (*throttle.Throttle).ChargeRead)
 }
 
 // nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
 // counts their size against the caller's rate limit.
-func (s *Service) nextFetchResponse(f *fetchCall, r *Buffer, count func(t *throttle.Throttle, principal string, n int)) (*call.Frame, error) {
+func (s *Service) nextFetchResponse(ctx context.Context, f *fetchCall, r *Buffer, count func(t *throttle.Throttle, principal string, n int)) (*call.Frame, error) {
 	batches, state, err := f.read(r, fetchBytes(f.req.GetMaxBytes()))
+	if err != nil {
+		return nil, err
+	}
+	batches, err = f.withLargeAlone(ctx, batches)
 	if err != nil {
 		return nil, err
 	}
@@ -181,14 +188,14 @@ func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCal
 	var r Buffer
 	if canSend {
 		bounded, cancel := context.WithTimeout(ctx, heartbeat)
-		canSend = r.Reserve(bounded, fetchBytes(f.req.GetMaxBytes())) == nil
+		canSend = r.Reserve(bounded, f.readBytes()) == nil
 		cancel()
 	}
 	if !canSend {
 		// A proxy takes a silent node for a failed one.
 		return snd.Send(&call.Frame{Out: f.response(nil)})
 	}
-	out, err := s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeStreamed)
+	out, err := s.nextFetchResponse(ctx, f, &r, (*throttle.Throttle).ChargeStreamed)
 	r.Free()
 	if pack.IsPending(err) {
 		bounded, cancel := context.WithTimeout(ctx, heartbeat)

@@ -146,7 +146,7 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	if !k.linearizable && !k.isLikeStream && !k.s.Replica.View().Ready { // a returning node may have keys that were deleted long ago
 		return nil, k.s.Progress.BehindError()
 	}
-	size := record.MaxBytes
+	size := max(record.MaxBytes, k.largestPart())
 	if !k.isOneRecord {
 		size += keyPageBytes
 	}
@@ -179,6 +179,9 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 		// The key may exist, so the response must not say that it is absent.
 		return nil, apierr.NotRead{Why: call.ExplainLookup(k.name, err)}
 	case err != nil:
+		return nil, err
+	}
+	if err := k.checkLargePage(ctx); err != nil {
 		return nil, err
 	}
 	// Scanned bytes count, or a search for absent keys could read the whole topic at no cost.

@@ -18,7 +18,7 @@ import (
 // Limits are sizes after translation.
 type Limits struct {
 	Batch  int // counts record.Overhead for each record; at most record.MaxKafkaBatch
-	Record int
+	Record int // for any topic; the leader applies the topic's own limit
 }
 
 // CheckPayload refuses a batch by the size of what follows its header, so that it need not be read into memory.
@@ -34,9 +34,7 @@ func (l Limits) batchTooLarge() error {
 	return kafkaerr.New(kerr.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes (kafka.max_batch_size), counting about 30 more for each record; send smaller batches", l.Batch)
 }
 
-// recordTooLarge refuses a batch for its record at an index. After MESSAGE_TOO_LARGE, Java splits a batch of several records
-// and retries. That saves the records before a large one. But those behind it may stay with it in every split, and Java
-// would then retry until its delivery timeout.
+// recordTooLarge refuses a batch for its record at an index. kafkaerr.FieldFirstRecord says why the first gets another code.
 func (l Limits) recordTooLarge(h *Header, index int32, size int) error {
 	code := kerr.MessageTooLarge
 	if index == 0 && h.Count() > 1 {
