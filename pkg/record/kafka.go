@@ -34,6 +34,10 @@ type KafkaBatch struct {
 	// SentBytes is the size of the batch as the client has encoded and compressed it, or 0 if the proxy does not say.
 	// Only the leader needs it, so entries lack it.
 	SentBytes uint32
+	// IsCompressed says that the client has compressed the batch. Entries lack it too.
+	IsCompressed bool
+	// AppendTime is the time that the leader has given to the records in place of their own, or 0. Only its response needs it.
+	AppendTime int64
 	// Principal is the hash of the client's name. The leader sets it.
 	Principal uint64
 }
@@ -48,17 +52,19 @@ const (
 	kafkaSequence
 	kafkaHasPredecessor
 	kafkaSentBytes
+	kafkaIsCompressed
 )
 
-var kafkaSchema = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
+var kafkaSchema = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
 
 // append appends a node.v1.KafkaBatch with its length.
 func (k *KafkaBatch) append(b []byte) []byte {
-	msg := appendNumber(make([]byte, 0, 42), kafkaProducerID, uint64(k.ProducerID))
+	msg := appendNumber(make([]byte, 0, 44), kafkaProducerID, uint64(k.ProducerID))
 	msg = appendNumber(msg, kafkaEpoch, uint64(k.Epoch))
 	msg = appendNumber(msg, kafkaSequence, uint64(k.Sequence))
 	msg = appendNumber(msg, kafkaHasPredecessor, protowire.EncodeBool(k.HasPredecessor))
 	msg = appendNumber(msg, kafkaSentBytes, uint64(k.SentBytes))
+	msg = appendNumber(msg, kafkaIsCompressed, protowire.EncodeBool(k.IsCompressed))
 	return protowire.AppendBytes(b, msg)
 }
 
@@ -79,6 +85,8 @@ func (p *Part) mergeKafka(msg []byte) error {
 			p.Kafka.HasPredecessor = n != 0
 		case kafkaSentBytes:
 			p.Kafka.SentBytes = uint32(n)
+		case kafkaIsCompressed:
+			p.Kafka.IsCompressed = n != 0
 		}
 		return nil
 	})
