@@ -237,7 +237,7 @@ test-kafka-franz: $(addprefix $(KAFKA_TOOLS)/,broker/jars kgo.test) build ## run
 test-kafka-move: $(patsubst %,$(KAFKA_TOOLS)/%/jars,broker admin mirror-maker) build ## move records and offsets from Apache Kafka as the guide says (TEST_FLAGS)
 	cd test/kafka/interop && ./with-kafka.sh $< $(TEST) . -run MoveFromKafka $(TEST_FLAGS)
 
-test-kafka-memory: ## check that a proxy stays within 256 MiB under 500 demanding Kafka connections
+test-kafka-memory: ## check that a proxy stays within 256 MiB under 500 demanding Kafka connections, and 50 readers of large records
 	$(SYSTEM_TEST) -run '^TestSystemKafkaClientsStay' ./test/e2e $(TEST_FLAGS)
 
 # test/deploy is a separate module because its dependencies (Kubernetes, Helm) are large.

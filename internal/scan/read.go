@@ -15,7 +15,7 @@ const (
 	windowMemory = 4 << 20
 	windowBytes  = windowMemory / 8 * 7 // the allocator rounds sizes up
 	firstWindow  = 128                  // records
-	safeWindow   = 3                    // so many records of any size fit
+	safeWindow   = 3                    // so many records of up to 1 MiB fit
 	maxWindow    = 1 << 40              // offsets; keeps the estimate of the next window within 64 bits
 	// recordOverhead is added to each record's size, so that empty records count as memory and as work.
 	recordOverhead = 64
@@ -121,6 +121,9 @@ func (s *Scan) forward(ctx context.Context, page *Page, each func([]byte) error)
 // clean offset, since a tombstone comes before the records that it deletes.
 func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error) error {
 	span := Span{s.rest.TopicID, s.rest.Next - min(s.window, s.needed(page)), s.rest.Next, nil}
+	if span.Len() == 1 {
+		return s.backwardOne(ctx, page, span, each)
+	}
 	var held [][]byte
 	var size uint64
 	err := s.stream(ctx, span, func(response []byte, rest Span, isRecord bool) error {
@@ -128,8 +131,7 @@ func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error
 			return nil
 		}
 		size += uint64(len(response) + recordOverhead)
-		// The first record always fits, or a window of one large record would overflow forever.
-		if size > windowBytes && len(held) > 0 {
+		if size > windowBytes {
 			s.overflow = rest.First - 1
 			return ErrStop
 		}
@@ -140,20 +142,14 @@ func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error
 	switch {
 	case errors.Is(err, ErrStop):
 		// The stream has shown nothing of the newest records, so at least halve the window.
-		s.window = min(s.overflow-span.First, span.Len()/2)
+		s.window = max(1, min(s.overflow-span.First, span.Len()/2))
 		return nil
 	case s.dropDeleted(span, err):
 		return nil
 	case err != nil:
 		return err
 	}
-	// Leave some capacity free, since an overflow wastes a whole stream.
-	s.window = max(1, min(span.Len(), maxWindow)*(windowBytes/8*7)/max(size, 1))
-	s.holes += span.Len() - uint64(len(held))
-	if 0 < s.overflow && s.overflow < span.First {
-		// Larger records lie ahead. Approach them by bisection, or each longer window would overflow there again.
-		s.window = min(s.window, max(safeWindow, (span.First-s.overflow)/2))
-	}
+	s.planWindow(span, len(held), size)
 	for _, response := range slices.Backward(held) {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -169,6 +165,44 @@ func (s *Scan) backward(ctx context.Context, page *Page, each func([]byte) error
 	}
 	s.rest.Next = span.First
 	return nil
+}
+
+// backwardOne is backward for a window of one offset. That needs no buffer, so its record may be larger than windowMemory.
+func (s *Scan) backwardOne(ctx context.Context, page *Page, span Span, each func([]byte) error) error {
+	var records int
+	var size uint64
+	var refusal error
+	err := s.stream(ctx, span, func(response []byte, _ Span, isRecord bool) error {
+		if isRecord {
+			records = 1
+			size = uint64(len(response) + recordOverhead)
+			refusal = s.deliver(page, response, each)
+		}
+		return nil
+	})
+	page.ScanBytes -= int64(size)
+	switch {
+	case refusal != nil:
+		return refusal
+	case s.dropDeleted(span, err):
+		return nil
+	case err != nil:
+		return err
+	}
+	s.planWindow(span, records, size)
+	s.rest.Next = span.First
+	return nil
+}
+
+// planWindow sets the length of the next window, after one that had so many records with that size.
+func (s *Scan) planWindow(span Span, records int, size uint64) {
+	// Leave some capacity free, since an overflow wastes a whole stream.
+	s.window = max(1, min(span.Len(), maxWindow)*(windowBytes/8*7)/max(size, 1))
+	s.holes += span.Len() - uint64(records)
+	if 0 < s.overflow && s.overflow < span.First {
+		// Larger records lie ahead. Approach them by bisection, or each longer window would overflow there again.
+		s.window = min(s.window, max(safeWindow, (span.First-s.overflow)/2))
+	}
 }
 
 // deliver passes a record to each if it matches.

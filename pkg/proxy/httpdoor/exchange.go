@@ -89,6 +89,9 @@ func (x *exchange) send(contentType string, body []byte) error {
 
 // sendAs is like send, with any status.
 func (x *exchange) sendAs(code int, contentType string, body []byte) error {
+	if len(x.params.splicer.values) > 0 {
+		return x.sendSpliced(code, contentType, body)
+	}
 	// Binary values are often compressed already.
 	if code == http.StatusOK && len(body) >= minGzipBytes && utf8.Valid(body) {
 		if z := x.compressor(); z != nil {
@@ -107,7 +110,7 @@ func (x *exchange) sendAs(code int, contentType string, body []byte) error {
 // respond sends v as JSON.
 func (x *exchange) respond(code int, v any) error {
 	// The call has had its effect, so OVERLOADED would be wrong here.
-	if err := x.memory.encoding.Wait(x.r.Context(), x.memory.jsonCost); err != nil {
+	if err := x.memory.encoding.Wait(x.r.Context(), max(0, x.memory.jsonCost-x.params.splicer.savedCost())); err != nil {
 		return err
 	}
 	return writeJSON(jsonResponse{x, code}, v)

@@ -101,21 +101,27 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 	text.Truncate(text.Len() - len("\"\"}\n")) // the value or its preview is the last field
 	if isEmbedded {
 		text.Truncate(text.Len() - len(`"value":`))
-		return writeEmbedded(w, text.Bytes(), value)
+		text.WriteString(`"json":`)
+		return writeEmbedded(w, text.Bytes(), value, "}\n")
 	}
+	return writeInPieces(w, &text, value, "}\n")
+}
+
+// writeInPieces writes text, then a value as bytesToJSON shows it, and then end. The value is not empty.
+func writeInPieces(w io.Writer, text *bytes.Buffer, value []byte, end string) error {
 	opening := `{"base64":"`
-	closing := "\"}}\n"
+	closing := `"}`
 	addPiece := addBase64Piece
 	if utf8.Valid(value) {
 		opening = `"`
-		closing = "\"}\n"
+		closing = `"`
 		addPiece = addStringPiece
 	}
 	text.WriteString(opening)
 	for len(value) > 0 {
-		value = addPiece(&text, value)
+		value = addPiece(text, value)
 		if len(value) == 0 {
-			text.WriteString(closing)
+			text.WriteString(closing + end)
 		} else if text.Len() < 3*pieceBytes {
 			continue
 		}
@@ -126,10 +132,10 @@ func (f valueForm) writeRecord(w io.Writer, r *logv1.Record) error {
 	return nil
 }
 
-// writeEmbedded writes a line that begins with head and ends with the field "json". A json.Encoder would copy the value
-// and change its spacing.
-func writeEmbedded(w io.Writer, head, value []byte) error {
-	if _, err := w.Write(append(head, `"json":`...)); err != nil {
+// writeEmbedded writes head, then a value that is JSON, and then end. A json.Encoder would copy the value and change its
+// spacing.
+func writeEmbedded(w io.Writer, head, value []byte, end string) error {
+	if _, err := w.Write(head); err != nil {
 		return err
 	}
 	for piece := range recordjson.OneLine(value) {
@@ -137,7 +143,7 @@ func writeEmbedded(w io.Writer, head, value []byte) error {
 			return err
 		}
 	}
-	_, err := io.WriteString(w, "}\n")
+	_, err := io.WriteString(w, end)
 	return err
 }
 

@@ -24,6 +24,8 @@ type params struct {
 	url.Values
 	known string // the names that the route takes, separated by spaces
 	err   error  // the first mistake
+
+	splicer splicer // shared by the request's valueForms
 }
 
 func (p *params) refuse(name, format string, args ...any) {
@@ -137,7 +139,7 @@ func (p *params) choice(name string, words ...string) string {
 }
 
 func (p *params) valueForm() valueForm {
-	return valueForm{asJSON: p.choice("values", "string", "json") == "json", preview: p.number("preview")}
+	return valueForm{asJSON: p.choice("values", "string", "json") == "json", preview: p.number("preview"), splicer: &p.splicer}
 }
 
 // lineForm is valueForm for a route that reads with_times.

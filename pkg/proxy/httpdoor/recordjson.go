@@ -3,6 +3,7 @@ package httpdoor
 import (
 	"bytes"
 	"encoding/json"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -44,6 +45,8 @@ type valueForm struct {
 	showsDue, showsAppendTime bool
 
 	partition *uint32 // of the records; nil unless the request has the bare name of a topic with several
+
+	splicer *splicer // takes the large values of recordToJSON; nil: they stay in the result
 }
 
 var asStrings valueForm
@@ -93,11 +96,13 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 	switch value := r.GetValue(); {
 	case f.cuts(value):
 		out.Size = len(value)
-		out.Preview = bytesToJSON(bytes.Clone(f.shown(value))) // so that the value can be freed
-	case f.embeds(value):
-		out.JSON = value
+		out.Preview = f.valueToJSON(bytes.Clone(f.shown(value))) // so that the value can be freed
+	case !f.embeds(value):
+		out.Value = f.valueToJSON(value)
+	case f.splices(value):
+		out.JSON = strconv.AppendQuote(nil, f.splicer.add(value, true))
 	default:
-		out.Value = bytesToJSON(value)
+		out.JSON = value
 	}
 	if len(r.GetKey()) > 0 {
 		out.Key = bytesToJSON(r.GetKey())
@@ -117,6 +122,15 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 		out.Headers[h.GetKey()] = value
 	}
 	return out
+}
+
+func (f valueForm) splices(shown []byte) bool { return f.splicer != nil && record.IsLarge(len(shown)) }
+
+func (f valueForm) valueToJSON(shown []byte) any {
+	if f.splices(shown) {
+		return f.splicer.add(shown, false)
+	}
+	return bytesToJSON(shown)
 }
 
 func (f valueForm) addTimes(out *recordJSON, r *logv1.Record) {
