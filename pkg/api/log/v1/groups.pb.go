@@ -1,5 +1,5 @@
-// Groups shows the groups of Kafka's clients. It needs no Kafka listener. A call needs the permission `consume.group` on
-// the group, and covers only the topics on which the caller has any permission.
+// Groups shows and resets the groups of Kafka's clients. It needs no Kafka listener. A call needs the permission
+// `consume.group` on the group, and shows only the topics on which the caller has any permission.
 //
 // Clients choose their ids and protocols freely. In these texts, U+FFFD replaces invalid UTF-8, and an ellipsis replaces
 // the middle of one that exceeds 255 bytes.
@@ -658,6 +658,280 @@ func (x *DescribeGroupResponse) GetMore() bool {
 	return false
 }
 
+type ResetGroupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group's name, or else its id.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// A topic, or a partition like "orders:2". With it, a missing group is created. Empty means all partitions of the topics
+	// in which the group has committed, up to 10,000.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Where the group continues in each partition. A point outside a partition means its nearest end.
+	//
+	// Types that are valid to be assigned to To:
+	//
+	//	*ResetGroupRequest_Offset
+	//	*ResetGroupRequest_BeforeEnd
+	//	*ResetGroupRequest_TimeMs
+	To isResetGroupRequest_To `protobuf_oneof:"to"`
+	// Checks the call and returns the offsets, but changes nothing.
+	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetGroupRequest) Reset() {
+	*x = ResetGroupRequest{}
+	mi := &file_log_v1_groups_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetGroupRequest) ProtoMessage() {}
+
+func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_groups_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
+func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_groups_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ResetGroupRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ResetGroupRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ResetGroupRequest) GetTo() isResetGroupRequest_To {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *ResetGroupRequest) GetOffset() uint64 {
+	if x != nil {
+		if x, ok := x.To.(*ResetGroupRequest_Offset); ok {
+			return x.Offset
+		}
+	}
+	return 0
+}
+
+func (x *ResetGroupRequest) GetBeforeEnd() uint64 {
+	if x != nil {
+		if x, ok := x.To.(*ResetGroupRequest_BeforeEnd); ok {
+			return x.BeforeEnd
+		}
+	}
+	return 0
+}
+
+func (x *ResetGroupRequest) GetTimeMs() int64 {
+	if x != nil {
+		if x, ok := x.To.(*ResetGroupRequest_TimeMs); ok {
+			return x.TimeMs
+		}
+	}
+	return 0
+}
+
+func (x *ResetGroupRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type isResetGroupRequest_To interface {
+	isResetGroupRequest_To()
+}
+
+type ResetGroupRequest_Offset struct {
+	// 0 is the start.
+	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3,oneof"`
+}
+
+type ResetGroupRequest_BeforeEnd struct {
+	// This many offsets before the end; 0 is the end.
+	BeforeEnd uint64 `protobuf:"varint,4,opt,name=before_end,json=beforeEnd,proto3,oneof"`
+}
+
+type ResetGroupRequest_TimeMs struct {
+	// The first record whose own timestamp is at least this, in Unix milliseconds.
+	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3,oneof"`
+}
+
+func (*ResetGroupRequest_Offset) isResetGroupRequest_To() {}
+
+func (*ResetGroupRequest_BeforeEnd) isResetGroupRequest_To() {}
+
+func (*ResetGroupRequest_TimeMs) isResetGroupRequest_To() {}
+
+type ResetGroupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The group did not exist before.
+	IsNew bool `protobuf:"varint,2,opt,name=is_new,json=isNew,proto3" json:"is_new,omitempty"`
+	// Sorted by topic and number.
+	Partitions    []*ResetPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetGroupResponse) Reset() {
+	*x = ResetGroupResponse{}
+	mi := &file_log_v1_groups_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetGroupResponse) ProtoMessage() {}
+
+func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_groups_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
+func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
+	return file_log_v1_groups_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ResetGroupResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ResetGroupResponse) GetIsNew() bool {
+	if x != nil {
+		return x.IsNew
+	}
+	return false
+}
+
+func (x *ResetGroupResponse) GetPartitions() []*ResetPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// A ResetPartition is what a reset does in one partition.
+type ResetPartition struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Topic     string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The committed offset before the reset. It is unset if there was none.
+	Former *uint64 `protobuf:"varint,3,opt,name=former,proto3,oneof" json:"former,omitempty"`
+	// The offset at which the group continues.
+	Committed uint64 `protobuf:"varint,4,opt,name=committed,proto3" json:"committed,omitempty"`
+	// The offset that the partition's next record gets.
+	Next          uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetPartition) Reset() {
+	*x = ResetPartition{}
+	mi := &file_log_v1_groups_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetPartition) ProtoMessage() {}
+
+func (x *ResetPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_groups_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetPartition.ProtoReflect.Descriptor instead.
+func (*ResetPartition) Descriptor() ([]byte, []int) {
+	return file_log_v1_groups_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ResetPartition) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ResetPartition) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ResetPartition) GetFormer() uint64 {
+	if x != nil && x.Former != nil {
+		return *x.Former
+	}
+	return 0
+}
+
+func (x *ResetPartition) GetCommitted() uint64 {
+	if x != nil {
+		return x.Committed
+	}
+	return 0
+}
+
+func (x *ResetPartition) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 var File_log_v1_groups_proto protoreflect.FileDescriptor
 
 const file_log_v1_groups_proto_rawDesc = "" +
@@ -718,10 +992,33 @@ const file_log_v1_groups_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x16.log.v1.GroupPartitionR\n" +
 	"partitions\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more2\x90\x01\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\xb4\x01\n" +
+	"\x11ResetGroupRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
+	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x12\x1f\n" +
+	"\n" +
+	"before_end\x18\x04 \x01(\x04H\x00R\tbeforeEnd\x12\x19\n" +
+	"\atime_ms\x18\x05 \x01(\x03H\x00R\x06timeMs\x12\x17\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRunB\x04\n" +
+	"\x02to\"w\n" +
+	"\x12ResetGroupResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x15\n" +
+	"\x06is_new\x18\x02 \x01(\bR\x05isNew\x126\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\v2\x16.log.v1.ResetPartitionR\n" +
+	"partitions\"\x9e\x01\n" +
+	"\x0eResetPartition\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1b\n" +
+	"\x06former\x18\x03 \x01(\x04H\x00R\x06former\x88\x01\x01\x12\x1c\n" +
+	"\tcommitted\x18\x04 \x01(\x04R\tcommitted\x12\x12\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04nextB\t\n" +
+	"\a_former2\xd0\x01\n" +
 	"\x06Groups\x12=\n" +
 	"\x04List\x12\x19.log.v1.ListGroupsRequest\x1a\x1a.log.v1.ListGroupsResponse\x12G\n" +
-	"\bDescribe\x12\x1c.log.v1.DescribeGroupRequest\x1a\x1d.log.v1.DescribeGroupResponseB.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
+	"\bDescribe\x12\x1c.log.v1.DescribeGroupRequest\x1a\x1d.log.v1.DescribeGroupResponse\x12>\n" +
+	"\x05Reset\x12\x19.log.v1.ResetGroupRequest\x1a\x1a.log.v1.ResetGroupResponseB.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
 
 var (
 	file_log_v1_groups_proto_rawDescOnce sync.Once
@@ -735,7 +1032,7 @@ func file_log_v1_groups_proto_rawDescGZIP() []byte {
 	return file_log_v1_groups_proto_rawDescData
 }
 
-var file_log_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_log_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_log_v1_groups_proto_goTypes = []any{
 	(*Group)(nil),                 // 0: log.v1.Group
 	(*GroupMember)(nil),           // 1: log.v1.GroupMember
@@ -745,22 +1042,28 @@ var file_log_v1_groups_proto_goTypes = []any{
 	(*ListGroupsResponse)(nil),    // 5: log.v1.ListGroupsResponse
 	(*DescribeGroupRequest)(nil),  // 6: log.v1.DescribeGroupRequest
 	(*DescribeGroupResponse)(nil), // 7: log.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),     // 8: log.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),    // 9: log.v1.ResetGroupResponse
+	(*ResetPartition)(nil),        // 10: log.v1.ResetPartition
 }
 var file_log_v1_groups_proto_depIdxs = []int32{
-	2, // 0: log.v1.GroupMember.assignments:type_name -> log.v1.GroupAssignment
-	0, // 1: log.v1.ListGroupsResponse.groups:type_name -> log.v1.Group
-	0, // 2: log.v1.DescribeGroupResponse.group:type_name -> log.v1.Group
-	1, // 3: log.v1.DescribeGroupResponse.members:type_name -> log.v1.GroupMember
-	3, // 4: log.v1.DescribeGroupResponse.partitions:type_name -> log.v1.GroupPartition
-	4, // 5: log.v1.Groups.List:input_type -> log.v1.ListGroupsRequest
-	6, // 6: log.v1.Groups.Describe:input_type -> log.v1.DescribeGroupRequest
-	5, // 7: log.v1.Groups.List:output_type -> log.v1.ListGroupsResponse
-	7, // 8: log.v1.Groups.Describe:output_type -> log.v1.DescribeGroupResponse
-	7, // [7:9] is the sub-list for method output_type
-	5, // [5:7] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2,  // 0: log.v1.GroupMember.assignments:type_name -> log.v1.GroupAssignment
+	0,  // 1: log.v1.ListGroupsResponse.groups:type_name -> log.v1.Group
+	0,  // 2: log.v1.DescribeGroupResponse.group:type_name -> log.v1.Group
+	1,  // 3: log.v1.DescribeGroupResponse.members:type_name -> log.v1.GroupMember
+	3,  // 4: log.v1.DescribeGroupResponse.partitions:type_name -> log.v1.GroupPartition
+	10, // 5: log.v1.ResetGroupResponse.partitions:type_name -> log.v1.ResetPartition
+	4,  // 6: log.v1.Groups.List:input_type -> log.v1.ListGroupsRequest
+	6,  // 7: log.v1.Groups.Describe:input_type -> log.v1.DescribeGroupRequest
+	8,  // 8: log.v1.Groups.Reset:input_type -> log.v1.ResetGroupRequest
+	5,  // 9: log.v1.Groups.List:output_type -> log.v1.ListGroupsResponse
+	7,  // 10: log.v1.Groups.Describe:output_type -> log.v1.DescribeGroupResponse
+	9,  // 11: log.v1.Groups.Reset:output_type -> log.v1.ResetGroupResponse
+	9,  // [9:12] is the sub-list for method output_type
+	6,  // [6:9] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_groups_proto_init() }
@@ -769,13 +1072,19 @@ func file_log_v1_groups_proto_init() {
 		return
 	}
 	file_log_v1_groups_proto_msgTypes[3].OneofWrappers = []any{}
+	file_log_v1_groups_proto_msgTypes[8].OneofWrappers = []any{
+		(*ResetGroupRequest_Offset)(nil),
+		(*ResetGroupRequest_BeforeEnd)(nil),
+		(*ResetGroupRequest_TimeMs)(nil),
+	}
+	file_log_v1_groups_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_groups_proto_rawDesc), len(file_log_v1_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,5 +1,5 @@
-// Groups shows the groups of Kafka's clients. It needs no Kafka listener. A call needs the permission `consume.group` on
-// the group, and covers only the topics on which the caller has any permission.
+// Groups shows and resets the groups of Kafka's clients. It needs no Kafka listener. A call needs the permission
+// `consume.group` on the group, and shows only the topics on which the caller has any permission.
 //
 // Clients choose their ids and protocols freely. In these texts, U+FFFD replaces invalid UTF-8, and an ellipsis replaces
 // the middle of one that exceeds 255 bytes.
@@ -27,6 +27,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Groups_List_FullMethodName     = "/log.v1.Groups/List"
 	Groups_Describe_FullMethodName = "/log.v1.Groups/Describe"
+	Groups_Reset_FullMethodName    = "/log.v1.Groups/Reset"
 )
 
 // GroupsClient is the client API for Groups service.
@@ -37,6 +38,8 @@ type GroupsClient interface {
 	List(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Describe returns a group, its members, and a page of its partitions.
 	Describe(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
+	// Reset moves the committed offsets of a group without members. It also needs `consume.manage` on the topics.
+	Reset(ctx context.Context, in *ResetGroupRequest, opts ...grpc.CallOption) (*ResetGroupResponse, error)
 }
 
 type groupsClient struct {
@@ -67,6 +70,16 @@ func (c *groupsClient) Describe(ctx context.Context, in *DescribeGroupRequest, o
 	return out, nil
 }
 
+func (c *groupsClient) Reset(ctx context.Context, in *ResetGroupRequest, opts ...grpc.CallOption) (*ResetGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetGroupResponse)
+	err := c.cc.Invoke(ctx, Groups_Reset_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // GroupsServer is the server API for Groups service.
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
@@ -75,6 +88,8 @@ type GroupsServer interface {
 	List(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Describe returns a group, its members, and a page of its partitions.
 	Describe(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
+	// Reset moves the committed offsets of a group without members. It also needs `consume.manage` on the topics.
+	Reset(context.Context, *ResetGroupRequest) (*ResetGroupResponse, error)
 	mustEmbedUnimplementedGroupsServer()
 }
 
@@ -90,6 +105,9 @@ func (UnimplementedGroupsServer) List(context.Context, *ListGroupsRequest) (*Lis
 }
 func (UnimplementedGroupsServer) Describe(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Describe not implemented")
+}
+func (UnimplementedGroupsServer) Reset(context.Context, *ResetGroupRequest) (*ResetGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Reset not implemented")
 }
 func (UnimplementedGroupsServer) mustEmbedUnimplementedGroupsServer() {}
 func (UnimplementedGroupsServer) testEmbeddedByValue()                {}
@@ -148,6 +166,24 @@ func _Groups_Describe_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_Reset_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).Reset(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_Reset_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).Reset(ctx, req.(*ResetGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Groups_ServiceDesc is the grpc.ServiceDesc for Groups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -162,6 +198,10 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Describe",
 			Handler:    _Groups_Describe_Handler,
+		},
+		{
+			MethodName: "Reset",
+			Handler:    _Groups_Reset_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

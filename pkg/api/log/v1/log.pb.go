@@ -53,7 +53,8 @@ type Record struct {
 	// beside a key.
 	EmptyKey bool `protobuf:"varint,2043,opt,name=empty_key,json=emptyKey,proto3" json:"empty_key,omitempty"`
 	// Kafka's clients see a null value, where they would otherwise see an empty one. It has no
-	// effect beside a value, and deletes nothing.
+	// effect beside a value. Beside a key, it makes the record a tombstone if the topic keeps only
+	// the newest record of each key, now or later.
 	NullValue bool `protobuf:"varint,2044,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	// Only in a read with with_times: when the job was scheduled to be due, in Unix nanoseconds, or 0.
 	// Setting it schedules nothing: to copy a job, pass it to Jobs.Schedule.

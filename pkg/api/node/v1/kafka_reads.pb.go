@@ -43,7 +43,9 @@ type FetchPartitionsRequest struct {
 	// The version of the client's Fetch, which decides how it learns of offsets without records.
 	Version int32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
 	// The proxy asks again unless the response is ready, so only a ready one has records.
-	CanWait       bool `protobuf:"varint,10,opt,name=can_wait,json=canWait,proto3" json:"can_wait,omitempty"`
+	CanWait bool `protobuf:"varint,10,opt,name=can_wait,json=canWait,proto3" json:"can_wait,omitempty"`
+	// In place of topics: the id of each topic's partition 0. A node that does not know format 5 refuses such a call.
+	TopicIds      []uint64 `protobuf:"varint,11,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +150,13 @@ func (x *FetchPartitionsRequest) GetCanWait() bool {
 	return false
 }
 
+func (x *FetchPartitionsRequest) GetTopicIds() []uint64 {
+	if x != nil {
+		return x.TopicIds
+	}
+	return nil
+}
+
 type FetchPartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The record batches of all partitions, in Kafka's format. This field always comes first, even if it is empty.
@@ -162,7 +171,7 @@ type FetchPartitionsResponse struct {
 	HasMore bool `protobuf:"varint,5,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
 	// If not 0, the response has no records for lack of capacity, and the first needs at most so much.
 	NeededCapacity uint32 `protobuf:"varint,6,opt,name=needed_capacity,json=neededCapacity,proto3" json:"needed_capacity,omitempty"`
-	// The index of the partition that should go first next time, if a limit other than the client's has cut the response.
+	// The index of the partition that should go first next time, if a limit has left records out of the response.
 	NextFirst *uint32 `protobuf:"varint,7,opt,name=next_first,json=nextFirst,proto3,oneof" json:"next_first,omitempty"`
 	// A count that rises with each erasure, and each creation or deletion of a topic. The node takes it before it reads.
 	Changes       uint64 `protobuf:"varint,8,opt,name=changes,proto3" json:"changes,omitempty"`
@@ -445,7 +454,7 @@ func (x *ListOffsetsResponse) GetPosition() uint64 {
 
 type FetchPartitionsRequest_Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// An index into topics.
+	// An index into topics, or into topic_ids.
 	Topic         uint32 `protobuf:"varint,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Partition     int32  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	Offset        int64  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -719,7 +728,7 @@ var File_node_v1_kafka_reads_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\n" +
-	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xd3\x03\n" +
+	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xf0\x03\n" +
 	"\x16FetchPartitionsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\fR\x06topics\x12I\n" +
 	"\n" +
@@ -733,7 +742,8 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\bcan_grow\x18\b \x01(\bR\acanGrow\x12\x18\n" +
 	"\aversion\x18\t \x01(\x05R\aversion\x12\x19\n" +
 	"\bcan_wait\x18\n" +
-	" \x01(\bR\acanWait\x1at\n" +
+	" \x01(\bR\acanWait\x12\x1b\n" +
+	"\ttopic_ids\x18\v \x03(\x04R\btopicIds\x1at\n" +
 	"\tPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +

@@ -562,6 +562,8 @@ type MirrorTopic struct {
 	CompactionLagNanos int64  `protobuf:"varint,25,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,26,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
+	// The size of the largest batch that the topic has ever got, if that exceeds 1 MiB. Only a target in format 5 can store it.
+	LargestPart   uint32 `protobuf:"varint,27,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,6 +785,13 @@ func (x *MirrorTopic) GetKafkaSettings() string {
 		return x.KafkaSettings
 	}
 	return ""
+}
+
+func (x *MirrorTopic) GetLargestPart() uint32 {
+	if x != nil {
+		return x.LargestPart
+	}
+	return 0
 }
 
 // MirrorCompaction is how far a topic with keys is compacted.
@@ -1667,7 +1676,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\x82\t\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xa5\t\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1701,7 +1710,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"partitions\x18\x18 \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\x19 \x01(\x03R\x12compactionLagNanos\x12%\n" +
-	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x1a?\n" +
+	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x12!\n" +
+	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +

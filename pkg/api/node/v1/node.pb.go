@@ -274,7 +274,9 @@ type KafkaBatch struct {
 	// succeeded. So this batch must not be the producer's first.
 	HasPredecessor bool `protobuf:"varint,4,opt,name=has_predecessor,json=hasPredecessor,proto3" json:"has_predecessor,omitempty"`
 	// The size of the batch as the client sent it, for the topic's max.message.bytes. 0: unknown.
-	SentBytes     uint32 `protobuf:"varint,5,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	SentBytes uint32 `protobuf:"varint,5,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	// The client has compressed the batch, so the topic's max.decompressed.message.bytes applies.
+	Compressed    bool `protobuf:"varint,6,opt,name=compressed,proto3" json:"compressed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +346,13 @@ func (x *KafkaBatch) GetSentBytes() uint32 {
 	return 0
 }
 
+func (x *KafkaBatch) GetCompressed() bool {
+	if x != nil {
+		return x.Compressed
+	}
+	return false
+}
+
 // PartResult is the outcome of a part.
 type PartResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -358,8 +367,10 @@ type PartResult struct {
 	Duplicate bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	// For the bare name of a topic with several partitions: the partition and the offset of each record.
 	// topic_id is then that of the last record's partition.
-	Partitions    []uint32 `protobuf:"varint,5,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
-	Offsets       []uint64 `protobuf:"varint,6,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	Partitions []uint32 `protobuf:"varint,5,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Offsets    []uint64 `protobuf:"varint,6,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// For a Kafka batch in a topic with LogAppendTime: the timestamp of its records, in Unix nanoseconds.
+	AppendTime    int64 `protobuf:"varint,7,opt,name=append_time,json=appendTime,proto3" json:"append_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +445,13 @@ func (x *PartResult) GetOffsets() []uint64 {
 		return x.Offsets
 	}
 	return nil
+}
+
+func (x *PartResult) GetAppendTime() int64 {
+	if x != nil {
+		return x.AppendTime
+	}
+	return 0
 }
 
 type FetchKeyRequest struct {
@@ -1795,8 +1813,10 @@ type BackupTopic struct {
 	KafkaSettings string `protobuf:"bytes,18,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
 	// With keys and partitions: a record below this offset may not be the newest of its key in the whole topic.
 	DoubtfulBefore uint64 `protobuf:"varint,19,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// No batch of the backup is larger, in bytes. 0: none exceeds 1 MiB. Any other value needs export_version 5.
+	LargestPart   uint32 `protobuf:"varint,20,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1958,6 +1978,13 @@ func (x *BackupTopic) GetKafkaSettings() string {
 func (x *BackupTopic) GetDoubtfulBefore() uint64 {
 	if x != nil {
 		return x.DoubtfulBefore
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetLargestPart() uint32 {
+	if x != nil {
+		return x.LargestPart
 	}
 	return 0
 }
@@ -2856,7 +2883,11 @@ type UpgradeResponse struct {
 	// The cluster's format before the call.
 	PreviousFormat uint32 `protobuf:"varint,1,opt,name=previous_format,json=previousFormat,proto3" json:"previous_format,omitempty"`
 	// The newest format, which the cluster now has unless dry_run was set.
-	Format        uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
+	// Sorted by name.
+	AffectedTopics []*UpgradeResponse_Topic `protobuf:"bytes,3,rep,name=affected_topics,json=affectedTopics,proto3" json:"affected_topics,omitempty"`
+	// How many further ones do not fit the response.
+	OmittedTopics uint32 `protobuf:"varint,4,opt,name=omitted_topics,json=omittedTopics,proto3" json:"omitted_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2901,6 +2932,20 @@ func (x *UpgradeResponse) GetPreviousFormat() uint32 {
 func (x *UpgradeResponse) GetFormat() uint32 {
 	if x != nil {
 		return x.Format
+	}
+	return 0
+}
+
+func (x *UpgradeResponse) GetAffectedTopics() []*UpgradeResponse_Topic {
+	if x != nil {
+		return x.AffectedTopics
+	}
+	return nil
+}
+
+func (x *UpgradeResponse) GetOmittedTopics() uint32 {
+	if x != nil {
+		return x.OmittedTopics
 	}
 	return 0
 }
@@ -4893,6 +4938,60 @@ func (x *TunnelResponse) GetData() []byte {
 	return nil
 }
 
+// Topic has settings from Kafka's clients that are only stored before the switch, and apply after it.
+type UpgradeResponse_Topic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Each is name=value.
+	Settings      []string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeResponse_Topic) Reset() {
+	*x = UpgradeResponse_Topic{}
+	mi := &file_node_v1_node_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeResponse_Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeResponse_Topic) ProtoMessage() {}
+
+func (x *UpgradeResponse_Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeResponse_Topic.ProtoReflect.Descriptor instead.
+func (*UpgradeResponse_Topic) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37, 0}
+}
+
+func (x *UpgradeResponse_Topic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UpgradeResponse_Topic) GetSettings() []string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
 var File_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_node_v1_node_proto_rawDesc = "" +
@@ -4924,7 +5023,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafkaB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +
-	"_condition\"\xa7\x01\n" +
+	"_condition\"\xc7\x01\n" +
 	"\n" +
 	"KafkaBatch\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
@@ -4933,7 +5032,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\bsequence\x18\x03 \x01(\x05R\bsequence\x12'\n" +
 	"\x0fhas_predecessor\x18\x04 \x01(\bR\x0ehasPredecessor\x12\x1d\n" +
 	"\n" +
-	"sent_bytes\x18\x05 \x01(\rR\tsentBytes\"\xad\x01\n" +
+	"sent_bytes\x18\x05 \x01(\rR\tsentBytes\x12\x1e\n" +
+	"\n" +
+	"compressed\x18\x06 \x01(\bR\n" +
+	"compressed\"\xce\x01\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
@@ -4943,7 +5045,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\rR\n" +
 	"partitions\x12\x18\n" +
-	"\aoffsets\x18\x06 \x03(\x04R\aoffsets\"h\n" +
+	"\aoffsets\x18\x06 \x03(\x04R\aoffsets\x12\x1f\n" +
+	"\vappend_time\x18\a \x01(\x03R\n" +
+	"appendTime\"h\n" +
 	"\x0fFetchKeyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\x12\x18\n" +
 	"\ahistory\x18\x02 \x01(\bR\ahistory\x12!\n" +
@@ -5045,7 +5149,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xd4\x04\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xf7\x04\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5069,7 +5173,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12%\n" +
 	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\x12'\n" +
-	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\"V\n" +
+	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\x12!\n" +
+	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +
@@ -5141,10 +5246,15 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\aservers\x18\x03 \x03(\tR\aservers\"\x11\n" +
 	"\x0fPromiseResponse\")\n" +
 	"\x0eUpgradeRequest\x12\x17\n" +
-	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"R\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"\xfb\x01\n" +
 	"\x0fUpgradeResponse\x12'\n" +
 	"\x0fprevious_format\x18\x01 \x01(\rR\x0epreviousFormat\x12\x16\n" +
-	"\x06format\x18\x02 \x01(\rR\x06format\"\x0e\n" +
+	"\x06format\x18\x02 \x01(\rR\x06format\x12G\n" +
+	"\x0faffected_topics\x18\x03 \x03(\v2\x1e.node.v1.UpgradeResponse.TopicR\x0eaffectedTopics\x12%\n" +
+	"\x0eomitted_topics\x18\x04 \x01(\rR\romittedTopics\x1a7\n" +
+	"\x05Topic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bsettings\x18\x02 \x03(\tR\bsettings\"\x0e\n" +
 	"\fStatsRequest\"\xf5\a\n" +
 	"\rStatsResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
@@ -5383,7 +5493,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -5452,14 +5562,15 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*GossipKey)(nil),                  // 64: node.v1.GossipKey
 	(*TunnelRequest)(nil),              // 65: node.v1.TunnelRequest
 	(*TunnelResponse)(nil),             // 66: node.v1.TunnelResponse
-	nil,                                // 67: node.v1.Retention.TopicAgeNanosEntry
-	nil,                                // 68: node.v1.Retention.TopicBytesEntry
-	nil,                                // 69: node.v1.Retention.TopicKeepsUnfinishedEntry
-	nil,                                // 70: node.v1.Retention.TopicKeysEntry
-	nil,                                // 71: node.v1.Retention.TopicTombstoneNanosEntry
-	nil,                                // 72: node.v1.Retention.TopicAppendOnlyEntry
-	nil,                                // 73: node.v1.Retention.TopicCompactionLagNanosEntry
-	nil,                                // 74: node.v1.Retention.TopicPartitionsEntry
+	(*UpgradeResponse_Topic)(nil),      // 67: node.v1.UpgradeResponse.Topic
+	nil,                                // 68: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 69: node.v1.Retention.TopicBytesEntry
+	nil,                                // 70: node.v1.Retention.TopicKeepsUnfinishedEntry
+	nil,                                // 71: node.v1.Retention.TopicKeysEntry
+	nil,                                // 72: node.v1.Retention.TopicTombstoneNanosEntry
+	nil,                                // 73: node.v1.Retention.TopicAppendOnlyEntry
+	nil,                                // 74: node.v1.Retention.TopicCompactionLagNanosEntry
+	nil,                                // 75: node.v1.Retention.TopicPartitionsEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -5476,102 +5587,103 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	22, // 11: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
 	26, // 12: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
 	31, // 13: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	31, // 14: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	42, // 15: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	41, // 16: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	40, // 17: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	67, // 18: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	68, // 19: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
-	69, // 20: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
-	70, // 21: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
-	71, // 22: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
-	72, // 23: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
-	73, // 24: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
-	74, // 25: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
-	43, // 26: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	46, // 27: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	64, // 28: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 29: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 30: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	0,  // 31: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
-	4,  // 32: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	4,  // 33: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	4,  // 34: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	6,  // 35: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
-	18, // 36: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	18, // 37: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	27, // 38: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	18, // 39: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	18, // 40: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	27, // 41: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	10, // 42: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	15, // 43: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	12, // 44: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	21, // 45: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	24, // 46: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	21, // 47: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	24, // 48: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	29, // 49: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	32, // 50: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	34, // 51: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	38, // 52: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	44, // 53: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	47, // 54: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	47, // 55: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	49, // 56: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	51, // 57: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	53, // 58: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	55, // 59: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	57, // 60: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	36, // 61: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	59, // 62: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	60, // 63: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	61, // 64: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	62, // 65: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	65, // 66: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	17, // 67: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	17, // 68: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	17, // 69: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
-	5,  // 70: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	5,  // 71: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	5,  // 72: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	8,  // 73: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
-	19, // 74: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	19, // 75: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	28, // 76: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	19, // 77: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	19, // 78: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	28, // 79: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	11, // 80: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	16, // 81: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	13, // 82: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	22, // 83: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	25, // 84: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	22, // 85: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	25, // 86: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	30, // 87: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	33, // 88: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	35, // 89: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	39, // 90: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	45, // 91: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	48, // 92: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	48, // 93: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	50, // 94: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	52, // 95: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	54, // 96: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	56, // 97: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	58, // 98: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	37, // 99: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	63, // 100: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	63, // 101: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	63, // 102: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	63, // 103: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	66, // 104: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	67, // [67:105] is the sub-list for method output_type
-	29, // [29:67] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	67, // 14: node.v1.UpgradeResponse.affected_topics:type_name -> node.v1.UpgradeResponse.Topic
+	31, // 15: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	42, // 16: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	41, // 17: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	40, // 18: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
+	68, // 19: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	69, // 20: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	70, // 21: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	71, // 22: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
+	72, // 23: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
+	73, // 24: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
+	74, // 25: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
+	75, // 26: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
+	43, // 27: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	46, // 28: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	64, // 29: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 30: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 31: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	0,  // 32: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	4,  // 33: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	4,  // 34: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	4,  // 35: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	6,  // 36: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
+	18, // 37: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	18, // 38: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	27, // 39: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	18, // 40: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	18, // 41: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	27, // 42: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	10, // 43: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	15, // 44: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	12, // 45: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	21, // 46: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	24, // 47: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	21, // 48: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	24, // 49: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	29, // 50: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	32, // 51: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	34, // 52: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	38, // 53: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	44, // 54: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	47, // 55: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	47, // 56: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	49, // 57: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	51, // 58: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	53, // 59: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	55, // 60: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	57, // 61: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	36, // 62: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	59, // 63: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	60, // 64: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	61, // 65: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	62, // 66: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	65, // 67: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	17, // 68: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	17, // 69: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	17, // 70: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	5,  // 71: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	5,  // 72: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	5,  // 73: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	8,  // 74: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
+	19, // 75: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	19, // 76: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	28, // 77: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	19, // 78: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	19, // 79: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	28, // 80: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	11, // 81: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	16, // 82: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	13, // 83: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	22, // 84: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	25, // 85: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	22, // 86: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	25, // 87: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	30, // 88: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	33, // 89: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	35, // 90: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	39, // 91: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	45, // 92: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	48, // 93: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	48, // 94: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	50, // 95: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	52, // 96: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	54, // 97: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	56, // 98: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	58, // 99: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	37, // 100: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	63, // 101: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	63, // 102: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	63, // 103: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	63, // 104: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	66, // 105: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	68, // [68:106] is the sub-list for method output_type
+	30, // [30:68] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5591,7 +5703,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   75,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
