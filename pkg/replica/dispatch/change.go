@@ -117,6 +117,7 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	if err != nil {
 		return r, err
 	}
+	change.Committed = t.inheritedCommit(c.Op, name)
 	canRewind := r.Consumer != nil || !name.Queue // a rewind creates a cursor, but no queue
 	switch {
 	case c.Op == entry.Ensure && r.Consumer != nil:

@@ -111,6 +111,7 @@ func (t *term) changeRows(ctx context.Context, caller Caller, name record.Consum
 	if err != nil {
 		return err
 	}
+	change.Committed = t.inheritedCommit(c.Op, name)
 	existing := len(consumersIn(views))
 	change.MustExist = c.Op == entry.Ensure && existing > 0
 	switch {

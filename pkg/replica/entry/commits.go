@@ -22,7 +22,7 @@ const (
 
 // Committed is what a cursor keeps of the commits of the Kafka group with its name.
 type Committed struct {
-	IsCreator bool // the group has created the cursor
+	IsCreator bool // the group has created the cursor, or a native rewind has added it to the group's other cursors
 	IsLast    bool // the group has moved it last; otherwise the fields below are zero
 	// Outside is the committed offset if that was negative or beyond the topic's end, and otherwise 0.
 	Outside  int64
