@@ -109,6 +109,7 @@ var rules = map[string]rule{
 
 	"/log.v1.Groups/List":     {userRoles, anyOrGroup, true, anyTopic},
 	"/log.v1.Groups/Describe": {userRoles, usesGroups, true, anyTopic},
+	"/log.v1.Groups/Reset":    {userRoles, managesConsumers, true, anyTopic},
 
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKeys":         {internalRoles, produces, true, anyTopic},

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/logd-io/logd/internal/rpc/jobrange"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -42,4 +43,22 @@ func (c *Client) DescribeGroup(ctx context.Context, group string) (*logv1.Descri
 		last := all[len(all)-1]
 		req.After = record.PartitionName(last.GetTopic(), int(last.GetPartition()))
 	}
+}
+
+// GroupReset says what [Client.ResetGroup] does. The zero value moves a group to the start of all its topics.
+type GroupReset struct {
+	// Topic is a topic, or a partition like "orders:1". With it, a missing group is created. Empty means all partitions of
+	// the topics in which the group has committed.
+	Topic string
+	// To is where the group continues in each partition. As in Kafka, AtTime refers to the records' own timestamps here,
+	// and an offset outside a partition means its nearest end.
+	To Bound
+	// DryRun returns the new offsets, but changes nothing.
+	DryRun bool
+}
+
+// ResetGroup moves the committed offsets of the Kafka group with a name or an id, and returns the old and the new ones. It
+// fails while the group has members. It needs the permissions consume.group on the group and consume.manage on the topics.
+func (c *Client) ResetGroup(ctx context.Context, group string, r GroupReset) (*logv1.ResetGroupResponse, error) {
+	return logv1.NewGroupsClient(c.conn).Reset(ctx, jobrange.GroupReset(group, r.Topic, r.To.at, r.DryRun))
 }

@@ -75,6 +75,8 @@ var auditedCalls = map[string]auditedCall{
 	"redrive":           {method: "/log.v1.Jobs/Redrive", request: `topic: "$" queue: "q" offsets: 1`, line: "topic=$ queue=q offsets=[1]"},
 	"redrive dead jobs": {method: "/log.v1.Jobs/Redrive", request: `topic: "$" queue: "q" all_dead: true`, line: "topic=$ queue=q all_dead=true"},
 
+	"reset a group": {method: "/log.v1.Groups/Reset", request: `group: "g-$" before_end: 0`, line: "topic=$ cursor=g-$ offset=2 from=1"},
+
 	"Kafka: delete a topic": {method: "/node.v1.Kafka/ChangeTopics", request: `topic: "$" delete {}`, line: "change=delete topic=$"},
 	"Kafka: trim":           {method: "/node.v1.Kafka/ChangeTopics", request: `topic: "$" trim {before: 1}`, line: "change=trim topic=$ before=1"},
 	"Kafka: configure": {
@@ -267,6 +269,7 @@ func TestRoutineCallsAreNotAudited(t *testing.T) {
 	before := r.log.With("audit: allowed")
 	commitAhead := `group: "g-t00" generation: -1 offsets {topic: "t00" offset: 2}`
 	require.NoError(t, invokeText(r.ctx, r.admin, nodev1.Kafka_CommitOffsets_FullMethodName, commitAhead))
+	require.NoError(t, invokeText(r.ctx, r.admin, logv1.Groups_Reset_FullMethodName, `group: "g-t00" offset: 0 dry_run: true`))
 	progress := mirrorRequest(entry.MirrorChange{Op: entry.Bind, Bindings: []entry.Binding{{Name: "copy-t00", SourceID: 1, Seen: 5}}})
 	require.NoError(t, invokeText(r.ctx, r.admin, nodev1.Mirror_ChangeCopies_FullMethodName, progress))
 	require.ErrorContains(t, invokeText(r.ctx, r.admin, logv1.Topics_CreateTopic_FullMethodName, `topic: "t00"`), "exists")

@@ -47,7 +47,7 @@ var allowedRoles = map[string]string{
 	"/log.v1.Jobs/Get": "client proxy admin", "/log.v1.Jobs/List": "client proxy admin", "/log.v1.Jobs/Cancel": "client proxy admin",
 	"/log.v1.Jobs/Redrive": "client proxy admin", "/log.v1.Jobs/Purge": "client proxy admin", "/log.v1.Jobs/Rewind": "client proxy admin",
 	"/log.v1.Jobs/GetOffsets": "client proxy admin", "/log.v1.Jobs/Add": "client proxy admin", "/log.v1.Jobs/Find": "client proxy admin",
-	"/log.v1.Groups/List": "client proxy admin", "/log.v1.Groups/Describe": "client proxy admin",
+	"/log.v1.Groups/List": "client proxy admin", "/log.v1.Groups/Describe": "client proxy admin", "/log.v1.Groups/Reset": "client proxy admin",
 	"/log.v1.Jobs/Move": "client proxy admin", "/log.v1.Keys/GetMany": "client proxy admin", "/log.v1.Keys/ReadRange": "client proxy admin",
 	"/node.v1.Node/FetchKeys": "proxy admin", "/node.v1.Node/FetchKeyRange": "proxy admin", "/node.v1.Node/GatherKeys": "proxy admin",
 	"/node.v1.Node/Append": "proxy admin", "/node.v1.Node/Fetch": "proxy admin",

@@ -55,6 +55,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		Replica: rep, Catalog: catalog, Progress: tracker, Errors: errs,
 	}
 	viewing := &groupview.Service{Catalog: catalog, Progress: tracker, Clock: now}
+	resetting := &commits.Resets{Service: committing, FindGroup: viewing.FindName, ListOffsets: fetching.ListOffsets}
 	state := &cluster.Status{
 		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Streams: streams, Authz: cfg.Authz, Draining: draining, OffsetsInterval: cfg.OffsetsInterval,
@@ -124,6 +125,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 
 		logv1.Groups_List_FullMethodName:     unary(viewing.List),
 		logv1.Groups_Describe_FullMethodName: unary(viewing.Describe),
+		logv1.Groups_Reset_FullMethodName:    unary(resetting.Reset),
 
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
 		nodev1.Node_AppendKeys_FullMethodName:         rawStream(writes.Append),

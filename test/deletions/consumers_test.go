@@ -253,7 +253,11 @@ func (w *world) rewindCursor(t *topic, name string, to uint64) {
 		return err
 	}, func() {
 		w.checkUnused(t, name)
+		isAddedToGroup := t.cursors[name] == nil && w.isFromGroup(t, name)
 		t.moveCursor(name, to, false)
+		if isAddedToGroup {
+			t.cursors[name].isFromGroup = true
+		}
 	})
 }
 

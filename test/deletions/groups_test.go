@@ -8,6 +8,7 @@ import (
 	"time"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/client"
 )
 
 // This file has the rules and calls of "Who owns a cursor" in docs/reference/kafka.md. A cursor belongs to a group if that has
@@ -51,6 +52,12 @@ func (m *model) isNative(t *topic, name string) bool {
 		c := p.cursors[name]
 		return c != nil && !(c.isFromGroup && c.isMovedByGroup)
 	})
+}
+
+// isFromGroup reports whether a topic has the cursor, and the group has created it in each partition that does.
+func (m *model) isFromGroup(t *topic, name string) bool {
+	having := filter(m.partitionsOf(t.base()), func(p *topic) bool { return p.cursors[name] != nil })
+	return len(having) > 0 && !slices.ContainsFunc(having, func(p *topic) bool { return !p.cursors[name].isFromGroup })
 }
 
 // mayBeNative also counts the commits that the model cannot judge.
@@ -138,6 +145,24 @@ func (w *world) commit(t *topic, name string, offset uint64) {
 		w.checkEmpty(name)
 		w.group(name).activeAt = time.Now()
 		t.moveCursor(name, min(offset, t.next()), true)
+	})
+}
+
+// resetGroup moves a group to the end of all partitions of a topic. It keeps their starts readable, as listStart does. The
+// model ignores that, so the topic must have no retention.
+func (w *world) resetGroup(t *topic, name string) {
+	w.call("reset group", t.base()+"/"+name, func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.ResetGroup(ctx, name, client.GroupReset{Topic: t.base(), To: client.BeforeEnd(0)})
+		return err
+	}, func() {
+		w.checkEmpty(name)
+		w.group(name).activeAt = time.Now()
+		for _, p := range w.partitionsOf(t.base()) {
+			if c := p.cursors[name]; c != nil && !c.isFromGroup && !c.isMovedByGroup {
+				w.violation("not refused", "a reset has moved the native cursor %s/%s", p.name, name)
+			}
+			p.moveCursor(name, p.next(), true)
+		}
 	})
 }
 

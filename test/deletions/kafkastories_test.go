@@ -164,6 +164,11 @@ func idleWeek(w *world, doubtsStop bool) {
 	w.readCursor(t, "read")
 	w.readCursor(t, "regained")
 	w.commit(t, "regained", 2)
+	w.commit(t, "reset", 1)
+	w.rewindCursor(other, "reset", 0)
+	w.resetGroup(t, "reset") // both cursors are the group's again, and expire with it
+	w.rewindCursor(t, "native", 0)
+	w.resetGroup(t, "native")
 	w.join("joined")
 	w.join("left")
 	if doubtsStop {
@@ -174,6 +179,7 @@ func idleWeek(w *world, doubtsStop bool) {
 	w.commit(t, "busy", 1) // it moves nothing, but keeps both cursors
 	w.leave("left")
 	w.commit(t, "joined", 2)
+	w.resetGroup(t, "joined")
 	w.rewindCursor(t, "joined", 0)
 	w.deleteCursor(t, "joined")
 	w.deleteGroup("joined")

@@ -107,6 +107,7 @@ func (f *Forwarder) groupsService() *grpc.ServiceDesc {
 	desc.Methods = []grpc.MethodDesc{
 		unary(logv1.Groups_List_FullMethodName, f.Topics.ListGroups),
 		unary(logv1.Groups_Describe_FullMethodName, f.Topics.DescribeGroup),
+		unary(logv1.Groups_Reset_FullMethodName, f.Topics.ResetGroup),
 	}
 	return &desc
 }

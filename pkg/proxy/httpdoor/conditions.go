@@ -35,6 +35,8 @@ func resourceOf(x *exchange, r route) resource {
 		return resource{fmt.Sprintf("queue %q", x.name()), hasQueue}
 	case strings.HasPrefix(r.path, cursorPath):
 		return resource{fmt.Sprintf("cursor %q", x.name()), hasCursor}
+	case strings.HasPrefix(r.path, groupPath):
+		return resource{fmt.Sprintf("group %q", x.name()), hasGroup}
 	case strings.HasPrefix(r.path, topicPath), r.path == "/":
 		name := cmp.Or(x.topic, x.api.cfg.Topic)
 		return resource{fmt.Sprintf("topic %q", name), func(ctx context.Context, x *exchange) (bool, error) { return hasTopic(ctx, x, name) }}
@@ -58,6 +60,14 @@ func hasCursor(ctx context.Context, x *exchange) (bool, error) {
 	var resp logv1.ListCursorsResponse
 	err := x.backend.call(ctx, logv1.Topics_ListCursors_FullMethodName, &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name()}, &resp)
 	return len(resp.GetCursors()) > 0, err
+}
+
+func hasGroup(ctx context.Context, x *exchange) (bool, error) {
+	err := x.backend.call(ctx, logv1.Groups_Describe_FullMethodName, &logv1.DescribeGroupRequest{Group: x.name(), Limit: 1}, new(logv1.DescribeGroupResponse))
+	if apierr.ReasonOf(err) == apierr.ReasonGroupNotFound {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // checkWrite returns an error if a header forbids the write of a plain route.

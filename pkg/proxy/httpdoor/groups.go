@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/logd-io/logd/internal/rpc/jobrange"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -42,6 +43,13 @@ type (
 		LagMs     uint64  `json:"lag_ms"`
 		MemberID  string  `json:"member_id,omitempty"`
 	}
+	resetPartitionJSON struct {
+		Topic     string  `json:"topic"`
+		Partition uint32  `json:"partition"`
+		Former    *uint64 `json:"former_offset,omitempty"`
+		Committed uint64  `json:"committed_offset"`
+		Next      uint64  `json:"next_offset"`
+	}
 )
 
 func groupToJSON(g *logv1.Group) groupJSON {
@@ -59,7 +67,11 @@ func groupPartitionToJSON(p *logv1.GroupPartition) groupPartitionJSON {
 	return groupPartitionJSON{p.GetTopic(), p.GetPartition(), p.Committed, p.GetNext(), p.GetLag(), p.GetLagMs(), p.GetMemberId()}
 }
 
-// groupHandler describes Kafka's groups.
+func resetPartitionToJSON(p *logv1.ResetPartition) resetPartitionJSON {
+	return resetPartitionJSON{p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext()}
+}
+
+// groupHandler describes and resets Kafka's groups.
 type groupHandler struct{}
 
 func (groupHandler) list(ctx context.Context, x *exchange) error {
@@ -86,4 +98,18 @@ func (groupHandler) describe(ctx context.Context, x *exchange) error {
 		Partitions []groupPartitionJSON `json:"partitions"`
 		More       bool                 `json:"more"`
 	}{groupToJSON(resp.GetGroup()), convertAll(resp.GetMembers(), groupMemberToJSON), convertAll(resp.GetPartitions(), groupPartitionToJSON), resp.GetMore()})
+}
+
+func (groupHandler) reset(ctx context.Context, x *exchange) error {
+	req := jobrange.GroupReset(x.name(), x.params.Get("topic"), x.params.start("to", ""), valueOr(x.params.flag("dry_run"), false))
+	var resp logv1.ResetGroupResponse
+	if err := x.backend.call(ctx, logv1.Groups_Reset_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.respond(http.StatusOK, struct {
+		Name       string               `json:"name"`
+		IsDryRun   bool                 `json:"dry_run"`
+		IsNew      bool                 `json:"is_new"`
+		Partitions []resetPartitionJSON `json:"partitions"`
+	}{resp.GetName(), req.GetDryRun(), resp.GetIsNew(), convertAll(resp.GetPartitions(), resetPartitionToJSON)})
 }

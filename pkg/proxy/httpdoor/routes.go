@@ -30,6 +30,7 @@ const (
 	keysPath    = topicPath + "/keys"
 	cursorPath  = topicPath + "/cursors/{name}"
 	queuePath   = topicPath + "/queues/{name}"
+	groupPath   = "/v1/groups/{name}"
 	batchesPath = "/v1/batches"
 )
 
@@ -99,7 +100,8 @@ func routes() []route {
 		{"POST", queue + "/purge", "before", "Cancel all unfinished jobs", withBody(jobs.purge)},
 		{"POST", queue + "/rewind", "to", "Restart a queue at an offset", withBody(jobs.rewind)},
 		{"GET", "/v1/groups", "topic contains after n", "List Kafka's groups", groups.list},
-		{"GET", "/v1/groups/{name}", "after n", "Describe a Kafka group", groups.describe},
+		{"GET", groupPath, "after n", "Describe a Kafka group", groups.describe},
+		{"POST", groupPath + "/reset", "to topic dry_run", "Move a Kafka group's offsets", withBody(groups.reset)},
 		{"GET", "/v1/health", "", "Tell whether this proxy can write and read", info.health},
 		{"POST", "/", "", "Append a record in base64", book.produce},
 		{"GET", "/", "", "Show the routes; with a body, read a record in base64", info.root},

@@ -16,3 +16,12 @@ func (svc *Service) ListGroups(ctx context.Context, req *logv1.ListGroupsRequest
 func (svc *Service) DescribeGroup(ctx context.Context, req *logv1.DescribeGroupRequest, servedBy *string) (*logv1.DescribeGroupResponse, error) {
 	return leader.Invoke[logv1.DescribeGroupResponse](ctx, svc.call(leader.Read, servedBy), logv1.Groups_Describe_FullMethodName, req)
 }
+
+// ResetGroup moves a Kafka group's offsets. A repetition could undo the commits of members that have started since.
+func (svc *Service) ResetGroup(ctx context.Context, req *logv1.ResetGroupRequest, servedBy *string) (*logv1.ResetGroupResponse, error) {
+	kind := leader.Once
+	if req.GetDryRun() {
+		kind = leader.Read
+	}
+	return leader.Invoke[logv1.ResetGroupResponse](ctx, svc.call(kind, servedBy), logv1.Groups_Reset_FullMethodName, req)
+}

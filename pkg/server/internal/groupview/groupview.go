@@ -82,6 +82,12 @@ func (s *Service) Describe(ctx context.Context, req *logv1.DescribeGroupRequest)
 	return resp, nil
 }
 
+// FindName returns the name of the group that Describe would find.
+func (s *Service) FindName(ctx context.Context, given string) (string, error) {
+	g, _, err := s.find(ctx, call.CallerOf(ctx), given)
+	return g.Name, err
+}
+
 // find returns the group with a name, or else with that id. An id like app:8080 is also a well-formed name.
 func (s *Service) find(ctx context.Context, by call.Caller, given string) (none catalog.KafkaGroup, _ []*machine.Consumer, _ error) {
 	names := slices.DeleteFunc([]string{given, record.GroupCursor(given)}, func(name string) bool { return record.CheckCursor(name) != nil })
