@@ -82,7 +82,8 @@ func cursorRewindCommand() cli.Command {
 		Long: `Moves a cursor to another offset, and creates it if necessary. Running consumers resume there.
 The command prints the former offset, with which you can undo it. -address is a proxy or any node.
 
-A time, earliest or latest moves all partitions at once. An offset needs one, like orders:1.`,
+A time, earliest or latest moves all partitions at once. An offset needs one, like orders:1.
+For a Kafka group, use 'logd group reset'.`,
 		Examples: `cursor rewind -topic orders -to earliest billing
 cursor rewind -topic orders -to 2h billing
 cursor rewind -topic orders -to 4711 billing`,

@@ -63,6 +63,7 @@ var forwardedSteps = []forwardedStep{
 	{command: "cursor describe", args: "-topic t c", want: "from offset 2"},
 	{command: "group list", want: "^GROUP"},
 	{command: "group describe", args: "c", code: 1, want: "does not exist"},
+	{command: "group reset", args: "-topic t -to 1 -dry-run g", want: `\nt +0 +- +1 `},
 	{command: "cursor rewind", args: "-topic t -to earliest c"},
 	{command: "cursor delete", args: "-topic t c"},
 	{command: "queue create", args: "-topic t q"},

@@ -40,6 +40,27 @@ func TestGroupCommands(t *testing.T) {
 	require.Equal(t, "[]\n", user.ok("group list -topic default -format json"))
 	require.Contains(t, user.exitsWith(1, "group describe other").stderr, `"other" does not exist`)
 	user.exitsWith(2, "group describe")
+	require.Contains(t, user.exitsWith(1, "group reset -to earliest shop/billing").stderr, "the group has members")
+}
+
+func TestResettingAGroup(t *testing.T) {
+	_, user, admin := oneNode(t)
+	user.ok("topic create -partitions 2 orders")
+	user.ok("produce -topic orders:1 a b c")
+	require.Contains(t, user.exitsWith(1, "group reset -to latest billing").stderr, `"billing" does not exist`)
+	require.Regexp(t, `LAG\norders +1 +- +2 +1\n==> Created group billing\n$`, user.ok("group reset -topic orders:1 -to 2 billing"))
+	for _, s := range []shell{user, admin} {
+		require.Regexp(t, `\norders +0 +- +0 +0\norders +1 +2 +0 +3\n==> Nothing has changed`, s.ok("group reset -to 1h -dry-run billing"))
+	}
+	require.JSONEq(t, `{"name": "billing", "dry_run": false, "is_new": false, "partitions": [
+		{"topic": "orders", "partition": 0, "former_offset": null, "committed_offset": 0, "next_offset": 0, "lag_records": 0},
+		{"topic": "orders", "partition": 1, "former_offset": 2, "committed_offset": 3, "next_offset": 3, "lag_records": 0}]}`,
+		user.ok("group reset -to latest -format json billing"))
+	outside := user.exitsWith(0, "group reset -to 1 billing")
+	require.Regexp(t, `\norders +0 +0 +0 +0\norders +1 +3 +1 +2\n==> Reset group billing\n$`, outside.stdout)
+	require.Contains(t, outside.stderr, "a partition that lacks offset 1 gets its nearest end")
+	user.exitsWith(2, "group reset billing")
+	user.exitsWith(2, "group reset -to earliest")
 }
 
 func TestDescribingANativeCursor(t *testing.T) {

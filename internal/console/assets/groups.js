@@ -1,12 +1,12 @@
 // The list of Kafka's groups, and one group.
 
-import {get} from './api.js';
+import {call, get, offsetIn} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number, visible} from './format.js';
-import {searchBox} from './forms.js';
+import {ask, field, searchBox} from './forms.js';
 import {live, state} from './live.js';
 import {partitionName} from './names.js';
-import {badge, facts, heading, link, pageSize, pager, table, tiles} from './parts.js';
+import {badge, button, facts, heading, link, pageSize, pager, table, tiles} from './parts.js';
 import {chart, observe, sparkline} from './series.js';
 
 const stateOf = (group) => badge(group.state, group.state === 'Stable' ? 'good' : group.state !== 'Empty' && 'warn');
@@ -85,9 +85,47 @@ function idOf(name) {
   }
 }
 
+// explainReset says what a reset changes for the consumers.
+function explainReset(partitions) {
+  const steps = partitions.filter((p) => 'former_offset' in p).map((p) => p.committed_offset - p.former_offset);
+  const total = (sign) => steps.reduce((sum, step) => sum + Math.max(sign * step, 0), 0);
+  return [
+    `Its consumers will get ${count(total(-1), 'record')} again, and skip ${number(total(1))}.`,
+    steps.length < partitions.length && `It has no committed offset yet in ${count(partitions.length - steps.length, 'partition')}.`,
+    partitions.length > pageSize && `These are the first ${pageSize} of ${number(partitions.length)} partitions.`,
+  ];
+}
+
+const resetTable = (partitions) => table('New offsets', partitions.slice(0, pageSize), nameOf, [
+  ['Partition', nameOf, 'title'],
+  ['Old', (p) => p.former_offset ?? '–', 'number'],
+  ['New', (p) => p.committed_offset, 'number'],
+  ['Lag', (p) => number(p.next_offset - p.committed_offset), 'number'],
+]);
+
+// askToReset asks for a point, and shows a dry run before it moves the group.
+function askToReset({name, path}) {
+  const confirm = async ({topic, point}) => {
+    const params = {topic, to: offsetIn(point) ?? point};
+    const {partitions} = await call('POST', `${path}/reset`, {...params, dry_run: true});
+    ask({
+      title: `Move ${idOf(name)} to ${point}?`, text: explainReset(partitions), fields: resetTable(partitions), action: 'Reset',
+      async send() {
+        await call('POST', `${path}/reset`, params);
+        return `Moved ${idOf(name)} to ${point}.`;
+      },
+    });
+  };
+  const fields = [
+    field('Continue at', 'point', {required: true, hint: 'An offset, earliest, latest, or a record’s own time: 2024-03-01 09:00 UTC, or an age like 2h.'}),
+    field('Only in', 'topic', {hint: 'A topic, or a partition like orders:1. Leave it empty for all topics of the group.'}),
+  ];
+  ask({title: `Reset ${idOf(name)}`, text: ['Stop the group’s members first.'], fields, action: 'Next', kind: 'primary', send: confirm});
+}
+
 export function groupView(view) {
   const {name, path, query, signal} = view;
-  return [heading(idOf(name), [link('Groups', 'groups')]), live(signal, async () => {
+  return [heading(idOf(name), [link('Groups', 'groups')], button('Reset…', () => askToReset(view))), live(signal, async () => {
     const group = await get(path, {after: query.after, n: pageSize}, signal), {members, partitions} = group;
     return [
       tiles([['Lag', number(group.lag)], ['Trend', chart(observe(`${path}/`, group.lag))], ['Members', number(group.member_count)]]),

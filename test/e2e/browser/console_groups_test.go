@@ -30,3 +30,25 @@ func watchAGroup(t *testing.T, p person, broker string) {
 	require.NoError(t, member.LeaveGroupContext(ctx))
 	p.sees("No members")
 }
+
+func resetAGroup(t *testing.T, p person) {
+	p.call(t, "PUT", "topics/refunds?partitions=2")
+	p.produce(t, "refunds:0", 8)
+	p.produce(t, "refunds:1", 3)
+	p.call(t, "POST", "groups/ledger/reset?topic=refunds:0&to=5")
+	lag := func() any { return p.field(t, "groups/ledger", "lag") }
+
+	p.goTo("groups/ledger")
+	p.confirm(func() {
+		p.click("Reset…")
+		p.enter("Continue at", "earliest")
+	}, lag, "Reset", "get 5 records again, and skip 0", "no committed offset yet in 1 partition", "refunds:0 5 0 8", "refunds:1 – 0 3")
+	require.EqualValues(t, 11, lag())
+
+	p.confirm(func() {
+		p.click("Reset…")
+		p.fill("Only in", "refunds:1")
+		p.enter("Continue at", "2")
+	}, lag, "Reset", "get 0 records again, and skip 2", "refunds:1 0 2 1")
+	p.sees("refunds:0 0 8 8", "refunds:1 2 3 1")
+}

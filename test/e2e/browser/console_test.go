@@ -81,6 +81,7 @@ func TestSystemConsole(t *testing.T) {
 		"read partitions":   readAllPartitions,
 		"partitioned jobs":  fixJobsOfAllPartitions,
 		"watch a group":     func(t *testing.T, p person) { watchAGroup(t, p, c.Kafka()[0]) },
+		"reset a group":     resetAGroup,
 		"shorten a period":  shortenAPeriod,
 		"keep pinned jobs":  keepPinnedJobs,
 		"markup stays text": markupStaysText,
